@@ -44,7 +44,7 @@ namespace {
 
 // Startup timeouts. The balancer waits for the node names in order to validate the weights. It
 // waits for a ready backend so that clients reconnecting after a restart are not rejected.
-constexpr absl::Duration kNamesTimeout = absl::Seconds(5);
+constexpr absl::Duration kWeightValidationTimeout = absl::Seconds(5);
 constexpr absl::Duration kReadyTimeout = absl::Seconds(2);
 
 sigset_t MakeSignalSet(std::initializer_list<int> signals) {
@@ -56,12 +56,12 @@ sigset_t MakeSignalSet(std::initializer_list<int> signals) {
 
 const sigset_t kHandledSignals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP});
 
-int Fail(const absl::Status& status) {
+int ReportFailure(const absl::Status& status) {
   std::fprintf(stderr, "synod-balancer: %s\n", std::string(status.message()).c_str());
   return EXIT_FAILURE;
 }
 
-std::vector<FlaggedTlsFiles> TlsFilesOf(const Options& options) {
+std::vector<TlsFlagGroup> TlsFilesOf(const Options& options) {
   return {
       {"", options.client_tls}, {"admin-", options.admin_tls}, {"backend-", options.backend_tls}};
 }
@@ -72,13 +72,13 @@ int CheckConfig(const Options& options) {
   for (const std::string& warning : warnings) {
     std::fprintf(stderr, "synod-balancer: warning: %s\n", warning.c_str());
   }
-  if (!status.ok()) return Fail(status);
+  if (!status.ok()) return ReportFailure(status);
   std::puts("synod-balancer: the configuration is valid");
   return EXIT_SUCCESS;
 }
 
 // Runs `work` on a separate thread. Exits with `code` if SIGTERM or SIGINT arrives in the meantime.
-void RunUnlessSignaled(int code, const std::function<void()>& work) {
+void RunUnlessSignaled(int exit_code, const std::function<void()>& work) {
   const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT});
   std::atomic<bool> done{false};
   std::thread worker([&] {
@@ -87,7 +87,7 @@ void RunUnlessSignaled(int code, const std::function<void()>& work) {
   });
   while (!done) {
     const timespec poll_interval{.tv_sec = 0, .tv_nsec = 20'000'000};
-    if (sigtimedwait(&signals, nullptr, &poll_interval) > 0) std::_Exit(code);
+    if (sigtimedwait(&signals, nullptr, &poll_interval) > 0) std::_Exit(exit_code);
   }
   worker.join();
 }
@@ -98,20 +98,20 @@ class Balancer {
   Balancer(Options options, const Flags* flags)
       : options_(std::move(options)),
         flags_(flags),
-        file_at_start_(flags->ReadFile().value_or(std::map<std::string, std::string>())) {}
+        startup_file_values_(flags->ReadFile().value_or(std::map<std::string, std::string>())) {}
 
   absl::Status Start() {
     if (auto status = LoadTls(); !status.ok()) return status;
     control_ = Control::Start(options_.control, &log_, &clock_);
-    absl::Status names;
+    absl::Status startup_status;
     // Nothing is served yet, so there is nothing to drain.
-    RunUnlessSignaled(EXIT_SUCCESS, [&] { names = AwaitNodes(); });
-    return names.ok() ? StartServing() : names;
+    RunUnlessSignaled(EXIT_SUCCESS, [&] { startup_status = AwaitNodes(); });
+    return startup_status.ok() ? StartServing() : startup_status;
   }
 
   // Handles SIGHUP until SIGTERM or SIGINT arrives.
   void Run() {
-    while (Wait() == SIGHUP) Reload();
+    while (WaitForSignal() == SIGHUP) Reload();
   }
 
   void Drain() {
@@ -135,11 +135,11 @@ class Balancer {
     };
     for (const auto& [files, side, context] : contexts) {
       if (files.empty()) continue;
-      auto loaded = TlsContext::Load(side, files, &clock_, &log_);
-      if (!loaded.ok()) return loaded.status();
-      context = *std::move(loaded);
+      auto loaded_context = TlsContext::Load(side, files, &clock_, &log_);
+      if (!loaded_context.ok()) return loaded_context.status();
+      context = *std::move(loaded_context);
     }
-    options_.proxy.has_certificate = !options_.backend_tls.certificate.empty();
+    options_.proxy.has_backend_client_cert = !options_.backend_tls.certificate.empty();
     if (!options_.backend_tls.empty()) {
       options_.control.backend_credentials = ChannelCredentials(options_.backend_tls);
     }
@@ -148,7 +148,7 @@ class Balancer {
 
   absl::Status AwaitNodes() {
     if (!options_.control.settings.weights.empty()) {
-      auto status = control_->AwaitWeightNames(kNamesTimeout);
+      auto status = control_->AwaitValidWeightNames(kWeightValidationTimeout);
       if (!status.ok()) return status;
     }
     control_->AwaitReady(kReadyTimeout);
@@ -159,17 +159,17 @@ class Balancer {
     const StateSource source{[this] { return control_->view(); }, [this] { return Counters(); }};
     const auto draining = [this] { return draining_.load(); };
     const auto handlers =
-        WithCertificateEndpoints(StatusHandlers(source, draining, &clock_), &certificates_);
+        WithCertificateEndpoints(MakeStatusHandlers(source, draining, &clock_), &certificates_);
     ProxyOptions options = options_.proxy;
     options.log = &log_;
     options.endpoints = std::make_shared<HttpEndpoints>(
-        ClientPortHandlers(handlers),
+        FilterClientPortHandlers(handlers),
         "This port serves the etcd v3 gRPC API. Use a client such as etcdctl.");
     auto proxy = Proxy::Start(std::move(options), control_->view(), &clock_);
     if (!proxy.ok()) return proxy.status();
     proxy_ = *std::move(proxy);
     serving_ = true;
-    control_->PublishTo(
+    control_->SetPublishCallback(
         [this](std::shared_ptr<const View> view) { proxy_->SetView(std::move(view)); });
     return StartAdmin(handlers);
   }
@@ -193,22 +193,22 @@ class Balancer {
     if (!admin.ok()) return admin.status();
     admin_ = *std::move(admin);
     log_.Info("serving")
-        .With("listen", HostAndPort(options_.proxy.listen, proxy_->port()))
-        .With("admin", HostAndPort(options_.admin_listen.ToString(), http_->ports().front()))
-        .With("admin_grpc", HostAndPort(options_.admin_grpc_listen.ToString(), admin_->port()))
+        .With("listen", ReplacePort(options_.proxy.listen, proxy_->port()))
+        .With("admin", ReplacePort(options_.admin_listen.ToString(), http_->ports().front()))
+        .With("admin_grpc", ReplacePort(options_.admin_grpc_listen.ToString(), admin_->port()))
         .With("policy", options_.control.settings.policy)
         .With("generic", options_.control.generic);
     return absl::OkStatus();
   }
 
-  // Returns `listen` with its port replaced by the bound port, which differs if port 0 was
-  // requested.
-  static std::string HostAndPort(const std::string& listen, uint16_t port) {
-    return listen.substr(0, listen.rfind(':') + 1) + std::to_string(port);
+  // Returns `listen_address` with its port replaced by `port`. The bound port differs from the
+  // configured one if port 0 was requested.
+  static std::string ReplacePort(const std::string& listen_address, uint16_t port) {
+    return listen_address.substr(0, listen_address.rfind(':') + 1) + std::to_string(port);
   }
 
   // Returns the next signal. Polls the certificates while waiting.
-  int Wait() {
+  int WaitForSignal() {
     const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
     int signal = 0;
     while ((signal = sigtimedwait(&kHandledSignals, nullptr, &interval)) < 0) certificates_.Poll();
@@ -219,7 +219,7 @@ class Balancer {
     auto values = flags_->ReadFile();
     absl::Status status = values.status();
     if (status.ok()) {
-      for (const std::string& key : KeysRequiringRestart(file_at_start_, *values)) {
+      for (const std::string& key : KeysRequiringRestart(startup_file_values_, *values)) {
         if (flags_->OverridesFile(key)) continue;
         log_.Warn("config file change requires a restart").With("key", key);
       }
@@ -232,7 +232,7 @@ class Balancer {
         return overridden;
       });
       auto settings = WithFileValues(control_->settings(), *values);
-      status = settings.ok() ? control_->Apply(*settings) : settings.status();
+      status = settings.ok() ? control_->ApplySettings(*settings) : settings.status();
     }
     if (status.ok()) {
       log_.Info("configuration reloaded").With("policy", control_->settings().policy);
@@ -245,7 +245,7 @@ class Balancer {
   Options options_;
   std::shared_ptr<TlsContext> admin_tls_;
   const Flags* const flags_;
-  const std::map<std::string, std::string> file_at_start_;
+  const std::map<std::string, std::string> startup_file_values_;
   const SystemClock clock_;
   Logger log_{options_.log, &clock_};
   CertificateMonitor certificates_{TlsFilesOf(options_), &clock_, &log_};
@@ -263,20 +263,20 @@ int Main(int argc, const char* const* argv) {
               "Per-call load balancer for a Synod cluster or any other gRPC service.");
   AddFlags(flags, &values);
   const auto outcome = flags.Parse(argc, argv, ProcessEnvironment());
-  if (!outcome.ok()) return Fail(outcome.status());
+  if (!outcome.ok()) return ReportFailure(outcome.status());
   if (*outcome == FlagsOutcome::kExit) return EXIT_SUCCESS;
-  auto options = CheckFlags(values);
-  if (!options.ok()) return Fail(options.status());
+  auto options = OptionsFromFlags(values);
+  if (!options.ok()) return ReportFailure(options.status());
   if (*outcome == FlagsOutcome::kCheckConfig) return CheckConfig(*options);
 
-  // Block these signals before starting any thread, so that only Wait() receives them.
+  // Block these signals before starting any thread, so that only WaitForSignal() receives them.
   pthread_sigmask(SIG_BLOCK, &kHandledSignals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
   ExcludeMemoryFromCoreDumps();
   DisableGrpcLogging();
 
   Balancer balancer(*std::move(options), &flags);
-  if (auto status = balancer.Start(); !status.ok()) return Fail(status);
+  if (auto status = balancer.Start(); !status.ok()) return ReportFailure(status);
   balancer.Run();
   balancer.Drain();
   return EXIT_SUCCESS;

@@ -36,12 +36,12 @@ absl::Status CheckTls(const FlagValues& values) {
         tls->Check(has_ca ? absl::StrCat("--", tls->prefix, "trusted-ca-file requires TLS") : "");
     if (!status.ok()) return status;
   }
-  const TlsFiles& backends = values.backend_tls;
-  if (backends.certificate.empty() != backends.key.empty()) {
+  const TlsFiles& backend_tls = values.backend_tls;
+  if (backend_tls.certificate.empty() != backend_tls.key.empty()) {
     return absl::InvalidArgumentError(
         "--backend-cert-file and --backend-key-file must be set together");
   }
-  if (!backends.empty() && backends.trusted_ca.empty()) {
+  if (!backend_tls.empty() && backend_tls.trusted_ca.empty()) {
     return absl::InvalidArgumentError("--backend-cert-file requires --backend-trusted-ca-file");
   }
   return absl::OkStatus();
@@ -58,10 +58,10 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "Static weights by node name or address (n1=5,n2=3), for the weighted and "
             "least_request policies");
   flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
-                  "Route writes to the leader or by the load balancing policy");
-  flags.Add(
-      "generic", &values->generic,
-      "Balance any gRPC service: disable member discovery and route every call by the policy");
+                  "Route writes to the leader, or according to --policy");
+  flags.Add("generic", &values->generic,
+            "Balance any gRPC service: disable member discovery and route all calls according to "
+            "--policy");
   flags.Add("admin-listen", &values->admin_listen,
             "host:port for the HTTP status page, /metrics, /healthz, /readyz and /state");
   flags.Add("admin-grpc-listen", &values->admin_grpc_listen,
@@ -72,12 +72,13 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("drain-timeout", &values->drain_timeout,
             "Maximum time to wait for in-flight calls after SIGTERM");
   flags.AddChoice("log-level", &values->log_level, {"debug", "info", "warn", "error"},
-                  "Minimum log level; debug currently logs the same as info");
+                  "Minimum log level; debug is currently equivalent to info");
   flags.AddChoice("log-format", &values->log_format, {"text", "json"}, "Format of log lines");
   values->client_tls.AddTo(flags, "clients");
   values->admin_tls.AddTo(flags, "administrators");
   flags.Add("backend-user", &values->backend_user,
-            "NAME:PASSWORD of any user, to discover members while authentication is enabled; not "
+            "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled; any "
+            "user will do. Not "
             "needed if the nodes verify --backend-cert-file");
   flags.Add("backend-trusted-ca-file", &values->backend_tls.trusted_ca,
             "PEM file with the CA that signs the nodes' certificates; enables TLS to the nodes");
@@ -88,15 +89,15 @@ void AddFlags(Flags& flags, FlagValues* values) {
   values->tls_policy.AddTo(flags);
 }
 
-absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
+absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
   Options options;
   absl::Status status;
   if (values.backends.empty()) {
     return absl::InvalidArgumentError(
         "--backends is required: host:port,host:port or dns:///name:port");
   }
-  HostPort listen;
-  AssignOrKeepError("listen", ParseHostPort(values.listen), listen, status);
+  HostPort listen_address;
+  AssignOrKeepError("listen", ParseHostPort(values.listen), listen_address, status);
   AssignOrKeepError("admin-listen", ParseHostPort(values.admin_listen), options.admin_listen,
                     status);
   AssignOrKeepError("admin-grpc-listen", ParseHostPort(values.admin_grpc_listen),
@@ -107,14 +108,14 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
   AssignOrKeepError("write-routing", ParseWriteRouting(values.write_routing),
                     options.control.settings.write_routing, status);
   if (!status.ok()) return status;
-  status = CheckNoAddressConflicts({{"listen", listen},
+  status = CheckNoAddressConflicts({{"listen", listen_address},
                                     {"admin-listen", options.admin_listen},
                                     {"admin-grpc-listen", options.admin_grpc_listen}});
   if (!status.ok()) return status;
 
   options.control.settings.policy = values.policy;
   if (status = CheckSettings(options.control.settings); !status.ok()) return status;
-  if (values.generic && !options.control.seeds.dns) {
+  if (values.generic && !options.control.seeds.dns_target) {
     status = CheckWeightNames(options.control.settings.weights, options.control.seeds.addresses);
     if (!status.ok()) return WithFlagName("weights", status);
   }
@@ -139,8 +140,9 @@ absl::StatusOr<Options> CheckFlags(const FlagValues& values) {
     options.control.backend_password = values.backend_user.substr(colon + 1);
   }
   options.control.generic = values.generic;
-  if (options.control.seeds.dns) options.proxy.backend_dns_name = options.control.seeds.dns->host;
-  options.proxy.listen = listen.ToString();
+  if (options.control.seeds.dns_target)
+    options.proxy.backend_dns_name = options.control.seeds.dns_target->host;
+  options.proxy.listen = listen_address.ToString();
   options.proxy.threads =
       values.threads > 0 ? values.threads
                          : std::clamp<int>(std::thread::hardware_concurrency(), 1, kMaxThreads);

@@ -43,7 +43,7 @@ struct Options {
   ProxyOptions proxy;
   HostPort admin_listen;
   HostPort admin_grpc_listen;
-  // Each is empty if TLS is disabled for those connections.
+  // Each of these is empty if TLS is disabled for the corresponding connections.
   TlsFiles client_tls;
   TlsFiles admin_tls;
   TlsFiles backend_tls;
@@ -53,7 +53,7 @@ struct Options {
 
 // Validates the flags without starting any service. Returns InvalidArgument with the name of the
 // invalid flag.
-absl::StatusOr<Options> CheckFlags(const FlagValues& values);
+absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values);
 
 }  // namespace synod::balancer
 

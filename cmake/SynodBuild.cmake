@@ -7,7 +7,7 @@ set(CMAKE_EXPORT_COMPILE_COMMANDS ON)
 set(CMAKE_RUNTIME_OUTPUT_DIRECTORY ${CMAKE_BINARY_DIR}/bin)
 
 set(SYNOD_SANITIZER "" CACHE STRING
-  "address (with undefined), thread, or fuzzer (address, and what libFuzzer needs); empty for none")
+  "address (ASan and UBSan), thread (TSan) or fuzzer (ASan, UBSan and libFuzzer); empty for none")
 if(SYNOD_SANITIZER STREQUAL "address")
   add_compile_options(-fsanitize=address,undefined -fno-omit-frame-pointer -fno-sanitize-recover=all)
   add_link_options(-fsanitize=address,undefined)

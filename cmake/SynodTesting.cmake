@@ -16,7 +16,7 @@ target_compile_options(synod_test_main PRIVATE ${SYNOD_TEST_OPTIONS})
 target_link_libraries(synod_test_main PUBLIC GTest::gmock)
 target_precompile_headers(synod_test_main PRIVATE ${CMAKE_SOURCE_DIR}/tests/support/precompiled.h)
 
-# This target exists only to own a precompiled header.
+# This target exists only to build the precompiled header for tests that use the etcd API.
 file(CONFIGURE OUTPUT ${CMAKE_CURRENT_BINARY_DIR}/empty.cc CONTENT "")
 add_library(synod_etcd_headers OBJECT ${CMAKE_CURRENT_BINARY_DIR}/empty.cc)
 target_compile_options(synod_etcd_headers PRIVATE ${SYNOD_TEST_OPTIONS})

@@ -20,11 +20,11 @@ fail() {
   exit 1
 }
 
-jobs_allowed() {
-  local by_cores by_memory
-  by_cores=$(nproc)
-  by_memory=$(awk '/^MemAvailable:/ { print int($2 / 1572864) }' /proc/meminfo)
-  local jobs=$((by_cores < by_memory ? by_cores : by_memory))
+max_jobs() {
+  local core_limit memory_limit
+  core_limit=$(nproc)
+  memory_limit=$(awk '/^MemAvailable:/ { print int($2 / 1572864) }' /proc/meminfo)
+  local jobs=$((core_limit < memory_limit ? core_limit : memory_limit))
   echo $((jobs > 0 ? jobs : 1))
 }
 
@@ -45,11 +45,11 @@ if [ ! -e "build/$preset/build.ninja" ] ||
   echo "configuring build/$preset"
   if ! cmake --preset "$preset" "${options[@]}" >> "$log" 2>&1; then
     grep -m 3 -A 3 -E 'CMake Error|No such preset' "$log" >&2 || true
-    fail "configuring failed; see $log"
+    fail "CMake configuration failed; see $log"
   fi
 fi
 
-jobs=${SYNOD_JOBS:-$(jobs_allowed)}
+jobs=${SYNOD_JOBS:-$(max_jobs)}
 if ! ninja -C "build/$preset" -j "$jobs" "$@" 2>&1 | tee -a "$log" | show_progress; then
   grep -m 10 -E 'error:|FAILED:|undefined reference|Killed|fatal' "$log" >&2 || true
   fail "build failed; see $log (out of memory? try SYNOD_JOBS=1)"

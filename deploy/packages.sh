@@ -4,7 +4,7 @@
 #
 #   deploy/packages.sh build      build and runtime dependencies (called by up.sh)
 #   deploy/packages.sh test       build and test dependencies (called by tests/run.sh)
-#   deploy/packages.sh bench      build dependencies and those of tests/bench/compare.sh
+#   deploy/packages.sh bench      build and benchmark dependencies (for tests/bench/compare.sh)
 #   deploy/packages.sh list       print all packages and their reasons
 #
 # Requires root or sudo only if a package is missing. Prints nothing if all are installed.
@@ -15,10 +15,10 @@ build_packages=(
   "g++                         C++20 compiler"
   "cmake                       configures the build"
   "ninja-build                 runs the build"
-  "ccache                      makes rebuilds and builds of other clones fast"
-  "pkg-config                  finds jemalloc, nghttp2 and xxhash, which ship no CMake files"
-  "protobuf-compiler           generates the messages of protos/"
-  "protobuf-compiler-grpc      generates the services of protos/"
+  "ccache                      speeds up rebuilds, including across clones"
+  "pkg-config                  finds jemalloc, nghttp2 and xxhash, which do not provide CMake config files"
+  "protobuf-compiler           generates message classes from protos/"
+  "protobuf-compiler-grpc      generates gRPC stubs from protos/"
   "libprotobuf-dev             protobuf runtime"
   "libgrpc++-dev               synodctl, and the balancer's control plane and admin service"
   "libabsl-dev                 Status, strings, time, hash maps, mutexes with annotations"
@@ -31,12 +31,12 @@ build_packages=(
   "libxxhash-dev               checksums of log records"
   "nlohmann-json3-dev          configuration files and JSON output"
   "libcli11-dev                command-line parsing"
-  "libspdlog-dev               logging off the request path"
+  "libspdlog-dev               asynchronous logging"
   "prometheus-cpp-dev          /metrics"
   "libboost1.81-dev            parses HTTP/1.1 requests (Beast; headers only)"
   "libgtest-dev                unit tests"
   "libgmock-dev                test matchers"
-  "libjemalloc-dev             memory allocator; glibc malloc took 20 % of write time"
+  "libjemalloc-dev             memory allocator; glibc malloc accounted for 20% of the time spent on writes"
   "curl                        health checks in the local cluster scripts and tests"
   "etcd-client                 etcdctl, used by the tutorial and the tests"
 )
@@ -52,7 +52,7 @@ test_packages=(
 # These test dependencies are unpacked under build/peers instead of being installed. Installing
 # etcd-server, for example, would start a daemon on the balancer's port 2379. The second word is the
 # name of the executable.
-unpacked_packages=(
+packages_to_unpack=(
   "etcd-server etcd            reference server for compatibility tests"
   "kubernetes-client kubectl   renders deploy/kubernetes"
 )
@@ -60,7 +60,7 @@ unpacked_packages=(
 bench_packages=(
   "jq                          medians and ratios in the benchmark report"
 )
-unpacked_bench_packages=(
+bench_packages_to_unpack=(
   "haproxy haproxy             proxy for etcd in the benchmarks"
   "liblua5.3-0 -               HAProxy dependency"
   "libopentracing-c-wrapper0 - HAProxy dependency"
@@ -81,7 +81,7 @@ as_root() {
   elif command -v sudo > /dev/null; then
     sudo "$@"
   else
-    fail "not root and no sudo; as root run: apt-get install ${missing[*]}"
+    fail "root privileges are required; run as root: apt-get install ${missing[*]}"
   fi
 }
 
@@ -104,14 +104,14 @@ install_missing() {
   if ! { apt update && apt install -y --no-install-recommends "${missing[@]}"; } > "$log" 2>&1; then
     tail -n 5 "$log" >&2
     rm -f "$log"
-    fail "could not install; check the network and run: apt-get install ${missing[*]}"
+    fail "could not install the packages; check the network and run: apt-get install ${missing[*]}"
   fi
   rm -f "$log"
 }
 
-unpack_peers() {
+unpack_packages() {
   local line package program scratch
-  for line in "${unpacked_packages[@]}"; do
+  for line in "${packages_to_unpack[@]}"; do
     read -r package program _ <<< "$line"
     if command -v "$program" > /dev/null || [ -e "$root/build/peers/$package.done" ]; then
       continue
@@ -135,17 +135,17 @@ case "${1:-}" in
   test)
     build_packages+=("${test_packages[@]}")
     install_missing
-    unpack_peers
+    unpack_packages
     ;;
   bench)
     build_packages+=("${bench_packages[@]}")
-    unpacked_packages+=("${unpacked_bench_packages[@]}")
+    packages_to_unpack+=("${bench_packages_to_unpack[@]}")
     install_missing
-    unpack_peers
+    unpack_packages
     ;;
   list)
-    printf '%s\n' "${build_packages[@]}" "${test_packages[@]}" "${unpacked_packages[@]}" \
-      "${bench_packages[@]}" "${unpacked_bench_packages[@]}"
+    printf '%s\n' "${build_packages[@]}" "${test_packages[@]}" "${packages_to_unpack[@]}" \
+      "${bench_packages[@]}" "${bench_packages_to_unpack[@]}"
     ;;
   *) fail "expected one of: build, test, bench, list" ;;
 esac

@@ -58,8 +58,9 @@ set_target_properties(synod_protos PROPERTIES
 #define SYNOD_JOIN(a, b) SYNOD_PASTE(a, b)
 #define schemas SYNOD_JOIN(schemas_, SYNOD_FILE_ID)
 #define file_default_instances SYNOD_JOIN(file_default_instances_, SYNOD_FILE_ID)]])
-# The balancer links gRPC's reflection library, which registers the same message names. Keep ours in
-# separate object files, so that only programs that use them link them.
+# The balancer links gRPC's reflection library, which registers the same message names. Keep our
+# reflection messages in separate object files, so that they are linked only into programs that use
+# them.
 foreach(stem IN LISTS test_services)
   set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/${stem}.pb.cc
     PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)

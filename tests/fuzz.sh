@@ -16,7 +16,7 @@ targets=()
 while [ $# -gt 0 ]; do
   case "$1" in
     --seconds)
-      seconds=${2:?--seconds needs a number}
+      seconds=${2:?--seconds requires a number}
       shift
       ;;
     -*)
@@ -33,7 +33,7 @@ fi
 
 deploy/build.sh fuzz synod-fuzz
 
-broken=0
+failed_targets=0
 for target in "${targets[@]}"; do
   corpus=build/fuzz/corpus/$target
   found=build/fuzz/found
@@ -52,11 +52,11 @@ for target in "${targets[@]}"; do
       END { printf "%-16s %5d s, %9d inputs, %5d edges reached: clean\n", target, seconds, runs, edges }
     ' "$log"
   else
-    broken=$((broken + 1))
+    failed_targets=$((failed_targets + 1))
     input=$(sed -n 's/.*Test unit written to //p' "$log" | tail -n 1)
     echo "$target: failed on ${input:-an unknown input; see $log}"
     grep -m 1 -E 'check failed: |runtime error: |ERROR: ' "$log" || tail -n 3 "$log"
     echo "  reproduce with: build/fuzz/bin/synod-fuzz --target=$target $input"
   fi
 done
-[ "$broken" = 0 ]
+[ "$failed_targets" = 0 ]

@@ -2,13 +2,13 @@
 # Installs missing packages, builds the selected tests, runs them and prints CTest's summary.
 #
 #   tests/run.sh --quick     unit tests and scenarios
-#   tests/run.sh             also real processes and the simulator; needs only Debian packages
-#   tests/run.sh --full      also third-party clients and all injected bugs
+#   tests/run.sh             also end-to-end and simulation tests; needs only Debian packages
+#   tests/run.sh --full      also third-party client tests and all bug-injection tests
 #
-# Other arguments go to ctest. Without a tier, -R and -L select from all tests:
+# Other arguments are passed to ctest. Without --quick or --full, -R and -L select from all tests:
 #
-#   tests/run.sh -R paxos    tests whose name matches
-#   tests/run.sh -L e2e -V   tests with a label, and their output
+#   tests/run.sh -R paxos    tests whose names contain "paxos"
+#   tests/run.sh -L e2e -V   tests labeled e2e, with verbose output
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -38,7 +38,7 @@ if [ ${#tests[@]} = 0 ]; then
   echo "run.sh: no test matches '$*'; list them with: ctest --test-dir build/release -N" >&2
   exit 1
 fi
-# A complete run also checks that the programs that no test uses still build.
+# A full run builds all targets, to check that programs without tests still compile.
 [ "$tier:$implied_tier" != full:default ] || tests=(all)
 deploy/build.sh release "${tests[@]}"
 

@@ -1,5 +1,5 @@
-# The control plane. control_core contains the pure decision logic. control adds the backend
-# streams, the control loop and the admin listeners.
+# The control plane. The control_core library contains the decision logic and performs no I/O. The
+# control library adds the backend streams, the control loop and the admin listeners.
 synod_library(control_core
   SOURCES
     cluster_map.cc

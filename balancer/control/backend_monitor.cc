@@ -22,9 +22,9 @@ namespace {
 
 namespace health = grpc::health::v1;
 
-std::shared_ptr<grpc::Channel> Connect(const std::string& address,
-                                       const std::shared_ptr<grpc::ChannelCredentials>& credentials,
-                                       absl::string_view dns_name) {
+std::shared_ptr<grpc::Channel> CreateBackendChannel(
+    const std::string& address, const std::shared_ptr<grpc::ChannelCredentials>& credentials,
+    absl::string_view dns_name) {
   grpc::ChannelArguments arguments;
   if (credentials != nullptr && !dns_name.empty()) {
     arguments.SetSslTargetNameOverride(TlsServerName(address, dns_name));
@@ -46,12 +46,12 @@ std::shared_ptr<grpc::Channel> Connect(const std::string& address,
 class GrpcBackendMonitor final : public BackendMonitor {
  public:
   GrpcBackendMonitor(std::string address, const BackendMonitorOptions& options,
-                     std::shared_ptr<grpc::ChannelCredentials> credentials, Observe observe,
-                     const Clock* clock)
+                     std::shared_ptr<grpc::ChannelCredentials> credentials,
+                     UpdateCallback on_update, const Clock* clock)
       : address_(std::move(address)),
         options_(options),
         credentials_(std::move(credentials)),
-        observe_(std::move(observe)),
+        on_update_(std::move(on_update)),
         clock_(clock) {
     Reconnect();
     Tick();
@@ -59,30 +59,34 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
   void Tick() override {
     const absl::Duration now = clock_->Monotonic();
-    if (received_.exchange(false)) last_received_at_ = now;
-    if (now - last_received_at_ > options_.idle_timeout) {
+    if (received_since_tick_.exchange(false)) last_receive_time_ = now;
+    if (now - last_receive_time_ > options_.idle_timeout) {
       Reconnect();
-      last_received_at_ = now;
+      last_receive_time_ = now;
     }
-    if (!options_.user.empty()) RenewToken(now);
-    if (!options_.generic && Due(view_stream_, now, options_.retry_interval, view_due_)) {
+    if (!options_.user.empty()) MaybeRenewToken(now);
+    if (!options_.generic &&
+        ScheduleIfDue(view_stream_, now, options_.retry_interval, next_view_watch_time_)) {
       WatchView();
     }
-    if ((options_.generic || !has_watch_) &&
-        Due(check_, now, options_.check_interval, check_due_)) {
+    if ((options_.generic || !supports_health_watch_) &&
+        ScheduleIfDue(health_check_call_, now, options_.health_check_interval,
+                      next_health_check_time_)) {
       CheckHealth();
     }
-    if (has_watch_ && Due(health_stream_, now, options_.retry_interval, health_due_)) WatchHealth();
+    if (supports_health_watch_ &&
+        ScheduleIfDue(health_stream_, now, options_.retry_interval, next_health_watch_time_))
+      WatchHealth();
   }
 
  private:
-  // Returns true if `call` is null or has finished and `due` has passed. In that case, sets `due`
-  // to `interval` from now.
+  // Returns true if a new call should be started, because `call` is null or has finished and
+  // `next_start_time` has passed. In that case, advances `next_start_time` to `now` + `interval`.
   template <class Call>
-  static bool Due(const std::unique_ptr<Call>& call, absl::Duration now, absl::Duration interval,
-                  absl::Duration& due) {
-    if (now < due || (call != nullptr && !call->ended())) return false;
-    due = now + interval;
+  static bool ScheduleIfDue(const std::unique_ptr<Call>& call, absl::Duration now,
+                            absl::Duration interval, absl::Duration& next_start_time) {
+    if (now < next_start_time || (call != nullptr && !call->ended())) return false;
+    next_start_time = now + interval;
     return true;
   }
 
@@ -92,31 +96,33 @@ class GrpcBackendMonitor final : public BackendMonitor {
     reconnecting_ = true;
     view_stream_.reset();
     health_stream_.reset();
-    check_.reset();
-    login_.reset();
+    health_check_call_.reset();
+    login_call_.reset();
     reconnecting_ = false;
-    const auto channel = Connect(address_, credentials_, options_.dns_name);
-    cluster_ = cluster::v1::Cluster::NewStub(channel);
-    health_ = health::Health::NewStub(channel);
-    auth_ = etcdserverpb::Auth::NewStub(channel);
+    const auto channel = CreateBackendChannel(address_, credentials_, options_.dns_name);
+    cluster_stub_ = cluster::v1::Cluster::NewStub(channel);
+    health_stub_ = health::Health::NewStub(channel);
+    auth_stub_ = etcdserverpb::Auth::NewStub(channel);
   }
 
   // Authenticates if the view is restricted, and restarts the view stream with the new token.
-  void RenewToken(absl::Duration now) {
-    if (login_ != nullptr && login_->ended() && !new_token_.empty()) {
+  void MaybeRenewToken(absl::Duration now) {
+    if (login_call_ != nullptr && login_call_->ended() && !new_token_.empty()) {
       token_ = std::exchange(new_token_, {});
-      replacing_view_ = true;
+      restarting_view_stream_ = true;
       view_stream_.reset();
-      replacing_view_ = false;
+      restarting_view_stream_ = false;
       needs_login_ = false;
-      view_due_ = now;
+      next_view_watch_time_ = now;
     }
-    if (!needs_login_ || !Due(login_, now, options_.login_interval, login_due_)) return;
+    if (!needs_login_ ||
+        !ScheduleIfDue(login_call_, now, options_.login_interval, next_login_time_))
+      return;
     login_request_.set_name(std::string(options_.user));
     login_request_.set_password(std::string(options_.password));
-    login_ = std::make_unique<PendingCall<etcdserverpb::AuthenticateResponse>>(
+    login_call_ = std::make_unique<PendingCall<etcdserverpb::AuthenticateResponse>>(
         [this](grpc::ClientContext* context, auto* response, auto on_end) {
-          auth_->async()->Authenticate(context, &login_request_, response, std::move(on_end));
+          auth_stub_->async()->Authenticate(context, &login_request_, response, std::move(on_end));
         },
         options_.login_interval,
         [this](const grpc::Status&, const auto& response) { new_token_ = response.token(); });
@@ -128,24 +134,24 @@ class GrpcBackendMonitor final : public BackendMonitor {
     view_stream_ = std::make_unique<Subscription<cluster::v1::View>>(
         [this](grpc::ClientContext* context, grpc::ClientReadReactor<cluster::v1::View>* reactor) {
           if (!token_.empty()) context->AddMetadata(etcd::kTokenKey, token_);
-          cluster_->async()->WatchView(context, &view_request_, reactor);
+          cluster_stub_->async()->WatchView(context, &view_request_, reactor);
         },
         [this](const cluster::v1::View& message) {
-          received_ = true;
+          received_since_tick_ = true;
           needs_login_ = message.has_restriction() && !message.restriction().starting();
           const absl::Duration now = clock_->Monotonic();
-          observe_([&](ObservedBackend& observed) {
+          on_update_([&](ObservedBackend& observed) {
             observed.connected = true;
             observed.error.clear();
             observed.has_cluster_service = true;
             observed.view = FromProto(message);
-            observed.received_at = now;
+            observed.view_receive_time = now;
           });
         },
         [this](const grpc::Status& status) {
-          if (replacing_view_) return;
-          received_ = true;
-          observe_([&](ObservedBackend& observed) {
+          if (restarting_view_stream_) return;
+          received_since_tick_ = true;
+          on_update_([&](ObservedBackend& observed) {
             observed.has_cluster_service = status.error_code() != grpc::StatusCode::UNIMPLEMENTED;
             observed.connected = !observed.has_cluster_service;
             observed.error = observed.connected ? "" : DisconnectReason(status);
@@ -157,12 +163,12 @@ class GrpcBackendMonitor final : public BackendMonitor {
     health_stream_ = std::make_unique<Subscription<health::HealthCheckResponse>>(
         [this](grpc::ClientContext* context,
                grpc::ClientReadReactor<health::HealthCheckResponse>* reactor) {
-          health_->async()->Watch(context, &health_request_, reactor);
+          health_stub_->async()->Watch(context, &health_request_, reactor);
         },
-        [this](const health::HealthCheckResponse& response) { Report(response); },
+        [this](const health::HealthCheckResponse& response) { OnHealthResponse(response); },
         [this](const grpc::Status& status) {
           if (status.error_code() == grpc::StatusCode::UNIMPLEMENTED) {
-            has_watch_ = false;
+            supports_health_watch_ = false;
           } else {
             ReportUnreachable(status);
           }
@@ -170,18 +176,18 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
   void CheckHealth() {
-    check_ = std::make_unique<PendingCall<health::HealthCheckResponse>>(
+    health_check_call_ = std::make_unique<PendingCall<health::HealthCheckResponse>>(
         [this](grpc::ClientContext* context, health::HealthCheckResponse* response, auto on_end) {
-          health_->async()->Check(context, &health_request_, response, std::move(on_end));
+          health_stub_->async()->Check(context, &health_request_, response, std::move(on_end));
         },
-        options_.check_timeout,
+        options_.health_check_timeout,
         [this](const grpc::Status& status, const health::HealthCheckResponse& response) {
           // In cluster mode, only the view stream resets the idle timeout.
           if (options_.generic && status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED) {
-            received_ = true;
+            received_since_tick_ = true;
           }
           if (status.ok()) {
-            Report(response);
+            OnHealthResponse(response);
           } else if (status.error_code() == grpc::StatusCode::UNIMPLEMENTED) {
             ReportHealth(std::nullopt);
           } else {
@@ -190,14 +196,14 @@ class GrpcBackendMonitor final : public BackendMonitor {
         });
   }
 
-  void Report(const health::HealthCheckResponse& response) {
+  void OnHealthResponse(const health::HealthCheckResponse& response) {
     ReportHealth(response.status() == health::HealthCheckResponse::SERVING ? Health::kServing
                                                                            : Health::kNotServing);
   }
 
   // `state` is nullopt if the backend responded but does not implement health checks.
   void ReportHealth(std::optional<Health> state) {
-    observe_([&](ObservedBackend& observed) {
+    on_update_([&](ObservedBackend& observed) {
       if (state) observed.health = *state;
       // In cluster mode, the view stream determines whether the node is connected.
       if (!options_.generic) return;
@@ -208,7 +214,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
   void ReportUnreachable(const grpc::Status& status) {
-    observe_([&](ObservedBackend& observed) {
+    on_update_([&](ObservedBackend& observed) {
       observed.health = Health::kUnknown;
       if (!options_.generic) return;
       observed.connected = false;
@@ -225,43 +231,44 @@ class GrpcBackendMonitor final : public BackendMonitor {
   const std::string address_;
   const BackendMonitorOptions options_;
   const std::shared_ptr<grpc::ChannelCredentials> credentials_;
-  const Observe observe_;
+  const UpdateCallback on_update_;
   const Clock* const clock_;
-  std::unique_ptr<cluster::v1::Cluster::Stub> cluster_;
-  std::unique_ptr<health::Health::Stub> health_;
-  std::unique_ptr<etcdserverpb::Auth::Stub> auth_;
+  std::unique_ptr<cluster::v1::Cluster::Stub> cluster_stub_;
+  std::unique_ptr<health::Health::Stub> health_stub_;
+  std::unique_ptr<etcdserverpb::Auth::Stub> auth_stub_;
 
   etcdserverpb::AuthenticateRequest login_request_;
   std::string token_;
-  std::string new_token_;  // Owned by login_ until that call finishes.
+  std::string new_token_;  // Accessed only by login_call_ until that call finishes.
   std::atomic<bool> needs_login_{false};
-  std::atomic<bool> replacing_view_{false};
-  absl::Duration login_due_ = -absl::InfiniteDuration();
+  std::atomic<bool> restarting_view_stream_{false};
+  absl::Duration next_login_time_ = -absl::InfiniteDuration();
 
   cluster::v1::WatchViewRequest view_request_;
   const health::HealthCheckRequest health_request_;  // An empty name means the whole server.
-  std::atomic<bool> has_watch_{true};
-  std::atomic<bool> received_{true};       // Cleared by each Tick().
-  std::atomic<bool> reconnecting_{false};  // Set while Reconnect() cancels calls.
-  absl::Duration last_received_at_;
-  absl::Duration view_due_ = -absl::InfiniteDuration();
-  absl::Duration health_due_ = -absl::InfiniteDuration();
-  absl::Duration check_due_ = -absl::InfiniteDuration();
+  std::atomic<bool> supports_health_watch_{true};
+  std::atomic<bool> received_since_tick_{true};  // Cleared by each Tick().
+  std::atomic<bool> reconnecting_{false};        // Set while Reconnect() cancels calls.
+  absl::Duration last_receive_time_;
+  absl::Duration next_view_watch_time_ = -absl::InfiniteDuration();
+  absl::Duration next_health_watch_time_ = -absl::InfiniteDuration();
+  absl::Duration next_health_check_time_ = -absl::InfiniteDuration();
 
   // Declared last so that they are destroyed before the members that their callbacks use.
   std::unique_ptr<Subscription<cluster::v1::View>> view_stream_;
   std::unique_ptr<Subscription<health::HealthCheckResponse>> health_stream_;
-  std::unique_ptr<PendingCall<health::HealthCheckResponse>> check_;
-  std::unique_ptr<PendingCall<etcdserverpb::AuthenticateResponse>> login_;
+  std::unique_ptr<PendingCall<health::HealthCheckResponse>> health_check_call_;
+  std::unique_ptr<PendingCall<etcdserverpb::AuthenticateResponse>> login_call_;
 };
 
 }  // namespace
 
 std::unique_ptr<BackendMonitor> BackendMonitor::Start(
     const std::string& address, const BackendMonitorOptions& options,
-    std::shared_ptr<grpc::ChannelCredentials> credentials, Observe observe, const Clock* clock) {
+    std::shared_ptr<grpc::ChannelCredentials> credentials, UpdateCallback on_update,
+    const Clock* clock) {
   return std::make_unique<GrpcBackendMonitor>(address, options, std::move(credentials),
-                                              std::move(observe), clock);
+                                              std::move(on_update), clock);
 }
 
 }  // namespace synod::balancer

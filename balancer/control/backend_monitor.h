@@ -1,14 +1,14 @@
-// Monitors one backend through its view stream (except in generic mode) and grpc.health.v1. Health
-// is tracked with Watch. If the backend does not implement Watch, or in generic mode, the monitor
-// calls Check once per second. A backend that implements neither method is considered healthy as
-// long as it responds.
+// Monitors one backend through its WatchView stream (except in generic mode) and grpc.health.v1.
+// Health is tracked with Health.Watch. If the backend does not implement Watch, or in generic mode,
+// the monitor calls Health.Check once per second. A backend that implements neither method is
+// considered healthy as long as it responds.
 //
 // The monitor reconnects if it receives no view (in generic mode, no health check response) within
 // the idle timeout. It cannot use keepalive pings, because by default gRPC servers treat more than
 // one ping every five minutes as abuse.
 //
 // Thread safety: Tick() and the destructor must be called from the same thread, which must not hold
-// any lock that the Observe callback acquires.
+// any lock that the UpdateCallback acquires.
 #ifndef SYNOD_BALANCER_CONTROL_BACKEND_MONITOR_H_
 #define SYNOD_BALANCER_CONTROL_BACKEND_MONITOR_H_
 
@@ -32,13 +32,13 @@ struct BackendMonitorOptions {
   // See ProxyOptions::backend_dns_name. The string must outlive the monitor.
   absl::string_view dns_name = {};
   absl::Duration view_interval = absl::Milliseconds(200);   // Requested from the node.
-  absl::Duration retry_interval = absl::Milliseconds(200);  // For reopening a stream.
-  absl::Duration check_interval = absl::Seconds(1);
-  absl::Duration check_timeout = absl::Seconds(1);
-  // Must exceed both check_timeout and five view intervals.
+  absl::Duration retry_interval = absl::Milliseconds(200);  // Delay before reopening a stream.
+  absl::Duration health_check_interval = absl::Seconds(1);
+  absl::Duration health_check_timeout = absl::Seconds(1);
+  // Must exceed both health_check_timeout and five times view_interval.
   absl::Duration idle_timeout = absl::Seconds(2);
-  // If `user` is not empty, the monitor authenticates whenever the node sends a restricted view.
-  // Both strings must outlive the monitor.
+  // If `user` is not empty, the monitor authenticates whenever the node sends a restricted view
+  // (one without the member list). Both strings must outlive the monitor.
   absl::string_view user = {};
   absl::string_view password = {};
   absl::Duration login_interval = absl::Seconds(5);
@@ -47,13 +47,14 @@ struct BackendMonitorOptions {
 class BackendMonitor {
  public:
   // Applies `change` to the observed state of the backend. May be called on any thread.
-  using Observe = std::function<void(const std::function<void(ObservedBackend&)>& change)>;
+  using UpdateCallback = std::function<void(const std::function<void(ObservedBackend&)>& change)>;
 
-  // Starts monitoring `address`. `clock` and the objects referenced by `observe` must outlive the
+  // Starts monitoring `address`. `clock` and the objects referenced by `on_update` must outlive the
   // monitor. TLS is disabled if `credentials` is null.
   static std::unique_ptr<BackendMonitor> Start(
       const std::string& address, const BackendMonitorOptions& options,
-      std::shared_ptr<grpc::ChannelCredentials> credentials, Observe observe, const Clock* clock);
+      std::shared_ptr<grpc::ChannelCredentials> credentials, UpdateCallback on_update,
+      const Clock* clock);
 
   // Cancels outstanding calls and waits for them to finish.
   virtual ~BackendMonitor() = default;

@@ -7,7 +7,8 @@
 namespace synod::balancer {
 namespace {
 
-const ObservedBackend* Find(const ObservedBackends& observed, const std::string& address) {
+const ObservedBackend* FindObservedBackend(const ObservedBackends& observed,
+                                           const std::string& address) {
   const auto found = observed.find(address);
   return found == observed.end() ? nullptr : &found->second;
 }
@@ -20,8 +21,8 @@ bool HasVoter(const std::vector<Member>& members) {
   return std::any_of(members.begin(), members.end(), [](const Member& m) { return !m.non_voting; });
 }
 
-// Records that the sender of a restricted view is a member. It replaces any other member that was
-// known at `address`, and all placeholders.
+// Adds or updates the sender of a restricted view in `members`. Removes all placeholders and any
+// other member that was known at `address`.
 void UpsertMember(const NodeView& view, const std::string& address, std::vector<Member>& members) {
   std::erase_if(members, [&](const Member& member) {
     return member.id == 0 || (member.id != view.member_id &&
@@ -40,7 +41,7 @@ void UpsertMember(const NodeView& view, const std::string& address, std::vector<
 void ClusterMap::Update(const ObservedBackends& observed, const std::vector<std::string>& seeds) {
   if (selection_ != Selection::kPinned) {
     SelectFromSeeds(observed, seeds);
-  } else if (const ClusterUuid successor = FindSuccessor(observed)) {
+  } else if (const ClusterUuid successor = FindSuccessorCluster(observed)) {
     Adopt(successor);
   }
   for (const auto& [address, backend] : observed) {
@@ -63,34 +64,34 @@ void ClusterMap::Adopt(ClusterUuid uuid) {
 
 void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
                                  const std::vector<std::string>& seeds) {
-  std::map<ClusterUuid, size_t> votes;
-  if (uuid_) votes[uuid_] = 0;  // Count the served UUID even if no seed reports it anymore.
+  std::map<ClusterUuid, size_t> seed_counts;
+  if (uuid_) seed_counts[uuid_] = 0;  // Count the served UUID even if no seed reports it anymore.
   bool seed_pending = false;
   for (const std::string& seed : seeds) {
-    const ObservedBackend* backend = Find(observed, seed);
+    const ObservedBackend* backend = FindObservedBackend(observed, seed);
     if (backend == nullptr ||
         (!backend->view && backend->error.empty() && backend->has_cluster_service)) {
       seed_pending = true;
     } else if (backend->view && backend->view->cluster_uuid) {
-      ++votes[backend->view->cluster_uuid];
+      ++seed_counts[backend->view->cluster_uuid];
     }
   }
-  for (const auto& [uuid, count] : votes) {
+  for (const auto& [uuid, count] : seed_counts) {
     if (count > seeds.size() / 2) return Adopt(uuid);
   }
-  if (votes.size() > 1) {
+  if (seed_counts.size() > 1) {
     *this = ClusterMap();
     selection_ = Selection::kSeedsDisagree;
-  } else if (votes.size() == 1 && !seed_pending && !seeds_disagree()) {
-    uuid_ = votes.begin()->first;
+  } else if (seed_counts.size() == 1 && !seed_pending && !seeds_disagree()) {
+    uuid_ = seed_counts.begin()->first;
   }
 }
 
-ClusterUuid ClusterMap::FindSuccessor(const ObservedBackends& observed) const {
+ClusterUuid ClusterMap::FindSuccessorCluster(const ObservedBackends& observed) const {
   // Count addresses, because several members may advertise the same address.
   std::map<ClusterUuid, std::set<std::string>> addresses;
   for (const Member& member : members_) {
-    const auto* replacement = FindReplacement(member, observed);
+    const auto* replacement = FindReplacementBackend(member, observed);
     if (replacement == nullptr) continue;
     const ClusterUuid uuid = replacement->second.view->cluster_uuid;
     addresses[uuid].insert(replacement->first);
@@ -99,17 +100,18 @@ ClusterUuid ClusterMap::FindSuccessor(const ObservedBackends& observed) const {
   return {};
 }
 
-const ObservedBackends::value_type* ClusterMap::FindReplacement(
+const ObservedBackends::value_type* ClusterMap::FindReplacementBackend(
     const Member& member, const ObservedBackends& observed) const {
-  const auto last = last_addresses_.find(member.id);
+  const auto last_address = last_addresses_.find(member.id);
   const ObservedBackends::value_type* replacement = nullptr;
   for (const auto& entry : observed) {
     const auto& [address, backend] = entry;
     if (!backend.connected || !backend.view) continue;
     if (IsFromMember(*backend.view, member.id)) return nullptr;
-    const bool at_member = (last != last_addresses_.end() && last->second == address) ||
-                           absl::c_linear_search(member.client_addresses, address);
-    if (at_member && backend.view->cluster_uuid && !IsFromCluster(*backend.view))
+    const bool is_member_address =
+        (last_address != last_addresses_.end() && last_address->second == address) ||
+        absl::c_linear_search(member.client_addresses, address);
+    if (is_member_address && backend.view->cluster_uuid && !IsFromCluster(*backend.view))
       replacement = &entry;
   }
   return replacement;
@@ -122,11 +124,12 @@ void ClusterMap::MergeView(const NodeView& view) {
     if (view.configuration_version == configuration_version_) {
       // A lagging node may not know the other members' addresses yet.
       for (Member& member : members) {
-        const auto known = std::find_if(members_.begin(), members_.end(),
-                                        [&](const Member& m) { return m.id == member.id; });
-        if (known == members_.end()) continue;
-        if (member.client_addresses.empty()) member.client_addresses = known->client_addresses;
-        if (member.name.empty()) member.name = known->name;
+        const auto known_member = std::find_if(members_.begin(), members_.end(),
+                                               [&](const Member& m) { return m.id == member.id; });
+        if (known_member == members_.end()) continue;
+        if (member.client_addresses.empty())
+          member.client_addresses = known_member->client_addresses;
+        if (member.name.empty()) member.name = known_member->name;
       }
     }
     configuration_version_ = view.configuration_version;
@@ -139,44 +142,47 @@ void ClusterMap::MergeView(const NodeView& view) {
 }
 
 void ClusterMap::InferMembers(const ObservedBackends& observed) {
-  const NodeView* newest = nullptr;
+  const NodeView* newest_view = nullptr;
   const size_t known_count = members_.size();  // Includes placeholders.
-  std::set<uint64_t> responding;
+  std::set<uint64_t> responding_ids;
   for (const auto& [address, backend] : observed) {
     if (!backend.connected || !backend.view || !IsFromCluster(*backend.view)) continue;
     const NodeView& view = *backend.view;
-    responding.insert(view.member_id);
+    responding_ids.insert(view.member_id);
     if (!view.restriction || view.configuration_version <= configuration_version_) continue;
     UpsertMember(view, address, members_);
-    if (newest == nullptr || view.configuration_version > newest->configuration_version) {
-      newest = &view;
+    if (newest_view == nullptr || view.configuration_version > newest_view->configuration_version) {
+      newest_view = &view;
     }
   }
-  if (newest == nullptr) return;
+  if (newest_view == nullptr) return;
   // A member that replays its log reports old configurations, which must not shrink the list.
-  if (newest->configuration_version < inferred_version_) {
+  if (newest_view->configuration_version < inferred_version_) {
     return members_.resize(std::max(members_.size(), known_count));
   }
-  inferred_version_ = newest->configuration_version;
-  // A removed member shuts down, so it can be identified only when all remaining members respond.
-  const size_t count = newest->restriction->member_count;
-  if (responding.size() >= count) {
-    std::erase_if(members_, [&](const Member& member) { return !responding.contains(member.id); });
+  inferred_version_ = newest_view->configuration_version;
+  // A removed member shuts down and cannot report its removal. It can be identified only by
+  // elimination, once all remaining members have responded.
+  const size_t member_count = newest_view->restriction->member_count;
+  if (responding_ids.size() >= member_count) {
+    std::erase_if(members_,
+                  [&](const Member& member) { return !responding_ids.contains(member.id); });
   }
-  if (members_.size() < count) members_.resize(count);
+  if (members_.size() < member_count) members_.resize(member_count);
 }
 
-std::optional<std::string> AddressOf(const ClusterMap& cluster, const Member& member,
-                                     const ObservedBackends& observed,
-                                     const std::vector<std::string>& seeds) {
+std::optional<std::string> SelectMemberAddress(const ClusterMap& cluster, const Member& member,
+                                               const ObservedBackends& observed,
+                                               const std::vector<std::string>& seeds) {
   std::vector<std::string> candidates;
   for (const std::string& seed : seeds) {
-    if (IsFromMember(cluster, Find(observed, seed), member.id)) candidates.push_back(seed);
+    if (IsFromMember(cluster, FindObservedBackend(observed, seed), member.id))
+      candidates.push_back(seed);
   }
   candidates.insert(candidates.end(), member.client_addresses.begin(),
                     member.client_addresses.end());
   for (const std::string& address : candidates) {
-    const ObservedBackend* backend = Find(observed, address);
+    const ObservedBackend* backend = FindObservedBackend(observed, address);
     if (backend != nullptr && backend->connected && IsFromMember(cluster, backend, member.id))
       return address;
   }
@@ -189,11 +195,12 @@ std::set<std::string> AddressesToMonitor(const ClusterMap& cluster,
                                          const std::vector<std::string>& seeds) {
   std::set<std::string> addresses(seeds.begin(), seeds.end());
   for (const Member& member : cluster.members()) {
-    const bool covered = std::any_of(seeds.begin(), seeds.end(), [&](const std::string& seed) {
-      const ObservedBackend* backend = Find(observed, seed);
-      return IsFromMember(cluster, backend, member.id) && backend->connected;
-    });
-    if (!covered && !member.client_addresses.empty()) {
+    const bool connected_via_seed =
+        std::any_of(seeds.begin(), seeds.end(), [&](const std::string& seed) {
+          const ObservedBackend* backend = FindObservedBackend(observed, seed);
+          return IsFromMember(cluster, backend, member.id) && backend->connected;
+        });
+    if (!connected_via_seed && !member.client_addresses.empty()) {
       addresses.insert(member.client_addresses.front());
     }
   }

@@ -65,11 +65,11 @@ class ClusterMap {
   enum class Selection { kUnpinned, kSeedsDisagree, kPinned };
 
   void SelectFromSeeds(const ObservedBackends& observed, const std::vector<std::string>& seeds);
-  // Returns the UUID that has replaced the pinned one at a majority of its members, or nil.
-  ClusterUuid FindSuccessor(const ObservedBackends& observed) const;
-  // Returns the address at which another cluster has replaced `member`, or null.
-  const ObservedBackends::value_type* FindReplacement(const Member& member,
-                                                      const ObservedBackends& observed) const;
+  // Returns the new cluster UUID that a majority of the members' addresses now report, or nil.
+  ClusterUuid FindSuccessorCluster(const ObservedBackends& observed) const;
+  // Returns the backend that reports a different cluster at `member`'s address, or null.
+  const ObservedBackends::value_type* FindReplacementBackend(
+      const Member& member, const ObservedBackends& observed) const;
   void MergeView(const NodeView& view);
   // Updates the members from the restricted views that are newer than the last full list.
   void InferMembers(const ObservedBackends& observed);
@@ -89,9 +89,9 @@ class ClusterMap {
 
 // Returns the address to use for `member`, or nullopt if none is known. Connected addresses take
 // precedence. Seeds are preferred to advertised addresses because the operator configured them.
-std::optional<std::string> AddressOf(const ClusterMap& cluster, const Member& member,
-                                     const ObservedBackends& observed,
-                                     const std::vector<std::string>& seeds);
+std::optional<std::string> SelectMemberAddress(const ClusterMap& cluster, const Member& member,
+                                               const ObservedBackends& observed,
+                                               const std::vector<std::string>& seeds);
 
 // Returns all seeds, plus the address of every member that is not connected through a seed. Seeds
 // are always monitored so that a stale map can be rebuilt.

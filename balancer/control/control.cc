@@ -31,18 +31,19 @@ class LoopControl final : public Control {
   }
 
   ~LoopControl() override {
-    Change([this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { stopping_ = true; });
+    ApplyAndWakeLoop([this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { stopping_ = true; });
     thread_.join();
     monitors_.clear();
   }
 
-  void PublishTo(Publish publish) override {
-    Await(Change([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { publish_ = std::move(publish); }));
+  void SetPublishCallback(PublishCallback publish) override {
+    AwaitGeneration(ApplyAndWakeLoop(
+        [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { publish_ = std::move(publish); }));
   }
 
   std::shared_ptr<const View> view() const override {
     const absl::MutexLock lock(&mutex_);
-    return latest_;
+    return latest_view_;
   }
 
   Settings settings() const override {
@@ -50,138 +51,139 @@ class LoopControl final : public Control {
     return desired_.settings;
   }
 
-  absl::Status Apply(const Settings& settings) override {
-    return Modify([&settings](Settings& current) { current = settings; });
+  absl::Status ApplySettings(const Settings& settings) override {
+    return ModifySettings([&settings](Settings& current) { current = settings; });
   }
   absl::Status SetPolicy(absl::string_view name) override {
-    return Modify([name](Settings& current) { current.policy = std::string(name); });
+    return ModifySettings([name](Settings& current) { current.policy = std::string(name); });
   }
   absl::Status SetWeights(const WeightMap& weights) override {
-    return Modify([&weights](Settings& current) { current.weights = weights; });
+    return ModifySettings([&weights](Settings& current) { current.weights = weights; });
   }
 
   absl::Status SetDrained(absl::string_view backend, bool drained) override {
-    const auto found = Find(backend);
-    if (!found.ok()) return found.status();
-    Await(Change([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      desired_.drained.erase(found->name);
-      desired_.drained.erase(found->address);
-      if (drained) desired_.drained.insert(found->name);
+    const auto target = FindBackend(backend);
+    if (!target.ok()) return target.status();
+    AwaitGeneration(ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      desired_.drained.erase(target->name);
+      desired_.drained.erase(target->address);
+      if (drained) desired_.drained.insert(target->name);
     }));
     return absl::OkStatus();
   }
 
-  absl::Status AdoptCluster(absl::string_view text) override {
-    const ClusterUuid uuid = ClusterUuid::Parse(text).value_or(ClusterUuid());
-    std::set<std::string> reported;
-    const uint64_t generation = Change([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+  absl::Status AdoptCluster(absl::string_view uuid_text) override {
+    const ClusterUuid uuid = ClusterUuid::Parse(uuid_text).value_or(ClusterUuid());
+    std::set<std::string> reported_uuids;
+    const uint64_t generation = ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       for (const auto& [address, backend] : observed_) {
         if (!backend.connected || !backend.view || !backend.view->cluster_uuid) continue;
-        reported.insert(backend.view->cluster_uuid.ToString());
-        if (backend.view->cluster_uuid == uuid) adopt_ = uuid;
+        reported_uuids.insert(backend.view->cluster_uuid.ToString());
+        if (backend.view->cluster_uuid == uuid) uuid_to_adopt_ = uuid;
       }
     });
-    if (!reported.contains(uuid.ToString())) {
+    if (!reported_uuids.contains(uuid.ToString())) {
       return absl::NotFoundError(absl::StrCat(
-          "no backend reports cluster \"", text,
-          "\"; reported: ", reported.empty() ? "none" : absl::StrJoin(reported, ", ")));
+          "no backend reports cluster \"", uuid_text,
+          "\"; reported: ", reported_uuids.empty() ? "none" : absl::StrJoin(reported_uuids, ", ")));
     }
-    Await(generation);
+    AwaitGeneration(generation);
     return absl::OkStatus();
   }
 
   bool AwaitReady(absl::Duration timeout) const override {
-    const auto ready = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      return latest_->ReadyVoters() > 0;
+    const auto has_ready_voter = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      return latest_view_->ReadyVoterCount() > 0;
     };
     const absl::MutexLock lock(&mutex_);
-    return step_done_.Await(&mutex_, timeout, ready);
+    return step_done_.Await(&mutex_, timeout, has_ready_voter);
   }
 
-  absl::Status AwaitWeightNames(absl::Duration timeout) const override {
-    const auto known = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      return CheckWeightNames(desired_.settings.weights, WeightNames(*latest_)).ok();
+  absl::Status AwaitValidWeightNames(absl::Duration timeout) const override {
+    const auto all_names_valid = [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      return CheckWeightNames(desired_.settings.weights, ValidWeightNames(*latest_view_)).ok();
     };
     const absl::MutexLock lock(&mutex_);
-    if (step_done_.Await(&mutex_, timeout, known)) return absl::OkStatus();
+    if (step_done_.Await(&mutex_, timeout, all_names_valid)) return absl::OkStatus();
     const bool names_known =
-        options_.generic ? !latest_->backends.empty() : latest_->cluster_id != 0;
+        options_.generic ? !latest_view_->backends.empty() : latest_view_->cluster_id != 0;
     if (!names_known) return absl::OkStatus();
-    return CheckWeightNames(desired_.settings.weights, WeightNames(*latest_));
+    return CheckWeightNames(desired_.settings.weights, ValidWeightNames(*latest_view_));
   }
 
  private:
   // Runs `change` under the lock, wakes the loop and returns the generation that will include the
   // change.
   template <class F>
-  uint64_t Change(F change) {
+  uint64_t ApplyAndWakeLoop(F change) {
     const absl::MutexLock lock(&mutex_);
     change();
-    changed_.Signal();
+    inputs_changed_.Signal();
     return ++desired_generation_;
   }
 
   // Blocks until the loop has built and published `generation`.
-  void Await(uint64_t generation) const {
-    const auto built = [this, generation]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+  void AwaitGeneration(uint64_t generation) const {
+    const auto is_built = [this, generation]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       return built_generation_ >= generation || stopping_;
     };
     const absl::MutexLock lock(&mutex_);
-    mutex_.Await(absl::Condition(&built));
+    mutex_.Await(absl::Condition(&is_built));
   }
 
   template <class F>
-  absl::Status Modify(F change) {
+  absl::Status ModifySettings(F change) {
     absl::Status status;
-    const uint64_t generation = Change([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      Settings changed = desired_.settings;
-      change(changed);
-      status = CheckSettings(changed);
+    const uint64_t generation = ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      Settings new_settings = desired_.settings;
+      change(new_settings);
+      status = CheckSettings(new_settings);
       // Validate only new names. A leftover weight for a removed member must not block other
       // changes.
-      WeightMap added = changed.weights;
-      for (const auto& [name, weight] : desired_.settings.weights) added.erase(name);
-      if (status.ok()) status = CheckWeightNames(added, WeightNames(*latest_));
-      if (status.ok()) desired_.settings = std::move(changed);
+      WeightMap added_weights = new_settings.weights;
+      for (const auto& [name, weight] : desired_.settings.weights) added_weights.erase(name);
+      if (status.ok()) status = CheckWeightNames(added_weights, ValidWeightNames(*latest_view_));
+      if (status.ok()) desired_.settings = std::move(new_settings);
     });
-    if (status.ok()) Await(generation);
+    if (status.ok()) AwaitGeneration(generation);
     return status;
   }
 
-  absl::StatusOr<Backend> Find(absl::string_view name) const {
-    const auto current = view();
-    for (const Backend& backend : current->backends) {
+  absl::StatusOr<Backend> FindBackend(absl::string_view name) const {
+    const auto current_view = view();
+    for (const Backend& backend : current_view->backends) {
       if (backend.name == name || backend.address == name) return backend;
     }
     return absl::NotFoundError(absl::StrCat("unknown backend \"", name, "\"; valid backends: ",
-                                            absl::StrJoin(BackendNames(*current), ", ")));
+                                            absl::StrJoin(BackendNames(*current_view), ", ")));
   }
 
   // Periodically resolves the seed name. Resolution blocks, so it runs on a separate thread.
   void ResolveSeeds(absl::Duration now) {
     const absl::MutexLock lock(&mutex_);
-    if (!options_.seeds.dns || now < resolve_at_) return;
+    if (!options_.seeds.dns_target || now < next_resolve_time_) return;
     // Post() fails while the previous lookup is still pending.
-    resolver_.Post([this] { OnResolved(options_.resolve(*options_.seeds.dns)); });
+    resolver_.Post([this] { OnResolved(options_.resolve(*options_.seeds.dns_target)); });
   }
 
   // Keeps the previous seeds if the lookup failed or returned no addresses, so that a DNS outage
   // does not remove the backends.
-  void OnResolved(absl::StatusOr<std::vector<std::string>> found) {
+  void OnResolved(absl::StatusOr<std::vector<std::string>> addresses) {
     {
       // Measure the interval from the end of the lookup, because a DNS timeout can exceed it.
       const absl::MutexLock lock(&mutex_);
-      resolve_at_ = clock_->Monotonic() + options_.resolve_interval;
+      next_resolve_time_ = clock_->Monotonic() + options_.resolve_interval;
     }
-    if (found.ok() && found->empty()) {
-      found = absl::UnavailableError(absl::StrCat(options_.seeds.dns->host, " has no addresses"));
+    if (addresses.ok() && addresses->empty()) {
+      addresses = absl::UnavailableError(
+          absl::StrCat(options_.seeds.dns_target->host, " has no addresses"));
     }
-    if (!found.ok()) {
-      log_->Warn("failed to resolve backends").With("error", found.status().message());
+    if (!addresses.ok()) {
+      log_->Warn("failed to resolve backends").With("error", addresses.status().message());
       return;
     }
-    const std::set<std::string> sorted(found->begin(), found->end());
-    Change([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    const std::set<std::string> sorted(addresses->begin(), addresses->end());
+    ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       desired_.seeds.assign(sorted.begin(), sorted.end());
     });
   }
@@ -191,7 +193,7 @@ class LoopControl final : public Control {
       {
         const absl::MutexLock lock(&mutex_);
         if (built_generation_ == desired_generation_)
-          changed_.WaitWithTimeout(&mutex_, options_.tick);
+          inputs_changed_.WaitWithTimeout(&mutex_, options_.tick_interval);
         if (stopping_) return;
       }
       Step();
@@ -202,7 +204,7 @@ class LoopControl final : public Control {
   void Step() {
     DesiredState desired;
     ObservedBackends observed;
-    Publish publish;
+    PublishCallback publish;
     uint64_t generation = 0;
     {
       const absl::MutexLock lock(&mutex_);
@@ -210,34 +212,36 @@ class LoopControl final : public Control {
       observed = observed_;
       publish = publish_;
       generation = desired_generation_;
-      if (adopt_) updater_.Adopt(std::exchange(adopt_, {}));
+      if (uuid_to_adopt_) updater_.Adopt(std::exchange(uuid_to_adopt_, {}));
     }
     const absl::Duration now = clock_->Monotonic();
     ResolveSeeds(now);
-    error_log_.LogNew(observed, *log_);
+    error_log_.LogNewErrors(observed, *log_);
     std::shared_ptr<const View> view = updater_.Update(desired, observed, now);
     SyncMonitors(AddressesToMonitor(updater_.cluster(), observed, desired.seeds));
 
-    const bool routing_changed = published_ == nullptr || published_->version != view->version;
-    if (routing_changed) LogTransitions(published_.get(), *view, *log_);
+    const bool routing_changed =
+        published_view_ == nullptr || published_view_->version != view->version;
+    if (routing_changed) LogTransitions(published_view_.get(), *view, *log_);
     if (publish != nullptr && (routing_changed || !initial_view_published_)) {
       publish(view);
       initial_view_published_ = true;
     }
-    if (routing_changed) published_ = view;
+    if (routing_changed) published_view_ = view;
     const absl::MutexLock lock(&mutex_);
-    latest_ = std::move(view);
+    latest_view_ = std::move(view);
     built_generation_ = generation;
     step_done_.SignalAll();
   }
 
   void SyncMonitors(const std::set<std::string>& addresses) {
-    const auto unwanted = [&](const auto& entry) { return !addresses.contains(entry.first); };
-    // Must not hold the lock, because a monitor's destructor waits for its last Observe() call.
-    std::erase_if(monitors_, unwanted);
+    const auto is_unmonitored = [&](const auto& entry) { return !addresses.contains(entry.first); };
+    // Must not hold the lock, because a monitor's destructor waits for its last
+    // UpdateObservedBackend() call.
+    std::erase_if(monitors_, is_unmonitored);
     {
       const absl::MutexLock lock(&mutex_);
-      std::erase_if(observed_, unwanted);
+      std::erase_if(observed_, is_unmonitored);
       for (const std::string& address : addresses) observed_.try_emplace(address);
     }
     for (const std::string& address : addresses) {
@@ -247,10 +251,11 @@ class LoopControl final : public Control {
         options.generic = options_.generic;
         options.user = options_.backend_user;
         options.password = options_.backend_password;
-        if (options_.seeds.dns) options.dns_name = options_.seeds.dns->host;
+        if (options_.seeds.dns_target) options.dns_name = options_.seeds.dns_target->host;
         monitor = BackendMonitor::Start(
             address, options, options_.backend_credentials,
-            [this, address](const auto& change) { Observe(address, change); }, clock_);
+            [this, address](const auto& change) { UpdateObservedBackend(address, change); },
+            clock_);
       } else {
         monitor->Tick();
       }
@@ -258,8 +263,10 @@ class LoopControl final : public Control {
   }
 
   // Stores only the latest state of each address, so updates cannot queue up behind a slow loop.
-  void Observe(const std::string& address, const std::function<void(ObservedBackend&)>& change) {
-    Change([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { change(observed_.at(address)); });
+  void UpdateObservedBackend(const std::string& address,
+                             const std::function<void(ObservedBackend&)>& change) {
+    ApplyAndWakeLoop([&]()
+                         ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { change(observed_.at(address)); });
   }
 
   const ControlOptions options_;
@@ -270,25 +277,25 @@ class LoopControl final : public Control {
   ViewUpdater updater_;
   BackendErrorLog error_log_;
   std::map<std::string, std::unique_ptr<BackendMonitor>> monitors_;
-  std::shared_ptr<const View> published_;
+  std::shared_ptr<const View> published_view_;
   bool initial_view_published_ = false;
 
   mutable absl::Mutex mutex_;
-  SteadyCondVar changed_;            // Signaled when observed_ or desired_ changes.
+  SteadyCondVar inputs_changed_;     // Signaled when observed_ or desired_ changes.
   mutable SteadyCondVar step_done_;  // Signaled after each iteration.
   ObservedBackends observed_ ABSL_GUARDED_BY(mutex_);  // One entry per monitored address.
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
-  ClusterUuid adopt_ ABSL_GUARDED_BY(mutex_);  // Cluster to adopt in the next iteration.
-  absl::Duration resolve_at_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
-  Publish publish_ ABSL_GUARDED_BY(mutex_);
+  ClusterUuid uuid_to_adopt_ ABSL_GUARDED_BY(mutex_);  // Cluster to adopt in the next iteration.
+  absl::Duration next_resolve_time_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
+  PublishCallback publish_ ABSL_GUARDED_BY(mutex_);
   uint64_t desired_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t built_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
-  std::shared_ptr<const View> latest_ ABSL_GUARDED_BY(mutex_);
+  std::shared_ptr<const View> latest_view_ ABSL_GUARDED_BY(mutex_);
 
   std::thread thread_;
   // Resolves the seed name. Declared last so that it is destroyed first.
-  WorkPool resolver_{/*threads=*/1, /*max_work=*/1};
+  WorkPool resolver_{/*threads=*/1, /*max_tasks=*/1};
 };
 
 }  // namespace

@@ -41,14 +41,14 @@ struct ControlOptions {
   std::string backend_password = {};
   BackendMonitorOptions monitor;
   std::shared_ptr<grpc::ChannelCredentials> backend_credentials = {};  // Null disables TLS.
-  absl::Duration tick = absl::Milliseconds(50);
+  absl::Duration tick_interval = absl::Milliseconds(50);
   absl::Duration resolve_interval = absl::Seconds(5);
   ResolveFunction resolve = SystemResolve;
 };
 
 class Control {
  public:
-  using Publish = std::function<void(std::shared_ptr<const View>)>;
+  using PublishCallback = std::function<void(std::shared_ptr<const View>)>;
 
   // Starts the loop and returns after the first View is built. `log` and `clock` must outlive the
   // returned object.
@@ -59,17 +59,17 @@ class Control {
 
   // Passes the current View to `publish`, followed by every later View that changes routing. The
   // callback runs on the loop thread. Must be called at most once.
-  virtual void PublishTo(Publish publish) = 0;
+  virtual void SetPublishCallback(PublishCallback publish) = 0;
 
-  // Returns the latest View, including current slots and contact ages. Its version changes only
-  // when routing changes.
+  // Returns the latest View, including current applied slots and quorum contact ages. Its version
+  // changes only when routing changes.
   virtual std::shared_ptr<const View> view() const = 0;
   virtual Settings settings() const = 0;
 
   // These methods return after the change has been published. They return InvalidArgument and
   // change nothing if the policy is unknown or a new weight does not match a member. The error
   // lists the valid values.
-  virtual absl::Status Apply(const Settings& settings) = 0;
+  virtual absl::Status ApplySettings(const Settings& settings) = 0;
   virtual absl::Status SetPolicy(absl::string_view name) = 0;
   virtual absl::Status SetWeights(const WeightMap& weights) = 0;
 
@@ -84,9 +84,9 @@ class Control {
   // Waits until a backend is ready. Returns false on timeout.
   virtual bool AwaitReady(absl::Duration timeout) const = 0;
 
-  // Waits until every weight matches a member. On timeout, returns the error from
-  // CheckWeightNames(), or OK if no node could be reached.
-  virtual absl::Status AwaitWeightNames(absl::Duration timeout) const = 0;
+  // Waits until every name in the configured weights matches a member. On timeout, returns the
+  // error from CheckWeightNames(), or OK if no node could be reached.
+  virtual absl::Status AwaitValidWeightNames(absl::Duration timeout) const = 0;
 };
 
 }  // namespace synod::balancer

@@ -4,49 +4,50 @@
 
 namespace synod::balancer {
 
-void Ejection::Sweep(const std::vector<Candidate>& candidates, size_t minimum_in_use,
-                     absl::Duration now) {
+void OutlierDetector::Sweep(const std::vector<Candidate>& candidates, size_t min_active_backends,
+                            absl::Duration now) {
   std::erase_if(records_, [&](const auto& record) {
     return std::none_of(candidates.begin(), candidates.end(),
                         [&](const Candidate& c) { return c.address == record.first; });
   });
-  size_t in_use = 0;
+  size_t active_count = 0;
   std::vector<std::pair<uint32_t, const Candidate*>> failing;
   for (const Candidate& candidate : candidates) {
     Record& record = records_[candidate.address];
     MaybeUneject(record, *candidate.stats, now);
     if (record.ejected) continue;
-    ++in_use;
+    ++active_count;
     const uint32_t failures = candidate.stats->consecutive_failures.load(std::memory_order_relaxed);
-    if (failures >= kConsecutiveFailures) failing.emplace_back(failures, &candidate);
+    if (failures >= kConsecutiveFailureThreshold) failing.emplace_back(failures, &candidate);
   }
   std::stable_sort(failing.begin(), failing.end(),
                    [](const auto& a, const auto& b) { return a.first > b.first; });
   for (const auto& [failures, candidate] : failing) {
-    if (in_use <= minimum_in_use) return;
-    --in_use;
+    if (active_count <= min_active_backends) return;
+    --active_count;
     Record& record = records_[candidate->address];
     ++record.multiplier;
     record.ejected = true;
-    record.until = now + std::min(record.multiplier * kBaseTime, kMaxTime);
+    record.ejection_end_time =
+        now + std::min(record.multiplier * kBaseEjectionTime, kMaxEjectionTime);
   }
 }
 
-bool Ejection::IsEjected(const std::string& address) const {
+bool OutlierDetector::IsEjected(const std::string& address) const {
   const auto found = records_.find(address);
   return found != records_.end() && found->second.ejected;
 }
 
-void Ejection::MaybeUneject(Record& record, BackendStats& stats, absl::Duration now) {
+void OutlierDetector::MaybeUneject(Record& record, BackendStats& stats, absl::Duration now) {
   if (record.ejected) {
-    if (now < record.until) return;
+    if (now < record.ejection_end_time) return;
     record.ejected = false;
-    record.decay_at = now + kDecayInterval;
+    record.next_decay_time = now + kDecayInterval;
     // Reset the count so that old failures do not immediately eject the backend again.
     stats.consecutive_failures.store(0, std::memory_order_relaxed);
-  } else if (record.multiplier > 0 && now >= record.decay_at) {
+  } else if (record.multiplier > 0 && now >= record.next_decay_time) {
     --record.multiplier;
-    record.decay_at = now + kDecayInterval;
+    record.next_decay_time = now + kDecayInterval;
   }
 }
 

@@ -6,7 +6,7 @@
 //
 // The success rate algorithm is omitted. A single outlier among n backends is always sqrt(n-1)
 // standard deviations from the mean, so the algorithm would never eject with three or four backends
-// and always eject with five. The 10% ejection limit is replaced by MinimumInUse().
+// and always eject with five. The 10% ejection limit is replaced by MinActiveBackends().
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_EJECTION_H_
@@ -24,32 +24,34 @@
 
 namespace synod::balancer {
 
-class Ejection {
+class OutlierDetector {
  public:
-  static constexpr uint32_t kConsecutiveFailures = 5;
-  static constexpr absl::Duration kBaseTime = absl::Seconds(5);  // Scaled by the multiplier.
-  static constexpr absl::Duration kMaxTime = absl::Minutes(5);
-  // The multiplier decreases by one for each such interval without an ejection.
+  static constexpr uint32_t kConsecutiveFailureThreshold = 5;
+  // Scaled by Record::multiplier.
+  static constexpr absl::Duration kBaseEjectionTime = absl::Seconds(5);
+  static constexpr absl::Duration kMaxEjectionTime = absl::Minutes(5);
+  // Record::multiplier decreases by one after each kDecayInterval without an ejection.
   static constexpr absl::Duration kDecayInterval = absl::Seconds(10);
 
-  // A backend that is ready apart from a possible ejection.
+  // A backend that is either ready or currently ejected.
   struct Candidate {
     std::string address;
     std::shared_ptr<BackendStats> stats;
   };
 
   // Unejects backends whose ejection time has elapsed. Then ejects failing backends, worst first,
-  // as long as at least `minimum_in_use` remain. Drops the records of addresses not in
+  // as long as at least `min_active_backends` remain. Drops the records of addresses not in
   // `candidates`.
-  void Sweep(const std::vector<Candidate>& candidates, size_t minimum_in_use, absl::Duration now);
+  void Sweep(const std::vector<Candidate>& candidates, size_t min_active_backends,
+             absl::Duration now);
 
   bool IsEjected(const std::string& address) const;
 
  private:
   struct Record {
     bool ejected = false;
-    absl::Duration until;     // End of the ejection, if ejected.
-    absl::Duration decay_at;  // Time of the next multiplier decrement, if not ejected.
+    absl::Duration ejection_end_time;  // End of the ejection, if ejected.
+    absl::Duration next_decay_time;    // Time of the next multiplier decrement, if not ejected.
     int multiplier = 0;
   };
 

@@ -17,12 +17,12 @@ NodeView FromProto(const cluster::v1::View& message) {
   view.cluster_uuid = ClusterUuid::Parse(message.cluster_uuid()).value_or(ClusterUuid());
   view.member_id = message.member_id();
   view.name = message.name();
-  for (const cluster::v1::Member& from : message.members()) {
+  for (const cluster::v1::Member& member_proto : message.members()) {
     Member member;
-    member.id = from.id();
-    member.name = from.name();
-    member.non_voting = from.non_voting();
-    for (const std::string& text : from.client_urls()) {
+    member.id = member_proto.id();
+    member.name = member_proto.name();
+    member.non_voting = member_proto.non_voting();
+    for (const std::string& text : member_proto.client_urls()) {
       const auto url = ParseUrl(text);
       if (url.ok()) member.client_addresses.push_back(url->address.ToString());
     }
@@ -38,8 +38,8 @@ NodeView FromProto(const cluster::v1::View& message) {
     view.requests_per_second = message.load().requests_per_second();
     view.errors_per_second = message.load().errors_per_second();
   }
-  for (const char* known : {"NOSPACE", "CORRUPT"}) {
-    if (absl::c_linear_search(message.alarms(), known)) view.alarms.push_back(known);
+  for (const char* alarm : {"NOSPACE", "CORRUPT"}) {
+    if (absl::c_linear_search(message.alarms(), alarm)) view.alarms.push_back(alarm);
   }
   if (message.has_restriction()) {
     constexpr uint32_t kMaxMemberCount = 256;
@@ -56,8 +56,8 @@ std::string DescribeError(const grpc::Status& status) {
   const size_t colon = message.rfind(": ");
   const std::string cause = colon == std::string::npos ? message : message.substr(colon + 2);
   // A server that shuts down cancels its streams.
-  const bool ended = status.ok() || status.error_code() == grpc::StatusCode::CANCELLED;
-  if (ended || cause.empty()) return "the connection was closed";
+  const bool closed_normally = status.ok() || status.error_code() == grpc::StatusCode::CANCELLED;
+  if (closed_normally || cause.empty()) return "the connection was closed";
   return absl::StrCat("cannot be reached: ", IsUtf8(cause) ? cause : absl::CHexEscape(cause));
 }
 

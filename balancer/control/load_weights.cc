@@ -7,12 +7,12 @@
 namespace synod::balancer {
 namespace {
 
-constexpr double kMean = 1000;
-constexpr double kCap = 10 * kMean;
-constexpr double kFloor = kMean / 100;
+constexpr double kMeanScaledWeight = 1000;
+constexpr double kMaxScaledWeight = 10 * kMeanScaledWeight;
+constexpr double kMinScaledWeight = kMeanScaledWeight / 100;
 
 // Returns 0 if the view has no usable load report.
-double Weight(const NodeView& view) {
+double WeightFromLoad(const NodeView& view) {
   const double qps = view.requests_per_second;
   if (!(qps > 0) || !(view.cpu_utilization > 0)) return 0;
   const double weight =
@@ -23,49 +23,54 @@ double Weight(const NodeView& view) {
 }  // namespace
 
 void LoadWeights::Update(const ObservedBackends& observed, absl::Duration now) {
-  if (now - updated_ < kPeriod) return;
-  updated_ = now;
+  if (now - last_update_time_ < kUpdatePeriod) return;
+  last_update_time_ = now;
   std::erase_if(reports_, [&](const auto& report) { return observed.count(report.first) == 0; });
   for (const auto& [address, backend] : observed) {
     if (!backend.connected) reports_.erase(address);  // Restart the blackout period on reconnect.
-    if (!backend.connected || !backend.view || Weight(*backend.view) <= 0) continue;
-    Report& report = reports_.try_emplace(address, Report{backend.received_at, backend.received_at})
-                         .first->second;
-    if (backend.received_at - report.last > kExpiry) report.first = backend.received_at;
-    report.last = backend.received_at;
-    report.weight = Weight(*backend.view);
+    if (!backend.connected || !backend.view || WeightFromLoad(*backend.view) <= 0) continue;
+    Report& report =
+        reports_.try_emplace(address, Report{backend.view_receive_time, backend.view_receive_time})
+            .first->second;
+    if (backend.view_receive_time - report.last_report_time > kExpirationPeriod)
+      report.first_report_time = backend.view_receive_time;
+    report.last_report_time = backend.view_receive_time;
+    report.weight = WeightFromLoad(*backend.view);
   }
-  Publish(now);
+  MaybePublishWeights(now);
 }
 
-void LoadWeights::Publish(absl::Duration now) {
-  auto scaled = Scaled(now);
-  const bool same = std::equal(scaled.begin(), scaled.end(), weights_.begin(), weights_.end(),
-                               [](const auto& a, const auto& b) {
-                                 const double before = b.second;
-                                 return a.first == b.first &&
-                                        std::abs(a.second - before) <= kChangeThreshold * before;
-                               });
-  if (!same) weights_ = std::move(scaled);
+void LoadWeights::MaybePublishWeights(absl::Duration now) {
+  auto new_weights = ComputeScaledWeights(now);
+  const bool within_threshold =
+      std::equal(new_weights.begin(), new_weights.end(), weights_.begin(), weights_.end(),
+                 [](const auto& a, const auto& b) {
+                   const double old_weight = b.second;
+                   return a.first == b.first &&
+                          std::abs(a.second - old_weight) <= kChangeThreshold * old_weight;
+                 });
+  if (!within_threshold) weights_ = std::move(new_weights);
 }
 
-std::map<std::string, uint32_t> LoadWeights::Scaled(absl::Duration now) const {
-  const auto usable = [now](const Report& report) {
-    return now - report.first >= kBlackout && now - report.last <= kExpiry;
+std::map<std::string, uint32_t> LoadWeights::ComputeScaledWeights(absl::Duration now) const {
+  const auto is_usable = [now](const Report& report) {
+    return now - report.first_report_time >= kBlackoutPeriod &&
+           now - report.last_report_time <= kExpirationPeriod;
   };
   double sum = 0;
   double count = 0;
   for (const auto& [address, report] : reports_) {
-    if (!usable(report)) continue;
+    if (!is_usable(report)) continue;
     sum += report.weight;
     ++count;
   }
   std::map<std::string, uint32_t> weights;
   if (count < 2) return weights;
   for (const auto& [address, report] : reports_) {
-    if (!usable(report)) continue;
-    const double scaled = report.weight / (sum / count) * kMean;
-    weights[address] = static_cast<uint32_t>(std::lround(std::clamp(scaled, kFloor, kCap)));
+    if (!is_usable(report)) continue;
+    const double scaled_weight = report.weight / (sum / count) * kMeanScaledWeight;
+    weights[address] = static_cast<uint32_t>(
+        std::lround(std::clamp(scaled_weight, kMinScaledWeight, kMaxScaledWeight)));
   }
   return weights;
 }

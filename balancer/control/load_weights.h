@@ -25,13 +25,13 @@ namespace synod::balancer {
 
 class LoadWeights {
  public:
-  static constexpr absl::Duration kBlackout = absl::Seconds(10);
-  static constexpr absl::Duration kExpiry = absl::Seconds(180);
-  static constexpr absl::Duration kPeriod = absl::Seconds(1);
+  static constexpr absl::Duration kBlackoutPeriod = absl::Seconds(10);
+  static constexpr absl::Duration kExpirationPeriod = absl::Seconds(180);
+  static constexpr absl::Duration kUpdatePeriod = absl::Seconds(1);
   static constexpr double kErrorPenalty = 1;
   static constexpr double kChangeThreshold = 0.05;
 
-  // Recomputes the weights, at most once per kPeriod. Drops addresses that are no longer in
+  // Recomputes the weights, at most once per kUpdatePeriod. Drops addresses that are no longer in
   // `observed`.
   void Update(const ObservedBackends& observed, absl::Duration now);
 
@@ -40,17 +40,17 @@ class LoadWeights {
 
  private:
   struct Report {
-    absl::Duration first;  // Start of the current uninterrupted series of reports.
-    absl::Duration last;
+    absl::Duration first_report_time;  // Start of the current uninterrupted series of reports.
+    absl::Duration last_report_time;
     double weight = 0;
   };
 
-  void Publish(absl::Duration now);
-  std::map<std::string, uint32_t> Scaled(absl::Duration now) const;
+  void MaybePublishWeights(absl::Duration now);
+  std::map<std::string, uint32_t> ComputeScaledWeights(absl::Duration now) const;
 
   std::map<std::string, Report> reports_;
   std::map<std::string, uint32_t> weights_;
-  absl::Duration updated_ = -absl::InfiniteDuration();
+  absl::Duration last_update_time_ = -absl::InfiniteDuration();
 };
 
 }  // namespace synod::balancer

@@ -60,11 +60,11 @@ enum class Health : uint8_t { kUnknown, kServing, kNotServing };
 struct ObservedBackend {
   bool connected = false;
   std::string error;       // Reason why the backend is not connected.
-  bool timed_out = false;  // True if the error was a timeout and not a connection failure.
+  bool timed_out = false;  // True if the error was a timeout rather than a connection failure.
   Health health = Health::kUnknown;
-  bool has_cluster_service = true;  // False if WatchView returned UNIMPLEMENTED.
-  std::optional<NodeView> view;     // Latest view. Kept after the connection is lost.
-  absl::Duration received_at;       // Monotonic time at which `view` arrived.
+  bool has_cluster_service = true;   // False if WatchView returned UNIMPLEMENTED.
+  std::optional<NodeView> view;      // Latest view. Kept after the connection is lost.
+  absl::Duration view_receive_time;  // Monotonic time at which `view` arrived.
 };
 
 using ObservedBackends = std::map<std::string, ObservedBackend>;

@@ -22,7 +22,7 @@ constexpr absl::string_view kDnsScheme = "dns:///";
 absl::StatusOr<HostPort> ParseBackendAddress(absl::string_view text) {
   auto address = ParseHostPort(text);
   if (address.ok() && address->port == 0) {
-    return absl::InvalidArgumentError(absl::StrCat("\"", text, "\" needs a port above 0"));
+    return absl::InvalidArgumentError(absl::StrCat("\"", text, "\" must have a nonzero port"));
   }
   return address;
 }
@@ -34,7 +34,7 @@ absl::StatusOr<Seeds> ParseSeeds(absl::string_view text) {
   if (absl::StartsWith(text, kDnsScheme)) {
     auto name = ParseBackendAddress(absl::StripPrefix(text, kDnsScheme));
     if (!name.ok()) return name.status();
-    seeds.dns = *std::move(name);
+    seeds.dns_target = *std::move(name);
     return seeds;
   }
   for (const absl::string_view item : absl::StrSplit(text, ',')) {
@@ -58,13 +58,13 @@ absl::StatusOr<WeightMap> ParseWeights(absl::string_view text) {
   if (absl::StripAsciiWhitespace(text).empty()) return weights;
   for (const absl::string_view item : absl::StrSplit(text, ',')) {
     // The weight follows the last '='.
-    const size_t equals = item.rfind('=');
+    const size_t equals_pos = item.rfind('=');
     uint32_t weight = 0;
-    const absl::string_view name = absl::StripAsciiWhitespace(item.substr(0, equals));
-    if (equals == absl::string_view::npos || name.empty() ||
-        !absl::SimpleAtoi(item.substr(equals + 1), &weight) || weight > kMaxWeight) {
+    const absl::string_view name = absl::StripAsciiWhitespace(item.substr(0, equals_pos));
+    if (equals_pos == absl::string_view::npos || name.empty() ||
+        !absl::SimpleAtoi(item.substr(equals_pos + 1), &weight) || weight > kMaxWeight) {
       return absl::InvalidArgumentError(absl::StrCat(
-          "\"", item, "\" is not a valid weight; expected name=N,name=N with N from 0 to ",
+          "\"", item, "\" is not a valid weight; expected name=N,name=N with N between 0 and ",
           kMaxWeight));
     }
     if (!weights.emplace(std::string(name), weight).second) {
@@ -85,11 +85,13 @@ absl::string_view WriteRoutingName(WriteRouting routing) {
   return routing == WriteRouting::kLeader ? "leader" : "policy";
 }
 
-absl::Status CheckWeightNames(const WeightMap& weights, const std::vector<std::string>& known) {
+absl::Status CheckWeightNames(const WeightMap& weights,
+                              const std::vector<std::string>& valid_names) {
   for (const auto& [name, weight] : weights) {
-    if (std::find(known.begin(), known.end(), name) != known.end()) continue;
-    return absl::InvalidArgumentError(absl::StrCat(
-        "weight for unknown backend \"", name, "\"; valid backends: ", absl::StrJoin(known, ", ")));
+    if (std::find(valid_names.begin(), valid_names.end(), name) != valid_names.end()) continue;
+    return absl::InvalidArgumentError(
+        absl::StrCat("weight for unknown backend \"", name,
+                     "\"; valid backends: ", absl::StrJoin(valid_names, ", ")));
   }
   return absl::OkStatus();
 }
@@ -106,11 +108,11 @@ absl::Status CheckSettings(const Settings& settings) {
 
 std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::string>& before,
                                               const std::map<std::string, std::string>& after) {
-  std::map<std::string, std::string> changed;
+  std::map<std::string, std::string> changed_entries;
   std::set_symmetric_difference(before.begin(), before.end(), after.begin(), after.end(),
-                                std::inserter(changed, changed.end()));
+                                std::inserter(changed_entries, changed_entries.end()));
   std::vector<std::string> keys;
-  for (const auto& [key, value] : changed) {
+  for (const auto& [key, value] : changed_entries) {
     if (key != "policy" && key != "weights" && key != "write-routing") keys.push_back(key);
   }
   return keys;

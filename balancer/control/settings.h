@@ -32,7 +32,7 @@ struct Settings {
 // Starting points for discovery: either fixed addresses or a periodically resolved DNS name.
 struct Seeds {
   std::vector<std::string> addresses;  // Sorted host:port addresses.
-  std::optional<HostPort> dns;
+  std::optional<HostPort> dns_target;
 };
 
 // Parses "host:port,host:port" or "dns:///name:port".
@@ -46,9 +46,10 @@ absl::StatusOr<WeightMap> ParseWeights(absl::string_view text);
 absl::StatusOr<WriteRouting> ParseWriteRouting(absl::string_view text);
 absl::string_view WriteRoutingName(WriteRouting routing);
 
-// Returns InvalidArgument if a weight's name is not in `known`. The error contains the first
-// unknown name and the valid names.
-absl::Status CheckWeightNames(const WeightMap& weights, const std::vector<std::string>& known);
+// Returns InvalidArgument if a key of `weights` is not in `valid_names`. The error contains the
+// first unknown name and the valid names.
+absl::Status CheckWeightNames(const WeightMap& weights,
+                              const std::vector<std::string>& valid_names);
 
 // Returns InvalidArgument if the policy is unknown or a weight is out of range.
 absl::Status CheckSettings(const Settings& settings);

@@ -8,7 +8,7 @@
 namespace synod::balancer {
 namespace {
 
-const Backend* Find(const View* view, const std::string& address) {
+const Backend* FindBackendByAddress(const View* view, const std::string& address) {
   if (view == nullptr) return nullptr;
   for (const Backend& backend : view->backends) {
     if (backend.address == address) return &backend;
@@ -17,22 +17,24 @@ const Backend* Find(const View* view, const std::string& address) {
 }
 
 std::string LeaderName(const View* view) {
-  return view != nullptr && view->leader ? view->backends[*view->leader].name : "";
+  return view != nullptr && view->leader_index ? view->backends[*view->leader_index].name : "";
 }
 
 }  // namespace
 
-void LogTransitions(const View* before, const View& after, Logger& log) {
-  const std::string previous_uuid = before == nullptr ? "" : before->cluster_uuid;
-  if (previous_uuid != after.cluster_uuid) {
+void LogTransitions(const View* old_view, const View& new_view, Logger& log) {
+  const std::string previous_uuid = old_view == nullptr ? "" : old_view->cluster_uuid;
+  if (previous_uuid != new_view.cluster_uuid) {
     (previous_uuid.empty() ? log.Info("cluster selected") : log.Warn("cluster changed"))
-        .With("cluster_uuid", after.cluster_uuid)
+        .With("cluster_uuid", new_view.cluster_uuid)
         .With("previous", previous_uuid);
   }
-  for (const Backend& backend : after.backends) {
-    const Backend* old = Find(before, backend.address);
+  for (const Backend& backend : new_view.backends) {
+    const Backend* old_backend = FindBackendByAddress(old_view, backend.address);
     // Ignore changes to the reason alone. A crashed node produces three reasons within a second.
-    if (old != nullptr && old->state == backend.state && old->role == backend.role) continue;
+    if (old_backend != nullptr && old_backend->state == backend.state &&
+        old_backend->role == backend.role)
+      continue;
     log.Info("backend state")
         .With("backend", backend.name)
         .With("address", backend.address)
@@ -40,36 +42,37 @@ void LogTransitions(const View* before, const View& after, Logger& log) {
         .With("state", BackendStateName(backend.state))
         .With("reason", backend.reason);
   }
-  if (before == nullptr) return;
-  for (const Backend& backend : before->backends) {
-    if (Find(&after, backend.address) == nullptr) {
+  if (old_view == nullptr) return;
+  for (const Backend& backend : old_view->backends) {
+    if (FindBackendByAddress(&new_view, backend.address) == nullptr) {
       log.Info("backend removed").With("backend", backend.name).With("address", backend.address);
     }
   }
-  if (LeaderName(before) != LeaderName(&after)) {
+  if (LeaderName(old_view) != LeaderName(&new_view)) {
     log.Info("leader changed")
-        .With("leader", LeaderName(&after))
-        .With("ballot", after.leader_ballot_round);
+        .With("leader", LeaderName(&new_view))
+        .With("ballot", new_view.leader_ballot_round);
   }
-  if (before->policy != after.policy || before->write_routing != after.write_routing) {
+  if (old_view->policy != new_view.policy || old_view->write_routing != new_view.write_routing) {
     log.Info("routing changed")
-        .With("policy", after.policy)
-        .With("write_routing", WriteRoutingName(after.write_routing));
+        .With("policy", new_view.policy)
+        .With("write_routing", WriteRoutingName(new_view.write_routing));
   }
 }
 
-void BackendErrorLog::LogNew(const ObservedBackends& observed, Logger& log) {
-  constexpr size_t kMaxRemembered = 4;
-  std::erase_if(logged_, [&observed](const auto& entry) {
+void BackendErrorLog::LogNewErrors(const ObservedBackends& observed, Logger& log) {
+  constexpr size_t kMaxErrorsPerBackend = 4;
+  std::erase_if(logged_errors_, [&observed](const auto& entry) {
     const auto found = observed.find(entry.first);
     return found == observed.end() || found->second.error.empty();
   });
   for (const auto& [address, backend] : observed) {
     if (backend.error.empty()) continue;
-    std::vector<std::string>& logged = logged_[address];
-    if (std::find(logged.begin(), logged.end(), backend.error) != logged.end()) continue;
-    if (logged.size() == kMaxRemembered) logged.erase(logged.begin());
-    logged.push_back(backend.error);
+    std::vector<std::string>& logged_errors = logged_errors_[address];
+    if (std::find(logged_errors.begin(), logged_errors.end(), backend.error) != logged_errors.end())
+      continue;
+    if (logged_errors.size() == kMaxErrorsPerBackend) logged_errors.erase(logged_errors.begin());
+    logged_errors.push_back(backend.error);
     log.Warn("backend unreachable").With("address", address).With("error", backend.error);
   }
 }

@@ -12,18 +12,19 @@
 
 namespace synod::balancer {
 
-// `before` is null for the first view.
-void LogTransitions(const View* before, const View& after, Logger& log);
+// `old_view` is null if `new_view` is the first view.
+void LogTransitions(const View* old_view, const View& new_view, Logger& log);
 
 // Logs why backends are unreachable. The reason can change while the state stays the same.
 // Not thread-safe.
 class BackendErrorLog {
  public:
   // Logs each error unless it was recently logged for the same backend during the current outage.
-  void LogNew(const ObservedBackends& observed, Logger& log);
+  void LogNewErrors(const ObservedBackends& observed, Logger& log);
 
  private:
-  std::map<std::string, std::vector<std::string>> logged_;  // Keyed by address, oldest first.
+  std::map<std::string, std::vector<std::string>>
+      logged_errors_;  // Keyed by address, oldest first.
 };
 
 }  // namespace synod::balancer

@@ -11,15 +11,15 @@ namespace {
 
 class Builder {
  public:
-  explicit Builder(const ViewInputs& inputs) : in_(inputs) {}
+  explicit Builder(const ViewInputs& inputs) : inputs_(inputs) {}
 
   View Build() {
     View view;
-    view.policy = in_.desired.settings.policy;
-    view.write_routing = in_.desired.settings.write_routing;
-    view.generic = in_.generic;
-    if (in_.generic || in_.cluster.members().empty()) {
-      for (const std::string& seed : in_.desired.seeds)
+    view.policy = inputs_.desired.settings.policy;
+    view.write_routing = inputs_.desired.settings.write_routing;
+    view.generic = inputs_.generic;
+    if (inputs_.generic || inputs_.cluster.members().empty()) {
+      for (const std::string& seed : inputs_.desired.seeds)
         view.backends.push_back(MakeSeedBackend(seed));
     } else {
       AddMembers(view);
@@ -27,7 +27,7 @@ class Builder {
     }
     std::sort(view.backends.begin(), view.backends.end(),
               [](const Backend& a, const Backend& b) { return a.address < b.address; });
-    if (in_.generic) return view;
+    if (inputs_.generic) return view;
     SetLeader(view);
     SetAlarms(view);
     return view;
@@ -35,8 +35,9 @@ class Builder {
 
  private:
   void AddMembers(View& view) {
-    for (const Member& member : in_.cluster.members()) {
-      const auto address = AddressOf(in_.cluster, member, in_.observed, in_.desired.seeds);
+    for (const Member& member : inputs_.cluster.members()) {
+      const auto address =
+          SelectMemberAddress(inputs_.cluster, member, inputs_.observed, inputs_.desired.seeds);
       if (!address) {  // The member has not advertised an address yet.
         voters_without_address_ += !member.non_voting;
         if (!member.name.empty()) view.members_without_address.push_back(member.name);
@@ -53,12 +54,12 @@ class Builder {
   // additional addresses of known members. A seed that has never sent a view may be a voter whose
   // address is still unknown.
   void AddNonMembers(View& view) {
-    for (const std::string& seed : in_.desired.seeds) {
-      const bool shown = std::any_of(view.backends.begin(), view.backends.end(),
-                                     [&](const Backend& b) { return b.address == seed; });
-      if (shown || IsMember(ObservedAt(seed))) continue;
+    for (const std::string& seed : inputs_.desired.seeds) {
+      const bool already_listed = std::any_of(view.backends.begin(), view.backends.end(),
+                                              [&](const Backend& b) { return b.address == seed; });
+      if (already_listed || IsMember(ObservedStateOf(seed))) continue;
       Backend backend = MakeSeedBackend(seed);
-      if (!ObservedAt(seed).view && voters_without_address_ > 0) {
+      if (!ObservedStateOf(seed).view && voters_without_address_ > 0) {
         --voters_without_address_;
         view.backends.push_back(std::move(backend));
         continue;
@@ -68,20 +69,20 @@ class Builder {
         backend.state = BackendState::kUnhealthy;
         backend.reason = "is not a member of the cluster";
       }
-      backend.last_resort = false;
+      backend.is_last_resort = false;
       view.backends.push_back(std::move(backend));
     }
   }
 
   bool IsMember(const ObservedBackend& observed) const {
-    const auto& members = in_.cluster.members();
+    const auto& members = inputs_.cluster.members();
     return observed.view && std::any_of(members.begin(), members.end(), [&](const Member& member) {
-             return in_.cluster.IsFromMember(*observed.view, member.id);
+             return inputs_.cluster.IsFromMember(*observed.view, member.id);
            });
   }
 
   Backend MakeSeedBackend(const std::string& address) const {
-    const ObservedBackend& observed = ObservedAt(address);
+    const ObservedBackend& observed = ObservedStateOf(address);
     Backend backend = MakeBackend(address, observed.view ? observed.view->name : "");
     SetState(backend);
     return backend;
@@ -91,10 +92,10 @@ class Builder {
     Backend backend;
     backend.address = address;
     backend.name = name.empty() ? address : name;
-    const auto stats = in_.stats.find(address);
-    backend.stats = stats == in_.stats.end() ? std::make_shared<BackendStats>() : stats->second;
+    const auto stats = inputs_.stats.find(address);
+    backend.stats = stats == inputs_.stats.end() ? std::make_shared<BackendStats>() : stats->second;
     backend.weight = WeightOf(backend);
-    const ObservedBackend& observed = ObservedAt(address);
+    const ObservedBackend& observed = ObservedStateOf(address);
     if (observed.view) {
       backend.cluster_uuid = observed.view->cluster_uuid.ToString();
       backend.applied_slot = observed.view->applied_slot;
@@ -104,56 +105,56 @@ class Builder {
   }
 
   // If there are static weights, unlisted backends default to 1, so that setting a single weight
-  // has an effect. Only the weighted policy uses load-based weights, which would add noise to
-  // least_request.
+  // has an effect. Load-based weights are used only with the weighted policy, because they would
+  // add noise to least_request.
   std::optional<uint32_t> WeightOf(const Backend& backend) const {
-    const WeightMap& weights = in_.desired.settings.weights;
+    const WeightMap& weights = inputs_.desired.settings.weights;
     for (const std::string& key : {backend.name, backend.address}) {
       if (const auto found = weights.find(key); found != weights.end()) return found->second;
     }
     if (!weights.empty()) return 1;
-    if (in_.desired.settings.policy != "weighted") return std::nullopt;
-    const auto found = in_.load_weights.find(backend.address);
-    if (found == in_.load_weights.end()) return std::nullopt;
+    if (inputs_.desired.settings.policy != "weighted") return std::nullopt;
+    const auto found = inputs_.load_weights.find(backend.address);
+    if (found == inputs_.load_weights.end()) return std::nullopt;
     return found->second;
   }
 
   void SetState(Backend& backend) const {
-    const ObservedBackend& observed = ObservedAt(backend.address);
+    const ObservedBackend& observed = ObservedStateOf(backend.address);
     std::tie(backend.state, backend.reason) = StateOf(backend, observed);
     // A reachable node of this cluster rejects the requests that it cannot serve, so it is safe to
     // try. In generic mode, a backend whose health checks time out may still serve other calls.
-    backend.last_resort = in_.generic
-                              ? backend.state == BackendState::kConnecting && observed.timed_out
-                              : backend.state == BackendState::kUnhealthy && observed.view &&
-                                    in_.cluster.IsFromCluster(*observed.view);
+    backend.is_last_resort = inputs_.generic
+                                 ? backend.state == BackendState::kConnecting && observed.timed_out
+                                 : backend.state == BackendState::kUnhealthy && observed.view &&
+                                       inputs_.cluster.IsFromCluster(*observed.view);
   }
 
   std::pair<BackendState, std::string> StateOf(const Backend& backend,
                                                const ObservedBackend& observed) const {
     using enum BackendState;
-    if (!in_.generic && observed.connected && observed.view &&
-        !in_.cluster.IsFromCluster(*observed.view)) {
+    if (!inputs_.generic && observed.connected && observed.view &&
+        !inputs_.cluster.IsFromCluster(*observed.view)) {
       return StateOutsideCluster(observed);
     }
-    if (in_.desired.drained.count(backend.name) != 0 ||
-        in_.desired.drained.count(backend.address) != 0) {
+    if (inputs_.desired.drained.count(backend.name) != 0 ||
+        inputs_.desired.drained.count(backend.address) != 0) {
       return {kDraining, "drained by the administrator"};
     }
     if (!observed.connected) {
       return {kConnecting, observed.error.empty() ? "not connected yet" : observed.error};
     }
-    if (!in_.generic && !observed.has_cluster_service) {
+    if (!inputs_.generic && !observed.has_cluster_service) {
       return {kUnhealthy,
               "is not a Synod node (no synod.cluster.v1); use --generic for other services"};
     }
     if (observed.health == Health::kNotServing) return {kUnhealthy, "reports NOT_SERVING"};
-    if (!in_.generic && !observed.view) return {kConnecting, "has not reported its view yet"};
-    if (!in_.generic && backend.quorum_contact_age > kQuorumContactTimeout) {
+    if (!inputs_.generic && !observed.view) return {kConnecting, "has not reported its view yet"};
+    if (!inputs_.generic && backend.quorum_contact_age > kQuorumContactTimeout) {
       return {kUnhealthy, absl::StrCat("no quorum contact for more than ",
                                        absl::FormatDuration(kQuorumContactTimeout))};
     }
-    if (in_.ejected.count(backend.address) != 0) {
+    if (inputs_.ejected.count(backend.address) != 0) {
       return {kEjected, "temporarily ejected after too many consecutive failures"};
     }
     return {kReady, ""};
@@ -166,66 +167,69 @@ class Builder {
     if (uuid.empty()) {
       return {kConnecting, "has no cluster UUID yet; a new cluster waits for all initial members"};
     }
-    if (!in_.cluster.uuid() && !in_.cluster.seeds_disagree()) {
+    if (!inputs_.cluster.uuid() && !inputs_.cluster.seeds_disagree()) {
       return {kConnecting, "waiting for the other seeds to respond"};
     }
-    const std::string conflict = in_.cluster.uuid()
-                                     ? absl::StrCat("not to ", in_.cluster.uuid().ToString())
+    const std::string conflict = inputs_.cluster.uuid()
+                                     ? absl::StrCat("not to ", inputs_.cluster.uuid().ToString())
                                      : "but the seeds report different clusters without a majority";
     return {kUnhealthy, absl::StrCat("belongs to cluster ", uuid, ", ", conflict,
-                                     "; stop it, or serve its cluster with synodctl lb adopt")};
+                                     "; stop it, or switch to its cluster with synodctl lb adopt")};
   }
 
   void SetLeader(View& view) const {
-    view.cluster_uuid = in_.cluster.uuid().ToString();
-    view.cluster_id = in_.cluster.cluster_id();
-    view.leader_ballot_round = in_.cluster.leader_ballot().round;
-    if (in_.cluster.leader_id() == 0) return;
+    view.cluster_uuid = inputs_.cluster.uuid().ToString();
+    view.cluster_id = inputs_.cluster.cluster_id();
+    view.leader_ballot_round = inputs_.cluster.leader_ballot().round;
+    if (inputs_.cluster.leader_id() == 0) return;
     std::optional<std::string> address;
-    for (const Member& member : in_.cluster.members()) {
-      if (member.id == in_.cluster.leader_id())
-        address = AddressOf(in_.cluster, member, in_.observed, in_.desired.seeds);
+    for (const Member& member : inputs_.cluster.members()) {
+      if (member.id == inputs_.cluster.leader_id())
+        address =
+            SelectMemberAddress(inputs_.cluster, member, inputs_.observed, inputs_.desired.seeds);
     }
     for (size_t i = 0; address && i < view.backends.size(); ++i) {
-      if (view.backends[i].address == *address) view.leader = i;
+      if (view.backends[i].address == *address) view.leader_index = i;
     }
     view.leader_confirmed =
-        std::any_of(in_.observed.begin(), in_.observed.end(), [this](const auto& entry) {
+        std::any_of(inputs_.observed.begin(), inputs_.observed.end(), [this](const auto& entry) {
           const ObservedBackend& observed = entry.second;
-          return observed.connected && observed.view && in_.cluster.IsFromCluster(*observed.view) &&
-                 observed.view->leader_id == in_.cluster.leader_id() &&
+          return observed.connected && observed.view &&
+                 inputs_.cluster.IsFromCluster(*observed.view) &&
+                 observed.view->leader_id == inputs_.cluster.leader_id() &&
                  QuorumContactAge(observed) <= kQuorumContactTimeout;
         });
   }
 
   void SetAlarms(View& view) const {
-    const NodeView* latest = nullptr;
-    for (const auto& [address, observed] : in_.observed) {
+    const NodeView* newest_view = nullptr;
+    for (const auto& [address, observed] : inputs_.observed) {
       if (!observed.connected || !IsMember(observed)) continue;
-      if (latest == nullptr || observed.view->applied_slot > latest->applied_slot) {
-        latest = &*observed.view;
+      if (newest_view == nullptr || observed.view->applied_slot > newest_view->applied_slot) {
+        newest_view = &*observed.view;
       }
     }
-    if (latest != nullptr) view.alarms = latest->alarms;
+    if (newest_view != nullptr) view.alarms = newest_view->alarms;
   }
 
   // Requires `observed.view` to be set.
   absl::Duration QuorumContactAge(const ObservedBackend& observed) const {
-    return observed.view->quorum_contact_age + (in_.now - observed.received_at);
+    return observed.view->quorum_contact_age + (inputs_.now - observed.view_receive_time);
   }
 
-  const ObservedBackend& ObservedAt(const std::string& address) const {
-    const auto found = in_.observed.find(address);
-    return found == in_.observed.end() ? unknown_ : found->second;
+  const ObservedBackend& ObservedStateOf(const std::string& address) const {
+    const auto found = inputs_.observed.find(address);
+    return found == inputs_.observed.end() ? unobserved_backend_ : found->second;
   }
 
-  const ViewInputs& in_;
-  const ObservedBackend unknown_;
+  const ViewInputs& inputs_;
+  const ObservedBackend unobserved_backend_;
   size_t voters_without_address_ = 0;
 };
 
 auto RoutingFields(const Backend& b) {
-  return std::tie(b.name, b.address, b.state, b.reason, b.role, b.last_resort, b.weight, b.stats);
+  return std::tie(b.name, b.address, b.state, b.reason, b.role, b.is_last_resort, b.weight,
+                  b.stats);
 }
 
 }  // namespace
@@ -234,9 +238,9 @@ View BuildView(const ViewInputs& inputs) {
   return Builder(inputs).Build();
 }
 
-bool SameForRouting(const View& a, const View& b) {
+bool HasSameRouting(const View& a, const View& b) {
   const auto fields = [](const View& v) {
-    return std::tie(v.leader, v.leader_ballot_round, v.cluster_id, v.cluster_uuid, v.policy,
+    return std::tie(v.leader_index, v.leader_ballot_round, v.cluster_id, v.cluster_uuid, v.policy,
                     v.write_routing, v.generic);
   };
   return fields(a) == fields(b) &&
@@ -255,7 +259,7 @@ std::vector<std::string> BackendNames(const View& view) {
   return {names.begin(), names.end()};
 }
 
-std::vector<std::string> WeightNames(const View& view) {
+std::vector<std::string> ValidWeightNames(const View& view) {
   std::vector<std::string> names = BackendNames(view);
   names.insert(names.end(), view.members_without_address.begin(),
                view.members_without_address.end());

@@ -51,16 +51,16 @@ struct ViewInputs {
 // lowest precedence. Leaves `version` at 0 and creates any missing stats.
 View BuildView(const ViewInputs& inputs);
 
-// Returns true if `a` and `b` differ only in fields that do not affect routing, such as slots and
-// contact ages.
-bool SameForRouting(const View& a, const View& b);
+// Returns true if `a` and `b` differ only in fields that do not affect routing, such as applied
+// slots and quorum contact ages.
+bool HasSameRouting(const View& a, const View& b);
 
 // Returns the sorted, unique names and addresses that identify a backend in a drain request.
 std::vector<std::string> BackendNames(const View& view);
 
-// Like BackendNames(), but for weights. Also includes members whose address is unknown because they
-// have been down since the other members started.
-std::vector<std::string> WeightNames(const View& view);
+// Returns the names that may be given a weight. These are BackendNames() plus the members whose
+// address is unknown because they have been down since the other members started.
+std::vector<std::string> ValidWeightNames(const View& view);
 
 }  // namespace synod::balancer
 

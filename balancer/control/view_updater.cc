@@ -17,15 +17,15 @@ std::shared_ptr<const View> ViewUpdater::Update(const DesiredState& desired,
   inputs_.now = now;
   inputs_.ejected.clear();
   for (const auto& [address, stats] : inputs_.stats) {
-    if (ejection_.IsEjected(address)) inputs_.ejected.insert(address);
+    if (outlier_detector_.IsEjected(address)) inputs_.ejected.insert(address);
   }
   auto view = std::make_shared<View>(BuildView(inputs_));
-  if (latest_ != nullptr) ResetFailuresOnReconnect(*view);
-  Eject(*view, now);
-  const bool same = latest_ != nullptr && SameForRouting(*latest_, *view);
-  view->version = (latest_ == nullptr ? 0 : latest_->version) + (same ? 0 : 1);
-  latest_ = std::move(view);
-  return latest_;
+  if (latest_view_ != nullptr) ResetFailuresOnReconnect(*view);
+  UpdateEjections(*view, now);
+  const bool same_routing = latest_view_ != nullptr && HasSameRouting(*latest_view_, *view);
+  view->version = (latest_view_ == nullptr ? 0 : latest_view_->version) + (same_routing ? 0 : 1);
+  latest_view_ = std::move(view);
+  return latest_view_;
 }
 
 // Keeps one BackendStats for each address that BuildView() may list, and drops the rest.
@@ -46,16 +46,18 @@ void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   for (const Backend& backend : view.backends) {
     if (backend.state != BackendState::kReady) continue;
     const bool was_disconnected =
-        std::any_of(latest_->backends.begin(), latest_->backends.end(), [&](const Backend& before) {
-          return before.address == backend.address && before.state == BackendState::kConnecting;
-        });
+        std::any_of(latest_view_->backends.begin(), latest_view_->backends.end(),
+                    [&](const Backend& old_backend) {
+                      return old_backend.address == backend.address &&
+                             old_backend.state == BackendState::kConnecting;
+                    });
     if (was_disconnected) backend.stats->consecutive_failures.store(0, std::memory_order_relaxed);
   }
 }
 
 // Updates the ejections. They take effect in the next view, which follows shortly.
-void ViewUpdater::Eject(const View& view, absl::Duration now) {
-  std::vector<Ejection::Candidate> candidates;
+void ViewUpdater::UpdateEjections(const View& view, absl::Duration now) {
+  std::vector<OutlierDetector::Candidate> candidates;
   for (const Backend& backend : view.backends) {
     const bool usable =
         backend.state == BackendState::kReady || backend.state == BackendState::kEjected;
@@ -63,7 +65,7 @@ void ViewUpdater::Eject(const View& view, absl::Duration now) {
       candidates.push_back({backend.address, backend.stats});
     }
   }
-  ejection_.Sweep(candidates, MinimumInUse(view), now);
+  outlier_detector_.Sweep(candidates, MinActiveBackends(view), now);
 }
 
 }  // namespace synod::balancer

@@ -38,12 +38,12 @@ class ViewUpdater {
  private:
   void SyncStats(const std::vector<std::string>& seeds);
   void ResetFailuresOnReconnect(const View& view);
-  void Eject(const View& view, absl::Duration now);
+  void UpdateEjections(const View& view, absl::Duration now);
 
   LoadWeights load_weights_;
-  Ejection ejection_;
+  OutlierDetector outlier_detector_;
   ViewInputs inputs_;  // Inputs of the last Update(). Owns the cluster map and the stats.
-  std::shared_ptr<const View> latest_;
+  std::shared_ptr<const View> latest_view_;
 };
 
 }  // namespace synod::balancer

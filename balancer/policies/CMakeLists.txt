@@ -1,4 +1,5 @@
-# Load balancing policies and routing. Pure: the caller supplies the time and the random source.
+# Load balancing policies and routing. Performs no I/O. The caller supplies the time and the random
+# source.
 synod_library(policies
   SOURCES
     least_request.cc

@@ -13,7 +13,7 @@ namespace synod::balancer {
 
 // Not thread-safe.
 template <class T>
-class ByAddress {
+class BackendStateMap {
  public:
   // Returns null if the address is unknown. The pointer is valid until the next Insert() or
   // Prune().
@@ -30,11 +30,11 @@ class ByAddress {
   // list. This bounds memory usage when addresses change over time.
   void Prune(absl::Span<const Backend* const> candidates) {
     if (states_.size() <= 4 * candidates.size() + 64) return;
-    absl::flat_hash_map<std::string, T> kept;
+    absl::flat_hash_map<std::string, T> retained_states;
     for (const Backend* backend : candidates) {
-      if (T* state = Find(*backend)) kept.emplace(backend->address, std::move(*state));
+      if (T* state = Find(*backend)) retained_states.emplace(backend->address, std::move(*state));
     }
-    states_ = std::move(kept);
+    states_ = std::move(retained_states);
   }
 
  private:

@@ -22,20 +22,20 @@ size_t ChooseCheapest(absl::Span<const Backend* const> candidates, Random& rando
     const size_t second = (first + 1 + random.Below(count - 1)) % count;
     return cost(*candidates[second]) < cost(*candidates[first]) ? second : first;
   }
-  size_t best = 0;
+  size_t best_index = 0;
   auto best_cost = cost(*candidates[0]);
-  size_t ties = 1;
+  size_t tie_count = 1;
   for (size_t i = 1; i < count; ++i) {
-    const auto current = cost(*candidates[i]);
-    if (current < best_cost) {
-      best = i;
-      best_cost = current;
-      ties = 1;
-    } else if (current == best_cost && random.Below(++ties) == 0) {
-      best = i;  // Each of k tied candidates is chosen with probability 1/k.
+    const auto candidate_cost = cost(*candidates[i]);
+    if (candidate_cost < best_cost) {
+      best_index = i;
+      best_cost = candidate_cost;
+      tie_count = 1;
+    } else if (candidate_cost == best_cost && random.Below(++tie_count) == 0) {
+      best_index = i;  // Each of k tied candidates is chosen with probability 1/k.
     }
   }
-  return best;
+  return best_index;
 }
 
 }  // namespace synod::balancer

@@ -8,10 +8,11 @@ namespace {
 class LeastRequest final : public Policy {
  public:
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
-    const Weights weights(candidates);
-    const int64_t first = weights.Of(*candidates[0]);
+    const EffectiveWeights weights(candidates);
+    const int64_t first_weight = weights.Get(*candidates[0]);
     for (const Backend* backend : candidates) {
-      if (weights.Of(*backend) != first) return Draw(candidates, weights, context);
+      if (weights.Get(*backend) != first_weight)
+        return PickWeightedRandom(candidates, weights, context);
     }
     return ChooseCheapest(candidates, *context.random, [&context](const Backend& backend) {
       return InFlight(backend, context);
@@ -20,25 +21,26 @@ class LeastRequest final : public Policy {
 
  private:
   static uint32_t InFlight(const Backend& backend, const PickContext& context) {
-    return backend.stats->of(context.method_class).in_flight.Sum();
+    return backend.stats->ForClass(context.method_class).in_flight.Sum();
   }
 
-  static size_t Draw(absl::Span<const Backend* const> candidates, const Weights& weights,
-                     const PickContext& context) {
-    const auto share = [&](size_t i) {
-      return static_cast<double>(weights.Of(*candidates[i])) /
+  static size_t PickWeightedRandom(absl::Span<const Backend* const> candidates,
+                                   const EffectiveWeights& weights, const PickContext& context) {
+    const auto effective_weight = [&](size_t i) {
+      return static_cast<double>(weights.Get(*candidates[i])) /
              (InFlight(*candidates[i], context) + 1.0);
     };
-    // Weighted reservoir sampling. Keeping candidate i with probability share / running sum selects
-    // each candidate in proportion to its share.
+    // Weighted reservoir sampling. Choosing candidate i with probability effective_weight(i) / sum
+    // selects each candidate in proportion to its effective weight.
     double sum = 0;
-    size_t chosen = 0;
+    size_t chosen_index = 0;
     for (size_t i = 0; i < candidates.size(); ++i) {
-      const double current = share(i);
-      sum += current;
-      if (current > 0 && context.random->Unit() * sum < current) chosen = i;
+      const double candidate_weight = effective_weight(i);
+      sum += candidate_weight;
+      if (candidate_weight > 0 && context.random->NextDouble() * sum < candidate_weight)
+        chosen_index = i;
     }
-    return chosen;
+    return chosen_index;
   }
 };
 

@@ -13,7 +13,7 @@ constexpr absl::Duration kNoHistoryPenalty = absl::Seconds(60);
 constexpr absl::Duration kLatencyFloor = absl::Microseconds(10);
 
 double Cost(const Backend& backend, const PickContext& context) {
-  const ClassStats& stats = backend.stats->of(context.method_class);
+  const MethodClassStats& stats = backend.stats->ForClass(context.method_class);
   const double in_flight = stats.in_flight.Sum();
   if (context.method_class == MethodClass::kStream) return in_flight;
   const auto estimate = stats.latency.Estimate(context.now);

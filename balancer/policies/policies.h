@@ -16,18 +16,18 @@ std::unique_ptr<Policy> MakeRoundRobin();
 // Picks a candidate uniformly at random.
 std::unique_ptr<Policy> MakeRandom();
 
-// Smooth weighted round robin, as in nginx's ngx_http_upstream_round_robin. Weights 5, 1, 1 yield a
-// a b a c a a, and the distribution is exact over any window whose length is the sum of the
-// weights. An unknown weight counts as the mean of the known weights. A candidate with weight 0
-// receives no calls unless all weights are 0. nginx's effective weight, which decreases on
-// failures, is omitted because ejection serves that purpose.
+// Smooth weighted round robin, as in nginx's ngx_http_upstream_round_robin. Weights a=5, b=1, c=1
+// yield the sequence "aabacaa", and the distribution is exact over any window whose length is the
+// sum of the weights. An unknown weight counts as the mean of the known weights. A candidate with
+// weight 0 receives no calls unless all weights are 0. nginx also lowers a backend's weight after
+// failures. This policy does not, because ejection serves that purpose.
 std::unique_ptr<Policy> MakeWeighted();
 
-// Picks the lowest expected wait, latency * (calls in flight + 1), within the method class. Latency
-// is the larger of the peak EWMA and the mean age of the pending calls, which exposes a hang before
-// any call completes. As in Finagle, a backend without samples costs nothing while idle, so that
-// one call probes it, and has a large penalty until that call returns. Streams have no latency and
-// go to the backend with the fewest open streams.
+// Picks the candidate with the lowest expected wait, latency * (calls in flight + 1), within the
+// method class. Latency is the larger of the peak EWMA and the mean age of the pending calls, so a
+// hung backend is detected before any call completes. As in Finagle, a backend without samples has
+// cost 0 while idle, so that it receives one probe call, and a very high cost until that call
+// returns. Streams have no meaningful latency and go to the backend with the fewest open streams.
 std::unique_ptr<Policy> MakePerformance();
 
 // Picks the candidate with the fewest calls in flight in the method class. If the weights differ,

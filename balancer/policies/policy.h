@@ -42,7 +42,8 @@ class Policy {
 // Creates the named policy. Returns InvalidArgument, listing the valid names, if `name` is unknown.
 absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name);
 
-// Returns round_robin, random, weighted, performance and least_request, in the documented order.
+// Returns the policy names in the order used by the documentation: round_robin, random, weighted,
+// performance and least_request.
 std::vector<std::string> PolicyNames();
 
 }  // namespace synod::balancer

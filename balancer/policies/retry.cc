@@ -4,26 +4,27 @@ namespace synod::balancer {
 
 Route RetryState::Pick(Router& router, absl::string_view path, absl::Duration now) {
   ++attempts_;
-  Route route = router.Pick({.path = path, .tried_addresses = tried_}, now);
-  if (route.backend != nullptr || tried_.empty()) return route;
+  Route route = router.Pick({.path = path, .tried_addresses = tried_addresses_}, now);
+  if (route.backend != nullptr || tried_addresses_.empty()) return route;
   // Start over. A backend that closed one connection may still serve the call on a new connection.
-  tried_all_ = true;
-  tried_.clear();
+  tried_all_backends_ = true;
+  tried_addresses_.clear();
   return router.Pick({.path = path}, now);
 }
 
-RetryState::Verdict RetryState::OnFailure(const FailedAttempt& failed, const Route& route,
+RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Route& route,
                                           RetryBudget& budget) {
   using enum FailedAttempt::Kind;
-  const bool first_loss = failed.kind == kConnectionLost && !maybe_executed_;
-  if (failed.kind == kUnknown || failed.kind == kConnectionLost) {
+  const bool is_first_connection_loss = attempt.kind == kConnectionLost && !maybe_executed_;
+  if (attempt.kind == kUnknown || attempt.kind == kConnectionLost) {
     maybe_executed_ = true;
     if (!idempotent_) return Verdict::kFail;
-    if (failed.time_until_close >= kCrashSuspectThreshold) return Verdict::kSuspectedCrash;
+    if (attempt.time_until_close >= kSuspectedCrashThreshold) return Verdict::kSuspectedCrash;
   }
-  if (!failed.request_buffered || attempts_ > route.view->backends.size()) return Verdict::kFail;
-  if (failed.kind != kUnprocessed && !first_loss && !budget.OnFailure()) return Verdict::kFail;
-  tried_.push_back(route.backend->address);
+  if (!attempt.request_buffered || attempts_ > route.view->backends.size()) return Verdict::kFail;
+  if (attempt.kind != kUnprocessed && !is_first_connection_loss && !budget.OnFailure())
+    return Verdict::kFail;
+  tried_addresses_.push_back(route.backend->address);
   return Verdict::kRetry;
 }
 

@@ -39,12 +39,12 @@ class RetryBudget {
 // If a backend dies after working on a read for this long, the read may have exhausted its memory,
 // and a retry could crash the next backend too. This applies only if the backend closed the
 // connection. An unresponsive backend may just be partitioned, and its reads must still be retried.
-inline constexpr absl::Duration kCrashSuspectThreshold = absl::Milliseconds(500);
+inline constexpr absl::Duration kSuspectedCrashThreshold = absl::Milliseconds(500);
 
 // An attempt that failed before any part of its response was forwarded.
 struct FailedAttempt {
   enum class Kind : uint8_t {
-    kUnprocessed,     // REFUSED_STREAM, above GOAWAY's stream ID, or never written.
+    kUnprocessed,     // REFUSED_STREAM, stream ID above GOAWAY's last ID, or never sent.
     kNotExecuted,     // Backend fault with the outcome "not executed".
     kUnknown,         // Backend fault with any other outcome.
     kConnectionLost,  // The connection ended after the request was written.
@@ -78,21 +78,21 @@ class RetryState {
   // Retries are charged to `budget`, except for unprocessed attempts (gRFC A6, "transparent
   // retries") and a call's first lost connection. All calls to a dead backend fail at once, and a
   // single retry per call cannot cause a retry storm.
-  Verdict OnFailure(const FailedAttempt& failed, const Route& route, RetryBudget& budget);
+  Verdict OnFailure(const FailedAttempt& attempt, const Route& route, RetryBudget& budget);
 
   bool idempotent() const { return idempotent_; }
   // Returns true if a failed attempt may have been executed. In that case the call must never be
   // reported as not executed, regardless of later attempts.
   bool maybe_executed() const { return maybe_executed_; }
   // Returns true if every eligible backend has been tried.
-  bool tried_all() const { return tried_all_; }
+  bool has_tried_all_backends() const { return tried_all_backends_; }
 
  private:
   bool idempotent_;
   bool maybe_executed_ = false;
-  bool tried_all_ = false;
+  bool tried_all_backends_ = false;
   size_t attempts_ = 0;
-  std::vector<std::string> tried_;
+  std::vector<std::string> tried_addresses_;
 };
 
 }  // namespace synod::balancer

@@ -13,34 +13,35 @@ class RoundRobin final : public Policy {
     // Each method class has its own rotation. With a shared rotation, a client that alternates
     // between reads and streams would send all reads to the same half of the backends.
     Rotation& rotation = rotations_[static_cast<size_t>(context.method_class)];
-    rotation.last.Prune(candidates);
-    size_t best = 0;
+    rotation.last_picks.Prune(candidates);
+    size_t best_index = 0;
     uint64_t oldest_pick = std::numeric_limits<uint64_t>::max();
     for (size_t i = 0; i < candidates.size(); ++i) {
       const uint64_t last_pick = LastPickOf(rotation, *candidates[i], context);
       if (last_pick < oldest_pick) {
-        best = i;
+        best_index = i;
         oldest_pick = last_pick;
       }
     }
-    *rotation.last.Find(*candidates[best]) = ++rotation.sequence;
-    return best;
+    *rotation.last_picks.Find(*candidates[best_index]) = ++rotation.sequence;
+    return best_index;
   }
 
  private:
   struct Rotation {
-    ByAddress<uint64_t> last;
+    BackendStateMap<uint64_t> last_picks;
     uint64_t sequence = uint64_t{1} << 32;  // Greater than any initial position.
   };
 
-  // A new backend gets a random position ahead of all backends that have already been picked.
+  // Returns the sequence number at which `backend` was last picked. A new backend gets a small
+  // random number, so that it is picked before any backend that has already been picked.
   static uint64_t LastPickOf(Rotation& rotation, const Backend& backend,
                              const PickContext& context) {
-    if (const uint64_t* last_pick = rotation.last.Find(backend)) return *last_pick;
-    return rotation.last.Insert(backend, context.random->Below(uint64_t{1} << 32));
+    if (const uint64_t* last_pick = rotation.last_picks.Find(backend)) return *last_pick;
+    return rotation.last_picks.Insert(backend, context.random->Below(uint64_t{1} << 32));
   }
 
-  std::array<Rotation, kMethodClasses> rotations_;
+  std::array<Rotation, kMethodClassCount> rotations_;
 };
 
 }  // namespace

@@ -11,53 +11,57 @@
 namespace synod::balancer {
 namespace {
 
-bool Tried(const Attempt& attempt, const Backend& backend) {
+bool WasTried(const Attempt& attempt, const Backend& backend) {
   const auto& tried = attempt.tried_addresses;
   return std::find(tried.begin(), tried.end(), backend.address) != tried.end();
 }
 
-std::string Describe(const Backend& backend, const Attempt& attempt) {
+std::string DescribeBackend(const Backend& backend, const Attempt& attempt) {
   std::string text = absl::StrCat(backend.NameAndAddress(), " ", BackendStateName(backend.state));
   if (backend.role != BackendRole::kVoter) {
     absl::StrAppend(&text, " ", BackendRoleName(backend.role));
   }
   if (!backend.reason.empty()) absl::StrAppend(&text, ": ", backend.reason);
-  if (Tried(attempt, backend)) absl::StrAppend(&text, ", already tried");
+  if (WasTried(attempt, backend)) absl::StrAppend(&text, ", already tried");
   return text;
 }
 
-absl::string_view Advice(const View& view, MethodClass method_class) {
+absl::string_view SuggestFix(const View& view, MethodClass method_class) {
   if (view.backends.empty()) return "check --backends and its DNS resolution";
-  const auto any = [&view](auto matches) {
+  const auto any_backend = [&view](auto matches) {
     return std::any_of(view.backends.begin(), view.backends.end(), matches);
   };
-  const bool missing = !view.members_without_address.empty() ||
-                       any([](const auto& b) { return b.state == BackendState::kConnecting; });
-  if (method_class == MethodClass::kWrite && any([](const auto& b) { return b.last_resort; })) {
-    return missing
+  const bool has_down_nodes =
+      !view.members_without_address.empty() ||
+      any_backend([](const auto& b) { return b.state == BackendState::kConnecting; });
+  if (method_class == MethodClass::kWrite &&
+      any_backend([](const auto& b) { return b.is_last_resort; })) {
+    return has_down_nodes
                ? "no quorum for writes; start the nodes that are down, or wait for busy nodes to "
                  "recover"
                : "the nodes are reachable but not accepting writes; run synodctl doctor";
   }
-  if (any([](const auto& b) { return b.state == BackendState::kDraining; })) {
-    return missing ? "start the nodes that are down, or undrain one: synodctl lb undrain NAME"
-                   : "undrain a node: synodctl lb undrain NAME";
+  if (any_backend([](const auto& b) { return b.state == BackendState::kDraining; })) {
+    return has_down_nodes
+               ? "start the nodes that are down, or undrain one: synodctl lb undrain NAME"
+               : "undrain a node: synodctl lb undrain NAME";
   }
   return "check that the nodes are running and reachable from the balancer";
 }
 
 std::string NoBackendError(const View& view, const Attempt& attempt, MethodClass method_class) {
   std::vector<std::string> descriptions;
-  for (const Backend& backend : view.backends) descriptions.push_back(Describe(backend, attempt));
+  for (const Backend& backend : view.backends)
+    descriptions.push_back(DescribeBackend(backend, attempt));
   return absl::StrCat(
       "no backend available for ", attempt.path, ": ",
       descriptions.empty() ? "no known backends" : absl::StrJoin(descriptions, "; "), "; ",
-      Advice(view, method_class));
+      SuggestFix(view, method_class));
 }
 
 // Snapshots are expensive and any member can serve them, so keep them off the leader.
-bool AvoidsLeader(absl::string_view path) {
-  return etcd::FindMethod(path) == &etcd::InfoOf(etcd::Method::kSnapshot);
+bool ShouldAvoidLeader(absl::string_view path) {
+  return etcd::FindMethod(path) == &etcd::GetMethodInfo(etcd::Method::kSnapshot);
 }
 
 }  // namespace
@@ -86,9 +90,9 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   route.view = view_;
   route.method_class = view_->generic ? MethodClass::kRead : ClassifyMethod(attempt.path);
   FindCandidates(attempt, route.method_class);
-  if (route.method_class == MethodClass::kStream && view_->leader && candidates_.size() > 1 &&
-      AvoidsLeader(attempt.path)) {
-    std::erase(candidates_, &view_->backends[*view_->leader]);
+  if (route.method_class == MethodClass::kStream && view_->leader_index && candidates_.size() > 1 &&
+      ShouldAvoidLeader(attempt.path)) {
+    std::erase(candidates_, &view_->backends[*view_->leader_index]);
   }
   if (candidates_.empty()) {
     route.error = NoBackendError(*view_, attempt, route.method_class);
@@ -103,34 +107,35 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
 // 2. Ejected backends.
 // 3. Last-resort backends, except for writes.
 void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
-  const bool panic = view_->ReadyVoters() < MinimumInUse(*view_);
-  const auto collect = [&](auto usable) {
+  const bool include_ejected = view_->ReadyVoterCount() < MinActiveBackends(*view_);
+  const auto collect = [&](auto is_eligible) {
     for (const Backend& backend : view_->backends) {
-      if (backend.role == BackendRole::kVoter && usable(backend) && !Tried(attempt, backend)) {
+      if (backend.role == BackendRole::kVoter && is_eligible(backend) &&
+          !WasTried(attempt, backend)) {
         candidates_.push_back(&backend);
       }
     }
     return !candidates_.empty();
   };
   candidates_.clear();
-  if (collect([panic](const Backend& backend) {
+  if (collect([include_ejected](const Backend& backend) {
         return backend.state == BackendState::kReady ||
-               (panic && backend.state == BackendState::kEjected);
+               (include_ejected && backend.state == BackendState::kEjected);
       })) {
     return;
   }
   if (collect([](const Backend& b) { return b.state == BackendState::kEjected; })) return;
   if (method_class == MethodClass::kWrite) return;
-  collect([](const Backend& b) { return b.last_resort && b.state != BackendState::kDraining; });
+  collect([](const Backend& b) { return b.is_last_resort && b.state != BackendState::kDraining; });
 }
 
 // Requires at least one candidate.
 const Backend* Router::Choose(const PickContext& context) {
-  const bool to_leader = context.method_class == MethodClass::kMember ||
-                         (context.method_class == MethodClass::kWrite &&
-                          view_->write_routing == WriteRouting::kLeader);
-  if (to_leader && view_->leader) {
-    const Backend* leader = &view_->backends[*view_->leader];
+  const bool prefers_leader = context.method_class == MethodClass::kMember ||
+                              (context.method_class == MethodClass::kWrite &&
+                               view_->write_routing == WriteRouting::kLeader);
+  if (prefers_leader && view_->leader_index) {
+    const Backend* leader = &view_->backends[*view_->leader_index];
     if (std::count(candidates_.begin(), candidates_.end(), leader) != 0) return leader;
   }
   // Without a leader, member-specific calls still go to the same member every time.

@@ -43,9 +43,10 @@ class Router {
 
   // Picks the backend for an attempt.
   //
-  // The candidates are the ready voters that the call has not tried. If fewer than MinimumInUse()
-  // voters are ready, ejected backends are included. If there are still no candidates, calls other
-  // than writes may go to backends without quorum contact, so that serializable reads keep working.
+  // The candidates are the ready voters that the call has not tried. If fewer than
+  // MinActiveBackends() voters are ready, ejected backends are included. If there are still no
+  // candidates, calls other than writes may go to backends without quorum contact, so that
+  // serializable reads keep working.
   //
   // Writes (unless routed by policy) and member-specific calls go to the leader if it is a
   // candidate. Otherwise, member-specific calls go to the candidate with the lowest address.

@@ -14,15 +14,15 @@ class Weighted final : public Policy {
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     States& states = states_[static_cast<size_t>(context.method_class)];
     states.Prune(candidates);
-    const Weights weights(candidates);
-    int64_t total = 0;
-    bool changed = false;
+    const EffectiveWeights weights(candidates);
+    int64_t total_weight = 0;
+    bool weights_changed = false;
     for (const Backend* candidate : candidates) {
-      const int64_t weight = weights.Of(*candidate);
+      const int64_t weight = weights.Get(*candidate);
       State* state = states.Find(*candidate);
       if (state == nullptr) state = &states.Insert(*candidate, {});
-      changed |= std::exchange(state->weight, weight) != weight;
-      total += weight;
+      weights_changed |= std::exchange(state->weight, weight) != weight;
+      total_weight += weight;
     }
     State* best = nullptr;
     size_t best_index = 0;
@@ -31,24 +31,24 @@ class Weighted final : public Policy {
       if (state->weight == 0) continue;
       // Keep the accumulated credit across weight changes. Otherwise, with frequent changes, the
       // heaviest backend would win every pick. Clamp the credit to one cycle of the new weights.
-      if (changed) state->current = std::clamp(state->current, -total, total);
-      state->current += state->weight;
-      if (best != nullptr && state->current <= best->current) continue;
+      if (weights_changed) state->credit = std::clamp(state->credit, -total_weight, total_weight);
+      state->credit += state->weight;
+      if (best != nullptr && state->credit <= best->credit) continue;
       best = state;
       best_index = i;
     }
-    best->current -= total;
+    best->credit -= total_weight;
     return best_index;
   }
 
  private:
   struct State {
     int64_t weight = 0;
-    int64_t current = 0;
+    int64_t credit = 0;
   };
-  using States = ByAddress<State>;
+  using States = BackendStateMap<State>;
 
-  std::array<States, kMethodClasses> states_;
+  std::array<States, kMethodClassCount> states_;
 };
 
 }  // namespace

@@ -13,20 +13,20 @@ namespace synod::balancer {
 
 // A weight of 0 means "no calls", not "unknown". If all known weights are 0, every weight counts as
 // 1.
-class Weights {
+class EffectiveWeights {
  public:
-  explicit Weights(absl::Span<const Backend* const> candidates) {
-    int64_t known = 0;
+  explicit EffectiveWeights(absl::Span<const Backend* const> candidates) {
+    int64_t known_count = 0;
     for (const Backend* backend : candidates) {
       if (!backend->weight) continue;
-      ++known;
+      ++known_count;
       mean_ += *backend->weight;
     }
     all_equal_ = mean_ == 0;
-    mean_ = known == 0 ? 1 : std::max<int64_t>(1, mean_ / known);
+    mean_ = known_count == 0 ? 1 : std::max<int64_t>(1, mean_ / known_count);
   }
 
-  int64_t Of(const Backend& backend) const {
+  int64_t Get(const Backend& backend) const {
     if (all_equal_) return 1;
     return backend.weight ? int64_t{*backend.weight} : mean_;
   }

@@ -18,36 +18,38 @@ namespace {
 void SetClientId(const ServerConnection* client, HeaderList& headers) {
   const absl::string_view path = headers.Get(":path");
   if (!absl::StartsWith(path, "/etcdserverpb.") && !absl::StartsWith(path, "/v3")) return;
-  const std::string name =
+  const std::string client_id =
       absl::StrCat(absl::Hex(static_cast<uint32_t>(absl::HashOf(client->host()))), "/",
                    absl::Hex(static_cast<uint32_t>(absl::HashOf(client))));
-  if (headers.Get(etcd::kClientKey).data() != nullptr) return headers.Set(etcd::kClientKey, name);
-  headers.Add(etcd::kClientKey, name, /*never_index=*/true);
+  if (headers.Get(etcd::kClientKey).data() != nullptr)
+    return headers.Set(etcd::kClientKey, client_id);
+  headers.Add(etcd::kClientKey, client_id, /*never_index=*/true);
 }
 
 }  // namespace
 
-void Call::ClientEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
+void Call::ClientStream::OnHeaders(HeaderList&& headers, bool end_stream) {
   Call& call = *call_;
   call.request_headers_ = std::move(headers);
   if (const auto timeout = ParseGrpcTimeout(call.request_headers_.Get("grpc-timeout"))) {
     call.timeout_ = *timeout;
   }
-  if (call.worker_->options.has_certificate) call.request_headers_.Add(etcd::kForwardedKey, "1");
-  SetClientId(call.connection_, call.request_headers_);
+  if (call.worker_->options.has_backend_client_cert)
+    call.request_headers_.Add(etcd::kForwardedKey, "1");
+  SetClientId(call.client_connection_, call.request_headers_);
   if (!call.worker_->router.view().generic) {
     call.method_ = etcd::FindMethod(call.request_headers_.Get(":path"));
   }
-  call.retry_ = RetryState(
+  call.retry_state_ = RetryState(
       etcd::IsIdempotent(call.method_, !call.request_headers_.Get(etcd::kRequestIdKey).empty()));
-  call.backend_end_.body.Keep();
-  if (end_stream) call.backend_end_.body.End(HeaderList());
+  call.backend_stream_.body.StartRetaining();
+  if (end_stream) call.backend_stream_.body.End(HeaderList());
   if (call.request_headers_.Get(":path").data() == nullptr) {  // CONNECT
     return call.Reject(absl::StatusCode::kInvalidArgument,
                        call.FormatError("the request has no :path", "CONNECT is not supported"));
   }
-  // HTTP/1.1 responses have no trailers here, so a failure would look like a success.
-  if (call.connection_->uses_http1() &&
+  // The HTTP/1.1 server does not send trailers, so a failed gRPC call would look like a success.
+  if (call.client_connection_->uses_http1() &&
       IsGrpcContentType(call.request_headers_.Get("content-type"))) {
     return call.Reject(absl::StatusCode::kInvalidArgument,
                        call.FormatError("gRPC requires HTTP/2", "use HTTP/2"), 415);
@@ -55,158 +57,161 @@ void Call::ClientEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
   call.StartAttempt();
 }
 
-void Call::ClientEnd::OnData(absl::string_view bytes) {
+void Call::ClientStream::OnData(absl::string_view bytes) {
   Call& call = *call_;
-  call.request_held_ += bytes.size();
-  if (call.request_dropped_) return call.DropRequest();
-  OutgoingBody& request = call.backend_end_.body;
+  call.unreleased_request_bytes_ += bytes.size();
+  if (call.discarding_request_) return call.ReleaseRequestWindow();
+  OutgoingBody& request = call.backend_stream_.body;
   request.Append(bytes);
   const bool has_room = call.ChargeBuffers();
-  if (request.keeping() &&
-      (!has_room || request.held() > call.worker_->options.replay_buffer_bytes)) {
-    request.StopKeeping();
+  if (request.is_retaining() &&
+      (!has_room || request.buffered_bytes() > call.worker_->options.replay_buffer_bytes)) {
+    request.StopRetaining();
   }
-  if (call.attempt_open_) call.backend_->session().Resume(&call.backend_end_);
+  if (call.attempt_open_) call.backend_connection_->session().Resume(&call.backend_stream_);
 }
 
-void Call::ClientEnd::OnEnd(HeaderList&& trailers) {
+void Call::ClientStream::OnEnd(HeaderList&& trailers) {
   Call& call = *call_;
-  call.backend_end_.body.End(std::move(trailers));
-  call.StartWaiting();
-  if (call.attempt_open_) call.backend_->session().Resume(&call.backend_end_);
+  call.backend_stream_.body.End(std::move(trailers));
+  call.StartLatencyTimer();
+  if (call.attempt_open_) call.backend_connection_->session().Resume(&call.backend_stream_);
 }
 
-void Call::ClientEnd::OnHeadersTooLarge() {
+void Call::ClientStream::OnHeadersTooLarge() {
   Call& call = *call_;
   const std::string reason = absl::StrCat("the request's headers exceed ",
                                           call.worker_->options.max_header_bytes, " bytes");
   constexpr absl::StatusCode kCode = absl::StatusCode::kResourceExhausted;
   constexpr absl::string_view kAdvice = "send less metadata";
-  // The oversized headers are trailers.
-  if (call.responding_) return call.Fail(kCode, reason, kAdvice);
+  // If the response has started, the oversized block must be the request's trailers.
+  if (call.response_started_) return call.Fail(kCode, reason, kAdvice);
   call.Reject(kCode, call.FormatError(reason, kAdvice), 431);
 }
 
-void Call::ClientEnd::OnSent(size_t n) {
-  const size_t read = std::min(n, call_->unread_);  // Excludes bytes generated by the balancer.
-  call_->unread_ -= read;
-  call_->worker_->unread_bytes -= read;
-  call_->read_at_ = call_->worker_->loop.now();
+void Call::ClientStream::OnSent(size_t n) {
+  const size_t consumed_bytes =
+      std::min(n, call_->buffered_response_bytes_);  // Excludes bytes generated by the balancer.
+  call_->buffered_response_bytes_ -= consumed_bytes;
+  call_->worker_->unread_bytes -= consumed_bytes;
+  call_->last_read_time_ = call_->worker_->loop.now();
   call_->ChargeBuffers();
-  if (call_->attempt_open_) call_->backend_->session().Release(&call_->backend_end_, n);
+  if (call_->attempt_open_)
+    call_->backend_connection_->session().Release(&call_->backend_stream_, n);
 }
 
-void Call::ClientEnd::OnSendComplete() {
+void Call::ClientStream::OnSendComplete() {
   // The response is complete and the request is being discarded. Reset the stream with NO_ERROR so
   // that the client stops sending (RFC 9113, section 8.1).
   call_->response_sent_ = true;
-  if (call_->request_dropped_ && !call_->backend_end_.body.ended()) {
-    call_->client_->Reset(this, NGHTTP2_NO_ERROR);
+  if (call_->discarding_request_ && !call_->backend_stream_.body.ended()) {
+    call_->client_session_->Reset(this, NGHTTP2_NO_ERROR);
   }
 }
 
-void Call::ClientEnd::OnClose(const StreamEnd& end) {
+void Call::ClientStream::OnClose(const StreamEnd& end) {
   Call& call = *call_;
   call.client_closed_ = true;
   // After a clean close, keep forwarding the rest of the request to the backend. Some clients
   // cancel with NO_ERROR, so the close is clean only if the whole response was sent.
   const bool clean_close =
       !end.connection_lost && end.code == NGHTTP2_NO_ERROR && call.response_sent_;
-  if (clean_close && call.attempt_open_ && call.backend_end_.body.ended()) return;
-  call.DropRequest();
-  call.connection_->End(call_);  // Deletes the call.
+  if (clean_close && call.attempt_open_ && call.backend_stream_.body.ended()) return;
+  call.ReleaseRequestWindow();
+  call.client_connection_->End(call_);  // Deletes the call.
 }
 
-void Call::BackendEnd::OnHeaders(HeaderList&& headers, bool end_stream) {
+void Call::BackendStream::OnHeaders(HeaderList&& headers, bool end_stream) {
   Call& call = *call_;
   // Trailers-only responses and gateway responses carry their error in the headers.
-  const CallResult result = ResultOf(headers);
+  const CallResult result = ClassifyResult(headers);
   if (result == CallResult::kFailed && call.MaybeRetry(headers)) return;
   call.Commit();
   if (result != CallResult::kCompleted) {
     call.failed_in_headers_ = true;
-    call.active_.Finish(result, call.worker_->loop.now());
+    call.attempt_stats_.Finish(result, call.worker_->loop.now());
     call.AccountForEarlierAttempts(headers);
   }
   if (end_stream) {
-    call.client_end_.body.End(HeaderList());
+    call.client_stream_.body.End(HeaderList());
     call.EndResponse(headers);
   } else {
-    call.active_.ResponseStarted(call.worker_->loop.now());
+    call.attempt_stats_.OnResponseStarted(call.worker_->loop.now());
   }
-  call.client_->SubmitResponse(headers, &call.client_end_);
+  call.client_session_->SubmitResponse(headers, &call.client_stream_);
 }
 
-void Call::BackendEnd::OnData(absl::string_view bytes) {
-  if (call_->unread_ == 0) call_->read_at_ = call_->worker_->loop.now();
-  call_->unread_ += bytes.size();
+void Call::BackendStream::OnData(absl::string_view bytes) {
+  if (call_->buffered_response_bytes_ == 0) call_->last_read_time_ = call_->worker_->loop.now();
+  call_->buffered_response_bytes_ += bytes.size();
   call_->worker_->unread_bytes += bytes.size();
-  call_->client_end_.body.Append(bytes);
+  call_->client_stream_.body.Append(bytes);
   if (!call_->ChargeBuffers()) {
-    return call_->client_->Reset(&call_->client_end_, NGHTTP2_ENHANCE_YOUR_CALM);
+    return call_->client_session_->Reset(&call_->client_stream_, NGHTTP2_ENHANCE_YOUR_CALM);
   }
-  call_->client_->Resume(&call_->client_end_);
+  call_->client_session_->Resume(&call_->client_stream_);
 }
 
-void Call::BackendEnd::OnEnd(HeaderList&& trailers) {
+void Call::BackendStream::OnEnd(HeaderList&& trailers) {
   Call& call = *call_;
   call.EndResponse(trailers);
   call.AccountForEarlierAttempts(trailers);
-  call.client_end_.body.End(std::move(trailers));
-  call.client_->Resume(&call.client_end_);
+  call.client_stream_.body.End(std::move(trailers));
+  call.client_session_->Resume(&call.client_stream_);
 }
 
-void Call::BackendEnd::OnHeadersTooLarge() {
+void Call::BackendStream::OnHeadersTooLarge() {
   call_->Fail(
       absl::StatusCode::kInternal,
       absl::StrCat("headers or trailers from backend ", call_->route_.backend->NameAndAddress(),
                    " exceed ", call_->worker_->options.max_header_bytes, " bytes"));
 }
 
-void Call::BackendEnd::OnSent(size_t n) {
+void Call::BackendStream::OnSent(size_t n) {
   Call& call = *call_;
-  call.attempt_sent_ += n;
+  call.attempt_sent_bytes_ += n;
   call.ChargeBuffers();
-  // These bytes were credited in an earlier attempt.
-  if (call.attempt_sent_ <= call.credited_) return;
-  const size_t fresh = std::min(call.attempt_sent_ - call.credited_, call.request_held_);
-  call.credited_ = call.attempt_sent_;
-  call.request_held_ -= fresh;
-  call.client_->Release(&call.client_end_, fresh);
+  // The client's window was already released for these bytes during an earlier attempt.
+  if (call.attempt_sent_bytes_ <= call.max_sent_bytes_) return;
+  const size_t newly_sent_bytes =
+      std::min(call.attempt_sent_bytes_ - call.max_sent_bytes_, call.unreleased_request_bytes_);
+  call.max_sent_bytes_ = call.attempt_sent_bytes_;
+  call.unreleased_request_bytes_ -= newly_sent_bytes;
+  call.client_session_->Release(&call.client_stream_, newly_sent_bytes);
 }
 
-void Call::BackendEnd::OnClose(const StreamEnd& end) {
+void Call::BackendStream::OnClose(const StreamEnd& end) {
   Call& call = *call_;
   call.attempt_open_ = false;
-  call.Leave();
+  call.Unregister();
   if (call.client_closed_) {
-    call.DropRequest();
-    return call.connection_->End(call_);  // Deletes the call.
+    call.ReleaseRequestWindow();
+    return call.client_connection_->End(call_);  // Deletes the call.
   }
-  if (call.response_done_) return call.EndRequest();
+  if (call.response_complete_) return call.DiscardRemainingRequest();
   const std::string reason =
       end.connection_lost
           ? absl::StrCat("connection to backend ", call.route_.backend->NameAndAddress(),
                          " lost: ", end.reason)
           : absl::StrCat("backend ", call.route_.backend->NameAndAddress(),
                          " ended the stream: ", nghttp2_http2_strerror(end.code));
-  call.active_.Finish(ResultOf(end), call.worker_->loop.now());
-  if (call.responding_) {
+  call.attempt_stats_.Finish(ClassifyResult(end), call.worker_->loop.now());
+  if (call.response_started_) {
     if (end.connection_lost) return call.Fail(absl::StatusCode::kUnavailable, reason);
-    call.client_->Reset(&call.client_end_, end.code);
-    call.request_dropped_ = true;
+    call.client_session_->Reset(&call.client_stream_, end.code);
+    call.discarding_request_ = true;
     return;
   }
   if (end.connection_lost || end.unprocessed) {
-    const absl::Duration elapsed = call.worker_->loop.now() - call.attempt_began_;
-    return call.AttemptFailed(
+    const absl::Duration elapsed = call.worker_->loop.now() - call.attempt_start_time_;
+    return call.OnAttemptFailed(
         {.kind = end.unprocessed ? FailedAttempt::Kind::kUnprocessed
                                  : FailedAttempt::Kind::kConnectionLost,
          .time_until_close = end.closed_by_peer ? elapsed : absl::ZeroDuration()},
         reason);
   }
-  call.request_dropped_ = true;
-  call.client_->Reset(&call.client_end_, end.code);
+  call.discarding_request_ = true;
+  call.client_session_->Reset(&call.client_stream_, end.code);
 }
 
 }  // namespace synod::balancer

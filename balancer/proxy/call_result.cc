@@ -5,15 +5,15 @@
 
 namespace synod::balancer {
 
-std::optional<etcd::Outcome> OutcomeIn(const HeaderList& section) {
-  const absl::string_view text = section.Get(etcd::kOutcomeKey);
+std::optional<etcd::Outcome> FindOutcome(const HeaderList& headers) {
+  const absl::string_view text = headers.Get(etcd::kOutcomeKey);
   return text.empty() ? std::nullopt : etcd::ParseOutcome(text);
 }
 
-CallResult ResultOf(const HeaderList& section) {
-  const absl::string_view grpc_status = section.Get("grpc-status");
+CallResult ClassifyResult(const HeaderList& headers) {
+  const absl::string_view grpc_status = headers.Get("grpc-status");
   if (grpc_status == "0") return CallResult::kCompleted;
-  if (const std::optional<etcd::Outcome> outcome = OutcomeIn(section)) {
+  if (const std::optional<etcd::Outcome> outcome = FindOutcome(headers)) {
     switch (outcome->fault) {
       case etcd::Fault::kClient:
         return CallResult::kClientError;
@@ -28,18 +28,19 @@ CallResult ResultOf(const HeaderList& section) {
     if (code == absl::StatusCode::kInternal) return CallResult::kClientError;
     return code == absl::StatusCode::kUnavailable ? CallResult::kFailed : CallResult::kCompleted;
   }
-  const absl::string_view http_status = section.Get(":status");
+  const absl::string_view http_status = headers.Get(":status");
   if (http_status.empty() || http_status.front() < '4') return CallResult::kCompleted;
   const bool unavailable = http_status == "502" || http_status == "503" || http_status == "504";
   return unavailable ? CallResult::kFailed : CallResult::kClientError;
 }
 
-CallResult ResultOf(const StreamEnd& end) {
+CallResult ClassifyResult(const StreamEnd& end) {
   if (end.connection_lost) return CallResult::kFailed;
   if (end.unprocessed) return CallResult::kCancelled;
-  // A backend uses the other codes for malformed requests and for clients that do not read.
-  const bool by_client = end.reset_by_peer && end.code != NGHTTP2_INTERNAL_ERROR;
-  return by_client ? CallResult::kClientError : CallResult::kFailed;
+  // A backend resets the stream with a code other than INTERNAL_ERROR only if the request is
+  // malformed or the client does not read the response.
+  const bool is_client_fault = end.reset_by_peer && end.code != NGHTTP2_INTERNAL_ERROR;
+  return is_client_fault ? CallResult::kClientError : CallResult::kFailed;
 }
 
 }  // namespace synod::balancer

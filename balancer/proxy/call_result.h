@@ -15,15 +15,15 @@
 namespace synod::balancer {
 
 // Returns the outcome in a response's headers or trailers, if it has a well-formed one.
-std::optional<etcd::Outcome> OutcomeIn(const HeaderList& section);
+std::optional<etcd::Outcome> FindOutcome(const HeaderList& headers);
 
 // Classifies response headers or trailers by the fault in their outcome. If there is no outcome, as
 // in generic mode, only UNAVAILABLE and HTTP 502 to 504 count as failures, because servers also
 // return INTERNAL, 500 and 501 for malformed requests.
-CallResult ResultOf(const HeaderList& section);
+CallResult ClassifyResult(const HeaderList& headers);
 
 // Classifies a stream that was closed before its response was complete.
-CallResult ResultOf(const StreamEnd& end);
+CallResult ClassifyResult(const StreamEnd& end);
 
 }  // namespace synod::balancer
 

@@ -10,7 +10,7 @@
 namespace synod::balancer {
 namespace {
 
-constexpr size_t kMaxNamesToResolve = 256;
+constexpr size_t kMaxPendingDnsLookups = 256;
 
 HttpServerOptions ServerOptions(const ProxyOptions& options) {
   HttpServerOptions server;
@@ -34,7 +34,7 @@ HttpServerOptions ServerOptions(const ProxyOptions& options) {
 }  // namespace
 
 Proxy::Proxy(ProxyOptions options)
-    : options_(std::move(options)), resolver_(/*threads=*/1, kMaxNamesToResolve) {}
+    : options_(std::move(options)), resolver_(/*threads=*/1, kMaxPendingDnsLookups) {}
 
 Proxy::~Proxy() {
   if (server_ != nullptr) Drain();  // server_ is null if Start() failed.
@@ -44,10 +44,10 @@ absl::StatusOr<std::unique_ptr<Proxy>> Proxy::Start(ProxyOptions options,
                                                     std::shared_ptr<const View> view,
                                                     const Clock* clock) {
   auto proxy = absl::WrapUnique(new Proxy(std::move(options)));
-  Random seeds(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())));
+  Random seed_generator(static_cast<uint64_t>(absl::ToUnixNanos(clock->Wall())));
   auto server = HttpServer::Start(ServerOptions(proxy->options_), clock, [&](EventLoop* loop) {
-    auto worker =
-        std::make_unique<Worker>(loop, proxy->options_, &proxy->resolver_, view, seeds.Next());
+    auto worker = std::make_unique<Worker>(loop, proxy->options_, &proxy->resolver_, view,
+                                           seed_generator.Next());
     proxy->workers_.push_back(worker.get());
     return worker;
   });

@@ -33,7 +33,7 @@ struct ProxyOptions {
   std::string backend_dns_name = {};
   // True if the balancer presents a client certificate to the backends. Calls then carry the
   // synod-forwarded metadata, so that nodes do not treat the certificate as the client's identity.
-  bool has_certificate = false;
+  bool has_backend_client_cert = false;
   std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
   int threads = 1;                                // At least 1.
   Logger* log = nullptr;  // Logs connections that are lost with calls in flight.

@@ -9,13 +9,13 @@ namespace synod::balancer {
 namespace {
 
 // The factor of 2 prevents two clients of similar size from repeatedly preempting each other.
-bool ShouldPreempt(size_t held, size_t held_by_requester) {
-  return held >= 2 * (held_by_requester + 1);
+bool ShouldPreempt(size_t victim_streams, size_t requester_streams) {
+  return victim_streams >= 2 * (requester_streams + 1);
 }
 
 }  // namespace
 
-void StreamShares::Holder::Leave() {
+void StreamShares::Holder::Unregister() {
   if (shares_ == nullptr) return;
   auto& hosts = std::exchange(shares_, nullptr)->hosts_;
   const auto host = hosts.find(client_->host());
@@ -28,7 +28,7 @@ void StreamShares::Holder::Leave() {
   if (holders.empty()) host->second.clients.erase(client);
 }
 
-void StreamShares::Add(Holder* holder) {
+void StreamShares::Register(Holder* holder) {
   SYNOD_CHECK(holder->shares_ == nullptr);
   Host& host = hosts_[holder->client_->host()];
   Holders& holders = host.clients[holder->client_];
@@ -43,24 +43,25 @@ StreamShares::Holder* StreamShares::FindVictim(const Holder& requester) const {
   const Host& largest_host = absl::c_max_element(hosts_, [](const auto& a, const auto& b) {
                                return a.second.streams < b.second.streams;
                              })->second;
-  const auto own = hosts_.find(requester.client_->host());
-  const bool is_new_host = own == hosts_.end();
-  if (ShouldPreempt(largest_host.streams, is_new_host ? 0 : own->second.streams))
+  const auto requester_host = hosts_.find(requester.client_->host());
+  const bool is_new_host = requester_host == hosts_.end();
+  if (ShouldPreempt(largest_host.streams, is_new_host ? 0 : requester_host->second.streams))
     return LargestClient(largest_host).back();
   if (is_new_host) return nullptr;
 
-  const auto& clients = own->second.clients;
-  const auto self = clients.find(requester.client_);
-  const Holders& largest = LargestClient(own->second);
-  const size_t held = self == clients.end() ? 0 : self->second.size();
-  return ShouldPreempt(largest.size(), held) ? largest.back() : nullptr;
+  const auto& clients = requester_host->second.clients;
+  const auto requester_client = clients.find(requester.client_);
+  const Holders& largest_client = LargestClient(requester_host->second);
+  const size_t requester_streams =
+      requester_client == clients.end() ? 0 : requester_client->second.size();
+  return ShouldPreempt(largest_client.size(), requester_streams) ? largest_client.back() : nullptr;
 }
 
 const StreamShares::Holders& StreamShares::LargestClient(const Host& host) {
-  const auto smaller = [](const auto& a, const auto& b) {
+  const auto has_fewer_streams = [](const auto& a, const auto& b) {
     return a.second.size() < b.second.size();
   };
-  return absl::c_max_element(host.clients, smaller)->second;
+  return absl::c_max_element(host.clients, has_fewer_streams)->second;
 }
 
 }  // namespace synod::balancer

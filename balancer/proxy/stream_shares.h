@@ -2,10 +2,10 @@
 // streams are exhausted. Clients are not limited while streams are available.
 //
 // The victim comes from the host with the most streams, if that host holds at least twice as many
-// as the requester's host would. Otherwise the same rule is applied to the connections of the
-// requester's own host. A host therefore cannot increase its share by opening more connections.
-// This is longest queue drop (Suter, Lakshman, Stiliadis and Choudhury, "Design considerations for
-// supporting TCP with per-flow queueing", 1998).
+// as the requester's host would hold with the new stream. Otherwise the same rule is applied to the
+// connections of the requester's own host. A host therefore cannot increase its share by opening
+// more connections. This is the "longest queue drop" policy (Suter, Lakshman, Stiliadis and
+// Choudhury, "Design considerations for supporting TCP with per-flow queueing", 1998).
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_STREAM_SHARES_H_
@@ -23,21 +23,21 @@ namespace synod::balancer {
 
 class StreamShares {
  public:
-  // A call that holds a stream from Add() until Leave(). The StreamShares and the client connection
-  // must remain valid until Leave().
+  // A call that holds a stream from Register() until Unregister(). The StreamShares and the client
+  // connection must remain valid until Unregister().
   class Holder {
    public:
     explicit Holder(const ServerConnection* client) : client_(client) {}
     Holder(const Holder&) = delete;
     Holder& operator=(const Holder&) = delete;
-    virtual ~Holder() { Leave(); }
+    virtual ~Holder() { Unregister(); }
 
     // Returns the backend connection that carries the stream.
     virtual ClientConnection* backend() const = 0;
-    // Resets the stream and calls Leave(). May delete the holder.
+    // Resets the stream and calls Unregister(). May delete the holder.
     virtual void Preempt() = 0;
-    // Unregisters the holder. Does nothing if it is not registered.
-    void Leave();
+    // Does nothing if the holder is not registered.
+    void Unregister();
 
    private:
     friend class StreamShares;
@@ -47,7 +47,7 @@ class StreamShares {
   };
 
   // Registers `holder`, which must not be registered with any StreamShares.
-  void Add(Holder* holder);
+  void Register(Holder* holder);
 
   // Returns the call to preempt in favor of `requester`, usually a recent call, or null. Takes time
   // linear in the number of hosts and the number of connections of one host.

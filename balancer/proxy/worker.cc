@@ -11,7 +11,7 @@ namespace {
 
 // Each call holds a reference to its view. Copy the view so that workers do not contend on the
 // reference count.
-std::shared_ptr<const View> OwnCopy(const View& view) {
+std::shared_ptr<const View> CopyViewForWorker(const View& view) {
   return std::make_shared<View>(view);
 }
 
@@ -21,24 +21,24 @@ Worker::Worker(EventLoop* event_loop, const ProxyOptions& proxy_options, WorkPoo
                std::shared_ptr<const View> view, uint64_t seed)
     : options(proxy_options),
       loop(*event_loop),
-      router(OwnCopy(*view), seed),
+      router(CopyViewForWorker(*view), seed),
       pool(event_loop, resolver, proxy_options) {
   pool.SetView(*view);
 }
 
 void Worker::SetView(std::shared_ptr<const View> view) {
   loop.Post([this, view = std::move(view)] {
-    router.SetView(OwnCopy(*view));
+    router.SetView(CopyViewForWorker(*view));
     pool.SetView(*view);
   });
 }
 
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
   // Nodes respond with JSON on gateway paths, regardless of the content type.
-  const bool gateway = !router.view().generic && etcd::IsGatewayPath(headers.Get(":path"));
-  const bool grpc =
-      IsGrpcContentType(headers.Get("content-type")) && !gateway && !client->uses_http1();
-  return std::make_unique<Call>(this, client, grpc);
+  const bool is_gateway_path = !router.view().generic && etcd::IsGatewayPath(headers.Get(":path"));
+  const bool is_grpc =
+      IsGrpcContentType(headers.Get("content-type")) && !is_gateway_path && !client->uses_http1();
+  return std::make_unique<Call>(this, client, is_grpc);
 }
 
 }  // namespace synod::balancer

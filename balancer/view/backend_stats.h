@@ -24,16 +24,17 @@ namespace synod::balancer {
 // Statistics are kept per method class, because write latency does not predict read latency.
 // Streams have no latency, and open streams do not indicate the load from unary calls.
 using MethodClass = etcd::MethodKind;
-inline constexpr int kMethodClasses = 4;
+inline constexpr int kMethodClassCount = 4;
 
-struct ClassStats {
+struct MethodClassStats {
   ShardedCounter in_flight;
   PeakEwma latency;  // Time from the end of the request to the response headers.
 
   // In-flight calls that have not received response headers. Packs their count (high 16 bits) and
   // the sum of their start times in milliseconds (low 48 bits) into one word, so that both are read
-  // together. Their mean age exposes a hang before any call completes, like nginx's `inflight`.
-  ShardedCounter waiting;
+  // together. Their mean age reveals a hung backend before any call completes, as nginx's
+  // `least_time inflight` does.
+  ShardedCounter awaiting_response;
 
   // Upper bound on MeanWait().
   static constexpr absl::Duration kMaxMeanWait = absl::Seconds(5);
@@ -42,7 +43,7 @@ struct ClassStats {
 };
 
 struct BackendStats {
-  std::array<ClassStats, kMethodClasses> by_class;
+  std::array<MethodClassStats, kMethodClassCount> by_class;
   ShardedCounter calls_total;
   std::atomic<uint64_t> failures_total{0};
 
@@ -51,12 +52,15 @@ struct BackendStats {
   std::atomic<uint32_t> consecutive_failures{0};
 
   static constexpr absl::Duration kUnresponsiveThreshold = absl::Seconds(1);
-  // A timed-out call counts only if it waited at least this long, regardless of its deadline.
-  static constexpr absl::Duration kMinTimeoutWait = absl::Milliseconds(50);
+  // A timed-out call counts as a failure only if it waited at least this long, so that very short
+  // deadlines cannot eject a backend.
+  static constexpr absl::Duration kMinCountedTimeout = absl::Milliseconds(50);
   // Start time of the first call that timed out since the last response, or 0 if there is none.
   std::atomic<int64_t> unresponsive_since_ms{0};
 
-  ClassStats& of(MethodClass method_class) { return by_class[static_cast<size_t>(method_class)]; }
+  MethodClassStats& ForClass(MethodClass method_class) {
+    return by_class[static_cast<size_t>(method_class)];
+  }
 
   uint32_t in_flight() const;  // Returns the total across all method classes.
 };
@@ -77,7 +81,7 @@ enum class CallResult : uint8_t {
 class ActiveCall {
  public:
   ActiveCall() = default;
-  // Registers the call as in flight. Latency measurement begins with StartWaiting().
+  // Registers the call as in flight. Latency measurement begins with StartLatencyTimer().
   ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class);
   // Registers a call whose request is already complete. `now` is monotonic time.
   ActiveCall(std::shared_ptr<BackendStats> stats, MethodClass method_class, absl::Duration now);
@@ -86,25 +90,25 @@ class ActiveCall {
   ~ActiveCall();
 
   // Starts measuring latency once the request is complete. Must be called at most once, and not
-  // after ResponseStarted(). Does nothing after Finish().
-  void StartWaiting(absl::Duration now);
+  // after OnResponseStarted(). Does nothing after Finish().
+  void StartLatencyTimer(absl::Duration now);
 
   // Records the arrival of the response headers. For a trailers-only response, calling Finish() is
   // sufficient.
-  void ResponseStarted(absl::Duration now);
+  void OnResponseStarted(absl::Duration now);
 
   // Records the result and unregisters the call. Subsequent calls do nothing.
   void Finish(CallResult result, absl::Duration now);
 
  private:
-  void StopWaiting();
+  void StopLatencyTimer();
   void RecordTimeout(absl::Duration now);
 
   std::shared_ptr<BackendStats> stats_;  // Null if finished or moved from.
   MethodClass method_class_ = MethodClass::kRead;
-  bool waiting_ = false;
-  absl::Duration started_;
-  absl::Duration latest_;
+  bool timer_running_ = false;
+  absl::Duration start_time_;
+  absl::Duration last_event_time_;
 };
 
 }  // namespace synod::balancer

@@ -20,27 +20,29 @@ class ShardedCounter {
   void Subtract(uint64_t amount) { LocalShard().fetch_sub(amount, std::memory_order_relaxed); }
 
   uint64_t Sum() const {
-    const size_t used = std::min(writers_.load(std::memory_order_relaxed), kShards);
+    const size_t used_shards = std::min(writer_count_.load(std::memory_order_relaxed), kShardCount);
     uint64_t sum = 0;
-    for (size_t i = 0; i < used; ++i) sum += shards_[i].value.load(std::memory_order_relaxed);
+    for (size_t i = 0; i < used_shards; ++i)
+      sum += shards_[i].value.load(std::memory_order_relaxed);
     return sum;
   }
 
  private:
-  static constexpr size_t kShards = 32;  // Additional threads share shards.
+  static constexpr size_t kShardCount = 32;  // Additional threads share shards.
 
   struct alignas(64) Shard {
     std::atomic<uint64_t> value{0};
   };
 
   std::atomic<uint64_t>& LocalShard() {
-    thread_local const size_t index = writers_.fetch_add(1, std::memory_order_relaxed) % kShards;
+    thread_local const size_t index =
+        writer_count_.fetch_add(1, std::memory_order_relaxed) % kShardCount;
     return shards_[index].value;
   }
 
   // Number of threads that have written to any counter.
-  static inline std::atomic<size_t> writers_{0};
-  std::array<Shard, kShards> shards_;
+  static inline std::atomic<size_t> writer_count_{0};
+  std::array<Shard, kShardCount> shards_;
 };
 
 }  // namespace synod::balancer

@@ -21,13 +21,13 @@ std::string Backend::NameAndAddress() const {
   return name == address ? address : absl::StrCat(name, " (", address, ")");
 }
 
-size_t View::ReadyVoters() const {
+size_t View::ReadyVoterCount() const {
   return static_cast<size_t>(std::count_if(backends.begin(), backends.end(), [](const Backend& b) {
     return b.role == BackendRole::kVoter && b.state == BackendState::kReady;
   }));
 }
 
-size_t MinimumInUse(const View& view) {
+size_t MinActiveBackends(const View& view) {
   size_t voters = 0;
   for (const Backend& backend : view.backends) voters += backend.role == BackendRole::kVoter;
   return view.generic ? (voters + 1) / 2 : voters / 2 + 1;

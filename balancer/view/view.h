@@ -36,7 +36,7 @@ struct Backend {
   // True if the backend is reachable but has no quorum contact or is not serving. It may still
   // serve serializable reads, which only the node can distinguish from linearizable reads. In
   // generic mode, true if health checks time out, because other calls may still succeed.
-  bool last_resort = false;
+  bool is_last_resort = false;
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   uint64_t applied_slot = 0;
   absl::Duration quorum_contact_age;
@@ -53,9 +53,10 @@ struct View {
   std::vector<std::string>
       members_without_address;  // Names of the members whose address is unknown.
   // Index into `backends` of the leader with the highest ballot seen.
-  std::optional<size_t> leader;
-  // True if a node with quorum contact currently reports `leader`. Otherwise `leader` is the last
-  // known leader, which is still the best target for writes but is not reported as the leader.
+  std::optional<size_t> leader_index;
+  // True if a node with quorum contact currently reports this leader. Otherwise `leader_index` is
+  // the last known leader, which is still the best target for writes but is not reported as the
+  // leader.
   bool leader_confirmed = false;
   uint64_t leader_ballot_round = 0;
   uint64_t cluster_id = 0;  // 0 in generic mode.
@@ -69,10 +70,10 @@ struct View {
 
   // Returns the leader, or null if no node confirms it.
   const Backend* ConfirmedLeader() const {
-    return leader && leader_confirmed ? &backends[*leader] : nullptr;
+    return leader_index && leader_confirmed ? &backends[*leader_index] : nullptr;
   }
 
-  size_t ReadyVoters() const;
+  size_t ReadyVoterCount() const;
 };
 
 // Returns "ready", "connecting", "unhealthy", "draining" or "ejected".
@@ -83,7 +84,7 @@ absl::string_view BackendRoleName(BackendRole role);
 
 // Returns the number of backends that must remain in use regardless of failures. This is a quorum
 // of the voters, or half of the backends in generic mode.
-size_t MinimumInUse(const View& view);
+size_t MinActiveBackends(const View& view);
 
 }  // namespace synod::balancer
 

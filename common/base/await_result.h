@@ -10,13 +10,13 @@
 
 namespace synod {
 
-// Calls `begin` with a completion callback and returns the value passed to that callback. The
+// Calls `start_call` with a completion callback and returns the value passed to that callback. The
 // callback must be invoked exactly once.
-template <class Result, class Begin>
-Result AwaitResult(Begin begin) {
+template <class Result, class StartCall>
+Result AwaitResult(StartCall start_call) {
   Result result{};
   absl::Notification done;
-  begin([&](Result value) {
+  start_call([&](Result value) {
     result = std::move(value);
     done.Notify();
   });

@@ -34,7 +34,7 @@ class ByteReader {
   explicit ByteReader(absl::string_view input) : remaining_(input) {}
 
   template <std::unsigned_integral T>
-  T Fixed() {
+  T ReadFixed() {
     T value = 0;
     if (!Require(sizeof value)) return 0;
     std::memcpy(&value, remaining_.data(), sizeof value);
@@ -42,8 +42,8 @@ class ByteReader {
     return value;
   }
 
-  absl::string_view Bytes() {
-    const auto size = Fixed<uint32_t>();
+  absl::string_view ReadBytes() {
+    const auto size = ReadFixed<uint32_t>();
     if (!Require(size)) return {};
     const absl::string_view bytes = remaining_.substr(0, size);
     remaining_.remove_prefix(size);

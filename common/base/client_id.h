@@ -9,12 +9,13 @@
 
 namespace synod {
 
-// The groups that a client belongs to. Each field is a hash that is valid only within this process.
-// A proposer may put a derived value in a command, but replicas must not compute one.
+// The nested groups that a client belongs to. Each field is a hash that is valid only within this
+// process. A proposer may put a value derived from these hashes in a command, but replicas must not
+// compute such a value themselves.
 //
 // The server verifies the first two fields. The last two come from metadata that a proxy adds and
-// that any client can forge. They only subdivide the shares of the first two, so forging them
-// cannot enlarge a share beyond that of the sender's connection.
+// that any client can forge. They only subdivide the share of the connection, so a client cannot
+// obtain more than that share by forging them.
 struct ClientId {
   static constexpr size_t kLevels = 4;
   using Groups = std::array<uint64_t, kLevels>;
@@ -29,9 +30,10 @@ struct ClientId {
   // Returns one key per level, from the widest group to the client itself. A proxied host is one
   // group across all connections of its proxy.
   Groups groups() const {
-    const uint64_t direct = Combine(principal, connection);
-    return {principal, direct, proxied_host == 0 ? direct : Combine(principal, proxied_host),
-            Combine(Combine(direct, proxied_host), proxied_connection)};
+    const uint64_t connection_group = Combine(principal, connection);
+    return {principal, connection_group,
+            proxied_host == 0 ? connection_group : Combine(principal, proxied_host),
+            Combine(Combine(connection_group, proxied_host), proxied_connection)};
   }
 
   friend auto operator<=>(const ClientId&, const ClientId&) = default;

@@ -15,7 +15,7 @@ class Clock {
  public:
   virtual ~Clock() = default;
 
-  // Returns the time since an arbitrary origin, which never decreases. Use it for timeouts,
+  // Returns the time since an arbitrary origin. The value never decreases. Use it for timeouts,
   // latencies, and intervals.
   virtual absl::Duration Monotonic() const = 0;
 

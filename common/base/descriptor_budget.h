@@ -12,7 +12,8 @@
 
 namespace synod {
 
-// A listener may hold one connection pending rejection per this many regular connections.
+// For every this many connections, a listener may keep one more open while it waits to send a
+// rejection.
 inline constexpr size_t kConnectionsPerRejection = 16;
 
 struct DescriptorBudget {
@@ -27,8 +28,8 @@ struct DescriptorBudget {
   // Descriptors unavailable to listeners. A node uses them for files and peer connections, and a
   // balancer for backend connections.
   size_t reserved = 0;
-  // The part of `reserved` for one storage engine. Two are open while a snapshot is installed.
-  // Independent of `threads`.
+  // The part of `reserved` for one storage engine. Two engines are open while a snapshot is being
+  // installed. Independent of `threads`.
   size_t engine_files = 0;
 };
 

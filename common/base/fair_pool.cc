@@ -6,7 +6,7 @@
 namespace synod {
 
 FairPool::FairPool(int threads, size_t max_queued)
-    : slots_(max_queued), threads_(threads, std::numeric_limits<size_t>::max()) {}
+    : slots_(max_queued), workers_(threads, std::numeric_limits<size_t>::max()) {}
 
 bool FairPool::Post(const ClientId& client, std::function<void()> work) {
   {
@@ -14,7 +14,7 @@ bool FairPool::Post(const ClientId& client, std::function<void()> work) {
     if (!slots_.Acquire(client)) return false;
     tasks_.Push(client, {client, std::move(work)});
   }
-  return threads_.Post([this] { RunNext(); });
+  return workers_.Post([this] { RunNext(); });
 }
 
 void FairPool::RunNext() {

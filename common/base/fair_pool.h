@@ -20,8 +20,8 @@ namespace synod {
 
 class FairPool {
  public:
-  // `max_queued` limits the work that has not started. Precondition: threads >= 1. The destructor
-  // runs all queued work.
+  // `max_queued` limits the number of tasks that have not started. Precondition: threads >= 1. The
+  // destructor runs all queued tasks.
   FairPool(int threads, size_t max_queued);
 
   // Returns false, and drops the work, if the client's share of the queue is full.
@@ -38,7 +38,7 @@ class FairPool {
   absl::Mutex mutex_;
   FairShare slots_ ABSL_GUARDED_BY(mutex_);
   FairQueue<Task> tasks_ ABSL_GUARDED_BY(mutex_);
-  WorkPool threads_;  // Holds one RunNext() call per queued task.
+  WorkPool workers_;  // Holds one RunNext() call per queued task.
 };
 
 }  // namespace synod

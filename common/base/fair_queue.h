@@ -26,13 +26,13 @@ class FairQueue {
   void Push(const ClientId& client, Item item) {
     FairQueue* group = this;
     for (const uint64_t key : client.groups()) {
-      std::unique_ptr<FairQueue>& member = group->members_[key];
-      if (member == nullptr) {
-        member = std::make_unique<FairQueue>();
+      std::unique_ptr<FairQueue>& subgroup = group->subgroups_[key];
+      if (subgroup == nullptr) {
+        subgroup = std::make_unique<FairQueue>();
         group->rotation_.push_back(key);
-        group->newest_ = std::prev(group->rotation_.end());
+        group->newest_subgroup_ = std::prev(group->rotation_.end());
       }
-      group = member.get();
+      group = subgroup.get();
     }
     group->items_.push_back(std::move(item));
   }
@@ -44,14 +44,14 @@ class FairQueue {
       items_.pop_front();
       return item;
     }
-    const Turn turn = NextTurn();
-    const auto member = members_.find(*turn);
-    Item item = member->second->Pop();
-    if (member->second->empty()) {
-      members_.erase(member);
-      rotation_.erase(turn);
+    const RotationIterator position = SelectNextSubgroup();
+    const auto subgroup = subgroups_.find(*position);
+    Item item = subgroup->second->Pop();
+    if (subgroup->second->empty()) {
+      subgroups_.erase(subgroup);
+      rotation_.erase(position);
     } else {
-      rotation_.splice(rotation_.end(), rotation_, turn);
+      rotation_.splice(rotation_.end(), rotation_, position);
     }
     return item;
   }
@@ -59,26 +59,28 @@ class FairQueue {
   bool empty() const { return items_.empty() && rotation_.empty(); }
 
  private:
-  using Turn = std::list<uint64_t>::iterator;
+  using RotationIterator = std::list<uint64_t>::iterator;
 
-  // Alternates between the front and the back of the rotation, starting the back at the most
-  // recently added member. Otherwise, a burst from many connections of one principal would delay a
-  // late-arriving connection until the whole burst has been served.
-  Turn NextTurn() {
-    served_newest_ = newest_.has_value() && !served_newest_;
-    const Turn turn = served_newest_ ? *newest_ : rotation_.begin();
-    if (turn == newest_) {
-      newest_ = turn == rotation_.begin() ? std::nullopt : std::make_optional(std::prev(turn));
+  // Alternates between the subgroup at the front of the rotation and newest_subgroup_. Otherwise, a
+  // burst from many connections of one principal would delay a late-arriving connection until the
+  // whole burst has been served.
+  RotationIterator SelectNextSubgroup() {
+    served_newest_ = newest_subgroup_.has_value() && !served_newest_;
+    const RotationIterator position = served_newest_ ? *newest_subgroup_ : rotation_.begin();
+    if (position == newest_subgroup_) {
+      newest_subgroup_ =
+          position == rotation_.begin() ? std::nullopt : std::make_optional(std::prev(position));
     }
-    return turn;
+    return position;
   }
 
-  // Each group is a FairQueue. Only leaf queues have items, and only inner queues have members.
+  // Each group is a FairQueue. Only leaf queues have items, and only inner queues have subgroups.
   std::list<Item> items_;
-  std::unordered_map<uint64_t, std::unique_ptr<FairQueue>> members_;
-  std::list<uint64_t> rotation_;  // Member keys in round-robin order.
-  // The next member to be served out of order. Moves from the latest arrival toward the front.
-  std::optional<Turn> newest_;
+  std::unordered_map<uint64_t, std::unique_ptr<FairQueue>> subgroups_;
+  std::list<uint64_t> rotation_;  // Subgroup keys in round-robin order.
+  // The next subgroup to be served out of order. Starts at the most recently added subgroup and
+  // moves toward the front.
+  std::optional<RotationIterator> newest_subgroup_;
   bool served_newest_ = false;  // Whether the previous Pop() was out of order.
 };
 

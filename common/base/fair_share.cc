@@ -2,34 +2,36 @@
 
 namespace synod {
 
-bool FairShare::Resize(const ClientId& client, size_t from, size_t to) {
-  if (to > from) {
-    if (to - from > free_) return false;
-    const size_t left = free_ - (to - from);
+bool FairShare::Resize(const ClientId& client, size_t old_amount, size_t new_amount) {
+  if (new_amount > old_amount) {
+    if (new_amount - old_amount > free_) return false;
+    const size_t remaining = free_ - (new_amount - old_amount);
     const ClientId::Groups groups = client.groups();
     for (size_t level = 0; level < groups.size(); ++level) {
-      if (left < reserves_[level] && left < Held(level, groups[level]) - from) return false;
+      if (remaining < reserves_[level] &&
+          remaining < HeldByGroup(level, groups[level]) - old_amount)
+        return false;
     }
   }
-  Record(client, from, to);
+  UpdateUsage(client, old_amount, new_amount);
   return true;
 }
 
 size_t FairShare::HeldBy(const ClientId& client) const {
-  return Held(ClientId::kLevels - 1, client.groups().back());
+  return HeldByGroup(ClientId::kLevels - 1, client.groups().back());
 }
 
-size_t FairShare::Held(size_t level, uint64_t group) const {
+size_t FairShare::HeldByGroup(size_t level, uint64_t group) const {
   const auto found = held_[level].find(group);
   return found == held_[level].end() ? 0 : found->second;
 }
 
-void FairShare::Record(const ClientId& client, size_t from, size_t to) {
-  free_ = free_ + from - to;
+void FairShare::UpdateUsage(const ClientId& client, size_t old_amount, size_t new_amount) {
+  free_ = free_ + old_amount - new_amount;
   const ClientId::Groups groups = client.groups();
   for (size_t level = 0; level < groups.size(); ++level) {
     const auto entry = held_[level].try_emplace(groups[level], 0).first;
-    entry->second = entry->second - from + to;
+    entry->second = entry->second - old_amount + new_amount;
     if (entry->second == 0) held_[level].erase(entry);
   }
 }

@@ -1,10 +1,10 @@
 // Divides a limited resource, such as bytes or slots, among clients without fixed quotas.
 //
-// A request is granted only if the remaining free amount is at least what its client already holds
-// for other requests, capped at a reserve. The same rule applies to each enclosing group of the
-// client (client_id.h), with a smaller reserve. With the default reserves, one connection can take
-// at most 3/4 of the capacity and one principal at most 15/16. The next client can take at most
-// half of the remainder. A single request may still take the entire capacity.
+// A request is granted only if the amount left free afterward is at least what its client already
+// holds for other requests, or at least a fixed reserve. The same rule applies to each enclosing
+// group of the client (client_id.h), with a smaller reserve. With the default reserves, one
+// connection can take at most 3/4 of the capacity and one principal at most 15/16. The next client
+// can take at most half of the remainder. A single request may still take the entire capacity.
 //
 // Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches",
 // 1998.
@@ -31,9 +31,9 @@ class FairShare {
   FairShare(size_t capacity, const Reserves& reserves)
       : capacity_(capacity), reserves_(reserves), free_(capacity) {}
 
-  // Changes the amount held by one request from `from` to `to`. Returns false without changing
-  // anything if the increase is denied. Shrinking always succeeds.
-  bool Resize(const ClientId& client, size_t from, size_t to);
+  // Changes the amount held by one request from `old_amount` to `new_amount`. Returns false without
+  // changing anything if the increase is denied. Shrinking always succeeds.
+  bool Resize(const ClientId& client, size_t old_amount, size_t new_amount);
 
   // Shorthands for a request whose amount never changes.
   bool Acquire(const ClientId& client, size_t amount = 1) { return Resize(client, 0, amount); }
@@ -46,8 +46,8 @@ class FairShare {
   size_t used() const { return capacity_ - free_; }
 
  private:
-  size_t Held(size_t level, uint64_t group) const;
-  void Record(const ClientId& client, size_t from, size_t to);
+  size_t HeldByGroup(size_t level, uint64_t group) const;
+  void UpdateUsage(const ClientId& client, size_t old_amount, size_t new_amount);
 
   const size_t capacity_;
   const Reserves reserves_;

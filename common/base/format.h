@@ -11,13 +11,15 @@
 
 namespace synod {
 
-// Returns OK if `found` equals `supported`. Otherwise returns FailedPrecondition with a message
-// that names `what`, both versions, and the release to use.
-inline absl::Status CheckFormat(absl::string_view what, uint64_t found, uint64_t supported) {
-  if (found == supported) return absl::OkStatus();
-  return absl::FailedPreconditionError(
-      absl::StrCat(what, ": unsupported format version ", found, " (expected ", supported,
-                   "); use the ", found > supported ? "newer" : "older", " release that wrote it"));
+// Returns OK if the versions are equal. Otherwise returns FailedPrecondition with a message that
+// includes `description`, both versions, and the release to use.
+inline absl::Status CheckFormat(absl::string_view description, uint64_t found_version,
+                                uint64_t supported_version) {
+  if (found_version == supported_version) return absl::OkStatus();
+  return absl::FailedPreconditionError(absl::StrCat(
+      description, ": unsupported format version ", found_version, " (expected ", supported_version,
+      "); use the ", found_version > supported_version ? "newer" : "older",
+      " release that wrote it"));
 }
 
 }  // namespace synod

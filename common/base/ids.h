@@ -40,11 +40,11 @@ std::string HexId(Id<Tag> id) {
 // votes under the same ID again.
 using NodeId = Id<struct NodeIdTag>;
 
-// Identifies a sequence of Multi-Paxos instances. A process may host several groups but currently
-// hosts only one.
+// Identifies a Paxos group, which is one replicated log. The design allows several groups per
+// process, but only one is used.
 using GroupId = Id<struct GroupIdTag>;
 
-// etcd's "cluster ID", derived from flags. Only the ClusterUuid identifies a cluster.
+// etcd's "cluster ID". It is derived from flags, so unlike the ClusterUuid it is not unique.
 using ClusterId = Id<struct ClusterIdTag>;
 
 // A position in a group's sequence of Paxos instances. The first slot is 1, and Slot() precedes it.

@@ -9,14 +9,14 @@ constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
 
 }  // namespace
 
-bool MemoryBudget::Resize(const ClientId& client, size_t from, size_t to) {
+bool MemoryBudget::Resize(const ClientId& client, size_t old_bytes, size_t new_bytes) {
   absl::MutexLock lock(&mutex_);
-  const bool granted = shares_.Resize(client, from, to);
+  const bool granted = shares_.Resize(client, old_bytes, new_bytes);
   if (!granted) {
-    const size_t held = shares_.HeldBy(client);
-    if (held - from <= shares_.used() - held) ++shortages_;
+    const size_t held_bytes = shares_.HeldBy(client);
+    if (held_bytes - old_bytes <= shares_.used() - held_bytes) ++shortage_count_;
   }
-  if (to < from) released_.SignalAll();
+  if (new_bytes < old_bytes) released_.SignalAll();
   return granted;
 }
 
@@ -24,7 +24,7 @@ bool MemoryBudget::Await(const ClientId& client, size_t bytes,
                          absl::FunctionRef<bool()> is_cancelled) {
   absl::MutexLock lock(&mutex_);
   while (!shares_.Acquire(client, bytes)) {
-    ++shortages_;
+    ++shortage_count_;
     if (is_cancelled()) return false;
     released_.WaitWithTimeout(&mutex_, kCancellationPollInterval);
   }

@@ -21,9 +21,9 @@ class MemoryBudget {
   explicit MemoryBudget(size_t bytes) : shares_(bytes) {}
   MemoryBudget(size_t bytes, const FairShare::Reserves& reserves) : shares_(bytes, reserves) {}
 
-  // Changes a call's reservation from `from` to `to` bytes. Returns false without changing anything
-  // if the increase is denied.
-  bool Resize(const ClientId& client, size_t from, size_t to);
+  // Changes a call's reservation from `old_bytes` to `new_bytes`. Returns false without changing
+  // anything if the increase is denied.
+  bool Resize(const ClientId& client, size_t old_bytes, size_t new_bytes);
 
   // Blocks until `bytes` more can be reserved for `client`, then reserves them. Returns false if
   // `is_cancelled` returns true first.
@@ -33,13 +33,13 @@ class MemoryBudget {
 
   // Returns the number of reservations denied while other clients held at least as much memory as
   // the requesting client. The count also keeps increasing while a call is blocked in Await().
-  uint64_t shortages() const { return shortages_.load(std::memory_order_relaxed); }
+  uint64_t shortage_count() const { return shortage_count_.load(std::memory_order_relaxed); }
 
  private:
   mutable absl::Mutex mutex_;
   SteadyCondVar released_;
   FairShare shares_ ABSL_GUARDED_BY(mutex_);
-  std::atomic<uint64_t> shortages_{0};
+  std::atomic<uint64_t> shortage_count_{0};
 };
 
 // The memory reserved by one call. The destructor releases it.
@@ -47,10 +47,10 @@ class MemoryBudget {
 // Thread-safety: one thread at a time.
 class MemoryShare {
  public:
-  // A null `budget` is unlimited. Reservations smaller than `uncounted` bytes are not charged,
+  // A null `budget` is unlimited. Reservations smaller than `min_charged_bytes` are not charged,
   // because the limit on the number of calls already bounds them.
-  MemoryShare(MemoryBudget* budget, const ClientId& client, size_t uncounted = 0)
-      : budget_(budget), client_(client), uncounted_(uncounted) {}
+  MemoryShare(MemoryBudget* budget, const ClientId& client, size_t min_charged_bytes = 0)
+      : budget_(budget), client_(client), min_charged_bytes_(min_charged_bytes) {}
   MemoryShare(const MemoryShare&) = delete;
   MemoryShare& operator=(const MemoryShare&) = delete;
   ~MemoryShare() { Resize(0); }
@@ -58,16 +58,16 @@ class MemoryShare {
   // Sets the reservation to `bytes`. Returns false without changing anything if the budget denies
   // it.
   bool Resize(size_t bytes) {
-    if (bytes < uncounted_ || budget_ == nullptr) bytes = 0;
-    if (bytes != taken_ && !budget_->Resize(client_, taken_, bytes)) return false;
-    taken_ = bytes;
+    if (bytes < min_charged_bytes_ || budget_ == nullptr) bytes = 0;
+    if (bytes != charged_bytes_ && !budget_->Resize(client_, charged_bytes_, bytes)) return false;
+    charged_bytes_ = bytes;
     return true;
   }
 
   // Reserves `bytes` more using MemoryBudget::Await(). Precondition: the budget is not null.
   bool Await(size_t bytes, absl::FunctionRef<bool()> is_cancelled) {
     if (!budget_->Await(client_, bytes, is_cancelled)) return false;
-    taken_ += bytes;
+    charged_bytes_ += bytes;
     return true;
   }
 
@@ -79,15 +79,15 @@ class MemoryShare {
 
   const ClientId& client() const { return client_; }
   // Returns the number of bytes charged to the budget.
-  size_t taken() const { return taken_; }
-  // Returns MemoryBudget::shortages(), or 0 if there is no budget.
-  uint64_t shortages() const { return budget_ == nullptr ? 0 : budget_->shortages(); }
+  size_t charged_bytes() const { return charged_bytes_; }
+  // Returns MemoryBudget::shortage_count(), or 0 if there is no budget.
+  uint64_t shortage_count() const { return budget_ == nullptr ? 0 : budget_->shortage_count(); }
 
  private:
   MemoryBudget* const budget_;
   ClientId client_;
-  const size_t uncounted_;
-  size_t taken_ = 0;
+  const size_t min_charged_bytes_;
+  size_t charged_bytes_ = 0;
 };
 
 }  // namespace synod

@@ -53,12 +53,12 @@ uint64_t Random::Between(uint64_t low, uint64_t high) {
   return low + Below(high - low + 1);
 }
 
-double Random::Unit() {
+double Random::NextDouble() {
   return static_cast<double>(Next() >> 11) * 0x1.0p-53;
 }
 
 bool Random::Chance(double probability) {
-  return Unit() < probability;
+  return NextDouble() < probability;
 }
 
 Random Random::Fork() {

@@ -32,7 +32,7 @@ class Random {
   uint64_t Between(uint64_t low, uint64_t high);
 
   // Returns a uniform value in [0, 1) with 53 bits of precision.
-  double Unit();
+  double NextDouble();
 
   // Returns true with the given probability.
   bool Chance(double probability);

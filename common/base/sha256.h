@@ -14,7 +14,7 @@ namespace synod {
 
 class Sha256 {
  public:
-  static constexpr size_t kBytes = 32;
+  static constexpr size_t kDigestBytes = 32;
 
   Sha256() { EVP_DigestInit_ex(context_.get(), EVP_sha256(), nullptr); }
 
@@ -22,18 +22,18 @@ class Sha256 {
     EVP_DigestUpdate(context_.get(), bytes.data(), bytes.size());
   }
 
-  // Returns the digest of kBytes bytes. The object must not be used afterward.
+  // Returns the digest, which is kDigestBytes long. The object must not be used afterward.
   std::string Finish() {
-    std::string hash(kBytes, '\0');
+    std::string hash(kDigestBytes, '\0');
     EVP_DigestFinal_ex(context_.get(), reinterpret_cast<unsigned char*>(hash.data()), nullptr);
     return hash;
   }
 
  private:
-  struct Free {
+  struct ContextDeleter {
     void operator()(EVP_MD_CTX* context) const { EVP_MD_CTX_free(context); }
   };
-  const std::unique_ptr<EVP_MD_CTX, Free> context_{EVP_MD_CTX_new()};
+  const std::unique_ptr<EVP_MD_CTX, ContextDeleter> context_{EVP_MD_CTX_new()};
 };
 
 }  // namespace synod

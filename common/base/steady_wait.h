@@ -21,15 +21,15 @@ namespace synod {
 // Like absl::CondVar, but uses the monotonic clock. Spurious wakeups are possible.
 class SteadyCondVar {
  public:
-  void Signal() { changed_.notify_one(); }
-  void SignalAll() { changed_.notify_all(); }
+  void Signal() { cond_var_.notify_one(); }
+  void SignalAll() { cond_var_.notify_all(); }
 
   // Returns true if the timeout expired. `timeout` may be zero, negative, or infinite.
   bool WaitWithTimeout(absl::Mutex* mutex, absl::Duration timeout)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex) {
     Lockable lockable{mutex};
-    return changed_.wait_for(lockable, absl::ToChronoNanoseconds(std::min(timeout, kMaxTimeout))) ==
-           std::cv_status::timeout;
+    return cond_var_.wait_for(lockable, absl::ToChronoNanoseconds(std::min(
+                                            timeout, kMaxTimeout))) == std::cv_status::timeout;
   }
 
   // Waits until `condition` is true or the timeout expires, and returns the value of `condition`.
@@ -39,9 +39,9 @@ class SteadyCondVar {
   bool Await(absl::Mutex* mutex, absl::Duration timeout, Condition condition)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex) ABSL_NO_THREAD_SAFETY_ANALYSIS {
     const auto start = std::chrono::steady_clock::now();
-    for (absl::Duration left = timeout; !condition() && left > absl::ZeroDuration();
-         left = timeout - absl::FromChrono(std::chrono::steady_clock::now() - start)) {
-      WaitWithTimeout(mutex, left);
+    for (absl::Duration remaining = timeout; !condition() && remaining > absl::ZeroDuration();
+         remaining = timeout - absl::FromChrono(std::chrono::steady_clock::now() - start)) {
+      WaitWithTimeout(mutex, remaining);
     }
     return condition();
   }
@@ -56,7 +56,7 @@ class SteadyCondVar {
     void unlock() ABSL_NO_THREAD_SAFETY_ANALYSIS { mutex->Unlock(); }
   };
 
-  std::condition_variable_any changed_;
+  std::condition_variable_any cond_var_;
 };
 
 // A one-time event. Like absl::Notification, but uses the monotonic clock.
@@ -65,7 +65,7 @@ class Event {
   void Notify() {
     absl::MutexLock lock(&mutex_);
     notified_ = true;
-    changed_.SignalAll();
+    cond_var_.SignalAll();
   }
 
   bool HasBeenNotified() const {
@@ -76,13 +76,13 @@ class Event {
   // Blocks until Notify() is called or `timeout` expires. Returns true if Notify() was called.
   bool WaitWithTimeout(absl::Duration timeout) const {
     absl::MutexLock lock(&mutex_);
-    return changed_.Await(&mutex_, timeout,
-                          [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return notified_; });
+    return cond_var_.Await(&mutex_, timeout,
+                           [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return notified_; });
   }
 
  private:
   mutable absl::Mutex mutex_;
-  mutable SteadyCondVar changed_;
+  mutable SteadyCondVar cond_var_;
   bool notified_ ABSL_GUARDED_BY(mutex_) = false;
 };
 

@@ -13,7 +13,7 @@ struct Bounds {
 
 // Returns the valid range of the byte after `lead`. The range excludes overlong forms, surrogates,
 // and code points above U+10FFFF.
-Bounds SecondByte(uint8_t lead) {
+Bounds SecondByteBounds(uint8_t lead) {
   switch (lead) {
     case 0xe0:
       return {0xa0, 0xbf};
@@ -30,7 +30,7 @@ Bounds SecondByte(uint8_t lead) {
 
 // Returns the length of the sequence that starts with `lead`, or 0 if `lead` is not a valid first
 // byte.
-size_t Length(uint8_t lead) {
+size_t SequenceLength(uint8_t lead) {
   if (lead < 0x80) return 1;
   if (lead < 0xc2) return 0;
   if (lead < 0xe0) return 2;
@@ -43,9 +43,9 @@ size_t Length(uint8_t lead) {
 bool IsUtf8(absl::string_view bytes) {
   while (!bytes.empty()) {
     const auto lead = static_cast<uint8_t>(bytes[0]);
-    const size_t length = Length(lead);
+    const size_t length = SequenceLength(lead);
     if (length == 0 || bytes.size() < length) return false;
-    Bounds bounds = SecondByte(lead);
+    Bounds bounds = SecondByteBounds(lead);
     for (size_t i = 1; i < length; ++i) {
       const auto byte = static_cast<uint8_t>(bytes[i]);
       if (byte < bounds.low || byte > bounds.high) return false;

@@ -6,7 +6,7 @@
 
 namespace synod {
 
-WorkPool::WorkPool(int threads, size_t max_work) : max_work_(max_work) {
+WorkPool::WorkPool(int threads, size_t max_tasks) : max_tasks_(max_tasks) {
   SYNOD_CHECK(threads >= 1) << "threads=" << threads;
   for (int i = 0; i < threads; ++i) threads_.emplace_back([this] { Run(); });
 }
@@ -16,7 +16,7 @@ WorkPool::~WorkPool() {
     absl::MutexLock lock(&mutex_);
     stopping_ = true;
   }
-  wake_.SignalAll();
+  work_available_.SignalAll();
   for (std::thread& thread : threads_) thread.join();
 }
 
@@ -26,7 +26,7 @@ bool WorkPool::Post(std::function<void()> work) {
     if (!HasCapacity()) return false;
     queue_.push_back(std::move(work));
   }
-  wake_.Signal();
+  work_available_.Signal();
   return true;
 }
 
@@ -36,20 +36,20 @@ void WorkPool::PostBlocking(std::function<void()> work) {
     mutex_.Await(absl::Condition(this, &WorkPool::HasCapacity));
     queue_.push_back(std::move(work));
   }
-  wake_.Signal();
+  work_available_.Signal();
 }
 
 void WorkPool::Run() {
-  for (bool worked = false;; worked = true) {
+  for (bool ran_task = false;; ran_task = true) {
     std::function<void()> work;
     {
       absl::MutexLock lock(&mutex_);
-      if (worked) --running_;
-      while (queue_.empty() && !stopping_) wake_.Wait(&mutex_);
+      if (ran_task) --running_tasks_;
+      while (queue_.empty() && !stopping_) work_available_.Wait(&mutex_);
       if (queue_.empty()) return;
       work = std::move(queue_.front());
       queue_.pop_front();
-      ++running_;
+      ++running_tasks_;
     }
     work();
   }

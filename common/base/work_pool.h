@@ -18,8 +18,8 @@ namespace synod {
 
 class WorkPool {
  public:
-  // `max_work` limits the total number of queued and running tasks. Precondition: threads >= 1.
-  WorkPool(int threads, size_t max_work);
+  // `max_tasks` limits the total number of queued and running tasks. Precondition: threads >= 1.
+  WorkPool(int threads, size_t max_tasks);
   WorkPool(const WorkPool&) = delete;
   WorkPool& operator=(const WorkPool&) = delete;
 
@@ -34,14 +34,14 @@ class WorkPool {
  private:
   void Run();
   bool HasCapacity() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-    return queue_.size() + running_ < max_work_;
+    return queue_.size() + running_tasks_ < max_tasks_;
   }
 
-  const size_t max_work_;
+  const size_t max_tasks_;
   absl::Mutex mutex_;
-  absl::CondVar wake_;
+  absl::CondVar work_available_;
   std::deque<std::function<void()>> queue_ ABSL_GUARDED_BY(mutex_);
-  size_t running_ ABSL_GUARDED_BY(mutex_) = 0;
+  size_t running_tasks_ ABSL_GUARDED_BY(mutex_) = 0;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::vector<std::thread> threads_;
 };

@@ -52,13 +52,13 @@ absl::Status Parse(absl::string_view text, absl::Duration* value) {
 }
 
 template <class T>
-std::string Text(const T* value) {
+std::string FormatValue(const T* value) {
   return absl::StrCat(*value);
 }
-std::string Text(const bool* value) {
+std::string FormatValue(const bool* value) {
   return *value ? "true" : "false";
 }
-std::string Text(const absl::Duration* value) {
+std::string FormatValue(const absl::Duration* value) {
   return absl::FormatDuration(*value);
 }
 
@@ -74,7 +74,7 @@ absl::Status SetFlagValue(absl::string_view text, const std::vector<std::string>
 }
 
 std::string FlagValueText(FlagTarget target) {
-  return std::visit([](const auto* value) { return Text(value); }, target);
+  return std::visit([](const auto* value) { return FormatValue(value); }, target);
 }
 
 }  // namespace synod

@@ -57,10 +57,11 @@ Flags::Flags(std::string program, std::string environment_prefix, std::string de
   Add("config-file", &config_file_, "JSON file with these flags as keys; comments allowed");
 }
 
-void Flags::AddChoice(absl::string_view name, FlagTarget value, std::vector<std::string> allowed,
-                      absl::string_view help) {
+void Flags::AddChoice(absl::string_view name, FlagTarget value,
+                      std::vector<std::string> allowed_values, absl::string_view help) {
   const bool added =
-      flags_.emplace(std::string(name), Flag{value, std::move(allowed), std::string(help)}).second;
+      flags_.emplace(std::string(name), Flag{value, std::move(allowed_values), std::string(help)})
+          .second;
   SYNOD_CHECK(added) << "flag defined twice: " << name;
 }
 
@@ -72,24 +73,24 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   auto variables = ParseEnvironment(environment);
   if (!variables.ok()) return variables.status();
 
-  Values file;
+  Values file_values;
   if (const auto path = command_line.find("config-file"); path != command_line.end()) {
     config_file_ = path->second;
   } else if (const auto variable = variables->find("config-file"); variable != variables->end()) {
     config_file_ = variable->second;
   }
   if (!config_file_.empty()) {
-    auto read = ReadFile();
-    if (!read.ok()) return read.status();
-    file = *std::move(read);
+    auto parsed_file = ReadFile();
+    if (!parsed_file.ok()) return parsed_file.status();
+    file_values = *std::move(parsed_file);
   }
 
   for (const Values* source : {&*variables, &command_line}) {
-    for (const auto& [name, value] : *source) overriding_.insert(name);
+    for (const auto& [name, value] : *source) overriding_flags_.insert(name);
   }
   // Apply the sources in order of increasing precedence. Overridden values are still validated, so
   // that a flag cannot mask a typo.
-  absl::Status status = SetAll(file, [this](const std::string& name) {
+  absl::Status status = SetAll(file_values, [this](const std::string& name) {
     return absl::StrCat("--config-file ", config_file_, ": key \"", name, "\"");
   });
   if (status.ok()) status = SetAll(*variables, [this](auto& name) { return VariableName(name); });
@@ -138,7 +139,7 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
 }
 
 // Rejects flags without a value. CLI11 would otherwise consume the next flag as the value.
-absl::Status Flags::CheckValues(int argc, const char* const* argv) const {
+absl::Status Flags::CheckNoMissingValues(int argc, const char* const* argv) const {
   for (int i = 1; i < argc; ++i) {
     absl::string_view name = argv[i];
     if (!absl::ConsumePrefix(&name, "--")) continue;
@@ -159,7 +160,7 @@ absl::Status Flags::CheckValues(int argc, const char* const* argv) const {
 // Collects the flags given on the command line as text.
 absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const* argv,
                                                      Values& values) const {
-  if (auto status = CheckValues(argc, argv); !status.ok()) return status;
+  if (auto status = CheckNoMissingValues(argc, argv); !status.ok()) return status;
   CLI::App app(description_, program_);
   app.set_version_flag("--version", absl::StrCat(program_, " ", SYNOD_VERSION));
   bool check_config = false;
@@ -173,15 +174,15 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
     option->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
     if (is_switch) continue;
     option->default_str(FlagValueText(flag.target));
-    if (!flag.allowed.empty()) {
-      option->type_name(absl::StrCat("{", absl::StrJoin(flag.allowed, "|"), "}"));
+    if (!flag.allowed_values.empty()) {
+      option->type_name(absl::StrCat("{", absl::StrJoin(flag.allowed_values, "|"), "}"));
     }
   }
   app.allow_extras();
   try {
     app.parse(argc, argv);
-  } catch (const CLI::Success& done) {
-    app.exit(done);
+  } catch (const CLI::Success& success) {
+    app.exit(success);
     return FlagsOutcome::kExit;
   } catch (const CLI::ParseError& error) {
     return absl::InvalidArgumentError(error.what());
@@ -205,14 +206,14 @@ absl::StatusOr<Flags::Values> Flags::ParseEnvironment(const Values& environment)
   Values values;
   for (auto it = environment.lower_bound(prefix_);
        it != environment.end() && absl::StartsWith(it->first, prefix_); ++it) {
-    const auto known = names.find(it->first);
-    if (known == names.end()) {
+    const auto flag_name = names.find(it->first);
+    if (flag_name == names.end()) {
       std::vector<std::string> allowed;
       for (const auto& [variable, name] : names) allowed.push_back(variable);
       return absl::InvalidArgumentError(absl::StrCat("unknown environment variable ", it->first,
                                                      "; allowed: ", absl::StrJoin(allowed, ", ")));
     }
-    values[known->second] = it->second;
+    values[flag_name->second] = it->second;
   }
   return values;
 }
@@ -221,7 +222,7 @@ template <class DescribeSource>
 absl::Status Flags::SetAll(const Values& values, DescribeSource describe_source) {
   for (const auto& [name, value] : values) {
     const Flag& flag = flags_.at(name);
-    const absl::Status status = SetFlagValue(value, flag.allowed, flag.target);
+    const absl::Status status = SetFlagValue(value, flag.allowed_values, flag.target);
     if (status.ok()) continue;
     return absl::InvalidArgumentError(
         absl::StrCat(describe_source(name), ": \"", value, "\" ", status.message()));

@@ -40,8 +40,8 @@ class Flags {
   void Add(absl::string_view name, FlagTarget value, absl::string_view help) {
     AddChoice(name, value, {}, help);
   }
-  // Like Add(), but the value must be one of `allowed`.
-  void AddChoice(absl::string_view name, FlagTarget value, std::vector<std::string> allowed,
+  // Like Add(), but the value must be one of `allowed_values`.
+  void AddChoice(absl::string_view name, FlagTarget value, std::vector<std::string> allowed_values,
                  absl::string_view help);
 
   // Maps names to unparsed values.
@@ -55,16 +55,16 @@ class Flags {
   absl::StatusOr<Values> ReadFile() const;
 
   // Returns true if the command line or the environment set this flag, overriding the file.
-  bool OverridesFile(const std::string& name) const { return overriding_.count(name) != 0; }
+  bool OverridesFile(const std::string& name) const { return overriding_flags_.count(name) != 0; }
 
  private:
   struct Flag {
     FlagTarget target;
-    std::vector<std::string> allowed;
+    std::vector<std::string> allowed_values;
     std::string help;
   };
 
-  absl::Status CheckValues(int argc, const char* const* argv) const;
+  absl::Status CheckNoMissingValues(int argc, const char* const* argv) const;
   absl::StatusOr<FlagsOutcome> ParseCommandLine(int argc, const char* const* argv,
                                                 Values& values) const;
   absl::StatusOr<Values> ParseEnvironment(const Values& environment) const;
@@ -81,7 +81,7 @@ class Flags {
   const std::string description_;
   std::string config_file_;
   std::map<std::string, Flag> flags_;
-  std::set<std::string> overriding_;  // Flags set by the command line or the environment.
+  std::set<std::string> overriding_flags_;  // Flags set by the command line or the environment.
 };
 
 std::map<std::string, std::string> ProcessEnvironment();

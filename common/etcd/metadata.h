@@ -12,11 +12,12 @@ inline constexpr char kClientApiVersionKey[] = "client-api-version";
 
 // Identifies a write, so that it takes effect at most once even if it is retried.
 inline constexpr char kRequestIdKey[] = "synod-request-id";
-// The oldest revision from which a read may be served.
+// The minimum revision that a member must have applied before it serves a read.
 inline constexpr char kMinRevisionKey[] = "synod-min-revision";
 // Set by a balancer to distinguish the clients that share its connection.
 inline constexpr char kClientKey[] = "synod-client";
-// Set by a balancer that presents its own certificate, which must not identify the user.
+// Set by a balancer so that the node does not take the balancer's certificate as the user's
+// identity.
 inline constexpr char kForwardedKey[] = "synod-forwarded";
 // Set by a balancer to the UUID of the cluster that it serves. A node of any other cluster resets
 // the stream with REFUSED_STREAM.

@@ -11,7 +11,7 @@ namespace {
 
 using enum Method;
 using enum MethodKind;
-using enum Replay;
+using enum ReplayPolicy;
 
 // The gateway paths are those in the annotations of etcd's api/etcdserverpb/rpc.proto. Membership
 // changes bypass the state machine's deduplication, and Lock and Campaign reject a request ID.
@@ -101,9 +101,9 @@ MethodIndex IndexBy(absl::string_view MethodInfo::*key) {
 MethodIndex GatewayIndex() {
   MethodIndex index = IndexBy(&MethodInfo::gateway_path);
   // Older paths that etcd still serves.
-  index["kv/lease/leases"] = &InfoOf(kLeaseLeases);
-  index["kv/lease/revoke"] = &InfoOf(kLeaseRevoke);
-  index["kv/lease/timetolive"] = &InfoOf(kLeaseTimeToLive);
+  index["kv/lease/leases"] = &GetMethodInfo(kLeaseLeases);
+  index["kv/lease/revoke"] = &GetMethodInfo(kLeaseRevoke);
+  index["kv/lease/timetolive"] = &GetMethodInfo(kLeaseTimeToLive);
   return index;
 }
 
@@ -122,7 +122,7 @@ absl::Span<const MethodInfo> AllMethods() {
   return kMethods;
 }
 
-const MethodInfo& InfoOf(Method method) {
+const MethodInfo& GetMethodInfo(Method method) {
   return kMethods[static_cast<size_t>(method)];
 }
 

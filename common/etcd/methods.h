@@ -78,7 +78,7 @@ enum class MethodKind : uint8_t {
 };
 
 // Whether a call may be retried after an attempt that may have been executed.
-enum class Replay : uint8_t {
+enum class ReplayPolicy : uint8_t {
   kAlways,         // The call has no side effects.
   kWithRequestId,  // Nodes deduplicate the call if it carries a request ID.
   kNever,
@@ -89,13 +89,13 @@ struct MethodInfo {
   absl::string_view path;          // "/etcdserverpb.KV/Range"
   absl::string_view gateway_path;  // "kv/range" for /v3/kv/range; empty if there is none
   MethodKind kind;
-  Replay replay;
+  ReplayPolicy replay;
 };
 
 // Returns all methods in enum order.
 absl::Span<const MethodInfo> AllMethods();
 
-const MethodInfo& InfoOf(Method method);
+const MethodInfo& GetMethodInfo(Method method);
 
 // Returns the method with this gRPC path or JSON gateway target, or null if there is none.
 const MethodInfo* FindMethod(absl::string_view target);

@@ -35,7 +35,7 @@ Outcome MakeOutcome(Reason reason, Execution execution) {
   return {execution, reason, fault};
 }
 
-Outcome ImpliedBy(absl::StatusCode code) {
+Outcome DefaultOutcomeFor(absl::StatusCode code) {
   switch (code) {
     case absl::StatusCode::kInvalidArgument:
     case absl::StatusCode::kNotFound:
@@ -78,7 +78,7 @@ absl::Status WithExecution(absl::Status status, Execution execution) {
 Outcome OutcomeOf(const absl::Status& status) {
   const auto payload = status.GetPayload(kOutcomePayload);
   const auto attached = payload ? ParseOutcome(std::string(*payload)) : std::nullopt;
-  return attached.value_or(ImpliedBy(status.code()));
+  return attached.value_or(DefaultOutcomeFor(status.code()));
 }
 
 std::string FormatOutcome(const Outcome& outcome) {

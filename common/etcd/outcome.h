@@ -72,8 +72,8 @@ absl::Status WithExecution(absl::Status status, Execution execution);
 // UNAVAILABLE and INTERNAL blame the node. Precondition: !status.ok().
 Outcome OutcomeOf(const absl::Status& status);
 
-// Converts to and from the value of the metadata. A reason that this version does not know is read
-// as kOther, and additional parameters are ignored. Returns nullopt for any other text.
+// Convert to and from the synod-outcome metadata value. ParseOutcome() maps an unknown reason to
+// kOther and ignores unknown parameters. It returns nullopt if the text is malformed.
 std::string FormatOutcome(const Outcome& outcome);
 std::optional<Outcome> ParseOutcome(absl::string_view text);
 

@@ -14,9 +14,9 @@ using google::protobuf::FieldDescriptor;
 using google::protobuf::internal::WireFormatLite;
 using google::protobuf::io::CodedInputStream;
 
-// At least the size of the largest request message.
+// Upper bound on the in-memory size of any request message object.
 constexpr size_t kMessageOverheadBytes = 128;
-// One byte of a packed field becomes up to eight, in an array that grows by doubling.
+// One byte of a packed field decodes to as many as eight bytes, in an array that grows by doubling.
 constexpr size_t kPackedOverheadPerByte = 16;
 
 class OverheadScanner {
@@ -64,9 +64,9 @@ class OverheadScanner {
       }
       return input_.Skip(length);
     }
-    const CodedInputStream::Limit outer = input_.PushLimit(length);
+    const CodedInputStream::Limit outer_limit = input_.PushLimit(length);
     const bool scanned = ScanNested(field->message_type());
-    input_.PopLimit(outer);
+    input_.PopLimit(outer_limit);
     return scanned;
   }
 

@@ -1,5 +1,5 @@
 // Estimates the memory that a protobuf message takes once parsed, without parsing it. Two bytes on
-// the wire can become an object of over a hundred, so the size on the wire is not a useful bound.
+// the wire can expand to an object of more than 100 bytes, so the wire size is not a useful bound.
 //
 // Thread-safety: pure function.
 #ifndef SYNOD_COMMON_GRPC_DECODED_SIZE_H_

@@ -18,13 +18,13 @@ namespace {
 // compression ratio of the stream as a whole is bounded.
 constexpr size_t kMaxSustainedCompressionRatio = 64;
 
-size_t MessageBytes(absl::string_view prefix) {
+size_t ParseMessageLength(absl::string_view prefix) {
   size_t size = 0;
   for (char byte : prefix.substr(1, 4)) size = size << 8 | static_cast<uint8_t>(byte);
   return size;
 }
 
-absl::Status TooLarge(size_t bytes, size_t max_bytes) {
+absl::Status MessageTooLargeError(size_t bytes, size_t max_bytes) {
   return absl::ResourceExhaustedError(
       absl::StrCat("grpc: received message larger than max (", bytes, " vs. ", max_bytes, ")"));
 }
@@ -35,7 +35,7 @@ absl::Status Decompress(absl::string_view compressed, size_t max_bytes, std::str
   constexpr int kWindowBits = 15;
   constexpr int kAutoDetectHeader = 32;
   SYNOD_CHECK(inflateInit2(&stream, kWindowBits + kAutoDetectHeader) == Z_OK);
-  const auto end = absl::MakeCleanup([&stream] { inflateEnd(&stream); });
+  const auto cleanup = absl::MakeCleanup([&stream] { inflateEnd(&stream); });
   stream.next_in = reinterpret_cast<Bytef*>(const_cast<char*>(compressed.data()));
   stream.avail_in = static_cast<uInt>(compressed.size());
   std::array<char, 16 << 10> chunk;
@@ -45,7 +45,7 @@ absl::Status Decompress(absl::string_view compressed, size_t max_bytes, std::str
     stream.avail_out = chunk.size();
     result = inflate(&stream, Z_NO_FLUSH);
     out.append(chunk.data(), chunk.size() - stream.avail_out);
-    if (out.size() > max_bytes) return TooLarge(out.size(), max_bytes);
+    if (out.size() > max_bytes) return MessageTooLargeError(out.size(), max_bytes);
   }
   if (result == Z_STREAM_END && stream.avail_in == 0) return absl::OkStatus();
   return absl::InvalidArgumentError("synod: failed to decompress the request");
@@ -73,46 +73,46 @@ std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string 
 }
 
 bool GrpcMessageReader::SetEncoding(absl::string_view encoding) {
-  compressed_ = encoding == "gzip" || encoding == "deflate";
-  return compressed_ || encoding.empty() || encoding == "identity";
+  compression_enabled_ = encoding == "gzip" || encoding == "deflate";
+  return compression_enabled_ || encoding.empty() || encoding == "identity";
 }
 
 absl::Status GrpcMessageReader::Read(absl::string_view bytes,
                                      absl::FunctionRef<void(absl::string_view)> on_message) {
   while (!bytes.empty()) {
-    const bool whole_prefix = partial_.empty() && bytes.size() >= kGrpcPrefixBytes;
-    if (!whole_prefix && partial_.size() < kGrpcPrefixBytes) {
-      const size_t n = std::min(kGrpcPrefixBytes - partial_.size(), bytes.size());
-      partial_.append(bytes.data(), n);
+    const bool has_complete_prefix = partial_message_.empty() && bytes.size() >= kGrpcPrefixBytes;
+    if (!has_complete_prefix && partial_message_.size() < kGrpcPrefixBytes) {
+      const size_t n = std::min(kGrpcPrefixBytes - partial_message_.size(), bytes.size());
+      partial_message_.append(bytes.data(), n);
       bytes.remove_prefix(n);
-      if (partial_.size() < kGrpcPrefixBytes) break;
+      if (partial_message_.size() < kGrpcPrefixBytes) break;
     }
-    const size_t size = MessageBytes(whole_prefix ? bytes : partial_);
-    if (size > max_message_bytes_) return TooLarge(size, max_message_bytes_);
-    const size_t missing = kGrpcPrefixBytes + size - partial_.size();
-    if (bytes.size() < missing) {
-      partial_.append(bytes.data(), bytes.size());
+    const size_t size = ParseMessageLength(has_complete_prefix ? bytes : partial_message_);
+    if (size > max_message_bytes_) return MessageTooLargeError(size, max_message_bytes_);
+    const size_t missing_bytes = kGrpcPrefixBytes + size - partial_message_.size();
+    if (bytes.size() < missing_bytes) {
+      partial_message_.append(bytes.data(), bytes.size());
       break;
     }
     // Usually the message is contiguous and need not be copied.
-    absl::string_view framed = bytes.substr(0, missing);
-    if (!partial_.empty()) framed = partial_.append(framed.data(), framed.size());
-    bytes.remove_prefix(missing);
-    if (absl::Status status = Deliver(framed, on_message); !status.ok()) return status;
-    std::string().swap(partial_);
+    absl::string_view frame = bytes.substr(0, missing_bytes);
+    if (!partial_message_.empty()) frame = partial_message_.append(frame.data(), frame.size());
+    bytes.remove_prefix(missing_bytes);
+    if (absl::Status status = Deliver(frame, on_message); !status.ok()) return status;
+    std::string().swap(partial_message_);
   }
   return absl::OkStatus();
 }
 
-absl::Status GrpcMessageReader::Deliver(absl::string_view framed,
+absl::Status GrpcMessageReader::Deliver(absl::string_view frame,
                                         absl::FunctionRef<void(absl::string_view)> on_message) {
-  const char compressed_flag = framed.front();
-  const absl::string_view message = framed.substr(kGrpcPrefixBytes);
+  const char compressed_flag = frame.front();
+  const absl::string_view message = frame.substr(kGrpcPrefixBytes);
   if (compressed_flag == 0) {
     on_message(message);
     return absl::OkStatus();
   }
-  if (compressed_flag != 1 || !compressed_) {
+  if (compressed_flag != 1 || !compression_enabled_) {
     return absl::InvalidArgumentError(
         "synod: invalid compressed flag, or compressed message without grpc-encoding");
   }

@@ -38,16 +38,18 @@ class GrpcMessageReader {
   void set_max_message_bytes(size_t bytes) { max_message_bytes_ = bytes; }
 
   // Returns the memory used by a partially received message.
-  size_t buffered_bytes() const { return partial_.empty() ? 0 : partial_.capacity(); }
+  size_t buffered_bytes() const {
+    return partial_message_.empty() ? 0 : partial_message_.capacity();
+  }
 
  private:
-  absl::Status Deliver(absl::string_view framed,
+  absl::Status Deliver(absl::string_view frame,
                        absl::FunctionRef<void(absl::string_view)> on_message);
 
   size_t max_message_bytes_;
-  bool compressed_ = false;  // The encoding is gzip or deflate.
-  std::string partial_;
-  // Totals of the compressed messages so far.
+  bool compression_enabled_ = false;  // The encoding is gzip or deflate.
+  std::string partial_message_;
+  // Total size of all compressed messages so far, before and after decompression.
   size_t compressed_bytes_ = 0;
   size_t decompressed_bytes_ = 0;
 };

@@ -30,13 +30,13 @@ const HeaderList& ResponseHeaders() {
 }
 
 // Error messages may quote client input, and clients limit the size of headers.
-constexpr size_t kMaxStatusText = 4 << 10;
+constexpr size_t kMaxStatusMessageBytes = 4 << 10;
 
-// Responses share a connection. A client that reads at least this fast in total is not considered
-// stalled on any of them. The exemption is limited in time, so that a client cannot pin one
-// response forever by reading the others.
-constexpr size_t kBusyBytesPerSecond = 16 << 20;
-constexpr absl::Duration kMaxBusyDuration = absl::Seconds(10);
+// Responses share a connection. A client that reads from the connection at least this fast is not
+// considered stalled on any response. The exemption is limited in time, so that a client cannot
+// keep one response in memory forever by reading only the others.
+constexpr size_t kFastReaderBytesPerSecond = 16 << 20;
+constexpr absl::Duration kMaxFastReaderExemption = absl::Seconds(10);
 
 absl::Status DeadlineExceeded() {
   return absl::DeadlineExceededError("context deadline exceeded");
@@ -65,7 +65,7 @@ void AddStatus(const absl::Status& status, HeaderList& trailers) {
   trailers.Add("grpc-status", absl::StrCat(status.raw_code()));
   if (status.ok()) return;
   trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(etcd::OutcomeOf(status)));
-  const absl::string_view text = status.message().substr(0, kMaxStatusText);
+  const absl::string_view text = status.message().substr(0, kMaxStatusMessageBytes);
   if (!text.empty()) trailers.Add("grpc-message", PercentEncode(text));
   const std::string details = EncodeDetails(status, text);
   if (!details.empty()) trailers.Add("grpc-status-details-bin", absl::Base64Escape(details));
@@ -76,10 +76,10 @@ void AddStatus(const absl::Status& status, HeaderList& trailers) {
 ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection) {
   ClientId client{.principal = absl::HashOf(connection->host()),
                   .connection = absl::HashOf(connection)};
-  const absl::string_view proxied = headers.Get(etcd::kClientKey);
-  if (!proxied.empty()) {
-    client.proxied_host = absl::HashOf(proxied.substr(0, proxied.find('/')));
-    client.proxied_connection = absl::HashOf(proxied);
+  const absl::string_view proxied_client = headers.Get(etcd::kClientKey);
+  if (!proxied_client.empty()) {
+    client.proxied_host = absl::HashOf(proxied_client.substr(0, proxied_client.find('/')));
+    client.proxied_connection = absl::HashOf(proxied_client);
   }
   return client;
 }
@@ -92,7 +92,8 @@ GrpcCall::GrpcCall(const GrpcCallArgs& args)
           ParseGrpcTimeout(args.headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())),
       deadline_(connection_->loop().now() + timeout_),
       reader_(args.limits.max_message_bytes),
-      request_memory_(limits_.requests, ClientOf(args.headers, connection_), kCountedRequestBytes),
+      request_memory_(limits_.request_budget, ClientOf(args.headers, connection_),
+                      kMinChargedRequestBytes),
       waiting_since_(connection_->loop().now()) {}
 
 GrpcCall::~GrpcCall() {
@@ -101,19 +102,19 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
-  // Only a method with a single request can determine that it had no effect.
-  const bool method_knows = status.ok() || (dispatched() && AwaitsWholeRequest());
-  AddStatus(method_knows ? status : WithExecutionSoFar(status), trailers);
+  // Only a method that handles a single request can tell whether a failed call had any effect.
+  const bool keep_outcome = status.ok() || (dispatched() && AwaitsWholeRequest());
+  AddStatus(keep_outcome ? status : WithCurrentExecutionState(status), trailers);
   EnqueueOutput(std::move(message), std::move(trailers));
 }
 
-absl::Status GrpcCall::WithExecutionSoFar(const absl::Status& status) const {
+absl::Status GrpcCall::WithCurrentExecutionState(const absl::Status& status) const {
   return etcd::WithExecution(
       status, dispatched() ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted);
 }
 
 void GrpcCall::SendHeaders(const HeaderList& metadata) {
-  responding_ = true;
+  headers_sent_ = true;
   HeaderList headers = ResponseHeaders();
   headers.Append(metadata);
   session_->SubmitResponse(headers, this);
@@ -130,7 +131,7 @@ void GrpcCall::EnqueueOutput(std::string messages, std::optional<HeaderList> tra
       outbox_.messages.append(messages);
     }
     if (trailers.has_value()) outbox_.trailers = std::move(trailers);
-    if (std::exchange(outbox_.posted, true)) return;
+    if (std::exchange(outbox_.flush_scheduled, true)) return;
   }
   if (on_loop_thread) return FlushOutbox();
   loop.Post([this] { FlushOutbox(); });
@@ -142,27 +143,29 @@ void GrpcCall::FlushOutbox() {
     absl::MutexLock lock(&mutex_);
     std::swap(pending, outbox_);
   }
-  const bool last = pending.trailers.has_value();
-  finished_ = last;
-  if (!closed_ && !responded_) Respond(std::move(pending.messages), std::move(pending.trailers));
+  const bool is_final = pending.trailers.has_value();
+  finished_ = is_final;
+  if (!closed_ && !trailers_sent_)
+    Respond(std::move(pending.messages), std::move(pending.trailers));
   // Defer deletion, because this may be running inside one of the call's own methods.
-  if (last && closed_) connection_->loop().Post([this] { connection_->End(this); });
+  if (is_final && closed_) connection_->loop().Post([this] { connection_->End(this); });
 }
 
 void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers) {
-  responded_ = trailers.has_value();
-  if (unsent() == 0 || responded_) {
+  trailers_sent_ = trailers.has_value();
+  if (unsent() == 0 || trailers_sent_) {
     waiting_since_ = connection_->loop().now();
-    waiting_bytes_ = unsent() + messages.size();
-    written_before_ = session_->written();
+    unsent_bytes_at_wait_start_ = unsent() + messages.size();
+    bytes_written_at_wait_start_ = session_->bytes_written();
   }
-  if (responded_ && waiting_bytes_ >= kCountedResponseBytes) StartSlowClientTimer();
-  if (responding_) {
+  if (trailers_sent_ && unsent_bytes_at_wait_start_ >= kMinChargedResponseBytes)
+    StartSlowClientTimer();
+  if (headers_sent_) {
     body.Append(std::move(messages));
     if (trailers.has_value()) body.End(*std::move(trailers));
     return session_->Resume(this);
   }
-  responding_ = true;
+  headers_sent_ = true;
   if (messages.empty() && trailers.has_value()) {  // Trailers-Only response.
     HeaderList headers = ResponseHeaders();
     headers.Append(*trailers);
@@ -175,34 +178,37 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
 }
 
 void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) {
-  if (!responded_ && !closed_) {
-    AddStatus(WithExecutionSoFar(status), trailers);
+  if (!trailers_sent_ && !closed_) {
+    AddStatus(WithCurrentExecutionState(status), trailers);
     Respond(std::string(), std::move(trailers));
   }
   Cancel();
 }
 
 void GrpcCall::StartSlowClientTimer() {
-  if (memory() == nullptr) return;
+  if (monitored_budget() == nullptr) return;
   if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
-  shortages_ = memory()->shortages();
+  last_shortage_count_ = monitored_budget()->shortage_count();
   slow_client_timer_ =
       connection_->loop().AddTimer(kMemoryPressureTimeout, [this] { CheckSlowClient(); });
 }
 
 void GrpcCall::CheckSlowClient() {
   slow_client_timer_.reset();
-  const size_t bytes = responded_ ? BytesDue(waiting_bytes_, unsent()) : request_memory_.taken();
-  if (responded_ ? bytes < kCountedResponseBytes : half_closed_ || bytes == 0) return;
-  const absl::Duration allowed = TransferTimeoutUnderPressure(bytes);
-  const absl::Duration waited = connection_->loop().now() - waiting_since_;
-  const bool busy = responded_ && waited < kMaxBusyDuration &&
-                    static_cast<double>(session_->written() - written_before_) >=
-                        absl::ToDoubleSeconds(waited) * kBusyBytesPerSecond;
-  const bool slow = waited >= allowed && !busy;
-  if (!slow || memory()->shortages() == shortages_) return StartSlowClientTimer();
-  if (responded_) return session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
-  AbortWithStatus(limits_.no_memory);
+  const size_t bytes = trailers_sent_ ? BytesForTimeout(unsent_bytes_at_wait_start_, unsent())
+                                      : request_memory_.charged_bytes();
+  if (trailers_sent_ ? bytes < kMinChargedResponseBytes : half_closed_ || bytes == 0) return;
+  const absl::Duration transfer_timeout = TransferTimeoutUnderPressure(bytes);
+  const absl::Duration elapsed = connection_->loop().now() - waiting_since_;
+  const bool is_fast_reader =
+      trailers_sent_ && elapsed < kMaxFastReaderExemption &&
+      static_cast<double>(session_->bytes_written() - bytes_written_at_wait_start_) >=
+          absl::ToDoubleSeconds(elapsed) * kFastReaderBytesPerSecond;
+  const bool is_slow = elapsed >= transfer_timeout && !is_fast_reader;
+  if (!is_slow || monitored_budget()->shortage_count() == last_shortage_count_)
+    return StartSlowClientTimer();
+  if (trailers_sent_) return session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
+  AbortWithStatus(limits_.out_of_memory_error);
 }
 
 void GrpcCall::Cancel() {
@@ -210,12 +216,12 @@ void GrpcCall::Cancel() {
   if (!paused_) OnCancel();
 }
 
-void GrpcCall::ResumeRequest(absl::FunctionRef<void()> first) {
+void GrpcCall::ResumeRequest(absl::FunctionRef<void()> on_resume) {
   paused_ = false;
   const std::string bytes = std::exchange(paused_input_, {});
   request_memory_.Resize(0);
   if (cancelled()) return OnCancel();
-  first();
+  on_resume();
   if (wants_messages()) ReadMessages(bytes);
   if (half_closed_) OnEnd(HeaderList());
   session_->OnRequestResumed();
@@ -227,12 +233,12 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
       DecodingOverhead(*message.GetDescriptor(), bytes, limits_.max_decoding_overhead);
   if (overhead.has_value()) {
     if (*overhead > limits_.max_decoding_overhead) return TooManyFields();
-    const size_t total = bytes.size() + *overhead;
+    const size_t total_bytes = bytes.size() + *overhead;
     // The bytes of a retained message are already included in retained_bytes_.
-    const size_t needed = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total;
-    if (!request_memory_.Resize(needed)) return limits_.no_memory;
-    if (AwaitsWholeRequest()) retained_bytes_ = needed;
-    if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return total;
+    const size_t needed_bytes = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total_bytes;
+    if (!request_memory_.Resize(needed_bytes)) return limits_.out_of_memory_error;
+    if (AwaitsWholeRequest()) retained_bytes_ = needed_bytes;
+    if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) return total_bytes;
   }
   return absl::InvalidArgumentError("synod: the request cannot be parsed");
 }
@@ -244,21 +250,22 @@ absl::Status GrpcCall::TooManyFields() const {
 }
 
 void GrpcCall::Abort(absl::string_view) {
-  AbortWithStatus(limits_.shut_down);
+  AbortWithStatus(limits_.shutdown_error);
 }
 
 void GrpcCall::CheckStall(absl::Duration limit) {
-  if (!responded_ && connection_->loop().now() >= deadline_)
+  if (!trailers_sent_ && connection_->loop().now() >= deadline_)
     return AbortWithStatus(DeadlineExceeded());
-  const bool sending = !half_closed_ && (AwaitsWholeRequest() || reader_.buffered_bytes() > 0);
-  const size_t bytes = unsent() > 0 ? BytesDue(waiting_bytes_, unsent())
+  const bool is_receiving_request =
+      !half_closed_ && (AwaitsWholeRequest() || reader_.buffered_bytes() > 0);
+  const size_t bytes = unsent() > 0 ? BytesForTimeout(unsent_bytes_at_wait_start_, unsent())
                                     : retained_bytes_ + reader_.buffered_bytes();
-  const absl::Duration allowed = TransferTimeout(bytes, limit);
-  if (closed_ || connection_->loop().now() - waiting_since_ < allowed) return;
-  if (responded_ || (unsent() > 0 && !AllowsSlowReader())) {
+  const absl::Duration transfer_timeout = TransferTimeout(bytes, limit);
+  if (closed_ || connection_->loop().now() - waiting_since_ < transfer_timeout) return;
+  if (trailers_sent_ || (unsent() > 0 && !AllowsSlowReader())) {
     session_->Reset(this, NGHTTP2_CANCEL);
-  } else if (sending) {
-    AbortWithStatus(RequestTooSlow(allowed));
+  } else if (is_receiving_request) {
+    AbortWithStatus(RequestTooSlow(transfer_timeout));
   }
 }
 
@@ -266,11 +273,11 @@ void GrpcCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   headers_ = std::move(headers);
   const absl::string_view encoding = headers_.Get("grpc-encoding");
   if (!reader_.SetEncoding(encoding)) {
-    HeaderList accepted;
-    accepted.Add("grpc-accept-encoding", "identity,gzip,deflate");
+    HeaderList trailers;
+    trailers.Add("grpc-accept-encoding", "identity,gzip,deflate");
     return AbortWithStatus(absl::UnimplementedError(absl::StrCat(
                                "unsupported grpc-encoding '", encoding, "'; use gzip or deflate")),
-                           std::move(accepted));
+                           std::move(trailers));
   }
   if (timeout_ < absl::InfiniteDuration() && !AwaitsWholeRequest()) {
     deadline_timer_ =
@@ -285,10 +292,11 @@ void GrpcCall::OnData(absl::string_view bytes) {
   if (!wants_messages()) return;
   if (!paused_) return ReadMessages(bytes);
   if (paused_input_.size() + bytes.size() > kGrpcPrefixBytes + max_message_bytes()) {
-    return AbortWithStatus(limits_.no_memory);
+    return AbortWithStatus(limits_.out_of_memory_error);
   }
   paused_input_.append(bytes.data(), bytes.size());
-  if (!request_memory_.Resize(paused_input_.capacity())) AbortWithStatus(limits_.no_memory);
+  if (!request_memory_.Resize(paused_input_.capacity()))
+    AbortWithStatus(limits_.out_of_memory_error);
 }
 
 void GrpcCall::ReadMessages(absl::string_view bytes) {
@@ -297,20 +305,20 @@ void GrpcCall::ReadMessages(absl::string_view bytes) {
   bool reserved = true;
   const absl::Status status = reader_.Read(bytes, [&](absl::string_view message) {
     reserved = reserved && request_memory_.Resize(retained_bytes_ + message.size());
-    if (!reserved || responded_ || cancelled()) return;
+    if (!reserved || trailers_sent_ || cancelled()) return;
     if (AwaitsWholeRequest()) {
       retained_bytes_ += message.size();
     } else {
       dispatched_.store(true, std::memory_order_relaxed);
-      // Restart for the next message.
+      // Restart the timeout for the next message.
       if (unsent() == 0) waiting_since_ = connection_->loop().now();
     }
     OnMessage(message);
   });
   if (!status.ok()) return AbortWithStatus(status);
   if (!reserved || !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes()))
-    return AbortWithStatus(limits_.no_memory);
-  if (request_memory_.taken() > 0 && !slow_client_timer_) StartSlowClientTimer();
+    return AbortWithStatus(limits_.out_of_memory_error);
+  if (request_memory_.charged_bytes() > 0 && !slow_client_timer_) StartSlowClientTimer();
 }
 
 void GrpcCall::OnEnd(HeaderList&&) {
@@ -330,7 +338,7 @@ void GrpcCall::OnHeadersTooLarge() {
 }
 
 void GrpcCall::OnSent(size_t) {
-  if (body.unsent() == 0 && !responded_) OnAllSent();
+  if (body.unsent() == 0 && !trailers_sent_) OnAllSent();
 }
 
 void GrpcCall::OnSendComplete() {

@@ -46,16 +46,16 @@ struct GrpcServerLimits {
   // Limit on DecodingOverhead() of one message (decoded_size.h).
   size_t max_decoding_overhead = 8 << 20;
   // Budget for complete and partial request messages of 4 KiB or more. Must outlive the server.
-  MemoryBudget* requests = nullptr;
+  MemoryBudget* request_budget = nullptr;
   // Budget that methods charge large responses to. Must outlive the server.
-  MemoryBudget* responses = nullptr;
+  MemoryBudget* response_budget = nullptr;
   // Errors returned when a budget is exhausted and when the server shuts down before responding.
-  absl::Status no_memory = absl::ResourceExhaustedError("too many requests");
-  absl::Status shut_down = absl::UnavailableError("the server has shut down");
+  absl::Status out_of_memory_error = absl::ResourceExhaustedError("too many requests");
+  absl::Status shutdown_error = absl::UnavailableError("the server has shut down");
 };
 
-// Identifies an anonymous caller by its IP address and connection. A proxy adds its own client as
-// the metadata "synod-client: HOST/CONNECTION", both parts being opaque.
+// Identifies an anonymous caller by its IP address and connection. A proxy identifies the original
+// client with the metadata "synod-client: HOST/CONNECTION", in which both parts are opaque.
 ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection);
 
 // Arguments for constructing a GrpcCall.
@@ -85,7 +85,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   size_t max_message_bytes() const { return reader_.max_message_bytes(); }
   bool paused() const { return paused_; }
   // Returns false once further messages would be dropped.
-  bool wants_messages() const { return !responded_ && !cancelled(); }
+  bool wants_messages() const { return !trailers_sent_ && !cancelled(); }
 
  protected:
   // Returns a value of the request metadata, which is immutable.
@@ -94,7 +94,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   absl::Duration timeout() const { return timeout_; }
   // Returns true if the client has disconnected or the server has aborted the call.
   bool cancelled() const { return cancelled_.load(std::memory_order_relaxed); }
-  // Returns the number of bytes sent but not yet written to the connection.
+  // Returns the number of bytes passed to Send() but not yet written to the connection.
   size_t unsent() const { return body.unsent(); }
   // Runs `task` on the loop. May be called from any thread until Finish() is called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
@@ -110,15 +110,17 @@ class GrpcCall : public Exchange, private Http2Stream {
   // charged as request memory. Exceeding that limit aborts the call. Call this from OnStart(), and
   // do not call Finish() while paused.
   void PauseRequest() { paused_ = true; }
-  // Ends the pause, runs `first` unless the call was cancelled, and delivers the deferred events.
-  void ResumeRequest(absl::FunctionRef<void()> first);
+  // Ends the pause, runs `on_resume` unless the call was cancelled, and delivers the deferred
+  // events.
+  void ResumeRequest(absl::FunctionRef<void()> on_resume);
 
   // Sets the client that the call is charged to. Must be called before the first message.
   void ChargeTo(const ClientId& client) { request_memory_.Reassign(client); }
 
-  // Parses the argument of OnMessage(). The memory needed for parsing is bounded and reserved up
-  // front. It stays reserved as long as the memory of the message does. Returns the size of that
-  // memory in bytes. Fails with InvalidArgument, TooManyFields(), or GrpcServerLimits::no_memory.
+  // Parses the `bytes` passed to OnMessage() into `message`. The memory needed for parsing is
+  // reserved up front and is released together with the memory of `bytes`. Returns the combined
+  // size of both in bytes. Fails with InvalidArgument, TooManyFields(), or
+  // GrpcServerLimits::out_of_memory_error.
   absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);
   virtual absl::Status TooManyFields() const;
 
@@ -129,9 +131,9 @@ class GrpcCall : public Exchange, private Http2Stream {
   virtual void OnStart() {}
   virtual void OnMessage(absl::string_view bytes) = 0;
   // Returns whether the method waits for the end of the request. If so, the client must finish
-  // sending in time, and messages passed to OnMessage() are charged as memory until the call ends.
-  // Such a method enforces the deadline itself so that it can report the cause. The call checks the
-  // deadline only every few seconds.
+  // sending in time, and messages passed to OnMessage() count against the request budget until the
+  // call ends. Such a method enforces the deadline itself so that it can report the cause. For
+  // these methods, GrpcCall checks the deadline only every few seconds.
   virtual bool AwaitsWholeRequest() const { return false; }
   // Called when the client has finished sending.
   virtual void OnHalfClose() = 0;
@@ -150,7 +152,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   struct Outbox {
     std::string messages;  // Concatenated, length-prefixed messages.
     std::optional<HeaderList> trailers;
-    bool posted = false;
+    bool flush_scheduled = false;
   };
 
   Http2Stream* stream() final { return this; }
@@ -173,12 +175,14 @@ class GrpcCall : public Exchange, private Http2Stream {
   // Returns whether the method has received input that it may act on.
   bool dispatched() const { return dispatched_.load(std::memory_order_relaxed); }
   // Marks the failure as not executed if nothing was dispatched, and otherwise as unknown.
-  absl::Status WithExecutionSoFar(const absl::Status& status) const;
-  // Under memory pressure, a client that holds memory must make progress quickly. The timer covers
-  // the response once there is one, and the request until then.
+  absl::Status WithCurrentExecutionState(const absl::Status& status) const;
+  // Under memory pressure, a client that holds memory must make progress quickly. The timer
+  // monitors the request until the trailers have been submitted, and then monitors the response.
   void StartSlowClientTimer();
   void CheckSlowClient();
-  const MemoryBudget* memory() const { return responded_ ? limits_.responses : limits_.requests; }
+  const MemoryBudget* monitored_budget() const {
+    return trailers_sent_ ? limits_.response_budget : limits_.request_budget;
+  }
   ServerConnection* const connection_;
   HttpSession* session_;
   const GrpcServerLimits& limits_;
@@ -188,18 +192,18 @@ class GrpcCall : public Exchange, private Http2Stream {
   GrpcMessageReader reader_;
   std::string paused_input_;    // Bytes that arrived while paused.
   size_t retained_bytes_ = 0;   // Bytes of messages that the method retains.
-  MemoryShare request_memory_;  // Charged to limits_.requests.
+  MemoryShare request_memory_;  // Charged to limits_.request_budget.
   std::atomic<bool> cancelled_{false};
   std::atomic<bool> dispatched_{false};
   // When the call started waiting for the rest of a message or for the client to read the response.
   absl::Duration waiting_since_;
-  size_t waiting_bytes_ = 0;  // Unsent response bytes at waiting_since_.
+  size_t unsent_bytes_at_wait_start_ = 0;  // Unsent response bytes at waiting_since_.
   std::optional<EventLoop::TimerId> slow_client_timer_;
   std::optional<EventLoop::TimerId> deadline_timer_;
-  uint64_t written_before_ = 0;  // HttpSession::written() at waiting_since_.
-  uint64_t shortages_ = 0;       // Value of memory()->shortages() at the last check.
-  bool responding_ = false;      // The response headers have been submitted.
-  bool responded_ = false;       // The trailers have been submitted.
+  uint64_t bytes_written_at_wait_start_ = 0;  // From HttpSession::bytes_written().
+  uint64_t last_shortage_count_ = 0;          // The shortage_count() at the last check.
+  bool headers_sent_ = false;                 // The response headers have been submitted.
+  bool trailers_sent_ = false;                // The trailers have been submitted.
   bool half_closed_ = false;
   bool paused_ = false;
   bool finished_ = false;  // The loop has processed Finish().

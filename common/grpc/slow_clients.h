@@ -12,9 +12,9 @@
 
 namespace synod {
 
-// Returns `limit` plus one second per 64 KiB.
-inline absl::Duration TransferTimeout(size_t bytes, absl::Duration limit) {
-  return limit + absl::Seconds(bytes / (64 << 10));
+// Returns `base_timeout` plus one second per 64 KiB.
+inline absl::Duration TransferTimeout(size_t bytes, absl::Duration base_timeout) {
+  return base_timeout + absl::Seconds(bytes / (64 << 10));
 }
 
 // Under memory pressure, a request or the end of a response must be transferred within one second
@@ -26,15 +26,16 @@ inline absl::Duration TransferTimeoutUnderPressure(size_t bytes) {
 
 // Returns the number of response bytes to base the timeout on. At most 8 MiB of unsent data counts,
 // so a large response must make steady progress.
-inline size_t BytesDue(size_t response_bytes, size_t unsent) {
-  constexpr size_t kMaxAheadBytes = 8 << 20;
-  return response_bytes - std::min(response_bytes, unsent) + std::min(unsent, kMaxAheadBytes);
+inline size_t BytesForTimeout(size_t response_bytes, size_t unsent) {
+  constexpr size_t kMaxCountedUnsentBytes = 8 << 20;
+  return response_bytes - std::min(response_bytes, unsent) +
+         std::min(unsent, kMaxCountedUnsentBytes);
 }
 
 // Smaller messages are not charged to the shared memory budgets, because the stream limit already
 // bounds them. As a result, typical calls never wait for a slow client.
-inline constexpr size_t kCountedRequestBytes = 4 << 10;
-inline constexpr size_t kCountedResponseBytes = 64 << 10;
+inline constexpr size_t kMinChargedRequestBytes = 4 << 10;
+inline constexpr size_t kMinChargedResponseBytes = 64 << 10;
 
 inline absl::Status RequestTooSlow(absl::Duration timeout) {
   return absl::DeadlineExceededError(

@@ -8,13 +8,13 @@ namespace synod {
 namespace {
 
 // Stream IDs are exhausted at 2^31. A connection is retired well before that.
-constexpr int32_t kLastStreamId = 1 << 30;
+constexpr int32_t kRetirementStreamId = 1 << 30;
 
 // Half of the limits that Synod's servers enforce (server_connection.cc). A proxy sends the resets
 // of all its clients on one connection.
 constexpr double kResetBurst = 5000;
 constexpr double kResetsPerSecond = 500;
-// Resets accumulate while the server is not reading.
+// Limit on queued RST_STREAM frames, which accumulate while the server is not reading.
 constexpr size_t kMaxUnwrittenResets = 5000;
 
 }  // namespace
@@ -26,7 +26,7 @@ ClientConnection::ClientConnection(EventLoop* loop, std::unique_ptr<Transport> t
       observer_(observer),
       uses_tls_(transport->uses_tls()),
       session_(std::make_unique<Http2Session>(loop, std::move(transport), options.session, this)),
-      early_resets_(kResetBurst, kResetsPerSecond, loop->now()) {}
+      early_reset_limiter_(kResetBurst, kResetsPerSecond, loop->now()) {}
 
 ClientConnection::~ClientConnection() {
   loop_->CancelTimer(timer_);
@@ -38,14 +38,16 @@ void ClientConnection::Start() {
 }
 
 bool ClientConnection::HasCapacity() const {
-  return state() == State::kReady && session_->attached() < session_->peer_max_concurrent_streams();
+  return state() == State::kReady &&
+         session_->attached_stream_count() < session_->peer_max_concurrent_streams();
 }
 
 bool ClientConnection::Submit(const HeaderList& headers, Http2Stream* stream) {
   if (!session_->SubmitRequest(headers, stream)) return false;
-  ++streams_;
-  const size_t unwritten_resets = streams_ - session_->attached();
-  if (session_->StreamId(stream) >= kLastStreamId || unwritten_resets >= kMaxUnwrittenResets) {
+  ++stream_count_;
+  const size_t unwritten_resets = stream_count_ - session_->attached_stream_count();
+  if (session_->StreamId(stream) >= kRetirementStreamId ||
+      unwritten_resets >= kMaxUnwrittenResets) {
     Retire();
   }
   return true;
@@ -58,12 +60,12 @@ void ClientConnection::Retire() {
 }
 
 void ClientConnection::OnStreamClosed() {
-  --streams_;
+  --stream_count_;
   if (state_ == State::kRetired) loop_->ScheduleFlush(this);
 }
 
 void ClientConnection::OnEarlyReset() {
-  if (!early_resets_.Take(loop_->now())) Retire();
+  if (!early_reset_limiter_.Take(loop_->now())) Retire();
 }
 
 void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
@@ -73,7 +75,7 @@ void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
     state_ = State::kReady;
     established_ = true;
     loop_->CancelTimer(timer_);
-    if (may_ping()) StartPingTimer(options_.ping_interval);
+    if (pings_enabled()) StartPingTimer(options_.ping_interval);
     observer_->OnReady();
   } else if (frame.hd.type == NGHTTP2_GOAWAY) {
     Retire();
@@ -86,7 +88,7 @@ void ClientConnection::OnSessionClosed(absl::string_view reason) {
 }
 
 void ClientConnection::OnFlush() {
-  if (state() != State::kRetired || streams_ > 0) return;
+  if (state() != State::kRetired || stream_count_ > 0) return;
   if (!established_) return session_->Close("connection no longer needed");
   session_->SubmitGoaway();
   session_->CloseWhenWritten();
@@ -94,23 +96,23 @@ void ClientConnection::OnFlush() {
 
 void ClientConnection::OnConnectTimeout() {
   session_->Close(
-      session_->opening()
+      session_->is_connecting()
           ? absl::StrCat("no connection within ", absl::FormatDuration(options_.connect_timeout))
           : absl::StrCat("connected, but no HTTP/2 SETTINGS within ",
                          absl::FormatDuration(options_.connect_timeout)));
 }
 
 void ClientConnection::CheckLiveness() {
-  if (!may_ping() || !established_ || session_->closed()) return;
-  if (pinged_at_ && ping_limit_ <= options_.suspect_ping_timeout) return;
-  AwaitPing(options_.suspect_ping_timeout);
+  if (!pings_enabled() || !established_ || session_->closed()) return;
+  if (ping_send_time_ && pending_ping_timeout_ <= options_.liveness_check_timeout) return;
+  SendPing(options_.liveness_check_timeout);
 }
 
-void ClientConnection::AwaitPing(absl::Duration limit) {
-  pinged_at_ = loop_->now();
-  ping_limit_ = limit;
+void ClientConnection::SendPing(absl::Duration timeout) {
+  ping_send_time_ = loop_->now();
+  pending_ping_timeout_ = timeout;
   session_->Ping();
-  StartPingTimer(limit);
+  StartPingTimer(timeout);
 }
 
 void ClientConnection::StartPingTimer(absl::Duration delay) {
@@ -119,16 +121,16 @@ void ClientConnection::StartPingTimer(absl::Duration delay) {
 }
 
 void ClientConnection::OnPingTimer() {
-  if (pinged_at_ && session_->last_read() <= *pinged_at_) {
+  if (ping_send_time_ && session_->last_read_time() <= *ping_send_time_) {
     return session_->Close(
-        absl::StrCat("no PING response within ", absl::FormatDuration(ping_limit_)));
+        absl::StrCat("no PING response within ", absl::FormatDuration(pending_ping_timeout_)));
   }
-  pinged_at_.reset();
-  const absl::Duration idle = loop_->now() - session_->last_read();
-  if (idle < options_.ping_interval) {
-    StartPingTimer(options_.ping_interval - idle);
+  ping_send_time_.reset();
+  const absl::Duration idle_time = loop_->now() - session_->last_read_time();
+  if (idle_time < options_.ping_interval) {
+    StartPingTimer(options_.ping_interval - idle_time);
   } else {
-    AwaitPing(options_.ping_timeout);
+    SendPing(options_.ping_timeout);
   }
 }
 

@@ -31,7 +31,7 @@ struct ClientConnectionOptions {
   absl::Duration ping_interval = absl::InfiniteDuration();
   absl::Duration ping_timeout = absl::Seconds(5);
   // PING timeout used by CheckLiveness().
-  absl::Duration suspect_ping_timeout = absl::Milliseconds(500);
+  absl::Duration liveness_check_timeout = absl::Milliseconds(500);
 };
 
 class ClientConnection final : public Http2Session::Owner, public EventLoop::Handler {
@@ -63,7 +63,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   // Returns whether the HTTP/2 handshake ever completed, even if the connection is now retired or
   // closed.
   bool established() const { return established_; }
-  uint32_t streams() const { return streams_; }
+  uint32_t stream_count() const { return stream_count_; }
   // Returns true if another stream can be opened now. A stream that was reset and detached frees
   // its capacity immediately, even before the RST_STREAM is written.
   bool HasCapacity() const;
@@ -77,7 +77,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   void Retire();
 
   // Sends a PING immediately and closes the connection unless the server responds within
-  // suspect_ping_timeout. Call this when other evidence suggests that the server is down. Does
+  // liveness_check_timeout. Call this when other evidence suggests that the server is down. Does
   // nothing if pings are disabled.
   void CheckLiveness();
 
@@ -90,10 +90,10 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   void OnFlush() override;
 
  private:
-  bool may_ping() const { return options_.ping_interval < absl::InfiniteDuration(); }
+  bool pings_enabled() const { return options_.ping_interval < absl::InfiniteDuration(); }
   void OnConnectTimeout();
   void OnPingTimer();
-  void AwaitPing(absl::Duration limit);
+  void SendPing(absl::Duration timeout);
   void StartPingTimer(absl::Duration delay);
 
   EventLoop* const loop_;
@@ -103,11 +103,11 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   const std::unique_ptr<Http2Session> session_;
   State state_ = State::kConnecting;
   bool established_ = false;
-  uint32_t streams_ = 0;
-  TokenBucket early_resets_;
-  std::optional<absl::Duration> pinged_at_;  // Send time of the outstanding PING, if any.
-  absl::Duration ping_limit_;                // Timeout of the outstanding PING.
-  EventLoop::TimerId timer_;                 // Connect timer, later reused as the ping timer.
+  uint32_t stream_count_ = 0;
+  TokenBucket early_reset_limiter_;
+  std::optional<absl::Duration> ping_send_time_;  // Send time of the outstanding PING, if any.
+  absl::Duration pending_ping_timeout_;           // Timeout of the outstanding PING.
+  EventLoop::TimerId timer_;                      // Connect timer, later reused as the ping timer.
 };
 
 }  // namespace synod

@@ -14,10 +14,10 @@ namespace synod {
 namespace {
 
 namespace http = boost::beast::http;
-using BeastText = boost::beast::string_view;
+using BeastStringView = boost::beast::string_view;
 using boost::beast::error_code;
 
-absl::string_view FromBeast(BeastText text) {
+absl::string_view FromBeast(BeastStringView text) {
   return {text.data(), text.size()};
 }
 
@@ -38,9 +38,9 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
     const bool incomplete = error == http::error::need_more;
 
     // Beast limits only the input of a single call, and does not limit chunk headers or trailers.
-    const size_t examined = incomplete ? input.size() : step_.consumed - step_.body.size();
+    const size_t examined_bytes = incomplete ? input.size() : step_.consumed - step_.body.size();
     if (error == http::error::header_limit ||
-        (in_head ? head_bytes_ : 0) + examined > max_header_bytes_) {
+        (in_head ? head_bytes_ : 0) + examined_bytes > max_header_bytes_) {
       return absl::ResourceExhaustedError(
           absl::StrCat("request headers exceed the limit of ", max_header_bytes_, " bytes"));
     }
@@ -53,14 +53,14 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
   const Http1RequestHead& head() const { return head_; }
 
  private:
-  void on_request_impl(http::verb, BeastText method, BeastText target, int version,
+  void on_request_impl(http::verb, BeastStringView method, BeastStringView target, int version,
                        error_code&) override {
     head_.method = std::string(FromBeast(method));
     head_.target = std::string(FromBeast(target));
     head_.is_http10 = version == 10;
   }
 
-  void on_field_impl(http::field field, BeastText name, BeastText text,
+  void on_field_impl(http::field field, BeastStringView name, BeastStringView text,
                      error_code& error) override {
     if (is_header_done()) return;  // A trailer.
     const absl::string_view value = FromBeast(text);
@@ -79,18 +79,18 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
     step_.head_ready = true;
   }
 
-  size_t on_body_impl(BeastText body, error_code&) override {
+  size_t on_body_impl(BeastStringView body, error_code&) override {
     step_.body = FromBeast(body);
     return body.size();
   }
 
-  size_t on_chunk_body_impl(uint64_t, BeastText body, error_code& error) override {
+  size_t on_chunk_body_impl(uint64_t, BeastStringView body, error_code& error) override {
     return on_body_impl(body, error);
   }
 
-  void on_response_impl(int, BeastText, int, error_code&) override {}
+  void on_response_impl(int, BeastStringView, int, error_code&) override {}
   void on_body_init_impl(const boost::optional<uint64_t>&, error_code&) override {}
-  void on_chunk_header_impl(uint64_t, BeastText, error_code&) override {}
+  void on_chunk_header_impl(uint64_t, BeastStringView, error_code&) override {}
   void on_finish_impl(error_code&) override {}
 
   const size_t max_header_bytes_;

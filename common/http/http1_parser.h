@@ -1,7 +1,7 @@
 // Incremental parser for HTTP/1.1 requests (RFC 9112), based on Boost.Beast.
 //
 // The parser rejects a request whose body length is ambiguous, because a proxy in front of the
-// server could find a different end of that request (RFC 9112, section 11.2).
+// server could disagree about where the request ends (request smuggling; RFC 9112, section 11.2).
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_COMMON_HTTP_HTTP1_PARSER_H_
@@ -32,7 +32,7 @@ class Http1Parser {
   // The outcome of one call to Parse().
   struct Step {
     size_t consumed = 0;        // Zero if the parser needs more input.
-    bool head_ready = false;    // This call completed head().
+    bool head_ready = false;    // This call finished parsing head().
     absl::string_view body;     // The next part of the body. Points into the input.
     bool request_done = false;  // Parse() must not be called again.
   };

@@ -17,7 +17,7 @@ namespace {
 
 constexpr size_t kHttp1ReadBytes = 64 << 10;
 // Limits on buffered response bytes and on the size of one chunk.
-constexpr size_t kOutputLimit = 128 << 10;
+constexpr size_t kMaxHttp1OutputBytes = 128 << 10;
 constexpr size_t kChunkBytes = 32 << 10;
 // Limit on buffered bytes of pipelined requests.
 constexpr size_t kMaxPipelinedBytes = 64 << 10;
@@ -34,8 +34,8 @@ Http1Session::Http1Session(EventLoop* loop, std::unique_ptr<Transport> transport
       transport_(std::move(transport)),
       options_(options),
       owner_(owner),
-      request_start_(loop->now()),
-      last_write_(loop->now()) {}
+      request_start_time_(loop->now()),
+      last_write_time_(loop->now()) {}
 
 void Http1Session::Start(absl::string_view initial_bytes) {
   interest_ = EPOLLIN;
@@ -63,9 +63,10 @@ void Http1Session::Parse() {
   }
   if (request_.parser == nullptr && !input.empty()) {
     request_.parser = std::make_unique<Http1Parser>(options_.max_header_bytes);
-    request_start_ = loop_->now();
+    request_start_time_ = loop_->now();
   }
-  while (!input.empty() && !request_.complete && !request_.response_complete && !reset_) {
+  while (!input.empty() && !request_.body_complete && !request_.response_complete &&
+         !reset_pending_) {
     const absl::StatusOr<Http1Parser::Step> step = request_.parser->Parse(input);
     if (absl::IsResourceExhausted(step.status())) {
       SendError(431, step.status().message());
@@ -84,11 +85,11 @@ void Http1Session::OnParsed(const Http1Parser::Step& step) {
   if (step.head_ready) BeginRequest();
   if (request_.stream == nullptr) return;
   if (!step.body.empty()) {
-    request_.held += step.body.size();
+    request_.unreleased_bytes += step.body.size();
     request_.stream->OnData(step.body);
   }
-  request_.complete = step.request_done;
-  if (request_.complete) request_.stream->OnEnd(HeaderList());
+  request_.body_complete = step.request_done;
+  if (request_.body_complete) request_.stream->OnEnd(HeaderList());
 }
 
 void Http1Session::BeginRequest() {
@@ -123,7 +124,7 @@ void Http1Session::BeginRequest() {
 
 void Http1Session::Release(Http2Stream* stream, size_t n) {
   if (closed() || stream != request_.stream) return;
-  request_.held -= n;
+  request_.unreleased_bytes -= n;
   UpdateInterest();
 }
 
@@ -141,7 +142,7 @@ void Http1Session::Resume(Http2Stream* stream) {
 
 void Http1Session::Reset(Http2Stream* stream, uint32_t) {
   if (closed() || stream != request_.stream || request_.response_complete) return;
-  reset_ = true;
+  reset_pending_ = true;
   ScheduleFlush();
 }
 
@@ -149,7 +150,7 @@ void Http1Session::SendError(int status, absl::string_view text) {
   if (request_.response_complete) return;
   close_after_response_ = true;
   if (request_.response_started) {  // Part of another response is already written.
-    reset_ = true;
+    reset_pending_ = true;
   } else {
     request_.response_complete = true;
     output_.Append(absl::StrCat("HTTP/1.1 ", status, " ", HttpReasonPhrase(status),
@@ -164,8 +165,8 @@ void Http1Session::WriteHead() {
   const HeaderList& headers = *request.response_headers;
   const OutgoingBody& body = request.stream->body;
   const bool is_http10 = request.parser->head().is_http10;
-  close_after_response_ =
-      close_after_response_ || is_http10 || !request.complete || !request.parser->head().keep_alive;
+  close_after_response_ = close_after_response_ || is_http10 || !request.body_complete ||
+                          !request.parser->head().keep_alive;
   int status = 0;
   if (!absl::SimpleAtoi(headers.Get(":status"), &status)) status = 500;
   std::string head = absl::StrCat("HTTP/1.1 ", status, " ", HttpReasonPhrase(status), "\r\n");
@@ -188,7 +189,7 @@ void Http1Session::BufferResponse() {
   if (!request.response_headers || request.response_complete) return;
   if (!request.response_started) WriteHead();
   Http2Stream& stream = *request.stream;
-  while (output_.size() < kOutputLimit && stream.body.unsent() > 0) {
+  while (output_.size() < kMaxHttp1OutputBytes && stream.body.unsent() > 0) {
     const size_t n = std::min(stream.body.unsent(), kChunkBytes);
     if (request.chunked) output_.Append(absl::StrCat(absl::Hex(n), "\r\n"));
     stream.body.Send(n, output_);
@@ -210,7 +211,7 @@ bool Http1Session::WriteSome() {
     }
     write_blocked_ = result.kind == IoResult::kWouldBlock;
     if (write_blocked_) break;
-    last_write_ = loop_->now();
+    last_write_time_ = loop_->now();
     output_.Consume(result.bytes);
   }
   return true;
@@ -218,11 +219,11 @@ bool Http1Session::WriteSome() {
 
 void Http1Session::OnFlush() {
   if (closed()) return;
-  if (reset_) return End("response aborted", /*by_peer=*/false);
-  bool more = true;
-  while (more && !write_blocked_) {
+  if (reset_pending_) return End("response aborted", /*by_peer=*/false);
+  bool has_more = true;
+  while (has_more && !write_blocked_) {
     BufferResponse();
-    more = output_.size() >= kOutputLimit;
+    has_more = output_.size() >= kMaxHttp1OutputBytes;
     if (!WriteSome()) return;
   }
   if (request_.response_complete && output_.empty() && !lingering_) return EndRequest();
@@ -232,7 +233,7 @@ void Http1Session::OnFlush() {
 void Http1Session::EndRequest() {
   Http2Stream* const stream = std::exchange(request_.stream, nullptr);
   if (stream != nullptr) stream->OnClose({});
-  if (close_after_response_ && request_.complete)
+  if (close_after_response_ && request_.body_complete)
     return End("last response sent", /*by_peer=*/false);
   if (close_after_response_) {
     // Read and discard the rest of the request. A TCP reset could make the client lose the
@@ -258,10 +259,12 @@ void Http1Session::OnEvents(uint32_t epoll_events) {
 
 void Http1Session::UpdateInterest() {
   if (closed()) return;
-  const bool full = request_.held >= options_.stream_window || input_.size() >= kMaxPipelinedBytes;
-  const uint32_t wanted = (full && !lingering_ ? 0U : EPOLLIN) | (write_blocked_ ? EPOLLOUT : 0U);
-  if (std::exchange(interest_, wanted) == wanted) return;
-  loop_->Modify(transport_->fd(), wanted, this);
+  const bool is_input_full =
+      request_.unreleased_bytes >= options_.stream_window || input_.size() >= kMaxPipelinedBytes;
+  const uint32_t events =
+      (is_input_full && !lingering_ ? 0U : EPOLLIN) | (write_blocked_ ? EPOLLOUT : 0U);
+  if (std::exchange(interest_, events) == events) return;
+  loop_->Modify(transport_->fd(), events, this);
 }
 
 void Http1Session::Drain() {
@@ -276,9 +279,9 @@ void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration s
   const absl::Duration now = loop_->now();
   const bool reading_headers =
       !request_.headers_complete && !request_.response_complete && request_.parser != nullptr;
-  if ((write_blocked_ || lingering_) && now - last_write_ >= stall_timeout) {
+  if ((write_blocked_ || lingering_) && now - last_write_time_ >= stall_timeout) {
     End("client is not reading", /*by_peer=*/false);
-  } else if (reading_headers && now - request_start_ >= header_timeout) {
+  } else if (reading_headers && now - request_start_time_ >= header_timeout) {
     SendError(408, "timed out reading request headers");
   }
 }

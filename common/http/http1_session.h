@@ -63,9 +63,9 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   struct Request {
     std::unique_ptr<Http1Parser> parser;  // Null until the first byte arrives.
     bool headers_complete = false;
-    bool complete = false;          // The whole body has been read.
+    bool body_complete = false;     // The whole body has been read.
     Http2Stream* stream = nullptr;  // Set from the end of the headers until the response is sent.
-    size_t held = 0;                // Body bytes that the stream has not released.
+    size_t unreleased_bytes = 0;    // Body bytes that the stream has not released.
 
     std::optional<HeaderList> response_headers;
     bool response_started = false;  // The response headers are in output_.
@@ -98,14 +98,14 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
 
   std::string input_;  // Bytes that have been read but not parsed.
   Request request_;
-  absl::Duration request_start_;  // When parsing of the request began.
+  absl::Duration request_start_time_;  // When parsing of the request began.
   ByteQueue output_;
-  absl::Duration last_write_;
+  absl::Duration last_write_time_;
   uint32_t interest_ = 0;       // The registered epoll events.
   bool write_blocked_ = false;  // The socket's send buffer is full.
   bool close_after_response_ = false;
-  bool reset_ = false;      // The next flush closes the connection.
-  bool lingering_ = false;  // The last response has been sent. Further input is discarded.
+  bool reset_pending_ = false;  // The next flush closes the connection.
+  bool lingering_ = false;      // The last response has been sent. Further input is discarded.
 };
 
 }  // namespace synod

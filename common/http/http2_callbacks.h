@@ -28,8 +28,8 @@ struct Http2Session::Callbacks {
 
   static int OnBeginHeaders(nghttp2_session*, const nghttp2_frame* frame, void* user_data) {
     Http2Session* self = Self(user_data);
-    self->headers_stream_ = frame->hd.stream_id;
-    self->headers_since_ = self->loop_->now();
+    self->headers_stream_id_ = frame->hd.stream_id;
+    self->headers_start_time_ = self->loop_->now();
     self->headers_.Clear();
     self->headers_too_large_ = false;
     return 0;
@@ -68,9 +68,9 @@ struct Http2Session::Callbacks {
       return 0;
     }
     if (stream->remaining_length_) *stream->remaining_length_ -= size;
-    const size_t before = self->ExcessHeldBytes();
-    self->held_ += size;
-    self->ReleaseConnection(size - (self->ExcessHeldBytes() - before));
+    const size_t excess_before = self->ExcessHeldBytes();
+    self->held_bytes_ += size;
+    self->ReleaseConnection(size - (self->ExcessHeldBytes() - excess_before));
     stream->OnData(absl::string_view(reinterpret_cast<const char*>(data), size));
     return 0;
   }
@@ -78,11 +78,11 @@ struct Http2Session::Callbacks {
   static int OnStreamClose(nghttp2_session*, int32_t id, uint32_t code, void* user_data) {
     Http2Session* self = Self(user_data);
     // A header section never completes if it is invalid or its stream is reset.
-    if (id == self->headers_stream_) self->headers_stream_ = 0;
+    if (id == self->headers_stream_id_) self->headers_stream_id_ = 0;
     Http2Stream* stream = self->Find(id);
     if (stream != nullptr) {
-      const bool rapid = self->loop_->now() - stream->opened_ < kRapidResetWindow;
-      if (stream->reset_by_peer_ && rapid && !stream->sent_all_) self->owner_->OnMisuse();
+      const bool is_rapid = self->loop_->now() - stream->open_time_ < kRapidResetWindow;
+      if (stream->reset_by_peer_ && is_rapid && !stream->end_stream_sent_) self->owner_->OnMisuse();
       self->Unregister(stream);
       stream->OnClose({.code = code,
                        .reset_by_peer = stream->reset_by_peer_,
@@ -94,10 +94,10 @@ struct Http2Session::Callbacks {
 
   static int BeforeFrameSend(nghttp2_session*, const nghttp2_frame* frame, void* user_data) {
     Http2Session* self = Self(user_data);
-    if (frame->hd.type != NGHTTP2_HEADERS || self->options_.server) return 0;
+    if (frame->hd.type != NGHTTP2_HEADERS || self->options_.is_server) return 0;
     Http2Stream* stream = self->Find(frame->hd.stream_id);
-    if (stream != nullptr && stream->first_byte_ == Http2Stream::kNotSerialized) {
-      stream->first_byte_ = self->output_total_;
+    if (stream != nullptr && stream->headers_offset_ == Http2Stream::kNotSerialized) {
+      stream->headers_offset_ = self->bytes_serialized_;
     }
     return 0;
   }
@@ -108,10 +108,10 @@ struct Http2Session::Callbacks {
     if (frame->hd.type == NGHTTP2_GOAWAY && frame->goaway.error_code != NGHTTP2_NO_ERROR) {
       self->close_when_written_ = true;
     }
-    const bool can_end = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
-    if (can_end && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0) {
+    const bool can_end_stream = frame->hd.type == NGHTTP2_HEADERS || frame->hd.type == NGHTTP2_DATA;
+    if (can_end_stream && (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0) {
       if (Http2Stream* stream = self->Find(frame->hd.stream_id)) {
-        stream->sent_all_ = true;
+        stream->end_stream_sent_ = true;
         stream->OnSendComplete();
       }
     }
@@ -131,7 +131,7 @@ struct Http2Session::Callbacks {
     if (stream == nullptr) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
     self->output_.Append(absl::string_view(reinterpret_cast<const char*>(frame_header), 9));
     stream->body.Send(length, self->output_);
-    self->output_total_ += 9 + length;
+    self->bytes_serialized_ += 9 + length;
     stream->OnSent(length);
     return 0;
   }

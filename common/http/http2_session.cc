@@ -22,7 +22,7 @@ constexpr absl::string_view kPreface = "PRI";
 
 }  // namespace
 
-const nghttp2_data_provider Http2Session::kBody{{}, Callbacks::ReadBody};
+const nghttp2_data_provider Http2Session::kBodyProvider{{}, Callbacks::ReadBody};
 
 Http2Session::Http2Session(EventLoop* loop, std::unique_ptr<Transport> transport,
                            const SessionOptions& options, Owner* owner)
@@ -30,10 +30,10 @@ Http2Session::Http2Session(EventLoop* loop, std::unique_ptr<Transport> transport
       transport_(std::move(transport)),
       options_(options),
       owner_(owner),
-      opening_(!options.server || transport_->uses_tls()),
-      awaiting_preface_(options.server),
-      last_write_(loop->now()),
-      last_read_(loop->now()) {
+      connecting_(!options.is_server || transport_->uses_tls()),
+      awaiting_preface_(options.is_server),
+      last_write_time_(loop->now()),
+      last_read_time_(loop->now()) {
   InitNghttp2();
 }
 
@@ -53,11 +53,12 @@ void Http2Session::InitNghttp2() {
   nghttp2_option_set_max_outbound_ack(option, 10'000);
   // A server validates requests itself (request_validation.h). A client must accept response
   // metadata with leading or trailing whitespace.
-  nghttp2_option_set_no_http_messaging(option, options_.server);
+  nghttp2_option_set_no_http_messaging(option, options_.is_server);
   nghttp2_option_set_no_rfc9113_leading_and_trailing_ws_validation(option, 1);
   nghttp2_session_callbacks* callbacks = Callbacks::Make();
-  const int rv = options_.server ? nghttp2_session_server_new2(&session_, callbacks, this, option)
-                                 : nghttp2_session_client_new2(&session_, callbacks, this, option);
+  const int rv = options_.is_server
+                     ? nghttp2_session_server_new2(&session_, callbacks, this, option)
+                     : nghttp2_session_client_new2(&session_, callbacks, this, option);
   SYNOD_CHECK(rv == 0) << nghttp2_strerror(rv);
   nghttp2_session_callbacks_del(callbacks);
   nghttp2_option_del(option);
@@ -68,7 +69,7 @@ void Http2Session::Start() {
       {NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, options_.stream_window},
       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, static_cast<uint32_t>(options_.max_header_bytes)},
       {NGHTTP2_SETTINGS_NO_RFC7540_PRIORITIES, 1}};
-  if (options_.server) {
+  if (options_.is_server) {
     settings.push_back({NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, options_.max_concurrent_streams});
   } else {
     settings.push_back({NGHTTP2_SETTINGS_ENABLE_PUSH, 0});
@@ -76,15 +77,16 @@ void Http2Session::Start() {
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
   nghttp2_session_set_local_window_size(session_, NGHTTP2_FLAG_NONE, 0,
                                         static_cast<int32_t>(options_.connection_window));
-  loop_->Add(transport_->fd(), options_.server ? EPOLLIN : EPOLLOUT, this);
+  loop_->Add(transport_->fd(), options_.is_server ? EPOLLIN : EPOLLOUT, this);
   ScheduleFlush();
 }
 
 bool Http2Session::SubmitRequest(const HeaderList& headers, Http2Stream* stream) {
   if (closed()) return false;
   const HeaderList::NvArray nv = headers.ToNv();
-  const int32_t id = nghttp2_submit_request(session_, nullptr, nv.data(), nv.size(),
-                                            stream->body.is_absent() ? nullptr : &kBody, stream);
+  const int32_t id =
+      nghttp2_submit_request(session_, nullptr, nv.data(), nv.size(),
+                             stream->body.is_ended_and_empty() ? nullptr : &kBodyProvider, stream);
   if (id < 0) return false;
   Register(stream, id);
   ScheduleFlush();
@@ -95,7 +97,7 @@ void Http2Session::SubmitResponse(const HeaderList& headers, Http2Stream* stream
   if (closed() || stream->id_ == 0) return;
   const HeaderList::NvArray nv = headers.ToNv();
   nghttp2_submit_response(session_, stream->id_, nv.data(), nv.size(),
-                          stream->body.is_absent() ? nullptr : &kBody);
+                          stream->body.is_ended_and_empty() ? nullptr : &kBodyProvider);
   ScheduleFlush();
 }
 
@@ -109,8 +111,9 @@ void Http2Session::Resume(Http2Stream* stream) {
 void Http2Session::Reset(Http2Stream* stream, uint32_t code) {
   if (closed() || stream->id_ == 0) return;
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream->id_, code);
-  // Allow a margin, because the peer may have read the stream's HEADERS late.
-  if (loop_->now() - stream->opened_ < 4 * kRapidResetWindow) owner_->OnEarlyReset();
+  // The peer may count this as a rapid reset. Use a wider window than the peer does, because it may
+  // have read the HEADERS late.
+  if (loop_->now() - stream->open_time_ < 4 * kRapidResetWindow) owner_->OnEarlyReset();
   ScheduleFlush();
 }
 
@@ -123,10 +126,10 @@ void Http2Session::Detach(Http2Stream* stream) {
 void Http2Session::Release(Http2Stream* stream, size_t n) {
   if (closed() || n == 0) return;
   if (stream->id_ != 0) nghttp2_session_consume_stream(session_, stream->id_, n);
-  const size_t before = ExcessHeldBytes();
-  SYNOD_CHECK(n <= held_);
-  held_ -= n;
-  ReleaseConnection(before - ExcessHeldBytes());
+  const size_t excess_before = ExcessHeldBytes();
+  SYNOD_CHECK(n <= held_bytes_);
+  held_bytes_ -= n;
+  ReleaseConnection(excess_before - ExcessHeldBytes());
   ScheduleFlush();
 }
 
@@ -180,8 +183,8 @@ void Http2Session::End(absl::string_view reason, bool by_peer) {
   streams.swap(streams_);
   for (Http2Stream* stream : streams) stream->id_ = 0;
   for (Http2Stream* stream : streams) {
-    const bool unwritten =
-        stream->first_byte_ == Http2Stream::kNotSerialized || stream->first_byte_ >= written_total_;
+    const bool unwritten = stream->headers_offset_ == Http2Stream::kNotSerialized ||
+                           stream->headers_offset_ >= bytes_written_;
     stream->OnClose({.code = NGHTTP2_INTERNAL_ERROR,
                      .connection_lost = true,
                      .closed_by_peer = by_peer,
@@ -192,38 +195,38 @@ void Http2Session::End(absl::string_view reason, bool by_peer) {
 }
 
 size_t Http2Session::ExcessHeldBytes() const {
-  return held_ - std::min(held_, options_.early_release_bytes);
+  return held_bytes_ - std::min(held_bytes_, options_.early_release_bytes);
 }
 
 uint32_t Http2Session::peer_max_concurrent_streams() const {
   return nghttp2_session_get_remote_settings(session_, NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS);
 }
 
-absl::Duration Http2Session::HeadersOpenFor(absl::Duration now) const {
-  return headers_stream_ != 0 ? now - headers_since_ : absl::ZeroDuration();
+absl::Duration Http2Session::PendingHeadersDuration(absl::Duration now) const {
+  return headers_stream_id_ != 0 ? now - headers_start_time_ : absl::ZeroDuration();
 }
 
-absl::Duration Http2Session::BlockedFor(absl::Duration now) const {
-  return write_blocked_ ? now - last_write_ : absl::ZeroDuration();
+absl::Duration Http2Session::WriteBlockedDuration(absl::Duration now) const {
+  return write_blocked_ ? now - last_write_time_ : absl::ZeroDuration();
 }
 
 void Http2Session::OnEvents(uint32_t epoll_events) {
   if (closed()) return;
-  if (opening_) return Open();
+  if (connecting_) return Open();
   if ((epoll_events & EPOLLOUT) != 0) {
-    WantWrite(false);
+    SetWriteBlocked(false);
     ScheduleFlush();
   }
   if ((epoll_events & ~static_cast<uint32_t>(EPOLLOUT)) != 0) ReadSome();
 }
 
 void Http2Session::Open() {
-  const Transport::OpenResult opening = transport_->Open();
-  if (opening.tls_failed) owner_->OnHandshakeFailed(opening.error);
-  if (!opening.error.empty()) return Close(opening.error);
-  opening_ = opening.wait_for != 0;
-  loop_->Modify(transport_->fd(), opening_ ? opening.wait_for : EPOLLIN, this);
-  if (!opening_) ScheduleFlush();
+  const Transport::OpenResult result = transport_->Open();
+  if (result.tls_failed) owner_->OnHandshakeFailed(result.error);
+  if (!result.error.empty()) return Close(result.error);
+  connecting_ = result.wait_events != 0;
+  loop_->Modify(transport_->fd(), connecting_ ? result.wait_events : EPOLLIN, this);
+  if (!connecting_) ScheduleFlush();
 }
 
 void Http2Session::ReadSome() {
@@ -232,7 +235,7 @@ void Http2Session::ReadSome() {
     const IoResult result = transport_->Read(absl::MakeSpan(buffer));
     if (result.kind == IoResult::kWouldBlock) break;
     if (result.kind == IoResult::kClosed) return End(result.error, /*by_peer=*/true);
-    last_read_ = loop_->now();
+    last_read_time_ = loop_->now();
     if (terminated_) continue;
     absl::string_view bytes(buffer.data(), result.bytes);
     if (awaiting_preface_) {
@@ -248,7 +251,7 @@ void Http2Session::ReadSome() {
         session_, reinterpret_cast<const uint8_t*>(bytes.data()), bytes.size());
     if (n < 0) {
       const char* const error = nghttp2_strerror(static_cast<int>(n));
-      if (!options_.server) return Close(absl::StrCat("HTTP/2: ", error));
+      if (!options_.is_server) return Close(absl::StrCat("HTTP/2: ", error));
       return Terminate(NGHTTP2_PROTOCOL_ERROR, error);  // Report the error to the client.
     }
     if (result.bytes < buffer.size()) break;
@@ -257,13 +260,13 @@ void Http2Session::ReadSome() {
 }
 
 void Http2Session::OnFlush() {
-  if (closed() || opening_ || awaiting_preface_) return;
-  bool more = true;
-  while (more) {
-    if (!PullFrames()) return;
+  if (closed() || connecting_ || awaiting_preface_) return;
+  bool has_more = true;
+  while (has_more) {
+    if (!SerializeFrames()) return;
     if (output_.empty() || write_blocked_) break;
     // If the buffer was full, more frames may be pending after this write.
-    more = output_.size() >= kOutputLimit;
+    has_more = output_.size() >= kOutputLimit;
     if (!WriteSome()) return;
   }
   if (close_when_written_ && output_.empty() && nghttp2_session_want_write(session_) == 0) {
@@ -272,7 +275,7 @@ void Http2Session::OnFlush() {
 }
 
 // Returns false if the session was closed.
-bool Http2Session::PullFrames() {
+bool Http2Session::SerializeFrames() {
   while (output_.size() < kOutputLimit) {
     const uint8_t* data;
     const ssize_t n = nghttp2_session_mem_send(session_, &data);
@@ -282,7 +285,7 @@ bool Http2Session::PullFrames() {
     }
     if (n == 0) return true;
     output_.Append(absl::string_view(reinterpret_cast<const char*>(data), static_cast<size_t>(n)));
-    output_total_ += static_cast<uint64_t>(n);
+    bytes_serialized_ += static_cast<uint64_t>(n);
   }
   return true;
 }
@@ -299,20 +302,20 @@ bool Http2Session::WriteSome() {
       return false;
     }
     if (result.kind == IoResult::kWouldBlock) {
-      WantWrite(true);
+      SetWriteBlocked(true);
       return true;
     }
-    last_write_ = loop_->now();
+    last_write_time_ = loop_->now();
     output_.Consume(result.bytes);
-    written_total_ += result.bytes;
+    bytes_written_ += result.bytes;
   }
   return true;
 }
 
-void Http2Session::WantWrite(bool want) {
-  if (write_blocked_ == want) return;
-  write_blocked_ = want;
-  loop_->Modify(transport_->fd(), want ? EPOLLIN | EPOLLOUT : EPOLLIN, this);
+void Http2Session::SetWriteBlocked(bool blocked) {
+  if (write_blocked_ == blocked) return;
+  write_blocked_ = blocked;
+  loop_->Modify(transport_->fd(), blocked ? EPOLLIN | EPOLLOUT : EPOLLIN, this);
 }
 
 void Http2Session::Register(Http2Stream* stream, int32_t id) {
@@ -320,10 +323,10 @@ void Http2Session::Register(Http2Stream* stream, int32_t id) {
   stream->index_ = streams_.size();
   stream->headers_delivered_ = false;
   stream->reset_by_peer_ = false;
-  stream->sent_all_ = false;
-  stream->opened_ = loop_->now();
+  stream->end_stream_sent_ = false;
+  stream->open_time_ = loop_->now();
   stream->deferred_ = false;
-  stream->first_byte_ = Http2Stream::kNotSerialized;
+  stream->headers_offset_ = Http2Stream::kNotSerialized;
   stream->remaining_length_.reset();
   streams_.push_back(stream);
 }

@@ -34,7 +34,7 @@ namespace synod {
 std::string GoawayReason(const nghttp2_goaway& goaway);
 
 struct SessionOptions {
-  bool server = false;  // If false, the transport is still connecting.
+  bool is_server = false;  // If false, this is a client whose transport is still connecting.
   size_t max_header_bytes = 16 << 10;
   uint32_t stream_window = 64 << 10;
   uint32_t connection_window = 1 << 20;
@@ -96,7 +96,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   // Stops delivering events to `stream`. Further data for the stream is discarded.
   void Detach(Http2Stream* stream);
   // Returns the number of streams that are neither closed nor detached.
-  size_t attached() const { return streams_.size(); }
+  size_t attached_stream_count() const { return streams_.size(); }
   void Release(Http2Stream* stream, size_t n) override;
   // Like Release(), but only for the connection window. The stream may no longer exist.
   void ReleaseConnection(size_t n);
@@ -115,18 +115,18 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void Close(absl::string_view reason) { End(reason, /*by_peer=*/false); }
 
   bool closed() const override { return transport_ == nullptr; }
-  uint64_t written() const override { return written_total_; }
+  uint64_t bytes_written() const override { return bytes_written_; }
   std::string PeerName() const override { return closed() ? "" : transport_->PeerName(); }
-  bool opening() const { return opening_; }
+  bool is_connecting() const { return connecting_; }
   // Server only. Returns true until the peer's first bytes have identified the protocol.
   bool awaiting_preface() const { return awaiting_preface_; }
-  absl::Duration last_read() const { return last_read_; }
+  absl::Duration last_read_time() const { return last_read_time_; }
   uint32_t peer_max_concurrent_streams() const;
   // Returns how long the peer has been sending the current header section, or zero if none is in
   // progress.
-  absl::Duration HeadersOpenFor(absl::Duration now) const;
+  absl::Duration PendingHeadersDuration(absl::Duration now) const;
   // Returns how long writes to the socket have been blocked, or zero if they are not.
-  absl::Duration BlockedFor(absl::Duration now) const;
+  absl::Duration WriteBlockedDuration(absl::Duration now) const;
 
   void OnEvents(uint32_t epoll_events) override;
   void OnFlush() override;
@@ -134,20 +134,20 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
  private:
   // Maximum number of bytes buffered for the socket.
   static constexpr size_t kOutputLimit = 128 << 10;
-  // Four full DATA frames including their headers. With less than one frame of spare capacity,
-  // every append would copy the buffer.
-  static constexpr size_t kOutputSpare = 4 * ((16 << 10) + 9);
+  // Spare capacity of output_: four full DATA frames including their headers. With less than one
+  // frame of spare capacity, every append would copy the buffer.
+  static constexpr size_t kOutputSpareBytes = 4 * ((16 << 10) + 9);
 
-  struct Callbacks;                          // C callbacks for nghttp2.
-  static const nghttp2_data_provider kBody;  // Reads from stream->body.
+  struct Callbacks;                                  // C callbacks for nghttp2.
+  static const nghttp2_data_provider kBodyProvider;  // Reads from stream->body.
 
   void InitNghttp2();
   void End(absl::string_view reason, bool by_peer);
   void Open();
   void ReadSome();
-  bool PullFrames();
+  bool SerializeFrames();
   bool WriteSome();
-  void WantWrite(bool want);
+  void SetWriteBlocked(bool blocked);
   // Returns the number of bytes held in excess of early_release_bytes.
   size_t ExcessHeldBytes() const;
   void Register(Http2Stream* stream, int32_t id);
@@ -159,7 +159,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   void DropHeader(absl::string_view name, absl::string_view value);
   int ReceiveFrame(const nghttp2_frame& frame);
   void ReceiveHeaders(const nghttp2_frame& frame);
-  bool IsWellFormed(bool opens, bool ends) const;
+  bool IsWellFormed(bool opens_stream, bool ends_stream) const;
   void RejectMalformed(int32_t id);
   Http2Stream* OpenStream(int32_t id);
   ssize_t ReadBody(int32_t id, size_t length, uint32_t* flags);
@@ -169,24 +169,24 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   const SessionOptions options_;
   Owner* owner_;
   nghttp2_session* session_ = nullptr;
-  bool opening_;
+  bool connecting_;
   bool awaiting_preface_;      // The server has not detected the protocol yet.
   std::string initial_bytes_;  // Bytes received during protocol detection.
   bool write_blocked_ = false;
-  absl::Duration last_write_;
+  absl::Duration last_write_time_;
   bool close_when_written_ = false;
   bool terminated_ = false;         // Further input is ignored.
   std::string peer_goaway_reason_;  // " after CODE text" if the peer sent an error GOAWAY.
-  int32_t headers_stream_ = 0;      // Stream whose headers are being received, or 0.
-  absl::Duration headers_since_;
+  int32_t headers_stream_id_ = 0;   // Stream whose headers are being received, or 0.
+  absl::Duration headers_start_time_;
   HeaderList headers_;  // Header section being received. No other frames can interleave.
   bool headers_too_large_ = false;
-  absl::Duration last_read_;
+  absl::Duration last_read_time_;
   std::vector<Http2Stream*> streams_;
-  size_t held_ = 0;  // Bytes delivered to streams and not yet released.
-  ByteQueue output_{kOutputSpare};
-  uint64_t output_total_ = 0;   // Total bytes appended to output_.
-  uint64_t written_total_ = 0;  // Total bytes written to the socket.
+  size_t held_bytes_ = 0;  // Bytes delivered to streams and not yet released.
+  ByteQueue output_{kOutputSpareBytes};
+  uint64_t bytes_serialized_ = 0;  // Total bytes appended to output_.
+  uint64_t bytes_written_ = 0;     // Total bytes written to the socket.
 };
 
 }  // namespace synod

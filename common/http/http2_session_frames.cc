@@ -40,7 +40,7 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
   if (terminated_) return NGHTTP2_ERR_CALLBACK_FAILURE;
   const bool end_stream = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
   if (frame.hd.type == NGHTTP2_HEADERS) {
-    headers_stream_ = 0;
+    headers_stream_id_ = 0;
     ReceiveHeaders(frame);
   } else if (frame.hd.type == NGHTTP2_DATA && end_stream) {
     if (Http2Stream* stream = Find(frame.hd.stream_id)) {
@@ -60,29 +60,31 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
 }
 
 void Http2Session::ReceiveHeaders(const nghttp2_frame& frame) {
-  const bool opens = frame.headers.cat == NGHTTP2_HCAT_REQUEST;
-  const bool ends = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
-  if (options_.server && !IsWellFormed(opens, ends)) return RejectMalformed(frame.hd.stream_id);
-  Http2Stream* stream = opens ? OpenStream(frame.hd.stream_id) : Find(frame.hd.stream_id);
-  if (stream == nullptr) return;
-  if (ends && stream->remaining_length_.value_or(0) != 0)
+  const bool opens_stream = frame.headers.cat == NGHTTP2_HCAT_REQUEST;
+  const bool ends_stream = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
+  if (options_.is_server && !IsWellFormed(opens_stream, ends_stream))
     return RejectMalformed(frame.hd.stream_id);
-  const bool interim = !options_.server && absl::StartsWith(headers_.Get(":status"), "1");
-  const bool trailers = std::exchange(stream->headers_delivered_, !interim);
+  Http2Stream* stream = opens_stream ? OpenStream(frame.hd.stream_id) : Find(frame.hd.stream_id);
+  if (stream == nullptr) return;
+  if (ends_stream && stream->remaining_length_.value_or(0) != 0)
+    return RejectMalformed(frame.hd.stream_id);
+  const bool is_interim = !options_.is_server && absl::StartsWith(headers_.Get(":status"), "1");
+  const bool is_trailers = std::exchange(stream->headers_delivered_, !is_interim);
   if (headers_too_large_) {
     stream->OnHeadersTooLarge();
-  } else if (trailers) {
+  } else if (is_trailers) {
     stream->OnEnd(std::move(headers_));
-  } else if (!interim) {
-    stream->OnHeaders(std::move(headers_), ends);
+  } else if (!is_interim) {
+    stream->OnHeaders(std::move(headers_), ends_stream);
   }
 }
 
 // Validates the header section just received. It must be either the request headers or trailers
 // that end the stream.
-bool Http2Session::IsWellFormed(bool opens, bool ends) const {
-  if (headers_too_large_) return opens || ends;
-  return opens ? AreValidRequestHeaders(headers_) : ends && AreValidRequestTrailers(headers_);
+bool Http2Session::IsWellFormed(bool opens_stream, bool ends_stream) const {
+  if (headers_too_large_) return opens_stream || ends_stream;
+  return opens_stream ? AreValidRequestHeaders(headers_)
+                      : ends_stream && AreValidRequestTrailers(headers_);
 }
 
 void Http2Session::RejectMalformed(int32_t id) {

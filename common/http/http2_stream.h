@@ -20,8 +20,8 @@ namespace synod {
 
 class Http2Session;
 
-// The outgoing data of a stream. After Keep(), sent bytes are retained so that Rewind() can replay
-// them to another server.
+// The outgoing data of a stream. After StartRetaining(), sent bytes are kept so that Rewind() can
+// replay them to another server.
 class OutgoingBody {
  public:
   void Append(absl::string_view bytes) { bytes_.Append(bytes); }
@@ -34,17 +34,17 @@ class OutgoingBody {
 
   bool ended() const { return ended_; }
   // Returns true if the body has ended with no unsent bytes and no trailers.
-  bool is_absent() const { return ended_ && unsent() == 0 && trailers_.empty(); }
-  size_t unsent() const { return bytes_.size() - sent_; }
-  size_t held() const { return bytes_.size(); }
+  bool is_ended_and_empty() const { return ended_ && unsent() == 0 && trailers_.empty(); }
+  size_t unsent() const { return bytes_.size() - sent_bytes_; }
+  size_t buffered_bytes() const { return bytes_.size(); }
   const HeaderList& trailers() const { return trailers_; }
 
   // Returns the unsent bytes. The view is valid until the body is modified.
-  absl::string_view unsent_bytes() const { return bytes_.bytes().substr(sent_); }
+  absl::string_view unsent_bytes() const { return bytes_.bytes().substr(sent_bytes_); }
   // Marks the next `n` bytes as sent. Precondition: n <= unsent().
   void MarkSent(size_t n) {
-    sent_ += n;
-    if (!keep_) DropSent();
+    sent_bytes_ += n;
+    if (!retaining_) DropSent();
   }
   // Appends the next `n` bytes to `out` and marks them as sent. Precondition: n <= unsent().
   void Send(size_t n, ByteQueue& out) {
@@ -52,33 +52,33 @@ class OutgoingBody {
     MarkSent(n);
   }
 
-  void Keep() { keep_ = true; }
-  void StopKeeping() {
-    keep_ = false;
+  void StartRetaining() { retaining_ = true; }
+  void StopRetaining() {
+    retaining_ = false;
     DropSent();
   }
-  bool keeping() const { return keep_; }
+  bool is_retaining() const { return retaining_; }
   // Returns true if no bytes have been dropped since the start of the body.
   bool can_rewind() const { return can_rewind_; }
   // Precondition: can_rewind().
-  void Rewind() { sent_ = 0; }
+  void Rewind() { sent_bytes_ = 0; }
 
   // Discards all buffered bytes.
   void Discard() {
-    sent_ = bytes_.size();
-    StopKeeping();
+    sent_bytes_ = bytes_.size();
+    StopRetaining();
   }
 
  private:
   void DropSent() {
-    can_rewind_ = can_rewind_ && sent_ == 0;
-    bytes_.Consume(sent_);
-    sent_ = 0;
+    can_rewind_ = can_rewind_ && sent_bytes_ == 0;
+    bytes_.Consume(sent_bytes_);
+    sent_bytes_ = 0;
   }
 
   ByteQueue bytes_;
-  size_t sent_ = 0;  // Always 0 unless keep_ is set.
-  bool keep_ = false;
+  size_t sent_bytes_ = 0;  // Always 0 unless retaining_ is set.
+  bool retaining_ = false;
   bool can_rewind_ = true;
   bool ended_ = false;
   HeaderList trailers_;
@@ -127,14 +127,14 @@ class Http2Stream {
 
   bool headers_delivered_ = false;
   bool reset_by_peer_ = false;
-  bool sent_all_ = false;  // END_STREAM was moved to the connection's output buffer.
-  absl::Duration opened_;
+  bool end_stream_sent_ = false;  // END_STREAM was moved to the connection's output buffer.
+  absl::Duration open_time_;
   std::optional<uint64_t>
       remaining_length_;   // Remaining content-length. Wraps if the body is too long.
   bool deferred_ = false;  // nghttp2 is waiting for Resume().
   int32_t id_ = 0;         // 0 if not attached to a session.
   size_t index_ = 0;       // Index in Http2Session::streams_.
-  uint64_t first_byte_ = kNotSerialized;  // Offset of the HEADERS in the session's output.
+  uint64_t headers_offset_ = kNotSerialized;  // Offset of the HEADERS in the session's output.
 };
 
 }  // namespace synod

@@ -36,7 +36,7 @@ class HttpSession {
 
   // Returns the total bytes written to the connection for all streams, or 0 if the session does not
   // track them.
-  virtual uint64_t written() const { return 0; }
+  virtual uint64_t bytes_written() const { return 0; }
 
   // Returns the common name in the client's certificate, or an empty string if there is none.
   // Always empty for the JSON gateway because, as in etcd, certificates do not authenticate gateway

@@ -18,7 +18,7 @@ const uint8_t* Bytes(absl::string_view text) {
   return reinterpret_cast<const uint8_t*>(text.data());
 }
 
-bool IsRegularField(absl::string_view name, absl::string_view value) {
+bool IsValidRegularField(absl::string_view name, absl::string_view value) {
   uint64_t length;
   return nghttp2_check_header_name(Bytes(name), name.size()) != 0 &&
          nghttp2_check_header_value(Bytes(value), value.size()) != 0 && !IsHopByHopHeader(name) &&
@@ -26,13 +26,13 @@ bool IsRegularField(absl::string_view name, absl::string_view value) {
          (name != "content-length" || absl::SimpleAtoi(value, &length));
 }
 
-bool IsScheme(absl::string_view value) {
+bool IsValidScheme(absl::string_view value) {
   return !value.empty() && std::all_of(value.begin(), value.end(), [](unsigned char c) {
     return absl::ascii_isalnum(c) || c == '+' || c == '-' || c == '.';
   });
 }
 
-bool IsPath(absl::string_view value) {
+bool IsValidPath(absl::string_view value) {
   return (absl::StartsWith(value, "/") || value == "*") &&
          nghttp2_check_path(Bytes(value), value.size()) != 0;
 }
@@ -60,11 +60,11 @@ struct PseudoHeaders {
     if (nghttp2_check_method(Bytes(method), method.size()) == 0) return false;
     if (nghttp2_check_header_value(Bytes(authority), authority.size()) == 0) return false;
     if (method == "CONNECT") return scheme.data() == nullptr && path.data() == nullptr;
-    return IsScheme(scheme) && IsPath(path);
+    return IsValidScheme(scheme) && IsValidPath(path);
   }
 };
 
-bool IsPseudo(absl::string_view name) {
+bool IsPseudoHeader(absl::string_view name) {
   return absl::StartsWith(name, ":");
 }
 
@@ -79,11 +79,12 @@ bool IsHopByHopHeader(absl::string_view name) {
 bool AreValidRequestHeaders(const HeaderList& headers) {
   PseudoHeaders pseudo;
   size_t i = 0;
-  for (; i < headers.size() && IsPseudo(headers.name(i)); ++i) {
+  for (; i < headers.size() && IsPseudoHeader(headers.name(i)); ++i) {
     if (!pseudo.Add(headers.name(i), headers.value(i))) return false;
   }
   for (; i < headers.size(); ++i) {
-    if (IsPseudo(headers.name(i)) || !IsRegularField(headers.name(i), headers.value(i))) {
+    if (IsPseudoHeader(headers.name(i)) ||
+        !IsValidRegularField(headers.name(i), headers.value(i))) {
       return false;
     }
   }
@@ -92,7 +93,8 @@ bool AreValidRequestHeaders(const HeaderList& headers) {
 
 bool AreValidRequestTrailers(const HeaderList& trailers) {
   for (size_t i = 0; i < trailers.size(); ++i) {
-    if (IsPseudo(trailers.name(i)) || !IsRegularField(trailers.name(i), trailers.value(i))) {
+    if (IsPseudoHeader(trailers.name(i)) ||
+        !IsValidRegularField(trailers.name(i), trailers.value(i))) {
       return false;
     }
   }

@@ -14,12 +14,13 @@ namespace synod {
 class TokenBucket {
  public:
   TokenBucket(double burst, double per_second, absl::Duration now)
-      : burst_(burst), per_second_(per_second), tokens_(burst), updated_(now) {}
+      : burst_(burst), per_second_(per_second), tokens_(burst), last_refill_time_(now) {}
 
   // Takes one token. Returns false if the bucket is empty.
   bool Take(absl::Duration now) {
-    tokens_ = std::min(burst_, tokens_ + per_second_ * absl::ToDoubleSeconds(now - updated_));
-    updated_ = now;
+    tokens_ =
+        std::min(burst_, tokens_ + per_second_ * absl::ToDoubleSeconds(now - last_refill_time_));
+    last_refill_time_ = now;
     if (tokens_ < 1) return false;
     tokens_ -= 1;
     return true;
@@ -32,7 +33,7 @@ class TokenBucket {
   double burst_;
   double per_second_;
   double tokens_;
-  absl::Duration updated_;
+  absl::Duration last_refill_time_;
 };
 
 }  // namespace synod

@@ -25,10 +25,11 @@ namespace {
 class FunctionSink final : public spdlog::sinks::base_sink<spdlog::details::null_mutex> {
  public:
   FunctionSink(Logger::Sink write, LogFormat format) : write_(std::move(write)) {
-    constexpr const char* kText = "%Y-%m-%dT%H:%M:%S.%fZ %v";
-    constexpr const char* kJson = "{\"ts\":\"%Y-%m-%dT%H:%M:%S.%fZ\",%v}";
+    constexpr const char* kTextPattern = "%Y-%m-%dT%H:%M:%S.%fZ %v";
+    constexpr const char* kJsonPattern = "{\"ts\":\"%Y-%m-%dT%H:%M:%S.%fZ\",%v}";
     set_formatter_(std::make_unique<spdlog::pattern_formatter>(
-        format == LogFormat::kJson ? kJson : kText, spdlog::pattern_time_type::utc, "\n"));
+        format == LogFormat::kJson ? kJsonPattern : kTextPattern, spdlog::pattern_time_type::utc,
+        "\n"));
   }
 
  private:
@@ -107,8 +108,8 @@ Logger::Logger(LogOptions options, const Clock* clock) : Logger(options, clock, 
 Logger::Logger(LogOptions options, const Clock* clock, Sink sink)
     : options_(options),
       clock_(clock),
-      limiter_(options.repeat_lines, options.repeat_interval),
-      pool_(std::make_shared<spdlog::details::thread_pool>(options.queue_lines, 1)),
+      limiter_(options.max_lines_per_interval, options.repeat_interval),
+      pool_(std::make_shared<spdlog::details::thread_pool>(options.max_queued_lines, 1)),
       backend_(std::make_shared<spdlog::async_logger>(
           "", std::make_shared<FunctionSink>(std::move(sink), options.format), pool_,
           spdlog::async_overflow_policy::overrun_oldest)) {}

@@ -45,10 +45,10 @@ enum class LogFormat : uint8_t { kText, kJson };
 struct LogOptions {
   LogLevel level = LogLevel::kInfo;
   LogFormat format = LogFormat::kText;
-  size_t queue_lines = 8192;
+  size_t max_queued_lines = 8192;
 
   // Maximum number of lines per event and interval.
-  int repeat_lines = 10;
+  int max_lines_per_interval = 10;
   absl::Duration repeat_interval = absl::Seconds(10);
 };
 

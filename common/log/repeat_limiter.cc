@@ -12,7 +12,7 @@ std::optional<uint64_t> RepeatLimiter::Admit(absl::string_view event, absl::Dura
     window.start = now;
     window.lines = 0;
   }
-  if (window.lines >= lines_) {
+  if (window.lines >= max_lines_) {
     ++window.suppressed;
     return std::nullopt;
   }

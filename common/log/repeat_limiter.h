@@ -21,8 +21,9 @@ namespace synod {
 
 class RepeatLimiter {
  public:
-  // Allows at most `lines` lines per event in each `interval`.
-  RepeatLimiter(int lines, absl::Duration interval) : lines_(lines), interval_(interval) {}
+  // Allows at most `max_lines` lines per event in each `interval`.
+  RepeatLimiter(int max_lines, absl::Duration interval)
+      : max_lines_(max_lines), interval_(interval) {}
 
   // Returns nullopt if this line must be suppressed. Otherwise returns the number of lines of this
   // event suppressed since the last admitted line. `now` is a monotonic time.
@@ -38,7 +39,7 @@ class RepeatLimiter {
   // Events are string literals, so their number is far below this limit.
   static constexpr size_t kMaxEvents = 1024;
 
-  const int lines_;
+  const int max_lines_;
   const absl::Duration interval_;
   absl::Mutex mutex_;
   absl::flat_hash_map<std::string, Window> windows_ ABSL_GUARDED_BY(mutex_);

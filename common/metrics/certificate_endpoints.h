@@ -10,8 +10,8 @@
 
 namespace synod {
 
-// Returns `handlers` with /certificates added, which `synodctl doctor` reads, and with the gauge
-// synod_certificate_expiry_timestamp_seconds appended to /metrics. `monitor` must outlive the
+// Returns `handlers` with two additions: the /certificates endpoint, which `synodctl doctor` reads,
+// and the gauge synod_certificate_expiry_timestamp_seconds in /metrics. `monitor` must outlive the
 // handlers.
 std::map<std::string, HttpHandler> WithCertificateEndpoints(
     std::map<std::string, HttpHandler> handlers, const CertificateMonitor* monitor);

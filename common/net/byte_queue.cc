@@ -12,17 +12,17 @@ void ByteQueue::Consume(size_t n) {
   consumed_ += n;
   if (!empty()) return;
   // Assigning an empty string would keep the memory.
-  if (block_.capacity() > max_spare_) std::string().swap(block_);
-  block_.clear();
+  if (buffer_.capacity() > max_spare_bytes_) std::string().swap(buffer_);
+  buffer_.clear();
   consumed_ = 0;
 }
 
 // std::string's geometric growth could use twice the memory that flow control allows.
-void ByteQueue::Grow(size_t needed) {
-  std::string larger;
-  larger.reserve(needed + std::min(needed, max_spare_));
-  larger.append(block_, consumed_);
-  block_ = std::move(larger);
+void ByteQueue::Grow(size_t needed_bytes) {
+  std::string new_buffer;
+  new_buffer.reserve(needed_bytes + std::min(needed_bytes, max_spare_bytes_));
+  new_buffer.append(buffer_, consumed_);
+  buffer_ = std::move(new_buffer);
   consumed_ = 0;
 }
 

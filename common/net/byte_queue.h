@@ -1,7 +1,7 @@
 // A FIFO buffer of bytes waiting to be sent.
 //
-// The bytes are stored contiguously. The capacity exceeds the peak size since the queue was last
-// empty by at most `max_spare` bytes.
+// The bytes are stored contiguously. The capacity is at most `max_spare_bytes` more than the peak
+// size since the queue was last empty.
 //
 // Thread-safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_BYTE_QUEUE_H_
@@ -17,22 +17,22 @@ namespace synod {
 
 class ByteQueue {
  public:
-  explicit ByteQueue(size_t max_spare = 16 << 10) : max_spare_(max_spare) {}
+  explicit ByteQueue(size_t max_spare_bytes = 16 << 10) : max_spare_bytes_(max_spare_bytes) {}
 
-  size_t size() const { return block_.size() - consumed_; }
+  size_t size() const { return buffer_.size() - consumed_; }
   bool empty() const { return size() == 0; }
 
   // Returns all queued bytes. The view is valid until the queue is modified.
-  absl::string_view bytes() const { return absl::string_view(block_.data() + consumed_, size()); }
+  absl::string_view bytes() const { return absl::string_view(buffer_.data() + consumed_, size()); }
 
   void Append(absl::string_view bytes) {
-    if (block_.size() + bytes.size() > block_.capacity()) Grow(size() + bytes.size());
-    block_.append(bytes.data(), bytes.size());
+    if (buffer_.size() + bytes.size() > buffer_.capacity()) Grow(size() + bytes.size());
+    buffer_.append(bytes.data(), bytes.size());
   }
   // Takes over the string's buffer without copying if the queue is empty.
   void Append(std::string&& bytes) {
     if (!empty()) return Append(absl::string_view(bytes));
-    block_ = std::move(bytes);
+    buffer_ = std::move(bytes);
     consumed_ = 0;
   }
 
@@ -40,11 +40,11 @@ class ByteQueue {
   void Consume(size_t n);
 
  private:
-  void Grow(size_t needed);
+  void Grow(size_t needed_bytes);
 
-  size_t max_spare_;
-  std::string block_;
-  size_t consumed_ = 0;  // Bytes consumed from the front of block_.
+  size_t max_spare_bytes_;
+  std::string buffer_;
+  size_t consumed_ = 0;  // Bytes consumed from the front of buffer_.
 };
 
 }  // namespace synod

@@ -24,7 +24,7 @@ EventLoop::EventLoop(const Clock* clock)
 
 EventLoop::~EventLoop() {
   // The last task may run before the Post() call that queued it returns.
-  while (waking_.load() != 0) std::this_thread::yield();
+  while (wakeups_in_progress_.load() != 0) std::this_thread::yield();
   close(wake_fd_);
   close(epoll_fd_);
 }
@@ -47,7 +47,7 @@ void EventLoop::Remove(int fd) {
 }
 
 EventLoop::TimerId EventLoop::AddTimer(absl::Duration delay, std::function<void()> callback) {
-  const TimerId id(clock_->Monotonic() + delay, next_timer_++);
+  const TimerId id(clock_->Monotonic() + delay, next_timer_sequence_++);
   timers_.emplace(id, std::move(callback));
   return id;
 }
@@ -69,14 +69,14 @@ void EventLoop::DeleteLater(std::unique_ptr<Handler> handler) {
 void EventLoop::Post(std::function<void()> task) {
   {
     absl::MutexLock lock(&mutex_);
-    posted_.push_back(std::move(task));
-    if (posted_.size() > 1) return;
-    ++waking_;
+    posted_tasks_.push_back(std::move(task));
+    if (posted_tasks_.size() > 1) return;
+    ++wakeups_in_progress_;
   }
   // Wake the loop outside the mutex. The loop often preempts this thread and would immediately
   // block on the mutex.
   Wake();
-  --waking_;
+  --wakeups_in_progress_;
 }
 
 void EventLoop::Stop() {
@@ -93,7 +93,7 @@ void EventLoop::Run() {
   thread_.store(pthread_self(), std::memory_order_relaxed);
   std::array<epoll_event, 256> events;
   while (!stopping()) {
-    const int n = epoll_wait(epoll_fd_, events.data(), events.size(), WaitMillis());
+    const int n = epoll_wait(epoll_fd_, events.data(), events.size(), PollTimeoutMillis());
     SYNOD_CHECK(n >= 0 || errno == EINTR) << "errno=" << errno;
     now_ = clock_->Monotonic();
     bool woken = false;
@@ -105,12 +105,12 @@ void EventLoop::Run() {
       }
     }
     RunTimers();
-    if (woken) RunPosted();
+    if (woken) RunPostedTasks();
     FlushAndDelete();
   }
 }
 
-int EventLoop::WaitMillis() const {
+int EventLoop::PollTimeoutMillis() const {
   if (timers_.empty()) return -1;
   const absl::Duration wait = timers_.begin()->first.first - clock_->Monotonic();
   // Rounded up, so that a timer is due when the wait ends.
@@ -120,16 +120,16 @@ int EventLoop::WaitMillis() const {
 
 void EventLoop::RunTimers() {
   while (!timers_.empty() && timers_.begin()->first.first <= now_) {
-    auto due = timers_.extract(timers_.begin());
-    due.mapped()();
+    auto timer = timers_.extract(timers_.begin());
+    timer.mapped()();
   }
 }
 
-void EventLoop::RunPosted() {
+void EventLoop::RunPostedTasks() {
   std::vector<std::function<void()>> tasks;
   {
     absl::MutexLock lock(&mutex_);
-    tasks.swap(posted_);
+    tasks.swap(posted_tasks_);
   }
   for (auto& task : tasks) task();
 }
@@ -144,8 +144,8 @@ void EventLoop::FlushAndDelete() {
       handler->OnFlush();
     }
     to_flush_.clear();
-    std::vector<std::unique_ptr<Handler>> doomed;
-    doomed.swap(to_delete_);
+    std::vector<std::unique_ptr<Handler>> deleted_handlers;
+    deleted_handlers.swap(to_delete_);
   }
 }
 

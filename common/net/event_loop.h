@@ -80,26 +80,26 @@ class EventLoop {
 
  private:
   void Control(int operation, int fd, uint32_t epoll_events, Handler* handler);
-  int WaitMillis() const;
+  int PollTimeoutMillis() const;
   void Wake();
   void RunTimers();
-  void RunPosted();
+  void RunPostedTasks();
   void FlushAndDelete();
 
   const Clock* clock_;
   int epoll_fd_;
   int wake_fd_;
   absl::Duration now_;
-  uint64_t next_timer_ = 0;
+  uint64_t next_timer_sequence_ = 0;
   std::map<TimerId, std::function<void()>> timers_;
   std::vector<Handler*> to_flush_;
   std::vector<std::unique_ptr<Handler>> to_delete_;
   std::atomic<bool> stopping_{false};
   std::atomic<pthread_t> thread_{};
-  std::atomic<int> waking_{0};  // Number of Post() calls that are waking the loop.
+  std::atomic<int> wakeups_in_progress_{0};  // Number of Post() calls that are waking the loop.
 
   absl::Mutex mutex_;
-  std::vector<std::function<void()>> posted_ ABSL_GUARDED_BY(mutex_);
+  std::vector<std::function<void()>> posted_tasks_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod

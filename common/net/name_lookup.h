@@ -1,8 +1,8 @@
 // Resolves one host name without blocking the event loop.
 //
-// getaddrinfo cannot be interrupted, so each lookup runs on a detached thread of its own. A lookup
-// that hangs therefore delays neither other lookups nor shutdown. The caller bounds the number of
-// threads by waiting for a lookup to finish before it repeats it.
+// getaddrinfo cannot be interrupted, so each lookup runs on its own detached thread. A lookup that
+// hangs therefore delays neither other lookups nor shutdown. To bound the number of threads, the
+// caller must wait for a lookup to finish before resolving the same name again.
 //
 // Thread-safety: none; the event loop owns it.
 #ifndef SYNOD_COMMON_NET_NAME_LOOKUP_H_

@@ -26,8 +26,9 @@ struct SocketAddress {
 // Returns InvalidArgument for a malformed address and Unavailable if the name cannot be resolved.
 absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only);
 
-// Returns the name that the certificate of the server at `host_port` must be valid for. That is
-// `resolved_from` if it is not empty and the host is an IP address, and otherwise the host.
+// Returns the name to verify the server's certificate against. If `host_port` is an IP address and
+// `resolved_from`, the DNS name that it was resolved from, is not empty, returns that name.
+// Otherwise returns the host part of `host_port`.
 std::string TlsServerName(absl::string_view host_port, absl::string_view resolved_from);
 
 // Returns `count` sockets listening on the same address. The kernel distributes connections among
@@ -52,8 +53,8 @@ absl::StatusOr<int> StartConnect(const SocketAddress& address);
 // Enables TCP_NODELAY and TCP keepalive. Used for both accepted and outgoing connections.
 void SetConnectionOptions(int fd);
 
-// Makes the kernel accept writes only while it holds fewer than `bytes` that it has not sent yet.
-// The remaining data waits in the process, where an urgent HTTP/2 stream can overtake it.
+// Limits the unsent data in the socket's kernel buffer to `bytes` (TCP_NOTSENT_LOWAT). The
+// remaining data waits in the process, where an urgent HTTP/2 stream can overtake it.
 void LimitUnsentBytes(int fd, int bytes);
 
 }  // namespace synod

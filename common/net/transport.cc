@@ -33,15 +33,15 @@ IoResult ToResult(ssize_t n) {
 
 // Returns a human-readable reason for the session's failure and clears OpenSSL's error queue.
 std::string TlsError(const SSL* tls) {
-  const auto verified = SSL_get_verify_result(tls);
+  const auto verify_result = SSL_get_verify_result(tls);
   const auto error = ERR_peek_last_error();
   ERR_clear_error();
-  if (verified == X509_V_ERR_APPLICATION_VERIFICATION) {
+  if (verify_result == X509_V_ERR_APPLICATION_VERIFICATION) {
     return "TLS: the peer's certificate has none of the allowed names";
   }
-  if (verified != X509_V_OK) {
+  if (verify_result != X509_V_OK) {
     return absl::StrCat("TLS: peer certificate verification failed: ",
-                        X509_verify_cert_error_string(verified));
+                        X509_verify_cert_error_string(verify_result));
   }
   const char* const reason = ERR_reason_error_string(error);
   if (reason != nullptr) return absl::StrCat("TLS: ", reason);
@@ -84,17 +84,17 @@ IoResult Transport::Read(absl::Span<char> buffer) {
 
 // Reads records as long as the buffer has room for another full record.
 IoResult Transport::ReadTls(absl::Span<char> buffer) {
-  size_t read = 0;
-  while (buffer.size() - read >= kMinReadBufferBytes) {
-    const size_t available = std::min<size_t>(buffer.size() - read, INT_MAX);
-    const int n = SSL_read(tls_.get(), buffer.data() + read, static_cast<int>(available));
+  size_t bytes_read = 0;
+  while (buffer.size() - bytes_read >= kMinReadBufferBytes) {
+    const size_t available = std::min<size_t>(buffer.size() - bytes_read, INT_MAX);
+    const int n = SSL_read(tls_.get(), buffer.data() + bytes_read, static_cast<int>(available));
     // If some bytes were read, return them. The next read reports the EOF or error again.
-    if (n <= 0 && read == 0) return TlsResult(n);
+    if (n <= 0 && bytes_read == 0) return TlsResult(n);
     if (n <= 0) break;
-    read += static_cast<size_t>(n);
+    bytes_read += static_cast<size_t>(n);
   }
   ERR_clear_error();
-  return {.bytes = read};
+  return {.bytes = bytes_read};
 }
 
 IoResult Transport::Write(absl::string_view bytes) {
@@ -127,13 +127,13 @@ Transport::OpenResult Transport::Open() {
 Transport::OpenResult Transport::Handshake() {
   ERR_clear_error();
   errno = 0;
-  const int done = SSL_do_handshake(tls_.get());
-  if (done == 1) return {};
-  switch (SSL_get_error(tls_.get(), done)) {
+  const int result = SSL_do_handshake(tls_.get());
+  if (result == 1) return {};
+  switch (SSL_get_error(tls_.get(), result)) {
     case SSL_ERROR_WANT_READ:
-      return {.wait_for = EPOLLIN};
+      return {.wait_events = EPOLLIN};
     case SSL_ERROR_WANT_WRITE:
-      return {.wait_for = EPOLLOUT};
+      return {.wait_events = EPOLLOUT};
     case SSL_ERROR_SSL:
       if (ERR_GET_REASON(ERR_peek_last_error()) == SSL_R_HTTP_REQUEST) RejectPlainHttp();
       return {.error = TlsError(tls_.get()), .tls_failed = true};

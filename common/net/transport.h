@@ -50,9 +50,9 @@ class Transport {
   // Progress of connection setup, which consists of the TCP connect (for clients) and the TLS
   // handshake.
   struct OpenResult {
-    uint32_t wait_for = 0;    // epoll events to await before retrying. 0 when done or failed.
-    std::string error = {};   // Not empty if setup failed.
-    bool tls_failed = false;  // The error is from TLS itself and not from a closed connection.
+    uint32_t wait_events = 0;  // epoll events to await before retrying. 0 when done or failed.
+    std::string error = {};    // Not empty if setup failed.
+    bool tls_failed = false;   // The error is from TLS itself and not from a closed connection.
   };
   OpenResult Open();
 

@@ -36,13 +36,13 @@ bool IsIpv6Address(absl::string_view host) {
   return valid && !scope.empty() && std::all_of(scope.begin(), scope.end(), IsHostCharacter);
 }
 
-bool IsAnyAddress(absl::string_view host) {
+bool IsWildcardAddress(absl::string_view host) {
   return host == "0.0.0.0" || host == "::";
 }
 
-bool Collide(const HostPort& a, const HostPort& b) {
+bool AddressesConflict(const HostPort& a, const HostPort& b) {
   return a.port == b.port && a.port != 0 &&
-         (a.host == b.host || IsAnyAddress(a.host) || IsAnyAddress(b.host));
+         (a.host == b.host || IsWildcardAddress(a.host) || IsWildcardAddress(b.host));
 }
 
 }  // namespace
@@ -82,7 +82,7 @@ absl::StatusOr<HostPort> ParseHostPort(absl::string_view text) {
 absl::Status CheckNoAddressConflicts(const std::vector<Listener>& listeners) {
   for (auto second = listeners.begin(); second != listeners.end(); ++second) {
     const auto first = std::find_if(listeners.begin(), second, [&](const Listener& other) {
-      return Collide(other.address, second->address);
+      return AddressesConflict(other.address, second->address);
     });
     if (first == second) continue;
     return absl::InvalidArgumentError(absl::StrCat(
@@ -111,12 +111,12 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text) {
   if (url.scheme != "http" && url.scheme != "https") {
     return InvalidAddress(text, "has a scheme other than http and https");
   }
-  const absl::string_view rest = text.substr(separator + 3);
-  if (rest.find_first_of("/?#@") != absl::string_view::npos) {
+  const absl::string_view host_port = text.substr(separator + 3);
+  if (host_port.find_first_of("/?#@") != absl::string_view::npos) {
     return InvalidAddress(text,
                           "must not contain a path, query, or user; expected http://host:port");
   }
-  auto address = ParseHostPort(rest);
+  auto address = ParseHostPort(host_port);
   if (!address.ok())
     return InvalidAddress(text, absl::StrCat("is not a URL: ", address.status().message()));
   url.address = *std::move(address);
@@ -156,7 +156,7 @@ absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std
 
 absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) {
   std::vector<ClusterMember> members;
-  std::set<std::string> seen;
+  std::set<std::string> seen_urls;
   for (const absl::string_view part : absl::StrSplit(text, ',')) {
     const std::pair<absl::string_view, absl::string_view> pair =
         absl::StrSplit(part, absl::MaxSplits('=', 1));
@@ -166,7 +166,7 @@ absl::StatusOr<std::vector<ClusterMember>> ParseCluster(absl::string_view text) 
     }
     auto url = ParseUrl(address);
     if (!url.ok()) return url.status();
-    if (!seen.insert(url->ToString()).second)
+    if (!seen_urls.insert(url->ToString()).second)
       return InvalidAddress(address, "is listed more than once");
     auto member = std::find_if(members.begin(), members.end(),
                                [n = name](const ClusterMember& m) { return m.name == n; });

@@ -18,7 +18,7 @@
 namespace synod {
 namespace {
 
-constexpr absl::Duration kMaxExpiryNotice = absl::Hours(30 * 24);
+constexpr absl::Duration kMaxExpiryWarningPeriod = absl::Hours(30 * 24);
 constexpr absl::Duration kExpiryLogInterval = absl::Hours(1);
 constexpr char kTimeFormat[] = "%Y-%m-%dT%H:%M:%SZ";
 constexpr char kCaFlagSuffix[] = "trusted-ca-file";
@@ -46,17 +46,17 @@ std::string TimeText(absl::Time time) {
   return absl::FormatTime(kTimeFormat, time, absl::UTCTimeZone());
 }
 
-std::vector<CertificateExpiry> ReadExpiries(const FlaggedTlsFiles& group) {
+std::vector<CertificateExpiry> ReadExpiries(const TlsFlagGroup& group) {
   std::vector<CertificateExpiry> expiries;
   for (const auto& [suffix, path] : {std::pair("cert-file", &group.files.certificate),
                                      std::pair(kCaFlagSuffix, &group.files.trusted_ca)}) {
-    std::optional<CertificateExpiry> first;
+    std::optional<CertificateExpiry> earliest;
     for (const Certificate& certificate : ReadCertificates(*path)) {
       const absl::Time not_after = ToTime(X509_get0_notAfter(certificate.get()));
-      if (first && first->not_after <= not_after) continue;
-      first = {group.prefix + suffix, ToTime(X509_get0_notBefore(certificate.get())), not_after};
+      if (earliest && earliest->not_after <= not_after) continue;
+      earliest = {group.prefix + suffix, ToTime(X509_get0_notBefore(certificate.get())), not_after};
     }
-    if (first) expiries.push_back(*std::move(first));
+    if (earliest) expiries.push_back(*std::move(earliest));
   }
   return expiries;
 }
@@ -78,8 +78,9 @@ bool IsIssuedBy(const std::string& path, const std::string& ca_path) {
 
 CertificateExpiry::State CertificateExpiry::StateAt(absl::Time now) const {
   if (now > not_after) return State::kExpired;
-  const absl::Duration notice = std::min(kMaxExpiryNotice, (not_after - not_before) / 4);
-  return not_after - now < notice ? State::kExpiresSoon : State::kValid;
+  const absl::Duration warning_period =
+      std::min(kMaxExpiryWarningPeriod, (not_after - not_before) / 4);
+  return not_after - now < warning_period ? State::kExpiresSoon : State::kValid;
 }
 
 std::string CertificateExpiry::Describe(absl::Time now) const {
@@ -110,9 +111,9 @@ std::vector<CertificateExpiry> ParseExpiries(absl::string_view text) {
   return expiries;
 }
 
-absl::Status CheckExpiries(const std::vector<FlaggedTlsFiles>& groups, absl::Time now,
+absl::Status CheckExpiries(const std::vector<TlsFlagGroup>& groups, absl::Time now,
                            std::vector<std::string>& warnings) {
-  for (const FlaggedTlsFiles& group : groups) {
+  for (const TlsFlagGroup& group : groups) {
     for (const CertificateExpiry& expiry : ReadExpiries(group)) {
       const CertificateExpiry::State state = expiry.StateAt(now);
       if (state == CertificateExpiry::State::kValid) continue;
@@ -126,31 +127,34 @@ absl::Status CheckExpiries(const std::vector<FlaggedTlsFiles>& groups, absl::Tim
   return absl::OkStatus();
 }
 
-CertificateMonitor::CertificateMonitor(std::vector<FlaggedTlsFiles> groups, const Clock* clock,
+CertificateMonitor::CertificateMonitor(std::vector<TlsFlagGroup> groups, const Clock* clock,
                                        Logger* logger)
-    : clock_(clock), logger_(logger), logged_at_(clock->Monotonic()) {
-  for (FlaggedTlsFiles& group : groups) tracked_.push_back({std::move(group)});
+    : clock_(clock), logger_(logger), log_interval_start_(clock->Monotonic()) {
+  for (TlsFlagGroup& group : groups) tracked_groups_.push_back({std::move(group)});
   Poll();
 }
 
 void CertificateMonitor::Poll() {
   const absl::MutexLock lock(&mutex_);
-  if (clock_->Monotonic() - logged_at_ >= kExpiryLogInterval) {
-    logged_.clear();
-    logged_at_ = clock_->Monotonic();
+  if (clock_->Monotonic() - log_interval_start_ >= kExpiryLogInterval) {
+    logged_messages_.clear();
+    log_interval_start_ = clock_->Monotonic();
   }
   const absl::Time now = clock_->Wall();
-  for (Tracked& tracked : tracked_) {
-    std::vector<CertificateExpiry> read = ReadExpiries(tracked.source);
-    if (read != tracked.expiries && TlsContext::Check(tracked.source.files).ok()) {
-      tracked.expiries = std::move(read);
+  for (TrackedGroup& tracked_group : tracked_groups_) {
+    std::vector<CertificateExpiry> current_expiries = ReadExpiries(tracked_group.source);
+    if (current_expiries != tracked_group.expiries &&
+        TlsContext::Check(tracked_group.source.files).ok()) {
+      tracked_group.expiries = std::move(current_expiries);
     }
-    for (const CertificateExpiry& expiry : tracked.expiries) {
+    for (const CertificateExpiry& expiry : tracked_group.expiries) {
       const CertificateExpiry::State state = expiry.StateAt(now);
       if (state == CertificateExpiry::State::kValid) continue;
       std::string description = expiry.Describe(now);
-      if (std::find(logged_.begin(), logged_.end(), description) != logged_.end()) continue;
-      logged_.push_back(std::move(description));
+      if (std::find(logged_messages_.begin(), logged_messages_.end(), description) !=
+          logged_messages_.end())
+        continue;
+      logged_messages_.push_back(std::move(description));
       (state == CertificateExpiry::State::kExpired ? logger_->Error("certificate expired")
                                                    : logger_->Warn("certificate expires soon"))
           .With("flag", expiry.flag)
@@ -161,11 +165,12 @@ void CertificateMonitor::Poll() {
 
 std::vector<CertificateExpiry> CertificateMonitor::expiries() const {
   const absl::MutexLock lock(&mutex_);
-  std::vector<CertificateExpiry> all;
-  for (const Tracked& tracked : tracked_) {
-    all.insert(all.end(), tracked.expiries.begin(), tracked.expiries.end());
+  std::vector<CertificateExpiry> all_expiries;
+  for (const TrackedGroup& tracked_group : tracked_groups_) {
+    all_expiries.insert(all_expiries.end(), tracked_group.expiries.begin(),
+                        tracked_group.expiries.end());
   }
-  return all;
+  return all_expiries;
 }
 
 }  // namespace synod

@@ -1,4 +1,4 @@
-// Inspects certificate files: when they expire, and whether one CA covers another.
+// Inspects certificate files to find out when they expire and whether a CA issued them.
 //
 // Thread-safety: all functions and CertificateMonitor are thread-safe.
 #ifndef SYNOD_COMMON_TLS_CERTIFICATES_H_
@@ -19,15 +19,16 @@
 
 namespace synod {
 
-// Returns whether any certificate in the PEM file `path` is in, or was issued by, the CA file.
+// Returns whether any certificate in the PEM file `path` also appears in the CA file `ca_path` or
+// was issued by a CA in that file.
 bool IsIssuedBy(const std::string& path, const std::string& ca_path);
 
-// The validity of the certificate that expires first in one file.
+// The validity period of the earliest-expiring certificate in a file.
 struct CertificateExpiry {
   enum class State : uint8_t { kValid, kExpiresSoon, kExpired };
 
-  // Soon means within 30 days, and within the last quarter of the lifetime so that short-lived
-  // certificates are not reported all the time.
+  // Returns kExpiresSoon if less than 30 days and less than a quarter of the lifetime remain. The
+  // second condition keeps short-lived certificates from being reported all the time.
   State StateAt(absl::Time now) const;
   // Returns a message such as "the certificate in --cert-file expired at 2025-01-31T12:00:00Z;
   // replace the file".
@@ -40,21 +41,21 @@ struct CertificateExpiry {
   absl::Time not_after;
 };
 
-// Converts to and from the body of the /certificates endpoint: a line "FLAG NOT_BEFORE NOT_AFTER"
-// for each file, with times in RFC 3339. Other lines are skipped.
+// Convert to and from the body of the /certificates endpoint, which has one line "FLAG NOT_BEFORE
+// NOT_AFTER" per file, with times in RFC 3339. ParseExpiries() skips malformed lines.
 std::string FormatExpiries(const std::vector<CertificateExpiry>& expiries);
 std::vector<CertificateExpiry> ParseExpiries(absl::string_view text);
 
 // The TLS files configured by one group of flags.
-struct FlaggedTlsFiles {
+struct TlsFlagGroup {
   std::string prefix;  // "peer-" for --peer-cert-file and --peer-trusted-ca-file.
   TlsFiles files;
 };
 
-// For --check-config. Returns InvalidArgument if a process's own certificate has expired. Adds a
-// line to `warnings` for a certificate that expires soon, and for an expired one in a CA file,
-// which may hold other CAs that are still valid.
-absl::Status CheckExpiries(const std::vector<FlaggedTlsFiles>& groups, absl::Time now,
+// Used by --check-config. Returns InvalidArgument if the process's own certificate has expired.
+// Adds a line to `warnings` for each certificate that expires soon. An expired certificate in a CA
+// file is also only a warning, because the file may hold other CAs that are still valid.
+absl::Status CheckExpiries(const std::vector<TlsFlagGroup>& groups, absl::Time now,
                            std::vector<std::string>& warnings);
 
 // Tracks the expiry of the certificates that a process uses.
@@ -63,7 +64,7 @@ class CertificateMonitor {
   static constexpr absl::Duration kPollInterval = absl::Seconds(2);
 
   // Calls Poll() once. `clock` and `logger` must outlive the monitor.
-  CertificateMonitor(std::vector<FlaggedTlsFiles> groups, const Clock* clock, Logger* logger);
+  CertificateMonitor(std::vector<TlsFlagGroup> groups, const Clock* clock, Logger* logger);
 
   // Rereads the files. Like TlsContext, keeps the previous state while the files are inconsistent.
   // Logs a certificate that has expired or expires soon when its state changes, and then hourly.
@@ -74,17 +75,18 @@ class CertificateMonitor {
   std::vector<CertificateExpiry> expiries() const;
 
  private:
-  struct Tracked {
-    FlaggedTlsFiles source;
+  struct TrackedGroup {
+    TlsFlagGroup source;
     std::vector<CertificateExpiry> expiries = {};
   };
 
   const Clock* const clock_;
   Logger* const logger_;
   mutable absl::Mutex mutex_;
-  std::vector<Tracked> tracked_ ABSL_GUARDED_BY(mutex_);
-  std::vector<std::string> logged_ ABSL_GUARDED_BY(mutex_);  // Descriptions since `logged_at_`.
-  absl::Duration logged_at_ ABSL_GUARDED_BY(mutex_);
+  std::vector<TrackedGroup> tracked_groups_ ABSL_GUARDED_BY(mutex_);
+  // Messages logged in this interval.
+  std::vector<std::string> logged_messages_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration log_interval_start_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod

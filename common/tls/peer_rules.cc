@@ -30,7 +30,7 @@ std::string SerialBytes(const ASN1_INTEGER* serial) {
 }
 
 // Takes ownership of `crl`. Returns false if it is null.
-bool AddRevoked(X509_CRL* crl, PeerRules& rules) {
+bool AddRevokedSerials(X509_CRL* crl, PeerRules& rules) {
   if (crl == nullptr) return false;
   const STACK_OF(X509_REVOKED)* const revoked = X509_CRL_get_REVOKED(crl);
   for (int i = 0; i < sk_X509_REVOKED_num(revoked); ++i) {
@@ -47,11 +47,12 @@ bool ReadCrl(const std::string& path, PeerRules& rules) {
   const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "rb"), BIO_free);
   if (file == nullptr) return false;
   bool found = false;
-  while (AddRevoked(PEM_read_bio_X509_CRL(file.get(), nullptr, nullptr, nullptr), rules)) {
+  while (AddRevokedSerials(PEM_read_bio_X509_CRL(file.get(), nullptr, nullptr, nullptr), rules)) {
     found = true;
   }
   if (found) return ERR_GET_REASON(ERR_peek_last_error()) == PEM_R_NO_START_LINE;
-  return BIO_reset(file.get()) == 0 && AddRevoked(d2i_X509_CRL_bio(file.get(), nullptr), rules);
+  return BIO_reset(file.get()) == 0 &&
+         AddRevokedSerials(d2i_X509_CRL_bio(file.get(), nullptr), rules);
 }
 
 // Matches a DNS name or an IP address against the subject alternative names.
@@ -59,8 +60,8 @@ bool IsValidForHost(X509* certificate, absl::string_view name) {
   if (absl::ConsumePrefix(&name, "[")) absl::ConsumeSuffix(&name, "]");
   const std::string host(absl::StripSuffix(name, "."));
   constexpr int kNotAnAddress = -2;
-  const int by_address = X509_check_ip_asc(certificate, host.c_str(), 0);
-  if (by_address != kNotAnAddress) return by_address == 1;
+  const int ip_match = X509_check_ip_asc(certificate, host.c_str(), 0);
+  if (ip_match != kNotAnAddress) return ip_match == 1;
   constexpr unsigned kFlags =
       X509_CHECK_FLAG_NEVER_CHECK_SUBJECT | X509_CHECK_FLAG_NO_PARTIAL_WILDCARDS;
   return X509_check_host(certificate, host.data(), host.size(), kFlags, nullptr) == 1;
@@ -72,9 +73,9 @@ int FindViolation(const PeerRules& rules, X509_STORE_CTX* store) {
   };
   X509* const leaf = X509_STORE_CTX_get0_cert(store);
   if (is_revoked(leaf)) return X509_V_ERR_CERT_REVOKED;
-  const STACK_OF(X509)* const presented = X509_STORE_CTX_get0_untrusted(store);
-  for (int i = 0; i < sk_X509_num(presented); ++i) {
-    if (is_revoked(sk_X509_value(presented, i))) return X509_V_ERR_CERT_REVOKED;
+  const STACK_OF(X509)* const presented_chain = X509_STORE_CTX_get0_untrusted(store);
+  for (int i = 0; i < sk_X509_num(presented_chain); ++i) {
+    if (is_revoked(sk_X509_value(presented_chain, i))) return X509_V_ERR_CERT_REVOKED;
   }
   const auto& names = rules.common_names;
   const auto& hosts = rules.hostnames;
@@ -123,10 +124,10 @@ absl::Status InstallPeerRules(SSL_CTX* context, const TlsFiles& files) {
 std::string CommonNameOf(const X509* certificate) {
   const X509_NAME* const subject = X509_get_subject_name(certificate);
   std::string name;
-  for (int at = -1; (at = X509_NAME_get_index_by_NID(subject, NID_commonName, at)) >= 0;) {
+  for (int index = -1; (index = X509_NAME_get_index_by_NID(subject, NID_commonName, index)) >= 0;) {
     unsigned char* text = nullptr;
     const int size =
-        ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, at)));
+        ASN1_STRING_to_UTF8(&text, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index)));
     if (size < 0) return "";
     name.assign(reinterpret_cast<const char*>(text), static_cast<size_t>(size));
     OPENSSL_free(text);

@@ -25,8 +25,8 @@ namespace {
 constexpr absl::Duration kReloadCheckInterval = absl::Seconds(1);
 
 // Protocol lists in ALPN wire format, in which each name is length-prefixed.
-constexpr unsigned char kProtocols[] = "\x02h2\x08http/1.1";
-constexpr unsigned char kHttp2[] = "\x02h2";
+constexpr unsigned char kServerProtocols[] = "\x02h2\x08http/1.1";
+constexpr unsigned char kClientProtocols[] = "\x02h2";
 
 using SslContext = std::shared_ptr<SSL_CTX>;
 
@@ -47,8 +47,8 @@ absl::Status FileError(const std::string& path, absl::string_view problem) {
 int ChooseProtocol(SSL*, const unsigned char** chosen, unsigned char* size,
                    const unsigned char* offered, unsigned int offered_size, void*) {
   unsigned char* protocol = nullptr;
-  const int found = SSL_select_next_proto(&protocol, size, kProtocols, sizeof kProtocols - 1,
-                                          offered, offered_size);
+  const int found = SSL_select_next_proto(&protocol, size, kServerProtocols,
+                                          sizeof kServerProtocols - 1, offered, offered_size);
   *chosen = protocol;
   return found == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_NOACK;
 }
@@ -111,8 +111,8 @@ absl::Status LoadFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& 
 
 absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& files) {
   ERR_clear_error();
-  const bool server = side == TlsContext::Side::kServer;
-  const SslContext context(SSL_CTX_new(server ? TLS_server_method() : TLS_client_method()),
+  const bool is_server = side == TlsContext::Side::kServer;
+  const SslContext context(SSL_CTX_new(is_server ? TLS_server_method() : TLS_client_method()),
                            SSL_CTX_free);
   SYNOD_CHECK(context != nullptr) << LatestError();
   if (auto status = ApplyPolicy(context.get(), files.policy); !status.ok()) return status;
@@ -124,7 +124,7 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
                                       SSL_MODE_ACCEPT_MOVING_WRITE_BUFFER |
                                       SSL_MODE_RELEASE_BUFFERS);
   if (auto status = LoadFiles(context.get(), side, files); !status.ok()) return status;
-  if (server) {
+  if (is_server) {
     SSL_CTX_set_alpn_select_cb(context.get(), ChooseProtocol, nullptr);
     const bool verify_client = !files.trusted_ca.empty();
     SSL_CTX_set_verify(
@@ -132,7 +132,7 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
         verify_client ? SSL_VERIFY_PEER | SSL_VERIFY_FAIL_IF_NO_PEER_CERT : SSL_VERIFY_NONE,
         nullptr);
   } else {
-    SSL_CTX_set_alpn_protos(context.get(), kHttp2, sizeof kHttp2 - 1);
+    SSL_CTX_set_alpn_protos(context.get(), kClientProtocols, sizeof kClientProtocols - 1);
     SSL_CTX_set_verify(context.get(), SSL_VERIFY_PEER, nullptr);
   }
   return context;
@@ -163,26 +163,26 @@ FileStamps StatFiles(const TlsFiles& files) {
   return stamps;
 }
 
-class FileContext final : public TlsContext {
+class ReloadingTlsContext final : public TlsContext {
  public:
-  FileContext(Side side, TlsFiles files, const Clock* clock, Logger* logger,
-              const FileStamps& stamps, SslContext context)
+  ReloadingTlsContext(Side side, TlsFiles files, const Clock* clock, Logger* logger,
+                      const FileStamps& stamps, SslContext context)
       : side_(side),
         files_(std::move(files)),
         clock_(clock),
         logger_(logger),
         stamps_(stamps),
-        checked_at_(clock->Monotonic()),
+        last_check_time_(clock->Monotonic()),
         context_(std::move(context)) {}
 
   TlsSession Accept(int fd) override {
-    TlsSession session = New(fd);
+    TlsSession session = NewSession(fd);
     SSL_set_accept_state(session.get());
     return session;
   }
 
   TlsSession Connect(int fd, const std::string& host) override {
-    TlsSession session = New(fd);
+    TlsSession session = NewSession(fd);
     SSL_set_connect_state(session.get());
     X509_VERIFY_PARAM* const params = SSL_get0_param(session.get());
     if (X509_VERIFY_PARAM_set1_ip_asc(params, host.c_str()) != 1) {
@@ -193,7 +193,7 @@ class FileContext final : public TlsContext {
   }
 
  private:
-  TlsSession New(int fd) {
+  TlsSession NewSession(int fd) {
     TlsSession session(SSL_new(CurrentContext().get()));
     SYNOD_CHECK(session != nullptr) << LatestError();
     SYNOD_CHECK(SSL_set_fd(session.get(), fd) == 1);
@@ -203,8 +203,8 @@ class FileContext final : public TlsContext {
   SslContext CurrentContext() {
     absl::MutexLock lock(&mutex_);
     const absl::Duration now = clock_->Monotonic();
-    if (now - checked_at_ < kReloadCheckInterval) return context_;
-    checked_at_ = now;
+    if (now - last_check_time_ < kReloadCheckInterval) return context_;
+    last_check_time_ = now;
     const FileStamps stamps = StatFiles(files_);
     if (stamps == stamps_) return context_;
     stamps_ = stamps;
@@ -225,7 +225,7 @@ class FileContext final : public TlsContext {
   Logger* const logger_;
   absl::Mutex mutex_;
   FileStamps stamps_ ABSL_GUARDED_BY(mutex_);  // As of the last load attempt.
-  absl::Duration checked_at_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration last_check_time_ ABSL_GUARDED_BY(mutex_);
   SslContext context_ ABSL_GUARDED_BY(mutex_);
 };
 
@@ -244,7 +244,8 @@ absl::StatusOr<std::shared_ptr<TlsContext>> TlsContext::Load(Side side, const Tl
   const FileStamps stamps = StatFiles(files);
   auto context = MakeContext(side, files);
   if (!context.ok()) return context.status();
-  return std::make_shared<FileContext>(side, files, clock, logger, stamps, *std::move(context));
+  return std::make_shared<ReloadingTlsContext>(side, files, clock, logger, stamps,
+                                               *std::move(context));
 }
 
 }  // namespace synod

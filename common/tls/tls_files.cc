@@ -28,37 +28,37 @@ void ServerTlsFlags::AddTo(Flags& flags, absl::string_view clients) {
       absl::StrCat(prefix, "client-cert-auth"), &client_cert_auth,
       absl::StrCat("Require ", clients, " to present a certificate signed by the trusted CA"));
   flags.Add(absl::StrCat(prefix, "trusted-ca-file"), &files.trusted_ca,
-            absl::StrCat("Path to the CA certificate (PEM) used to verify ", clients,
-                         "; if set, a certificate is required"));
-  const std::string rule = RulePrefix(prefix);
-  flags.Add(rule + "crl-file", &files.crl,
+            absl::StrCat("Path to the CA certificate (PEM) used to verify ", clients, "; if set, ",
+                         clients, " must present a certificate"));
+  const std::string rule_prefix = RulePrefix(prefix);
+  flags.Add(rule_prefix + "crl-file", &files.crl,
             absl::StrCat("Certificate revocation list (PEM or DER) for ", clients,
                          "; reloaded on change"));
-  flags.Add(rule + "cert-allowed-cn", &files.allowed_common_names,
-            absl::StrCat("Comma-separated common names; the certificates of ", clients,
-                         " must match one of them"));
-  flags.Add(rule + "cert-allowed-hostname", &files.allowed_hostnames,
-            absl::StrCat("Comma-separated host names or IP addresses; the certificates of ",
-                         clients, " must be valid for one of them"));
+  flags.Add(rule_prefix + "cert-allowed-cn", &files.allowed_common_names,
+            absl::StrCat("Comma-separated common names; ", clients,
+                         " must present a certificate with one of them"));
+  flags.Add(rule_prefix + "cert-allowed-hostname", &files.allowed_hostnames,
+            absl::StrCat("Comma-separated host names or IP addresses; ", clients,
+                         " must present a certificate valid for one of them"));
 }
 
-absl::Status ServerTlsFlags::Check(absl::string_view required_by) const {
+absl::Status ServerTlsFlags::Check(absl::string_view required_reason) const {
   const auto flag = [this](absl::string_view name) { return absl::StrCat("--", prefix, name); };
   if (files.certificate.empty() != files.key.empty()) {
     return absl::InvalidArgumentError(
         absl::StrCat(flag("cert-file"), " and ", flag("key-file"), " must be set together"));
   }
-  if (!required_by.empty() && files.certificate.empty()) {
-    return absl::InvalidArgumentError(absl::StrCat(required_by, ", which requires ",
+  if (!required_reason.empty() && files.certificate.empty()) {
+    return absl::InvalidArgumentError(absl::StrCat(required_reason, ", which requires ",
                                                    flag("cert-file"), " and ", flag("key-file")));
   }
   if (client_cert_auth && files.trusted_ca.empty()) {
     return absl::InvalidArgumentError(
         absl::StrCat(flag("client-cert-auth"), " requires ", flag("trusted-ca-file")));
   }
-  const std::string rule = "--" + RulePrefix(prefix);
+  const std::string rule_prefix = "--" + RulePrefix(prefix);
   if (!files.allowed_common_names.empty() && !files.allowed_hostnames.empty()) {
-    return absl::InvalidArgumentError(absl::StrCat(rule, "cert-allowed-cn and ", rule,
+    return absl::InvalidArgumentError(absl::StrCat(rule_prefix, "cert-allowed-cn and ", rule_prefix,
                                                    "cert-allowed-hostname are mutually exclusive"));
   }
   // Without a CA no certificate is requested, so the rule would silently do nothing.
@@ -68,10 +68,11 @@ absl::Status ServerTlsFlags::Check(absl::string_view required_by) const {
     if (value->empty()) continue;
     if (files.trusted_ca.empty()) {
       return absl::InvalidArgumentError(
-          absl::StrCat(rule, name, " requires ", flag("trusted-ca-file")));
+          absl::StrCat(rule_prefix, name, " requires ", flag("trusted-ca-file")));
     }
     if (value->find_first_not_of(',') == std::string::npos) {
-      return absl::InvalidArgumentError(absl::StrCat(rule, name, " must list at least one name"));
+      return absl::InvalidArgumentError(
+          absl::StrCat(rule_prefix, name, " must list at least one name"));
     }
   }
   return absl::OkStatus();

@@ -40,9 +40,9 @@ struct TlsFiles {
   bool empty() const { return certificate.empty() && key.empty() && trusted_ca.empty(); }
 };
 
-// A server's flags: --cert-file, --key-file, --client-cert-auth, --trusted-ca-file, with `prefix`
-// ("peer-") before each. Also --client-crl-file, --client-cert-allowed-cn and
-// --client-cert-allowed-hostname, where a prefix replaces "client-".
+// A server's TLS flags. `prefix`, such as "peer-", is prepended to --cert-file, --key-file,
+// --client-cert-auth, and --trusted-ca-file. A non-empty prefix replaces "client-" in
+// --client-crl-file, --client-cert-allowed-cn, and --client-cert-allowed-hostname.
 struct ServerTlsFlags {
   std::string prefix;
   TlsFiles files = {};
@@ -51,10 +51,10 @@ struct ServerTlsFlags {
   // Registers the flags. `clients` names the connecting party in the help text, e.g. "clients".
   void AddTo(Flags& flags, absl::string_view clients);
 
-  // Returns InvalidArgument, naming the flags, if their combination is invalid. `required_by` is
-  // the reason why a certificate is required ("--listen-client-urls has an https URL"), or empty if
-  // none is.
-  absl::Status Check(absl::string_view required_by) const;
+  // Returns InvalidArgument, naming the flags, if their combination is invalid. `required_reason`
+  // explains why a certificate is required ("--listen-client-urls has an https URL"). It is empty
+  // if the certificate is optional.
+  absl::Status Check(absl::string_view required_reason) const;
 };
 
 }  // namespace synod

@@ -29,7 +29,7 @@ client_address() { echo "127.0.0.1:$((${1}0000 + port))"; }
 peer_address() { echo "127.0.0.1:$((${1}0000 + port + 1))"; }
 metrics_address() { echo "127.0.0.1:$((${1}0000 + port + 2))"; }
 
-# Prints the comment at the top of the script.
+# Prints the header comment of the calling script.
 usage() {
   sed -n '2,/^set /{/^set /d; s/^# \{0,1\}//; p}' "$0"
 }

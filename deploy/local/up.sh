@@ -20,7 +20,7 @@ nodes=${SYNOD_NODES:-$(recorded_nodes)}
 nodes=${nodes:-3}
 unset SYNOD_NODES # Do not pass this variable to child processes.
 
-is_open() {
+is_port_open() {
   (exec 3<> "/dev/tcp/${1%:*}/${1##*:}") 2> /dev/null
 }
 
@@ -39,7 +39,7 @@ require_free_addresses() {
   for name in "$@"; do
     running_pid "$name" > /dev/null && continue
     for address in $(addresses_of "$name"); do
-      is_open "$address" &&
+      is_port_open "$address" &&
         fail "$address, needed by $name, is already in use; stop the program that uses it or choose other ports: SYNOD_PORT=2479 $0"
     done
   done
@@ -66,7 +66,7 @@ start() {
 
 # EXIT trap. On failure, stops the processes that this run started, so that a partial cluster does
 # not interfere with the next run.
-stop_unless_ok() {
+stop_started_on_failure() {
   local status=$? name
   trap - EXIT
   [ "$status" = 0 ] || for name in "${started[@]}"; do stop "$name"; done
@@ -175,18 +175,18 @@ case "$#:${1:-}" in
   0:) ;;
   1:--tls) want_tls=yes ;;
   1:--help | 1:-h) usage && exit 0 ;;
-  *) fail "unknown argument '$*'; allowed: --help, --tls, or nothing (SYNOD_NODES=5 gives five nodes)" ;;
+  *) fail "unknown argument '$*'; allowed: --help, --tls, or nothing (SYNOD_NODES=5 starts five nodes)" ;;
 esac
 case $nodes in 1 | 3 | 5) ;; *) fail "SYNOD_NODES is '$nodes'; expected 1, 3 or 5" ;; esac
 take_lock
 [ "$(recorded_nodes)" = "" ] || [ "$(recorded_nodes)" = "$nodes" ] ||
-  fail "$state holds a cluster of $(recorded_nodes) nodes; to start one of $nodes, first run deploy/local/down.sh --wipe"
+  fail "$state contains a $(recorded_nodes)-node cluster; to start a $nodes-node cluster, first run deploy/local/down.sh --wipe"
 recorded_port=$(cat "$state/port" 2> /dev/null || true)
 [ "${recorded_port:-$port}" = "$port" ] ||
-  fail "$state holds a cluster at port $recorded_port; to start one at $port, first run deploy/local/down.sh --wipe"
+  fail "$state contains a cluster on port $recorded_port; to use port $port, first run deploy/local/down.sh --wipe"
 
 [ -z "$want_tls" ] || [ -d "$tls" ] || [ -z "$recorded_port" ] ||
-  fail "$state holds a cluster without TLS; to start one with it, first run deploy/local/down.sh --wipe"
+  fail "$state contains a cluster without TLS; to enable TLS, first run deploy/local/down.sh --wipe"
 
 names=()
 for ((i = 1; i <= nodes; i++)); do names+=("n$i"); done
@@ -210,7 +210,7 @@ done
 echo "$nodes" > "$state/nodes"
 echo "$port" > "$state/port"
 started=()
-trap stop_unless_ok EXIT
+trap stop_started_on_failure EXIT
 for ((i = 1; i <= nodes; i++)); do start_node "$i"; done
 start_balancer
 for ((i = 1; i <= nodes; i++)); do await "n$i" "$scheme://$(metrics_address "$i")/readyz"; done

@@ -44,11 +44,11 @@ struct NodeStatus {
   NodeId leader;                       // NodeId() if unknown.
   uint64_t ballot_round = 0;           // Reported as etcd's raft_term.
   NodeId ballot_node;
-  bool leading = false;  // True if this node is the leader and may serve requests.
+  bool is_leader = false;  // True if this node is the leader and may serve requests.
   Slot chosen;
   Slot applied;
   absl::Duration quorum_contact_age;
-  absl::Duration stalled_for;        // Age of the current log write or apply operation.
+  absl::Duration stall_duration;     // Age of the current log write or apply operation.
   uint64_t db_size_quota_bytes = 0;  // 0 means no quota.
   LoadReport load;
 };
@@ -68,30 +68,31 @@ enum class TransferOutcome : uint8_t {
 
 class Backend {
  public:
-  using TransferDone = std::function<void(TransferOutcome)>;
+  using TransferCallback = std::function<void(TransferOutcome)>;
 
   virtual ~Backend() = default;
 
   // Proposes `command`, forwarding it to the leader if necessary. `done` runs when this replica has
   // applied the command, or with a failure no later than `deadline`. Precondition: the request is
   // valid and within the size limit.
-  virtual void Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) = 0;
+  virtual void Propose(kv::Command command, absl::Duration deadline,
+                       group::ProposeCallback done) = 0;
 
   // Runs `done` once View() reflects every write acknowledged by any member before this call.
-  virtual void AwaitReadable(absl::Duration deadline, group::ReadableDone done) = 0;
+  virtual void AwaitReadable(absl::Duration deadline, group::ReadCallback done) = 0;
 
   // Queries or renews a lease on the leader. `done` runs no later than `deadline`.
   virtual void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                          group::LeaseDone done) = 0;
+                          group::LeaseOutcomeCallback done) = 0;
 
   // Submits a membership change to the leader. `done` runs when the leader has applied or rejected
   // the change, or with a failure no later than `deadline`. Precondition: if the change has a list
   // of peer URLs, the list is nonempty and well-formed.
   virtual void ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                             group::MembersDone done) = 0;
+                             group::MemberChangeCallback done) = 0;
 
-  // Transfers leadership to `to`. This member must be the leader.
-  virtual void MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) = 0;
+  // Transfers leadership to `transferee`. This member must be the leader.
+  virtual void MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) = 0;
 
   // Returns the latest applied state, which is sufficient for serializable reads.
   virtual std::shared_ptr<const kv::ReadView> View() const = 0;
@@ -117,10 +118,10 @@ class Backend {
 
   // Sets the callback that runs whenever the membership, leader or role may have changed. The
   // callback must not block and may be null. The previous callback does not run after this returns.
-  virtual void OnChange(std::function<void()> changed) = 0;
+  virtual void SetStatusChangeCallback(std::function<void()> callback) = 0;
 
-  // Like OnChange(), but the callback runs whenever View() may have advanced.
-  virtual void OnNewState(std::function<void()> applied) = 0;
+  // Like SetStatusChangeCallback(), but the callback runs whenever View() may have advanced.
+  virtual void SetApplyCallback(std::function<void()> callback) = 0;
 
   // Returns the node's monotonic time. All deadlines in this interface use this clock.
   virtual absl::Duration Now() const = 0;

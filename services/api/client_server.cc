@@ -28,65 +28,65 @@ namespace {
 constexpr size_t kGrpcOverheadBytes = 512 << 10;
 
 // HTTP/2 flow-control windows. The server buffers only incomplete messages.
-constexpr size_t kStreamBytes = 1 << 20;
-constexpr size_t kConnectionBytes = 4 << 20;
+constexpr size_t kStreamWindowBytes = 1 << 20;
+constexpr size_t kConnectionWindowBytes = 4 << 20;
 
 // Memory limit for unread JSON responses. Equal to the limit for gRPC responses.
-constexpr size_t kJsonBytes = 192 << 20;
+constexpr size_t kJsonResponseBudgetBytes = 192 << 20;
 
 // Memory allowed for decoding a request, per operation permitted by --max-txn-ops. Nested
 // transactions may contain 64 times that many operations (see etcd_codec.cc) of up to 1 KiB each.
 constexpr size_t kDecodingBytesPerTxnOp = 64 << 10;
 
-constexpr absl::Duration kHealthInterval = absl::Milliseconds(200);
-constexpr absl::Duration kStartupInterval = absl::Milliseconds(20);
+constexpr absl::Duration kHealthPollInterval = absl::Milliseconds(200);
+constexpr absl::Duration kStartupPollInterval = absl::Milliseconds(20);
 
-HttpServerOptions ServerOptions(const ClientServerOptions& options) {
+HttpServerOptions ToHttpServerOptions(const ClientServerOptions& options) {
   HttpServerOptions server;
   server.program = "synod-node";
   server.listen = options.listen;
   server.tls = options.tls;
-  server.endpoints = options.pages;
-  server.logger = options.log;
+  server.endpoints = options.http_endpoints;
+  server.logger = options.logger;
   server.allowed_hosts = options.allowed_hosts;
   server.threads = options.serving_threads;
   server.role = ListenerRole::kClients;
   server.max_streams_per_connection = options.max_concurrent_streams;
-  server.stream_buffer_bytes = kStreamBytes;
-  server.connection_buffer_bytes = kConnectionBytes;
+  server.stream_buffer_bytes = kStreamWindowBytes;
+  server.connection_buffer_bytes = kConnectionWindowBytes;
   return server;
 }
 
 // The services of one event loop.
 class LoopService final : public HttpService {
  public:
-  LoopService(EventLoop* loop, CallEnvironment& shared, const GrpcServerLimits* limits,
+  LoopService(EventLoop* loop, CallEnvironment& call_environment, const GrpcServerLimits* limits,
               JsonGateway* gateway, HealthService* health, ViewService* view, WatchService* watch)
-      : gate_(shared.backend, loop),
-        revocations_(shared.backend, loop),
-        environment_{shared, gate_, *watch, revocations_},
+      : read_gate_(call_environment.backend, loop),
+        revocation_monitor_(call_environment.backend, loop),
+        environment_{call_environment, read_gate_, *watch, revocation_monitor_},
         service_(&methods_, limits),
         gateway_(*gateway) {
-    ServeKv(environment_, methods_);
-    ServeLease(environment_, methods_);
-    ServeCluster(environment_, methods_);
-    ServeMaintenance(environment_, methods_);
-    ServeAuth(environment_, methods_);
-    ServeLock(environment_, methods_);
-    ServeElection(environment_, methods_);
-    ServeSnapshot(environment_, methods_);
-    watch->Serve(environment_, methods_);
-    view->Serve(methods_);
-    health->Serve(methods_);
-    ServeReflection(methods_);
+    RegisterKvService(environment_, methods_);
+    RegisterLeaseService(environment_, methods_);
+    RegisterClusterService(environment_, methods_);
+    RegisterMaintenanceService(environment_, methods_);
+    RegisterAuthService(environment_, methods_);
+    RegisterLockService(environment_, methods_);
+    RegisterElectionService(environment_, methods_);
+    RegisterSnapshotMethod(environment_, methods_);
+    watch->Register(environment_, methods_);
+    view->Register(methods_);
+    health->Register(methods_);
+    RegisterReflectionService(methods_);
   }
 
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                   ServerConnection* connection) override {
     if (!IsForThisCluster(headers)) return nullptr;
-    const bool json = etcd::IsGatewayPath(headers.Get(":path"));
-    return json ? gateway_.Begin(headers, connection, methods_)
-                : service_.Begin(headers, connection);
+    const bool is_gateway_request = etcd::IsGatewayPath(headers.Get(":path"));
+    return is_gateway_request ? gateway_.Begin(headers, connection, methods_)
+                              : service_.Begin(headers, connection);
   }
 
  private:
@@ -101,8 +101,8 @@ class LoopService final : public HttpService {
   }
 
   std::string cluster_uuid_;  // Cached once the node has learned it.
-  ReadGate gate_;
-  RevocationMonitor revocations_;
+  ReadGate read_gate_;
+  RevocationMonitor revocation_monitor_;
   const LoopEnvironment environment_;
   GrpcMethods methods_;
   GrpcService service_;
@@ -136,8 +136,8 @@ class GrpcClientServer final : public ClientServer {
   }
 
   absl::Status Start() {
-    auto server =
-        HttpServer::Start(ServerOptions(environment_.options), &clock_, [this](EventLoop* loop) {
+    auto server = HttpServer::Start(
+        ToHttpServerOptions(environment_.options), &clock_, [this](EventLoop* loop) {
           return std::make_unique<LoopService>(loop, environment_, &limits_, &gateway_, &health_,
                                                &view_, &watch_);
         });
@@ -145,28 +145,30 @@ class GrpcClientServer final : public ClientServer {
     server_ = *std::move(server);
     feed_.emplace(environment_.backend, [this](bool changed) {
       const NodeStatus status = environment_.backend->Status();
-      const ClientServerOptions& limits = environment_.options;
+      const ClientServerOptions& server_options = environment_.options;
       const absl::Duration now = environment_.backend->Now();
-      if (status.leader) leader_seen_at_ = now;
-      const bool responsive = status.quorum_contact_age <= limits.quorum_contact_limit &&
-                              status.stalled_for <= limits.stall_limit;
-      environment_.startup.Probe(*environment_.backend, limits.request_timeout);
+      if (status.leader) last_leader_seen_time_ = now;
+      const bool responsive = status.quorum_contact_age <= server_options.quorum_contact_timeout &&
+                              status.stall_duration <= server_options.stall_timeout;
+      environment_.startup_gate.Probe(*environment_.backend, server_options.request_timeout);
       const bool started = ready();
-      health_.SetServing(started && responsive && now - leader_seen_at_ <= limits.leaderless_limit);
-      watch_.Poll(responsive && now - leader_seen_at_ <= limits.quorum_contact_limit);
-      return std::min(started ? kHealthInterval : kStartupInterval, view_.Publish(changed));
+      health_.SetServing(started && responsive &&
+                         now - last_leader_seen_time_ <= server_options.leaderless_timeout);
+      watch_.Poll(responsive &&
+                  now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
+      return std::min(started ? kHealthPollInterval : kStartupPollInterval, view_.Publish(changed));
     });
     return absl::OkStatus();
   }
 
   std::vector<uint16_t> ports() const override { return server_->ports(); }
-  bool ready() const override { return environment_.startup.is_open(); }
+  bool ready() const override { return environment_.startup_gate.is_open(); }
 
-  void Shutdown(absl::Duration grace) override {
+  void Shutdown(absl::Duration grace_period) override {
     health_.Shutdown();
     view_.Shutdown();
     watch_.Shutdown();
-    server_->Drain(grace);
+    server_->Drain(grace_period);
     feed_.reset();
   }
 
@@ -176,22 +178,22 @@ class GrpcClientServer final : public ClientServer {
   HealthService health_;
   ViewService view_;
   WatchService watch_;
-  GrpcServerLimits Limits(MemoryBudget* responses) {
+  GrpcServerLimits MakeGrpcLimits(MemoryBudget* responses) {
     return {.max_message_bytes = environment_.options.max_request_bytes + kGrpcOverheadBytes,
             .max_decoding_overhead =
                 kDecodingBytesPerTxnOp * std::max<size_t>(environment_.options.max_txn_ops, 128),
-            .requests = &environment_.requests,
-            .responses = responses,
-            .no_memory = ToStatus(group::Failure::kOverloaded),
-            .shut_down = ToStatus(group::Failure::kStopped)};
+            .request_budget = &environment_.request_budget,
+            .response_budget = responses,
+            .out_of_memory_error = ToStatus(group::Failure::kOverloaded),
+            .shutdown_error = ToStatus(group::Failure::kStopped)};
   }
 
-  const GrpcServerLimits limits_ = Limits(&environment_.responses);
-  MemoryBudget json_{kJsonBytes};
-  const GrpcServerLimits json_limits_ = Limits(&json_);
+  const GrpcServerLimits limits_ = MakeGrpcLimits(&environment_.response_budget);
+  MemoryBudget json_response_budget_{kJsonResponseBudgetBytes};
+  const GrpcServerLimits json_limits_ = MakeGrpcLimits(&json_response_budget_);
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
-  absl::Duration leader_seen_at_ =
+  absl::Duration last_leader_seen_time_ =
       -absl::InfiniteDuration();  // When a leader was last known. Used only by `feed_`.
   std::optional<StatusFeed> feed_;
 };

@@ -23,31 +23,31 @@
 namespace synod::api {
 
 struct ClientServerOptions {
-  std::vector<std::string> listen;       // URLs or host:port. Port 0 picks a free port.
-  std::shared_ptr<TlsContext> tls;       // Used for https:// listen URLs.
-  std::shared_ptr<HttpEndpoints> pages;  // HTTP/1.1 endpoints served on the same ports.
+  std::vector<std::string> listen;                // URLs or host:port. Port 0 picks a free port.
+  std::shared_ptr<TlsContext> tls;                // Used for https:// listen URLs.
+  std::shared_ptr<HttpEndpoints> http_endpoints;  // HTTP/1.1 endpoints served on the same ports.
   AllowedHosts allowed_hosts;
   AllowedOrigins allowed_origins;
   size_t max_request_bytes = 1'572'864;
   int max_txn_ops = 128;
-  int64_t min_lease_ttl = 2;                          // In seconds. Shorter TTLs are rounded up.
+  int64_t min_lease_ttl_seconds = 2;                  // Shorter TTLs are rounded up.
   uint32_t max_concurrent_streams = 1'000;            // Per connection.
   size_t max_long_lived_calls = 128 << 10;            // Total limit on streams and lock waiters.
   absl::Duration request_timeout = absl::Seconds(7);  // etcd: 5 s + 2 election timeouts
 
   // The node reports NOT_SERVING after this long without contact with a quorum.
-  absl::Duration quorum_contact_limit = absl::Seconds(3);
+  absl::Duration quorum_contact_timeout = absl::Seconds(3);
 
   // The node reports NOT_SERVING after this long without a known leader. Shorter gaps are tolerated
   // because calls wait during a leader change.
-  absl::Duration leaderless_limit = absl::Seconds(1);
+  absl::Duration leaderless_timeout = absl::Seconds(1);
 
   // The node reports NOT_SERVING if its log or state machine is stalled for this long, for example
   // because the disk is hung or full.
-  absl::Duration stall_limit = absl::Seconds(3);
+  absl::Duration stall_timeout = absl::Seconds(3);
 
-  // Watch streams are closed when quorum_contact_limit or stall_limit is exceeded, or when no
-  // leader has been known for longer than quorum_contact_limit.
+  // Watch streams are closed when quorum_contact_timeout or stall_timeout is exceeded, or when no
+  // leader has been known for longer than quorum_contact_timeout.
 
   // Interval between watch progress notifications. Up to 10% of jitter is added.
   absl::Duration watch_progress_interval = absl::Minutes(10);
@@ -71,11 +71,12 @@ struct ClientServerOptions {
   int serving_threads = 1;
   // Number of threads for range reads.
   int read_threads = 2;
-  // A range read that takes longer is restarted as a large read so that it does not block others.
+  // A range read that takes longer than this is restarted as a large read so that it does not block
+  // other reads.
   absl::Duration max_small_read_duration = absl::Milliseconds(500);
 
   CallObserver* observer = nullptr;  // Must outlive the server.
-  Logger* log = nullptr;             // Reports misbehaving clients. Must outlive the server.
+  Logger* logger = nullptr;          // Reports misbehaving clients. Must outlive the server.
 };
 
 class ClientServer {
@@ -92,10 +93,10 @@ class ClientServer {
   virtual bool ready() const = 0;
 
   // Sets the health status to NOT_SERVING and closes all streams. In-flight calls may run for up to
-  // `grace` and are then canceled. Blocks until all calls have finished. A canceled call still
-  // waits for its backend callback, so the backend should fail pending requests with kStopped by
-  // then. The destructor shuts down without a grace period.
-  virtual void Shutdown(absl::Duration grace) = 0;
+  // `grace_period` and are then canceled. Blocks until all calls have finished. A canceled call
+  // still waits for its backend callback, so the backend should fail pending requests with kStopped
+  // by the end of the grace period. The destructor shuts down without a grace period.
+  virtual void Shutdown(absl::Duration grace_period) = 0;
 };
 
 }  // namespace synod::api

@@ -28,8 +28,8 @@ constexpr size_t kMaxRequestBytes = 4 << 10;  // A response echoes the request u
 template <class Request, class Response>
 class ReflectionStream final : public GrpcCall {
  public:
-  ReflectionStream(const GrpcCallArgs& start, const GrpcMethods& methods)
-      : GrpcCall(start), methods_(methods) {
+  ReflectionStream(const GrpcCallArgs& args, const GrpcMethods& methods)
+      : GrpcCall(args), methods_(methods) {
     SetMaxMessageBytes(kMaxRequestBytes);
   }
 
@@ -101,13 +101,13 @@ class ReflectionStream final : public GrpcCall {
   }
 
   // Adds `file` and its transitive imports to the response. Each import is sent once per stream.
-  void AddFile(const FileDescriptor& file, bool requested) {
-    const bool is_new = sent_.insert(&file).second;
-    if (!is_new && !requested) return;
-    google::protobuf::FileDescriptorProto encoded;
-    file.CopyTo(&encoded);
+  void AddFile(const FileDescriptor& file, bool is_requested) {
+    const bool is_new = sent_files_.insert(&file).second;
+    if (!is_new && !is_requested) return;
+    google::protobuf::FileDescriptorProto file_proto;
+    file.CopyTo(&file_proto);
     response_.mutable_file_descriptor_response()->add_file_descriptor_proto(
-        encoded.SerializeAsString());
+        file_proto.SerializeAsString());
     for (int i = 0; i < file.dependency_count(); ++i) AddFile(*file.dependency(i), false);
   }
 
@@ -135,25 +135,25 @@ class ReflectionStream final : public GrpcCall {
   Request request_;
   Response response_;
   bool finished_ = false;
-  std::set<const FileDescriptor*> sent_;
+  std::set<const FileDescriptor*> sent_files_;
 };
 
 template <class Request, class Response>
-void Serve(absl::string_view path, GrpcMethods& methods) {
-  methods[path] = [&methods](const GrpcCallArgs& start) {
-    return std::make_unique<ReflectionStream<Request, Response>>(start, methods);
+void RegisterReflectionMethod(absl::string_view path, GrpcMethods& methods) {
+  methods[path] = [&methods](const GrpcCallArgs& args) {
+    return std::make_unique<ReflectionStream<Request, Response>>(args, methods);
   };
 }
 
 }  // namespace
 
-void ServeReflection(GrpcMethods& methods) {
+void RegisterReflectionService(GrpcMethods& methods) {
   namespace v1 = grpc::reflection::v1;
   namespace v1alpha = grpc::reflection::v1alpha;
-  Serve<v1::ServerReflectionRequest, v1::ServerReflectionResponse>(
-      etcd::InfoOf(etcd::Method::kReflection).path, methods);
-  Serve<v1alpha::ServerReflectionRequest, v1alpha::ServerReflectionResponse>(
-      etcd::InfoOf(etcd::Method::kReflectionV1Alpha).path, methods);
+  RegisterReflectionMethod<v1::ServerReflectionRequest, v1::ServerReflectionResponse>(
+      etcd::GetMethodInfo(etcd::Method::kReflection).path, methods);
+  RegisterReflectionMethod<v1alpha::ServerReflectionRequest, v1alpha::ServerReflectionResponse>(
+      etcd::GetMethodInfo(etcd::Method::kReflectionV1Alpha).path, methods);
 }
 
 }  // namespace synod::api

@@ -7,9 +7,9 @@
 
 namespace synod::api {
 
-// Registers v1 and v1alpha. The service list is derived from `methods`, which must outlive the
-// calls.
-void ServeReflection(GrpcMethods& methods);
+// Registers v1 and v1alpha. The service list is derived from `methods`, which must outlive all
+// reflection RPCs.
+void RegisterReflectionService(GrpcMethods& methods);
 
 }  // namespace synod::api
 

@@ -27,7 +27,7 @@ namespace {
 // A bbolt file's size is a multiple of this value, so a remainder indicates a hash trailer.
 constexpr uint64_t kSectorBytes = 512;
 
-constexpr size_t kReadBytes = 1 << 20;
+constexpr size_t kReadChunkBytes = 1 << 20;
 
 // Leaves ample headroom before revisions overflow.
 constexpr kv::Revision kMaxRevision = kv::Revision{1} << 60;
@@ -36,26 +36,26 @@ absl::Status CorruptionError(absl::string_view what) {
   return absl::DataLossError(absl::StrCat("corrupt snapshot: ", what));
 }
 
-class OpenFile {
+class ReadOnlyFile {
  public:
-  explicit OpenFile(int descriptor) : descriptor_(descriptor) {}
-  ~OpenFile() { close(descriptor_); }
-  OpenFile(const OpenFile&) = delete;
-  OpenFile& operator=(const OpenFile&) = delete;
+  explicit ReadOnlyFile(int descriptor) : descriptor_(descriptor) {}
+  ~ReadOnlyFile() { close(descriptor_); }
+  ReadOnlyFile(const ReadOnlyFile&) = delete;
+  ReadOnlyFile& operator=(const ReadOnlyFile&) = delete;
 
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t bytes) const {
-    std::string read(bytes, '\0');
-    size_t done = 0;
-    while (done < bytes) {
-      const ssize_t n =
-          pread(descriptor_, read.data() + done, bytes - done, static_cast<off_t>(offset + done));
+    std::string data(bytes, '\0');
+    size_t bytes_read = 0;
+    while (bytes_read < bytes) {
+      const ssize_t n = pread(descriptor_, data.data() + bytes_read, bytes - bytes_read,
+                              static_cast<off_t>(offset + bytes_read));
       if (n < 0 && errno == EINTR) continue;
       if (n < 0) return absl::ErrnoToStatus(errno, "cannot read file");
       if (n == 0) break;
-      done += static_cast<size_t>(n);
+      bytes_read += static_cast<size_t>(n);
     }
-    read.resize(done);
-    return read;
+    data.resize(bytes_read);
+    return data;
   }
 
  private:
@@ -63,16 +63,17 @@ class OpenFile {
 };
 
 // Verifies the SHA-256 trailer. `bytes` is the file size without the trailer.
-absl::Status CheckHash(const BoltFile::ReadAt& read, uint64_t bytes) {
+absl::Status CheckHash(const BoltFile::ReadAtFunction& read, uint64_t bytes) {
   Sha256 hash;
-  for (uint64_t at = 0; at < bytes;) {
-    const auto chunk = read(at, static_cast<size_t>(std::min<uint64_t>(kReadBytes, bytes - at)));
+  for (uint64_t offset = 0; offset < bytes;) {
+    const auto chunk =
+        read(offset, static_cast<size_t>(std::min<uint64_t>(kReadChunkBytes, bytes - offset)));
     if (!chunk.ok()) return chunk.status();
     if (chunk->empty()) return CorruptionError("file was truncated while being read");
     hash.Add(*chunk);
-    at += chunk->size();
+    offset += chunk->size();
   }
-  const auto expected = read(bytes, Sha256::kBytes);
+  const auto expected = read(bytes, Sha256::kDigestBytes);
   if (!expected.ok()) return expected.status();
   if (hash.Finish() == *expected) return absl::OkStatus();
   return CorruptionError("SHA-256 mismatch; copy or save the snapshot again");
@@ -102,58 +103,61 @@ class Crc32c {
   uint32_t crc_ = 0xffffffff;
 };
 
-absl::StatusOr<std::string> Find(const BoltFile& backup, const std::string& bucket,
-                                 absl::string_view target) {
-  std::string found;
+absl::StatusOr<std::string> FindValue(const BoltFile& backup, const std::string& bucket,
+                                      absl::string_view target_key) {
+  std::string found_value;
   const absl::Status status =
       backup.Walk(bucket, [&](absl::string_view key, absl::string_view value) {
-        if (key == target) found = std::string(value);
+        if (key == target_key) found_value = std::string(value);
         return absl::OkStatus();
       });
   if (!status.ok()) return status;
-  return found;
+  return found_value;
 }
 
-// Returns the revision of the last compaction, or 0. The store had reached this revision even if no
-// remaining record has it.
+// Returns the revision of the last compaction, or 0. The store's revision is at least this high,
+// even if no remaining record has that revision.
 absl::StatusOr<kv::Revision> CompactedRevision(const BoltFile& backup) {
-  kv::Revision newest = 0;
-  for (const char* name : {kFinishedCompaction, kScheduledCompaction}) {
-    const absl::StatusOr<std::string> bytes = Find(backup, kMetaBucket, name);
+  kv::Revision max_revision = 0;
+  for (const char* name : {kFinishedCompactionKey, kScheduledCompactionKey}) {
+    const absl::StatusOr<std::string> bytes = FindValue(backup, kMetaBucket, name);
     if (!bytes.ok()) return bytes.status();
     if (bytes->empty()) continue;
     RevisionKey key;
     if (!DecodeRevisionKey(*bytes, &key)) return CorruptionError("invalid compaction revision");
-    newest = std::max(newest, key.revision);
+    max_revision = std::max(max_revision, key.revision);
   }
-  return newest;
+  return max_revision;
 }
 
 // Visits all key versions in revision order. `kv.key()` is empty for the placeholder record that
 // etcdutl writes to bump the revision.
 absl::Status WalkVersions(
     const BoltFile& backup,
-    absl::FunctionRef<absl::Status(const RevisionKey& at, const mvccpb::KeyValue& kv)> visit) {
+    absl::FunctionRef<absl::Status(const RevisionKey& revision_key, const mvccpb::KeyValue& kv)>
+        visit) {
   return backup.Walk(kKeyBucket, [&](absl::string_view key, absl::string_view value) {
-    RevisionKey at;
+    RevisionKey revision_key;
     mvccpb::KeyValue kv;
-    if (!DecodeRevisionKey(key, &at) || at.revision > kMaxRevision ||
+    if (!DecodeRevisionKey(key, &revision_key) || revision_key.revision > kMaxRevision ||
         value.size() > std::numeric_limits<int>::max() ||
         !kv.ParseFromArray(value.data(), static_cast<int>(value.size()))) {
-      return CorruptionError(absl::StrCat("invalid key-value record at revision ", at.revision));
+      return CorruptionError(
+          absl::StrCat("invalid key-value record at revision ", revision_key.revision));
     }
-    return visit(at, kv);
+    return visit(revision_key, kv);
   });
 }
 
-absl::Status ImportVersion(const RevisionKey& at, const mvccpb::KeyValue& kv,
-                           kv::StoreImport& store) {
+absl::Status ImportVersion(const RevisionKey& revision_key, const mvccpb::KeyValue& kv,
+                           kv::StoreImporter& store) {
   if (kv.key().empty()) return absl::OkStatus();
-  if (at.deleted) return store.Delete(kv.key());
-  if (kv.mod_revision() != at.revision || kv.create_revision() < 1 ||
-      kv.create_revision() > at.revision || kv.version() < 1 ||
-      at.sub > std::numeric_limits<uint32_t>::max()) {
-    return CorruptionError(absl::StrCat("inconsistent key metadata at revision ", at.revision));
+  if (revision_key.is_tombstone) return store.Delete(kv.key());
+  if (kv.mod_revision() != revision_key.revision || kv.create_revision() < 1 ||
+      kv.create_revision() > revision_key.revision || kv.version() < 1 ||
+      revision_key.sub_revision > std::numeric_limits<uint32_t>::max()) {
+    return CorruptionError(
+        absl::StrCat("inconsistent key metadata at revision ", revision_key.revision));
   }
   return store.Put({.key = kv.key(),
                     .value = kv.value(),
@@ -161,10 +165,10 @@ absl::Status ImportVersion(const RevisionKey& at, const mvccpb::KeyValue& kv,
                     .mod_revision = kv.mod_revision(),
                     .version = kv.version(),
                     .lease = kv.lease()},
-                   static_cast<uint32_t>(at.sub));
+                   static_cast<uint32_t>(revision_key.sub_revision));
 }
 
-absl::Status ImportLeases(const BoltFile& backup, kv::StoreImport& store) {
+absl::Status ImportLeases(const BoltFile& backup, kv::StoreImporter& store) {
   return backup.Walk(kLeaseBucket, [&](absl::string_view key, absl::string_view value) {
     leasepb::Lease lease;
     if (!lease.ParseFromArray(value.data(), static_cast<int>(value.size())) || lease.id() == 0 ||
@@ -183,32 +187,33 @@ absl::Status ReadBucket(const BoltFile& backup, const char* bucket, StoredAuth::
   });
 }
 
-absl::Status ImportAuthStore(const BoltFile& backup, kv::StoreImport& store) {
+absl::Status ImportAuthStore(const BoltFile& backup, kv::StoreImporter& store) {
   StoredAuth stored;
   absl::Status status = ReadBucket(backup, kAuthBucket, stored.auth);
   if (status.ok()) status = ReadBucket(backup, kRoleBucket, stored.roles);
   if (status.ok()) status = ReadBucket(backup, kUserBucket, stored.users);
   if (!status.ok()) return status;
-  const absl::StatusOr<kv::AuthStore> auth = FromStored(stored);
+  const absl::StatusOr<kv::AuthStore> auth = FromStoredAuth(stored);
   return auth.ok() ? store.SetAuthStore(*auth) : auth.status();
 }
 
 }  // namespace
 
-absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, OnRead on_read) {
+absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
+                                    ReadProgressCallback on_read) {
   const int descriptor = open(path.c_str(), O_RDONLY | O_CLOEXEC);
   if (descriptor < 0) return absl::ErrnoToStatus(errno, "cannot open file");
-  const auto file = std::make_shared<const OpenFile>(descriptor);
+  const auto file = std::make_shared<const ReadOnlyFile>(descriptor);
   struct stat file_stat;
   if (fstat(descriptor, &file_stat) != 0) return absl::ErrnoToStatus(errno, "cannot stat file");
-  const BoltFile::ReadAt read = [file, on_read](uint64_t offset, size_t bytes) {
+  const BoltFile::ReadAtFunction read = [file, on_read](uint64_t offset, size_t bytes) {
     absl::StatusOr<std::string> chunk = file->ReadAt(offset, bytes);
     if (chunk.ok()) on_read(chunk->size());
     return chunk;
   };
   auto bytes = static_cast<uint64_t>(file_stat.st_size);
-  const bool has_hash = bytes % kSectorBytes == Sha256::kBytes;
-  if (has_hash) bytes -= Sha256::kBytes;
+  const bool has_hash = bytes % kSectorBytes == Sha256::kDigestBytes;
+  if (has_hash) bytes -= Sha256::kDigestBytes;
   // Parse the file before checking the hash, to get a clearer error if it is not a snapshot at all.
   absl::StatusOr<BoltFile> backup = BoltFile::Open(read, bytes);
   if (!backup.ok() || check == HashCheck::kSkipped) return backup;
@@ -241,38 +246,39 @@ absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup) {
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
   const absl::StatusOr<uint32_t> hash = HashRecords(backup);
   if (!hash.ok()) return hash.status();
-  BackupStatus found;
-  absl::flat_hash_set<uint64_t> live;  // Hashes of the live keys.
+  BackupStatus result;
+  absl::flat_hash_set<uint64_t> live_key_hashes;  // Hashes of the live keys.
   const absl::Status status =
-      WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& kv) {
-        found.revision = std::max(found.revision, at.revision);
+      WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
+        result.revision = std::max(result.revision, revision_key.revision);
         if (kv.key().empty()) return absl::OkStatus();
-        const uint64_t key = XXH3_64bits(kv.key().data(), kv.key().size());
-        at.deleted ? live.erase(key) : live.insert(key).second;
+        const uint64_t key_hash = XXH3_64bits(kv.key().data(), kv.key().size());
+        revision_key.is_tombstone ? live_key_hashes.erase(key_hash)
+                                  : live_key_hashes.insert(key_hash).second;
         return absl::OkStatus();
       });
   if (!status.ok()) return status;
-  const absl::StatusOr<kv::Revision> compacted = CompactedRevision(backup);
-  if (!compacted.ok()) return compacted.status();
-  absl::StatusOr<std::string> version = Find(backup, kMetaBucket, kStorageVersion);
+  const absl::StatusOr<kv::Revision> compact_revision = CompactedRevision(backup);
+  if (!compact_revision.ok()) return compact_revision.status();
+  absl::StatusOr<std::string> version = FindValue(backup, kMetaBucket, kStorageVersionKey);
   if (!version.ok()) return version.status();
-  found.revision = std::max(found.revision, *compacted);
-  found.hash = *hash;
-  found.keys = static_cast<int64_t>(live.size());
-  found.bytes = backup.bytes();
-  found.version = *std::move(version);
-  return found;
+  result.revision = std::max(result.revision, *compact_revision);
+  result.hash = *hash;
+  result.key_count = static_cast<int64_t>(live_key_hashes.size());
+  result.size_bytes = backup.bytes();
+  result.version = *std::move(version);
+  return result;
 }
 
 absl::Status Import(const BoltFile& backup, const ImportOptions& options, storage::Engine* engine) {
-  const absl::StatusOr<kv::Revision> compacted = CompactedRevision(backup);
-  if (!compacted.ok()) return compacted.status();
-  kv::Revision newest = std::max<kv::Revision>(1, *compacted);
-  kv::StoreImport store(engine);
+  const absl::StatusOr<kv::Revision> compact_revision = CompactedRevision(backup);
+  if (!compact_revision.ok()) return compact_revision.status();
+  kv::Revision max_revision = std::max<kv::Revision>(1, *compact_revision);
+  kv::StoreImporter store(engine);
   absl::Status status =
-      WalkVersions(backup, [&](const RevisionKey& at, const mvccpb::KeyValue& kv) {
-        newest = std::max(newest, at.revision);
-        return ImportVersion(at, kv, store);
+      WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
+        max_revision = std::max(max_revision, revision_key.revision);
+        return ImportVersion(revision_key, kv, store);
       });
   if (status.ok()) status = ImportLeases(backup, store);
   if (status.ok()) status = ImportAuthStore(backup, store);
@@ -280,7 +286,8 @@ absl::Status Import(const BoltFile& backup, const ImportOptions& options, storag
   if (options.revision_bump < 1 || options.revision_bump > kMaxRevision) {
     return absl::InvalidArgumentError("revision bump must be between 1 and 2^60");
   }
-  return store.Finish({newest + options.revision_bump, options.applied, options.configurations});
+  return store.Finish(
+      {max_revision + options.revision_bump, options.applied, options.configurations});
 }
 
 }  // namespace synod::backup

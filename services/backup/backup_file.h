@@ -25,22 +25,23 @@ enum class HashCheck { kRequired, kIfPresent, kSkipped };
 
 // Progress callback that receives the size of each read. The file is read once to verify the hash
 // and again to process its contents.
-using OnRead = std::function<void(uint64_t bytes)>;
+using ReadProgressCallback = std::function<void(uint64_t bytes)>;
 
 // Opens a backup. The file stays open for the lifetime of the result. Returns FailedPrecondition if
 // a required hash is missing, or DataLoss if the hash does not match.
-absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check, OnRead on_read);
+absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
+                                    ReadProgressCallback on_read);
 
 // Returns the CRC-32C of all records.
 absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup);
 
 // The information reported by `etcdutl snapshot status`, except that placeholder records with an
-// empty key are not counted as keys. Computing it takes about 16 bytes of memory per key.
+// empty key are not counted as keys. GetBackupStatus() uses about 16 bytes of memory per key.
 struct BackupStatus {
   uint32_t hash = 0;          // See HashRecords().
   kv::Revision revision = 1;  // An empty store is at revision 1.
-  int64_t keys = 0;           // Number of live keys.
-  uint64_t bytes = 0;
+  int64_t key_count = 0;      // Number of live keys.
+  uint64_t size_bytes = 0;
   std::string version;  // Storage version. Empty before etcd 3.6.
 };
 absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup);

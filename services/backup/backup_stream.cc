@@ -22,7 +22,7 @@ constexpr size_t kLeaseBatchSize = 1024;
 // in this list.
 constexpr std::array<const char*, 6> kBuckets = {kAuthBucket, kRoleBucket,  kUserBucket,
                                                  kKeyBucket,  kLeaseBucket, kMetaBucket};
-enum Bucket : char { kAuth, kRoles, kUsers, kKeys, kLeases, kMetas };
+enum Bucket : char { kAuth, kRoles, kUsers, kKeys, kLeases, kMeta };
 
 absl::Status ToStatus(kv::Error error) {
   if (error == kv::Error::kNone) return absl::OkStatus();
@@ -57,12 +57,12 @@ class RecordCopier {
     leasepb::Lease stored;
     stored.set_id(lease.id);
     stored.set_ttl(lease.ttl);
-    stored.set_remainingttl(lease.remaining);
+    stored.set_remainingttl(lease.remaining_ttl);
     return Add(kLeases, LeaseIdKey(lease.id), stored.SerializeAsString());
   }
 
   bool Add(const kv::AuthStore& auth) {
-    const StoredAuth stored = ToStored(auth);
+    const StoredAuth stored = ToStoredAuth(auth);
     return Add(kAuth, stored.auth) && Add(kRoles, stored.roles) && Add(kUsers, stored.users);
   }
 
@@ -84,19 +84,20 @@ class RecordCopier {
 }  // namespace
 
 // Converts the sorted records into bbolt pages.
-class BackupStream::Pages {
+class BackupStream::PageGenerator {
  public:
-  explicit Pages(const SortedRecords& records) : reader_(records), writer_(&out_) {}
+  explicit PageGenerator(const SortedRecords& records) : reader_(records), writer_(&out_) {}
 
   // Returns about kChunkBytes of pages, or an empty string at the end.
   absl::StatusOr<std::string> Next() {
     while (!finished_ && out_.size() < kChunkBytes) {
-      const absl::StatusOr<bool> more = reader_.Next();
-      if (!more.ok()) return more.status();
-      const size_t bucket = *more ? static_cast<size_t>(reader_.key()[0]) : kBuckets.size() - 1;
+      const absl::StatusOr<bool> has_record = reader_.Next();
+      if (!has_record.ok()) return has_record.status();
+      const size_t bucket =
+          *has_record ? static_cast<size_t>(reader_.key()[0]) : kBuckets.size() - 1;
       // Empty buckets must be written too.
       while (buckets_started_ <= bucket) writer_.BeginBucket(kBuckets[buckets_started_++]);
-      if (*more) {
+      if (*has_record) {
         writer_.Add(reader_.key().substr(1), reader_.value());
       } else {
         writer_.Finish();
@@ -106,7 +107,7 @@ class BackupStream::Pages {
     return std::exchange(out_, {});
   }
 
-  uint64_t pages() const { return writer_.pages(); }
+  uint64_t page_count() const { return writer_.page_count(); }
 
  private:
   SortedRecords::Reader reader_;
@@ -122,68 +123,69 @@ BackupStream::~BackupStream() = default;
 
 absl::StatusOr<std::unique_ptr<BackupStream>> BackupStream::Create(const kv::ReadView& view,
                                                                    SortedRecords::Options options,
-                                                                   kv::IsCancelled cancelled) {
+                                                                   kv::IsCancelled is_cancelled) {
   std::unique_ptr<BackupStream> stream(new BackupStream(std::move(options)));
-  absl::Status status = stream->Copy(view, cancelled);
-  if (status.ok()) status = stream->ComputeSize(cancelled);
+  absl::Status status = stream->CopyRecords(view, is_cancelled);
+  if (status.ok()) status = stream->ComputeSize(is_cancelled);
   if (!status.ok()) return status;
   return stream;
 }
 
-absl::Status BackupStream::Copy(const kv::ReadView& view, kv::IsCancelled cancelled) {
+absl::Status BackupStream::CopyRecords(const kv::ReadView& view, kv::IsCancelled is_cancelled) {
   RecordCopier copier(records_);
-  kv::Revision newest = 1;
+  kv::Revision max_mod_revision = 1;
   const kv::Error error = view.Walk(
       [&](const kv::KeyValue& kv, uint32_t sub) {
-        newest = std::max(newest, kv.mod_revision);
+        max_mod_revision = std::max(max_mod_revision, kv.mod_revision);
         return copier.Add(kv, sub);
       },
-      cancelled);
+      is_cancelled);
   if (!copier.status().ok()) return copier.status();
   if (error != kv::Error::kNone) return ToStatus(error);
   // etcdutl derives the store's revision from the last key version when it bumps the revision. If
   // no live key has the current revision, add a placeholder record with an empty key, as etcdutl
   // does.
-  if (newest < view.revision() && !copier.Add(kKeys, EncodeRevisionKey({view.revision()}), "")) {
+  if (max_mod_revision < view.revision() &&
+      !copier.Add(kKeys, EncodeRevisionKey({view.revision()}), "")) {
     return copier.status();
   }
-  for (int64_t after = 0;;) {
-    const auto leases = view.Leases(after, kLeaseBatchSize);
+  for (int64_t last_lease_id = 0;;) {
+    const auto leases = view.Leases(last_lease_id, kLeaseBatchSize);
     if (leases.error != kv::Error::kNone) return ToStatus(leases.error);
     for (const kv::Lease& lease : leases.response) {
       if (!copier.Add(lease)) return copier.status();
     }
     if (leases.response.size() < kLeaseBatchSize) break;
-    after = leases.response.back().id;
+    last_lease_id = leases.response.back().id;
   }
   const std::string revision = EncodeRevisionKey({view.revision()});
-  if (copier.Add(view.auth()) && copier.Add(kMetas, kFinishedCompaction, revision) &&
-      copier.Add(kMetas, kScheduledCompaction, revision) &&
-      copier.Add(kMetas, kStorageVersion, kBackupVersion)) {
+  if (copier.Add(view.auth()) && copier.Add(kMeta, kFinishedCompactionKey, revision) &&
+      copier.Add(kMeta, kScheduledCompactionKey, revision) &&
+      copier.Add(kMeta, kStorageVersionKey, kBackupVersion)) {
     return records_.Seal();
   }
   return copier.status();
 }
 
 // The file header contains the page count, so a dry run is needed to compute it.
-absl::Status BackupStream::ComputeSize(kv::IsCancelled cancelled) {
-  Pages pages(records_);
+absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
+  PageGenerator generator(records_);
   for (;;) {
-    if (cancelled()) return ToStatus(kv::Error::kCancelled);
-    const absl::StatusOr<std::string> chunk = pages.Next();
+    if (is_cancelled()) return ToStatus(kv::Error::kCancelled);
+    const absl::StatusOr<std::string> chunk = generator.Next();
     if (!chunk.ok()) return chunk.status();
     if (chunk->empty()) break;
   }
-  bytes_left_ = pages.pages() * BoltWriter::kPageBytes;
-  header_ = BoltWriter::FileHeader(pages.pages());
-  pages_ = std::make_unique<Pages>(records_);
+  bytes_left_ = generator.page_count() * BoltWriter::kPageBytes;
+  header_ = BoltWriter::FileHeader(generator.page_count());
+  page_generator_ = std::make_unique<PageGenerator>(records_);
   return absl::OkStatus();
 }
 
 absl::StatusOr<std::string> BackupStream::Next() {
   if (hash_sent_) return std::string();
   absl::StatusOr<std::string> chunk = std::exchange(header_, {});
-  if (chunk->empty()) chunk = pages_->Next();
+  if (chunk->empty()) chunk = page_generator_->Next();
   if (!chunk.ok()) return chunk;
   if (chunk->empty()) {
     hash_sent_ = true;

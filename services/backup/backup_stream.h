@@ -26,11 +26,11 @@ inline constexpr char kBackupVersion[] = "3.6.0";
 
 class BackupStream {
  public:
-  // Reads the entire store. Returns Cancelled shortly after `cancelled` returns true, DataLoss if
-  // the store cannot be read, or any error from SortedRecords.
+  // Reads the entire store. Returns Cancelled shortly after `is_cancelled` returns true, DataLoss
+  // if the store cannot be read, or any error from SortedRecords.
   static absl::StatusOr<std::unique_ptr<BackupStream>> Create(const kv::ReadView& view,
                                                               SortedRecords::Options options,
-                                                              kv::IsCancelled cancelled);
+                                                              kv::IsCancelled is_cancelled);
   ~BackupStream();
 
   // Returns the next chunk of about 64 KiB. The last chunk holds only the SHA-256 of all preceding
@@ -41,14 +41,14 @@ class BackupStream {
   uint64_t bytes_left() const { return bytes_left_; }
 
  private:
-  class Pages;
+  class PageGenerator;
 
   explicit BackupStream(SortedRecords::Options options);
-  absl::Status Copy(const kv::ReadView& view, kv::IsCancelled cancelled);
-  absl::Status ComputeSize(kv::IsCancelled cancelled);
+  absl::Status CopyRecords(const kv::ReadView& view, kv::IsCancelled is_cancelled);
+  absl::Status ComputeSize(kv::IsCancelled is_cancelled);
 
   SortedRecords records_;
-  std::unique_ptr<Pages> pages_;
+  std::unique_ptr<PageGenerator> page_generator_;
   uint64_t bytes_left_ = 0;
   std::string header_;  // The file header, which precedes all data pages.
   Sha256 hash_;

@@ -32,7 +32,7 @@ bool IsPageSize(uint32_t bytes) {
 
 // Returns the valid meta page with the highest transaction ID. The second copy is one page after
 // the first. The page size is unknown if the first copy is corrupt, so all page sizes are tried.
-absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAt& read) {
+absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAtFunction& read) {
   std::optional<Meta> found;
   for (uint32_t offset = 0; offset <= kMaxPageBytes;
        offset = offset == 0 ? kMinPageBytes : 2 * offset) {
@@ -55,25 +55,25 @@ struct BoltFile::WalkState {
   // Called for each leaf element with the element's flags.
   absl::FunctionRef<absl::Status(uint32_t flags, absl::string_view key, absl::string_view value)>
       visit;
-  uint64_t bytes = 0;      // Total size of the pages visited so far.
-  std::string last_key{};  // Used to verify the key order.
+  uint64_t visited_bytes = 0;  // Total size of the pages visited so far.
+  std::string last_key{};      // Used to verify the key order.
 };
 
-absl::StatusOr<BoltFile> BoltFile::Open(ReadAt read, uint64_t bytes) {
+absl::StatusOr<BoltFile> BoltFile::Open(ReadAtFunction read, uint64_t file_bytes) {
   const absl::StatusOr<std::optional<Meta>> meta = FindMeta(read);
   if (!meta.ok()) return meta.status();
   if (!*meta) {
     return absl::InvalidArgumentError("not an etcd snapshot: no valid bbolt meta page found");
   }
   BoltFile file(std::move(read), **meta);
-  const uint64_t pages = bytes / file.meta_.page_bytes;
-  if (file.meta_.pages > pages) {
-    return absl::DataLossError(absl::StrCat("truncated snapshot: found ", pages, " of ",
-                                            file.meta_.pages,
+  const uint64_t page_count = file_bytes / file.meta_.page_bytes;
+  if (file.meta_.page_count > page_count) {
+    return absl::DataLossError(absl::StrCat("truncated snapshot: found ", page_count, " of ",
+                                            file.meta_.page_count,
                                             " pages; copy or save the snapshot again"));
   }
   const auto add_bucket = [&file](uint32_t flags, absl::string_view name, absl::string_view value) {
-    if (flags != kBucketElement || file.buckets_.size() == kMaxBuckets) {
+    if (flags != kBucketElementFlag || file.buckets_.size() == kMaxBuckets) {
       return absl::DataLossError(
           "corrupt snapshot: root has a non-bucket entry or too many buckets");
     }
@@ -81,11 +81,12 @@ absl::StatusOr<BoltFile> BoltFile::Open(ReadAt read, uint64_t bytes) {
     return absl::OkStatus();
   };
   WalkState state{add_bucket};
-  if (absl::Status status = file.WalkPage(file.meta_.root, 0, state); !status.ok()) return status;
+  if (absl::Status status = file.WalkPage(file.meta_.root_page, 0, state); !status.ok())
+    return status;
   return file;
 }
 
-absl::Status BoltFile::Walk(const std::string& bucket, Visit visit) const {
+absl::Status BoltFile::Walk(const std::string& bucket, Visitor visit) const {
   const auto found = buckets_.find(bucket);
   if (found == buckets_.end()) return absl::OkStatus();
   const auto visit_record = [&visit](uint32_t flags, absl::string_view key,
@@ -99,8 +100,8 @@ absl::Status BoltFile::Walk(const std::string& bucket, Visit visit) const {
 
 absl::Status BoltFile::WalkTree(absl::string_view bucket, WalkState& state) const {
   ByteReader header(bucket);
-  const auto root = header.Fixed<uint64_t>();
-  header.Fixed<uint64_t>();
+  const auto root = header.ReadFixed<uint64_t>();
+  header.ReadFixed<uint64_t>();
   if (!header.ok()) return absl::DataLossError("corrupt snapshot: bucket has no root page");
   if (root != 0) return WalkPage(root, 0, state);
   if (header.remaining().size() < kPageHeaderBytes)
@@ -112,23 +113,24 @@ absl::Status BoltFile::WalkPage(uint64_t id, int depth, WalkState& state) const 
   const absl::StatusOr<std::string> page = ReadPage(id);
   if (!page.ok()) return page.status();
   // A valid tree references each page only once, so a traversal cannot exceed the file size.
-  state.bytes += page->size();
-  if (state.bytes > bytes() || depth > kMaxTreeDepth)
+  state.visited_bytes += page->size();
+  if (state.visited_bytes > bytes() || depth > kMaxTreeDepth)
     return CorruptPageError(id, "is part of a cycle");
   return WalkElements(*page, id, depth, state);
 }
 
 absl::StatusOr<std::string> BoltFile::ReadPage(uint64_t id) const {
-  if (id < 2 || id >= meta_.pages) return CorruptPageError(id, "is referenced but does not exist");
+  if (id < 2 || id >= meta_.page_count)
+    return CorruptPageError(id, "is referenced but does not exist");
   const uint64_t offset = id * meta_.page_bytes;
   absl::StatusOr<std::string> page = read_(offset, meta_.page_bytes);
   if (!page.ok()) return page;
   if (page->size() < meta_.page_bytes) return CorruptPageError(id, "is truncated");
   const PageHeader header = ReadPageHeader(*page);
   if (header.id != id) return CorruptPageError(id, "has a mismatched page ID");
-  if (header.overflow == 0) return page;
-  const uint64_t bytes = (uint64_t{header.overflow} + 1) * meta_.page_bytes;
-  if (header.overflow >= meta_.pages - id || bytes > kMaxNodeBytes) {
+  if (header.overflow_page_count == 0) return page;
+  const uint64_t bytes = (uint64_t{header.overflow_page_count} + 1) * meta_.page_bytes;
+  if (header.overflow_page_count >= meta_.page_count - id || bytes > kMaxNodeBytes) {
     return CorruptPageError(id, "has an invalid overflow count");
   }
   page = read_(offset, bytes);
@@ -139,25 +141,25 @@ absl::StatusOr<std::string> BoltFile::ReadPage(uint64_t id) const {
 absl::Status BoltFile::WalkElements(absl::string_view page, uint64_t id, int depth,
                                     WalkState& state) const {
   const PageHeader header = ReadPageHeader(page);
-  const bool leaf = header.kind == kLeafPage;
-  if (!leaf && header.kind != kBranchPage)
+  const bool is_leaf = header.kind == kLeafPage;
+  if (!is_leaf && header.kind != kBranchPage)
     return CorruptPageError(id, "is neither a leaf nor a branch");
   ByteReader elements(page.substr(kPageHeaderBytes));
-  uint64_t used = 0;  // Elements must not overlap, so their total size must fit in the page.
-  for (size_t i = 0; i < header.elements; ++i) {
-    const uint32_t flags = leaf ? elements.Fixed<uint32_t>() : 0;
-    const uint64_t position = elements.Fixed<uint32_t>();
-    const uint64_t key_bytes = elements.Fixed<uint32_t>();
-    const uint64_t child = leaf ? 0 : elements.Fixed<uint64_t>();
-    const uint64_t value_bytes = leaf ? elements.Fixed<uint32_t>() : 0;
+  uint64_t used_bytes = 0;  // Elements must not overlap, so their total size must fit in the page.
+  for (size_t i = 0; i < header.element_count; ++i) {
+    const uint32_t flags = is_leaf ? elements.ReadFixed<uint32_t>() : 0;
+    const uint64_t position = elements.ReadFixed<uint32_t>();
+    const uint64_t key_bytes = elements.ReadFixed<uint32_t>();
+    const uint64_t child = is_leaf ? 0 : elements.ReadFixed<uint64_t>();
+    const uint64_t value_bytes = is_leaf ? elements.ReadFixed<uint32_t>() : 0;
     const uint64_t begin = kPageHeaderBytes + i * kElementBytes + position;
-    used += key_bytes + value_bytes;
+    used_bytes += key_bytes + value_bytes;
     if (!elements.ok() || key_bytes == 0 || begin + key_bytes + value_bytes > page.size() ||
-        used > page.size()) {
+        used_bytes > page.size()) {
       return CorruptPageError(id, "has out-of-bounds elements");
     }
     absl::Status status;
-    if (leaf) {
+    if (is_leaf) {
       const absl::string_view key = page.substr(begin, key_bytes);
       if (key <= state.last_key) return CorruptPageError(id, "has keys out of order");
       state.last_key = std::string(key);

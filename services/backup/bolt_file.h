@@ -2,9 +2,9 @@
 // traversal is bounded by the file size.
 //
 // Methods return DataLoss with the location if the file is corrupt, InvalidArgument if it is not a
-// bbolt file, or any error from the ReadAt function.
+// bbolt file, or any error from the ReadAtFunction.
 //
-// Thread-safe if the ReadAt function is thread-safe.
+// Thread-safe if the ReadAtFunction is thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_FILE_H_
 #define SYNOD_SERVICES_BACKUP_BOLT_FILE_H_
 
@@ -25,33 +25,33 @@ namespace synod::backup {
 class BoltFile {
  public:
   // Reads `bytes` bytes at `offset`. The result is shorter only at the end of the file.
-  using ReadAt = std::function<absl::StatusOr<std::string>(uint64_t offset, size_t bytes)>;
+  using ReadAtFunction = std::function<absl::StatusOr<std::string>(uint64_t offset, size_t bytes)>;
 
-  // `bytes` is the size of the file.
-  static absl::StatusOr<BoltFile> Open(ReadAt read, uint64_t bytes);
+  // `file_bytes` is the size of the file.
+  static absl::StatusOr<BoltFile> Open(ReadAtFunction read, uint64_t file_bytes);
 
   // Returns the buckets, keyed by the name to pass to Walk(). The values are opaque to callers.
   const std::map<std::string, std::string>& buckets() const { return buckets_; }
 
   // Walk() visits the records of a bucket in key order and stops if `visit` returns an error. A
   // missing bucket is treated as empty.
-  using Visit = absl::FunctionRef<absl::Status(absl::string_view key, absl::string_view value)>;
-  absl::Status Walk(const std::string& bucket, Visit visit) const;
+  using Visitor = absl::FunctionRef<absl::Status(absl::string_view key, absl::string_view value)>;
+  absl::Status Walk(const std::string& bucket, Visitor visit) const;
 
   // Returns the total size of all pages.
-  uint64_t bytes() const { return meta_.pages * meta_.page_bytes; }
+  uint64_t bytes() const { return meta_.page_count * meta_.page_bytes; }
 
  private:
   struct WalkState;
 
-  BoltFile(ReadAt read, const Meta& meta) : read_(std::move(read)), meta_(meta) {}
+  BoltFile(ReadAtFunction read, const Meta& meta) : read_(std::move(read)), meta_(meta) {}
 
   absl::StatusOr<std::string> ReadPage(uint64_t id) const;
   absl::Status WalkPage(uint64_t id, int depth, WalkState& state) const;
   absl::Status WalkElements(absl::string_view page, uint64_t id, int depth, WalkState& state) const;
   absl::Status WalkTree(absl::string_view bucket, WalkState& state) const;
 
-  ReadAt read_;
+  ReadAtFunction read_;
   Meta meta_;
   std::map<std::string, std::string> buckets_;
 };

@@ -20,17 +20,17 @@ uint64_t ChecksumOf(absl::string_view bytes) {
 void AppendPageHeader(const PageHeader& header, std::string& out) {
   AppendFixed(out, header.id);
   AppendFixed(out, header.kind);
-  AppendFixed(out, header.elements);
-  AppendFixed(out, header.overflow);
+  AppendFixed(out, header.element_count);
+  AppendFixed(out, header.overflow_page_count);
 }
 
 PageHeader ReadPageHeader(absl::string_view bytes) {
   ByteReader reader(bytes);
   PageHeader header;
-  header.id = reader.Fixed<uint64_t>();
-  header.kind = reader.Fixed<uint16_t>();
-  header.elements = reader.Fixed<uint16_t>();
-  header.overflow = reader.Fixed<uint32_t>();
+  header.id = reader.ReadFixed<uint64_t>();
+  header.kind = reader.ReadFixed<uint16_t>();
+  header.element_count = reader.ReadFixed<uint16_t>();
+  header.overflow_page_count = reader.ReadFixed<uint32_t>();
   return header;
 }
 
@@ -40,26 +40,26 @@ void AppendMeta(const Meta& meta, std::string& out) {
   AppendFixed(out, kVersion);
   AppendFixed(out, meta.page_bytes);
   AppendFixed(out, uint32_t{0});  // flags
-  AppendFixed(out, meta.root);
+  AppendFixed(out, meta.root_page);
   AppendFixed(out, uint64_t{0});  // sequence of the root bucket
   AppendFixed(out, meta.freelist_page);
-  AppendFixed(out, meta.pages);
+  AppendFixed(out, meta.page_count);
   AppendFixed(out, meta.txid);
   AppendFixed(out, ChecksumOf(absl::string_view(out).substr(begin)));
 }
 
 bool ReadMeta(absl::string_view bytes, Meta* meta) {
   ByteReader reader(bytes);
-  const auto magic = reader.Fixed<uint32_t>();
-  const auto version = reader.Fixed<uint32_t>();
-  meta->page_bytes = reader.Fixed<uint32_t>();
-  reader.Fixed<uint32_t>();
-  meta->root = reader.Fixed<uint64_t>();
-  reader.Fixed<uint64_t>();
-  meta->freelist_page = reader.Fixed<uint64_t>();
-  meta->pages = reader.Fixed<uint64_t>();
-  meta->txid = reader.Fixed<uint64_t>();
-  const auto checksum = reader.Fixed<uint64_t>();
+  const auto magic = reader.ReadFixed<uint32_t>();
+  const auto version = reader.ReadFixed<uint32_t>();
+  meta->page_bytes = reader.ReadFixed<uint32_t>();
+  reader.ReadFixed<uint32_t>();
+  meta->root_page = reader.ReadFixed<uint64_t>();
+  reader.ReadFixed<uint64_t>();
+  meta->freelist_page = reader.ReadFixed<uint64_t>();
+  meta->page_count = reader.ReadFixed<uint64_t>();
+  meta->txid = reader.ReadFixed<uint64_t>();
+  const auto checksum = reader.ReadFixed<uint64_t>();
   return reader.ok() && magic == kMagic && version == kVersion &&
          checksum == ChecksumOf(bytes.substr(0, kMetaBytes - sizeof checksum));
 }

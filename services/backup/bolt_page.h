@@ -4,14 +4,14 @@
 //                   followed by the elements and then their keys and values
 //   leaf element    flags u32, position u32, key length u32, value length u32
 //   branch element  position u32, key length u32, child page u64
-//   bucket          root page u64, sequence u64; the value of a leaf element with kBucketElement
+//   bucket          root page u64, sequence u64; the value of a leaf with kBucketElementFlag
 //   pages 0 and 1   a page header followed by Meta
 //
 // `position` is the offset of the key from the start of the element. A root page of 0 denotes an
 // inline bucket, whose only page directly follows the bucket header. Of the two meta pages, the one
 // with the higher transaction ID is current.
 //
-// Integers are little-endian. Each bucket is a B+tree. Meta::root is the root page of the root
+// Integers are little-endian. Each bucket is a B+tree. Meta::root_page is the root page of the root
 // bucket, which contains all other buckets.
 //
 // Source: etcd-io/bbolt, internal/common.
@@ -37,20 +37,20 @@ enum PageKind : uint16_t {
   kFreelistPage = 0x10
 };
 
-inline constexpr uint32_t kBucketElement = 1;
+inline constexpr uint32_t kBucketElementFlag = 1;
 
 struct PageHeader {
   uint64_t id = 0;
   uint16_t kind = 0;
-  uint16_t elements = 0;
-  uint32_t overflow = 0;
+  uint16_t element_count = 0;
+  uint32_t overflow_page_count = 0;
 };
 
 struct Meta {
   uint32_t page_bytes = 0;
-  uint64_t root = 0;
+  uint64_t root_page = 0;
   uint64_t freelist_page = 0;  // ID of the page that lists the free pages.
-  uint64_t pages = 0;          // Number of pages in the file.
+  uint64_t page_count = 0;     // Number of pages in the file.
   uint64_t txid = 0;
 };
 inline constexpr size_t kMetaBytes = 64;

@@ -19,18 +19,18 @@ void PadPage(std::string& out) {
 
 }  // namespace
 
-BoltWriter::BoltWriter(std::string* out) : out_(*out), pages_(kHeaderPages) {}
+BoltWriter::BoltWriter(std::string* out) : out_(*out), page_count_(kHeaderPages) {}
 
-std::string BoltWriter::FileHeader(uint64_t pages) {
+std::string BoltWriter::FileHeader(uint64_t page_count) {
   std::string header;
   // The root bucket is written last and fits in one page.
   Meta meta{.page_bytes = kPageBytes,
-            .root = pages - 1,
+            .root_page = page_count - 1,
             .freelist_page = kFreelistPageId,
-            .pages = pages};
-  for (const uint64_t copy : {0, 1}) {
-    meta.txid = copy;
-    AppendPageHeader({.id = copy, .kind = kMetaPage}, header);
+            .page_count = page_count};
+  for (const uint64_t meta_page_id : {0, 1}) {
+    meta.txid = meta_page_id;
+    AppendPageHeader({.id = meta_page_id, .kind = kMetaPage}, header);
     AppendMeta(meta, header);
     PadPage(header);
   }
@@ -48,11 +48,11 @@ void BoltWriter::BeginBucket(absl::string_view name) {
 
 void BoltWriter::Add(absl::string_view key, absl::string_view value) {
   SYNOD_CHECK(!key.empty() && !bucket_.empty());
-  AddTo(0, {}, key, value);
+  AddToLevel(0, {}, key, value);
 }
 
-void BoltWriter::AddTo(size_t level, const Element& element, absl::string_view key,
-                       absl::string_view value) {
+void BoltWriter::AddToLevel(size_t level, const Element& element, absl::string_view key,
+                            absl::string_view value) {
   if (level == levels_.size()) levels_.emplace_back();
   Node& node = levels_[level];
   node.elements.push_back(element);
@@ -63,61 +63,63 @@ void BoltWriter::AddTo(size_t level, const Element& element, absl::string_view k
   node.bytes.append(value.data(), value.size());
 
   // bbolt requires at least two children on every branch page, even if their keys overflow the
-  // page. Keep two back, because they may be the last elements of this level.
+  // page. Leave two elements buffered, because they may have to form the last page of this level.
   const size_t min_elements = level == 0 ? 1 : 2;
-  const size_t elements = node.elements.size();
-  const size_t bytes = kPageHeaderBytes + kElementBytes * elements + node.bytes.size();
-  if (bytes <= kPageBytes || elements < 2 * min_elements) return;
-  WriteChild(level, elements - min_elements);
+  const size_t element_count = node.elements.size();
+  const size_t bytes = kPageHeaderBytes + kElementBytes * element_count + node.bytes.size();
+  if (bytes <= kPageBytes || element_count < 2 * min_elements) return;
+  WriteChild(level, element_count - min_elements);
 }
 
-void BoltWriter::WriteChild(size_t level, size_t elements) {
+void BoltWriter::WriteChild(size_t level, size_t element_count) {
   const Node& node = levels_[level];
   const std::string first_key = node.bytes.substr(0, node.elements.front().key_bytes);
-  AddTo(level + 1, {.page = WritePage(level, elements)}, first_key, {});
+  AddToLevel(level + 1, {.child_page = WritePage(level, element_count)}, first_key, {});
 }
 
-uint64_t BoltWriter::WritePage(size_t level, size_t elements) {
+uint64_t BoltWriter::WritePage(size_t level, size_t element_count) {
   Node& node = levels_[level];
-  const size_t data_bytes =
-      elements < node.elements.size() ? node.elements[elements].offset : node.bytes.size();
-  const size_t bytes = kPageHeaderBytes + kElementBytes * elements + data_bytes;
+  const size_t data_bytes = element_count < node.elements.size()
+                                ? node.elements[element_count].offset
+                                : node.bytes.size();
+  const size_t bytes = kPageHeaderBytes + kElementBytes * element_count + data_bytes;
   const uint64_t pages = (bytes + kPageBytes - 1) / kPageBytes;
-  const uint64_t id = pages_;
+  const uint64_t id = page_count_;
   AppendPageHeader({.id = id,
                     .kind = level == 0 ? kLeafPage : kBranchPage,
-                    .elements = static_cast<uint16_t>(elements),
-                    .overflow = static_cast<uint32_t>(pages - 1)},
+                    .element_count = static_cast<uint16_t>(element_count),
+                    .overflow_page_count = static_cast<uint32_t>(pages - 1)},
                    out_);
-  for (size_t i = 0; i < elements; ++i) {
+  for (size_t i = 0; i < element_count; ++i) {
     const Element& element = node.elements[i];
-    const auto position = static_cast<uint32_t>(kElementBytes * (elements - i) + element.offset);
+    const auto position =
+        static_cast<uint32_t>(kElementBytes * (element_count - i) + element.offset);
     if (level == 0) AppendFixed(out_, element.flags);
     AppendFixed(out_, position);
     AppendFixed(out_, static_cast<uint32_t>(element.key_bytes));
     if (level == 0) {
       AppendFixed(out_, static_cast<uint32_t>(element.value_bytes));
     } else {
-      AppendFixed(out_, element.page);
+      AppendFixed(out_, element.child_page);
     }
   }
   out_.append(node.bytes, 0, data_bytes);
   out_.append(pages * kPageBytes - bytes, '\0');
-  pages_ += pages;
-  node.elements.erase(node.elements.begin(), node.elements.begin() + elements);
+  page_count_ += pages;
+  node.elements.erase(node.elements.begin(), node.elements.begin() + element_count);
   node.bytes.erase(0, data_bytes);
   for (Element& element : node.elements) element.offset -= data_bytes;
   return id;
 }
 
-uint64_t BoltWriter::CloseAll() {
+uint64_t BoltWriter::FlushAllLevels() {
   size_t level = 0;
   for (; level + 1 < levels_.size(); ++level) WriteChild(level, levels_[level].elements.size());
   return WritePage(level, levels_[level].elements.size());
 }
 
 void BoltWriter::EndBucket() {
-  buckets_.emplace_back(bucket_, CloseAll());
+  buckets_.emplace_back(bucket_, FlushAllLevels());
 }
 
 void BoltWriter::Finish() {
@@ -127,10 +129,10 @@ void BoltWriter::Finish() {
     std::string value;
     AppendFixed(value, root);
     AppendFixed(value, uint64_t{0});
-    AddTo(0, {.flags = kBucketElement}, name, value);
+    AddToLevel(0, {.flags = kBucketElementFlag}, name, value);
   }
   SYNOD_CHECK(levels_.size() == 1) << buckets_.size() << " buckets";
-  CloseAll();
+  FlushAllLevels();
 }
 
 }  // namespace synod::backup

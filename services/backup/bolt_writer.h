@@ -33,11 +33,11 @@ class BoltWriter {
   void Finish();
 
   // Returns the number of pages written so far, including the file header.
-  uint64_t pages() const { return pages_; }
+  uint64_t page_count() const { return page_count_; }
 
-  // Returns the header that must precede the data appended to `out`. `pages` is the page count of
-  // the finished file.
-  static std::string FileHeader(uint64_t pages);
+  // Returns the header that must precede the data appended to `out`. `page_count` is the number of
+  // pages in the finished file.
+  static std::string FileHeader(uint64_t page_count);
 
  private:
   struct Element {
@@ -45,24 +45,25 @@ class BoltWriter {
     size_t offset = 0;  // Offset of the key in Node::bytes.
     size_t key_bytes = 0;
     size_t value_bytes = 0;
-    uint64_t page = 0;  // Child page ID, for branch elements.
+    uint64_t child_page = 0;  // Child page ID, for branch elements.
   };
   struct Node {
     std::vector<Element> elements;
     std::string bytes;
   };
 
-  void AddTo(size_t level, const Element& element, absl::string_view key, absl::string_view value);
-  // Moves the first `elements` buffered elements of `level` to a new page, and returns its ID.
-  uint64_t WritePage(size_t level, size_t elements);
+  void AddToLevel(size_t level, const Element& element, absl::string_view key,
+                  absl::string_view value);
+  // Moves the first `element_count` buffered elements of `level` to a new page, and returns its ID.
+  uint64_t WritePage(size_t level, size_t element_count);
   // Like WritePage(), but also adds the page to its parent.
-  void WriteChild(size_t level, size_t elements);
+  void WriteChild(size_t level, size_t element_count);
   // Writes all buffered elements and returns the ID of the root page.
-  uint64_t CloseAll();
+  uint64_t FlushAllLevels();
   void EndBucket();
 
   std::string& out_;
-  uint64_t pages_;
+  uint64_t page_count_;
   std::vector<Node> levels_;                               // Open page per level, leaf first.
   std::string bucket_;                                     // Name of the current bucket.
   std::vector<std::pair<std::string, uint64_t>> buckets_;  // Finished buckets and their roots.

@@ -29,15 +29,15 @@ inline constexpr char kMetaBucket[] = "meta";
 inline constexpr char kAuthBucket[] = "auth";
 inline constexpr char kRoleBucket[] = "authRoles";
 inline constexpr char kUserBucket[] = "authUsers";
-inline constexpr char kFinishedCompaction[] = "finishedCompactRev";
-inline constexpr char kScheduledCompaction[] = "scheduledCompactRev";
-inline constexpr char kStorageVersion[] = "storageVersion";
-inline constexpr char kAuthEnabled[] = "authEnabled";
+inline constexpr char kFinishedCompactionKey[] = "finishedCompactRev";
+inline constexpr char kScheduledCompactionKey[] = "scheduledCompactRev";
+inline constexpr char kStorageVersionKey[] = "storageVersion";
+inline constexpr char kAuthEnabledKey[] = "authEnabled";
 
 struct RevisionKey {
   kv::Revision revision = 0;
-  int64_t sub = 0;
-  bool deleted = false;
+  int64_t sub_revision = 0;
+  bool is_tombstone = false;
 };
 std::string EncodeRevisionKey(const RevisionKey& key);
 // Returns false if `bytes` is not a revision key or contains a negative number.

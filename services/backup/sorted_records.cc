@@ -17,7 +17,7 @@ namespace synod::backup {
 namespace {
 
 // Size of the record header, which holds the key length and the value length as u32.
-constexpr size_t kLengthBytes = 8;
+constexpr size_t kRecordHeaderBytes = 8;
 
 constexpr size_t kMinReadBytes = 4 << 10;
 constexpr size_t kMaxReadBytes = 256 << 10;
@@ -38,7 +38,7 @@ absl::StatusOr<int> CreateTempFile(const std::string& dir) {
 }  // namespace
 
 SortedRecords::~SortedRecords() {
-  if (file_ >= 0) close(file_);
+  if (fd_ >= 0) close(fd_);
 }
 
 absl::Status SortedRecords::Add(absl::string_view key, absl::string_view value) {
@@ -47,51 +47,50 @@ absl::Status SortedRecords::Add(absl::string_view key, absl::string_view value) 
   AppendFixed(buffer_, static_cast<uint32_t>(value.size()));
   buffer_.append(key.data(), key.size());
   buffer_.append(value.data(), value.size());
-  buffered_.push_back({offset, buffer_.size() - offset, key.size()});
-  const size_t buffered_bytes = buffer_.size() + buffered_.size() * sizeof(BufferedRecord);
+  buffered_records_.push_back({offset, buffer_.size() - offset, key.size()});
+  const size_t buffered_bytes = buffer_.size() + buffered_records_.size() * sizeof(BufferedRecord);
   return buffered_bytes < options_.memory_bytes ? absl::OkStatus() : SpillRun();
 }
 
 absl::Status SortedRecords::SpillRun() {
   const auto key = [this](const BufferedRecord& record) {
-    return absl::string_view(buffer_).substr(record.offset + kLengthBytes, record.key_bytes);
+    return absl::string_view(buffer_).substr(record.offset + kRecordHeaderBytes, record.key_bytes);
   };
-  std::sort(buffered_.begin(), buffered_.end(),
+  std::sort(buffered_records_.begin(), buffered_records_.end(),
             [&](const BufferedRecord& a, const BufferedRecord& b) { return key(a) < key(b); });
-  if (file_ < 0) {
+  if (fd_ < 0) {
     const absl::StatusOr<int> file = CreateTempFile(options_.dir);
     if (!file.ok()) return file.status();
-    file_ = *file;
+    fd_ = *file;
   }
   struct statvfs disk;
-  if (fstatvfs(file_, &disk) != 0)
-    return TempFileError("cannot query free space for", options_.dir);
+  if (fstatvfs(fd_, &disk) != 0) return TempFileError("cannot query free space for", options_.dir);
   if (disk.f_bavail * disk.f_frsize < options_.reserve_bytes + buffer_.size()) {
     return absl::ResourceExhaustedError(
         absl::StrCat("not enough disk space in ", options_.dir,
                      " for a temporary copy of the data; free up space"));
   }
-  const uint64_t begin = written_;
+  const uint64_t begin = bytes_written_;
   std::string out;
-  for (const BufferedRecord& record : buffered_) {
+  for (const BufferedRecord& record : buffered_records_) {
     out.append(buffer_, record.offset, record.bytes);
     if (out.size() < kMaxReadBytes) continue;
     if (absl::Status status = Write(out); !status.ok()) return status;
     out.clear();
   }
   if (absl::Status status = Write(out); !status.ok()) return status;
-  runs_.push_back({begin, written_});
+  runs_.push_back({begin, bytes_written_});
   std::string().swap(buffer_);
-  std::vector<BufferedRecord>().swap(buffered_);
+  std::vector<BufferedRecord>().swap(buffered_records_);
   return absl::OkStatus();
 }
 
 absl::Status SortedRecords::Write(absl::string_view bytes) {
   while (!bytes.empty()) {
-    const ssize_t n = pwrite(file_, bytes.data(), bytes.size(), static_cast<off_t>(written_));
+    const ssize_t n = pwrite(fd_, bytes.data(), bytes.size(), static_cast<off_t>(bytes_written_));
     if (n < 0 && errno == EINTR) continue;
     if (n <= 0) return TempFileError("cannot write", options_.dir);
-    written_ += static_cast<uint64_t>(n);
+    bytes_written_ += static_cast<uint64_t>(n);
     bytes.remove_prefix(static_cast<size_t>(n));
   }
   return absl::OkStatus();
@@ -101,93 +100,98 @@ absl::Status SortedRecords::Write(absl::string_view bytes) {
 class SortedRecords::Reader::RunReader {
  public:
   RunReader(int file, Range range, size_t read_bytes)
-      : file_(file), next_(range.begin), end_(range.end), read_bytes_(read_bytes) {}
+      : fd_(file), file_offset_(range.begin), end_offset_(range.end), read_bytes_(read_bytes) {}
 
   absl::StatusOr<bool> Next() {
-    consumed_ += record_bytes();
+    record_offset_ += record_bytes();
     key_bytes_ = value_bytes_ = 0;
-    if (consumed_ == buffer_.size() && next_ == end_) return false;
-    if (absl::Status status = FillBuffer(kLengthBytes); !status.ok()) return status;
-    ByteReader lengths(absl::string_view(buffer_).substr(consumed_, kLengthBytes));
-    key_bytes_ = lengths.Fixed<uint32_t>();
-    value_bytes_ = lengths.Fixed<uint32_t>();
+    if (record_offset_ == buffer_.size() && file_offset_ == end_offset_) return false;
+    if (absl::Status status = FillBuffer(kRecordHeaderBytes); !status.ok()) return status;
+    ByteReader lengths(absl::string_view(buffer_).substr(record_offset_, kRecordHeaderBytes));
+    key_bytes_ = lengths.ReadFixed<uint32_t>();
+    value_bytes_ = lengths.ReadFixed<uint32_t>();
     if (absl::Status status = FillBuffer(record_bytes()); !status.ok()) return status;
     return true;
   }
 
   absl::string_view key() const {
-    return absl::string_view(buffer_).substr(consumed_ + kLengthBytes, key_bytes_);
+    return absl::string_view(buffer_).substr(record_offset_ + kRecordHeaderBytes, key_bytes_);
   }
   absl::string_view value() const {
-    return absl::string_view(buffer_).substr(consumed_ + kLengthBytes + key_bytes_, value_bytes_);
+    return absl::string_view(buffer_).substr(record_offset_ + kRecordHeaderBytes + key_bytes_,
+                                             value_bytes_);
   }
 
  private:
   // Returns the size of the current record, or 0 before the first record.
-  size_t record_bytes() const { return started_ ? kLengthBytes + key_bytes_ + value_bytes_ : 0; }
+  size_t record_bytes() const {
+    return started_ ? kRecordHeaderBytes + key_bytes_ + value_bytes_ : 0;
+  }
 
   // Ensures that the buffer holds `bytes` bytes from the start of the current record.
   absl::Status FillBuffer(size_t bytes) {
     started_ = true;
-    if (buffer_.size() - consumed_ >= bytes) return absl::OkStatus();
-    buffer_.erase(0, std::exchange(consumed_, 0));
+    if (buffer_.size() - record_offset_ >= bytes) return absl::OkStatus();
+    buffer_.erase(0, std::exchange(record_offset_, 0));
     size_t size = buffer_.size();
-    buffer_.resize(size + std::min<uint64_t>(std::max(bytes - size, read_bytes_), end_ - next_));
+    buffer_.resize(
+        size + std::min<uint64_t>(std::max(bytes - size, read_bytes_), end_offset_ - file_offset_));
     while (size < buffer_.size()) {
-      const ssize_t n =
-          pread(file_, buffer_.data() + size, buffer_.size() - size, static_cast<off_t>(next_));
+      const ssize_t n = pread(fd_, buffer_.data() + size, buffer_.size() - size,
+                              static_cast<off_t>(file_offset_));
       if (n < 0 && errno == EINTR) continue;
       if (n <= 0) return absl::DataLossError("cannot read back a temporary file");
       size += static_cast<size_t>(n);
-      next_ += static_cast<uint64_t>(n);
+      file_offset_ += static_cast<uint64_t>(n);
     }
     return absl::OkStatus();
   }
 
-  const int file_;
-  uint64_t next_;  // File offset of the first byte not yet buffered.
-  const uint64_t end_;
+  const int fd_;
+  uint64_t file_offset_;  // File offset of the first byte not yet buffered.
+  const uint64_t end_offset_;
   const size_t read_bytes_;
   std::string buffer_;
-  size_t consumed_ = 0;  // Offset of the current record in buffer_.
+  size_t record_offset_ = 0;  // Offset of the current record in buffer_.
   bool started_ = false;
   size_t key_bytes_ = 0;
   size_t value_bytes_ = 0;
 };
 
 SortedRecords::Reader::Reader(const SortedRecords& records) {
-  const size_t share = records.options_.memory_bytes / std::max<size_t>(1, records.runs_.size());
-  const size_t read_bytes = std::clamp(share, kMinReadBytes, kMaxReadBytes);
+  const size_t bytes_per_run =
+      records.options_.memory_bytes / std::max<size_t>(1, records.runs_.size());
+  const size_t read_bytes = std::clamp(bytes_per_run, kMinReadBytes, kMaxReadBytes);
   for (const Range& range : records.runs_) {
-    waiting_.push_back(std::make_unique<RunReader>(records.file_, range, read_bytes));
+    runs_to_advance_.push_back(std::make_unique<RunReader>(records.fd_, range, read_bytes));
   }
 }
 
 SortedRecords::Reader::~Reader() = default;
 
 absl::StatusOr<bool> SortedRecords::Reader::Next() {
-  const auto later = [](const auto& a, const auto& b) { return a->key() > b->key(); };
-  if (!merging_.empty()) {
-    std::pop_heap(merging_.begin(), merging_.end(), later);
-    waiting_.push_back(std::move(merging_.back()));
-    merging_.pop_back();
+  const auto has_greater_key = [](const auto& a, const auto& b) { return a->key() > b->key(); };
+  if (!merge_heap_.empty()) {
+    std::pop_heap(merge_heap_.begin(), merge_heap_.end(), has_greater_key);
+    runs_to_advance_.push_back(std::move(merge_heap_.back()));
+    merge_heap_.pop_back();
   }
-  for (; !waiting_.empty(); waiting_.pop_back()) {
-    const absl::StatusOr<bool> more = waiting_.back()->Next();
-    if (!more.ok()) return more;
-    if (!*more) continue;
-    merging_.push_back(std::move(waiting_.back()));
-    std::push_heap(merging_.begin(), merging_.end(), later);
+  for (; !runs_to_advance_.empty(); runs_to_advance_.pop_back()) {
+    const absl::StatusOr<bool> has_record = runs_to_advance_.back()->Next();
+    if (!has_record.ok()) return has_record;
+    if (!*has_record) continue;
+    merge_heap_.push_back(std::move(runs_to_advance_.back()));
+    std::push_heap(merge_heap_.begin(), merge_heap_.end(), has_greater_key);
   }
-  return !merging_.empty();
+  return !merge_heap_.empty();
 }
 
 absl::string_view SortedRecords::Reader::key() const {
-  return merging_.front()->key();
+  return merge_heap_.front()->key();
 }
 
 absl::string_view SortedRecords::Reader::value() const {
-  return merging_.front()->value();
+  return merge_heap_.front()->value();
 }
 
 }  // namespace synod::backup

@@ -3,7 +3,7 @@
 //
 // The file is unlinked on creation, so its space is reclaimed when this object is destroyed or the
 // process exits. A run is written only if it leaves Options::reserve_bytes free, so that sorting
-// does not exhaust the disk for other users.
+// does not fill the disk.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_SORTED_RECORDS_H_
@@ -55,8 +55,8 @@ class SortedRecords {
    private:
     class RunReader;
     // Runs that must advance to their next record.
-    std::vector<std::unique_ptr<RunReader>> waiting_;
-    std::vector<std::unique_ptr<RunReader>> merging_;  // Min-heap ordered by current key.
+    std::vector<std::unique_ptr<RunReader>> runs_to_advance_;
+    std::vector<std::unique_ptr<RunReader>> merge_heap_;  // Min-heap ordered by current key.
   };
 
  private:
@@ -74,10 +74,10 @@ class SortedRecords {
   absl::Status Write(absl::string_view bytes);
 
   const Options options_;
-  std::string buffer_;                    // Encoded records in insertion order.
-  std::vector<BufferedRecord> buffered_;  // Locations of the records in buffer_.
-  int file_ = -1;
-  uint64_t written_ = 0;
+  std::string buffer_;                            // Encoded records in insertion order.
+  std::vector<BufferedRecord> buffered_records_;  // Locations of the records in buffer_.
+  int fd_ = -1;
+  uint64_t bytes_written_ = 0;
   std::vector<Range> runs_;  // File ranges of the sorted runs.
 };
 

@@ -12,7 +12,7 @@ namespace synod::backup {
 namespace {
 
 constexpr absl::string_view kEnabledValue = "\1";
-constexpr char kAuthRevision[] = "authRevision";
+constexpr char kAuthRevisionKey[] = "authRevision";
 
 std::string EncodeRevision(uint64_t revision) {
   std::string out;
@@ -37,8 +37,8 @@ class AuthStoreBuilder {
     authpb::Role role;
     bool valid = Parse(bytes, role) && role.name() == name && Apply(kv::AddRole{name});
     for (const authpb::Permission& entry : role.keypermission()) {
-      const bool known = authpb::Permission::Type_IsValid(entry.permtype());
-      valid = valid && known &&
+      const bool is_known_type = authpb::Permission::Type_IsValid(entry.permtype());
+      valid = valid && is_known_type &&
               Apply(kv::GrantPermission{name,
                                         {static_cast<kv::PermissionType>(entry.permtype()),
                                          entry.key(), entry.range_end()}});
@@ -73,10 +73,10 @@ class AuthStoreBuilder {
 
 }  // namespace
 
-StoredAuth ToStored(const kv::AuthStore& auth_store) {
+StoredAuth ToStoredAuth(const kv::AuthStore& auth_store) {
   StoredAuth stored;
-  if (auth_store.enabled()) stored.auth.emplace(kAuthEnabled, kEnabledValue);
-  stored.auth.emplace(kAuthRevision, EncodeRevision(auth_store.revision()));
+  if (auth_store.enabled()) stored.auth.emplace(kAuthEnabledKey, kEnabledValue);
+  stored.auth.emplace(kAuthRevisionKey, EncodeRevision(auth_store.revision()));
   for (const auto& [name, permissions] : auth_store.roles()) {
     authpb::Role role;
     role.set_name(name);
@@ -99,9 +99,9 @@ StoredAuth ToStored(const kv::AuthStore& auth_store) {
   return stored;
 }
 
-absl::StatusOr<kv::AuthStore> FromStored(const StoredAuth& stored) {
+absl::StatusOr<kv::AuthStore> FromStoredAuth(const StoredAuth& stored) {
   AuthStoreBuilder builder;
-  const auto revision = stored.auth.find(kAuthRevision);
+  const auto revision = stored.auth.find(kAuthRevisionKey);
   if (revision != stored.auth.end()) {
     const uint64_t auth_revision = DecodeRevision(revision->second);
     if (auth_revision > uint64_t{1} << 60)
@@ -114,7 +114,7 @@ absl::StatusOr<kv::AuthStore> FromStored(const StoredAuth& stored) {
   for (const auto& [name, bytes] : stored.users) {
     if (absl::Status status = builder.AddUser(name, bytes); !status.ok()) return status;
   }
-  const auto enabled = stored.auth.find(kAuthEnabled);
+  const auto enabled = stored.auth.find(kAuthEnabledKey);
   if (enabled != stored.auth.end() && enabled->second == kEnabledValue &&
       !builder.Apply(kv::EnableAuth())) {
     return absl::DataLossError(

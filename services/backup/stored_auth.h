@@ -27,11 +27,11 @@ struct StoredAuth {
   Records users;
 };
 
-StoredAuth ToStored(const kv::AuthStore& auth_store);
+StoredAuth ToStoredAuth(const kv::AuthStore& auth_store);
 
 // Converts etcd's records to an AuthStore. The result has no token key, because the new cluster
 // generates a random one (kv::InitTokenKey). Returns DataLoss if the records are invalid.
-absl::StatusOr<kv::AuthStore> FromStored(const StoredAuth& stored);
+absl::StatusOr<kv::AuthStore> FromStoredAuth(const StoredAuth& stored);
 
 }  // namespace synod::backup
 

@@ -31,10 +31,10 @@ class HttpExchange {
 
   absl::Status Open() {
     for (uint32_t wait_for = EPOLLOUT; wait_for != 0;) {
-      if (!Await(wait_for == EPOLLIN ? POLLIN : POLLOUT)) return TimedOut();
-      const Transport::OpenResult opening = transport_.Open();
-      if (!opening.error.empty()) return absl::UnavailableError(opening.error);
-      wait_for = opening.wait_for;
+      if (!WaitForEvent(wait_for == EPOLLIN ? POLLIN : POLLOUT)) return TimeoutError();
+      const Transport::OpenResult open_result = transport_.Open();
+      if (!open_result.error.empty()) return absl::UnavailableError(open_result.error);
+      wait_for = open_result.wait_events;
     }
     return absl::OkStatus();
   }
@@ -48,22 +48,22 @@ class HttpExchange {
     while (response.size() <= kMaxHttpResponseBytes) {
       const IoResult read = transport_.Read(absl::MakeSpan(buffer));
       response.append(buffer.data(), read.bytes);
-      if (read.kind == IoResult::kWouldBlock && !Await(POLLIN)) return TimedOut();
+      if (read.kind == IoResult::kWouldBlock && !WaitForEvent(POLLIN)) return TimeoutError();
       if (read.kind != IoResult::kClosed) continue;
-      const size_t body = response.find("\r\n\r\n");
-      if (body == std::string::npos) return absl::UnavailableError(read.error);
+      const size_t header_end = response.find("\r\n\r\n");
+      if (header_end == std::string::npos) return absl::UnavailableError(read.error);
       const absl::string_view status_line =
           absl::string_view(response).substr(0, response.find('\r'));
       if (!absl::StrContains(status_line, " 200")) return absl::UnavailableError(status_line);
-      return response.substr(body + 4);
+      return response.substr(header_end + 4);
     }
     return absl::UnavailableError("HTTP response exceeds 64 KiB");
   }
 
  private:
-  static absl::Status TimedOut() { return absl::UnavailableError("timed out"); }
+  static absl::Status TimeoutError() { return absl::UnavailableError("timed out"); }
 
-  bool Await(short event) {  // NOLINT(google-runtime-int): the type that poll takes
+  bool WaitForEvent(short event) {  // NOLINT(google-runtime-int): poll() takes a short
     const int64_t remaining_ms = absl::ToInt64Milliseconds(deadline_ - clock_.Monotonic());
     pollfd poll_fd{.fd = transport_.fd(), .events = event, .revents = 0};
     return remaining_ms > 0 && poll(&poll_fd, 1, static_cast<int>(remaining_ms)) > 0;
@@ -83,9 +83,9 @@ absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_vie
   Logger log({.level = LogLevel::kError}, &clock);
   std::shared_ptr<TlsContext> context;
   if (absl::ConsumePrefix(&endpoint, "https://")) {
-    auto loaded = TlsContext::Load(TlsContext::Side::kClient, tls, &clock, &log);
-    if (!loaded.ok()) return loaded.status();
-    context = *std::move(loaded);
+    auto loaded_context = TlsContext::Load(TlsContext::Side::kClient, tls, &clock, &log);
+    if (!loaded_context.ok()) return loaded_context.status();
+    context = *std::move(loaded_context);
   }
   const auto addresses = Resolve(endpoint, /*numeric_only=*/false);
   if (!addresses.ok()) return addresses.status();

@@ -11,9 +11,10 @@
 
 namespace synod::ctl {
 
-// Returns the body of the response. `endpoint` is host:port, or https://host:port for TLS with
-// `tls`. Returns Unavailable with the reason if the status is not 200, the response exceeds 64 KiB,
-// or `timeout` expires. Makes the process ignore SIGPIPE.
+// Returns the body of the response. `endpoint` is host:port, or https://host:port to connect with
+// the TLS files in `tls`. Returns Unavailable with the reason if the status is not 200, the
+// response exceeds 64 KiB, or `timeout` expires. As a side effect, the process ignores SIGPIPE from
+// then on.
 absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_view path,
                                     const TlsFiles& tls, absl::Duration timeout);
 

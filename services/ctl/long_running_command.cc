@@ -30,18 +30,18 @@ void LongRunningCommand::BlockSignals() {
 }
 
 absl::StatusOr<std::unique_ptr<LongRunningCommand>> LongRunningCommand::Start(
-    const Session* session, int64_t ttl) {
-  pb::LeaseGrantResponse granted;
-  if (ttl != 0) {
+    const Session* session, int64_t ttl_seconds) {
+  pb::LeaseGrantResponse grant_response;
+  if (ttl_seconds != 0) {
     pb::LeaseGrantRequest request;
-    request.set_ttl(ttl);
+    request.set_ttl(ttl_seconds);
     const auto response =
         ctl::Call<pb::Lease>(*session, session->Connect(), &pb::Lease::Stub::LeaseGrant, request);
     if (!response.ok()) return response.status();
-    granted = *response;
+    grant_response = *response;
   }
   return std::unique_ptr<LongRunningCommand>(
-      new LongRunningCommand(session, granted.id(), absl::Seconds(granted.ttl())));
+      new LongRunningCommand(session, grant_response.id(), absl::Seconds(grant_response.ttl())));
 }
 
 LongRunningCommand::LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl)
@@ -65,8 +65,8 @@ void LongRunningCommand::Run() {
   const absl::Duration interval = lease_ == 0 ? absl::Hours(1) : ttl_ / 3;
   absl::Duration delay = interval;
   while (true) {
-    const timespec wait = absl::ToTimespec(delay);
-    const bool signaled = sigtimedwait(&signals, nullptr, &wait) > 0;
+    const timespec timeout = absl::ToTimespec(delay);
+    const bool signaled = sigtimedwait(&signals, nullptr, &timeout) > 0;
     {
       absl::MutexLock lock(&mutex_);
       if (stopping_) return;
@@ -84,7 +84,7 @@ void LongRunningCommand::Run() {
 bool LongRunningCommand::Renew() {
   const auto channel = session_.Connect();
   if (!channel.ok()) return false;
-  const absl::Duration sent_at = clock_.Monotonic();
+  const absl::Duration send_time = clock_.Monotonic();
   const auto context = session_.NewContext();
   const auto stream = pb::Lease::NewStub(*channel)->LeaseKeepAlive(context.get());
   pb::LeaseKeepAliveRequest request;
@@ -92,7 +92,7 @@ bool LongRunningCommand::Renew() {
   pb::LeaseKeepAliveResponse response;
   const bool received = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
   if (!stream->Finish().ok() || !received) return false;
-  lease_expiry_ = sent_at + absl::Seconds(response.ttl());  // The TTL is 0 if the lease is gone.
+  lease_expiry_ = send_time + absl::Seconds(response.ttl());  // The TTL is 0 if the lease is gone.
   return true;
 }
 
@@ -104,10 +104,10 @@ void LongRunningCommand::SetExitReason(ExitReason reason) {
 
 LongRunningCommand::ExitReason LongRunningCommand::Wait() {
   absl::MutexLock lock(&mutex_);
-  const auto ended = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+  const auto has_exit_reason = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
     return exit_reason_ != ExitReason::kNone;
   };
-  mutex_.Await(absl::Condition(&ended));
+  mutex_.Await(absl::Condition(&has_exit_reason));
   return exit_reason_;
 }
 
@@ -122,7 +122,7 @@ absl::Status LongRunningCommand::Call(Method method) {
       active_context_ = &context;
       if (exit_reason_ != ExitReason::kNone) context.TryCancel();
     }
-    if (channel.ok()) status = ToAbsl(method(*channel, &context));
+    if (channel.ok()) status = ToAbslStatus(method(*channel, &context));
     {
       absl::MutexLock lock(&mutex_);
       active_context_ = nullptr;

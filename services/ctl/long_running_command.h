@@ -28,10 +28,10 @@ class LongRunningCommand {
   // any thread is started.
   static void BlockSignals();
 
-  // Grants a lease of `ttl` seconds, or no lease if `ttl` is 0, and starts the internal thread.
-  // `session` must outlive the returned object.
+  // Grants a lease with the given TTL, or no lease if `ttl_seconds` is 0, and starts the internal
+  // thread. `session` must outlive the returned object.
   static absl::StatusOr<std::unique_ptr<LongRunningCommand>> Start(const Session* session,
-                                                                   int64_t ttl);
+                                                                   int64_t ttl_seconds);
   ~LongRunningCommand();
 
   int64_t lease() const { return lease_; }

@@ -58,9 +58,9 @@ size_t EditDistance(const std::string& a, const std::string& b) {
   for (size_t i = 0; i < a.size(); ++i) {
     size_t diagonal = std::exchange(row[0], i + 1);
     for (size_t j = 0; j < b.size(); ++j) {
-      const size_t replaced = diagonal + (a[i] == b[j] ? 0 : 1);
+      const size_t substitution_cost = diagonal + (a[i] == b[j] ? 0 : 1);
       diagonal = row[j + 1];
-      row[j + 1] = std::min({replaced, diagonal + 1, row[j] + 1});
+      row[j + 1] = std::min({substitution_cost, diagonal + 1, row[j] + 1});
     }
   }
   return row.back();
@@ -71,22 +71,23 @@ size_t EditDistance(const std::string& a, const std::string& b) {
 std::string MissingCommandError(const CLI::App& app) {
   const CLI::App* current = &app;
   while (!current->get_subcommands().empty()) current = current->get_subcommands().back();
-  std::vector<std::string> allowed;
+  std::vector<std::string> command_names;
   for (const CLI::App* command : current->get_subcommands({}))
-    allowed.push_back(command->get_name());
-  if (allowed.empty()) return "";
-  const std::string available =
-      absl::StrCat("; available commands: ", absl::StrJoin(allowed, ", "));
+    command_names.push_back(command->get_name());
+  if (command_names.empty()) return "";
+  const std::string available_hint =
+      absl::StrCat("; available commands: ", absl::StrJoin(command_names, ", "));
   const std::vector<std::string> words = app.remaining(/*recurse=*/true);
-  if (words.empty()) return absl::StrCat(current->get_name(), " requires a subcommand", available);
+  if (words.empty())
+    return absl::StrCat(current->get_name(), " requires a subcommand", available_hint);
   const std::string& word = words.front();
-  const auto closest = std::min_element(allowed.begin(), allowed.end(), [&](auto& a, auto& b) {
-    return EditDistance(word, a) < EditDistance(word, b);
-  });
+  const auto closest = std::min_element(
+      command_names.begin(), command_names.end(),
+      [&](auto& a, auto& b) { return EditDistance(word, a) < EditDistance(word, b); });
   return absl::StrCat("unknown command \"", word, "\" for ", current->get_name(),
                       EditDistance(word, *closest) <= 2
                           ? absl::StrCat("; did you mean \"", *closest, "\"?")
-                          : available);
+                          : available_hint);
 }
 
 // Adds the help command. `help member add` is equivalent to `member add --help`.
@@ -118,14 +119,14 @@ void AddHelpCommand(CLI::App& app, Action& action) {
 // arguments. They must bypass CLI11, which would parse "[a,b]" as a list.
 std::vector<std::string> ExtractChildCommand(const CLI::App& app,
                                              absl::Span<const char* const>& words) {
-  const auto dashes = std::find(words.begin(), words.end(), absl::string_view("--"));
-  const auto before = words.first(static_cast<size_t>(dashes - words.begin()));
-  const CLI::App* command = FindCommand(app, before.subspan(1));
-  if (dashes == words.end() || command == nullptr ||
+  const auto separator = std::find(words.begin(), words.end(), absl::string_view("--"));
+  const auto own_words = words.first(static_cast<size_t>(separator - words.begin()));
+  const CLI::App* command = FindCommand(app, own_words.subspan(1));
+  if (separator == words.end() || command == nullptr ||
       (command->get_name() != "lock" && command->get_name() != "watch")) {
     return {};
   }
-  return {dashes + 1, std::exchange(words, before).end()};
+  return {separator + 1, std::exchange(words, own_words).end()};
 }
 
 }  // namespace
@@ -169,11 +170,11 @@ ExitCode Run(int argc, const char* const* argv) {
   try {
     app.parse(static_cast<int>(words.size()), words.data());
   } catch (const CLI::RequiredError& error) {
-    const std::string missing = MissingCommandError(app);
-    if (missing.empty()) {
+    const std::string missing_command_error = MissingCommandError(app);
+    if (missing_command_error.empty()) {
       app.exit(error);
     } else {
-      std::cerr << "Error: " << missing << "\n";
+      std::cerr << "Error: " << missing_command_error << "\n";
     }
     return kBadArguments;
   } catch (const CLI::ParseError& error) {

@@ -24,7 +24,8 @@ absl::StatusOr<absl::Duration> ParseTimeout(absl::string_view flag, const std::s
   absl::Duration duration;
   if (!absl::ParseDuration(text, &duration) || duration <= absl::ZeroDuration()) {
     return absl::InvalidArgumentError(
-        absl::StrCat("--", flag, ": \"", text, "\" is not a duration such as 5s or 500ms"));
+        absl::StrCat("--", flag, ": \"", text,
+                     "\" is not a duration; expected a positive value such as 5s or 500ms"));
   }
   return duration;
 }
@@ -74,7 +75,7 @@ ExitCode ExitCodeOf(const absl::Status& status) {
   }
 }
 
-absl::Status ToAbsl(const grpc::Status& status) {
+absl::Status ToAbslStatus(const grpc::Status& status) {
   return absl::Status(static_cast<absl::StatusCode>(status.error_code()), status.error_message());
 }
 
@@ -85,11 +86,11 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
     return absl::InvalidArgumentError("--cert and --key must be specified together");
   }
   if (tls) {  // Skip the check if no file is set, since loading the system CAs takes about 100 ms.
-    const absl::Status files = TlsContext::Check(flags.tls);
-    if (!files.ok()) return files;
+    const absl::Status tls_status = TlsContext::Check(flags.tls);
+    if (!tls_status.ok()) return tls_status;
   }
   session.tls_files_ = flags.tls;
-  session.tls_ = ChannelCredentials(flags.tls);
+  session.tls_credentials_ = ChannelCredentials(flags.tls);
   for (const absl::string_view text : absl::StrSplit(flags.endpoints, ',', absl::SkipEmpty())) {
     absl::StatusOr<std::string> endpoint = ParseEndpoint(text, tls);
     if (!endpoint.ok()) return endpoint.status();
@@ -100,14 +101,14 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   }
   absl::StatusOr<std::string> admin = ParseEndpoint(flags.admin, tls);
   if (!admin.ok()) return admin.status();
-  session.admin_ = *std::move(admin);
-  const auto dial = ParseTimeout("dial-timeout", flags.dial_timeout);
-  if (!dial.ok()) return dial.status();
-  session.dial_timeout_ = *dial;
-  const auto command = ParseTimeout("command-timeout", flags.command_timeout);
-  if (!command.ok()) return command.status();
-  session.command_timeout_ = *command;
-  session.output_ = flags.output;
+  session.admin_endpoint_ = *std::move(admin);
+  const auto dial_timeout = ParseTimeout("dial-timeout", flags.dial_timeout);
+  if (!dial_timeout.ok()) return dial_timeout.status();
+  session.dial_timeout_ = *dial_timeout;
+  const auto command_timeout = ParseTimeout("command-timeout", flags.command_timeout);
+  if (!command_timeout.ok()) return command_timeout.status();
+  session.command_timeout_ = *command_timeout;
+  session.output_format_ = flags.output;
   session.user_ = flags.user;
   session.password_ = flags.password;
   if (flags.password.empty() && !flags.user.empty()) {
@@ -123,19 +124,19 @@ absl::StatusOr<Session> Session::WithAllMembers() const {
   using etcdserverpb::Cluster;
   const auto list = Call<Cluster>(*this, Connect(), &Cluster::Stub::MemberList, {});
   if (!list.ok()) return list.status();
-  Session all = *this;
-  all.endpoints_.clear();
+  Session cluster_session = *this;
+  cluster_session.endpoints_.clear();
   for (const etcdserverpb::Member& member : list->members()) {
-    all.endpoints_.insert(all.endpoints_.end(), member.clienturls().begin(),
-                          member.clienturls().end());
+    cluster_session.endpoints_.insert(cluster_session.endpoints_.end(), member.clienturls().begin(),
+                                      member.clienturls().end());
   }
-  return all;
+  return cluster_session;
 }
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectTo(
     const std::string& endpoint) const {
   auto channel = Dial(endpoint);
-  if (!channel.ok() || endpoint == admin_) return channel;
+  if (!channel.ok() || endpoint == admin_endpoint_) return channel;
   if (const absl::Status status = Authenticate(*channel); !status.ok()) return status;
   return channel;
 }
@@ -170,7 +171,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& 
   absl::string_view address = absl::StripPrefix(endpoint, "http://");
   const bool tls = absl::ConsumePrefix(&address, kTlsScheme);
   auto channel = grpc::CreateCustomChannel(
-      std::string(address), tls ? tls_ : grpc::InsecureChannelCredentials(), arguments);
+      std::string(address), tls ? tls_credentials_ : grpc::InsecureChannelCredentials(), arguments);
   if (!channel->WaitForConnected(DeadlineAfter(dial_timeout_))) {
     return absl::UnavailableError(
         absl::StrCat("cannot connect within ", absl::FormatDuration(dial_timeout_), TlsHint(tls)));

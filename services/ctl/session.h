@@ -58,9 +58,9 @@ class Session {
   absl::StatusOr<Session> WithAllMembers() const;
 
   const std::vector<std::string>& endpoints() const { return endpoints_; }
-  const std::string& admin() const { return admin_; }
-  const std::string& output() const { return output_; }
-  bool json() const { return output_ == "json"; }
+  const std::string& admin_endpoint() const { return admin_endpoint_; }
+  const std::string& output_format() const { return output_format_; }
+  bool json() const { return output_format_ == "json"; }
 
   // Returns a channel to the first endpoint that accepts a connection within the dial timeout.
   // Returns Unavailable, listing all endpoints, if none does. Returns Unauthenticated with the
@@ -92,9 +92,9 @@ class Session {
   absl::Status Authenticate(const std::shared_ptr<grpc::Channel>& channel) const;
 
   std::vector<std::string> endpoints_;
-  std::string admin_;
-  std::string output_;
-  std::shared_ptr<grpc::ChannelCredentials> tls_;  // Used for https endpoints.
+  std::string admin_endpoint_;
+  std::string output_format_;
+  std::shared_ptr<grpc::ChannelCredentials> tls_credentials_;  // Used for https endpoints.
   TlsFiles tls_files_;
   absl::Duration dial_timeout_;
   absl::Duration command_timeout_;
@@ -103,7 +103,7 @@ class Session {
   mutable std::string token_;  // Auth token. Valid on all nodes.
 };
 
-absl::Status ToAbsl(const grpc::Status& status);
+absl::Status ToAbslStatus(const grpc::Status& status);
 
 }  // namespace synod::ctl
 

@@ -29,7 +29,7 @@ absl::StatusOr<Response> Call(const Session& session,
   const auto context = session.NewContext();
   Response response;
   const grpc::Status status = (stub.get()->*method)(context.get(), request, &response);
-  if (!status.ok()) return ToAbsl(status);
+  if (!status.ok()) return ToAbslStatus(status);
   return response;
 }
 

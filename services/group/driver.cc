@@ -28,37 +28,37 @@ Driver::Driver(Options options, const Deps& deps, std::unique_ptr<paxos::Replica
       deps_(deps),
       core_(std::move(core)),
       truncated_through_(truncated_through),
-      last_tick_(deps.clock->Monotonic()),
-      leaderless_since_(last_tick_) {}
+      last_tick_time_(deps.clock->Monotonic()),
+      leaderless_since_(last_tick_time_) {}
 
 absl::Duration Driver::RunOnce() {
   deps_.inbox->Take(inputs_);
   ProcessInputs(inputs_);
   const absl::Duration now = deps_.clock->Monotonic();
   Tick(now);
-  ProposeWaiting();
+  ProposeWaitingCommands();
   StartReads();
   ProcessReady();
   ProcessStatus(now);
-  return last_tick_ + options_.ticks.tick() - deps_.clock->Monotonic();
+  return last_tick_time_ + options_.ticks.tick() - deps_.clock->Monotonic();
 }
 
 void Driver::ProcessInputs(Inputs& inputs) {
-  const size_t backlog = Backlog();
-  core_->SetRejectCommands(backlog > options_.reject_commands_above);
+  const size_t backlog = BacklogBytes();
+  core_->SetRejectCommands(backlog > options_.reject_commands_backlog_bytes);
   if (inputs.empty()) return;
-  // Process completions first because they free capacity and advance the watermark.
-  if (inputs.persisted != 0) core_->Persisted(inputs.persisted);
-  if (inputs.durable_applied) {
-    durable_applied_ = inputs.durable_applied;
-    core_->Applied(durable_applied_);
+  // Process completions first because they free capacity and can advance chosen_through.
+  if (inputs.persisted_token != 0) core_->OnPersisted(inputs.persisted_token);
+  if (inputs.durable_applied_slot) {
+    durable_applied_slot_ = inputs.durable_applied_slot;
+    core_->OnApplied(durable_applied_slot_);
   }
   if (inputs.fetch_result) {
-    if (inputs.fetch_result->installed) {
-      core_->Installed(inputs.fetch_result->installed,
-                       std::move(inputs.fetch_result->configurations));
+    if (inputs.fetch_result->installed_slot) {
+      core_->OnSnapshotInstalled(inputs.fetch_result->installed_slot,
+                                 std::move(inputs.fetch_result->configurations));
     } else {
-      core_->FetchFailed();
+      core_->OnSnapshotFetchFailed();
     }
   }
   size_t dropped = 0;
@@ -75,7 +75,7 @@ void Driver::ProcessInputs(Inputs& inputs) {
   for (paxos::Command& command : inputs.commands) Propose(std::move(command));
 }
 
-size_t Driver::Backlog() const {
+size_t Driver::BacklogBytes() const {
   return std::max(deps_.log->backlog_bytes(), deps_.applier->backlog_bytes());
 }
 
@@ -84,7 +84,7 @@ size_t Driver::Backlog() const {
 size_t Driver::BacklogLimit(const paxos::Message& message) const {
   if (std::holds_alternative<paxos::Accept>(message.body) ||
       std::holds_alternative<paxos::Learned>(message.body)) {
-    return options_.drop_messages_above;
+    return options_.drop_messages_backlog_bytes;
   }
   return std::numeric_limits<size_t>::max();
 }
@@ -95,13 +95,13 @@ void Driver::UpdateLeader() {
   accepts_commands_ = status.accepts_commands;
   if (!leader || leader == proposal_ballot_) return;
   proposal_ballot_ = leader;
-  last_proposed_to_old_leader_ = last_proposed_;
+  last_sequence_to_old_leader_ = last_proposed_sequence_;
 }
 
 void Driver::Tick(absl::Duration now) {
-  const int due = options_.ticks.TakeDue(now, last_tick_);
-  for (int i = 0; i < due; ++i) core_->Tick();
-  ticked_ = due > 0;
+  const int due_ticks = options_.ticks.TakeDueTicks(now, last_tick_time_);
+  for (int i = 0; i < due_ticks; ++i) core_->Tick();
+  ticked_ = due_ticks > 0;
   if (!ticked_) return;
   UpdateLeader();
 
@@ -120,11 +120,12 @@ void Driver::ProcessReady() {
           {ready.token, std::move(ready.messages_after_sync), std::move(ready.learn_replies)});
     }
     if (!ready.chosen.empty()) deps_.applier->Post(std::move(ready.chosen));
-    if (ready.snapshot_fetch) deps_.host->Fetch(*ready.snapshot_fetch);
-    for (const paxos::SafeRead& read : ready.reads) {
-      deps_.reads->Confirmed(read.read_id, read.slot);
+    if (ready.snapshot_fetch) deps_.host->FetchSnapshot(*ready.snapshot_fetch);
+    for (const paxos::ConfirmedRead& read : ready.reads) {
+      deps_.reads->OnConfirmed(read.read_id, read.slot);
     }
-    if (!ready.rejected.empty()) deps_.pending->Fail(ready.rejected, Failure::kOverloaded);
+    if (!ready.rejected_sequences.empty())
+      deps_.pending->Fail(ready.rejected_sequences, Failure::kOverloaded);
     // Start a round for the reads that arrived during the previous round.
     if (!ready.reads.empty()) StartReads();
   }
@@ -163,14 +164,16 @@ void Driver::ProcessStatus(absl::Duration now) {
 }
 
 void Driver::TruncateLog(const paxos::ReplicaStatus& status) {
-  Slot end = std::min(core_->truncated_through(), durable_applied_);
-  if (const auto bytes = ticked_ ? deps_.log->settled_bytes() : std::nullopt) {
-    const LogUsage use{truncated_through_, status.chosen_through, *bytes};
-    end = std::max(end, std::min(durable_applied_, TruncateToFit(use, options_.max_log_bytes)));
+  Slot truncation_slot = std::min(core_->truncated_through(), durable_applied_slot_);
+  if (const auto bytes = ticked_ ? deps_.log->size_bytes_if_stable() : std::nullopt) {
+    const LogUsage usage{truncated_through_, status.chosen_through, *bytes};
+    truncation_slot = std::max(
+        truncation_slot,
+        std::min(durable_applied_slot_, TruncationSlotForLimit(usage, options_.max_log_bytes)));
   }
-  if (end > truncated_through_) {
-    truncated_through_ = end;
-    deps_.log->TruncateThrough(options_.group, end);
+  if (truncation_slot > truncated_through_) {
+    truncated_through_ = truncation_slot;
+    deps_.log->TruncateThrough(options_.group, truncation_slot);
   }
 }
 
@@ -194,14 +197,14 @@ void Driver::Propose(paxos::Command command) {
       deps_.pending->Fail({command.id.sequence}, Failure::kOverloaded);
     } else {
       waiting_bytes_ += size;
-      waiting_.push_back(std::move(command));
+      waiting_commands_.push_back(std::move(command));
     }
     return;
   }
   const uint64_t sequence = command.id.sequence;
   switch (core_->Propose(std::move(command))) {
     case paxos::Admission::kAdmitted:
-      last_proposed_ = std::max(last_proposed_, sequence);
+      last_proposed_sequence_ = std::max(last_proposed_sequence_, sequence);
       return;
     case paxos::Admission::kNoLeader:
       return deps_.pending->Fail({sequence}, Failure::kNoLeader);
@@ -210,10 +213,10 @@ void Driver::Propose(paxos::Command command) {
   }
 }
 
-void Driver::ProposeWaiting() {
-  while (accepts_commands_ && !waiting_.empty()) {
-    paxos::Command command = std::move(waiting_.front());
-    waiting_.pop_front();
+void Driver::ProposeWaitingCommands() {
+  while (accepts_commands_ && !waiting_commands_.empty()) {
+    paxos::Command command = std::move(waiting_commands_.front());
+    waiting_commands_.pop_front();
     waiting_bytes_ -= SizeOf(command);
     Propose(std::move(command));
   }
@@ -224,7 +227,7 @@ void Driver::StartReads() {
   if (!round) return;
   deps_.metrics->read_rounds.Increment();
   // Without a leader, the reads keep waiting until a leader is elected or the timeout expires.
-  if (core_->Read(*round) != paxos::Admission::kAdmitted) deps_.reads->Abandon(*round);
+  if (core_->Read(*round) != paxos::Admission::kAdmitted) deps_.reads->RequeueRound(*round);
 }
 
 void Driver::CheckNoLeaderTimeout(absl::Duration now) {
@@ -234,12 +237,12 @@ void Driver::CheckNoLeaderTimeout(absl::Duration now) {
     deps_.logger->Warn("no leader; rejecting writes and linearizable reads")
         .With("for", absl::FormatDuration(options_.no_leader_timeout));
     // Commands sent to the failed leader may have been chosen, so their outcome is unknown.
-    deps_.pending->FailThrough(last_proposed_, Failure::kTimeoutLeaderFailed);
+    deps_.pending->FailThrough(last_proposed_sequence_, Failure::kTimeoutLeaderFailed);
   }
   std::vector<uint64_t> rejected;
-  for (const paxos::Command& command : waiting_) rejected.push_back(command.id.sequence);
+  for (const paxos::Command& command : waiting_commands_) rejected.push_back(command.id.sequence);
   deps_.pending->Fail(rejected, Failure::kNoLeader);
-  waiting_.clear();
+  waiting_commands_.clear();
   waiting_bytes_ = 0;
   core_->CancelReads();
   deps_.reads->FailUnconfirmed(Failure::kNoLeader);
@@ -252,21 +255,21 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
       .With("slot", status.chosen_through);
   deps_.metrics->leader_changes.Increment();
   leaderless_timed_out_ = false;
-  const bool replaced = last_leader_ && last_leader_ != status.leader_ballot;
-  last_leader_ = status.leader_ballot;
-  if (!replaced || deps_.pending->size() == 0) return;
+  const bool leader_changed = last_leader_ballot_ && last_leader_ballot_ != status.leader_ballot;
+  last_leader_ballot_ = status.leader_ballot;
+  if (!leader_changed || deps_.pending->size() == 0) return;
 
   // Use a read through the new leader as a barrier. Its slot is after every command that survived
   // the old leader. Once that slot is applied locally, any command that was sent to the old leader
   // and is still pending has been lost or is being resent. Fail these commands with an unknown
   // outcome instead of making their clients wait for the deadline. Fail them even if the read
   // fails, because commands proposed by leader tasks have no deadline.
-  ReadableDone barrier = [pending = deps_.pending,
-                          through = last_proposed_to_old_leader_](Failure) {
+  ReadCallback barrier = [pending = deps_.pending,
+                          through = last_sequence_to_old_leader_](Failure) {
     pending->FailThrough(through, Failure::kTimeoutLeaderFailed);
   };
   const absl::Duration deadline = now + kBarrierTimeoutFactor * options_.no_leader_timeout;
-  if (deps_.reads->Add(deadline, barrier) == ReadBatcher::Added::kFull) {
+  if (deps_.reads->Add(deadline, barrier) == ReadBatcher::AddResult::kFull) {
     return barrier(Failure::kOverloaded);
   }
   StartReads();

@@ -2,8 +2,8 @@
 // or dispatches the resulting work (paxos/ready.h).
 //
 // While there is no leader, commands and reads wait for up to three election timeouts, so that
-// clients see an election as a delay and not as an error. After that, they fail immediately until a
-// leader is known again.
+// clients see an election as a delay rather than an error. After that, they fail immediately until
+// a leader is known again.
 //
 // The driver also performs admission control. When the backlog of the log or the state machine
 // exceeds a first threshold, commands are rejected, including forwarded commands. Above a second
@@ -45,8 +45,8 @@ class Driver {
 
     // Thresholds for the larger of the log and apply backlogs, in bytes. Heartbeats and votes are
     // never dropped.
-    size_t reject_commands_above = 32 << 20;
-    size_t drop_messages_above = 128 << 20;
+    size_t reject_commands_backlog_bytes = 32 << 20;
+    size_t drop_messages_backlog_bytes = 128 << 20;
   };
 
   // All dependencies must outlive the driver.
@@ -72,7 +72,7 @@ class Driver {
 
  private:
   void ProcessInputs(Inputs& inputs);
-  size_t Backlog() const;
+  size_t BacklogBytes() const;
   size_t BacklogLimit(const paxos::Message& message) const;
   void UpdateLeader();
   void Tick(absl::Duration now);
@@ -80,7 +80,7 @@ class Driver {
   void ProcessStatus(absl::Duration now);
 
   void Propose(paxos::Command command);
-  void ProposeWaiting();
+  void ProposeWaitingCommands();
   void StartReads();
   void CheckNoLeaderTimeout(absl::Duration now);
   void OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now);
@@ -94,22 +94,22 @@ class Driver {
   Slot truncated_through_;  // Last slot truncated from the log.
   Inputs inputs_;           // Reused to avoid allocations.
 
-  absl::Duration last_tick_;
+  absl::Duration last_tick_time_;
   bool ticked_ = false;
   bool accepts_commands_ = false;  // Core status after the latest messages and ticks.
-  Slot durable_applied_;
+  Slot durable_applied_slot_;
   bool stop_requested_ = false;  // OnWiped() or OnRemoved() has been called.
 
-  paxos::ReplicaStatus last_status_;   // Status in the previous iteration.
-  paxos::Ballot last_leader_;          // Ballot of the last known leader.
-  absl::Duration leaderless_since_;    // Valid only while no leader is known.
-  bool leaderless_timed_out_ = false;  // `no_leader_timeout` has expired.
-  uint64_t last_proposed_ = 0;         // Highest sequence number proposed to the core.
-  paxos::Ballot proposal_ballot_;      // Ballot of the leader that receives proposals.
+  paxos::ReplicaStatus last_status_;     // Status in the previous iteration.
+  paxos::Ballot last_leader_ballot_;     // Ballot of the last known leader.
+  absl::Duration leaderless_since_;      // Valid only while no leader is known.
+  bool leaderless_timed_out_ = false;    // `no_leader_timeout` has expired.
+  uint64_t last_proposed_sequence_ = 0;  // Highest sequence number proposed to the core.
+  paxos::Ballot proposal_ballot_;        // Ballot of the leader that receives proposals.
   // Highest sequence number proposed to a previous leader.
-  uint64_t last_proposed_to_old_leader_ = 0;
+  uint64_t last_sequence_to_old_leader_ = 0;
 
-  std::deque<paxos::Command> waiting_;  // Commands waiting for a leader.
+  std::deque<paxos::Command> waiting_commands_;  // Commands waiting for a leader.
   size_t waiting_bytes_ = 0;
 };
 

@@ -7,8 +7,8 @@
 namespace synod::group {
 namespace {
 
-constexpr size_t kMaxPending = 64 << 10;
-constexpr size_t kMaxReads = 64 << 10;
+constexpr size_t kMaxPendingProposals = 64 << 10;
+constexpr size_t kMaxPendingReads = 64 << 10;
 
 }  // namespace
 
@@ -16,18 +16,18 @@ Group::Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Re
              Recovered recovered)
     : deps_(deps),
       is_decodable_(options.is_decodable),
-      pending_(options.self, options.first_sequence, kMaxPending, &completions_),
+      pending_(options.self, options.first_sequence, kMaxPendingProposals, &completions_),
       completions_(*deps.workers, options.completion_workers),
-      reads_(kMaxReads, deps.state->Get()->machine->applied(), &completions_),
-      leader_tasks_(deps.clock, deps.workers->New(Task::kLead)),
-      driver_worker_(deps.workers->New(Task::kDrive)),
+      reads_(kMaxPendingReads, deps.state->Get()->machine->applied(), &completions_),
+      leader_tasks_(deps.clock, deps.workers->New(WorkerKind::kLeaderTasks)),
+      driver_worker_(deps.workers->New(WorkerKind::kDriver)),
       inbox_(InboxLimits(), driver_worker_.get()),
       applier_(options.applier,
                {deps.state, &pending_, &reads_, &inbox_, deps.host, deps.metrics, deps.clock},
                std::move(recovered.configurations), *deps.workers),
       catch_up_sender_(options.driver.group, options.self,
                        {deps.log, &applier_, deps.host, deps.metrics, deps.logger},
-                       deps.workers->New(Task::kCatchUp)),
+                       deps.workers->New(WorkerKind::kCatchUp)),
       driver_(options.driver,
               {&inbox_, &pending_, &reads_, &leader_tasks_, deps.log_writer, this, &applier_,
                deps.host, deps.metrics, deps.logger, deps.clock},
@@ -66,7 +66,7 @@ void Group::RejectCalls() {
 }
 
 std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::string payload,
-                                               absl::Duration deadline, ProposeDone done) {
+                                               absl::Duration deadline, ProposeCallback done) {
   deps_.metrics->proposals.Increment();
   if (rejecting_.load(std::memory_order_relaxed)) {
     done({Failure::kStopped, {}});
@@ -99,21 +99,21 @@ void Group::Receive(std::vector<paxos::Message> messages) {
   inbox_.PostMessages(std::move(messages));
 }
 
-void Group::AwaitReadable(absl::Duration deadline, ReadableDone done) {
+void Group::AwaitReadable(absl::Duration deadline, ReadCallback done) {
   deps_.metrics->reads.Increment();
   if (rejecting_.load(std::memory_order_relaxed)) return done(Failure::kStopped);
   switch (reads_.Add(deadline, done)) {
-    case ReadBatcher::Added::kFirst:
+    case ReadBatcher::AddResult::kFirst:
       driver_worker_->Wake();
       return;
-    case ReadBatcher::Added::kJoined:
+    case ReadBatcher::AddResult::kJoined:
       return;
-    case ReadBatcher::Added::kFull:
+    case ReadBatcher::AddResult::kFull:
       done(Failure::kOverloaded);
   }
 }
 
-void Group::OnDurable(LogWriter::Release release) {
+void Group::OnDurable(LogWriter::DeferredWork release) {
   if (!release.messages.empty()) deps_.host->Send(std::move(release.messages));
   catch_up_sender_.Post(std::move(release.learn_replies));
   if (release.token != 0) inbox_.PostPersisted(release.token);

@@ -46,14 +46,14 @@ class Group final : private LogWriter::Client {
     // First sequence number for command IDs. Must exceed all those used before a restart.
     uint64_t first_sequence = 1;
     size_t completion_workers = 1;
-    // Whether the state machine can decode a request. A chosen request that it cannot decode stops
-    // every replica, so such requests are never proposed.
+    // Returns whether the state machine can decode a request. A chosen request that cannot be
+    // decoded stops every replica, so such requests are never proposed.
     bool (*is_decodable)(absl::string_view request) = kv::IsDecodable;
   };
 
   // All dependencies must outlive the group.
   struct Deps {
-    Workers* workers;
+    WorkerFactory* workers;
     const storage::AcceptorLog* log;
     LogWriter* log_writer;
     AppliedState* state;
@@ -86,17 +86,17 @@ class Group final : private LogWriter::Client {
   // command ID, or nullopt if the command was rejected immediately. A request that cannot be
   // decoded gets the result kUndecodable.
   std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
-                                          absl::Duration deadline, ProposeDone done);
+                                          absl::Duration deadline, ProposeCallback done);
 
   // Runs `done` once the local state reflects every write that any member acknowledged before this
   // call.
-  void AwaitReadable(absl::Duration deadline, ReadableDone done);
+  void AwaitReadable(absl::Duration deadline, ReadCallback done);
 
   // Queues messages from peers. Drops forwarded requests that cannot be decoded; their callers time
   // out.
   void Receive(std::vector<paxos::Message> messages);
   void TransferLeadership(NodeId to) { inbox_.PostTransfer(to); }
-  // Reports the result of Host::Fetch().
+  // Reports the result of Host::FetchSnapshot().
   void OnFetchDone(FetchResult result) { inbox_.PostFetchResult(std::move(result)); }
 
   const Deps& deps() const { return deps_; }
@@ -108,7 +108,7 @@ class Group final : private LogWriter::Client {
   void UpdateMetrics();
 
  private:
-  void OnDurable(LogWriter::Release release) override;
+  void OnDurable(LogWriter::DeferredWork work) override;
   void StopWorkers();
 
   const Deps deps_;

@@ -28,7 +28,7 @@ class Host {
 
   // Starts fetching a snapshot to replace the state (applier.h). The host reports the result with
   // Group::OnFetchDone().
-  virtual void Fetch(const paxos::SnapshotFetch& request) = 0;
+  virtual void FetchSnapshot(const paxos::SnapshotFetch& request) = 0;
 
   // Reports the current replica status. `last_contact` is the monotonic time of the last contact
   // with a quorum (on the leader) or with the leader (on a follower).
@@ -42,11 +42,11 @@ class Host {
   virtual void OnApplied() = 0;
 
   // Reports the membership as of the last applied slot.
-  virtual void OnConfigured(const paxos::ConfigurationHistory& configurations) = 0;
+  virtual void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) = 0;
 
-  // Called when this member must stop participating, either because its peers know it by a
-  // different log incarnation (OnWiped) or because it was removed. At most one call is made in
-  // total.
+  // Called when this member must stop participating, either because its peers have recorded a
+  // different log incarnation for it (OnWiped) or because it was removed (OnRemoved). At most one
+  // of the two is called, and only once.
   virtual void OnWiped() = 0;
   virtual void OnRemoved() = 0;
 

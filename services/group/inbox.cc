@@ -8,8 +8,8 @@ namespace synod::group {
 void Inputs::Clear() {
   messages.clear();
   commands.clear();
-  persisted = 0;
-  durable_applied = Slot();
+  persisted_token = 0;
+  durable_applied_slot = Slot();
   transfer_to = NodeId();
   fetch_result.reset();
 }
@@ -18,7 +18,7 @@ bool Inbox::PostCommand(paxos::Command command) {
   const size_t size = SizeOf(command);
   {
     absl::MutexLock lock(&mutex_);
-    if (command_bytes_ + size > limits_.command_bytes) return false;
+    if (command_bytes_ + size > limits_.max_command_bytes) return false;
     command_bytes_ += size;
     inputs_.commands.push_back(std::move(command));
   }
@@ -31,8 +31,9 @@ void Inbox::PostMessages(std::vector<paxos::Message> messages) {
   for (const paxos::Message& message : messages) size += SizeOf(message);
   {
     absl::MutexLock lock(&mutex_);
-    // An empty queue accepts an oversized batch because a promise of any size must be delivered.
-    if (!inputs_.messages.empty() && message_bytes_ + size > limits_.message_bytes) {
+    // An empty queue accepts an oversized batch, because a Paxos promise message must be
+    // deliverable regardless of its size.
+    if (!inputs_.messages.empty() && message_bytes_ + size > limits_.max_message_bytes) {
       CountDropped(messages.size());
       return;
     }
@@ -49,14 +50,14 @@ void Inbox::PostMessages(std::vector<paxos::Message> messages) {
 void Inbox::PostPersisted(paxos::PersistToken token) {
   {
     absl::MutexLock lock(&mutex_);
-    inputs_.persisted = std::max(inputs_.persisted, token);
+    inputs_.persisted_token = std::max(inputs_.persisted_token, token);
   }
   driver_->Wake();
 }
 
-void Inbox::PostDurable(Slot applied) {
+void Inbox::PostDurableSlot(Slot applied) {
   absl::MutexLock lock(&mutex_);
-  inputs_.durable_applied = std::max(inputs_.durable_applied, applied);
+  inputs_.durable_applied_slot = std::max(inputs_.durable_applied_slot, applied);
 }
 
 void Inbox::PostTransfer(NodeId to) {

@@ -26,20 +26,20 @@ namespace synod::group {
 
 // Result of a snapshot fetch.
 struct FetchResult {
-  Slot installed;                              // Slot() if the fetch failed.
-  paxos::ConfigurationHistory configurations;  // As of slot `installed`.
+  Slot installed_slot;                         // Slot() if the fetch failed.
+  paxos::ConfigurationHistory configurations;  // As of `installed_slot`.
 };
 
 struct Inputs {
   std::vector<paxos::Message> messages;
   std::vector<paxos::Command> commands;
-  paxos::PersistToken persisted = 0;        // Latest token, or 0 if none.
-  Slot durable_applied;                     // Latest durable slot, or Slot() if none.
+  paxos::PersistToken persisted_token = 0;  // Latest token, or 0 if none.
+  Slot durable_applied_slot;                // Latest durable slot, or Slot() if none.
   NodeId transfer_to;                       // Latest transfer target, or NodeId() if none.
   std::optional<FetchResult> fetch_result;  // Result of Ready::snapshot_fetch.
 
   bool empty() const {
-    return messages.empty() && commands.empty() && persisted == 0 && !durable_applied &&
+    return messages.empty() && commands.empty() && persisted_token == 0 && !durable_applied_slot &&
            !transfer_to && !fetch_result;
   }
   // Resets all fields but retains the capacity of the vectors.
@@ -47,8 +47,8 @@ struct Inputs {
 };
 
 struct InboxLimits {
-  size_t command_bytes = 32 << 20;
-  size_t message_bytes = 64 << 20;
+  size_t max_command_bytes = 32 << 20;
+  size_t max_message_bytes = 64 << 20;
 };
 
 class Inbox {
@@ -70,7 +70,7 @@ class Inbox {
   void PostPersisted(paxos::PersistToken token);
 
   // Does not wake the driver because the update is not latency-sensitive.
-  void PostDurable(Slot applied);
+  void PostDurableSlot(Slot applied);
 
   void PostTransfer(NodeId to);
   void PostFetchResult(FetchResult result);

@@ -17,7 +17,7 @@ struct LogUsage {
 
 // Returns the slot to truncate through so that about half of `max_bytes` is retained, assuming that
 // all slots have the same size. Returns `usage.truncated_through` if the log is within the limit.
-inline Slot TruncateToFit(const LogUsage& usage, uint64_t max_bytes) {
+inline Slot TruncationSlotForLimit(const LogUsage& usage, uint64_t max_bytes) {
   if (usage.bytes <= max_bytes || usage.chosen_through <= usage.truncated_through) {
     return usage.truncated_through;
   }

@@ -36,17 +36,17 @@ LogWriter::LogWriter(const Deps& deps, std::unique_ptr<Worker> worker, FatalHand
       disk_full_retry_interval_(disk_full_retry_interval),
       worker_(std::move(worker)),
       mailbox_(worker_.get()),
-      stall_(deps.clock),
+      stall_meter_(deps.clock),
       size_bytes_(deps.log->SizeBytes()) {}
 
 void LogWriter::Start() {
   worker_->Start([this] { return RunOnce(); });
 }
 
-void LogWriter::Post(Client* client, std::vector<paxos::Record> records, Release release) {
+void LogWriter::Post(Client* client, std::vector<paxos::Record> records, DeferredWork work) {
   size_t cost = 0;
   for (const paxos::Record& record : records) cost += RecordCost(record);
-  mailbox_.Post({client, std::move(records), std::move(release), {}, cost}, cost);
+  mailbox_.Post({client, std::move(records), std::move(work), {}, cost}, cost);
 }
 
 void LogWriter::TruncateThrough(GroupId group, Slot slot) {
@@ -58,34 +58,34 @@ void LogWriter::TruncateDurably(GroupId group, Slot slot, std::function<void()> 
   mailbox_.Post({nullptr, {}, {}, {group, slot, std::move(done)}, 0}, 0);
 }
 
-std::optional<uint64_t> LogWriter::settled_bytes() const {
+std::optional<uint64_t> LogWriter::size_bytes_if_stable() const {
   if (pending_truncations_.load(std::memory_order_acquire) != 0) return std::nullopt;
   return size_bytes();
 }
 
 absl::Duration LogWriter::RunOnce() {
   if (failed_) return absl::InfiniteDuration();
-  for (const auto& done : std::exchange(truncations_done_, {})) done();
-  if (synced_) ReleaseHeld();
+  for (const auto& done : std::exchange(truncation_callbacks_, {})) done();
+  if (synced_) ReleaseHeldItems();
 
-  const size_t first = held_.size();
-  Append(held_, mailbox_.Take());
-  if (held_.empty()) return absl::InfiniteDuration();
-  if (first == 0) stall_.Begin();
-  if (absl::Status status = TruncateHeld(first); !status.ok()) {
+  const size_t first_index = held_items_.size();
+  Append(held_items_, mailbox_.Take());
+  if (held_items_.empty()) return absl::InfiniteDuration();
+  if (first_index == 0) stall_meter_.Begin();
+  if (absl::Status status = RunHeldTruncations(first_index); !status.ok()) {
     return Fail("truncating the acceptor log", status);
   }
-  const absl::Duration until_retry = retry_at_ - deps_.clock->Monotonic();
+  const absl::Duration until_retry = next_retry_time_ - deps_.clock->Monotonic();
   // While the disk is full, new items must not trigger an early retry.
   const absl::Duration wait =
       disk_full_ && until_retry > absl::ZeroDuration() ? until_retry : Persist();
   size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
-  return truncations_done_.empty() ? wait : absl::ZeroDuration();
+  return truncation_callbacks_.empty() ? wait : absl::ZeroDuration();
 }
 
-absl::Status LogWriter::TruncateHeld(size_t first) {
-  for (size_t i = first; i < held_.size(); ++i) {
-    Truncation& truncation = held_[i].truncation;
+absl::Status LogWriter::RunHeldTruncations(size_t first_index) {
+  for (size_t i = first_index; i < held_items_.size(); ++i) {
+    Truncation& truncation = held_items_[i].truncation;
     if (!truncation.slot) continue;
     const auto kind =
         truncation.done ? storage::TruncationKind::kDurable : storage::TruncationKind::kLazy;
@@ -95,7 +95,7 @@ absl::Status LogWriter::TruncateHeld(size_t first) {
     }
     size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
     pending_truncations_.fetch_sub(1, std::memory_order_release);
-    if (truncation.done) truncations_done_.push_back(std::move(truncation.done));
+    if (truncation.done) truncation_callbacks_.push_back(std::move(truncation.done));
   }
   return absl::OkStatus();
 }
@@ -109,10 +109,12 @@ absl::Duration LogWriter::Persist() {
     deps_.logger->Info("disk space available; resuming acceptor log writes");
   }
   size_t records = 0;
-  for (size_t i = appended_; i < held_.size(); ++i) records += held_[i].records.size();
-  if (auto status = AppendHeld(); !status.ok()) return Fail("writing the acceptor log", status);
+  for (size_t i = appended_count_; i < held_items_.size(); ++i)
+    records += held_items_[i].records.size();
+  if (auto status = AppendHeldRecords(); !status.ok())
+    return Fail("writing the acceptor log", status);
   if (records == 0 && !was_full) {
-    ReleaseHeld();
+    ReleaseHeldItems();
     return absl::InfiniteDuration();
   }
   if (records > 0) {
@@ -125,9 +127,9 @@ absl::Duration LogWriter::Persist() {
   return absl::ZeroDuration();
 }
 
-absl::Status LogWriter::AppendHeld() {
-  for (; appended_ < held_.size(); ++appended_) {
-    const std::vector<paxos::Record>& records = held_[appended_].records;
+absl::Status LogWriter::AppendHeldRecords() {
+  for (; appended_count_ < held_items_.size(); ++appended_count_) {
+    const std::vector<paxos::Record>& records = held_items_[appended_count_].records;
     if (records.empty()) continue;
     if (auto status = deps_.log->Append(records); !status.ok()) return status;
   }
@@ -142,28 +144,28 @@ absl::Duration LogWriter::WaitForSpace(const absl::Status& status) {
         .With("error", status.message());
   }
   disk_full_ = true;
-  retry_at_ = deps_.clock->Monotonic() + disk_full_retry_interval_;
+  next_retry_time_ = deps_.clock->Monotonic() + disk_full_retry_interval_;
   return disk_full_retry_interval_;
 }
 
-// Merges consecutive releases for the same group into a single callback.
-void LogWriter::ReleaseHeld() {
-  std::vector<Item> items = std::exchange(held_, {});
-  appended_ = 0;
+// Merges the deferred work of consecutive items of the same group into a single callback.
+void LogWriter::ReleaseHeldItems() {
+  std::vector<Item> items = std::exchange(held_items_, {});
+  appended_count_ = 0;
   synced_ = false;
-  stall_.End();
+  stall_meter_.End();
   size_t cost = 0;
-  for (const Item& item : items) cost += item.cost;
-  mailbox_.Done(cost);
+  for (const Item& item : items) cost += item.cost_bytes;
+  mailbox_.MarkDone(cost);
   for (size_t i = 0; i < items.size();) {
     Client* const client = items[i].client;
-    Release release;
+    DeferredWork work;
     for (; i < items.size() && items[i].client == client; ++i) {
-      release.token = std::max(release.token, items[i].release.token);
-      Append(release.messages, std::move(items[i].release.messages));
-      Append(release.learn_replies, std::move(items[i].release.learn_replies));
+      work.token = std::max(work.token, items[i].work.token);
+      Append(work.messages, std::move(items[i].work.messages));
+      Append(work.learn_replies, std::move(items[i].work.learn_replies));
     }
-    if (client != nullptr) client->OnDurable(std::move(release));
+    if (client != nullptr) client->OnDurable(std::move(work));
   }
 }
 

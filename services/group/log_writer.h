@@ -2,10 +2,10 @@
 // records of several Ready batches with a single sync (group commit), and then releases the work
 // that depends on them.
 //
-// One iteration writes and syncs, and the next iteration releases. A failed write or sync
-// terminates the process (fatal.h), unless the disk is full. In that case, the unwritten records
-// and all dependent work are held until space is available. Truncations continue in the meantime
-// because they may free space.
+// One iteration writes and syncs the records, and the next iteration releases the dependent work. A
+// failed write or sync terminates the process (fatal.h), unless the disk is full. In that case, the
+// unwritten records and all dependent work are held until space is available. Truncations continue
+// in the meantime because they may free space.
 //
 // Thread safety: Post(), the truncation methods and the accessors are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_LOG_WRITER_H_
@@ -36,7 +36,7 @@ class LogWriter {
   // Work from one or more Ready batches that must wait until their records are durable. This
   // includes learn replies because they are read from the log. Until a learned value is written,
   // the log may still return a value that was accepted but never chosen.
-  struct Release {
+  struct DeferredWork {
     paxos::PersistToken token = 0;
     std::vector<paxos::Message> messages;
     std::vector<paxos::LearnReply> learn_replies;
@@ -45,9 +45,9 @@ class LogWriter {
   // Callback interface that each group implements.
   class Client {
    public:
-    // Called when all records posted up to and including `release` are durable. Runs on the log
-    // writer's worker and must not block.
-    virtual void OnDurable(Release release) = 0;
+    // Called when the records posted with `work`, and all earlier records, are durable. Runs on the
+    // log writer's worker and must not block.
+    virtual void OnDurable(DeferredWork work) = 0;
 
    protected:
     ~Client() = default;
@@ -70,7 +70,7 @@ class LogWriter {
   void Stop() { worker_->Stop(); }
 
   // `client` must remain valid until the writer has stopped.
-  void Post(Client* client, std::vector<paxos::Record> records, Release release);
+  void Post(Client* client, std::vector<paxos::Record> records, DeferredWork work);
 
   // Lazily truncates all slots up to and including `slot`.
   void TruncateThrough(GroupId group, Slot slot);
@@ -84,10 +84,10 @@ class LogWriter {
   uint64_t size_bytes() const { return size_bytes_.load(std::memory_order_relaxed); }
 
   // Like size_bytes(), but returns nullopt while a pending truncation may still reduce the size.
-  std::optional<uint64_t> settled_bytes() const;
+  std::optional<uint64_t> size_bytes_if_stable() const;
 
   // Returns how long the oldest held record has been waiting to become durable.
-  absl::Duration stalled_for() const { return stall_.Age(); }
+  absl::Duration stalled_for() const { return stall_meter_.Elapsed(); }
 
  private:
   struct Truncation {
@@ -98,21 +98,21 @@ class LogWriter {
   struct Item {
     Client* client = nullptr;  // Null for a truncation.
     std::vector<paxos::Record> records;
-    Release release;
+    DeferredWork work;
     Truncation truncation;
-    size_t cost = 0;
+    size_t cost_bytes = 0;
   };
 
   absl::Duration RunOnce();
-  // Executes the truncations in `held_`, starting at index `first`.
-  absl::Status TruncateHeld(size_t first);
+  // Executes the truncations in `held_items_`, starting at `first_index`.
+  absl::Status RunHeldTruncations(size_t first_index);
   // Makes the held records durable, unless the disk is full.
   absl::Duration Persist();
   // Appends the held records. After a failed sync, the log accepts no records until a sync
   // succeeds.
-  absl::Status AppendHeld();
+  absl::Status AppendHeldRecords();
   absl::Duration WaitForSpace(const absl::Status& status);
-  void ReleaseHeld();
+  void ReleaseHeldItems();
   absl::Duration Fail(absl::string_view operation, const absl::Status& error);
 
   const Deps deps_;
@@ -122,15 +122,15 @@ class LogWriter {
   Mailbox<Item> mailbox_;
 
   // The following fields are accessed only by the worker.
-  std::vector<Item> held_;  // Unreleased items, in order.
-  size_t appended_ = 0;     // Number of held items already appended to the log.
-  bool synced_ = false;     // All held items are durable and ready to be released.
-  std::vector<std::function<void()>> truncations_done_;  // Run in the next iteration.
+  std::vector<Item> held_items_;  // Unreleased items, in order.
+  size_t appended_count_ = 0;     // Number of held items already appended to the log.
+  bool synced_ = false;           // All held items are durable and ready to be released.
+  std::vector<std::function<void()>> truncation_callbacks_;  // Run in the next iteration.
   bool disk_full_ = false;
   bool failed_ = false;
-  absl::Duration retry_at_;
+  absl::Duration next_retry_time_;
 
-  StallMeter stall_;
+  StallMeter stall_meter_;
   std::atomic<uint64_t> size_bytes_;
   std::atomic<size_t> pending_truncations_{0};
 };

@@ -6,7 +6,7 @@
 // Instead, the driver checks backlog() before it admits new work.
 //
 // Thread safety: Post(), PostAll() and backlog() are thread-safe. Only the worker calls Take() and
-// Done().
+// MarkDone().
 #ifndef SYNOD_SERVICES_GROUP_MAILBOX_H_
 #define SYNOD_SERVICES_GROUP_MAILBOX_H_
 
@@ -28,9 +28,9 @@ class Mailbox {
   // `worker` must outlive the mailbox.
   explicit Mailbox(Worker* worker) : worker_(worker) {}
 
-  // Queues `item`. `cost` counts toward backlog() until it is passed to Done().
+  // Queues `item`. `cost` counts toward backlog() until it is passed to MarkDone().
   void Post(T item, size_t cost = 1) {
-    // Add the cost before publishing the item, so that Done() cannot underflow the backlog.
+    // Add the cost before publishing the item, so that MarkDone() cannot underflow the backlog.
     backlog_.fetch_add(cost, std::memory_order_relaxed);
     {
       absl::MutexLock lock(&mutex_);
@@ -63,7 +63,7 @@ class Mailbox {
   }
 
   // Marks items with a total cost of `cost` as processed.
-  void Done(size_t cost) { backlog_.fetch_sub(cost, std::memory_order_relaxed); }
+  void MarkDone(size_t cost) { backlog_.fetch_sub(cost, std::memory_order_relaxed); }
 
   size_t backlog() const { return backlog_.load(std::memory_order_relaxed); }
 

@@ -20,10 +20,10 @@ paxos::RecoveredState Recover(const storage::GroupLogState& log, uint64_t incarn
   recovered.configurations = std::move(configurations);
 
   // Slots for which the value in the log may be outdated, or accepted but not chosen.
-  std::set<Slot> uncertain(log.reopened.begin(), log.reopened.end());
-  for (const paxos::UnknownVote& vote : log.unknown) {
+  std::set<Slot> uncertain(log.reopened_slots.begin(), log.reopened_slots.end());
+  for (const paxos::UnknownVote& vote : log.unknown_votes) {
     uncertain.insert(vote.slot);
-    if (vote.slot > applied) recovered.unknown.push_back(vote);
+    if (vote.slot > applied) recovered.lost_votes.push_back(vote);
   }
   for (paxos::AcceptedValue& value : values) {
     const bool learned = !value.ballot;

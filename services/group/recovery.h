@@ -17,13 +17,13 @@ namespace synod::group {
 // the engine, and `configurations` is the history as of that slot. `values` holds the log's values
 // after `applied`, in ascending order.
 //
-// Values up to the log's chosen hint (acceptor_log.h) are recovered as chosen, unless corruption
-// may hide a newer value for the slot or had reopened the slot for voting. All other values are
-// recovered as accepted. The engine may lag behind the log's truncation point, in which case the
-// replica waits for a snapshot.
+// Values up to the log's chosen hint (acceptor_log.h) are recovered as chosen, unless log
+// corruption may have destroyed a newer value for the slot or has caused the slot to be reopened
+// for voting. All other values are recovered as accepted. The engine may lag behind the log's
+// truncation point, in which case the replica waits for a snapshot.
 //
-// Never fails. The log reports any lost records, and a log that is unsafe to vote with fails to
-// open.
+// Never fails, because `log` already reports any lost records, and a log that is too damaged for
+// safe voting cannot be opened.
 paxos::RecoveredState Recover(const storage::GroupLogState& log, uint64_t incarnation, Slot applied,
                               paxos::ConfigurationHistory configurations,
                               std::vector<paxos::AcceptedValue> values);

@@ -19,24 +19,24 @@ class StallMeter {
   explicit StallMeter(const Clock* clock) : clock_(clock) {}
 
   // Marks the start of a unit of work and the end of the previous unit, if any.
-  void Begin() { since_ns_.store(Now(), std::memory_order_relaxed); }
+  void Begin() { start_ns_.store(NowNanos(), std::memory_order_relaxed); }
 
   // Marks the thread as idle.
-  void End() { since_ns_.store(kIdle, std::memory_order_relaxed); }
+  void End() { start_ns_.store(kIdle, std::memory_order_relaxed); }
 
   // Returns the time since the last Begin(), or zero if the thread is idle.
-  absl::Duration Age() const {
-    const int64_t since = since_ns_.load(std::memory_order_relaxed);
-    return since == kIdle ? absl::ZeroDuration() : absl::Nanoseconds(Now() - since);
+  absl::Duration Elapsed() const {
+    const int64_t start_ns = start_ns_.load(std::memory_order_relaxed);
+    return start_ns == kIdle ? absl::ZeroDuration() : absl::Nanoseconds(NowNanos() - start_ns);
   }
 
  private:
   static constexpr int64_t kIdle = -1;
 
-  int64_t Now() const { return absl::ToInt64Nanoseconds(clock_->Monotonic()); }
+  int64_t NowNanos() const { return absl::ToInt64Nanoseconds(clock_->Monotonic()); }
 
   const Clock* const clock_;
-  std::atomic<int64_t> since_ns_{kIdle};
+  std::atomic<int64_t> start_ns_{kIdle};
 };
 
 }  // namespace synod::group

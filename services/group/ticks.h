@@ -20,11 +20,11 @@ namespace synod::group {
 
 class Ticks {
  public:
-  static constexpr int kPerHeartbeat = 4;
+  static constexpr int kTicksPerHeartbeat = 4;
 
   // Precondition: election_timeout is at least five times heartbeat_interval.
   Ticks(absl::Duration heartbeat_interval, absl::Duration election_timeout)
-      : tick_(heartbeat_interval / kPerHeartbeat),
+      : tick_(heartbeat_interval / kTicksPerHeartbeat),
         election_ticks_(static_cast<int>(2 * election_timeout / (3 * tick_))),
         timeout_ticks_(static_cast<int>(election_timeout / tick_)) {}
 
@@ -36,20 +36,20 @@ class Ticks {
   int election_ticks() const { return election_ticks_; }
 
   void ApplyTo(paxos::ReplicaOptions& options) const {
-    options.heartbeat_ticks = kPerHeartbeat;
+    options.heartbeat_ticks = kTicksPerHeartbeat;
     options.election_ticks = election_ticks_;
     options.log_stall_ticks = timeout_ticks_;
   }
 
-  // Returns the number of ticks that are due between `last` and `now`, and advances `last`
-  // accordingly. After a long pause, such as a suspended process or a stalled machine, the result
-  // is capped at half an election timeout. This lets the core process queued peer messages before
-  // it times out.
-  int TakeDue(absl::Duration now, absl::Duration& last) const {
-    if (now - last < tick_) return 0;  // Fast path that avoids an expensive division.
-    const auto due = (now - last) / tick_;
-    last += due * tick_;
-    return static_cast<int>(std::min<int64_t>(due, election_ticks_ / 2));
+  // Returns the number of ticks that are due between `last_tick_time` and `now`, and advances
+  // `last_tick_time` accordingly. After a long pause, such as a suspended process or a stalled
+  // machine, the result is capped at half an election timeout. This lets the core process queued
+  // peer messages before it times out.
+  int TakeDueTicks(absl::Duration now, absl::Duration& last_tick_time) const {
+    if (now - last_tick_time < tick_) return 0;  // Fast path that avoids an expensive division.
+    const auto due_ticks = (now - last_tick_time) / tick_;
+    last_tick_time += due_ticks * tick_;
+    return static_cast<int>(std::min<int64_t>(due_ticks, election_ticks_ / 2));
   }
 
  private:

@@ -35,21 +35,21 @@ class Worker {
 };
 
 // The purpose of a worker. The simulator injects different delays for each kind.
-enum class Task : uint8_t {
-  kDrive,        // Consensus core.
+enum class WorkerKind : uint8_t {
+  kDriver,       // Consensus core.
   kLog,          // Acceptor log writes and syncs.
   kApply,        // State machine writes.
   kFlush,        // State engine flushes.
   kCatchUp,      // Catch-up responses to lagging members.
-  kLead,         // Leader tasks (leader_tasks.h).
-  kComplete,     // Client completion callbacks.
+  kLeaderTasks,  // Leader tasks (leader_tasks.h).
+  kCompletion,   // Client completion callbacks.
   kMaintenance,  // Process-wide tasks, such as disk space checks and snapshot cleanup.
 };
 
-class Workers {
+class WorkerFactory {
  public:
-  virtual ~Workers() = default;
-  virtual std::unique_ptr<Worker> New(Task task) = 0;
+  virtual ~WorkerFactory() = default;
+  virtual std::unique_ptr<Worker> New(WorkerKind kind) = 0;
 };
 
 }  // namespace synod::group

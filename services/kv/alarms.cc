@@ -80,10 +80,10 @@ absl::StatusOr<Alarms> Alarms::Load(const storage::EngineReader& reader) {
 bool Alarms::Decode(absl::string_view bytes) {
   ByteReader reader(bytes);
   while (reader.ok() && !reader.done()) {
-    const NodeId member(reader.Fixed<uint64_t>());
-    const auto type = static_cast<AlarmType>(reader.Fixed<uint8_t>());
-    const bool known = type == AlarmType::kNoSpace || type == AlarmType::kCorrupt;
-    if (!known || !alarms_.insert({member, type}).second) return false;
+    const NodeId member(reader.ReadFixed<uint64_t>());
+    const auto type = static_cast<AlarmType>(reader.ReadFixed<uint8_t>());
+    const bool is_known_type = type == AlarmType::kNoSpace || type == AlarmType::kCorrupt;
+    if (!is_known_type || !alarms_.insert({member, type}).second) return false;
   }
   return reader.done() && alarms_.size() <= kMaxAlarms;
 }

@@ -28,7 +28,7 @@ struct ActiveAlarms {
 class Alarms {
  public:
   // Limit on stored alarms, needed because a client can raise an alarm for any member ID. Further
-  // alarms are ignored. One alarm of a type has the same effect as many.
+  // alarms are ignored, which is safe because one alarm of a type has the same effect as many.
   static constexpr size_t kMaxAlarms = 1024;
 
   // Activate() returns the alarm if it is active after the call. Deactivate() returns the alarm if

@@ -6,19 +6,20 @@
 namespace synod::kv {
 namespace {
 
-constexpr absl::string_view kFromKey("\0", 1);
+constexpr absl::string_view kUnboundedRangeEnd("\0", 1);
 
 }  // namespace
 
 bool Contains(const KeyRange& range, absl::string_view key) {
   if (range.range_end.empty()) return key == range.key;
-  return key >= range.key && (range.range_end == kFromKey || key < range.range_end);
+  return key >= range.key && (range.range_end == kUnboundedRangeEnd || key < range.range_end);
 }
 
 Span SpanOf(const KeyRange& range) {
   std::string lower(range.key);
   if (range.range_end.empty()) return {lower, lower + '\0'};
-  return {std::move(lower), std::string(range.range_end == kFromKey ? "" : range.range_end)};
+  return {std::move(lower),
+          std::string(range.range_end == kUnboundedRangeEnd ? "" : range.range_end)};
 }
 
 Span Intersect(const Span& a, const Span& b) {

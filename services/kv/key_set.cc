@@ -8,7 +8,7 @@ namespace synod::kv {
 namespace {
 
 // Returns true if `key` <= `upper`, treating an empty `upper` as infinity.
-bool Reaches(absl::string_view upper, absl::string_view key) {
+bool ExtendsTo(absl::string_view upper, absl::string_view key) {
   return upper.empty() || key <= upper;
 }
 
@@ -17,10 +17,10 @@ bool Reaches(absl::string_view upper, absl::string_view key) {
 void KeySet::Add(Span span) {
   if (span.empty()) return;
   auto it = ranges_.upper_bound(span.lower);
-  if (it != ranges_.begin() && Reaches(std::prev(it)->second, span.lower)) --it;
-  while (it != ranges_.end() && Reaches(span.upper, it->first)) {
+  if (it != ranges_.begin() && ExtendsTo(std::prev(it)->second, span.lower)) --it;
+  while (it != ranges_.end() && ExtendsTo(span.upper, it->first)) {
     span.lower = std::min(span.lower, it->first);
-    if (it->second.empty() || !Reaches(span.upper, it->second)) span.upper = it->second;
+    if (it->second.empty() || !ExtendsTo(span.upper, it->second)) span.upper = it->second;
     it = ranges_.erase(it);
   }
   ranges_.emplace(std::move(span.lower), std::move(span.upper));
@@ -31,10 +31,10 @@ void KeySet::Add(const KeySet& other) {
 }
 
 KeySet::Ranges::const_iterator KeySet::Find(absl::string_view key) const {
-  const auto after = ranges_.upper_bound(key);
-  if (after == ranges_.begin()) return ranges_.end();
-  const auto before = std::prev(after);
-  return before->second.empty() || key < before->second ? before : ranges_.end();
+  const auto next = ranges_.upper_bound(key);
+  if (next == ranges_.begin()) return ranges_.end();
+  const auto previous = std::prev(next);
+  return previous->second.empty() || key < previous->second ? previous : ranges_.end();
 }
 
 bool KeySet::Contains(absl::string_view key) const {
@@ -53,7 +53,7 @@ std::optional<Span> KeySet::NextGap(absl::string_view from) const {
 bool KeySet::Covers(const Span& span) const {
   const auto range = Find(span.lower);
   if (range == ranges_.end()) return false;
-  return span.upper.empty() ? range->second.empty() : Reaches(range->second, span.upper);
+  return span.upper.empty() ? range->second.empty() : ExtendsTo(range->second, span.upper);
 }
 
 }  // namespace synod::kv

@@ -25,7 +25,8 @@ absl::StatusOr<LeaseState> ReadLeaseState(const Versions& versions) {
   return state;
 }
 
-// Like ReadLease(), but a nonzero `grant` must match.
+// Like ReadLease(), but returns nullopt if `grant` is nonzero and differs from the lease's grant
+// number.
 absl::StatusOr<std::optional<LeaseRecord>> ReadGrant(const Versions& versions, int64_t id,
                                                      int64_t grant) {
   absl::StatusOr<std::optional<LeaseRecord>> lease = ReadLease(versions, id);
@@ -38,7 +39,7 @@ Lease ToLease(const LeaseRecord& record, int64_t time_ms) {
   if (record.deadline_ms != 0) {
     // Round up, so that the lease does not end early, and avoid zero, which means the full TTL.
     const int64_t seconds = (record.deadline_ms - time_ms + 999) / 1000;
-    lease.remaining = std::max<int64_t>(1, std::min(seconds, record.ttl));
+    lease.remaining_ttl = std::max<int64_t>(1, std::min(seconds, record.ttl));
   }
   return lease;
 }
@@ -56,29 +57,29 @@ bool SkipDeadBuckets(const Buckets& buckets, Span& span) {
 }
 
 // Visits the live keys of `lease` in `span` until `visit` returns false.
-absl::Status WalkIndex(const Versions& versions, const LeaseRecord& lease, Span span,
-                       absl::FunctionRef<bool(absl::string_view key)> visit) {
+absl::Status WalkLeaseIndex(const Versions& versions, const LeaseRecord& lease, Span span,
+                            absl::FunctionRef<bool(absl::string_view key)> visit) {
   const Buckets& buckets = versions.buckets();
-  const std::string end = span.upper.empty() ? AttachedKey(lease.id, lease.grant + 1)
-                                             : AttachedKey(lease.id, lease.grant, span.upper);
+  const std::string end = span.upper.empty() ? LeaseIndexKey(lease.id, lease.grant + 1)
+                                             : LeaseIndexKey(lease.id, lease.grant, span.upper);
   span.lower = std::max(span.lower, lease.first_key);
   while (!span.empty()) {
     size_t records = 0;
     absl::Status corruption;
     const auto visit_record = [&](absl::string_view index_key, absl::string_view bytes) {
-      const absl::string_view key = KeyOfAttached(index_key);
+      const absl::string_view key = UserKeyOfLeaseIndexKey(index_key);
       if (++records > kIndexPageRecords) {
         span.lower = std::string(key);
         return false;
       }
       Version version{.position = {}, .lease = lease.id};
-      if (!DecodeAttached(bytes, &version.position)) {
+      if (!DecodeLeaseIndexValue(bytes, &version.position)) {
         corruption = CorruptRecordError("lease index record", index_key);
         return false;
       }
-      return DeletedAfter(buckets.DeletionsAt(key), version) != Position() || visit(key);
+      return FindDeletionPosition(buckets.DeletionsAt(key), version) != Position() || visit(key);
     };
-    const std::string begin = AttachedKey(lease.id, lease.grant, span.lower);
+    const std::string begin = LeaseIndexKey(lease.id, lease.grant, span.lower);
     if (absl::Status status = versions.WalkMeta(begin, end, visit_record); !status.ok()) {
       return status;
     }
@@ -98,22 +99,23 @@ absl::StatusOr<std::optional<Lease>> FindLease(const Versions& versions, int64_t
   return ToLease(**record, state->time_ms);
 }
 
-absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t after,
+absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t after_id,
                                               size_t limit) {
   const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
   if (!state.ok()) return state.status();
   std::vector<Lease> leases;
   absl::Status corruption;
-  const absl::Status status = versions.WalkMeta(
-      LeaseKey(after) + '\0', LeaseKeysEnd(), [&](absl::string_view key, absl::string_view bytes) {
-        LeaseRecord record;
-        if (!DecodeLease(key, bytes, &record)) {
-          corruption = CorruptRecordError("lease", key);
-          return false;
-        }
-        leases.push_back(ToLease(record, state->time_ms));
-        return leases.size() < limit;
-      });
+  const absl::Status status =
+      versions.WalkMeta(LeaseKey(after_id) + '\0', LeaseKeysEnd(),
+                        [&](absl::string_view key, absl::string_view bytes) {
+                          LeaseRecord record;
+                          if (!DecodeLease(key, bytes, &record)) {
+                            corruption = CorruptRecordError("lease", key);
+                            return false;
+                          }
+                          leases.push_back(ToLease(record, state->time_ms));
+                          return leases.size() < limit;
+                        });
   if (!status.ok()) return status;
   if (!corruption.ok()) return corruption;
   return leases;
@@ -123,19 +125,20 @@ absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
                            absl::FunctionRef<bool(absl::string_view key)> visit) {
   const absl::StatusOr<std::optional<LeaseRecord>> lease = ReadLease(versions, id);
   if (!lease.ok() || !lease->has_value()) return lease.status();
-  return WalkIndex(versions, **lease, {}, visit);
+  return WalkLeaseIndex(versions, **lease, {}, visit);
 }
 
-absl::StatusOr<bool> ContainsLeaseKeys(const KeySet& allowed, const Versions& versions, int64_t id,
-                                       int64_t grant) {
+absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
+                                          int64_t id, int64_t grant) {
   const absl::StatusOr<std::optional<LeaseRecord>> lease = ReadGrant(versions, id, grant);
   if (!lease.ok()) return lease.status();
   if (!lease->has_value()) return true;
   // Each search stops at the end of its gap, so it never scans the deleted records that the user
   // may have left in the allowed ranges.
-  for (auto gap = allowed.NextGap(""); gap.has_value(); gap = allowed.NextGap(gap->upper)) {
+  for (auto gap = allowed_keys.NextGap(""); gap.has_value();
+       gap = allowed_keys.NextGap(gap->upper)) {
     bool found = false;
-    const absl::Status status = WalkIndex(versions, **lease, *gap, [&](absl::string_view) {
+    const absl::Status status = WalkLeaseIndex(versions, **lease, *gap, [&](absl::string_view) {
       found = true;
       return false;
     });
@@ -148,7 +151,7 @@ absl::StatusOr<bool> ContainsLeaseKeys(const KeySet& allowed, const Versions& ve
 absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request) {
   absl::StatusOr<LeaseState> state = ReadLeaseState(writes);
   if (!state.ok()) return state.status();
-  const LeaseRecord lease{.id = request.id, .grant = ++state->grants, .ttl = request.ttl};
+  const LeaseRecord lease{.id = request.id, .grant = ++state->last_grant, .ttl = request.ttl};
   writes.PutMeta(kLeaseStateKey, EncodeLeaseState(*state));
   writes.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
   return LeaseGrantResponse{.id = lease.id, .ttl = lease.ttl, .grant = lease.grant};
@@ -164,14 +167,14 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
     return LeaseRevokeResponse{.id = request.id, .grant = request.grant};
   }
   LeaseRecord& lease = **found;
-  if (!request.large) limits.keys = kMaxSmallLeaseKeys;
+  if (!request.large) limits.max_keys = kMaxSmallLeaseKeys;
 
   std::vector<std::string> keys;
   size_t key_bytes = 0;
-  std::string first_kept;  // the first key beyond the limits
-  absl::Status status = WalkIndex(writes, lease, {}, [&](absl::string_view key) {
-    if (std::ssize(keys) == limits.keys || key_bytes >= limits.key_bytes) {
-      first_kept = std::string(key);
+  std::string first_remaining_key;  // the first key that exceeds `limits`
+  absl::Status status = WalkLeaseIndex(writes, lease, {}, [&](absl::string_view key) {
+    if (std::ssize(keys) == limits.max_keys || key_bytes >= limits.max_key_bytes) {
+      first_remaining_key = std::string(key);
       return false;
     }
     keys.emplace_back(key);
@@ -179,14 +182,15 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
     return true;
   });
   if (!status.ok()) return status;
-  LeaseRevokeResponse response{.id = lease.id, .more = !first_kept.empty(), .grant = lease.grant};
+  LeaseRevokeResponse response{
+      .id = lease.id, .more = !first_remaining_key.empty(), .grant = lease.grant};
   if (response.more && !request.large) return response;
 
-  status = mutation.DeleteLeaseKeys(lease.id, keys, first_kept);
+  status = mutation.DeleteLeaseKeys(lease.id, keys, first_remaining_key);
   if (!status.ok()) return status;
   response.keys = std::ssize(keys);
   if (response.more) {
-    lease.first_key = std::move(first_kept);
+    lease.first_key = std::move(first_remaining_key);
     writes.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
   } else {
     writes.EraseMeta(LeaseKey(lease.id));

@@ -4,9 +4,9 @@
 // Grant numbers. Clients may reuse a lease ID, so every grant gets a unique number. A command that
 // is based on earlier state carries that number and never affects a later lease with the same ID.
 //
-// Lease time. Checkpoints use a logical clock, in milliseconds, that leaders advance through the
+// Lease clock. Checkpoints use a logical clock, in milliseconds, that leaders advance through the
 // log and that is paused while there is no leader. A lease's deadline is written once. After that,
-// one small command updates the remaining TTL of all leases.
+// one small command that advances the clock updates the remaining TTL of all leases.
 //
 // Key index. The engine has a record for each key whose newest version has a lease. WriteSet
 // maintains these records. The record of a bulk-deleted key (buckets.h) remains until the key is
@@ -38,27 +38,27 @@ namespace synod::kv {
 // Returns the lease with this ID, or nullopt if there is none.
 absl::StatusOr<std::optional<Lease>> FindLease(const Versions& versions, int64_t id);
 
-// Returns up to `limit` leases with IDs above `after`. IDs are ordered as unsigned numbers.
-absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t after,
+// Returns up to `limit` leases with IDs above `after_id`. IDs are ordered as unsigned numbers.
+absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t after_id,
                                               size_t limit);
 
 // Visits the live keys of a lease in ascending order until `visit` returns false.
 absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
                            absl::FunctionRef<bool(absl::string_view key)> visit);
 
-// Returns true if `allowed` contains every live key of the lease, or if the lease does not exist.
-// A `grant` of zero matches any grant. Searches only the gaps between the ranges of `allowed`, so
-// it takes at most one seek per gap however many keys the ranges contain.
-absl::StatusOr<bool> ContainsLeaseKeys(const KeySet& allowed, const Versions& versions, int64_t id,
-                                       int64_t grant);
+// Returns true if `allowed_keys` contains every live key of the lease, or if the lease does not
+// exist. A `grant` of zero matches any grant number. Searches only the gaps between the ranges of
+// `allowed_keys`, so it takes at most one seek per gap, regardless of the number of keys.
+absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
+                                          int64_t id, int64_t grant);
 
 // Creates a lease. Precondition: no lease has this ID.
 absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request);
 
 // Limits on what one command deletes. Replicas must agree on them.
 struct RevocationLimits {
-  int64_t keys = kMaxKeys;
-  size_t key_bytes = 64 << 20;
+  int64_t max_keys = kMaxKeysPerCommand;
+  size_t max_key_bytes = 64 << 20;
 };
 
 // Revokes a lease and deletes its keys. Returns nullopt if the request has no grant number and the
@@ -73,8 +73,9 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
 // leases. Always returns true for client commands, which have no ballot.
 absl::StatusOr<bool> OwnsLeases(const Versions& versions, const CommandHeader& header);
 
-// Applies a checkpoint and makes its leader the owner of the leases. Ignores entries for grants
-// that have ended. Returns nullopt, and changes nothing, if a later leader owns the leases.
+// Applies a checkpoint and makes the leader that proposed it the owner of the leases. Ignores
+// entries for revoked leases. Returns nullopt, and changes nothing, if a later leader owns the
+// leases.
 absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
     WriteSet& writes, const CommandHeader& header, const LeaseCheckpointRequest& request);
 

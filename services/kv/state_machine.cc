@@ -39,7 +39,7 @@ class MvccStateMachine final : public StateMachine {
   MvccStateMachine(storage::Engine* engine, const Options& options, State state, Buckets buckets,
                    Metadata metadata)
       : engine_(*engine),
-        dropped_(std::make_shared<std::atomic<Revision>>(state.floor - 1)),
+        dropped_revision_(std::make_shared<std::atomic<Revision>>(state.compact_revision - 1)),
         options_(options),
         buckets_(std::move(buckets)),
         cache_(std::make_shared<VersionCache>(options.cache_bytes)),
@@ -49,59 +49,61 @@ class MvccStateMachine final : public StateMachine {
         auth_(std::make_shared<const AuthStore>(std::move(metadata.auth))),
         auth_enabled_(auth_->enabled()),
         configurations_(std::move(metadata.configurations)),
-        newest_{state.batch, frozen_, auth_, cache_},
-        next_(newest_) {}
+        newest_state_{state.batch_number, frozen_buckets_, auth_, cache_},
+        next_state_(newest_state_) {}
 
   Slot applied() const override { return state_.applied; }
   const std::string& configurations() const override { return configurations_; }
 
   absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
-                                            KeepResponse keep) override {
+                                            ResponseFilter should_keep) override {
     std::vector<Result> results;
     while (!slots.empty()) {
-      if (absl::Status status = ApplyBatch(slots, keep, results); !status.ok()) return status;
+      if (absl::Status status = ApplyBatch(slots, should_keep, results); !status.ok())
+        return status;
     }
     return results;
   }
 
   std::shared_ptr<const ReadView> View() const override {
     absl::MutexLock lock(&mutex_);
-    if (view_ == nullptr) view_ = OpenView(engine_, newest_, next_, dropped_);
+    if (view_ == nullptr) view_ = OpenView(engine_, newest_state_, next_state_, dropped_revision_);
     return view_;
   }
 
   Error Precheck(const Request& request, const CommandHeader& header) const override {
     const Error error = CheckAlarms(active_alarms_.load(std::memory_order_relaxed), request);
     if (error != Error::kNone || !auth_enabled_.load(std::memory_order_relaxed)) return error;
-    return header.internal() || !header.principal.user.empty() ? Error::kNone : Error::kUserEmpty;
+    return header.is_internal() || !header.principal.user.empty() ? Error::kNone
+                                                                  : Error::kUserEmpty;
   }
 
-  absl::StatusOr<Slot> DurableApplied() override {
+  absl::StatusOr<Slot> DurableAppliedSlot() override {
     std::string bytes;
     const absl::StatusOr<bool> found = engine_.GetDurableMeta(kStateKey, &bytes);
     if (!found.ok()) return found.status();
     if (!*found) return Slot();
-    State durable;
-    if (!DecodeState(bytes, &durable)) return CorruptRecordError("durable state", kStateKey);
-    const absl::Status status = DropHistory(durable.floor);
+    State durable_state;
+    if (!DecodeState(bytes, &durable_state)) return CorruptRecordError("durable state", kStateKey);
+    const absl::Status status = DropHistory(durable_state.compact_revision);
     if (!status.ok()) return status;
-    return durable.applied;
+    return durable_state.applied;
   }
 
   absl::StatusOr<bool> Sweep() override {
-    WriteSet writes(engine_, stored_, buckets_, options_.large_value);
-    const absl::StatusOr<bool> more = sweeper_.Sweep(engine_, state_.floor, writes);
-    if (!more.ok() || writes.empty()) return more;
+    WriteSet writes(engine_, stored_versions_, buckets_, options_.large_value_threshold);
+    const absl::StatusOr<bool> has_more = sweeper_.Sweep(engine_, state_.compact_revision, writes);
+    if (!has_more.ok() || writes.empty()) return has_more;
     const absl::Status status = Write(writes, state_);
     if (!status.ok()) return status;
-    return more;
+    return has_more;
   }
 
   absl::StatusOr<uint32_t> Hash() const override {
     std::shared_ptr<const ReadView> view;
     {
       absl::MutexLock lock(&mutex_);
-      view = OpenView(engine_, newest_, next_, dropped_);
+      view = OpenView(engine_, newest_state_, next_state_, dropped_revision_);
     }
     const ReadResult<HashResponse> result = view->Hash(0, [] { return false; });
     if (result.error == Error::kNone) return result.response.hash;
@@ -111,24 +113,25 @@ class MvccStateMachine final : public StateMachine {
  private:
   // Applies and removes as many of `slots` as fit in one engine write. The limit applies to the
   // bytes written, because a small command can have a large effect.
-  absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, KeepResponse keep,
+  absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, ResponseFilter should_keep,
                           std::vector<Result>& results) {
     State state = state_;
     Alarms alarms = alarms_;
     std::shared_ptr<const AuthStore> auth = auth_;
-    WriteSet writes(engine_, stored_, buckets_, options_.large_value);
+    WriteSet writes(engine_, stored_versions_, buckets_, options_.large_value_threshold);
     absl::string_view configurations;
     for (; !slots.empty() && writes.bytes() < kBatchBytes; slots.remove_prefix(1)) {
       const SlotCommands& slot = slots.front();
       if (slot.slot <= state.applied) continue;
       SYNOD_CHECK(slot.slot == state.applied.next())
-          << "slot " << slot.slot.value() << " after " << state.applied.value();
+          << "slot " << slot.slot.value() << " does not follow applied slot "
+          << state.applied.value();
       CommandRunner runner({writes, state, alarms, auth, options_.dedup}, options_.clock);
       for (const absl::string_view command : slot.commands) {
         absl::StatusOr<Result> result = runner.Run(command);
         if (!result.ok()) return result.status();
         if (result->error == Error::kNone && runner.response_bytes() > 0 &&
-            !keep(results.size(), runner.response_bytes())) {
+            !should_keep(results.size(), runner.response_bytes())) {
           result->response = {};
           result->error = Error::kResponseDropped;
         }
@@ -152,49 +155,50 @@ class MvccStateMachine final : public StateMachine {
   // A view that is opened concurrently may show the state before or after the write, so the buckets
   // of both states must be available.
   absl::Status Write(WriteSet& writes, State state) {
-    ++state.batch;
-    const bool changed = buckets_.changed();
-    const auto batch = writes.MakeBatch(state, options_.bucket_keys);
+    ++state.batch_number;
+    const bool buckets_changed = buckets_.changed();
+    const auto batch = writes.MakeBatch(state, options_.max_bucket_keys);
     if (!batch.ok()) return batch.status();
-    if (changed) frozen_ = buckets_.Freeze();
-    const MemoryState next{state.batch, frozen_, auth_, cache_};
+    if (buckets_changed) frozen_buckets_ = buckets_.Freeze();
+    const MemoryState next{state.batch_number, frozen_buckets_, auth_, cache_};
     {
       absl::MutexLock lock(&mutex_);
-      next_ = next;
+      next_state_ = next;
     }
-    writes.MoveTo(*cache_, state.batch);
+    writes.MoveVersionsTo(*cache_, state.batch_number);
     const absl::Status status = engine_.Write(**batch);
     if (!status.ok()) return status;
     state_ = state;
     // The next View() call opens a new view. The old view pins engine files, so release it here,
     // but destroy it outside the lock.
-    std::shared_ptr<const ReadView> old;
+    std::shared_ptr<const ReadView> old_view;
     absl::MutexLock lock(&mutex_);
-    newest_ = next;
-    old.swap(view_);
+    newest_state_ = next;
+    old_view.swap(view_);
     return absl::OkStatus();
   }
 
-  // Drops history only below a durable floor. Otherwise a restart could recover a state whose reads
-  // and replayed transactions need the dropped records. The changes at the floor itself are kept,
-  // because a watch may start there.
-  absl::Status DropHistory(Revision durable_floor) {
-    if (durable_floor < 0) return absl::OkStatus();
-    dropped_->store(durable_floor - 1);
-    // Repeat this even if the floor is unchanged. A file that the engine was rewriting survives the
-    // first attempt.
-    return engine_.DropRange(Column::kHistory, "", HistoryKey({durable_floor, 0}));
+  // Drops history only below a compaction revision that is durable. Otherwise a restart could
+  // recover a state whose reads and replayed transactions need the dropped records. The changes of
+  // the compaction revision itself are kept, because a watch may start there.
+  absl::Status DropHistory(Revision durable_compact_revision) {
+    if (durable_compact_revision < 0) return absl::OkStatus();
+    dropped_revision_->store(durable_compact_revision - 1);
+    // Repeat the drop even if the compaction revision is unchanged. A file that the engine was
+    // rewriting survives the first attempt.
+    return engine_.DropRange(Column::kHistory, "", HistoryKey({durable_compact_revision, 0}));
   }
 
   storage::Engine& engine_;
-  // Must be raised before the records are dropped. How much was dropped before a restart is
-  // unknown, so the initial value assumes everything below the floor.
-  const std::shared_ptr<std::atomic<Revision>> dropped_;
+  // Highest revision whose history may have been dropped. Must be raised before the records are
+  // dropped. How much was dropped before a restart is unknown, so the initial value assumes
+  // everything below the compaction revision.
+  const std::shared_ptr<std::atomic<Revision>> dropped_revision_;
   const Options options_;
   Buckets buckets_;
-  std::shared_ptr<const Buckets> frozen_ = buckets_.Freeze();
+  std::shared_ptr<const Buckets> frozen_buckets_ = buckets_.Freeze();
   const std::shared_ptr<VersionCache> cache_;
-  const EngineVersions stored_{engine_, buckets_, *dropped_, {cache_.get()}};
+  const EngineVersions stored_versions_{engine_, buckets_, *dropped_revision_, {cache_.get()}};
   Sweeper sweeper_;
   State state_;
   Alarms alarms_;
@@ -204,8 +208,8 @@ class MvccStateMachine final : public StateMachine {
   std::string configurations_;
 
   mutable absl::Mutex mutex_;
-  MemoryState newest_ ABSL_GUARDED_BY(mutex_);
-  MemoryState next_ ABSL_GUARDED_BY(mutex_);                              // the batch being written
+  MemoryState newest_state_ ABSL_GUARDED_BY(mutex_);
+  MemoryState next_state_ ABSL_GUARDED_BY(mutex_);                        // the batch being written
   mutable std::shared_ptr<const ReadView> view_ ABSL_GUARDED_BY(mutex_);  // null if stale
 };
 
@@ -238,7 +242,7 @@ absl::StatusOr<State> LoadState(storage::Engine* engine) {
 }
 
 // Checks that the newest history record matches the revision in `state`. Records at or below the
-// floor may have been dropped, and an empty revision has no record.
+// compaction revision may have been dropped, and a revision that changed no key has no record.
 absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) {
   const auto it = engine.NewIterator(Column::kHistory, "", "");
   it->SeekToLast();
@@ -249,7 +253,7 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) 
     return CorruptRecordError("history key", it->key());
   }
   const bool may_be_missing =
-      state.revision == state.floor || state.revision == state.last_empty_revision;
+      state.revision == state.compact_revision || state.revision == state.last_empty_revision;
   if (last.revision == state.revision || (may_be_missing && last.revision < state.revision)) {
     return absl::OkStatus();
   }

@@ -49,7 +49,7 @@ struct ReadResult {
 using IsCancelled = absl::FunctionRef<bool()>;
 
 struct ReadLimits {
-  IsCancelled cancelled;
+  IsCancelled is_cancelled;
   size_t max_response_bytes =
       std::numeric_limits<size_t>::max();  // A larger response fails with kResponseTooLarge.
 };
@@ -73,23 +73,23 @@ class ReadView {
     return Range(request, {[] { return false; }});
   }
 
-  // Precondition: Validate is kNone and IsReadOnly(request).
+  // Precondition: Validate() returns kNone and IsReadOnly(request) is true.
   virtual ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const = 0;
   ReadResult<TxnResponse> Txn(const TxnRequest& request) const {
     return Txn(request, {[] { return false; }});
   }
 
-  // Hashes the keys at `revision` and every change from the compaction floor up to `revision`. A
-  // `revision` <= 0 means the newest. Replicas with the same floor return the same hash for the
-  // same revision, regardless of what they have applied since. The hash differs from etcd's. Reads
-  // the whole store in constant memory. Also returns kCompacted if a concurrent compaction drops
-  // the required history.
-  virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled cancelled) const = 0;
+  // Hashes the keys at `revision` and every change from the compaction revision up to `revision`. A
+  // `revision` <= 0 means the newest. Replicas with the same compaction revision return the same
+  // hash for the same `revision`, regardless of what they have applied since. The hash differs from
+  // etcd's. Reads the whole store in constant memory. Also returns kCompacted if a concurrent
+  // compaction drops the required history.
+  virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const = 0;
 
   // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns
   // false. `sub` orders the changes within one revision. Uses constant memory.
   using KeyValueVisitor = absl::FunctionRef<bool(const KeyValue& kv, uint32_t sub)>;
-  virtual Error Walk(KeyValueVisitor visit, IsCancelled cancelled) const = 0;
+  virtual Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const = 0;
 
   // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
   // readable for a while. Returns kCompacted once it has been dropped.
@@ -103,18 +103,18 @@ class ReadView {
   virtual const AuthStore& auth() const = 0;
   // Returns kNone if `principal` has the required access, or the authorization error otherwise.
   // Assumes that authentication is enabled. Reads the engine only to check the keys of leases, and
-  // calls `cancelled` before each seek.
+  // calls `is_cancelled` before each seek.
   virtual Error Authorize(const Principal& principal, const RequiredAccess& access,
-                          IsCancelled cancelled) const = 0;
+                          IsCancelled is_cancelled) const = 0;
 
-  // Returns the result that applying `command` to this state would produce without executing it, or
-  // nullopt if its write has not executed yet (dedup/lookup.h). Precondition:
-  // command.header.deduplicated().
+  // Looks up `command` in the deduplication table (dedup/lookup.h). Returns the stored result or a
+  // deduplication error, or nullopt if the write has not executed yet. Precondition:
+  // command.header.is_deduplicated().
   virtual ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const = 0;
 
-  // Returns up to `limit` leases with IDs above `after`. IDs are ordered as unsigned numbers and
+  // Returns up to `limit` leases with IDs above `after_id`. IDs are ordered as unsigned numbers and
   // are never 0.
-  virtual ReadResult<std::vector<Lease>> Leases(int64_t after, size_t limit) const = 0;
+  virtual ReadResult<std::vector<Lease>> Leases(int64_t after_id, size_t limit) const = 0;
   virtual ReadResult<std::optional<Lease>> FindLease(int64_t id) const = 0;
   // Returns the keys attached to the lease, in ascending order.
   virtual ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const = 0;
@@ -133,10 +133,10 @@ class StateMachine {
  public:
   struct Options {
     // These options affect only performance.
-    size_t cache_bytes = 16 << 20;  // capacity of the cache of recently written versions
-    uint32_t bucket_keys = 512;     // maximum number of keys per bucket (buckets.h)
+    size_t cache_bytes = 16 << 20;   // capacity of the cache of recently written versions
+    uint32_t max_bucket_keys = 512;  // maximum number of keys per bucket (buckets.h)
     // Values larger than this many bytes are stored out of line, written once, and never copied.
-    size_t large_value = 4096;
+    size_t large_value_threshold = 4096;
 
     // Affects results and must be the same on all replicas. Only tests change the defaults.
     DedupLimits dedup{};
@@ -166,12 +166,12 @@ class StateMachine {
   // Returns FailedPrecondition if a command cannot be decoded, or the engine's error. After an
   // error, the failed slot is not applied and the state machine must not be used again.
   //
-  // Responses may be large. `keep(i, bytes)` is called for each result `i` that contains key-value
-  // pairs, with their size. If it returns false, the response is discarded and the result is
+  // Responses may be large. `should_keep` is called with the index and size of each result that
+  // contains key-value pairs. If it returns false, the response is discarded and the result is
   // kResponseDropped.
-  using KeepResponse = absl::FunctionRef<bool(size_t result, size_t bytes)>;
+  using ResponseFilter = absl::FunctionRef<bool(size_t result_index, size_t bytes)>;
   virtual absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
-                                                    KeepResponse keep) = 0;
+                                                    ResponseFilter should_keep) = 0;
   absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots) {
     return Apply(slots, [](size_t, size_t) { return true; });
   }
@@ -184,8 +184,8 @@ class StateMachine {
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // Returns the last applied slot that would survive a crash. Also drops the history below the
-  // durable compaction floor. Call periodically from the apply thread.
-  virtual absl::StatusOr<Slot> DurableApplied() = 0;
+  // durable compaction revision. Call periodically from the apply thread.
+  virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
   // Erases some of the data that compaction has made unreachable. Returns true if more remains.
   // Call from the apply thread.

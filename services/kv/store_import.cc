@@ -18,7 +18,7 @@ constexpr int64_t kImportedGrant = 1;
 
 }  // namespace
 
-absl::Status StoreImport::Put(const KeyValue& kv, uint32_t sub) {
+absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {
   if (absl::Status status = EraseIfPresent(kv.key); !status.ok()) return status;
   const Version version{.position = {kv.mod_revision, sub},
                         .create_revision = kv.create_revision,
@@ -30,22 +30,22 @@ absl::Status StoreImport::Put(const KeyValue& kv, uint32_t sub) {
   return MaybeFlush(kv.key.size() + kv.value.size());
 }
 
-absl::Status StoreImport::Delete(absl::string_view key) {
+absl::Status StoreImporter::Delete(absl::string_view key) {
   if (absl::Status status = EraseIfPresent(key); !status.ok()) return status;
   return MaybeFlush(key.size());
 }
 
-absl::Status StoreImport::AddLease(const Lease& lease) {
+absl::Status StoreImporter::AddLease(const Lease& lease) {
   const LeaseRecord record{
       .id = lease.id,
       .grant = kImportedGrant,
       .ttl = lease.ttl,
-      .deadline_ms = std::clamp<int64_t>(lease.remaining, 0, kMaxLeaseTtl) * 1000};
+      .deadline_ms = std::clamp<int64_t>(lease.remaining_ttl, 0, kMaxLeaseTtl) * 1000};
   writes().PutMeta(LeaseKey(lease.id), EncodeLease(record));
   return MaybeFlush(0);
 }
 
-absl::Status StoreImport::SetAuthStore(const AuthStore& auth) {
+absl::Status StoreImporter::SetAuthStore(const AuthStore& auth) {
   std::string bytes = auth.Encode();
   if (bytes.size() > AuthStore::kMaxEncodedBytes) {
     return absl::InvalidArgumentError("users and roles exceed the 4 MiB limit");
@@ -54,45 +54,47 @@ absl::Status StoreImport::SetAuthStore(const AuthStore& auth) {
   return MaybeFlush(0);
 }
 
-WriteSet& StoreImport::writes() {
-  if (!writes_) writes_.emplace(engine_, stored_, buckets_, options_.large_value);
+WriteSet& StoreImporter::writes() {
+  if (!writes_)
+    writes_.emplace(engine_, stored_versions_, buckets_, options_.large_value_threshold);
   return *writes_;
 }
 
-absl::Status StoreImport::EraseIfPresent(absl::string_view key) {
+absl::Status StoreImporter::EraseIfPresent(absl::string_view key) {
   writes().Begin();
   std::string bytes;
   const absl::StatusOr<bool> found = writes().GetNewest(key, &bytes);
   if (!found.ok()) return found.status();
   if (!*found) return absl::OkStatus();
-  NewestRecord before;
-  if (!DecodeNewest(bytes, &before)) return CorruptRecordError("version", key);
-  writes().EraseNewest(key, before.version);
+  NewestRecord old_record;
+  if (!DecodeNewest(bytes, &old_record)) return CorruptRecordError("version", key);
+  writes().EraseNewest(key, old_record.version);
   return absl::OkStatus();
 }
 
-absl::Status StoreImport::MaybeFlush(size_t bytes) {
+absl::Status StoreImporter::MaybeFlush(size_t bytes) {
   pending_bytes_ += kRecordOverheadBytes + bytes;
   return pending_bytes_ < kImportBatchBytes ? absl::OkStatus() : Write(State());
 }
 
-absl::Status StoreImport::Write(const State& state) {
-  const auto batch = writes_->MakeBatch(state, options_.bucket_keys);
+absl::Status StoreImporter::Write(const State& state) {
+  const auto batch = writes_->MakeBatch(state, options_.max_bucket_keys);
   if (!batch.ok()) return batch.status();
-  writes_->MoveTo(cache_, state.batch);
+  writes_->MoveVersionsTo(cache_, state.batch_number);
   if (absl::Status status = engine_.Write(**batch); !status.ok()) return status;
   writes_.reset();
   pending_bytes_ = 0;
   return absl::OkStatus();
 }
 
-absl::Status StoreImport::Finish(const InitialState& initial) {
+absl::Status StoreImporter::Finish(const InitialState& initial) {
   writes().PutMeta(kFormatKey, EncodeFormat());
-  writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.grants = kImportedGrant}));
+  writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.last_grant = kImportedGrant}));
   writes().PutMeta(kConfigurationsKey, initial.configurations);
   DedupTable::InitRestored(writes(), initial.revision);
-  const State state{
-      .applied = initial.applied, .revision = initial.revision, .floor = initial.revision};
+  const State state{.applied = initial.applied,
+                    .revision = initial.revision,
+                    .compact_revision = initial.revision};
   if (absl::Status status = Write(state); !status.ok()) return status;
   return engine_.Flush();
 }

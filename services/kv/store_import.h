@@ -26,10 +26,10 @@
 
 namespace synod::kv {
 
-class StoreImport {
+class StoreImporter {
  public:
   // `engine` must outlive this object.
-  explicit StoreImport(storage::Engine* engine) : engine_(*engine) {}
+  explicit StoreImporter(storage::Engine* engine) : engine_(*engine) {}
 
   // The versions of a key must be added in the order in which they were written, and the last one
   // wins. `sub` is the index of the change within its revision. Precondition: `kv` is not a
@@ -60,9 +60,9 @@ class StoreImport {
   storage::Engine& engine_;
   const StateMachine::Options options_;
   Buckets buckets_;
-  const std::atomic<Revision> dropped_{0};
+  const std::atomic<Revision> dropped_revision_{0};
   VersionCache cache_{options_.cache_bytes};
-  const EngineVersions stored_{engine_, buckets_, dropped_, {&cache_}};
+  const EngineVersions stored_versions_{engine_, buckets_, dropped_revision_, {&cache_}};
   std::optional<WriteSet> writes_;
   size_t pending_bytes_ = 0;  // approximate size of writes_
 };

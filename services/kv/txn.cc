@@ -26,10 +26,10 @@ class BranchCursor {
 
 absl::Status AppendBranches(const Versions& versions, const TxnRequest& request,
                             RequestBudget& budget, TxnPath* path) {
-  const absl::StatusOr<bool> holds = EvaluateCompares(versions, request.compare, budget);
-  if (!holds.ok()) return holds.status();
-  path->push_back(*holds);
-  for (const Operation& operation : *holds ? request.success : request.failure) {
+  const absl::StatusOr<bool> succeeded = EvaluateCompares(versions, request.compare, budget);
+  if (!succeeded.ok()) return succeeded.status();
+  path->push_back(*succeeded);
+  for (const Operation& operation : *succeeded ? request.success : request.failure) {
     if (const auto* nested = std::get_if<TxnRequest>(&operation)) {
       const absl::Status status = AppendBranches(versions, *nested, budget, path);
       if (!status.ok()) return status;
@@ -41,7 +41,7 @@ absl::Status AppendBranches(const Versions& versions, const TxnRequest& request,
 // Checks the operations of a transaction tree in execution order.
 class TxnChecker {
  public:
-  TxnChecker(const Versions& versions, Bounds bounds, const TxnPath& path)
+  TxnChecker(const Versions& versions, RevisionBounds bounds, const TxnPath& path)
       : versions_(versions), bounds_(bounds), branch_(path) {}
 
   absl::StatusOr<Error> operator()(const TxnRequest& request) {
@@ -77,7 +77,7 @@ class TxnChecker {
 
  private:
   const Versions& versions_;
-  const Bounds bounds_;
+  const RevisionBounds bounds_;
   BranchCursor branch_;
   std::vector<KeyRange> deletes_;
 };
@@ -142,7 +142,7 @@ absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& reque
   if (!request.ignore_value && !request.ignore_lease) return Error::kNone;
   bool found = false;
   const absl::Status status =
-      WalkLive(versions, {request.key, {}}, {}, [&](absl::string_view, const Version&) {
+      WalkLiveKeys(versions, {request.key, {}}, {}, [&](absl::string_view, const Version&) {
         found = true;
         return false;
       });
@@ -159,7 +159,7 @@ absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnReques
 }
 
 absl::StatusOr<Error> CheckTxn(const Versions& versions, const TxnRequest& request,
-                               const TxnPath& path, Bounds bounds) {
+                               const TxnPath& path, RevisionBounds bounds) {
   return TxnChecker(versions, bounds, path)(request);
 }
 
@@ -169,7 +169,7 @@ absl::StatusOr<TxnResponse> RunTxn(Mutation& mutation, const TxnRequest& request
 }
 
 absl::StatusOr<TxnResponse> RunReadOnlyTxn(const Versions& versions, const TxnRequest& request,
-                                           const TxnPath& path, Bounds bounds,
+                                           const TxnPath& path, RevisionBounds bounds,
                                            RequestBudget& budget) {
   return TxnRunner(versions, bounds.revision, nullptr, path, budget).Run(request);
 }

@@ -30,7 +30,7 @@ absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnReques
 
 // Checks whether the chosen operations may run.
 absl::StatusOr<Error> CheckTxn(const Versions& versions, const TxnRequest& request,
-                               const TxnPath& path, Bounds bounds);
+                               const TxnPath& path, RevisionBounds bounds);
 
 // Runs the chosen operations. If `budget` is exceeded, stops early and the response is invalid.
 absl::StatusOr<TxnResponse> RunTxn(Mutation& mutation, const TxnRequest& request,
@@ -38,7 +38,7 @@ absl::StatusOr<TxnResponse> RunTxn(Mutation& mutation, const TxnRequest& request
 
 // Like RunTxn(), for a transaction for which IsReadOnly() is true.
 absl::StatusOr<TxnResponse> RunReadOnlyTxn(const Versions& versions, const TxnRequest& request,
-                                           const TxnPath& path, Bounds bounds,
+                                           const TxnPath& path, RevisionBounds bounds,
                                            RequestBudget& budget);
 
 }  // namespace synod::kv

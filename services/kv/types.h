@@ -65,7 +65,7 @@ struct RangeRequest {
   Revision max_mod_revision = 0;
   Revision min_create_revision = 0;
   Revision max_create_revision = 0;
-  bool skip_count = false;  // Reads only. If set, the keys beyond `limit` are not counted.
+  bool skip_count = false;  // read-only requests only: do not count the keys beyond `limit`
 };
 
 struct RangeResponse {
@@ -106,8 +106,8 @@ struct Compare {
   CompareTarget target = CompareTarget::kVersion;
   std::string key{};
   std::string range_end{};
-  int64_t number = 0;   // version, create, mod or lease
-  std::string value{};  // kValue only
+  int64_t number = 0;   // operand for kVersion, kCreate, kMod and kLease
+  std::string value{};  // operand for kValue
 };
 
 struct TxnRequest;
@@ -159,10 +159,10 @@ struct AlarmResponse {
 // The replicated state of a lease. Only the leader knows the exact remaining TTL
 // (group/leader/lessor.h).
 struct Lease {
-  int64_t id = 0;         // nonzero
-  int64_t ttl = 0;        // granted TTL, in seconds
-  int64_t remaining = 0;  // remaining TTL at the last checkpoint; zero means the full TTL
-  int64_t grant = 0;      // grant number: distinguishes leases that reuse an ID; starts at 1
+  int64_t id = 0;             // nonzero
+  int64_t ttl = 0;            // granted TTL, in seconds
+  int64_t remaining_ttl = 0;  // in seconds, at the last checkpoint; zero means the full TTL
+  int64_t grant = 0;          // grant number: distinguishes leases that reuse an ID; starts at 1
 
   friend bool operator==(const Lease&, const Lease&) = default;
 };
@@ -186,8 +186,8 @@ struct LeaseGrantResponse {
 // the lease expired (see CommandHeader) is rejected once another leader has taken over the leases.
 struct LeaseRevokeRequest {
   int64_t id = 0;
-  // Zero revokes the current lease with this ID. Any other value revokes only that grant, and
-  // succeeds without effect if the grant has already ended.
+  // Grant number (Lease::grant) of the lease to revoke. Zero matches any lease with this ID. If no
+  // lease matches a nonzero number, the request succeeds without effect.
   int64_t grant = 0;
   // Required to revoke a lease with more than kMaxSmallLeaseKeys keys. The proposer schedules such
   // a command as expensive.
@@ -197,12 +197,12 @@ struct LeaseRevokeRequest {
 struct LeaseRevokeResponse {
   int64_t id = 0;
   int64_t keys = 0;   // number of keys deleted
-  bool more = false;  // the lease still exists; propose a large revocation of `grant`
+  bool more = false;  // the lease still exists; revoke `grant` again with `large` set
   int64_t grant = 0;
 };
 
 // Records the remaining TTLs for the next leader. Proposed only by a leader, which thereby takes
-// over the leases. Times are in lease time (leases.h).
+// over the leases. Times refer to the lease clock (leases.h).
 struct LeaseCheckpointRequest {
   struct Deadline {
     int64_t id = 0;
@@ -210,11 +210,11 @@ struct LeaseCheckpointRequest {
     int64_t time_ms = 0;  // zero clears the deadline and restores the full TTL
   };
   std::vector<Deadline> leases{};
-  int64_t time_ms = 0;  // advances the lease time to at least this value
+  int64_t time_ms = 0;  // advances the lease clock to at least this value
 };
 
 struct LeaseCheckpointResponse {
-  int64_t time_ms = 0;  // the lease time after the command
+  int64_t time_ms = 0;  // value of the lease clock after the command
 };
 
 struct AuthRequest {
@@ -240,7 +240,7 @@ struct OpenSessionResponse {
 // whenever state_hash.cc changes.
 inline constexpr uint32_t kHashVersion = 2;
 
-// The hash of the readable data between the compaction floor and a revision.
+// The hash of the readable data between `compact_revision` and `revision`.
 struct HashResponse {
   uint32_t hash = 0;
   Revision compact_revision = 0;
@@ -278,7 +278,7 @@ enum class Error : uint8_t {
   kCorrupt,  // a CORRUPT alarm is active, or the engine could not read its data and the node stops
   kCancelled,         // reads only: the caller canceled the read (IsCancelled, state_machine.h)
   kResponseTooLarge,  // the response exceeds kMaxResultBytes or the limit of the read
-  kTooManyKeys,       // writes only: the request would examine more than kMaxKeys keys
+  kTooManyKeys,       // writes only: would examine more than kMaxKeysPerCommand keys
   kResponseDropped,   // writes only: the write was applied, but its response was discarded
 
   // Deduplication; see dedup/lookup.h.
@@ -306,35 +306,35 @@ enum class Error : uint8_t {
 };
 
 // Limits on the response size of one command, including per-pair overhead (request_budget.h), and
-// on the number of keys that it examines. Examining kMaxKeys keys blocks other writes for about a
-// second. These limits affect results and must be the same on all replicas.
+// on the number of keys that it examines. Examining kMaxKeysPerCommand keys blocks other writes for
+// about a second. These limits affect results and must be the same on all replicas.
 inline constexpr size_t kMaxResultBytes = 16 << 20;
-inline constexpr int64_t kMaxKeys = 1 << 20;
+inline constexpr int64_t kMaxKeysPerCommand = 1 << 20;
 
-// Limit on the keys that a revocation without LeaseRevokeRequest::large deletes. Replicas must
-// agree on it.
+// Maximum number of keys that a revocation may delete unless LeaseRevokeRequest::large is set. Must
+// be the same on all replicas.
 inline constexpr int64_t kMaxSmallLeaseKeys = 64;
 
 // Limits of the deduplication table (dedup/table.h). They affect results, so all replicas must use
 // the same values.
 struct DedupLimits {
-  // Limit for all principals together. Exceeded only while no account is above its guarantee.
-  int64_t entries = 1 << 19;
+  // Limit across all principals. May be exceeded if no account has more than guaranteed_entries.
+  int64_t max_entries = 1 << 19;
   int64_t guaranteed_entries = 1 << 13;  // per principal; at least 2
-  int64_t eviction_batch = 256;          // request IDs evicted at a time
-  int64_t sessions_per_principal = 1024;
-  size_t small_response_bytes = 96;          // up to this size, a response is part of its entry
-  size_t max_response_bytes = 64 << 10;      // a larger response is not stored
-  int64_t large_responses_bytes = 64 << 20;  // total for responses between those two sizes
+  int64_t eviction_batch_size = 256;     // request IDs evicted at a time
+  int64_t max_sessions_per_principal = 1024;
+  size_t max_inline_response_bytes = 96;              // larger responses are stored separately
+  size_t max_response_bytes = 64 << 10;               // a larger response is not stored
+  int64_t max_total_large_response_bytes = 64 << 20;  // for all separately stored responses
 };
 
 // The outcome of one applied command. It is the same on every replica, except for kResponseDropped
 // and `apply_time`.
 struct Result {
   Error error = Error::kNone;
-  Response response;      // meaningful when error is kNone
-  Revision revision = 0;  // store revision after the command, for the response header
-  bool repeated = false;  // the result of an earlier attempt; this command changed nothing
+  Response response;          // meaningful when error is kNone
+  Revision revision = 0;      // store revision after the command, for the response header
+  bool is_duplicate = false;  // an earlier attempt produced this result; nothing changed
   // Execution time on this replica (StateMachine::Options::clock). Not measured for puts.
   absl::Duration apply_time{};
 };

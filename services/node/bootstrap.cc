@@ -43,14 +43,15 @@ RunningCluster ToRunningCluster(const peers::JoinResult& result) {
 
 // Result of querying every member once.
 struct DiscoveryRound {
-  std::optional<peers::JoinResult> best;
+  std::optional<peers::JoinResult> newest_result;
   std::set<std::string> cluster_uuids;  // UUIDs of the clusters that list this node.
   bool member_not_found = false;        // At least one member returned NotFound.
   absl::Status failure = absl::UnavailableError("--initial-cluster lists no other member");
 };
 
 DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& callbacks,
-                               const std::vector<std::string>& local_urls, ClusterUuid expected) {
+                               const std::vector<std::string>& local_urls,
+                               ClusterUuid expected_uuid) {
   // Query in parallel so that a slow DNS lookup does not delay the other requests.
   std::vector<std::pair<const ClusterMember*, std::future<absl::StatusOr<peers::JoinResult>>>>
       calls;
@@ -63,14 +64,16 @@ DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& 
   for (auto& [member, call] : calls) {
     auto result = call.get();
     const ClusterUuid uuid = result.ok() ? result->cluster_uuid : ClusterUuid();
-    if (uuid && expected && uuid != expected) {
-      result = absl::UnavailableError(absl::StrCat("it belongs to cluster ", uuid.ToString(),
-                                                   ", not to ", expected.ToString()));
+    if (uuid && expected_uuid && uuid != expected_uuid) {
+      result =
+          absl::UnavailableError(absl::StrCat("the member belongs to cluster ", uuid.ToString(),
+                                              ", not to ", expected_uuid.ToString()));
     }
     if (result.ok()) {
       if (uuid) round.cluster_uuids.insert(uuid.ToString());
-      if (!round.best || result->configuration_version > round.best->configuration_version) {
-        round.best = *std::move(result);
+      if (!round.newest_result ||
+          result->configuration_version > round.newest_result->configuration_version) {
+        round.newest_result = *std::move(result);
       }
     } else if (absl::IsNotFound(result.status())) {
       round.member_not_found = true;
@@ -101,7 +104,7 @@ JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> sto
 
 absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
                                                const JoinCallbacks& callbacks,
-                                               ClusterUuid expected) {
+                                               ClusterUuid expected_uuid) {
   const std::vector<std::string> local_urls = LocalPeerUrls(options);
   if (options.initial_cluster.size() < 2) {
     return absl::FailedPreconditionError(
@@ -109,13 +112,13 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
         "a new cluster with --initial-cluster-state=new");
   }
   while (true) {
-    DiscoveryRound round = QueryAllMembers(options, callbacks, local_urls, expected);
+    DiscoveryRound round = QueryAllMembers(options, callbacks, local_urls, expected_uuid);
     if (round.cluster_uuids.size() > 1) {
       return absl::FailedPreconditionError(absl::StrCat(
           "the members in --initial-cluster belong to different clusters (",
-          absl::StrJoin(round.cluster_uuids, ", "), "); list the members of only one"));
+          absl::StrJoin(round.cluster_uuids, ", "), "); list the members of only one cluster"));
     }
-    if (round.best) return ToRunningCluster(*round.best);
+    if (round.newest_result) return ToRunningCluster(*round.newest_result);
     if (round.member_not_found) {
       return absl::FailedPreconditionError(absl::StrCat(
           "the cluster has no member with the peer URLs ", absl::StrJoin(local_urls, ","),
@@ -136,22 +139,22 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks) {
   const std::string& token = options.initial_cluster_token;
   const Identity derived = DeriveIdentity(options.name, options.initial_cluster, token);
-  const auto found =
+  const auto stored =
       storage::ReadIdentity(storage::Env::Posix(), absl::StrCat(options.data_dir, "/log"));
-  if (found.ok()) {
+  if (stored.ok()) {
     const Identity restored =
         DeriveIdentity(options.name, options.initial_cluster, RestoredClusterToken(token));
-    if (found->node == derived.self && found->cluster == derived.cluster) {
-      return NodeIdentity{found->cluster, found->node, InitialConfiguration(derived), {}};
+    if (stored->node == derived.self && stored->cluster == derived.cluster) {
+      return NodeIdentity{stored->cluster, stored->node, InitialConfiguration(derived), {}};
     }
-    if (found->node == restored.self && IsRestoredClusterId(found->cluster, restored.cluster)) {
-      return NodeIdentity{found->cluster, found->node, InitialConfiguration(restored), {}, true};
+    if (stored->node == restored.self && IsRestoredClusterId(stored->cluster, restored.cluster)) {
+      return NodeIdentity{stored->cluster, stored->node, InitialConfiguration(restored), {}, true};
     }
-    if (options.join_existing) return NodeIdentity{found->cluster, found->node, {}, {}};
-  } else if (absl::IsNotFound(found.status()) && options.join_existing) {
+    if (options.join_existing) return NodeIdentity{stored->cluster, stored->node, {}, {}};
+  } else if (absl::IsNotFound(stored.status()) && options.join_existing) {
     // Check for a lost log before contacting the cluster.
     storage::Env* const env = storage::Env::Posix();
-    if (auto lost = CheckLogNotLost(env, options.data_dir); !lost.ok()) return lost;
+    if (auto status = CheckLogNotLost(env, options.data_dir); !status.ok()) return status;
     auto running = DiscoverCluster(options, callbacks);
     if (!running.ok()) return running.status();
     return NodeIdentity{running->cluster, running->self, {}, *std::move(running)};

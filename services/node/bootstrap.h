@@ -1,7 +1,7 @@
 // Determines the identity of this node at startup.
 //
 //   data directory  state     identity
-//   empty           new       a founding member, derived from the flags
+//   empty           new       a bootstrap member, derived from the flags
 //   empty           existing  the member of the running cluster that has this node's peer URLs
 //   initialized     new       the stored member, if it matches the flags
 //   initialized     existing  the stored member
@@ -61,27 +61,29 @@ JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> sto
 // member yet or runs a different release, Unavailable if no member responds before the retries are
 // exhausted, and Cancelled on shutdown.
 //
-// If `expected` is not nil, responses from other clusters are ignored. Otherwise, responses from
-// two clusters cause a FailedPrecondition error.
+// If `expected_uuid` is not nil, responses from other clusters are ignored. Otherwise, responses
+// from two clusters cause a FailedPrecondition error.
 absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
                                                const JoinCallbacks& callbacks,
-                                               ClusterUuid expected = {});
+                                               ClusterUuid expected_uuid = {});
 
 struct NodeIdentity {
   ClusterId cluster;
   NodeId self;
 
-  // Initial configuration of the cluster. Set only if the flags match those used to create it.
+  // Initial configuration. Set only if the flags match those that the cluster was created with.
   std::optional<paxos::Configuration> initial_configuration;
 
   // Set if the identity was obtained from a running cluster.
-  std::optional<RunningCluster> running;
+  std::optional<RunningCluster> running_cluster;
 
   // Whether the data directory was restored from a backup.
   bool restored = false;
 
   // Returns the configuration version in the join response, or 0 if no join request was sent.
-  uint64_t join_version() const { return running ? running->configuration_version : 0; }
+  uint64_t join_version() const {
+    return running_cluster ? running_cluster->configuration_version : 0;
+  }
 };
 
 // Determines the identity according to the table above. Fails if DiscoverCluster() fails or the

@@ -7,7 +7,7 @@
 namespace synod::node {
 namespace {
 
-bool IsOtherLog(uint64_t expected, uint64_t actual) {
+bool IsIncarnationMismatch(uint64_t expected, uint64_t actual) {
   return expected != 0 && expected != actual;
 }
 
@@ -17,10 +17,10 @@ ClusterIdentity::ClusterIdentity(Options options, const Clock* clock)
     : options_(std::move(options)),
       clock_(clock),
       uuid_(options_.uuid),
-      members_(options_.founders),
+      members_(options_.bootstrap_members),
       incarnations_(options_.peer_incarnations) {}
 
-ClusterUuid ClusterIdentity::GenerateCandidate() const {
+ClusterUuid ClusterIdentity::GenerateCandidateUuid() const {
   return ClusterUuid::Generate(clock_->Wall());
 }
 
@@ -31,13 +31,13 @@ ClusterUuid ClusterIdentity::uuid() const {
 
 absl::Status ClusterIdentity::Update(const paxos::Configuration& configuration) {
   absl::MutexLock lock(&mutex_);
-  if (const ClusterUuid chosen = configuration.cluster_uuid()) {
-    if (uuid_ && uuid_ != chosen) {
+  if (const ClusterUuid chosen_uuid = configuration.cluster_uuid()) {
+    if (uuid_ && uuid_ != chosen_uuid) {
       return absl::DataLossError(absl::StrCat(
-          "the replicated state belongs to cluster ", chosen.ToString(),
+          "the replicated state belongs to cluster ", chosen_uuid.ToString(),
           ", but the data directory belongs to ", uuid_.ToString(), "; replace this member"));
     }
-    uuid_ = chosen;
+    uuid_ = chosen_uuid;
   }
   members_.clear();
   for (const paxos::ConfigMember& member : configuration.members()) {
@@ -55,22 +55,24 @@ peers::PeerIdentity ClusterIdentity::IdentityFor(NodeId peer) const {
 ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer,
                                                 const peers::PeerIdentity& remote) const {
   absl::MutexLock lock(&mutex_);
-  const bool listed_with_other_log = IsOtherLog(remote.receiver_incarnation, options_.incarnation);
+  const bool own_incarnation_mismatch =
+      IsIncarnationMismatch(remote.receiver_incarnation, options_.incarnation);
   const bool same_cluster =
       uuid_ && remote.cluster_uuid
           ? uuid_ == remote.cluster_uuid
-          : !listed_with_other_log && !IsOtherLog(IncarnationOf(peer), remote.incarnation);
+          : !own_incarnation_mismatch &&
+                !IsIncarnationMismatch(IncarnationOf(peer), remote.incarnation);
   if (same_cluster) return Verdict::kSameCluster;
-  if (!listed_with_other_log || options_.restored) return Verdict::kOtherCluster;
-  // A single founding member needs no peers, so it would create the duplicate cluster after a
+  if (!own_incarnation_mismatch || options_.restored) return Verdict::kOtherCluster;
+  // A sole bootstrap member needs no peers, so it would create the duplicate cluster after a
   // restart.
   if (!uuid_) return members_.size() == 1 ? Verdict::kDuplicateCluster : Verdict::kWiped;
-  // If each cluster lists the other's node, the original cannot be determined. The peer may be
-  // running on a stale disk.
-  const bool newly_founded =
-      members_ == options_.founders && clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
-  return newly_founded && !members_.contains(peer) ? Verdict::kDuplicateCluster
-                                                   : Verdict::kOtherCluster;
+  // If both clusters list both nodes, it is impossible to tell which cluster is the original,
+  // because the peer may be running on a stale disk.
+  const bool is_newly_bootstrapped = members_ == options_.bootstrap_members &&
+                                     clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
+  return is_newly_bootstrapped && !members_.contains(peer) ? Verdict::kDuplicateCluster
+                                                           : Verdict::kOtherCluster;
 }
 
 uint64_t ClusterIdentity::IncarnationOf(NodeId peer) const {

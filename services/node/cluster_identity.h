@@ -1,7 +1,7 @@
 // Decides whether a peer belongs to this node's cluster or to another cluster with the same IDs.
 //
-// If both members know their cluster UUID, they compare UUIDs. A founding member does not know the
-// UUID until it has applied the first leader's configuration. In that case, the members compare log
+// If both members know their cluster UUID, they compare UUIDs. A bootstrap member does not know the
+// UUID until it has applied the first leader's configuration. Until then, the members compare log
 // incarnations instead, and each must match the incarnation that the other has recorded.
 //
 // Thread safety: thread-safe.
@@ -26,17 +26,17 @@ namespace synod::node {
 
 class ClusterIdentity {
  public:
-  // How long a cluster is considered new. An older cluster never shuts down in favor of another
-  // cluster, so a leftover member of its predecessor cannot cause an outage.
+  // How long a cluster is considered new. After this period, a cluster never shuts down as a
+  // duplicate, so a leftover member of a previous cluster cannot cause an outage.
   static constexpr absl::Duration kNewClusterPeriod = absl::Hours(1);
 
   struct Options {
     ClusterUuid uuid = {};     // nil if the data directory does not record one
     uint64_t incarnation = 0;  // the incarnation of this node's log
-    // The incarnations of other members that this node's log records.
+    // The incarnations of other members, as recorded in this node's log.
     std::map<NodeId, uint64_t> peer_incarnations = {};
     // The members of the first configuration. Empty if this node joined later.
-    std::set<NodeId> founders = {};
+    std::set<NodeId> bootstrap_members = {};
     bool restored = false;  // Whether the data directory was restored from a backup.
   };
 
@@ -56,7 +56,7 @@ class ClusterIdentity {
   ClusterIdentity(Options options, const Clock* clock);
 
   // Returns a new UUID for this node to propose if it becomes the cluster's first leader.
-  ClusterUuid GenerateCandidate() const;
+  ClusterUuid GenerateCandidateUuid() const;
 
   // Returns the cluster UUID, or nil if it is not known yet. Once set, the UUID never changes.
   ClusterUuid uuid() const;
@@ -73,7 +73,7 @@ class ClusterIdentity {
 
   // Returns whether to trust a peer's report that this node was removed. A restored member that
   // does not know its UUID yet may have connected to a member of the cluster that it replaces.
-  bool AcceptsRemoval() const { return !options_.restored || uuid(); }
+  bool ShouldTrustRemovalReport() const { return !options_.restored || uuid(); }
 
  private:
   uint64_t IncarnationOf(NodeId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);

@@ -53,23 +53,23 @@ absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::E
                                                                       const std::string& data_dir) {
   const auto names = env->List(data_dir);
   if (!names.ok()) return names.status();
-  std::map<uint64_t, std::string> found;
+  std::map<uint64_t, std::string> quarantined_states;
   for (absl::string_view name : *names) {
     uint64_t number = 0;
     absl::string_view digits = name;
     if (absl::ConsumePrefix(&digits, kQuarantinePrefix) && absl::SimpleAtoi(digits, &number)) {
-      found[number] = absl::StrCat(data_dir, "/", name);
+      quarantined_states[number] = absl::StrCat(data_dir, "/", name);
     }
   }
-  return found;
+  return quarantined_states;
 }
 
 // Durably moves `state`, a subdirectory of `data_dir`, into quarantine and returns its new path.
 absl::StatusOr<std::string> Quarantine(storage::Env* env, const std::string& data_dir,
                                        const std::string& state) {
-  const auto found = ListQuarantinedStates(env, data_dir);
-  if (!found.ok()) return found.status();
-  const uint64_t number = found->empty() ? 1 : found->rbegin()->first + 1;
+  const auto quarantined_states = ListQuarantinedStates(env, data_dir);
+  if (!quarantined_states.ok()) return quarantined_states.status();
+  const uint64_t number = quarantined_states->empty() ? 1 : quarantined_states->rbegin()->first + 1;
   const std::string quarantine_dir = absl::StrCat(data_dir, "/", kQuarantinePrefix, number);
   auto status = env->Rename(state, quarantine_dir);
   if (status.ok()) status = env->SyncDir(data_dir);
@@ -79,7 +79,7 @@ absl::StatusOr<std::string> Quarantine(storage::Env* env, const std::string& dat
 
 // Locks the directory itself, to avoid creating a lock file in a directory that may belong to
 // another member.
-absl::StatusOr<int> Lock(const std::string& path) {
+absl::StatusOr<int> LockDirectory(const std::string& path) {
   const int descriptor = open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC);
   if (descriptor < 0 || access(path.c_str(), R_OK | W_OK | X_OK) != 0) {
     const int error = errno;
@@ -93,12 +93,12 @@ absl::StatusOr<int> Lock(const std::string& path) {
   return descriptor;
 }
 
-absl::StatusOr<std::shared_ptr<group::State>> OpenWith(
+absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
     const storage::RocksdbEngineOptions& options) {
   if (auto status = CheckNotMarkedCorrupt(options.dir); !status.ok()) return status;
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
-  // The directory must be durable before the log is truncated based on its contents.
+  // The directory must be durable before the log is truncated in reliance on the state in it.
   if (auto status = storage::Env::Posix()->CreateDirs(options.dir); !status.ok()) return status;
   auto engine = storage::OpenRocksdbEngine(options);
   if (!engine.ok()) return engine.status();
@@ -113,15 +113,15 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenWith(
 }  // namespace
 
 absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir) {
-  return OpenWith({dir});
+  return OpenStateWithOptions({dir});
 }
 
-absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(const std::string& dir,
-                                                                std::function<bool()> cancelled) {
+absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(
+    const std::string& dir, std::function<bool()> is_cancelled) {
   storage::RocksdbEngineOptions options{dir};
-  options.verify = true;
-  options.cancelled = std::move(cancelled);
-  return OpenWith(options);
+  options.verify_checksums = true;
+  options.is_cancelled = std::move(is_cancelled);
+  return OpenStateWithOptions(options);
 }
 
 absl::Status MarkCorrupt(const group::State& state, absl::string_view reason) {
@@ -152,20 +152,21 @@ absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(Options options) {
   if (auto created = options.env->CreateDirs(path); !created.ok()) {
     return DataDirError(absl::StatusCode::kPermissionDenied, path, created.message());
   }
-  const auto lock = Lock(path);
-  if (!lock.ok()) return lock.status();
-  std::unique_ptr<DataDir> opened(new DataDir(std::move(options), *lock));
-  if (auto lost = CheckLogNotLost(opened->options_.env, path); !lost.ok()) return lost;
-  if (auto status = opened->Load(); !status.ok()) {
+  const auto lock_fd = LockDirectory(path);
+  if (!lock_fd.ok()) return lock_fd.status();
+  std::unique_ptr<DataDir> data_dir(new DataDir(std::move(options), *lock_fd));
+  if (auto log_status = CheckLogNotLost(data_dir->options_.env, path); !log_status.ok())
+    return log_status;
+  if (auto status = data_dir->Load(); !status.ok()) {
     return DataDirError(status.code(), path, status.message());
   }
-  return opened;
+  return data_dir;
 }
 
 DataDir::~DataDir() {
   state_.reset();
   log_.reset();
-  close(lock_);
+  close(lock_fd_);
 }
 
 absl::Status DataDir::Load() {
@@ -181,7 +182,7 @@ absl::Status DataDir::Load() {
   }
   auto values = log_->ReadAbove(kGroup, applied);
   if (!values.ok()) return values.status();
-  auto configurations = Configurations();
+  auto configurations = LoadConfigurations();
   if (!configurations.ok()) return configurations.status();
   if (auto status = LoadClusterUuid(*configurations); !status.ok()) return status;
   recovered_ = group::Recover(log_->State(kGroup), log_->incarnation(), applied,
@@ -229,7 +230,7 @@ absl::Status DataDir::LoadState() {
         break;
       }
       state->reset();
-      if (auto status = FinishInstalling(); !status.ok()) return status;
+      if (auto status = FinishSnapshotInstall(); !status.ok()) return status;
       state = OpenOrReplaceState();
       if (!state.ok()) return state.status();
   }
@@ -265,7 +266,7 @@ absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
 
 // A corrupt state can be rebuilt from the log and the other members.
 absl::StatusOr<std::shared_ptr<group::State>> DataDir::OpenOrReplaceState() {
-  const std::string dir = directories_->current();
+  const std::string dir = directories_->active_dir();
   auto state = OpenState(dir);
   if (state.ok() || !absl::IsDataLoss(state.status())) return state;
   const auto quarantine_dir = Quarantine(options_.env, options_.path, dir);
@@ -278,11 +279,12 @@ absl::StatusOr<std::shared_ptr<group::State>> DataDir::OpenOrReplaceState() {
 // Prevents a disk with recurring corruption from filling up with copies of the database.
 std::vector<std::string> DataDir::PruneCorruptStates() const {
   std::vector<std::string> warnings;
-  auto found = ListQuarantinedStates(options_.env, options_.path);
-  if (!found.ok()) return warnings;
-  for (; found->size() > kMaxQuarantinedStates; found->erase(found->begin())) {
-    const std::string& oldest = found->begin()->second;
-    // Retried on the next call.
+  auto quarantined_states = ListQuarantinedStates(options_.env, options_.path);
+  if (!quarantined_states.ok()) return warnings;
+  for (; quarantined_states->size() > kMaxQuarantinedStates;
+       quarantined_states->erase(quarantined_states->begin())) {
+    const std::string& oldest = quarantined_states->begin()->second;
+    // A failed removal is retried on the next call.
     if (!storage::RemoveDirectory(options_.env, oldest).ok()) continue;
     warnings.push_back(absl::StrCat(
         "removed ", oldest, "; the current state is intact and newer corrupt copies are retained"));
@@ -290,7 +292,7 @@ std::vector<std::string> DataDir::PruneCorruptStates() const {
   return warnings;
 }
 
-absl::Status DataDir::FinishInstalling() {
+absl::Status DataDir::FinishSnapshotInstall() {
   const Slot slot = directories_->incoming()->descriptor.slot;
   auto status = log_->TruncateThrough(kGroup, slot, storage::TruncationKind::kDurable);
   if (status.ok()) status = directories_->Install();
@@ -301,7 +303,7 @@ absl::Status DataDir::FinishInstalling() {
   return status;
 }
 
-absl::StatusOr<paxos::ConfigurationHistory> DataDir::Configurations() const {
+absl::StatusOr<paxos::ConfigurationHistory> DataDir::LoadConfigurations() const {
   const std::string& stored = state_->Get()->machine->configurations();
   if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
   // An untruncated log contains every change since the initial configuration.

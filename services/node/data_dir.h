@@ -38,9 +38,9 @@ inline constexpr GroupId kGroup{1};
 absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir);
 
 // Like OpenState(), but also verifies every block of the database. Returns Cancelled soon after
-// `cancelled` returns true.
+// `is_cancelled` returns true.
 absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(const std::string& dir,
-                                                                std::function<bool()> cancelled);
+                                                                std::function<bool()> is_cancelled);
 
 // Durably marks `state` as corrupt, so that the next startup quarantines it. Used for corruption
 // that is detected at run time in a block that OpenState() does not read.
@@ -98,7 +98,7 @@ class DataDir {
 
   // Returns the replica state recovered from the log and the engine. May be called only once. The
   // configuration history is empty if the membership must be obtained from another member.
-  paxos::RecoveredState TakeRecovered() { return std::move(recovered_); }
+  paxos::RecoveredState TakeRecoveredState() { return std::move(recovered_); }
 
   // Returns one line for each problem that was found and handled during recovery.
   const std::vector<std::string>& warnings() const { return warnings_; }
@@ -109,17 +109,17 @@ class DataDir {
   std::vector<std::string> PruneCorruptStates() const;
 
  private:
-  DataDir(Options options, int lock) : options_(std::move(options)), lock_(lock) {}
+  DataDir(Options options, int lock_fd) : options_(std::move(options)), lock_fd_(lock_fd) {}
   absl::Status Load();
   absl::Status LoadLog();
   absl::Status LoadState();
   absl::Status LoadClusterUuid(const paxos::ConfigurationHistory& configurations);
   absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState();
-  absl::Status FinishInstalling();
-  absl::StatusOr<paxos::ConfigurationHistory> Configurations() const;
+  absl::Status FinishSnapshotInstall();
+  absl::StatusOr<paxos::ConfigurationHistory> LoadConfigurations() const;
 
   const Options options_;
-  const int lock_;  // File descriptor of the locked directory.
+  const int lock_fd_;  // File descriptor of the locked directory.
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<storage::StateDirectories> directories_;
   std::unique_ptr<group::AppliedState> state_;

@@ -25,11 +25,12 @@ absl::StatusOr<uint64_t> FreeBytes(const std::string& path) {
   return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
 }
 
-DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, api::Backend* backend, Logger* log)
+DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, api::Backend* backend,
+                                   Logger* logger)
     : limits_(limits),
       probes_(std::move(probes)),
       backend_(backend),
-      log_(log),
+      logger_(logger),
       self_(backend->Status().self) {}
 
 void DiskSpaceMonitor::Poll() {
@@ -41,7 +42,8 @@ void DiskSpaceMonitor::Poll() {
   if (read_failure != group::Failure::kNone || IsAlarmActive()) return;
   const std::string reason = LowSpaceReason();
   if (reason.empty()) return;
-  log_->Error(
+  logger_
+      ->Error(
           "low on space; raising NOSPACE alarm to stop writes; free up space, then run 'etcdctl "
           "alarm disarm'")
       .With("reason", reason);
@@ -63,13 +65,13 @@ std::string DiskSpaceMonitor::LowSpaceReason() {
   }
   if (probes_.log_low_on_space()) return "cannot allocate the next log segment";
   if (limits_.reserve_bytes == 0) return "";
-  const auto free = probes_.free_bytes();
-  if (!free.ok()) {
-    log_->Warn("failed to check free disk space").With("error", free.status().message());
+  const auto free_bytes = probes_.free_bytes();
+  if (!free_bytes.ok()) {
+    logger_->Warn("failed to check free disk space").With("error", free_bytes.status().message());
     return "";
   }
-  if (*free >= limits_.reserve_bytes) return "";
-  return absl::StrCat("free disk space (", *free, " bytes) is below --disk-reserve-bytes (",
+  if (*free_bytes >= limits_.reserve_bytes) return "";
+  return absl::StrCat("free disk space (", *free_bytes, " bytes) is below --disk-reserve-bytes (",
                       limits_.reserve_bytes, ")");
 }
 

@@ -35,8 +35,8 @@ class DiskSpaceMonitor {
     std::function<bool()> log_low_on_space;  // See storage::AcceptorLog.
   };
 
-  // `backend` and `log` must outlive this object.
-  DiskSpaceMonitor(Limits limits, Probes probes, api::Backend* backend, Logger* log);
+  // `backend` and `logger` must outlive this object.
+  DiskSpaceMonitor(Limits limits, Probes probes, api::Backend* backend, Logger* logger);
 
   // Raises the alarm if space is low and the alarm is not already active. Blocks for at most a few
   // seconds. If the cluster does not respond, the next call retries. Call this frequently, because
@@ -50,7 +50,7 @@ class DiskSpaceMonitor {
   const Limits limits_;
   const Probes probes_;
   api::Backend* const backend_;
-  Logger* const log_;
+  Logger* const logger_;
   const NodeId self_;
 };
 

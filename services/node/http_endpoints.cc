@@ -34,19 +34,19 @@ std::string ReadFailureReason(Node& node) {
   return pending->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
 }
 
-HttpResponse Health(Node& node, const HttpQuery& query) {
+HttpResponse HandleHealth(Node& node, const HttpQuery& query) {
   const std::vector<std::string> alarms = api::ActiveAlarms(*node.View());
   return MakeHealthResponse(query, alarms, [&](bool serializable) {
     return serializable ? "" : ReadFailureReason(node);
   });
 }
 
-HttpResponse Live(Node& node) {
+HttpResponse HandleLivez(Node& node) {
   node.View();
   return {.body = "ok\n"};
 }
 
-HttpResponse Ready(Node& node) {
+HttpResponse HandleReadyz(Node& node) {
   const std::string reason = ReadFailureReason(node);
   if (reason.empty()) return {.body = "ok\n"};
   return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
@@ -57,9 +57,9 @@ HttpResponse Ready(Node& node) {
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
   return {
       {"/metrics", [node](const HttpQuery&) { return MakeMetricsResponse(node->metrics()); }},
-      {"/health", [node](const HttpQuery& query) { return Health(*node, query); }},
-      {"/livez", [node](const HttpQuery&) { return Live(*node); }},
-      {"/readyz", [node](const HttpQuery&) { return Ready(*node); }},
+      {"/health", [node](const HttpQuery& query) { return HandleHealth(*node, query); }},
+      {"/livez", [node](const HttpQuery&) { return HandleLivez(*node); }},
+      {"/readyz", [node](const HttpQuery&) { return HandleReadyz(*node); }},
       {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }},
   };
 }

@@ -15,7 +15,7 @@ namespace {
 
 // Bits of a restored cluster's ID that depend on the backup. The other bits depend only on the
 // flags.
-constexpr uint64_t kContentsBits = 0xffff'ffff;
+constexpr uint64_t kBackupHashMask = 0xffff'ffff;
 
 uint64_t Sha1Prefix(const std::string& text) {
   std::array<unsigned char, SHA_DIGEST_LENGTH> digest;
@@ -57,12 +57,12 @@ std::string RestoredClusterToken(absl::string_view token) {
   return absl::StrCat(token, " restored");
 }
 
-ClusterId RestoredClusterId(ClusterId derived, absl::string_view contents) {
-  return ClusterId(derived.value() ^ (Sha1Prefix(std::string(contents)) & kContentsBits));
+ClusterId RestoredClusterId(ClusterId derived_id, absl::string_view contents) {
+  return ClusterId(derived_id.value() ^ (Sha1Prefix(std::string(contents)) & kBackupHashMask));
 }
 
-bool IsRestoredClusterId(ClusterId found, ClusterId derived) {
-  return (found.value() | kContentsBits) == (derived.value() | kContentsBits);
+bool IsRestoredClusterId(ClusterId id, ClusterId derived_id) {
+  return (id.value() | kBackupHashMask) == (derived_id.value() | kBackupHashMask);
 }
 
 std::vector<std::string> SortedUrlStrings(const std::vector<Url>& urls) {

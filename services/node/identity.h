@@ -40,9 +40,9 @@ std::string RestoredClusterToken(absl::string_view token);
 
 // Returns the ID of a restored cluster. The ID depends on `contents`, which identifies the restored
 // state, so that members restored from different backups reject each other.
-ClusterId RestoredClusterId(ClusterId derived, absl::string_view contents);
-// Returns whether `found` equals RestoredClusterId(derived, contents) for some `contents`.
-bool IsRestoredClusterId(ClusterId found, ClusterId derived);
+ClusterId RestoredClusterId(ClusterId derived_id, absl::string_view contents);
+// Returns whether `id` equals RestoredClusterId(derived_id, contents) for some `contents`.
+bool IsRestoredClusterId(ClusterId id, ClusterId derived_id);
 
 std::vector<std::string> SortedUrlStrings(const std::vector<Url>& urls);
 

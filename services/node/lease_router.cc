@@ -17,18 +17,18 @@ constexpr absl::Duration kMaxLeaseBackoff = absl::Milliseconds(160);
 struct LeaseRouter::Call {
   group::LeaseQuery query;
   absl::Duration deadline;
-  group::LeaseDone done;
+  group::LeaseOutcomeCallback done;
   absl::Duration backoff = kMinLeaseBackoff;
 };
 
 void LeaseRouter::Query(const group::LeaseQuery& query, absl::Duration deadline,
-                        group::LeaseDone done) {
+                        group::LeaseOutcomeCallback done) {
   Attempt(std::make_shared<Call>(Call{query, deadline, std::move(done)}));
 }
 
 void LeaseRouter::Attempt(const CallPtr& call) {
   const api::NodeStatus status = deps_.status_cache->Read(deps_.clock->Monotonic());
-  if (status.leading) {
+  if (status.is_leader) {
     return deps_.lessor->Query({call->query}, call->deadline,
                                [this, call](const std::vector<group::LeaseResult>& results) {
                                  OnResult(call, results.front());

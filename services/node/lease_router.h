@@ -31,7 +31,8 @@ class LeaseRouter {
 
   explicit LeaseRouter(const Deps& deps) : deps_(deps) {}
 
-  void Query(const group::LeaseQuery& query, absl::Duration deadline, group::LeaseDone done);
+  void Query(const group::LeaseQuery& query, absl::Duration deadline,
+             group::LeaseOutcomeCallback done);
 
  private:
   struct Call;

@@ -21,7 +21,7 @@ class LoadMeter {
 
   // Totals since the process started.
   struct Totals {
-    absl::Duration cpu;
+    absl::Duration cpu_time;
     double requests = 0;
     double errors = 0;
   };
@@ -34,7 +34,7 @@ class LoadMeter {
   const int cores_;
 
   absl::Mutex mutex_;
-  bool started_ ABSL_GUARDED_BY(mutex_) = false;
+  bool has_sample_ ABSL_GUARDED_BY(mutex_) = false;
   absl::Duration sampled_at_ ABSL_GUARDED_BY(mutex_);
   Totals sample_ ABSL_GUARDED_BY(mutex_);
   api::LoadReport report_ ABSL_GUARDED_BY(mutex_);

@@ -46,12 +46,12 @@ int Fail(absl::string_view reason) {
   return 1;
 }
 
-std::vector<FlaggedTlsFiles> TlsFilesOf(const NodeOptions& options) {
+std::vector<TlsFlagGroup> TlsFilesOf(const NodeOptions& options) {
   return {{"", options.client_tls}, {"peer-", options.peer_tls}};
 }
 
 // The peer port is authenticated only by TLS, and gives access to all data and to the membership.
-// Returns a warning if the flags expose it to clients.
+// Returns a warning if the flags allow clients to connect to that port.
 std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
   const TlsFiles& peer = options.peer_tls;
   const bool tls = options.listen_peer_url.scheme == "https";
@@ -86,8 +86,8 @@ void ExitOnFatalError(absl::string_view operation, const absl::Status& reason) {
   _exit(1);
 }
 
-// Signal by which the node notifies the main thread of its removal. Unlike SIGTERM, this signal
-// stays blocked, so it cannot kill a process that is already shutting down.
+// Signal that notifies the main thread that this member was removed from the cluster. Unlike
+// SIGTERM, this signal stays blocked, so it cannot kill a process that is already shutting down.
 const int kRemovedSignal = SIGRTMIN;
 
 sigset_t MakeSignalSet(std::initializer_list<int> numbers) {
@@ -114,10 +114,10 @@ int AwaitStop(Logger& log, CertificateMonitor& certificates) {
     certificates.Poll();
     if (signal == SIGHUP) log.Warn("ignoring SIGHUP; flags are read only at startup");
   }
-  const sigset_t fatal = MakeSignalSet({SIGTERM, SIGINT});
+  const sigset_t stop_signals = MakeSignalSet({SIGTERM, SIGINT});
   std::signal(SIGTERM, SIG_DFL);
   std::signal(SIGINT, SIG_DFL);
-  pthread_sigmask(SIG_UNBLOCK, &fatal, nullptr);
+  pthread_sigmask(SIG_UNBLOCK, &stop_signals, nullptr);
   return signal;
 }
 
@@ -134,41 +134,44 @@ absl::Status CheckPortsAvailable(const NodeOptions& options) {
 
 // Shuts down gracefully. Leadership is transferred first. RPCs that are still pending after the
 // grace period fail with an etcd error instead of a generic gRPC error.
-void StopServing(api::ClientServer& clients, Node& node) {
+void StopServing(api::ClientServer& client_server, Node& node) {
   node.Resign();
   Event done;
   std::thread watchdog([&] {
     if (!done.WaitWithTimeout(kShutdownGrace)) node.RejectClients();
   });
-  clients.Shutdown(kShutdownGrace + kFinalResponseGrace);
+  client_server.Shutdown(kShutdownGrace + kFinalResponseGrace);
   done.Notify();
   watchdog.join();
 }
 
 // Returns the client server options that depend only on the flags.
-api::ClientServerOptions ServeOptions(const NodeOptions& options) {
-  api::ClientServerOptions serve;
-  serve.cert_common_name_auth = options.client_cert_auth;
-  serve.password_cost = options.bcrypt_cost;
-  serve.password_threads = std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);
-  serve.allowed_hosts = AllowedHosts(options.host_whitelist);
-  serve.allowed_origins = AllowedOrigins(options.cors);
-  for (const Url& url : options.listen_client_urls) serve.listen.push_back(url.ToString());
-  serve.max_request_bytes = options.max_request_bytes;
-  serve.max_txn_ops = options.max_txn_ops;
-  serve.watch_progress_interval = options.watch_progress_notify_interval;
+api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
+  api::ClientServerOptions client_options;
+  client_options.cert_common_name_auth = options.client_cert_auth;
+  client_options.password_cost = options.bcrypt_cost;
+  client_options.password_threads =
+      std::max(1, static_cast<int>(std::thread::hardware_concurrency()) / 2);
+  client_options.allowed_hosts = AllowedHosts(options.host_whitelist);
+  client_options.allowed_origins = AllowedOrigins(options.cors);
+  for (const Url& url : options.listen_client_urls) client_options.listen.push_back(url.ToString());
+  client_options.max_request_bytes = options.max_request_bytes;
+  client_options.max_txn_ops = options.max_txn_ops;
+  client_options.watch_progress_interval = options.watch_progress_notify_interval;
   // As in etcd: 5 s for disk and network latency, plus two election timeouts.
-  serve.request_timeout = absl::Seconds(5) + 2 * options.election_timeout;
+  client_options.request_timeout = absl::Seconds(5) + 2 * options.election_timeout;
   // As in etcd, a lease must outlast an election.
-  serve.min_lease_ttl =
+  client_options.min_lease_ttl_seconds =
       absl::ToInt64Seconds(absl::Ceil(1.5 * options.election_timeout, absl::Seconds(1)));
-  serve.quorum_contact_limit = 3 * options.election_timeout;
-  serve.leaderless_limit = options.election_timeout;
-  serve.stall_limit = serve.quorum_contact_limit;
+  client_options.quorum_contact_timeout = 3 * options.election_timeout;
+  client_options.leaderless_timeout = options.election_timeout;
+  client_options.stall_timeout = client_options.quorum_contact_timeout;
   // Require twice the disk reserve, so that a backup cannot trigger the NOSPACE alarm.
-  serve.backups = {options.data_dir, 2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
-  serve.serving_threads = std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
-  return serve;
+  client_options.backups = {options.data_dir,
+                            2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
+  client_options.serving_threads =
+      std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
+  return client_options;
 }
 
 int Run(const NodeOptions& options) {
@@ -209,16 +212,16 @@ int Run(const NodeOptions& options) {
   auto tokens =
       api::TokenProvider::Create(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
   if (!tokens.ok()) return Fail(tokens.status().message());
-  api::ClientServerOptions serve = ServeOptions(options);
-  serve.tokens = *std::move(tokens);
-  serve.pages = make_endpoints();
-  serve.tls = tls;
-  serve.observer = (*node)->call_observer();
-  serve.log = &log;
-  auto clients = api::ClientServer::Start(std::move(serve), node->get());
-  if (!clients.ok()) return Fail(clients.status().message());
+  api::ClientServerOptions client_options = MakeClientServerOptions(options);
+  client_options.tokens = *std::move(tokens);
+  client_options.http_endpoints = make_endpoints();
+  client_options.tls = tls;
+  client_options.observer = (*node)->call_observer();
+  client_options.logger = &log;
+  auto client_server = api::ClientServer::Start(std::move(client_options), node->get());
+  if (!client_server.ok()) return Fail(client_server.status().message());
 
-  std::unique_ptr<HttpServer> metrics;
+  std::unique_ptr<HttpServer> metrics_server;
   if (!options.listen_metrics_urls.empty()) {
     HttpServerOptions server_options{
         .program = "synod-node", .tls = tls, .endpoints = make_endpoints(), .logger = &log};
@@ -226,15 +229,15 @@ int Run(const NodeOptions& options) {
       server_options.listen.push_back(url.ToString());
     auto server = HttpServer::Start(std::move(server_options), &clock);
     if (!server.ok()) return Fail(server.status().message());
-    metrics = *std::move(server);
+    metrics_server = *std::move(server);
   }
 
   log.Info("serving").With("name", options.name);
   const int signal = AwaitStop(log, certificates);
   log.Info("stopping").With("signal", signal);
-  StopServing(**clients, **node);
-  metrics.reset();
-  clients->reset();
+  StopServing(**client_server, **node);
+  metrics_server.reset();
+  client_server->reset();
   node->reset();
   log.Info("stopped");
   return 0;

@@ -20,7 +20,7 @@ constexpr absl::Duration kChangeRetryDelay = absl::Milliseconds(10);
 
 // Minimum age of a stable connection, in election timeouts. With the default election timeout, this
 // equals etcd's HealthInterval of five seconds.
-constexpr int kSteadyTimeouts = 5;
+constexpr int kStableConnectionTimeouts = 5;
 
 // Timeout of an automatic promotion, after which it is retried.
 constexpr absl::Duration kPromotionTimeout = absl::Seconds(5);
@@ -35,7 +35,7 @@ struct MemberChanges::Call {
   group::MemberChange change;
   absl::Duration deadline;
   bool forwarded = false;
-  group::MembersDone done;
+  group::MemberChangeCallback done;
   bool transfer_attempted = false;  // Used when the leader itself is being removed.
 };
 
@@ -49,7 +49,7 @@ MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
 }
 
 void MemberChanges::Change(group::MemberChange change, absl::Duration deadline, bool forwarded,
-                           group::MembersDone done) {
+                           group::MemberChangeCallback done) {
   if (in_flight_.fetch_add(1) >= kMaxChangesInFlight) {
     in_flight_.fetch_sub(1);
     return done(FailedOutcome(Failure::kOverloaded));
@@ -63,7 +63,7 @@ void MemberChanges::Change(group::MemberChange change, absl::Duration deadline, 
 
 void MemberChanges::Attempt(const CallPtr& call) {
   const api::NodeStatus status = deps_.status_cache->Read(Now());
-  if (status.leading) return AttemptAsLeader(call);
+  if (status.is_leader) return AttemptAsLeader(call);
   if (!status.leader || status.leader == options_.self) return RetryLater(call, Failure::kNoLeader);
   if (call->forwarded) return call->done(FailedOutcome(Failure::kNoLeader));
   ForwardToLeader(status.leader, call);
@@ -93,18 +93,19 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
     return RetryLater(call, Failure::kSuperseded);
   }
   const paxos::Configuration& current = *history.latest().configuration;
-  const NextConfiguration next = ApplyChange(current, call->change, Observe(), RandomNumber());
+  const NextConfiguration next =
+      ApplyChange(current, call->change, ObserveMembers(), RandomNumber());
   if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
   if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
       !std::exchange(call->transfer_attempted, true)) {
     // The next attempt is forwarded to the new leader.
-    const NodeId successor = Successor(*next.configuration);
+    const NodeId successor = ChooseSuccessor(*next.configuration);
     if (successor)
       return TransferLeadership(successor, call->deadline, [this, call] { Attempt(call); });
   }
   callbacks_.propose(
       paxos::ConfigurationChange{history.latest().chosen_at, *next.configuration}.Encode(),
-      call->deadline, [this, call, added = next.added](const group::ProposeOutcome& outcome) {
+      call->deadline, [this, call, added = next.added_id](const group::ProposeOutcome& outcome) {
         if (outcome.failure == Failure::kSuperseded) return RetryLater(call, outcome.failure);
         if (outcome.failure != Failure::kNone) return call->done(FailedOutcome(outcome.failure));
         call->done({Failure::kNone, group::MemberRejection::kNone, added,
@@ -129,22 +130,24 @@ void MemberChanges::ForwardToLeader(NodeId leader, const CallPtr& call) {
 
 void MemberChanges::PromoteReadyMember(std::function<void()> done) {
   const paxos::ConfigurationHistory history = deps_.members->Get();
-  const NodeId ready =
-      history.empty() ? NodeId() : FindPromotableMember(*history.latest().configuration, Observe());
-  if (!ready) return done();
-  Change(group::PromoteMember{ready}, Now() + kPromotionTimeout, /*forwarded=*/true,
-         [this, ready, done = std::move(done)](const group::MemberOutcome& outcome) {
+  const NodeId member_id =
+      history.empty() ? NodeId()
+                      : FindPromotableMember(*history.latest().configuration, ObserveMembers());
+  if (!member_id) return done();
+  Change(group::PromoteMember{member_id}, Now() + kPromotionTimeout, /*forwarded=*/true,
+         [this, member_id, done = std::move(done)](const group::MemberOutcome& outcome) {
            if (outcome.failure == Failure::kNone &&
                outcome.rejection == group::MemberRejection::kNone) {
-             deps_.log->Info("member caught up; promoted to voter").With("member", HexId(ready));
+             deps_.logger->Info("member caught up; promoted to voter")
+                 .With("member", HexId(member_id));
            }
            done();
          });
 }
 
 void MemberChanges::MoveLeader(NodeId to, absl::Duration deadline,
-                               api::Backend::TransferDone done) {
-  if (!deps_.status_cache->Read(Now()).leading) return done(api::TransferOutcome::kNotLeader);
+                               api::Backend::TransferCallback done) {
+  if (!deps_.status_cache->Read(Now()).is_leader) return done(api::TransferOutcome::kNotLeader);
   const paxos::ConfigurationHistory history = deps_.members->Get();
   if (history.empty() || !history.latest().configuration->IsVoter(to)) {
     return done(api::TransferOutcome::kBadTransferee);
@@ -158,13 +161,13 @@ void MemberChanges::MoveLeader(NodeId to, absl::Duration deadline,
 
 void MemberChanges::Resign(absl::Duration deadline, std::function<void()> done) {
   const paxos::ConfigurationHistory history = deps_.members->Get();
-  const bool is_leader = deps_.status_cache->Read(Now()).leading && !history.empty();
-  const NodeId successor = is_leader ? Successor(*history.latest().configuration) : NodeId();
+  const bool is_leader = deps_.status_cache->Read(Now()).is_leader && !history.empty();
+  const NodeId successor = is_leader ? ChooseSuccessor(*history.latest().configuration) : NodeId();
   if (!successor) return done();
   TransferLeadership(successor, deadline, std::move(done));
 }
 
-NodeId MemberChanges::Successor(const paxos::Configuration& configuration) const {
+NodeId MemberChanges::ChooseSuccessor(const paxos::Configuration& configuration) const {
   paxos::MemberProgress best;
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
     if (member.id == options_.self || !configuration.IsVoter(member.id)) continue;
@@ -176,37 +179,38 @@ NodeId MemberChanges::Successor(const paxos::Configuration& configuration) const
 
 void MemberChanges::TransferLeadership(NodeId to, absl::Duration deadline,
                                        std::function<void()> done) {
-  deps_.log->Info("transferring leadership").With("to", HexId(to));
-  callbacks_.transfer(to);
+  deps_.logger->Info("transferring leadership").With("to", HexId(to));
+  callbacks_.transfer_leadership(to);
   AwaitSuccessor(std::min(deadline, Now() + options_.election_timeout), std::move(done));
 }
 
 void MemberChanges::AwaitSuccessor(absl::Duration deadline, std::function<void()> done) {
   const NodeId leader = deps_.status_cache->Read(Now()).leader;
-  const bool replaced = leader && leader != options_.self;
-  if (replaced || Now() >= deadline ||
+  const bool has_new_leader = leader && leader != options_.self;
+  if (has_new_leader || Now() >= deadline ||
       !deps_.leader_tasks->RunAfter(kChangeRetryDelay,
                                     [this, deadline, done] { AwaitSuccessor(deadline, done); })) {
     done();
   }
 }
 
-ObservedMembers MemberChanges::Observe() const {
+ObservedMembers MemberChanges::ObserveMembers() const {
   ObservedMembers observed;
   observed.self = options_.self;
   observed.names = deps_.status_cache->names();
   observed.chosen_through = deps_.status_cache->Read(Now()).chosen;
-  const std::map<NodeId, absl::Duration> links = deps_.status_cache->links();
-  const absl::Duration steady_since = Now() - kSteadyTimeouts * options_.election_timeout;
+  const std::map<NodeId, absl::Duration> links = deps_.status_cache->link_up_times();
+  const absl::Duration stable_cutoff =
+      Now() - kStableConnectionTimeouts * options_.election_timeout;
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
-    // A new leader starts `ticks_since_contact` at its election even for members that have never
-    // responded, so also require an established link.
+    // A new leader resets `ticks_since_contact` when it is elected, even for members that have
+    // never responded, so also require an established connection.
     const auto link = links.find(member.id);
     if (link != links.end() && member.ticks_since_contact <= options_.max_silent_ticks) {
       observed.connected.insert(member.id);
-      if (link->second <= steady_since) observed.steady.insert(member.id);
+      if (link->second <= stable_cutoff) observed.stably_connected.insert(member.id);
     }
-    observed.non_voting[member.id] = {member.incarnation, member.chosen_through};
+    observed.non_voting_progress[member.id] = {member.incarnation, member.chosen_through};
   }
   return observed;
 }

@@ -45,18 +45,18 @@ class MemberChanges {
     group::LeaderTasks* leader_tasks;
     const group::AppliedMembers* members;
     const StatusCache* status_cache;
-    Logger* log;
+    Logger* logger;
     const Clock* clock;
   };
 
   // The callbacks must not block. Each `done` must run exactly once, before this object is
   // destroyed.
   struct Callbacks {
-    std::function<void(absl::Duration deadline, group::ReadableDone done)> await_readable;
+    std::function<void(absl::Duration deadline, group::ReadCallback done)> await_readable;
     // `payload` is an encoded paxos::ConfigurationChange.
-    std::function<void(std::string payload, absl::Duration deadline, group::ProposeDone done)>
+    std::function<void(std::string payload, absl::Duration deadline, group::ProposeCallback done)>
         propose;
-    std::function<void(NodeId to)> transfer;
+    std::function<void(NodeId to)> transfer_leadership;
     // Forwards the change to the leader. Returns the errors of peers::ForwardMemberChange(), or
     // Cancelled shortly after shutdown begins.
     std::function<void(NodeId leader, group::MemberChange change, absl::Duration deadline,
@@ -69,8 +69,8 @@ class MemberChanges {
   // See api::Backend. `forwarded` is true if another node sent the change to this node as the
   // leader.
   void Change(group::MemberChange change, absl::Duration deadline, bool forwarded,
-              group::MembersDone done);
-  void MoveLeader(NodeId to, absl::Duration deadline, api::Backend::TransferDone done);
+              group::MemberChangeCallback done);
+  void MoveLeader(NodeId to, absl::Duration deadline, api::Backend::TransferCallback done);
 
   // Transfers leadership if this node is the leader and a successor is available. Runs `done`
   // afterward, no later than `deadline`.
@@ -89,11 +89,11 @@ class MemberChanges {
   void PromoteReadyMember(std::function<void()> done);
 
   // Returns the most up-to-date connected voter, or NodeId() if there is none.
-  NodeId Successor(const paxos::Configuration& configuration) const;
+  NodeId ChooseSuccessor(const paxos::Configuration& configuration) const;
   // Runs `done` when another member becomes the leader, or after at most one election timeout.
   void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> done);
   void AwaitSuccessor(absl::Duration deadline, std::function<void()> done);
-  ObservedMembers Observe() const;
+  ObservedMembers ObserveMembers() const;
   absl::Duration Now() const { return deps_.clock->Monotonic(); }
 
   const Options options_;

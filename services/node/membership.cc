@@ -23,7 +23,7 @@ constexpr uint64_t kReadyNumerator = 9;
 constexpr uint64_t kReadyDenominator = 10;
 
 // Maximum lag for automatic promotion, in slots.
-constexpr uint64_t kReadySlots = 1024;
+constexpr uint64_t kMaxAutoPromoteLagSlots = 1024;
 
 MemberAttributes AttributesOf(const ConfigMember& member) {
   auto attributes = MemberAttributes::Parse(member.attributes);
@@ -42,8 +42,8 @@ bool IsConnected(NodeId member, const ObservedMembers& observed) {
   return member == observed.self || observed.connected.count(member) != 0;
 }
 
-bool IsSteady(NodeId member, const ObservedMembers& observed) {
-  return member == observed.self || observed.steady.count(member) != 0;
+bool IsStablyConnected(NodeId member, const ObservedMembers& observed) {
+  return member == observed.self || observed.stably_connected.count(member) != 0;
 }
 
 // Counts of current and future voters.
@@ -53,30 +53,30 @@ struct VoterCount {
 };
 
 VoterCount CountVoters(const Configuration& current, const ObservedMembers& observed,
-                       NodeId except) {
+                       NodeId excluded_id) {
   VoterCount count;
   for (const ConfigMember& member : current.members()) {
-    if (member.id == except || !IsOrWillBeVoter(member)) continue;
+    if (member.id == excluded_id || !IsOrWillBeVoter(member)) continue;
     ++count.members;
     if (HasStarted(member, observed)) ++count.started;
   }
   return count;
 }
 
-size_t QuorumOf(size_t voters) {
+size_t QuorumSize(size_t voters) {
   return voters / 2 + 1;
 }
 
 bool IsQuorum(size_t count, size_t total) {
-  return count >= QuorumOf(total);
+  return count >= QuorumSize(total);
 }
 
 bool IsPeerUrlInUse(const Configuration& current, const std::vector<std::string>& urls,
-                    NodeId except) {
+                    NodeId excluded_id) {
   for (const ConfigMember& member : current.members()) {
-    if (member.id == except) continue;
-    for (const std::string& taken : AttributesOf(member).peer_urls) {
-      if (std::find(urls.begin(), urls.end(), taken) != urls.end()) return true;
+    if (member.id == excluded_id) continue;
+    for (const std::string& used_url : AttributesOf(member).peer_urls) {
+      if (std::find(urls.begin(), urls.end(), used_url) != urls.end()) return true;
     }
   }
   return false;
@@ -86,14 +86,14 @@ NextConfiguration RejectChange(MemberRejection rejection) {
   return {rejection, std::nullopt, NodeId()};
 }
 
-NextConfiguration AllowChange(std::vector<ConfigMember> members, NodeId added = NodeId()) {
-  return {MemberRejection::kNone, Configuration(std::move(members)), added};
+NextConfiguration AllowChange(std::vector<ConfigMember> members, NodeId added_id = NodeId()) {
+  return {MemberRejection::kNone, Configuration(std::move(members)), added_id};
 }
 
-std::vector<ConfigMember> Replace(const Configuration& current, ConfigMember changed) {
+std::vector<ConfigMember> ReplaceMember(const Configuration& current, ConfigMember replacement) {
   std::vector<ConfigMember> members = current.members();
   for (ConfigMember& member : members) {
-    if (member.id == changed.id) member = std::move(changed);
+    if (member.id == replacement.id) member = std::move(replacement);
   }
   return members;
 }
@@ -120,19 +120,19 @@ class ChangeVisitor {
                count.members > 1 && !IsQuorum(count.started, count.members + 1)) {
       return RejectChange(MemberRejection::kNotEnoughStarted);
     }
-    if (SteadyVoters() != current_.voters().size())
+    if (CountStablyConnectedVoters() != current_.voters().size())
       return RejectChange(MemberRejection::kUnhealthy);
     if (current_.members().size() >= Configuration::kMaxMembers ||
         current_.voters().size() >= Configuration::kMaxVoters) {
       return RejectChange(MemberRejection::kTooManyNonVoting);
     }
-    ConfigMember added;
-    added.id = NewMemberId();
-    added.voter = false;
-    added.attributes = MemberAttributes{"", change.peer_urls, !change.non_voting}.Encode();
+    ConfigMember new_member;
+    new_member.id = NewMemberId();
+    new_member.voter = false;
+    new_member.attributes = MemberAttributes{"", change.peer_urls, !change.non_voting}.Encode();
     std::vector<ConfigMember> members = current_.members();
-    const NodeId id = added.id;
-    members.push_back(std::move(added));
+    const NodeId id = new_member.id;
+    members.push_back(std::move(new_member));
     return AllowChange(std::move(members), id);
   }
 
@@ -148,7 +148,7 @@ class ChangeVisitor {
       }
       // A disconnected member is not part of the active quorum, so removing it is safe.
       if (IsConnected(change.id, observed_) &&
-          SteadyVoters() < 1 + QuorumOf(current_.voters().size() - 1)) {
+          CountStablyConnectedVoters() < 1 + QuorumSize(current_.voters().size() - 1)) {
         return RejectChange(MemberRejection::kUnhealthy);
       }
     }
@@ -167,15 +167,15 @@ class ChangeVisitor {
     MemberAttributes attributes = AttributesOf(*member);
     attributes.peer_urls = change.peer_urls;
     updated.attributes = attributes.Encode();
-    return AllowChange(Replace(current_, std::move(updated)));
+    return AllowChange(ReplaceMember(current_, std::move(updated)));
   }
 
   NextConfiguration operator()(const group::PromoteMember& change) const {
     const ConfigMember* member = current_.Find(change.id);
     if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
     if (member->voter) return RejectChange(MemberRejection::kIsVoter);
-    const auto progress = observed_.non_voting.find(change.id);
-    if (progress == observed_.non_voting.end() || progress->second.incarnation == 0 ||
+    const auto progress = observed_.non_voting_progress.find(change.id);
+    if (progress == observed_.non_voting_progress.end() || progress->second.incarnation == 0 ||
         progress->second.chosen_through.value() * kReadyDenominator <
             observed_.chosen_through.value() * kReadyNumerator) {
       return RejectChange(MemberRejection::kNotReady);
@@ -195,14 +195,14 @@ class ChangeVisitor {
     const auto name = observed_.names.find(change.id);
     if (name != observed_.names.end()) attributes.name = name->second;
     voter.attributes = attributes.Encode();
-    return AllowChange(Replace(current_, std::move(voter)));
+    return AllowChange(ReplaceMember(current_, std::move(voter)));
   }
 
  private:
-  size_t SteadyVoters() const {
+  size_t CountStablyConnectedVoters() const {
     return static_cast<size_t>(
         std::count_if(current_.voters().begin(), current_.voters().end(),
-                      [this](NodeId voter) { return IsSteady(voter, observed_); }));
+                      [this](NodeId voter) { return IsStablyConnected(voter, observed_); }));
   }
 
   NodeId NewMemberId() const {
@@ -231,12 +231,12 @@ std::string MemberAttributes::Encode() const {
 absl::StatusOr<MemberAttributes> MemberAttributes::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
   MemberAttributes attributes;
-  const auto format = reader.Fixed<uint32_t>();
-  attributes.name = std::string(reader.Bytes());
-  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
-    attributes.peer_urls.emplace_back(reader.Bytes());
+  const auto format = reader.ReadFixed<uint32_t>();
+  attributes.name = std::string(reader.ReadBytes());
+  for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
+    attributes.peer_urls.emplace_back(reader.ReadBytes());
   }
-  const auto auto_promote = reader.Fixed<uint8_t>();
+  const auto auto_promote = reader.ReadFixed<uint8_t>();
   attributes.auto_promote = auto_promote != 0;
   if (!reader.done() || format != kAttributesFormat || auto_promote > 1 ||
       attributes.peer_urls.empty()) {
@@ -302,9 +302,9 @@ NextConfiguration ApplyChange(const Configuration& current, const group::MemberC
 NodeId FindPromotableMember(const Configuration& current, const ObservedMembers& observed) {
   for (const ConfigMember& member : current.members()) {
     if (member.voter || !AttributesOf(member).auto_promote) continue;
-    const auto progress = observed.non_voting.find(member.id);
-    if (progress != observed.non_voting.end() && IsConnected(member.id, observed) &&
-        progress->second.chosen_through + kReadySlots >= observed.chosen_through &&
+    const auto progress = observed.non_voting_progress.find(member.id);
+    if (progress != observed.non_voting_progress.end() && IsConnected(member.id, observed) &&
+        progress->second.chosen_through + kMaxAutoPromoteLagSlots >= observed.chosen_through &&
         ApplyChange(current, group::PromoteMember{member.id}, observed, 0).configuration) {
       return member.id;
     }

@@ -2,9 +2,9 @@
 // changes. The rules match etcd (server/etcdserver/server.go, api/membership/cluster.go) with
 // --strict-reconfig-check always enabled.
 //
-// Unlike in etcd, a new member starts without a vote and is promoted automatically once it has
+// Unlike in etcd, a new member starts as non-voting and is promoted automatically once it has
 // caught up, so that adding a member never causes a loss of quorum (AddMember, MemberAttributes).
-// etcd's quorum checks already count such a member as a voter.
+// The quorum checks adopted from etcd count such a member as a voter even before its promotion.
 //
 // Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_NODE_MEMBERSHIP_H_
@@ -67,8 +67,8 @@ struct ObservedMembers {
   NodeId self;                          // The leader.
   std::map<NodeId, std::string> names;  // Names received in peer handshakes.
   std::set<NodeId> connected;           // Excludes `self`.
-  std::set<NodeId> steady;              // Connected for at least etcd's HealthInterval.
-  std::map<NodeId, NonVotingProgress> non_voting;
+  std::set<NodeId> stably_connected;    // Connected for at least etcd's HealthInterval.
+  std::map<NodeId, NonVotingProgress> non_voting_progress;
   Slot chosen_through;
 };
 
@@ -76,7 +76,7 @@ struct ObservedMembers {
 struct NextConfiguration {
   group::MemberRejection rejection = group::MemberRejection::kNone;
   std::optional<paxos::Configuration> configuration;  // Set unless the change was rejected.
-  NodeId added;
+  NodeId added_id;
 };
 
 // Validates `change` and computes the next configuration. The ID of a new member is derived from

@@ -29,18 +29,20 @@ CallMetrics::CallMetrics(prometheus::Registry& registry)
   for (int i = 0; i < api::kMethodCount; ++i) {
     const auto method = static_cast<api::Method>(i);
     methods_[i].succeeded = &calls_.Add(LabelsOf(method, absl::StatusCode::kOk));
-    methods_[i].seconds = &seconds.Add({{"method", std::string(api::MethodName(method))}}, bounds);
+    methods_[i].latency_seconds =
+        &seconds.Add({{"method", std::string(api::MethodName(method))}}, bounds);
   }
 }
 
-void CallMetrics::Started(api::Method) {
+void CallMetrics::OnCallStarted(api::Method) {
   started_.fetch_add(1, std::memory_order_relaxed);
 }
 
-void CallMetrics::Finished(api::Method method, const absl::Status& status, absl::Duration latency) {
+void CallMetrics::OnCallFinished(api::Method method, const absl::Status& status,
+                                 absl::Duration latency) {
   finished_.fetch_add(1, std::memory_order_relaxed);
   const MethodMetrics& method_metrics = methods_[static_cast<size_t>(method)];
-  method_metrics.seconds->Observe(absl::ToDoubleSeconds(latency));
+  method_metrics.latency_seconds->Observe(absl::ToDoubleSeconds(latency));
   if (status.ok()) {
     method_metrics.succeeded->Increment();
     return;

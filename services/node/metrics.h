@@ -23,8 +23,9 @@ class CallMetrics final : public api::CallObserver {
   // `registry` must outlive this object.
   explicit CallMetrics(prometheus::Registry& registry);
 
-  void Started(api::Method method) override;
-  void Finished(api::Method method, const absl::Status& status, absl::Duration latency) override;
+  void OnCallStarted(api::Method method) override;
+  void OnCallFinished(api::Method method, const absl::Status& status,
+                      absl::Duration latency) override;
 
   uint64_t finished_total() const { return finished_.load(std::memory_order_relaxed); }
   // Returns the number of failed calls, excluding client errors.
@@ -34,7 +35,7 @@ class CallMetrics final : public api::CallObserver {
  private:
   struct MethodMetrics {
     prometheus::Counter* succeeded = nullptr;
-    prometheus::Histogram* seconds = nullptr;
+    prometheus::Histogram* latency_seconds = nullptr;
   };
 
   prometheus::Family<prometheus::Counter>& calls_;

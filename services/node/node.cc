@@ -19,7 +19,7 @@ constexpr int kNoLeaderTimeoutFactor = 3;
 // Interval between disk space checks. A fast disk can write tens of MiB in this time.
 constexpr absl::Duration kMaintenanceInterval = absl::Milliseconds(250);
 
-int Cores() {
+int CpuCoreCount() {
   return std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
 }
 
@@ -29,7 +29,7 @@ std::vector<std::string> UrlStrings(const std::vector<Url>& urls) {
   return texts;
 }
 
-api::NodeStatus FixedStatus(const NodeOptions& options, const NodeIdentity& self) {
+api::NodeStatus MakeStaticStatus(const NodeOptions& options, const NodeIdentity& self) {
   api::NodeStatus status;
   status.cluster = self.cluster;
   status.self = self.self;
@@ -44,8 +44,8 @@ ClusterIdentity::Options IdentityOptions(const NodeIdentity& self, const DataDir
                                    .peer_incarnations = data.log()->State(kGroup).incarnations,
                                    .restored = self.restored};
   if (self.initial_configuration)
-    options.founders.insert(self.initial_configuration->voters().begin(),
-                            self.initial_configuration->voters().end());
+    options.bootstrap_members.insert(self.initial_configuration->voters().begin(),
+                                     self.initial_configuration->voters().end());
   return options;
 }
 
@@ -66,8 +66,8 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
                      RandomNumber(), callbacks.stop_requested});
   if (!data.ok()) return data.status();
   for (const std::string& warning : (*data)->warnings()) log->Warn(warning);
-  paxos::RecoveredState recovered = (*data)->TakeRecovered();
-  if (recovered.configurations.empty() && !self->running) {
+  paxos::RecoveredState recovered = (*data)->TakeRecoveredState();
+  if (recovered.configurations.empty() && !self->running_cluster) {
     // Use a new timeout because reading a large log or snapshot may have taken minutes.
     auto running =
         DiscoverCluster(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls),
@@ -85,10 +85,10 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
           " belongs to a member that is no longer in the cluster; start this node with ",
           "an empty data directory"));
     }
-    self->running = *std::move(running);
+    self->running_cluster = *std::move(running);
   }
-  if (self->running) {
-    const absl::Status recorded = (*data)->RecordClusterUuid(self->running->cluster_uuid);
+  if (self->running_cluster) {
+    const absl::Status recorded = (*data)->RecordClusterUuid(self->running_cluster->cluster_uuid);
     if (!recorded.ok()) return recorded;
   }
   std::unique_ptr<Node> node(
@@ -101,49 +101,50 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
 Node::Node(const NodeOptions& options, NodeIdentity self, std::unique_ptr<DataDir> data,
            Logger* log, const Clock* clock, Callbacks callbacks)
     : options_(options),
-      self_(std::move(self)),
-      log_(log),
+      node_identity_(std::move(self)),
+      logger_(log),
       clock_(clock),
       callbacks_(std::move(callbacks)),
-      data_(std::move(data)),
-      identity_(IdentityOptions(self_, *data_), clock),
-      status_cache_(FixedStatus(options_, self_)),
-      members_(self_.self, {}, self_.join_version()),
-      load_(Cores()),
-      log_writer_({data_->log(), &metrics_.group, log, clock}, threads_.New(group::Task::kLog),
-                  callbacks_.fatal),
+      data_dir_(std::move(data)),
+      cluster_identity_(IdentityOptions(node_identity_, *data_dir_), clock),
+      status_cache_(MakeStaticStatus(options_, node_identity_)),
+      members_(node_identity_.self, {}, node_identity_.join_version()),
+      load_meter_(CpuCoreCount()),
+      log_writer_({data_dir_->log(), &metrics_.group, log, clock},
+                  threads_.New(group::WorkerKind::kLog), callbacks_.fatal),
       snapshots_(
-          {data_->path() + "/snapshots", self_.cluster}, storage::Env::Posix(),
+          {data_dir_->path() + "/snapshots", node_identity_.cluster}, storage::Env::Posix(),
           [this](const std::string& dir) { return kv_group().applier().Checkpoint(dir); }, clock),
-      maintenance_worker_(threads_.New(group::Task::kMaintenance)) {
-  status_cache_.SetIntroduction(self_.self,
+      maintenance_worker_(threads_.New(group::WorkerKind::kMaintenance)) {
+  status_cache_.SetIntroduction(node_identity_.self,
                                 {options_.name, UrlStrings(options_.advertise_client_urls)});
 }
 
 absl::Status Node::Listen(std::shared_ptr<TlsContext> client_tls) {
   peers::PeerTransportOptions transport;
-  transport.cluster = self_.cluster;
-  transport.self = self_.self;
+  transport.cluster = node_identity_.cluster;
+  transport.self = node_identity_.self;
   transport.listen = options_.listen_peer_url.address.ToString();
-  transport.log = log_;
+  transport.logger = logger_;
   transport.client_tls = std::move(client_tls);
   if (options_.listen_peer_url.scheme == "https") {
-    auto loaded = TlsContext::Load(TlsContext::Side::kServer, options_.peer_tls, clock_, log_);
+    auto loaded = TlsContext::Load(TlsContext::Side::kServer, options_.peer_tls, clock_, logger_);
     if (!loaded.ok()) return loaded.status();
     transport.server_tls = *std::move(loaded);
   } else if (!options_.peer_tls.empty()) {
-    log_->Warn("the peer port accepts plaintext; the peer TLS files apply only to https peer URLs")
+    logger_
+        ->Warn("the peer port accepts plaintext; the peer TLS files apply only to https peer URLs")
         .With("listen_peer_url", options_.listen_peer_url.ToString());
   }
   transport.introduction = {options_.name, UrlStrings(options_.advertise_client_urls)};
   transport.configuration_version = [this] { return members_.version(); };
-  transport.identity_for = [this](NodeId peer) { return identity_.IdentityFor(peer); };
+  transport.identity_for = [this](NodeId peer) { return cluster_identity_.IdentityFor(peer); };
   transport.accept_identity = std::bind_front(&Node::AcceptIdentity, this);
-  transport.peer_introduced = [this](NodeId peer, peers::PeerIntroduction introduction) {
+  transport.on_peer_introduced = [this](NodeId peer, peers::PeerIntroduction introduction) {
     status_cache_.SetIntroduction(peer, std::move(introduction));
   };
-  transport.link_changed = [this](NodeId peer, const absl::Status& status) {
-    OnLink(peer, status);
+  transport.on_link_changed = [this](NodeId peer, const absl::Status& status) {
+    OnLinkChanged(peer, status);
   };
   transport.join = [this](const auto& peer_urls) { return HandleJoin(peer_urls); };
   transport.open_snapshot =
@@ -158,11 +159,11 @@ absl::Status Node::Listen(std::shared_ptr<TlsContext> client_tls) {
     return HashStore(revision, is_cancelled);
   };
   transport.change_members = [this](group::MemberChange change, absl::Duration timeout,
-                                    group::MembersDone done) {
+                                    group::MemberChangeCallback done) {
     return HandleForwardedChange(std::move(change), timeout, std::move(done));
   };
   transport.query_leases = [this](std::vector<group::LeaseQuery> queries, absl::Duration timeout,
-                                  const group::LeaseResultsDone& done) {
+                                  const group::LeaseResultsCallback& done) {
     if (!started_.load()) return done(std::vector<group::LeaseResult>(queries.size()));
     lessor_->Query(std::move(queries), clock_->Monotonic() + timeout, done);
   };
@@ -179,80 +180,82 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
     members_.Set(recovered.configurations);
     PublishMembers(recovered.configurations);
   }
-  if (self_.running) {
-    for (const auto& [peer, urls] : self_.running->peers) recovered.contacts.push_back(peer);
+  if (node_identity_.running_cluster) {
+    for (const auto& [peer, urls] : node_identity_.running_cluster->peers)
+      recovered.contacts.push_back(peer);
   }
-  log_->Info("recovered")
-      .With("node", HexId(self_.self))
-      .With("cluster", HexId(self_.cluster))
-      .With("cluster_uuid", identity_.uuid().ToString())
+  logger_->Info("recovered")
+      .With("node", HexId(node_identity_.self))
+      .With("cluster", HexId(node_identity_.cluster))
+      .With("cluster_uuid", cluster_identity_.uuid().ToString())
       .With("promised", recovered.promised)
       .With("applied", recovered.applied)
       .With("chosen_beyond", recovered.chosen.size())
       .With("accepted_beyond", recovered.accepted.size())
-      .With("unknown", recovered.unknown.size());
+      .With("unknown", recovered.lost_votes.size());
 
   const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
   paxos::ReplicaOptions replica;
   replica.group = kGroup;
-  replica.self = self_.self;
+  replica.self = node_identity_.self;
   replica.seed = RandomNumber();
-  replica.candidate_uuid = identity_.GenerateCandidate();
+  replica.candidate_uuid = cluster_identity_.GenerateCandidateUuid();
   ticks.ApplyTo(replica);
 
   group::Group::Options options{
-      .self = self_.self,
+      .self = node_identity_.self,
       .driver = {.group = kGroup,
                  .ticks = ticks,
                  .no_leader_timeout = kNoLeaderTimeoutFactor * options_.election_timeout,
                  .max_log_bytes = static_cast<uint64_t>(options_.max_log_bytes)},
-      .applier = {.self = self_.self,
+      .applier = {.self = node_identity_.self,
                   .window = replica.window,
-                  .flush_slots = static_cast<uint64_t>(options_.snapshot_count)},
+                  .flush_threshold_slots = static_cast<uint64_t>(options_.snapshot_count)},
       .first_sequence = RandomNumber(),
-      .completion_workers = static_cast<size_t>(std::clamp(Cores(), 2, 8))};
+      .completion_workers = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))};
   group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
   group_threads_.emplace(transport_->loop());
   groups_[kGroup] = std::make_unique<group::Group>(
       options,
-      group::Group::Deps{&*group_threads_, data_->log(), &log_writer_, data_->state(), this,
-                         &metrics_.group, log_, clock_},
+      group::Group::Deps{&*group_threads_, data_dir_->log(), &log_writer_, data_dir_->state(), this,
+                         &metrics_.group, logger_, clock_},
       paxos::Replica::New(std::move(replica), std::move(recovered)), std::move(group_state));
-  fetch_.emplace(
-      self_.cluster,
-      SnapshotReceiver::Deps{data_->state_directories(), data_->state(), &kv_group().applier(),
-                             log_, clock_},
+  snapshot_receiver_.emplace(
+      node_identity_.cluster,
+      SnapshotReceiver::Deps{data_dir_->state_directories(), data_dir_->state(),
+                             &kv_group().applier(), logger_, clock_},
       [this](Slot slot) { return TruncateLogDurably(slot); }, callbacks_.fatal);
 
   // Create all handlers before accepting requests from peers and clients.
-  defragmenter_.emplace(1, 1);
-  connector_.emplace(1, 2);
-  fetcher_.emplace(1, 2);
+  defragment_pool_.emplace(1, 1);
+  connect_pool_.emplace(1, 2);
+  snapshot_fetch_pool_.emplace(1, 2);
   peer_call_pool_.emplace(1, 256);
   disk_space_monitor_.emplace(
       DiskSpaceMonitor::Limits{static_cast<uint64_t>(options_.disk_reserve_bytes),
                                static_cast<uint64_t>(options_.quota_backend_bytes)},
       DiskSpaceMonitor::Probes{[this] { return FreeBytes(options_.data_dir); },
-                               [this] { return data_->log()->low_on_space(); }},
-      this, log_);
+                               [this] { return data_dir_->log()->low_on_space(); }},
+      this, logger_);
   StartLeaderTasks();
   log_writer_.Start();
   for (const auto& [id, group] : groups_) group->Start();
   maintenance_worker_->Start([this] { return RunMaintenance(); });
   started_.store(true);
-  connector_->Post([this] { ConnectToMembers(); });
+  connect_pool_->Post([this] { ConnectToMembers(); });
 }
 
 void Node::StartLeaderTasks() {
   const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
-  changes_.emplace(
-      MemberChanges::Options{self_.self, options_.election_timeout, ticks.election_ticks()},
-      MemberChanges::Deps{&kv_group().leader_tasks(), &members_, &status_cache_, log_, clock_},
+  member_changes_.emplace(
+      MemberChanges::Options{node_identity_.self, options_.election_timeout,
+                             ticks.election_ticks()},
+      MemberChanges::Deps{&kv_group().leader_tasks(), &members_, &status_cache_, logger_, clock_},
       MemberChanges::Callbacks{
-          [this](absl::Duration deadline, group::ReadableDone done) {
+          [this](absl::Duration deadline, group::ReadCallback done) {
             kv_group().AwaitReadable(deadline, std::move(done));
           },
-          [this](std::string payload, absl::Duration deadline, group::ProposeDone done) {
+          [this](std::string payload, absl::Duration deadline, group::ProposeCallback done) {
             kv_group().Propose(paxos::CommandKind::kConfiguration, std::move(payload), deadline,
                                std::move(done));
           },
@@ -300,8 +303,8 @@ absl::Duration Node::RunMaintenance() {
 
 // A failure is not fatal because the replicated state holds the UUID and the write is retried.
 void Node::RecordClusterUuid() {
-  if (auto status = data_->RecordClusterUuid(identity_.uuid()); !status.ok()) {
-    log_->Warn("cannot record the cluster UUID").With("error", status.message());
+  if (auto status = data_dir_->RecordClusterUuid(cluster_identity_.uuid()); !status.ok()) {
+    logger_->Warn("cannot record the cluster UUID").With("error", status.message());
   }
 }
 
@@ -311,18 +314,18 @@ Node::~Node() {
   snapshots_.Stop();
   for (const auto& [id, group] : groups_) group->RejectCalls();
   maintenance_worker_->Stop();
-  if (fetch_) fetch_->Cancel();
-  defragmenter_.reset();
+  if (snapshot_receiver_) snapshot_receiver_->Cancel();
+  defragment_pool_.reset();
   for (const auto& [id, group] : groups_) group->Stop();
-  fetcher_.reset();  // The group can request a snapshot until it has stopped.
+  snapshot_fetch_pool_.reset();  // The group can request a snapshot until it has stopped.
   peer_call_pool_.reset();
   lease_link_.reset();
   log_writer_.Stop();
-  connector_.reset();
+  connect_pool_.reset();
   transport_.reset();
   RecordClusterUuid();
-  if (auto status = data_->state()->Get()->engine->Flush(); !status.ok()) {
-    log_->Error("flushing the state engine failed").With("error", status.message());
+  if (auto status = data_dir_->state()->Get()->engine->Flush(); !status.ok()) {
+    logger_->Error("flushing the state engine failed").With("error", status.message());
   }
 }
 

@@ -50,11 +50,11 @@ class Node final : public api::Backend, private group::Host {
  public:
   // Shutdown callbacks.
   struct Callbacks {
-    // `fatal` and `removed` may be called from any of the node's threads.
+    // `fatal` and `on_removed` may be called from any of the node's threads.
     group::FatalHandler fatal;
     // Called once when the node has been removed from the cluster. The owner must then stop the
     // node.
-    std::function<void()> removed;
+    std::function<void()> on_removed;
     // Polled during Start(), which is canceled if this returns true.
     std::function<bool()> stop_requested = [] { return false; };
   };
@@ -76,13 +76,13 @@ class Node final : public api::Backend, private group::Host {
   // Fails all pending and future client requests with kStopped.
   void RejectClients();
 
-  void Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) override;
-  void AwaitReadable(absl::Duration deadline, group::ReadableDone done) override;
+  void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
+  void AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
   void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                  group::LeaseDone done) override;
+                  group::LeaseOutcomeCallback done) override;
   void ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                     group::MembersDone done) override;
-  void MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) override;
+                     group::MemberChangeCallback done) override;
+  void MoveLeader(NodeId to, absl::Duration deadline, TransferCallback done) override;
   std::shared_ptr<const kv::ReadView> View() const override;
   kv::Error CheckAdmission(const kv::Request& request,
                            const kv::CommandHeader& header) const override;
@@ -91,10 +91,12 @@ class Node final : public api::Backend, private group::Host {
   api::NodeStatus Status() const override;
   api::DatabaseSize Size() const override;
   uint64_t ballot_round() const override { return status_cache_.ballot_round(); }
-  void OnChange(std::function<void()> changed) override {
+  void SetStatusChangeCallback(std::function<void()> changed) override {
     status_cache_.OnChange(std::move(changed));
   }
-  void OnNewState(std::function<void()> applied) override { applied_.Set(std::move(applied)); }
+  void SetApplyCallback(std::function<void()> applied) override {
+    applied_hook_.Set(std::move(applied));
+  }
   absl::Duration Now() const override { return clock_->Monotonic(); }
 
   // Updates the on-demand metrics and returns all metrics.
@@ -114,12 +116,12 @@ class Node final : public api::Backend, private group::Host {
 
   // group::Host implementation.
   void Send(std::vector<paxos::Message> messages) override;
-  void Fetch(const paxos::SnapshotFetch& fetch_request) override;
+  void FetchSnapshot(const paxos::SnapshotFetch& fetch_request) override;
   void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) override;
   void OnProgress(std::vector<paxos::MemberProgress> progress) override;
   void OnResults(absl::Span<const kv::Result> results) override;
-  void OnApplied() override { applied_.Call(); }
-  void OnConfigured(const paxos::ConfigurationHistory& configurations) override;
+  void OnApplied() override { applied_hook_.Call(); }
+  void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) override;
   void OnWiped() override;
   void OnRemoved() override;
   void OnStateFailure(const group::State& state, absl::string_view operation,
@@ -128,13 +130,13 @@ class Node final : public api::Backend, private group::Host {
   // Peer transport callbacks.
   void Receive(std::vector<paxos::Message> messages);
   bool AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity);
-  void OnLink(NodeId peer, const absl::Status& status);
+  void OnLinkChanged(NodeId peer, const absl::Status& status);
   absl::StatusOr<peers::JoinResult> HandleJoin(const std::vector<std::string>& peer_urls) const;
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::IsCancelled is_cancelled);
   absl::StatusOr<kv::HashResponse> FetchMemberHash(
       const group::CorruptionChecker::HashQuery& query);
   bool HandleForwardedChange(group::MemberChange change, absl::Duration timeout,
-                             group::MembersDone done);
+                             group::MemberChangeCallback done);
 
   void StopDuplicateCluster(NodeId peer, ClusterUuid existing);
   void StopAfterRemoval(absl::string_view reason);
@@ -147,37 +149,37 @@ class Node final : public api::Backend, private group::Host {
   group::Group& kv_group() const { return *groups_.at(kGroup); }
 
   const NodeOptions options_;
-  const NodeIdentity self_;
-  Logger* const log_;
+  const NodeIdentity node_identity_;
+  Logger* const logger_;
   const Clock* const clock_;
   const Callbacks callbacks_;
 
   // Declared in dependency order.
-  const std::unique_ptr<DataDir> data_;
-  ClusterIdentity identity_;
+  const std::unique_ptr<DataDir> data_dir_;
+  ClusterIdentity cluster_identity_;
   NodeMetrics metrics_;
   StatusCache status_cache_;
-  Hook applied_;
+  Hook applied_hook_;
   group::AppliedMembers members_;
-  mutable LoadMeter load_;
-  Threads threads_;
+  mutable LoadMeter load_meter_;
+  ThreadWorkerFactory threads_;
   group::LogWriter log_writer_;
   std::atomic<bool> stopping_{false};
   std::atomic<bool> removed_{false};
   std::atomic<bool> identity_conflict_{false};  // Stopping due to a conflict with another cluster.
   group::SnapshotStore snapshots_;
   std::unique_ptr<peers::PeerTransport> transport_;
-  std::optional<Threads> group_threads_;
+  std::optional<ThreadWorkerFactory> group_threads_;
   // Contains only kGroup. Immutable after startup.
   std::map<GroupId, std::unique_ptr<group::Group>> groups_;
-  std::optional<SnapshotReceiver> fetch_;
+  std::optional<SnapshotReceiver> snapshot_receiver_;
   std::atomic<bool> started_{false};  // Set once peer requests can be handled.
-  std::optional<WorkPool> defragmenter_;
-  std::optional<WorkPool> connector_;  // Runs ConnectToMembers().
-  std::optional<WorkPool> fetcher_;
+  std::optional<WorkPool> defragment_pool_;
+  std::optional<WorkPool> connect_pool_;  // Runs ConnectToMembers().
+  std::optional<WorkPool> snapshot_fetch_pool_;
   // Runs long blocking calls to members, including this one, one call at a time.
   std::optional<WorkPool> peer_call_pool_;
-  std::optional<MemberChanges> changes_;
+  std::optional<MemberChanges> member_changes_;
   std::optional<peers::LeaseLink> lease_link_;
   std::optional<group::Lessor> lessor_;
   std::optional<LeaseRouter> lease_router_;

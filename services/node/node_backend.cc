@@ -18,8 +18,9 @@ namespace {
 // Interval at which blocking waits check for shutdown.
 constexpr absl::Duration kStopPollInterval = absl::Milliseconds(20);
 
-// Timeout of the linearizable read before hashing. The requester recently reached a quorum.
-constexpr absl::Duration kReadableTimeout = absl::Seconds(10);
+// Timeout of the linearizable read before hashing. The read should be fast, because the requester
+// has recently reached a quorum.
+constexpr absl::Duration kLinearizableReadTimeout = absl::Seconds(10);
 
 // Long enough to hash a 100 GB store. A broken connection fails the call within seconds.
 constexpr absl::Duration kHashTimeout = absl::Hours(1);
@@ -30,55 +31,55 @@ constexpr absl::Duration kHashTimeout = absl::Hours(1);
 
 void Node::Resign() {
   const auto done = std::make_shared<Event>();
-  changes_->Resign(Now() + options_.election_timeout, [done] { done->Notify(); });
+  member_changes_->Resign(Now() + options_.election_timeout, [done] { done->Notify(); });
   done->WaitWithTimeout(options_.election_timeout);
 }
 
 void Node::RejectClients() {
   stopping_.store(true);
-  fetch_->Cancel();
+  snapshot_receiver_->Cancel();
   for (const auto& [id, group] : groups_) group->RejectCalls();
 }
 
-void Node::Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) {
+void Node::Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) {
   kv_group().Propose(paxos::CommandKind::kRequest,
                      kv::EncodeCommand(command.request, command.header), deadline, std::move(done));
 }
 
-void Node::AwaitReadable(absl::Duration deadline, group::ReadableDone done) {
+void Node::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
   kv_group().AwaitReadable(deadline, std::move(done));
 }
 
 void Node::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                      group::LeaseDone done) {
+                      group::LeaseOutcomeCallback done) {
   lease_router_->Query(query, deadline, std::move(done));
 }
 
 void Node::ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                         group::MembersDone done) {
-  changes_->Change(std::move(change), deadline, /*forwarded=*/false, std::move(done));
+                         group::MemberChangeCallback done) {
+  member_changes_->Change(std::move(change), deadline, /*forwarded=*/false, std::move(done));
 }
 
-void Node::MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) {
-  changes_->MoveLeader(to, deadline, std::move(done));
+void Node::MoveLeader(NodeId to, absl::Duration deadline, TransferCallback done) {
+  member_changes_->MoveLeader(to, deadline, std::move(done));
 }
 
 std::shared_ptr<const kv::ReadView> Node::View() const {
-  return data_->state()->View();
+  return data_dir_->state()->View();
 }
 
 kv::Error Node::CheckAdmission(const kv::Request& request, const kv::CommandHeader& header) const {
-  return data_->state()->Get()->machine->Precheck(request, header);
+  return data_dir_->state()->Get()->machine->Precheck(request, header);
 }
 
 void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                       std::function<void(absl::Status)> done) {
-  const bool posted = defragmenter_->Post([this, cancel = std::move(cancel), done] {
+  const bool posted = defragment_pool_->Post([this, cancel = std::move(cancel), done] {
     // History is dropped in whole files. Drop it before defragmenting so that obsolete files are
     // not rewritten, and again afterward to cover newly written files. This ensures that the space
     // freed by a recent compaction is reclaimed.
     absl::Status status = kv_group().applier().DropHistory();
-    if (status.ok()) status = data_->state()->Get()->engine->Defragment(cancel.get());
+    if (status.ok()) status = data_dir_->state()->Get()->engine->Defragment(cancel.get());
     if (status.ok()) status = kv_group().applier().DropHistory();
     done(status);
   });
@@ -89,10 +90,10 @@ void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
 
 api::NodeStatus Node::Status() const {
   api::NodeStatus status = status_cache_.Read(clock_->Monotonic());
-  status.cluster_uuid = identity_.uuid();
+  status.cluster_uuid = cluster_identity_.uuid();
   status.applied = kv_group().applier().applied();
-  status.stalled_for = std::max(log_writer_.stalled_for(), kv_group().applier().stalled_for());
-  status.load = load_.Report(
+  status.stall_duration = std::max(log_writer_.stalled_for(), kv_group().applier().stalled_for());
+  status.load = load_meter_.Report(
       clock_->Monotonic(), {ProcessCpuTime(), static_cast<double>(metrics_.calls.finished_total()),
                             static_cast<double>(metrics_.calls.errors_total())});
   status.load.requests_in_flight = metrics_.calls.in_flight();
@@ -100,7 +101,7 @@ api::NodeStatus Node::Status() const {
 }
 
 api::DatabaseSize Node::Size() const {
-  const std::shared_ptr<group::State> state = data_->state()->Get();
+  const std::shared_ptr<group::State> state = data_dir_->state()->Get();
   return {state->engine->SizeBytes(), state->engine->SizeInUseBytes()};
 }
 
@@ -108,9 +109,9 @@ std::vector<prometheus::MetricFamily> Node::metrics() {
   for (const auto& [id, group] : groups_) group->UpdateMetrics();
   metrics_.log_bytes.Set(static_cast<double>(log_writer_.size_bytes()));
   metrics_.log_backlog_bytes.Set(static_cast<double>(log_writer_.backlog_bytes()));
-  metrics_.database_bytes.Set(static_cast<double>(data_->state()->Get()->engine->SizeBytes()));
+  metrics_.database_bytes.Set(static_cast<double>(data_dir_->state()->Get()->engine->SizeBytes()));
   metrics_.cpu_seconds.Set(absl::ToDoubleSeconds(ProcessCpuTime()));
-  metrics_.log_lines_dropped.Set(static_cast<double>(log_->dropped_total()));
+  metrics_.log_lines_dropped.Set(static_cast<double>(logger_->dropped_total()));
   return metrics_.registry.Collect();
 }
 
@@ -136,12 +137,13 @@ void Node::OnResults(absl::Span<const kv::Result> results) {
   lessor_->OnApplied(results);
 }
 
-// Marks a corrupt state so that the next startup rebuilds it instead of failing on the same block.
+// Marks the state as corrupt after DataLoss, so that the next startup rebuilds it instead of
+// failing on the same block.
 void Node::OnStateFailure(const group::State& state, absl::string_view operation,
                           const absl::Status& error) {
   if (absl::IsDataLoss(error)) {
-    if (auto marked = MarkCorrupt(state, error.message()); !marked.ok()) {
-      log_->Error("cannot mark the state as corrupt").With("error", marked.message());
+    if (auto mark_status = MarkCorrupt(state, error.message()); !mark_status.ok()) {
+      logger_->Error("cannot mark the state as corrupt").With("error", mark_status.message());
     }
   }
   callbacks_.fatal(operation, error);
@@ -150,18 +152,19 @@ void Node::OnStateFailure(const group::State& state, absl::string_view operation
 // --- members -----------------------------------------------------------------------------------
 
 void Node::PublishMembers(const paxos::ConfigurationHistory& configurations) {
-  if (auto status = identity_.Update(*configurations.latest().configuration); !status.ok()) {
+  if (auto status = cluster_identity_.Update(*configurations.latest().configuration);
+      !status.ok()) {
     return callbacks_.fatal("applying a configuration", status);
   }
   status_cache_.SetMembers(group::VersionOf(configurations),
                            MembersOf(*configurations.latest().configuration));
 }
 
-void Node::OnConfigured(const paxos::ConfigurationHistory& configurations) {
+void Node::OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) {
   members_.Set(configurations);
   PublishMembers(configurations);
   // If the queue is full, a task that is already queued will pick up these configurations.
-  connector_->Post([this] { ConnectToMembers(); });
+  connect_pool_->Post([this] { ConnectToMembers(); });
 }
 
 void Node::ConnectToMembers() {
@@ -169,16 +172,16 @@ void Node::ConnectToMembers() {
   peers::PeerUrls peers;
   if (!configurations.empty()) {
     peers = PeerUrlsOf(configurations);
-  } else if (self_.running) {
-    peers = self_.running->peers;
+  } else if (node_identity_.running_cluster) {
+    peers = node_identity_.running_cluster->peers;
   }
-  peers.erase(self_.self);
+  peers.erase(node_identity_.self);
   transport_->SetPeers(std::move(peers), group::VersionOf(configurations));
 }
 
 bool Node::AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity) {
   using Verdict = ClusterIdentity::Verdict;
-  const Verdict verdict = identity_.Check(peer, identity);
+  const Verdict verdict = cluster_identity_.Check(peer, identity);
   if (verdict == Verdict::kSameCluster) return true;
   if (verdict != Verdict::kOtherCluster && !identity_conflict_.exchange(true)) {
     verdict == Verdict::kWiped ? OnWiped() : StopDuplicateCluster(peer, identity.cluster_uuid);
@@ -186,27 +189,31 @@ bool Node::AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity) {
   return false;
 }
 
-void Node::StopDuplicateCluster(NodeId peer, ClusterUuid existing) {
+void Node::StopDuplicateCluster(NodeId peer, ClusterUuid existing_uuid) {
   const std::string message = absl::StrCat(
       "this node started with an empty data directory to bootstrap a new cluster, but member ",
-      HexId(peer), " of the existing cluster ", existing.ToString(),
-      " still lists it as a member. To rejoin, run 'synodctl member remove ", HexId(self_.self),
+      HexId(peer), " of the existing cluster ", existing_uuid.ToString(),
+      " still lists it as a member. To rejoin, run 'synodctl member remove ",
+      HexId(node_identity_.self),
       "' and 'synodctl member add' there, empty the data directory, and start this node with "
       "--initial-cluster-state=existing");
-  const absl::Status marked =
+  const absl::Status mark_status =
       MarkDuplicateCluster(storage::Env::Posix(), options_.data_dir, message);
-  if (!marked.ok()) log_->Error("cannot mark the data directory").With("error", marked.message());
+  if (!mark_status.ok())
+    logger_->Error("cannot write the duplicate-cluster marker")
+        .With("error", mark_status.message());
   callbacks_.fatal("bootstrapping a cluster", absl::FailedPreconditionError(message));
 }
 
-void Node::OnLink(NodeId peer, const absl::Status& status) {
+void Node::OnLinkChanged(NodeId peer, const absl::Status& status) {
   status_cache_.SetLink(peer, status.ok(), clock_->Monotonic());
   if (status.ok()) {
-    log_->Info("peer connected").With("peer", HexId(peer));
+    logger_->Info("peer connected").With("peer", HexId(peer));
     return;
   }
-  log_->Warn("peer unreachable").With("peer", HexId(peer)).With("error", status.message());
-  if (absl::IsNotFound(status) && identity_.AcceptsRemoval()) StopAfterRemoval(status.message());
+  logger_->Warn("peer unreachable").With("peer", HexId(peer)).With("error", status.message());
+  if (absl::IsNotFound(status) && cluster_identity_.ShouldTrustRemovalReport())
+    StopAfterRemoval(status.message());
 }
 
 void Node::OnRemoved() {
@@ -215,8 +222,8 @@ void Node::OnRemoved() {
 
 void Node::StopAfterRemoval(absl::string_view reason) {
   if (stopping_.load() || removed_.exchange(true)) return;
-  log_->Warn("member removed from cluster; shutting down").With("reason", reason);
-  callbacks_.removed();
+  logger_->Warn("member removed from cluster; shutting down").With("reason", reason);
+  callbacks_.on_removed();
 }
 
 void Node::OnWiped() {
@@ -227,9 +234,10 @@ void Node::OnWiped() {
           options_.data_dir,
           " was wiped or replaced, and its promises are lost. If it is still a member, "
           "remove it (synodctl member remove ",
-          HexId(self_.self),
+          HexId(node_identity_.self),
           "), add it again (synodctl member add), and start it with an empty data directory and "
-          "--initial-cluster-state=existing. If the cluster has never been up, empty the data "
+          "--initial-cluster-state=existing. If the cluster has never been available, empty the "
+          "data "
           "directories of all members and restart them instead")));
 }
 
@@ -241,22 +249,22 @@ absl::StatusOr<peers::JoinResult> Node::HandleJoin(
   const paxos::Configuration& latest = *configurations.latest().configuration;
   const NodeId member = FindByPeerUrls(latest, peer_urls);
   if (!member) return absl::NotFoundError("no member has these peer URLs");
-  return peers::JoinResult{self_.cluster, member, group::VersionOf(configurations),
-                           MembersOf(latest), identity_.uuid()};
+  return peers::JoinResult{node_identity_.cluster, member, group::VersionOf(configurations),
+                           MembersOf(latest), cluster_identity_.uuid()};
 }
 
 bool Node::HandleForwardedChange(group::MemberChange change, absl::Duration timeout,
-                                 group::MembersDone done) {
-  if (!started_.load() || !status_cache_.Read(clock_->Monotonic()).leading) return false;
-  changes_->Change(std::move(change), clock_->Monotonic() + timeout, /*forwarded=*/true,
-                   std::move(done));
+                                 group::MemberChangeCallback done) {
+  if (!started_.load() || !status_cache_.Read(clock_->Monotonic()).is_leader) return false;
+  member_changes_->Change(std::move(change), clock_->Monotonic() + timeout, /*forwarded=*/true,
+                          std::move(done));
   return true;
 }
 
 // --- snapshots ---------------------------------------------------------------------------------
 
-void Node::Fetch(const paxos::SnapshotFetch& fetch_request) {
-  if (!fetcher_->Post(
+void Node::FetchSnapshot(const paxos::SnapshotFetch& fetch_request) {
+  if (!snapshot_fetch_pool_->Post(
           [this, fetch_request] { kv_group().OnFetchDone(FetchAndInstall(fetch_request)); })) {
     kv_group().OnFetchDone({});
   }
@@ -265,18 +273,19 @@ void Node::Fetch(const paxos::SnapshotFetch& fetch_request) {
 group::FetchResult Node::FetchAndInstall(const paxos::SnapshotFetch& fetch_request) {
   // A snapshot that predates this node's membership would make the node conclude that it was
   // removed.
-  const uint64_t join_version = self_.join_version();
-  const Slot at_least =
-      std::max(fetch_request.at_least, Slot(join_version == 0 ? 0 : join_version - 1));
-  const auto installed = fetch_->Fetch({transport_.get(), fetch_request.from}, at_least);
-  if (!installed.ok()) {
-    log_->Warn("fetching a snapshot failed; will retry")
+  const uint64_t join_version = node_identity_.join_version();
+  const Slot min_slot =
+      std::max(fetch_request.min_slot, Slot(join_version == 0 ? 0 : join_version - 1));
+  const auto installed_slot =
+      snapshot_receiver_->Fetch({transport_.get(), fetch_request.from}, min_slot);
+  if (!installed_slot.ok()) {
+    logger_->Warn("fetching a snapshot failed; will retry")
         .With("peer", HexId(fetch_request.from))
-        .With("error", installed.status().message());
+        .With("error", installed_slot.status().message());
     return {};
   }
-  for (const std::string& warning : data_->PruneCorruptStates()) log_->Warn(warning);
-  return {*installed, members_.Get()};
+  for (const std::string& warning : data_dir_->PruneCorruptStates()) logger_->Warn(warning);
+  return {*installed_slot, members_.Get()};
 }
 
 absl::Status Node::TruncateLogDurably(Slot slot) {
@@ -295,7 +304,7 @@ absl::Status Node::TruncateLogDurably(Slot slot) {
 absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision,
                                                  kv::IsCancelled is_cancelled) {
   const auto read_failure = AwaitResult<group::Failure>(
-      [&](auto done) { AwaitReadable(Now() + kReadableTimeout, done); });
+      [&](auto done) { AwaitReadable(Now() + kLinearizableReadTimeout, done); });
   if (read_failure != group::Failure::kNone) {
     return absl::UnavailableError("linearizable read failed on this member");
   }
@@ -319,7 +328,7 @@ absl::StatusOr<kv::HashResponse> Node::FetchMemberHash(
     const group::CorruptionChecker::HashQuery& query) {
   const auto& [member, revision, round_cancelled] = query;
   const auto is_cancelled = [&] { return stopping_.load() || round_cancelled(); };
-  if (member == self_.self) return HashStore(revision, is_cancelled);
+  if (member == node_identity_.self) return HashStore(revision, is_cancelled);
   return peers::FetchHash({transport_.get(), member}, revision, kHashTimeout, is_cancelled);
 }
 

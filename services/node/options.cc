@@ -64,9 +64,9 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("disk-reserve-bytes", &options.disk_reserve_bytes,
             "Raise the NOSPACE alarm when free space in the data directory falls below this size; "
             "0 disables the check");
-  flags.Add(
-      "max-log-bytes", &options.max_log_bytes,
-      "Maximum log size retained for lagging members; beyond it they catch up from a snapshot");
+  flags.Add("max-log-bytes", &options.max_log_bytes,
+            "Maximum log size retained for lagging members; members further behind catch up from a "
+            "snapshot");
   flags.Add("corrupt-check-time", &options.corrupt_check_time,
             "Interval between cluster corruption checks; 0 disables them");
   flags.AddChoice("auto-compaction-mode", &raw.auto_compaction_mode, {"periodic", "revision"},
@@ -82,9 +82,9 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
             "Authentication token type and options: \"simple\", or "
             "\"jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m\"");
   flags.Add("auth-token-ttl", &options.auth_token_ttl, "Lifetime of simple tokens in seconds");
-  flags.Add(
-      "bcrypt-cost", &options.bcrypt_cost,
-      "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles the time");
+  flags.Add("bcrypt-cost", &options.bcrypt_cost,
+            "bcrypt cost factor for hashing passwords, from 4 to 31; each increment doubles "
+            "hashing time");
   flags.Add(
       "host-whitelist", &options.host_whitelist,
       "Comma-separated list of host names accepted in HTTP requests without TLS; * allows all");
@@ -113,7 +113,7 @@ absl::StatusOr<std::vector<Url>> ReadUrls(absl::string_view flag, absl::string_v
   return urls;
 }
 
-bool AnyTls(const std::vector<Url>& urls) {
+bool HasHttpsUrl(const std::vector<Url>& urls) {
   return std::any_of(urls.begin(), urls.end(),
                      [](const Url& url) { return url.scheme == "https"; });
 }
@@ -184,13 +184,13 @@ absl::Status ReadCluster(const RawOptions& raw, NodeOptions& options) {
 
 absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
   const std::vector<Url>& clients = options.listen_client_urls;
-  const bool clients_tls = AnyTls(clients) || AnyTls(options.listen_metrics_urls);
+  const bool serves_https = HasHttpsUrl(clients) || HasHttpsUrl(options.listen_metrics_urls);
   if (auto status =
-          raw.client_tls.Check(clients_tls ? "--listen-client-urls has an https URL" : "");
+          raw.client_tls.Check(serves_https ? "--listen-client-urls has an https URL" : "");
       !status.ok()) {
     return status;
   }
-  if (!clients_tls && !raw.client_tls.files.empty()) {
+  if (!serves_https && !raw.client_tls.files.empty()) {
     return FlagError("listen-client-urls", "must include an https URL when --cert-file is set");
   }
   const bool listens_with_tls = options.listen_peer_url.scheme == "https";
@@ -199,10 +199,11 @@ absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
       !status.ok()) {
     return status;
   }
-  // Each peer is dialed by the scheme of its own URL, so the schemes may differ during a migration.
+  // Each peer connection uses the scheme of that peer's URL, so http and https peers can coexist
+  // during a migration to TLS.
   options.may_dial_tls = !raw.peer_tls.files.empty();
   for (const ClusterMember& member : options.initial_cluster) {
-    if (AnyTls(member.peer_urls)) options.may_dial_tls = true;
+    if (HasHttpsUrl(member.peer_urls)) options.may_dial_tls = true;
   }
   options.client_tls = raw.client_tls.files;
   options.client_cert_auth = raw.client_tls.client_cert_auth;
@@ -216,32 +217,34 @@ absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
 
 absl::Status ReadRetention(const RawOptions& raw, NodeOptions& options) {
   const std::string& text = raw.auto_compaction_retention;
-  const bool revisions = raw.auto_compaction_mode == "revision";
+  const bool is_revision_mode = raw.auto_compaction_mode == "revision";
   int64_t number = 0;
   if (absl::SimpleAtoi(text, &number) && number >= 0) {
-    if (revisions) {
+    if (is_revision_mode) {
       options.retention_revisions = number;
     } else {
       options.retention_period = absl::Hours(number);
     }
     return absl::OkStatus();
   }
-  const bool duration = !revisions && absl::ParseDuration(text, &options.retention_period) &&
-                        options.retention_period >= absl::ZeroDuration();
-  if (duration) return absl::OkStatus();
-  return FlagError("auto-compaction-retention",
-                   absl::StrCat("\"", text, "\" is not a number of ",
-                                revisions ? "revisions" : "hours, or a duration such as 30m"));
+  const bool is_valid_duration = !is_revision_mode &&
+                                 absl::ParseDuration(text, &options.retention_period) &&
+                                 options.retention_period >= absl::ZeroDuration();
+  if (is_valid_duration) return absl::OkStatus();
+  return FlagError(
+      "auto-compaction-retention",
+      absl::StrCat("\"", text, "\" is not a number of ",
+                   is_revision_mode ? "revisions" : "hours, or a duration such as 30m"));
 }
 
-absl::Status CheckNumbers(NodeOptions& options) {
+absl::Status ValidateNumericOptions(NodeOptions& options) {
   if (options.heartbeat_interval < absl::Milliseconds(1)) {
     return FlagError("heartbeat-interval", "must be at least 1ms");
   }
   // The same lower and upper bounds as in etcd.
   if (options.election_timeout < 5 * options.heartbeat_interval) {
     return FlagError("election-timeout",
-                     absl::StrCat("must be at least five times --heartbeat-interval, ",
+                     absl::StrCat("must be at least five times --heartbeat-interval, i.e. ",
                                   absl::FormatDuration(5 * options.heartbeat_interval)));
   }
   if (options.election_timeout > absl::Seconds(50)) {
@@ -280,7 +283,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
     int argc, const char* const* argv, const std::map<std::string, std::string>& environment) {
   RawOptions raw;
   Flags flags("synod-node", "SYNOD_NODE",
-              "One replica of a Synod cluster: Multi-Paxos, storage, the etcd v3 API.");
+              "Runs one member of a Synod cluster and serves the etcd v3 API.");
   ParsedOptions parsed;
   NodeOptions& options = parsed.options;
   DefineFlags(flags, options, raw);
@@ -298,7 +301,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (auto status = ReadCluster(raw, options); !status.ok()) return status;
   if (auto status = ReadTls(raw, options); !status.ok()) return status;
   if (auto status = ReadRetention(raw, options); !status.ok()) return status;
-  if (auto status = CheckNumbers(options); !status.ok()) return status;
+  if (auto status = ValidateNumericOptions(options); !status.ok()) return status;
   return parsed;
 }
 

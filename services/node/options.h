@@ -31,7 +31,7 @@ struct NodeOptions {
   TlsFiles client_tls;            // Used for the https client and metrics URLs.
   bool client_cert_auth = false;  // Authenticate users by their client certificates.
   TlsFiles peer_tls;              // Used for both incoming and outgoing peer connections.
-  bool may_dial_tls = false;      // https peer URLs can be dialed, using peer_tls
+  bool may_dial_tls = false;      // Whether outgoing peer connections may use TLS (peer_tls).
 
   std::vector<ClusterMember> initial_cluster;  // Includes this node.
   std::string initial_cluster_token = "etcd-cluster";

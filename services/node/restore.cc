@@ -31,15 +31,15 @@ absl::Status AnnotateBackupError(const absl::Status& status) {
   return {status.code(), absl::StrCat("backup: ", status.message())};
 }
 
-absl::Status FillState(const backup::BoltFile& backup, const std::string& dir,
-                       const backup::ImportOptions& options) {
+absl::Status ImportState(const backup::BoltFile& backup, const std::string& dir,
+                         const backup::ImportOptions& options) {
   if (auto created = storage::Env::Posix()->CreateDirs(dir); !created.ok()) return created;
   auto engine = storage::OpenRocksdbEngine({dir});
   if (!engine.ok()) return engine.status();
   return AnnotateBackupError(backup::Import(backup, options, engine->get()));
 }
 
-absl::Status MakeLog(const std::string& dir, const Identity& identity) {
+absl::Status CreateLog(const std::string& dir, const Identity& identity) {
   auto log = storage::AcceptorLog::Open(storage::Env::Posix(), {.dir = dir,
                                                                 .cluster = identity.cluster,
                                                                 .node = identity.self,
@@ -66,18 +66,18 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                      RestoredClusterToken(node->initial_cluster_token));
   identity.cluster =
       RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
-  const paxos::ConfigurationHistory members(InitialConfiguration(identity));
+  const paxos::ConfigurationHistory configurations(InitialConfiguration(identity));
   // Create the log last. A node does not start without a log, so a partial restore is never used.
-  const std::string state = dir + "/state";
-  absl::Status status = FillState(backup, state,
-                                  {.revision_bump = options.bump_revision,
-                                   .applied = kRestoredSlot,
-                                   .configurations = members.Encode()});
+  const std::string state_dir = dir + "/state";
+  absl::Status status = ImportState(backup, state_dir,
+                                    {.revision_bump = options.bump_revision,
+                                     .applied = kRestoredSlot,
+                                     .configurations = configurations.Encode()});
   if (!status.ok()) {
-    storage::RemoveDirectory(env, state).IgnoreError();
+    storage::RemoveDirectory(env, state_dir).IgnoreError();
     return status;
   }
-  status = MakeLog(dir + "/log", identity);
+  status = CreateLog(dir + "/log", identity);
   if (!status.ok()) return status;
   return dir;
 }

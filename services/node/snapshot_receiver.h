@@ -9,9 +9,10 @@
 //      state.
 //   5. The directories are swapped with a single rename.
 //
-// A crash before step 3 changes nothing. After a later crash, the old state appears to be lost, and
-// the installation is completed at startup (data_dir.h). If the snapshot is rejected before step 3,
-// the log is left intact, because it may hold the only durable copy of recently applied slots.
+// A crash before step 3 changes nothing. After a later crash, the old state is behind the log's
+// truncation point, and the installation is completed at startup (data_dir.h). If the snapshot is
+// rejected before step 3, the log is left intact, because it may hold the only durable copy of
+// recently applied slots.
 //
 // Thread safety: Fetch() must be called from a single thread. Cancel() is thread-safe.
 #ifndef SYNOD_SERVICES_NODE_SNAPSHOT_RECEIVER_H_
@@ -43,7 +44,7 @@ class SnapshotReceiver {
     storage::StateDirectories* directories;  // Used exclusively by the receiver.
     group::AppliedState* state;
     group::Applier* applier;
-    Logger* log;
+    Logger* logger;
     const Clock* clock;
   };
 
@@ -60,20 +61,20 @@ class SnapshotReceiver {
   // Fetches and installs a snapshot, and returns its slot. Blocks. On error, the state is unchanged
   // and a partial download is kept for the next attempt. Returns DeadlineExceeded if the sender
   // stalls, for example because its disk hangs while the connection stays alive.
-  absl::StatusOr<Slot> Fetch(peers::Callee sender, Slot at_least);
+  absl::StatusOr<Slot> Fetch(peers::Callee sender, Slot min_slot);
 
   // Cancels the current fetch and all future fetches. Does not wait.
   void Cancel() { cancelled_.store(true); }
 
  private:
-  absl::Status Download(peers::Callee sender, Slot at_least);
+  absl::Status Download(peers::Callee sender, Slot min_slot);
   // Resumes `download`, or creates it if it is null.
-  absl::Status DownloadRemaining(peers::Callee sender, Slot at_least,
+  absl::Status DownloadRemaining(peers::Callee sender, Slot min_slot,
                                  std::unique_ptr<storage::SnapshotDownload>& download);
-  absl::Status Call(peers::Callee sender, const peers::SnapshotRequest& request,
-                    const peers::SnapshotSink& sink);
-  void RecordProgress() { last_progress_ = deps_.clock->Monotonic(); }
-  bool cancelled() const { return cancelled_.load(); }
+  absl::Status StreamSnapshot(peers::Callee sender, const peers::SnapshotRequest& request,
+                              const peers::SnapshotSink& sink);
+  void RecordProgress() { last_progress_time_ = deps_.clock->Monotonic(); }
+  bool is_cancelled() const { return cancelled_.load(); }
   absl::StatusOr<Slot> Install();
   absl::Status ReplaceState(Slot slot);
   absl::Status ReplaceWhilePaused(std::shared_ptr<group::State> state);
@@ -83,7 +84,7 @@ class SnapshotReceiver {
   const TruncateLog truncate_log_;
   const group::FatalHandler fatal_;
 
-  absl::Duration last_progress_;  // when the last chunk arrived
+  absl::Duration last_progress_time_;  // when the last chunk arrived
   std::atomic<bool> cancelled_{false};
 };
 

@@ -8,22 +8,22 @@ void StatusCache::Publish(const paxos::ReplicaStatus& status, absl::Duration las
   bool changed = false;
   {
     absl::MutexLock lock(&mutex_);
-    changed = status.leader_ballot != status_.leader_ballot ||
-              status.leader_serving != status_.leader_serving;
-    status_ = status;
+    changed = status.leader_ballot != replica_status_.leader_ballot ||
+              status.leader_serving != replica_status_.leader_serving;
+    replica_status_ = status;
     last_contact_ = last_contact;
   }
   ballot_round_.store(status.promised.round, std::memory_order_relaxed);
-  if (changed) changed_.Call();
+  if (changed) change_hook_.Call();
 }
 
 void StatusCache::SetMembers(uint64_t configuration_version, std::vector<group::Member> members) {
   {
     absl::MutexLock lock(&mutex_);
-    fixed_.configuration_version = configuration_version;
-    fixed_.members = std::move(members);
+    base_status_.configuration_version = configuration_version;
+    base_status_.members = std::move(members);
   }
-  changed_.Call();
+  change_hook_.Call();
 }
 
 void StatusCache::SetIntroduction(NodeId node, peers::PeerIntroduction introduction) {
@@ -33,7 +33,7 @@ void StatusCache::SetIntroduction(NodeId node, peers::PeerIntroduction introduct
     if (known.name == introduction.name && known.client_urls == introduction.client_urls) return;
     known = std::move(introduction);
   }
-  changed_.Call();
+  change_hook_.Call();
 }
 
 void StatusCache::PublishProgress(std::vector<paxos::MemberProgress> progress) {
@@ -44,15 +44,15 @@ void StatusCache::PublishProgress(std::vector<paxos::MemberProgress> progress) {
 void StatusCache::SetLink(NodeId peer, bool up, absl::Duration now) {
   absl::MutexLock lock(&mutex_);
   if (up) {
-    links_.emplace(peer, now);
+    link_up_times_.emplace(peer, now);
   } else {
-    links_.erase(peer);
+    link_up_times_.erase(peer);
   }
 }
 
-std::map<NodeId, absl::Duration> StatusCache::links() const {
+std::map<NodeId, absl::Duration> StatusCache::link_up_times() const {
   absl::MutexLock lock(&mutex_);
-  return links_;
+  return link_up_times_;
 }
 
 std::vector<paxos::MemberProgress> StatusCache::progress() const {
@@ -69,19 +69,20 @@ std::map<NodeId, std::string> StatusCache::names() const {
 
 api::NodeStatus StatusCache::Read(absl::Duration now) const {
   absl::MutexLock lock(&mutex_);
-  api::NodeStatus status = fixed_;
+  api::NodeStatus status = base_status_;
   for (group::Member& member : status.members) {
     const auto introduction = introductions_.find(member.id);
     if (introduction == introductions_.end()) continue;
     if (member.name.empty()) member.name = introduction->second.name;
     member.client_urls = introduction->second.client_urls;
   }
-  status.leader = status_.leader;
-  const paxos::Ballot& ballot = status_.leader_ballot ? status_.leader_ballot : status_.promised;
+  status.leader = replica_status_.leader;
+  const paxos::Ballot& ballot =
+      replica_status_.leader_ballot ? replica_status_.leader_ballot : replica_status_.promised;
   status.ballot_round = ballot.round;
   status.ballot_node = ballot.node;
-  status.leading = status_.leader_serving;
-  status.chosen = status_.chosen_through;
+  status.is_leader = replica_status_.leader_serving;
+  status.chosen = replica_status_.chosen_through;
   status.quorum_contact_age = std::max(absl::ZeroDuration(), now - last_contact_);
   return status;
 }

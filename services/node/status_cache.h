@@ -26,8 +26,8 @@ namespace synod::node {
 
 class StatusCache {
  public:
-  // `fixed` holds the fields that never change, such as the cluster ID, member ID and name.
-  explicit StatusCache(api::NodeStatus fixed) : fixed_(std::move(fixed)) {}
+  // `base_status` holds the fields that never change, such as the cluster ID, member ID and name.
+  explicit StatusCache(api::NodeStatus base_status) : base_status_(std::move(base_status)) {}
 
   // Sets the members of the latest applied configuration (see MembersOf()) and runs the change
   // callback.
@@ -49,7 +49,7 @@ class StatusCache {
   void SetLink(NodeId peer, bool up, absl::Duration now);
 
   // Returns, for each connected peer, the time at which the current connection was established.
-  std::map<NodeId, absl::Duration> links() const;
+  std::map<NodeId, absl::Duration> link_up_times() const;
 
   // Returns the value from the last PublishProgress() call.
   std::vector<paxos::MemberProgress> progress() const;
@@ -63,20 +63,20 @@ class StatusCache {
   uint64_t ballot_round() const { return ballot_round_.load(std::memory_order_relaxed); }
 
   // See api::Backend.
-  void OnChange(std::function<void()> changed) { changed_.Set(std::move(changed)); }
+  void OnChange(std::function<void()> changed) { change_hook_.Set(std::move(changed)); }
 
  private:
   std::atomic<uint64_t> ballot_round_{0};
 
   mutable absl::Mutex mutex_;
-  api::NodeStatus fixed_ ABSL_GUARDED_BY(mutex_);  // Also holds the members.
+  api::NodeStatus base_status_ ABSL_GUARDED_BY(mutex_);  // Also holds the members.
   std::map<NodeId, peers::PeerIntroduction> introductions_ ABSL_GUARDED_BY(mutex_);
-  paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
+  paxos::ReplicaStatus replica_status_ ABSL_GUARDED_BY(mutex_);
   std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);
-  std::map<NodeId, absl::Duration> links_ ABSL_GUARDED_BY(mutex_);
+  std::map<NodeId, absl::Duration> link_up_times_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_contact_ ABSL_GUARDED_BY(mutex_);
 
-  Hook changed_;
+  Hook change_hook_;
 };
 
 }  // namespace synod::node

@@ -15,9 +15,9 @@
 namespace synod::node {
 namespace {
 
-class Thread final : public group::Worker {
+class ThreadWorker final : public group::Worker {
  public:
-  ~Thread() override { Stop(); }
+  ~ThreadWorker() override { Stop(); }
 
   void Start(group::RunOnceFn run_once) override {
     thread_ = std::thread([this, run_once = std::move(run_once)] { Run(run_once); });
@@ -30,7 +30,7 @@ class Thread final : public group::Worker {
     // without holding the mutex, because the worker often preempts this thread and would
     // immediately block on the mutex.
     { const std::lock_guard lock(mutex_); }
-    changed_.notify_one();
+    wake_condition_.notify_one();
   }
 
   void Stop() override {
@@ -49,11 +49,11 @@ class Thread final : public group::Worker {
       if (wait <= absl::ZeroDuration()) continue;
       std::unique_lock lock(mutex_);
       // Also check `stopping_` because the store above may have cleared the wakeup from Stop().
-      const auto woken = [this] { return woken_.load() || stopping_.load(); };
+      const auto is_woken = [this] { return woken_.load() || stopping_.load(); };
       if (wait == absl::InfiniteDuration()) {
-        changed_.wait(lock, woken);
+        wake_condition_.wait(lock, is_woken);
       } else {
-        changed_.wait_for(lock, absl::ToChronoNanoseconds(wait), woken);
+        wake_condition_.wait_for(lock, absl::ToChronoNanoseconds(wait), is_woken);
       }
     }
   }
@@ -61,7 +61,7 @@ class Thread final : public group::Worker {
   std::atomic<bool> woken_{false};
   std::atomic<bool> stopping_{false};
   std::mutex mutex_;  // Used only with `changed_`.
-  std::condition_variable changed_;
+  std::condition_variable wake_condition_;
   std::thread thread_;
 };
 
@@ -136,11 +136,11 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
 
 }  // namespace
 
-std::unique_ptr<group::Worker> Threads::New(group::Task task) {
-  if (messages_ != nullptr && task == group::Task::kDrive) {
-    return std::make_unique<LoopWorker>(messages_);
+std::unique_ptr<group::Worker> ThreadWorkerFactory::New(group::WorkerKind kind) {
+  if (peer_loop_ != nullptr && kind == group::WorkerKind::kDriver) {
+    return std::make_unique<LoopWorker>(peer_loop_);
   }
-  return std::make_unique<Thread>();
+  return std::make_unique<ThreadWorker>();
 }
 
 }  // namespace synod::node

@@ -10,18 +10,18 @@
 namespace synod::node {
 
 // Thread-safe.
-class Threads final : public group::Workers {
+class ThreadWorkerFactory final : public group::WorkerFactory {
  public:
-  Threads() = default;
-  // Runs the consensus core on `messages`, the event loop that sends and receives peer messages, so
-  // that a round trip requires no thread handoff. The loop must keep running until all workers have
-  // stopped.
-  explicit Threads(EventLoop* messages) : messages_(messages) {}
+  ThreadWorkerFactory() = default;
+  // Runs the consensus core on `peer_loop`, the event loop that sends and receives peer messages,
+  // so that a round trip requires no thread handoff. The loop must keep running until all workers
+  // have stopped.
+  explicit ThreadWorkerFactory(EventLoop* peer_loop) : peer_loop_(peer_loop) {}
 
-  std::unique_ptr<group::Worker> New(group::Task task) override;
+  std::unique_ptr<group::Worker> New(group::WorkerKind kind) override;
 
  private:
-  EventLoop* const messages_ = nullptr;
+  EventLoop* const peer_loop_ = nullptr;
 };
 
 }  // namespace synod::node

@@ -8,15 +8,16 @@
 namespace synod::paxos {
 namespace {
 
-// Limits the withheld ranges so that they stay small relative to the values in a promise.
-constexpr size_t kMaxRanges = 1024;
+// Limit on the number of withheld ranges in a promise. It keeps their size small compared with the
+// accepted values.
+constexpr size_t kMaxWithheldRanges = 1024;
 
 std::vector<WithheldVotes> ToRanges(const std::map<Slot, Ballot>& slots) {
   std::vector<WithheldVotes> ranges;
   for (const auto& [slot, bound] : slots) {
     if (!ranges.empty() && slot == ranges.back().last.next() && bound == ranges.back().bound) {
       ranges.back().last = slot;
-    } else if (ranges.size() < kMaxRanges) {
+    } else if (ranges.size() < kMaxWithheldRanges) {
       ranges.push_back({slot, slot, bound});
     } else {
       // Widen the last range. Overstating what is withheld is always safe.
@@ -32,7 +33,7 @@ std::vector<WithheldVotes> ToRanges(const std::map<Slot, Ballot>& slots) {
 Acceptor::Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t horizon)
     : promised_(promised), horizon_(horizon) {
   for (AcceptedValue& value : accepted) {
-    SYNOD_CHECK(value.ballot) << "slot=" << value.slot << " is learned, not accepted";
+    SYNOD_CHECK(value.ballot) << "slot=" << value.slot << " has an accepted value without a ballot";
     // A vote implies a promise of its ballot. The log may have no separate promise record.
     promised_ = std::max(promised_, value.ballot);
     const Slot slot = value.slot;
@@ -40,13 +41,14 @@ Acceptor::Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_
   }
 }
 
-void Acceptor::SetLostVotes(std::vector<UnknownVote> unknown, Ballot lost_through) {
+void Acceptor::SetLostVotes(std::vector<UnknownVote> lost_votes, Ballot lost_through) {
   lost_through_ = lost_through;
-  for (const UnknownVote& vote : unknown) unknown_[vote.slot] = vote.bound;
+  for (const UnknownVote& vote : lost_votes) lost_vote_bounds_[vote.slot] = vote.bound;
 }
 
 Acceptor::PrepareResult Acceptor::OnPrepare(const Prepare& prepare, Slot chosen_through,
-                                            const std::map<Slot, Value>& known, size_t max_bytes) {
+                                            const std::map<Slot, Value>& known_chosen,
+                                            size_t max_bytes) {
   if (prepare.ballot < promised_) return {Reject{prepare.ballot, promised_}, std::nullopt};
   std::optional<PromiseRecord> record;
   if (prepare.ballot > promised_) {
@@ -55,24 +57,25 @@ Acceptor::PrepareResult Acceptor::OnPrepare(const Prepare& prepare, Slot chosen_
   }
   const Slot reported_above = std::max(chosen_through, prepare.chosen_through);
   Promise promise{promised_, chosen_through, {}, reported_above, {}, lost_through_};
-  ReportVotes(known, max_bytes, promise);
+  ReportVotes(known_chosen, max_bytes, promise);
   return {std::move(promise), record};
 }
 
 // Phase 1b (Paxos Made Simple, section 2.2): reports the highest-numbered accepted proposal for all
 // slots at once (section 3).
-void Acceptor::ReportVotes(const std::map<Slot, Value>& known, size_t max_bytes,
+void Acceptor::ReportVotes(const std::map<Slot, Value>& known_chosen, size_t max_bytes,
                            Promise& promise) const {
-  const Slot above = promise.reported_above;
+  const Slot reported_above = promise.reported_above;
   std::map<Slot, Ballot> withheld;
-  for (auto it = unknown_.upper_bound(above); it != unknown_.end(); ++it) {
+  for (auto it = lost_vote_bounds_.upper_bound(reported_above); it != lost_vote_bounds_.end();
+       ++it) {
     if (it->second) withheld.insert(*it);
   }
-  for (auto it = known.upper_bound(above); it != known.end(); ++it) {
+  for (auto it = known_chosen.upper_bound(reported_above); it != known_chosen.end(); ++it) {
     if (!accepted_.contains(it->first)) withheld[it->first] = Ballot::Max();
   }
   size_t bytes = 0;
-  for (auto it = accepted_.upper_bound(above); it != accepted_.end(); ++it) {
+  for (auto it = accepted_.upper_bound(reported_above); it != accepted_.end(); ++it) {
     const auto& [slot, vote] = *it;
     if (bytes < max_bytes || promise.accepted.empty()) {
       promise.accepted.push_back(vote);
@@ -98,19 +101,19 @@ std::optional<Acceptor::AcceptResult> Acceptor::OnAccept(const Accept& accept,
   AcceptedValue& vote = accepted_[accept.slot];
   if (vote.ballot == accept.ballot) return AcceptResult{reply, std::nullopt};  // Duplicate.
   vote = {accept.slot, accept.ballot, accept.value};
-  unknown_.erase(accept.slot);  // No lost vote can have a higher ballot than this one.
+  lost_vote_bounds_.erase(accept.slot);  // No lost vote can have a higher ballot than this one.
   return AcceptResult{reply,
                       AcceptedRecord{accept.slot, accept.ballot, accept.value, chosen_through}};
 }
 
 void Acceptor::DiscardThrough(Slot chosen_through) {
   accepted_.erase(accepted_.begin(), accepted_.upper_bound(chosen_through));
-  unknown_.erase(unknown_.begin(), unknown_.upper_bound(chosen_through));
+  lost_vote_bounds_.erase(lost_vote_bounds_.begin(), lost_vote_bounds_.upper_bound(chosen_through));
 }
 
-bool Acceptor::IsSuspect(Slot slot) const {
+bool Acceptor::IsVoteUnreliable(Slot slot) const {
   const AcceptedValue* vote = Find(slot);
-  return unknown_.contains(slot) || vote == nullptr || vote->ballot < lost_through_;
+  return lost_vote_bounds_.contains(slot) || vote == nullptr || vote->ballot < lost_through_;
 }
 
 const AcceptedValue* Acceptor::Find(Slot slot) const {

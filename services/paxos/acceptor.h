@@ -31,12 +31,12 @@ namespace synod::paxos {
 class Acceptor {
  public:
   // `accepted` is RecoveredState::accepted. The acceptor votes at most `horizon` slots beyond the
-  // chosen watermark, so that a lagging node does not buffer values that it will learn through
-  // catch-up anyway.
+  // chosen watermark (`chosen_through`), so that a lagging node does not buffer values that it will
+  // learn through catch-up anyway.
   Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t horizon);
 
   // Registers the votes that could not be recovered from the log at startup.
-  void SetLostVotes(std::vector<UnknownVote> unknown, Ballot lost_through);
+  void SetLostVotes(std::vector<UnknownVote> lost_votes, Ballot lost_through);
 
   // The reply, and the record that must be durable before the reply is sent. There is no record for
   // a duplicate or rejected request.
@@ -44,11 +44,12 @@ class Acceptor {
     std::variant<Promise, Reject> reply;
     std::optional<PromiseRecord> record;
   };
-  // Handles a Prepare. The promise reports about `max_bytes` of accepted values, and at least one
-  // vote if there is any. `known` holds the values known to be chosen above a gap. Slots in `known`
-  // that have no local vote are marked as withheld.
+  // Handles a Prepare. The promise contains up to about `max_bytes` of accepted values, and at
+  // least one vote if any exist. `known_chosen` holds the chosen values that the learner has
+  // buffered because an earlier slot is missing. Its slots that have no local vote are marked as
+  // withheld.
   PrepareResult OnPrepare(const Prepare& prepare, Slot chosen_through,
-                          const std::map<Slot, Value>& known, size_t max_bytes);
+                          const std::map<Slot, Value>& known_chosen, size_t max_bytes);
 
   struct AcceptResult {
     std::variant<Accepted, Reject> reply;
@@ -64,8 +65,9 @@ class Acceptor {
   // Returns the vote in `slot`, or null if there is none or it has been discarded.
   const AcceptedValue* Find(Slot slot) const;
 
-  // Returns true if a restart might not recover the result of Find(slot) from the log.
-  bool IsSuspect(Slot slot) const;
+  // Returns true if there is no vote in `slot`, or if log corruption means that a restart might not
+  // recover the vote that Find(slot) returns.
+  bool IsVoteUnreliable(Slot slot) const;
 
   // Returns the highest ballot at which votes may have been lost, or Ballot() if none were lost.
   Ballot lost_through() const { return lost_through_; }
@@ -74,11 +76,12 @@ class Acceptor {
   Ballot promised() const { return promised_; }
 
  private:
-  void ReportVotes(const std::map<Slot, Value>& known, size_t max_bytes, Promise& promise) const;
+  void ReportVotes(const std::map<Slot, Value>& known_chosen, size_t max_bytes,
+                   Promise& promise) const;
 
   Ballot promised_;
   std::map<Slot, AcceptedValue> accepted_;
-  std::map<Slot, Ballot> unknown_;  // Upper bound on the ballot of each lost vote.
+  std::map<Slot, Ballot> lost_vote_bounds_;  // Upper bound on the ballot of each lost vote.
   Ballot lost_through_;
   uint64_t horizon_;
 };

@@ -4,26 +4,27 @@ namespace synod::paxos {
 
 void CatchUp::ObservePeer(NodeId peer, Slot chosen_through) {
   // On a tie, prefer the peer that reported last, since it is the most likely to be alive.
-  if (chosen_through < target_) return;
-  target_ = chosen_through;
-  furthest_ = peer;
+  if (chosen_through < highest_peer_watermark_) return;
+  highest_peer_watermark_ = chosen_through;
+  most_advanced_peer_ = peer;
 }
 
 std::optional<NodeId> CatchUp::PeerToQuery(Slot chosen_through, uint64_t now) {
-  if (target_ <= chosen_through || peers_.empty()) {
+  if (highest_peer_watermark_ <= chosen_through || peers_.empty()) {
     OnResponse();
     return std::nullopt;
   }
-  if (requested_at_) {
-    if (now - *requested_at_ < static_cast<uint64_t>(retry_ticks_)) return std::nullopt;
+  if (request_tick_) {
+    if (now - *request_tick_ < static_cast<uint64_t>(retry_ticks_)) return std::nullopt;
     ++consecutive_timeouts_;
   }
-  requested_at_ = now;
-  return consecutive_timeouts_ == 0 ? furthest_ : peers_[consecutive_timeouts_ % peers_.size()];
+  request_tick_ = now;
+  return consecutive_timeouts_ == 0 ? most_advanced_peer_
+                                    : peers_[consecutive_timeouts_ % peers_.size()];
 }
 
 void CatchUp::OnResponse() {
-  requested_at_.reset();
+  request_tick_.reset();
   consecutive_timeouts_ = 0;
 }
 

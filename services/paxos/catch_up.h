@@ -36,9 +36,9 @@ class CatchUp {
  private:
   std::vector<NodeId> peers_;
   int retry_ticks_;
-  Slot target_;  // Highest watermark reported by any peer.
-  NodeId furthest_;
-  std::optional<uint64_t> requested_at_;
+  Slot highest_peer_watermark_;  // Highest watermark reported by any peer.
+  NodeId most_advanced_peer_;
+  std::optional<uint64_t> request_tick_;
   size_t consecutive_timeouts_ = 0;
 };
 

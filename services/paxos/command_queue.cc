@@ -16,17 +16,18 @@ bool CommandQueue::Push(Command command) {
 
 std::vector<Command> CommandQueue::Take(size_t max_bytes) {
   SYNOD_CHECK(!empty());
-  std::vector<Command> taken;
-  size_t size = 0;
+  std::vector<Command> batch;
+  size_t batch_bytes = 0;
   do {
-    const size_t next = SizeOf(commands_.front());
-    if (!taken.empty() && (size + next > max_bytes || next_kind() != taken[0].kind)) break;
-    size += next;
-    taken.push_back(std::move(commands_.front()));
+    const size_t command_bytes = SizeOf(commands_.front());
+    if (!batch.empty() && (batch_bytes + command_bytes > max_bytes || next_kind() != batch[0].kind))
+      break;
+    batch_bytes += command_bytes;
+    batch.push_back(std::move(commands_.front()));
     commands_.pop_front();
-  } while (!empty() && taken[0].kind == CommandKind::kRequest);
-  bytes_ -= size;
-  return taken;
+  } while (!empty() && batch[0].kind == CommandKind::kRequest);
+  bytes_ -= batch_bytes;
+  return batch;
 }
 
 void CommandQueue::KeepOnlyFrom(NodeId origin) {

@@ -70,18 +70,18 @@ std::string Configuration::Encode() const {
 absl::StatusOr<Configuration> Configuration::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
   std::vector<ConfigMember> members;
-  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
+  for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     ConfigMember& member = members.emplace_back();
-    member.id = NodeId(reader.Fixed<uint64_t>());
-    member.voter = reader.Fixed<uint8_t>() != 0;
-    member.incarnation = reader.Fixed<uint64_t>();
-    const absl::string_view attributes = reader.Bytes();
+    member.id = NodeId(reader.ReadFixed<uint64_t>());
+    member.voter = reader.ReadFixed<uint8_t>() != 0;
+    member.incarnation = reader.ReadFixed<uint64_t>();
+    const absl::string_view attributes = reader.ReadBytes();
     member.attributes.assign(attributes.data(), attributes.size());
   }
   ClusterUuid cluster_uuid;
   if (reader.ok() && !reader.done()) {
-    const auto high = reader.Fixed<uint64_t>();
-    cluster_uuid = ClusterUuid(high, reader.Fixed<uint64_t>());
+    const auto high = reader.ReadFixed<uint64_t>();
+    cluster_uuid = ClusterUuid(high, reader.ReadFixed<uint64_t>());
     if (!cluster_uuid) return absl::InvalidArgumentError("configuration: nil cluster UUID");
   }
   if (!reader.done())
@@ -94,16 +94,16 @@ absl::StatusOr<Configuration> Configuration::Parse(absl::string_view bytes) {
 
 std::string ConfigurationChange::Encode() const {
   std::string out;
-  AppendFixed(out, based_on.value());
+  AppendFixed(out, base_slot.value());
   return out + next.Encode();
 }
 
 absl::StatusOr<ConfigurationChange> ConfigurationChange::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
-  const Slot based_on(reader.Fixed<uint64_t>());
+  const Slot base_slot(reader.ReadFixed<uint64_t>());
   absl::StatusOr<Configuration> next = Configuration::Parse(reader.remaining());
   if (!next.ok()) return next.status();
-  return ConfigurationChange{based_on, *std::move(next)};
+  return ConfigurationChange{base_slot, *std::move(next)};
 }
 
 void Tally::Add(NodeId node) {
@@ -121,36 +121,38 @@ bool Tally::IsQuorum(const Configuration& configuration) const {
   return static_cast<size_t>(votes) >= configuration.quorum_size();
 }
 
-ConfigurationHistory::ConfigurationHistory(Configuration first)
-    : epochs_{{Slot(), Slot(1), std::make_shared<const Configuration>(std::move(first))}} {}
+ConfigurationHistory::ConfigurationHistory(Configuration initial)
+    : epochs_{{Slot(), Slot(1), std::make_shared<const Configuration>(std::move(initial))}} {}
 
-std::vector<ConfigurationHistory::Epoch>::const_iterator ConfigurationHistory::BeginAbove(
+std::vector<ConfigurationHistory::Epoch>::const_iterator ConfigurationHistory::FirstEpochAfterSlot(
     Slot chosen_through) const {
   // The next slot is governed by the last epoch that starts at or before it.
-  const auto later =
+  const auto next_epoch =
       std::upper_bound(epochs_.begin(), epochs_.end(), chosen_through.next(),
                        [](Slot slot, const Epoch& epoch) { return slot < epoch.effective_from; });
-  SYNOD_CHECK(later != epochs_.begin()) << "no configuration for slot " << chosen_through.next();
-  return std::prev(later);
+  SYNOD_CHECK(next_epoch != epochs_.begin())
+      << "no configuration for slot " << chosen_through.next();
+  return std::prev(next_epoch);
 }
 
 const Configuration& ConfigurationHistory::At(Slot slot) const {
   SYNOD_CHECK(slot);
-  return *BeginAbove(Slot(slot.value() - 1))->configuration;
+  return *FirstEpochAfterSlot(Slot(slot.value() - 1))->configuration;
 }
 
-bool ConfigurationHistory::IsQuorumOfAll(const Tally& tally, Slot chosen_through) const {
-  return std::all_of(BeginAbove(chosen_through), end(),
+bool ConfigurationHistory::IsQuorumInAllConfigurations(const Tally& tally,
+                                                       Slot chosen_through) const {
+  return std::all_of(FirstEpochAfterSlot(chosen_through), end(),
                      [&](const Epoch& epoch) { return tally.IsQuorum(*epoch.configuration); });
 }
 
-bool ConfigurationHistory::IsVoterAbove(NodeId node, Slot chosen_through) const {
-  return std::any_of(BeginAbove(chosen_through), end(),
+bool ConfigurationHistory::IsVoterAfterSlot(NodeId node, Slot chosen_through) const {
+  return std::any_of(FirstEpochAfterSlot(chosen_through), end(),
                      [&](const Epoch& epoch) { return epoch.configuration->IsVoter(node); });
 }
 
-std::vector<NodeId> ConfigurationHistory::MembersAbove(Slot chosen_through) const {
-  return MembersOf(BeginAbove(chosen_through), end());
+std::vector<NodeId> ConfigurationHistory::MembersAfterSlot(Slot chosen_through) const {
+  return MembersOf(FirstEpochAfterSlot(chosen_through), end());
 }
 
 std::vector<NodeId> ConfigurationHistory::Members() const {
@@ -170,18 +172,19 @@ std::vector<NodeId> ConfigurationHistory::MembersOf(std::vector<Epoch>::const_it
 
 bool ConfigurationHistory::Choose(Slot slot, const Value& value, uint64_t window) {
   // Drop the epochs that govern only slots already chosen, except for the most recent of them.
-  const auto active = BeginAbove(slot);
-  if (active != epochs_.begin()) epochs_.erase(epochs_.begin(), std::prev(active));
+  const auto active_epoch = FirstEpochAfterSlot(slot);
+  if (active_epoch != epochs_.begin()) epochs_.erase(epochs_.begin(), std::prev(active_epoch));
   if (value.kind() != Value::Kind::kConfiguration) return false;
   absl::StatusOr<ConfigurationChange> change =
       ConfigurationChange::Parse(value.configuration().payload);
-  if (!change.ok() || change->based_on != latest().chosen_at || slot < latest().effective_from) {
+  if (!change.ok() || change->base_slot != latest().chosen_at || slot < latest().effective_from) {
     return false;
   }
-  const ClusterUuid known = latest().configuration->cluster_uuid();
-  epochs_.push_back({slot, slot + window,
-                     std::make_shared<const Configuration>(
-                         change->next.members(), known ? known : change->next.cluster_uuid())});
+  const ClusterUuid existing_uuid = latest().configuration->cluster_uuid();
+  epochs_.push_back(
+      {slot, slot + window,
+       std::make_shared<const Configuration>(
+           change->next.members(), existing_uuid ? existing_uuid : change->next.cluster_uuid())});
   return true;
 }
 
@@ -199,12 +202,12 @@ std::string ConfigurationHistory::Encode() const {
 absl::StatusOr<ConfigurationHistory> ConfigurationHistory::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
   ConfigurationHistory history;
-  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
-    const Slot chosen_at(reader.Fixed<uint64_t>());
-    const Slot governs_from(reader.Fixed<uint64_t>());
-    absl::StatusOr<Configuration> configuration = Configuration::Parse(reader.Bytes());
+  for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
+    const Slot chosen_at(reader.ReadFixed<uint64_t>());
+    const Slot effective_from(reader.ReadFixed<uint64_t>());
+    absl::StatusOr<Configuration> configuration = Configuration::Parse(reader.ReadBytes());
     if (!configuration.ok()) return configuration.status();
-    history.epochs_.push_back({chosen_at, governs_from,
+    history.epochs_.push_back({chosen_at, effective_from,
                                std::make_shared<const Configuration>(*std::move(configuration))});
   }
   const auto in_order = [](const Epoch& a, const Epoch& b) {

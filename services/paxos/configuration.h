@@ -63,11 +63,11 @@ class Configuration {
   ClusterUuid cluster_uuid_;
 };
 
-// The payload of a kConfiguration command. `based_on` is the slot of the configuration from which
+// The payload of a kConfiguration command. `base_slot` is the slot of the configuration from which
 // `next` was derived. The change is ignored unless that configuration is still the latest when the
 // change is chosen.
 struct ConfigurationChange {
-  Slot based_on;
+  Slot base_slot;
   Configuration next;
 
   std::string Encode() const;
@@ -102,7 +102,7 @@ class ConfigurationHistory {
   // Creates an empty history, for a joining node that has no state yet.
   ConfigurationHistory() = default;
   // Creates the history of a new cluster.
-  explicit ConfigurationHistory(Configuration first);
+  explicit ConfigurationHistory(Configuration initial);
 
   bool empty() const { return epochs_.empty(); }
   size_t size() const { return epochs_.size(); }
@@ -116,17 +116,17 @@ class ConfigurationHistory {
 
   // Returns true if `tally` includes a quorum of every configuration that may govern a slot above
   // `chosen_through`.
-  bool IsQuorumOfAll(const Tally& tally, Slot chosen_through) const;
-  bool IsVoterAbove(NodeId node, Slot chosen_through) const;
+  bool IsQuorumInAllConfigurations(const Tally& tally, Slot chosen_through) const;
+  bool IsVoterAfterSlot(NodeId node, Slot chosen_through) const;
   // Returns the sorted voting and non-voting members of all configurations that may govern a slot
   // above `chosen_through`.
-  std::vector<NodeId> MembersAbove(Slot chosen_through) const;
-  // Like MembersAbove(), but also includes the preceding configuration, whose removed members must
-  // be notified when they can shut down.
+  std::vector<NodeId> MembersAfterSlot(Slot chosen_through) const;
+  // Like MembersAfterSlot(), but also includes the preceding configuration, because its removed
+  // members must be notified that they can shut down.
   std::vector<NodeId> Members() const;
 
   // Returns the first epoch that may govern a slot above `chosen_through`.
-  std::vector<Epoch>::const_iterator BeginAbove(Slot chosen_through) const;
+  std::vector<Epoch>::const_iterator FirstEpochAfterSlot(Slot chosen_through) const;
   std::vector<Epoch>::const_iterator begin() const { return epochs_.begin(); }
   std::vector<Epoch>::const_iterator end() const { return epochs_.end(); }
 

@@ -51,7 +51,7 @@ bool Election::OnPreVoteReply(NodeId from, const PreVoteReply& reply, Slot chose
   ObserveBallot(reply.promised);
   if (role_ != Role::kPreVoting || reply.ballot != pre_vote_ballot_ || !reply.granted) return false;
   granted_by_.Add(from);
-  return configurations_->IsQuorumOfAll(granted_by_, chosen_through);
+  return configurations_->IsQuorumInAllConfigurations(granted_by_, chosen_through);
 }
 
 Ballot Election::StartPrepare() {
@@ -68,7 +68,7 @@ void Election::OnElected(const Ballot& ballot) {
   ticks_since_contact_ = 0;
 }
 
-void Election::OnLeader(const Ballot& ballot) {
+void Election::OnLeaderMessage(const Ballot& ballot) {
   ObserveBallot(ballot);
   ticks_since_contact_ = 0;
   BecomeFollower(ballot);

@@ -55,7 +55,7 @@ class Election {
   void OnElected(const Ballot& ballot);
 
   // Called on a message from another node that is the leader at `ballot`.
-  void OnLeader(const Ballot& ballot);
+  void OnLeaderMessage(const Ballot& ballot);
   // Called when this node promises `ballot`. For another node's ballot, forgets any previous leader
   // and resets the election timer to give the candidate time to finish.
   void OnPromised(const Ballot& ballot);

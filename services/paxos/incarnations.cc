@@ -9,9 +9,9 @@ std::vector<NodeId> Incarnations::UnacknowledgedVoters(
   std::vector<NodeId> missing;
   // Once the initial configuration is superseded, only a newer configuration can enable voting.
   if (may_vote_ || wiped_ || configurations.latest().chosen_at) return missing;
-  const Configuration& first = *configurations.latest().configuration;
-  if (!first.IsVoter(self_)) return missing;
-  for (const NodeId voter : first.voters()) {
+  const Configuration& initial = *configurations.latest().configuration;
+  if (!initial.IsVoter(self_)) return missing;
+  for (const NodeId voter : initial.voters()) {
     if (voter != self_ && !acknowledged_by_.contains(voter)) missing.push_back(voter);
   }
   return missing;
@@ -19,8 +19,8 @@ std::vector<NodeId> Incarnations::UnacknowledgedVoters(
 
 Greeting Incarnations::MakeGreeting(NodeId peer, bool response_wanted) const {
   Greeting greeting{incarnation_, may_vote_, 0, response_wanted};
-  const auto known = incarnations_.find(peer);
-  if (known != incarnations_.end()) greeting.your_incarnation = known->second;
+  const auto entry = incarnations_.find(peer);
+  if (entry != incarnations_.end()) greeting.your_incarnation = entry->second;
   return greeting;
 }
 
@@ -42,9 +42,9 @@ std::optional<Configuration> Incarnations::ConfigurationWithIncarnations(
   if (!may_vote_ || configurations.latest().chosen_at) return std::nullopt;
   std::vector<ConfigMember> members = configurations.latest().configuration->members();
   for (ConfigMember& member : members) {
-    const auto known = incarnations_.find(member.id);
-    if (member.id != self_ && known == incarnations_.end()) return std::nullopt;
-    member.incarnation = member.id == self_ ? incarnation_ : known->second;
+    const auto entry = incarnations_.find(member.id);
+    if (member.id != self_ && entry == incarnations_.end()) return std::nullopt;
+    member.incarnation = member.id == self_ ? incarnation_ : entry->second;
   }
   return Configuration(std::move(members));
 }

@@ -7,46 +7,46 @@ namespace synod::paxos {
 void Learner::Choose(Slot slot, Value value) {
   if (slot <= chosen_through_) return;
   if (slot != chosen_through_.next()) {
-    waiting_.try_emplace(slot, std::move(value));
+    buffered_values_.try_emplace(slot, std::move(value));
     return;
   }
   Advance(slot, std::move(value));
-  AdvanceOverWaiting();
+  AdvanceOverBufferedValues();
 }
 
 void Learner::OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& acceptor) {
-  AdvanceOverWaiting();
+  AdvanceOverBufferedValues();
   while (chosen_through_ < watermark) {
     const AcceptedValue* accepted = acceptor.Find(chosen_through_.next());
     if (accepted == nullptr || accepted->ballot != ballot) return;
     // A restart might not recover this vote. Leave the slot to catch-up, which logs the value.
-    if (acceptor.IsSuspect(accepted->slot)) return;
+    if (acceptor.IsVoteUnreliable(accepted->slot)) return;
     Advance(accepted->slot, accepted->value);
-    AdvanceOverWaiting();
+    AdvanceOverBufferedValues();
   }
 }
 
 void Learner::JumpTo(Slot slot) {
   if (slot <= chosen_through_) return;
   chosen_through_ = slot;
-  ready_.clear();
-  AdvanceOverWaiting();
+  newly_chosen_.clear();
+  AdvanceOverBufferedValues();
 }
 
 std::vector<ChosenValue> Learner::TakeChosen() {
-  return std::exchange(ready_, {});
+  return std::exchange(newly_chosen_, {});
 }
 
 void Learner::Advance(Slot slot, Value value) {
   chosen_through_ = slot;
-  ready_.push_back({slot, std::move(value)});
+  newly_chosen_.push_back({slot, std::move(value)});
 }
 
-void Learner::AdvanceOverWaiting() {
-  auto next = waiting_.begin();
-  while (next != waiting_.end() && next->first <= chosen_through_.next()) {
+void Learner::AdvanceOverBufferedValues() {
+  auto next = buffered_values_.begin();
+  while (next != buffered_values_.end() && next->first <= chosen_through_.next()) {
     if (next->first == chosen_through_.next()) Advance(next->first, std::move(next->second));
-    next = waiting_.erase(next);
+    next = buffered_values_.erase(next);
   }
 }
 

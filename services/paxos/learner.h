@@ -21,9 +21,9 @@ class Learner {
  public:
   explicit Learner(Slot chosen_through) : chosen_through_(chosen_through) {}
 
-  // Records that `value` is chosen in `slot`. Slots may arrive out of order or more than once.
-  // Values above a gap are buffered, and the caller must bound their number (the proposer's window
-  // does so).
+  // Records that `value` is chosen in `slot`. Slots may arrive out of order or more than once. A
+  // value is buffered while an earlier slot is missing. The caller must limit the number of
+  // buffered values, which the proposer's window does.
   void Choose(Slot slot, Value value);
 
   // Handles an announcement by the leader of `ballot` that all slots through `watermark` are
@@ -40,18 +40,18 @@ class Learner {
   // no longer delivered. Does nothing if `slot` is at or below chosen_through().
   void JumpTo(Slot slot);
 
-  // Returns the chosen values that are buffered above a gap.
-  const std::map<Slot, Value>& waiting() const { return waiting_; }
+  // Returns the chosen values that are buffered because an earlier slot is missing.
+  const std::map<Slot, Value>& buffered_values() const { return buffered_values_; }
 
   Slot chosen_through() const { return chosen_through_; }
 
  private:
   void Advance(Slot slot, Value value);
-  void AdvanceOverWaiting();
+  void AdvanceOverBufferedValues();
 
   Slot chosen_through_;
-  std::map<Slot, Value> waiting_;
-  std::vector<ChosenValue> ready_;
+  std::map<Slot, Value> buffered_values_;
+  std::vector<ChosenValue> newly_chosen_;
 };
 
 }  // namespace synod::paxos

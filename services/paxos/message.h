@@ -16,7 +16,7 @@
 
 namespace synod::paxos {
 
-// A value with the highest ballot at which an acceptor accepted it.
+// An accepted value and the highest ballot at which the acceptor accepted it.
 struct AcceptedValue {
   Slot slot;
   Ballot ballot;
@@ -28,8 +28,8 @@ struct ChosenValue {
   Value value;
 };
 
-// A slot in which an acceptor has lost votes with ballots up to `bound`. A bound of Ballot() means
-// that no vote was lost, only the knowledge of whether the accepted value is the chosen one.
+// A slot in which an acceptor has lost votes with ballots up to `bound`. If `bound` is Ballot(), no
+// vote was lost, but the acceptor no longer knows whether its accepted value is the chosen one.
 struct UnknownVote {
   Slot slot;
   Ballot bound;
@@ -104,15 +104,16 @@ struct Accepted {
   Slot slot;
 };
 
-// Signals that the leader is alive. It also carries the watermark when no Accept is due, and starts
-// read rounds.
+// Signals that the leader is alive. It also announces the watermark when there is no Accept to
+// carry it, and starts read confirmation rounds (see read_index.h).
 struct Heartbeat {
   Ballot ballot;
   Slot chosen_through;
   uint64_t read_round = 0;  // 0 if the heartbeat only carries the watermark and needs no reply.
   Slot truncated_through;   // No member needs the log entries through this slot anymore.
-  bool serves = false;      // All values chosen at lower ballots are at or below chosen_through.
-  // The configuration chosen in this slot no longer depends on any removed member.
+  bool serves = false;      // Recovery is complete (Proposer::IsRecoveryComplete).
+  // Slot of the latest configuration if it is sealed, that is, if it no longer depends on any
+  // removed member. Otherwise Slot().
   Slot sealed = {};
   // True during a leadership transfer. Followers should hold new commands for the next leader.
   bool transferring = false;
@@ -147,7 +148,7 @@ struct ReadReply {
 };
 
 // Carries commands from a follower to its leader. The receiver ignores the message unless it is the
-// leader at exactly this ballot and has not seen this or a higher number with the same boot ID. A
+// leader at exactly this ballot and `number` is higher than any it has seen with this boot ID. A
 // duplicate is therefore never proposed twice, and an out-of-order message is treated as lost.
 struct Forward {
   Ballot ballot;
@@ -157,8 +158,9 @@ struct Forward {
 };
 
 // Reports the commands of a Forward that an overloaded leader dropped and will never propose. The
-// number of the Forward is still consumed, so a duplicate cannot reintroduce the commands, and no
-// other Forward contains them. The receiver can therefore report a definite failure to its clients.
+// leader still records Forward::number, so it ignores any duplicate of that Forward, and no other
+// Forward contains the commands. The receiver can therefore report a definite failure to its
+// clients.
 struct Rejection {
   std::vector<uint64_t> sequences;  // CommandId::sequence of each rejected command.
 };

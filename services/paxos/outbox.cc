@@ -14,7 +14,7 @@ void Outbox::Send(NodeId to, MessageBody body) {
 
 void Outbox::SendAfterSync(NodeId to, MessageBody body) {
   if (to == self_) {
-    SYNOD_CHECK(Syncing()) << "a message to self requires a pending sync";
+    SYNOD_CHECK(IsSyncing()) << "a message to self requires a pending sync";
     self_messages_.push_back({CoveringToken(), std::move(body)});
     return;
   }
@@ -26,21 +26,22 @@ PersistToken Outbox::Persist(RecordBody body) {
   return CoveringToken();
 }
 
-std::optional<uint64_t> Outbox::SyncingSince() const {
+std::optional<uint64_t> Outbox::OldestPendingSyncTick() const {
   if (pending_syncs_.empty()) return std::nullopt;
-  return pending_syncs_.front().at;
+  return pending_syncs_.front().start_tick;
 }
 
 void Outbox::OnPersisted(PersistToken token) {
-  SYNOD_CHECK(token <= issued_) << "token=" << token << " was never issued";
-  persisted_ = std::max(persisted_, token);
-  while (!pending_syncs_.empty() && pending_syncs_.front().token <= persisted_) {
+  SYNOD_CHECK(token <= last_issued_token_) << "token=" << token << " was never issued";
+  last_persisted_token_ = std::max(last_persisted_token_, token);
+  while (!pending_syncs_.empty() && pending_syncs_.front().token <= last_persisted_token_) {
     pending_syncs_.pop_front();
   }
 }
 
-std::optional<MessageBody> Outbox::TakeDelivered() {
-  if (self_messages_.empty() || self_messages_.front().token > persisted_) return std::nullopt;
+std::optional<MessageBody> Outbox::TakeSelfMessage() {
+  if (self_messages_.empty() || self_messages_.front().token > last_persisted_token_)
+    return std::nullopt;
   MessageBody body = std::move(self_messages_.front().body);
   self_messages_.pop_front();
   return body;
@@ -48,15 +49,15 @@ std::optional<MessageBody> Outbox::TakeDelivered() {
 
 bool Outbox::empty() const {
   return ready_.messages.empty() && ready_.records.empty() && ready_.messages_after_sync.empty() &&
-         ready_.reads.empty() && ready_.rejected.empty() && ready_.learn_replies.empty() &&
-         !ready_.snapshot_fetch;
+         ready_.reads.empty() && ready_.rejected_sequences.empty() &&
+         ready_.learn_replies.empty() && !ready_.snapshot_fetch;
 }
 
 Ready Outbox::Take(uint64_t now) {
   if (!ready_.records.empty()) {
-    ready_.token = ++issued_;
-    pending_syncs_.push_back({issued_, now});
-  } else if (persisted_ == issued_) {
+    ready_.token = ++last_issued_token_;
+    pending_syncs_.push_back({last_issued_token_, now});
+  } else if (last_persisted_token_ == last_issued_token_) {
     // All records are already durable, so the messages can be sent immediately.
     for (Message& message : ready_.messages_after_sync) {
       ready_.messages.push_back(std::move(message));
@@ -67,8 +68,8 @@ Ready Outbox::Take(uint64_t now) {
 }
 
 PersistToken Outbox::CoveringToken() const {
-  if (!ready_.records.empty()) return issued_ + 1;
-  return persisted_ < issued_ ? issued_ : 0;
+  if (!ready_.records.empty()) return last_issued_token_ + 1;
+  return last_persisted_token_ < last_issued_token_ ? last_issued_token_ : 0;
 }
 
 }  // namespace synod::paxos

@@ -1,8 +1,7 @@
 // Buffers a replica's output until the driver takes it, and tracks which records are durable.
 //
 // Invariant: a message passed to SendAfterSync() is sent only after all previously added records
-// are durable. A message to this node itself is returned by TakeDelivered() under the same
-// condition.
+// are durable. A self-addressed message is returned by TakeSelfMessage() under the same condition.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_OUTBOX_H_
@@ -25,26 +24,30 @@ class Outbox {
 
   // Precondition: `to` is another node.
   void Send(NodeId to, MessageBody body);
-  // Sends a message once all earlier records are durable. A message to this node itself requires a
-  // pending record, because a vote or promise that needs no sync has already been delivered.
+  // Sends a message once all earlier records are durable. A self-addressed message requires a
+  // record that is not yet durable. Without one, the message would duplicate a vote or promise that
+  // has already been delivered.
   void SendAfterSync(NodeId to, MessageBody body);
   // Queues a record and returns the token that covers it.
   PersistToken Persist(RecordBody body);
 
   // Returns true if any record is queued or not yet durable.
-  bool Syncing() const { return !ready_.records.empty() || persisted_ < issued_; }
-  bool IsDurable(PersistToken token) const { return token <= persisted_; }
-  // Returns the tick at which the oldest unsynced record was taken, or nullopt if all taken records
-  // are durable.
-  std::optional<uint64_t> SyncingSince() const;
+  bool IsSyncing() const {
+    return !ready_.records.empty() || last_persisted_token_ < last_issued_token_;
+  }
+  bool IsDurable(PersistToken token) const { return token <= last_persisted_token_; }
+  // Returns the tick at which Take() returned the oldest record that is not yet durable, or nullopt
+  // if there is no such record.
+  std::optional<uint64_t> OldestPendingSyncTick() const;
 
   void OnPersisted(PersistToken token);
   // Returns the next self-addressed message whose preceding records are durable.
-  std::optional<MessageBody> TakeDelivered();
+  std::optional<MessageBody> TakeSelfMessage();
 
-  void AddRead(SafeRead read) { ready_.reads.push_back(read); }
+  void AddRead(ConfirmedRead read) { ready_.reads.push_back(read); }
   void AddRejected(const std::vector<uint64_t>& sequences) {
-    ready_.rejected.insert(ready_.rejected.end(), sequences.begin(), sequences.end());
+    ready_.rejected_sequences.insert(ready_.rejected_sequences.end(), sequences.begin(),
+                                     sequences.end());
   }
   void AddSnapshotFetch(SnapshotFetch fetch) { ready_.snapshot_fetch = fetch; }
   void AddLearnReply(LearnReply reply) { ready_.learn_replies.push_back(reply); }
@@ -63,14 +66,14 @@ class Outbox {
   };
   struct PendingSync {
     PersistToken token = 0;
-    uint64_t at = 0;
+    uint64_t start_tick = 0;
   };
 
   GroupId group_;
   NodeId self_;
   Ready ready_;
-  PersistToken issued_ = 0;
-  PersistToken persisted_ = 0;
+  PersistToken last_issued_token_ = 0;
+  PersistToken last_persisted_token_ = 0;
   std::deque<PendingSync> pending_syncs_;
   std::deque<SelfMessage> self_messages_;
 };

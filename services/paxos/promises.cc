@@ -15,12 +15,13 @@ void Promises::Add(NodeId from, const Promise& promise) {
   // arrival does not matter.
   withheld_.erase(from);
   if (!promise.withheld.empty()) withheld_[from] = promise.withheld;
-  lost_.erase(from);
-  if (promise.lost_through) lost_[from] = promise.lost_through;
+  lost_through_.erase(from);
+  if (promise.lost_through) lost_through_[from] = promise.lost_through;
   // Each promise covers all slots above both the sender's and the candidate's watermark. Every
-  // promise therefore covers the slots that are above both the floor and the candidate's watermark.
-  chosen_floor_ = std::max(chosen_floor_, promise.chosen_through);
-  DiscardThrough(chosen_floor_);
+  // promise therefore covers the slots above both max_chosen_through_ and the candidate's
+  // watermark.
+  max_chosen_through_ = std::max(max_chosen_through_, promise.chosen_through);
+  DiscardThrough(max_chosen_through_);
 }
 
 Slot Promises::last_voted_slot() const {
@@ -31,19 +32,19 @@ Slot Promises::last_voted_slot() const {
 }
 
 bool Promises::HasCompleteQuorum(const Configuration& configuration, Slot slot) const {
-  if (AllComplete()) return promised_by_.IsQuorum(configuration);
+  if (AreAllComplete()) return promised_by_.IsQuorum(configuration);
   const auto vote = highest_votes_.find(slot);
-  const Ballot highest = vote == highest_votes_.end() ? Ballot() : vote->second.ballot;
-  Tally complete;
+  const Ballot highest_ballot = vote == highest_votes_.end() ? Ballot() : vote->second.ballot;
+  Tally complete_voters;
   for (const NodeId voter : configuration.voters()) {
     if (!promised_by_.Has(voter)) continue;
-    const auto lost = lost_.find(voter);
-    if (lost != lost_.end() && lost->second > highest) continue;
+    const auto lost = lost_through_.find(voter);
+    if (lost != lost_through_.end() && lost->second > highest_ballot) continue;
     const std::optional<Ballot> withheld = WithheldBound(voter, slot);
-    if (withheld && *withheld > highest) continue;
-    complete.Add(voter);
+    if (withheld && *withheld > highest_ballot) continue;
+    complete_voters.Add(voter);
   }
-  return complete.IsQuorum(configuration);
+  return complete_voters.IsQuorum(configuration);
 }
 
 const Value* Promises::ValueToPropose(Slot slot) const {

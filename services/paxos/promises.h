@@ -32,23 +32,23 @@ class Promises {
 
   // Returns the highest chosen watermark in any promise. Values that this node is missing at or
   // below this slot must be learned through catch-up.
-  Slot chosen_floor() const { return chosen_floor_; }
+  Slot max_chosen_through() const { return max_chosen_through_; }
 
   // Returns true if the promise from `node` may omit votes in `slot`.
   bool HasUnreportedVotes(NodeId node, Slot slot) const {
-    return lost_.contains(node) || WithheldBound(node, slot).has_value();
+    return lost_through_.contains(node) || WithheldBound(node, slot).has_value();
   }
 
-  // Returns the highest slot above chosen_floor() that has a reported or withheld vote, or Slot()
-  // if there is none. Promise::lost_through is not considered.
+  // Returns the highest slot above max_chosen_through() that has a reported or withheld vote, or
+  // Slot() if there is none. Promise::lost_through is not considered.
   Slot last_voted_slot() const;
 
   // Returns true if a quorum of `configuration` has promised without omitting a relevant vote in
-  // `slot`. Precondition: slot > chosen_floor().
+  // `slot`. Precondition: slot > max_chosen_through().
   bool HasCompleteQuorum(const Configuration& configuration, Slot slot) const;
 
   // Returns true if no promise has withheld or lost votes.
-  bool AllComplete() const { return withheld_.empty() && lost_.empty(); }
+  bool AreAllComplete() const { return withheld_.empty() && lost_through_.empty(); }
 
   // Returns the value of the highest-ballot vote in `slot`, or null if no vote was reported.
   const Value* ValueToPropose(Slot slot) const;
@@ -60,10 +60,10 @@ class Promises {
   std::optional<Ballot> WithheldBound(NodeId node, Slot slot) const;
 
   Tally promised_by_;
-  Slot chosen_floor_;
+  Slot max_chosen_through_;
   std::map<Slot, AcceptedValue> highest_votes_;            // Highest-ballot vote in each slot.
   std::map<NodeId, std::vector<WithheldVotes>> withheld_;  // The vectors are never empty.
-  std::map<NodeId, Ballot> lost_;  // Promise::lost_through of each node that reported it.
+  std::map<NodeId, Ballot> lost_through_;  // Promise::lost_through of each node that reported it.
 };
 
 }  // namespace synod::paxos

@@ -29,8 +29,8 @@ namespace synod::paxos {
 
 class Proposer {
  public:
-  // `configurations` must outlive the proposer and must be updated with each chosen slot before the
-  // proposer is.
+  // `configurations` must outlive the proposer. Each chosen slot must be passed to `configurations`
+  // before it is passed to the proposer.
   Proposer(const ConfigurationHistory* configurations, Ballot ballot, uint64_t window,
            size_t window_bytes);
 
@@ -46,19 +46,19 @@ class Proposer {
   // Returns true if a quorum has sent promises that are complete for the next slot.
   bool HasQuorumForNextSlot() const;
 
-  // Returns the barrier, a slot proposed at this ballot. Valid after phase 1. No value chosen at a
-  // lower ballot is at or above the barrier. Once the barrier is chosen and all lower slots are
-  // applied, this node has every previously chosen value and may serve requests. The barrier
-  // advances if it turns out to have been chosen at another ballot, which only promises with lost
-  // votes can conceal.
+  // Returns the barrier slot, in which a no-op is proposed at this ballot. Valid after phase 1. No
+  // value chosen at a lower ballot is at or above the barrier. Once the barrier is chosen and all
+  // lower slots are applied, this node has every previously chosen value and may serve requests.
+  // The barrier moves to a later slot if its slot turns out to have been chosen at another ballot.
+  // That can happen only if a promise reported lost votes.
   Slot barrier() const { return barrier_; }
 
   // Returns true if no value chosen at a lower ballot, in any configuration, can be above
   // `chosen_through`. This holds once `chosen_through` has reached the barrier and every
   // configuration has a quorum of complete promises.
-  bool RecoveryComplete(Slot chosen_through) const;
+  bool IsRecoveryComplete(Slot chosen_through) const;
 
-  Slot chosen_floor() const { return promises_.chosen_floor(); }
+  Slot max_chosen_through() const { return promises_.max_chosen_through(); }
 
   // Returns true if the next slot may be proposed. `chosen_through` is the local watermark.
   bool CanPropose(Slot chosen_through) const;
@@ -85,24 +85,25 @@ class Proposer {
     NodeId to;
     Accept accept;
   };
-  // Returns the Accepts to retransmit for the lowest `limit` slots last sent at least
-  // `timeout_ticks` ago, one for each voter that has not responded. Resets the send time of these
-  // slots to `now`.
-  std::vector<Resend> TakeOverdue(uint64_t now, uint64_t timeout_ticks, size_t limit,
+  // Returns the Accepts to retransmit, one for each voter that has not responded. Covers the lowest
+  // `max_slots` slots that were last sent at least `timeout_ticks` ago, and resets their send time
+  // to `now`.
+  std::vector<Resend> TakeOverdue(uint64_t now, uint64_t timeout_ticks, size_t max_slots,
                                   Slot chosen_through);
 
   Ballot ballot() const { return ballot_; }
 
  private:
-  struct InFlight {
+  struct InFlightProposal {
     Value value;
     Tally accepted_by;
-    uint64_t sent_at = 0;
+    uint64_t sent_tick = 0;
   };
 
   void SkipTo(Slot next);
-  Accept Send(Value value, Slot chosen_through, uint64_t now);
-  std::map<Slot, InFlight>::iterator EraseInFlight(std::map<Slot, InFlight>::iterator it);
+  Accept StartProposal(Value value, Slot chosen_through, uint64_t now);
+  std::map<Slot, InFlightProposal>::iterator EraseInFlight(
+      std::map<Slot, InFlightProposal>::iterator it);
 
   const ConfigurationHistory* configurations_;
   Ballot ballot_;
@@ -114,8 +115,8 @@ class Proposer {
   Slot barrier_;
 
   Slot next_slot_{1};
-  std::map<Slot, InFlight> in_flight_;  // Proposed but not yet chosen. At most window_.
-  size_t in_flight_bytes_ = 0;          // Total size of the values in in_flight_.
+  std::map<Slot, InFlightProposal> in_flight_;  // Proposed but not yet chosen. At most window_.
+  size_t in_flight_bytes_ = 0;                  // Total size of the values in in_flight_.
 };
 
 }  // namespace synod::paxos

@@ -33,7 +33,7 @@ class ReadRounds {
     NodeId node;
     uint64_t read_id = 0;
   };
-  struct Confirmed {
+  struct ConfirmedReads {
     Slot slot;
     std::vector<Reader> readers;
   };
@@ -44,7 +44,7 @@ class ReadRounds {
   bool Add(Reader reader);
 
   // Returns true if reads are waiting and no round is in progress.
-  bool ShouldStart() const { return !in_progress_ && !waiting_.empty(); }
+  bool ShouldStart() const { return !in_progress_ && !waiting_readers_.empty(); }
 
   // Starts a round at `slot` for all waiting reads. The caller must then send heartbeats.
   // `configuration` must govern slot + 1, because a leader with a higher ballot would have needed a
@@ -53,14 +53,14 @@ class ReadRounds {
 
   // Records that a voter, possibly the leader itself, has acknowledged `round`. Returns the
   // confirmed reads if this completes a quorum.
-  std::optional<Confirmed> OnAck(NodeId from, uint64_t round);
+  std::optional<ConfirmedReads> OnAck(NodeId from, uint64_t round);
 
   // Returns the current or most recent round number, which is sent in heartbeats.
   uint64_t round() const { return round_; }
 
  private:
   size_t max_waiting_;
-  std::vector<Reader> waiting_;
+  std::vector<Reader> waiting_readers_;
   uint64_t round_ = 1;  // On the wire, 0 means that no reply is needed.
   bool in_progress_ = false;
   Slot slot_;
@@ -69,29 +69,29 @@ class ReadRounds {
   Tally acks_;
 };
 
-// The requesting side of the protocol, which tracks a node's outstanding reads. Wire IDs start at a
-// random value in each process, so that a reply to a request from before a restart is not mistaken
-// for a reply to a current request.
+// The requesting side of the protocol, which tracks a node's outstanding reads. Each read gets a
+// wire ID, which identifies it in messages. Wire IDs start at a random value in each process, so
+// that a reply to a request from before a restart is not mistaken for a reply to a current request.
 class ReadRequests {
  public:
-  ReadRequests(uint64_t first_wire_id, size_t max_open)
-      : next_wire_id_(first_wire_id), max_open_(max_open) {}
+  ReadRequests(uint64_t first_wire_id, size_t max_pending)
+      : next_wire_id_(first_wire_id), max_pending_(max_pending) {}
 
   // Registers a read and returns its wire ID, or nullopt if too many reads are outstanding.
-  std::optional<uint64_t> Open(uint64_t read_id);
+  std::optional<uint64_t> Register(uint64_t read_id);
 
   // Completes a read and returns the driver's ID for it, or nullopt for a duplicate reply.
-  std::optional<uint64_t> Close(uint64_t wire_id);
+  std::optional<uint64_t> Complete(uint64_t wire_id);
 
   // Returns the wire IDs of all outstanding reads, for retransmission.
-  std::vector<uint64_t> OpenIds() const;
+  std::vector<uint64_t> PendingWireIds() const;
 
-  void Clear() { open_.clear(); }
+  void Clear() { pending_.clear(); }
 
  private:
   uint64_t next_wire_id_;
-  size_t max_open_;
-  std::map<uint64_t, uint64_t> open_;  // Maps wire IDs to the driver's read IDs.
+  size_t max_pending_;
+  std::map<uint64_t, uint64_t> pending_;  // Maps wire IDs to the driver's read IDs.
 };
 
 }  // namespace synod::paxos

@@ -2,10 +2,10 @@
 //
 //   1. Send `messages` immediately.
 //   2. Persist `records` in order, after all earlier records. Once they are durable, send
-//      `messages_after_sync` and call Replica::Persisted(token). Several Readys may share one sync.
-//   3. Apply `chosen` in order, and call Replica::Applied() once the result is durable.
+//      `messages_after_sync` and call Replica::OnPersisted(token). Readys may share one sync.
+//   3. Apply `chosen` in order, and call Replica::OnApplied() once the result is durable.
 //   4. Serve each read in `reads` once its slot is applied.
-//   5. Fail the local commands whose sequence numbers are in `rejected`. The leader dropped them.
+//   5. Fail the local commands listed in `rejected_sequences`. The leader dropped them.
 //   6. For each entry in `learn_replies`, read the values from the log and send them in a Learned
 //      message. Read only after the records of this and all earlier Readys are written. Until then,
 //      the log may still hold an accepted value that differs from the chosen one. If first_slot has
@@ -30,7 +30,7 @@ namespace synod::paxos {
 // Tokens increase monotonically. If token t is durable, then so are all lower tokens.
 using PersistToken = uint64_t;
 
-struct SafeRead {
+struct ConfirmedRead {
   uint64_t read_id = 0;
   Slot slot;  // The read is linearizable once this slot is applied.
 };
@@ -43,12 +43,12 @@ struct LearnReply {
   Slot last_slot;
 };
 
-// Instructs the driver to fetch a snapshot at slot `at_least` or later from `from` and install it.
-// The driver reports the result with Replica::Installed() or Replica::FetchFailed(). At most one
-// fetch is in progress at a time.
+// Instructs the driver to fetch a snapshot at `min_slot` or later from the node `from` and install
+// it. The driver reports the result with Replica::OnSnapshotInstalled() or
+// Replica::OnSnapshotFetchFailed(). At most one fetch is in progress at a time.
 struct SnapshotFetch {
   NodeId from;
-  Slot at_least;
+  Slot min_slot;
 };
 
 struct Ready {
@@ -61,8 +61,8 @@ struct Ready {
   // local log, because the applied state may become durable at any time and must not get ahead of
   // the log.
   std::vector<ChosenValue> chosen;
-  std::vector<SafeRead> reads;
-  std::vector<uint64_t> rejected;
+  std::vector<ConfirmedRead> reads;
+  std::vector<uint64_t> rejected_sequences;
   std::vector<LearnReply> learn_replies;
   std::optional<SnapshotFetch> snapshot_fetch;
 };

@@ -82,7 +82,7 @@ struct RecoveredState {
   std::vector<AcceptedValue> accepted;
 
   // Votes lost to log corruption (see message.h).
-  std::vector<UnknownVote> unknown;
+  std::vector<UnknownVote> lost_votes;
   Ballot lost_through;
 
   // See incarnations.h.

@@ -2,9 +2,9 @@
 // index. A replica is a pure function of its inputs and uses no clocks, threads, sockets, disks,
 // logging or unseeded randomness. The same code runs in production and in the simulator.
 //
-// Usage: supply inputs (Step, Tick, Propose, Read, Persisted, Applied), then call TakeReady() and
-// process the result as described in ready.h. New inputs may be supplied while earlier Readys are
-// still being processed.
+// Usage: supply inputs (Step, Tick, Propose, Read, OnPersisted, OnApplied), then call TakeReady()
+// and process the result as described in ready.h. New inputs may be supplied while earlier Readys
+// are still being processed.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_REPLICA_H_
@@ -48,7 +48,7 @@ struct ReplicaOptions {
   // Seed for election timeouts and nonces. Must differ between nodes and between restarts.
   uint64_t seed = 1;
 
-  // Proposed as the cluster's UUID if this replica leads before one has been chosen.
+  // Proposed as the cluster UUID if this replica becomes the leader before a UUID has been chosen.
   ClusterUuid candidate_uuid = {};
 };
 
@@ -69,14 +69,14 @@ struct ReplicaStatus {
   int ticks_since_quorum_contact = 0;  // On a follower, ticks since contact with the leader.
 
   bool may_vote = false;  // The log may vote (see incarnations.h).
-  bool wiped = false;     // Peers know a different incarnation of this node. It must stop.
+  bool wiped = false;     // Peers know another incarnation of this log. The node must stop.
   bool removed = false;   // This node was removed and its log is not needed. It may shut down.
   // The latest chosen configuration, which may not be in effect yet. Null until a joining node has
   // installed its first snapshot.
   Slot configuration_slot;
   std::shared_ptr<const Configuration> configuration;
   // Slot of the latest configuration known to be sealed, that is, independent of removed members.
-  Slot sealed;
+  Slot sealed_slot;
 };
 
 // The leader's view of another member.
@@ -129,19 +129,19 @@ class Replica {
   virtual void CancelReads() = 0;
 
   // Reports that all records through `token` are durable.
-  virtual void Persisted(PersistToken token) = 0;
+  virtual void OnPersisted(PersistToken token) = 0;
 
-  // Reports that the storage engine has durably applied all slots through `durable`.
-  virtual void Applied(Slot durable) = 0;
+  // Reports that the storage engine has durably applied all slots through `durable_slot`.
+  virtual void OnApplied(Slot durable_slot) = 0;
 
   // These methods complete a Ready::snapshot_fetch.
   //
-  // Installed() reports that the storage engine durably holds the state through `slot`, with
-  // `configurations` as the history at that slot. The log must have been durably truncated through
-  // `slot` before the engine was modified. FetchFailed() allows the replica to accept another
-  // offer.
-  virtual void Installed(Slot slot, ConfigurationHistory configurations) = 0;
-  virtual void FetchFailed() = 0;
+  // OnSnapshotInstalled() reports that the storage engine durably holds the state through `slot`,
+  // with `configurations` as the history at that slot. The log must have been durably truncated
+  // through `slot` before the engine was modified. OnSnapshotFetchFailed() allows the replica to
+  // accept another SnapshotOffer.
+  virtual void OnSnapshotInstalled(Slot slot, ConfigurationHistory configurations) = 0;
+  virtual void OnSnapshotFetchFailed() = 0;
 
   virtual bool HasReady() const = 0;
   virtual Ready TakeReady() = 0;

@@ -9,11 +9,12 @@
 namespace synod::paxos {
 namespace {
 
-// The acceptor's horizon, in windows. It lets a node vote in the entire window of a leader whose
-// watermark is up to three windows ahead of its own.
+// How far the acceptor may vote beyond its watermark, in multiples of the window size. It lets a
+// node vote in the entire window of a leader whose watermark is up to three windows ahead of its
+// own.
 constexpr uint64_t kHorizonWindows = 4;
 // Maximum number of slots retransmitted per tick. Bounds the cost of an unresponsive follower.
-constexpr size_t kResendLimit = 16;
+constexpr size_t kMaxResendSlotsPerTick = 16;
 
 }  // namespace
 
@@ -36,17 +37,17 @@ Replica::Core::Core(ReplicaOptions options, RecoveredState recovered)
                 Random(options_.seed)),
       outbox_(options_.group, options_.self),
       queue_(options_.max_pending_bytes),
-      open_reads_(Random(options_.seed + 1).Next(), options_.max_pending_reads),
+      pending_reads_(Random(options_.seed + 1).Next(), options_.max_pending_reads),
       boot_id_(Random(options_.seed + 2).Next()),
       durable_applied_(recovered.applied) {
-  acceptor_.SetLostVotes(std::move(recovered.unknown), recovered.lost_through);
+  acceptor_.SetLostVotes(std::move(recovered.lost_votes), recovered.lost_through);
   for (ChosenValue& chosen : recovered.chosen) {
     learner_.Choose(chosen.slot, std::move(chosen.value));
   }
   if (history_.empty()) return;
-  TakeChosen();
-  OnConfiguration();
-  acceptor_.DiscardThrough(floor());
+  CollectChosenValues();
+  OnConfigurationChanged();
+  acceptor_.DiscardThrough(voting_floor());
   durable_chosen_ = learner_.chosen_through();
 }
 
@@ -56,8 +57,8 @@ void Replica::Core::Step(Message message) {
   // Without a configuration, only a snapshot offer can be processed. Remember the sender as a
   // snapshot source, because the initial contacts may all have been replaced.
   if (history_.empty() && !std::holds_alternative<SnapshotOffer>(message.body)) {
-    const bool known = std::count(contacts_.begin(), contacts_.end(), message.from) != 0;
-    if (!known) contacts_.push_back(message.from);
+    const bool is_known_contact = std::count(contacts_.begin(), contacts_.end(), message.from) != 0;
+    if (!is_known_contact) contacts_.push_back(message.from);
     return;
   }
   std::visit([&](auto& body) { On(message.from, body); }, message.body);
@@ -95,49 +96,51 @@ bool Replica::Core::AcceptsCommands() const {
 Admission Replica::Core::Read(uint64_t read_id) {
   const Ballot leader = election_.leader_ballot();
   if (!is_leader() && !leader) return Admission::kNoLeader;
-  const std::optional<uint64_t> wire_id = open_reads_.Open(read_id);
+  const std::optional<uint64_t> wire_id = pending_reads_.Register(read_id);
   if (!wire_id) return Admission::kOverloaded;
   if (!is_leader()) {
     SendReadRequest(*wire_id);
     return Admission::kAdmitted;
   }
   if (leadership_->reads.Add({options_.self, *wire_id})) return Admission::kAdmitted;
-  open_reads_.Close(*wire_id);
+  pending_reads_.Complete(*wire_id);
   return Admission::kOverloaded;
 }
 
-void Replica::Core::Persisted(PersistToken token) {
+void Replica::Core::OnPersisted(PersistToken token) {
   outbox_.OnPersisted(token);
-  while (!hints_.empty() && outbox_.IsDurable(hints_.front().first)) {
-    durable_chosen_ = std::max(durable_chosen_, hints_.front().second);
-    hints_.pop_front();
+  while (!watermark_hints_.empty() && outbox_.IsDurable(watermark_hints_.front().first)) {
+    durable_chosen_ = std::max(durable_chosen_, watermark_hints_.front().second);
+    watermark_hints_.pop_front();
   }
-  while (std::optional<MessageBody> body = outbox_.TakeDelivered()) {
+  while (std::optional<MessageBody> body = outbox_.TakeSelfMessage()) {
     std::visit([&](auto& self_message) { On(options_.self, self_message); }, *body);
   }
 }
 
-void Replica::Core::Applied(Slot durable) {
-  durable_applied_ = std::max(durable_applied_, durable);
-  durable_chosen_ = std::max(durable_chosen_, durable);
+void Replica::Core::OnApplied(Slot durable_slot) {
+  durable_applied_ = std::max(durable_applied_, durable_slot);
+  durable_chosen_ = std::max(durable_chosen_, durable_slot);
   UpdateTruncation();
 }
 
 bool Replica::Core::HasReady() const {
-  if (!outbox_.empty() || HasApplicable()) return true;
+  if (!outbox_.empty() || HasValuesToApply()) return true;
   if (!is_leader()) return AcceptsCommands() && !queue_.empty();
-  return MayProposeBatch() || MustAnnounce() || ShouldStartReadRound() || ShouldSendTakeOver();
+  return MayProposeBatch() || MustAnnounceWatermark() || ShouldStartReadRound() ||
+         ShouldSendTakeOver();
 }
 
 Ready Replica::Core::TakeReady() {
   if (is_leader()) {
     ProposeAll();
     if (ShouldStartReadRound()) {
-      leadership_->reads.Start(learner_.chosen_through(),
-                               history_.BeginAbove(learner_.chosen_through())->configuration);
+      leadership_->reads.Start(
+          learner_.chosen_through(),
+          history_.FirstEpochAfterSlot(learner_.chosen_through())->configuration);
       BroadcastHeartbeat(leadership_->reads.round());
       ConfirmRead(options_.self, leadership_->reads.round());
-    } else if (MustAnnounce()) {
+    } else if (MustAnnounceWatermark()) {
       BroadcastHeartbeat(0);
     }
     if (ShouldSendTakeOver()) {
@@ -148,29 +151,29 @@ Ready Replica::Core::TakeReady() {
     ForwardAll();
   }
   Ready ready = outbox_.Take(now_);
-  ready.chosen = TakeApplicable();
+  ready.chosen = TakeValuesToApply();
   return ready;
 }
 
-bool Replica::Core::HasApplicable() const {
-  if (chosen_.empty()) return false;
-  const auto logged = logged_by_.find(chosen_.front().slot);
-  return logged == logged_by_.end() || outbox_.IsDurable(logged->second);
+bool Replica::Core::HasValuesToApply() const {
+  if (undelivered_values_.empty()) return false;
+  const auto token_entry = persist_tokens_.find(undelivered_values_.front().slot);
+  return token_entry == persist_tokens_.end() || outbox_.IsDurable(token_entry->second);
 }
 
-std::vector<ChosenValue> Replica::Core::TakeApplicable() {
-  std::vector<ChosenValue> applicable;
-  while (!chosen_.empty()) {
+std::vector<ChosenValue> Replica::Core::TakeValuesToApply() {
+  std::vector<ChosenValue> values;
+  while (!undelivered_values_.empty()) {
     // A slot without an entry was already in the log at startup.
-    const auto logged = logged_by_.find(chosen_.front().slot);
-    if (logged != logged_by_.end()) {
-      if (!outbox_.IsDurable(logged->second)) break;
-      logged_by_.erase(logged);
+    const auto token_entry = persist_tokens_.find(undelivered_values_.front().slot);
+    if (token_entry != persist_tokens_.end()) {
+      if (!outbox_.IsDurable(token_entry->second)) break;
+      persist_tokens_.erase(token_entry);
     }
-    applicable.push_back(std::move(chosen_.front()));
-    chosen_.pop_front();
+    values.push_back(std::move(undelivered_values_.front()));
+    undelivered_values_.pop_front();
   }
-  return applicable;
+  return values;
 }
 
 ReplicaStatus Replica::Core::status() const {
@@ -189,9 +192,10 @@ ReplicaStatus Replica::Core::status() const {
   if (history_.empty()) return status;
   status.configuration_slot = history_.latest().chosen_at;
   status.configuration = history_.latest().configuration;
-  status.sealed = is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_;
-  // If a later configuration is sealed, this node cannot know yet whether it is a member of it.
-  status.removed = status.sealed && status.sealed == status.configuration_slot &&
+  status.sealed_slot =
+      is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_slot_;
+  // If a configuration newer than the latest known one is sealed, this node may be a member of it.
+  status.removed = status.sealed_slot && status.sealed_slot == status.configuration_slot &&
                    !status.configuration->Contains(options_.self);
   return status;
 }
@@ -200,27 +204,27 @@ bool Replica::Core::is_serving() const {
   return is_leader() && learner_.chosen_through() >= leadership_->proposer.barrier();
 }
 
-// Reads wait for recovery to complete. A configuration that this ballot has only just discovered
-// may have acknowledged writes that this node does not know about.
+// Reads wait for recovery to complete. The members of a configuration that this leader has just
+// learned about may have acknowledged writes that it does not know yet.
 bool Replica::Core::ShouldStartReadRound() const {
   return leadership_->reads.ShouldStart() &&
-         leadership_->proposer.RecoveryComplete(learner_.chosen_through());
+         leadership_->proposer.IsRecoveryComplete(learner_.chosen_through());
 }
 
 void Replica::Core::TickLeader() {
   const bool lost_quorum = TicksSinceQuorumContact() > options_.election_ticks;
-  const std::optional<uint64_t> syncing_since = outbox_.SyncingSince();
-  const bool stalled =
-      syncing_since && now_ - *syncing_since > static_cast<uint64_t>(options_.log_stall_ticks);
-  if (lost_quorum || stalled || IsStuck()) {
+  const std::optional<uint64_t> sync_start_tick = outbox_.OldestPendingSyncTick();
+  const bool log_stalled =
+      sync_start_tick && now_ - *sync_start_tick > static_cast<uint64_t>(options_.log_stall_ticks);
+  if (lost_quorum || log_stalled || IsStuck()) {
     StepDown();
     return;
   }
-  TransferIfNotVoter();
+  TransferLeadershipIfNotVoter();
   // Pause the transfer timer while commands are still being replicated or synced.
-  const bool working =
-      leadership_->proposer.HasCommandsInFlight() || (!queue_.empty() && outbox_.Syncing());
-  if (leadership_->successor && working) ++leadership_->transfer_deadline;
+  const bool has_pending_commands =
+      leadership_->proposer.HasCommandsInFlight() || (!queue_.empty() && outbox_.IsSyncing());
+  if (leadership_->successor && has_pending_commands) ++leadership_->transfer_deadline;
   if (now_ % static_cast<uint64_t>(options_.heartbeat_ticks) == 0) {
     MaybeSealConfiguration();
     BroadcastHeartbeat(leadership_->reads.round());
@@ -228,7 +232,7 @@ void Replica::Core::TickLeader() {
   const auto resend_ticks = static_cast<uint64_t>(std::max(2, options_.election_ticks / 2));
   if (now_ % resend_ticks == 0) SendPrepare();
   for (Proposer::Resend& resend : leadership_->proposer.TakeOverdue(
-           now_, resend_ticks, kResendLimit, learner_.chosen_through())) {
+           now_, resend_ticks, kMaxResendSlotsPerTick, learner_.chosen_through())) {
     // The local vote arrives when the log sync completes, so a retransmission would not help.
     if (resend.to != options_.self) outbox_.Send(resend.to, std::move(resend.accept));
   }
@@ -244,39 +248,39 @@ bool Replica::Core::IsStuck() {
   const Slot watermark = learner_.chosen_through();
   if (watermark != leadership_->watermark) {
     leadership_->watermark = watermark;
-    leadership_->watermark_moved_at = now_;
+    leadership_->watermark_change_tick = now_;
   }
-  if (now_ - leadership_->watermark_moved_at <= static_cast<uint64_t>(options_.election_ticks)) {
+  if (now_ - leadership_->watermark_change_tick <= static_cast<uint64_t>(options_.election_ticks)) {
     return false;
   }
   const Proposer& proposer = leadership_->proposer;
-  return watermark < proposer.chosen_floor() ||
+  return watermark < proposer.max_chosen_through() ||
          (proposer.next_slot() == watermark.next() && !proposer.HasQuorumForNextSlot());
 }
 
 int Replica::Core::TicksSinceQuorumContact() const {
-  uint64_t longest = 0;
-  for (auto epoch = history_.BeginAbove(learner_.chosen_through()); epoch != history_.end();
-       ++epoch) {
+  uint64_t max_ticks = 0;
+  for (auto epoch = history_.FirstEpochAfterSlot(learner_.chosen_through());
+       epoch != history_.end(); ++epoch) {
     absl::InlinedVector<uint64_t, 8> contact_times;
     for (const NodeId voter : epoch->configuration->voters())
-      contact_times.push_back(LastContact(voter));
+      contact_times.push_back(LastContactTick(voter));
     std::sort(contact_times.rbegin(), contact_times.rend());
-    longest = std::max(longest, now_ - contact_times[epoch->configuration->quorum_size() - 1]);
+    max_ticks = std::max(max_ticks, now_ - contact_times[epoch->configuration->quorum_size() - 1]);
   }
-  return static_cast<int>(longest);
+  return static_cast<int>(max_ticks);
 }
 
 void Replica::Core::UpdateTruncation() {
   if (!is_leader()) return;
-  Slot lowest = durable_applied_;
-  for (const NodeId member : history_.MembersAbove(learner_.chosen_through())) {
+  Slot min_applied = durable_applied_;
+  for (const NodeId member : history_.MembersAfterSlot(learner_.chosen_through())) {
     if (member == options_.self) continue;
     const auto peer = leadership_->peers.find(member);
     if (peer == leadership_->peers.end() || !peer->second.durable_applied) return;
-    lowest = std::min(lowest, *peer->second.durable_applied);
+    min_applied = std::min(min_applied, *peer->second.durable_applied);
   }
-  truncated_through_ = std::max(truncated_through_, lowest);
+  truncated_through_ = std::max(truncated_through_, min_applied);
 }
 
 bool Replica::Core::MayProposeBatch() const {
@@ -288,28 +292,30 @@ bool Replica::Core::MayProposeBatch() const {
   if (queue_.empty() || (!AcceptsCommands() && !leadership_->successor)) return false;
   if (queue_.next_kind() == CommandKind::kConfiguration && !MayChangeConfiguration()) return false;
   // Propose immediately if the log is idle. During a sync, wait unless a full batch is available.
-  return !outbox_.Syncing() || queue_.bytes() >= options_.max_batch_bytes;
+  return !outbox_.IsSyncing() || queue_.bytes() >= options_.max_batch_bytes;
 }
 
 // Returns true if the leader should propose a no-op because the latest configuration is not yet in
-// effect or not yet sealed, and no regular command is next in the queue. The next change has to
-// wait until then. See Paxos Made Simple, section 3, on filling slots with no-ops.
+// effect or not yet sealed, and no regular command is next in the queue. The next configuration
+// change must wait until the latest one is in effect and sealed. See Paxos Made Simple, section 3,
+// on filling slots with no-ops.
 bool Replica::Core::MustFillWindow() const {
   if (!queue_.empty() && queue_.next_kind() != CommandKind::kConfiguration) return false;
-  return leadership_->needs_seal ||
+  return leadership_->needs_seal_no_op ||
          leadership_->proposer.next_slot() < history_.latest().effective_from;
 }
 
-// The incarnations must be recorded before any other change. They cannot be recorded afterward, so
-// a node that missed the initial greetings would never be able to vote.
+// The initial members' incarnations must be recorded before any other configuration change. They
+// cannot be recorded afterward, so a node that missed the initial Greeting messages would never be
+// able to vote.
 bool Replica::Core::MayChangeConfiguration() const {
   return history_.latest().chosen_at ? leadership_->sealed
                                      : !incarnations_.ConfigurationWithIncarnations(history_);
 }
 
-bool Replica::Core::MustAnnounce() const {
+bool Replica::Core::MustAnnounceWatermark() const {
   // If commands are queued, the next Accept will carry the watermark.
-  return leadership_->announced < learner_.chosen_through() && queue_.empty();
+  return leadership_->announced_watermark < learner_.chosen_through() && queue_.empty();
 }
 
 void Replica::Core::ProposeAll() {
@@ -323,11 +329,11 @@ void Replica::Core::ProposeAll() {
                                  now_));
     } else {
       Value value =
-          MustFillWindow() ? Value() : Value::OfCommands(queue_.Take(options_.max_batch_bytes));
-      leadership_->needs_seal = false;
+          MustFillWindow() ? Value() : Value::FromCommands(queue_.Take(options_.max_batch_bytes));
+      leadership_->needs_seal_no_op = false;
       Broadcast(proposer.Propose(std::move(value), watermark, now_));
     }
-    leadership_->announced = watermark;
+    leadership_->announced_watermark = watermark;
   }
 }
 
@@ -345,10 +351,10 @@ void Replica::Core::Broadcast(const Accept& accept) {
 }
 
 void Replica::Core::BroadcastHeartbeat(uint64_t read_round) {
-  leadership_->announced = learner_.chosen_through();
+  leadership_->announced_watermark = learner_.chosen_through();
   SendToOthers(Heartbeat{
       leadership_->proposer.ballot(), learner_.chosen_through(), read_round, truncated_through_,
-      leadership_->proposer.RecoveryComplete(learner_.chosen_through()),
+      leadership_->proposer.IsRecoveryComplete(learner_.chosen_through()),
       leadership_->sealed ? history_.latest().chosen_at : Slot(), !AcceptsCommands()});
 }
 
@@ -361,7 +367,7 @@ void Replica::Core::SendReadRequest(uint64_t wire_id) {
 void Replica::Core::ResendReadRequests() {
   const Ballot leader = election_.leader_ballot();
   if (is_leader() || !leader) return;
-  for (const uint64_t wire_id : open_reads_.OpenIds()) SendReadRequest(wire_id);
+  for (const uint64_t wire_id : pending_reads_.PendingWireIds()) SendReadRequest(wire_id);
 }
 
 }  // namespace synod::paxos

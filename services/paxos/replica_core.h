@@ -35,12 +35,12 @@ class Replica::Core final : public Replica {
   Admission Propose(Command command) override;
   void SetRejectCommands(bool reject) override { reject_commands_ = reject; }
   Admission Read(uint64_t read_id) override;
-  void CancelReads() override { open_reads_.Clear(); }
+  void CancelReads() override { pending_reads_.Clear(); }
   void TransferLeadership(NodeId to) override;
-  void Installed(Slot slot, ConfigurationHistory configurations) override;
-  void FetchFailed() override { fetching_ = false; }
-  void Persisted(PersistToken token) override;
-  void Applied(Slot durable) override;
+  void OnSnapshotInstalled(Slot slot, ConfigurationHistory configurations) override;
+  void OnSnapshotFetchFailed() override { is_fetching_snapshot_ = false; }
+  void OnPersisted(PersistToken token) override;
+  void OnApplied(Slot durable_slot) override;
   bool HasReady() const override;
   Ready TakeReady() override;
   ReplicaStatus status() const override;
@@ -57,7 +57,7 @@ class Replica::Core final : public Replica {
 
     // The state that a peer has reported at this ballot.
     struct Peer {
-      uint64_t last_contact = 0;  // In ticks.
+      uint64_t last_contact_tick = 0;  // In ticks.
       uint64_t incarnation = 0;
       Slot chosen_through;
       std::optional<Slot> durable_applied;
@@ -67,22 +67,22 @@ class Replica::Core final : public Replica {
 
     Proposer proposer;
     ReadRounds reads;
-    uint64_t elected_at = 0;  // In ticks.
+    uint64_t elected_at_tick = 0;  // In ticks.
     std::map<NodeId, Peer> peers;
     // Last Forward number seen for each (node, boot ID).
-    std::map<std::pair<NodeId, uint64_t>, uint64_t> forwards;
-    uint64_t transfer_deadline = 0;       // Tick until which a transfer blocks new commands.
-    NodeId successor;                     // Transfer target, until TakeOver is sent.
-    Tally forwarding_paused;              // Members that stopped forwarding for the transfer.
-    std::set<NodeId> transfer_attempted;  // Transfer targets already tried.
+    std::map<std::pair<NodeId, uint64_t>, uint64_t> last_forward_numbers;
+    uint64_t transfer_deadline = 0;         // Tick until which a transfer blocks new commands.
+    NodeId successor;                       // Transfer target, until TakeOver is sent.
+    Tally paused_forwarders;                // Members that stopped forwarding for the transfer.
+    std::set<NodeId> attempted_successors;  // Transfer targets already tried.
     bool incarnations_proposed = false;
     std::optional<Value> incarnations_proposal;  // Proposed before any other new value.
     bool sealed = false;                         // The latest configuration is sealed.
-    bool needs_seal = false;  // A no-op is needed to get the watermark into the logs.
-    Slot announced;           // Last watermark broadcast to the members.
-    Slot prepared_at;         // Watermark sent in the last Prepare.
-    Slot watermark;           // Local watermark as of the tick watermark_moved_at.
-    uint64_t watermark_moved_at = 0;
+    bool needs_seal_no_op = false;  // A no-op must be proposed so that members log their watermark.
+    Slot announced_watermark;       // Last watermark broadcast to the members.
+    Slot prepare_watermark;         // Watermark sent in the last Prepare.
+    Slot watermark;                 // Local watermark as of watermark_change_tick.
+    uint64_t watermark_change_tick = 0;
   };
 
   void On(NodeId from, const PreVote& pre_vote);
@@ -105,9 +105,9 @@ class Replica::Core final : public Replica {
   void On(NodeId from, const Greeting& greeting);
 
   // Returns true if a proposer's message was not sent by the node that owns its ballot.
-  template <class Phase>
-  static bool HasWrongSender(NodeId from, const Phase& phase) {
-    return phase.ballot.node != from;
+  template <class ProposerMessage>
+  static bool HasWrongSender(NodeId from, const ProposerMessage& message) {
+    return message.ballot.node != from;
   }
 
   // Returns the candidate or leader state if it belongs to `ballot`, or null otherwise.
@@ -122,7 +122,7 @@ class Replica::Core final : public Replica {
   bool MayLead() const;
   // Returns the slot through which this node no longer votes. These slots are either known to be
   // chosen or truncated from the log.
-  Slot floor() const { return std::max(learner_.chosen_through(), vote_floor_); }
+  Slot voting_floor() const { return std::max(learner_.chosen_through(), vote_floor_); }
 
   void StartPreVote();
   void StartPrepare();
@@ -135,16 +135,16 @@ class Replica::Core final : public Replica {
   void OnWatermarkAdvanced();
   void MaybeRequestCatchUp();
   Leadership::Peer& RecordContact(NodeId peer);
-  uint64_t LastContact(NodeId member) const;
+  uint64_t LastContactTick(NodeId member) const;
   void ConfirmRead(NodeId voter, uint64_t round);
 
   // Membership.
-  void TakeChosen();
-  void OnConfiguration();
+  void CollectChosenValues();
+  void OnConfigurationChanged();
   void MaybeEnableVoting();
   void MaybeSendGreetings();
   void MaybeMarkRepaired();
-  void TransferIfNotVoter();
+  void TransferLeadershipIfNotVoter();
   bool ShouldSendTakeOver() const;
   void MaybeProposeIncarnations();
   void MaybeSealConfiguration();
@@ -157,7 +157,7 @@ class Replica::Core final : public Replica {
   bool MayProposeBatch() const;
   bool MustFillWindow() const;
   bool MayChangeConfiguration() const;
-  bool MustAnnounce() const;
+  bool MustAnnounceWatermark() const;
   void ProposeAll();
   void ForwardAll();
   void Broadcast(const Accept& accept);
@@ -165,27 +165,27 @@ class Replica::Core final : public Replica {
   void ResendReadRequests();
   void SendReadRequest(uint64_t wire_id);
 
-  // Queues the log record for `slot` and tracks the token that covers it. `hint` is the chosen
-  // watermark that recovery can derive from the record.
-  void Log(Slot slot, Slot hint, RecordBody record) {
-    logged_by_[slot] = outbox_.Persist(std::move(record));
-    hints_.push_back({logged_by_[slot], hint});
+  // Queues the log record for `slot` and tracks the token that covers it. `watermark_hint` is the
+  // chosen watermark that recovery can derive from the record.
+  void PersistSlotRecord(Slot slot, Slot watermark_hint, RecordBody record) {
+    persist_tokens_[slot] = outbox_.Persist(std::move(record));
+    watermark_hints_.push_back({persist_tokens_[slot], watermark_hint});
   }
-  // A chosen value is applicable once its log record is durable.
-  bool HasApplicable() const;
-  std::vector<ChosenValue> TakeApplicable();
+  // A chosen value may be applied once its log record is durable.
+  bool HasValuesToApply() const;
+  std::vector<ChosenValue> TakeValuesToApply();
 
   template <class Body>
   void SendToOthers(const Body& body) {
-    for (const NodeId member : others_) outbox_.Send(member, body);
+    for (const NodeId member : other_members_) outbox_.Send(member, body);
   }
 
   const ReplicaOptions options_;
-  uint64_t now_ = 0;  // ticks
+  uint64_t now_ = 0;  // In ticks.
 
-  ConfigurationHistory history_;  // Up to date through the learner's watermark.
-  std::vector<NodeId> others_;    // Members of all configurations in history_, except self.
-  std::vector<NodeId> contacts_;  // Snapshot sources, used while history_ is empty.
+  ConfigurationHistory history_;       // Up to date through the learner's watermark.
+  std::vector<NodeId> other_members_;  // Members of all configurations in history_, except self.
+  std::vector<NodeId> contacts_;       // Snapshot sources, used while history_ is empty.
   size_t next_contact_ = 0;
   Incarnations incarnations_;
   Acceptor acceptor_;
@@ -199,24 +199,24 @@ class Replica::Core final : public Replica {
   CommandQueue queue_;
   bool reject_commands_ = false;
   Ballot transferring_ballot_;  // Ballot of the leader, if it is transferring leadership.
-  ReadRequests open_reads_;
+  ReadRequests pending_reads_;
   std::optional<Leadership> leadership_;
 
   // The applied state must never become durable ahead of the log. Otherwise, after a crash, the log
   // could serve a stale value for a slot to a peer that is catching up. A value is therefore
   // delivered only after its record is durable.
-  std::map<Slot, PersistToken> logged_by_;  // Tokens of undelivered slots.
-  std::deque<ChosenValue> chosen_;          // Undelivered values, in slot order.
+  std::map<Slot, PersistToken> persist_tokens_;  // Tokens of undelivered slots.
+  std::deque<ChosenValue> undelivered_values_;   // Undelivered values, in slot order.
 
   uint64_t boot_id_;
   uint64_t forward_number_ = 0;
-  bool fetching_ = false;  // A snapshot fetch is in progress.
+  bool is_fetching_snapshot_ = false;  // A snapshot fetch is in progress.
   Slot durable_applied_;
-  // The chosen watermark that this node would recover after a crash. Each entry in hints_ advances
-  // it once the entry's token is durable.
+  // The chosen watermark that this node would recover after a crash. Each entry in watermark_hints_
+  // advances it once the entry's token is durable.
   Slot durable_chosen_;
-  std::deque<std::pair<PersistToken, Slot>> hints_;
-  Slot sealed_;
+  std::deque<std::pair<PersistToken, Slot>> watermark_hints_;
+  Slot sealed_slot_;
   Slot truncated_through_;
 };
 

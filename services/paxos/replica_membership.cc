@@ -8,23 +8,23 @@ namespace synod::paxos {
 
 // Collects newly chosen values. The configuration history advances with the watermark, ahead of the
 // state that the driver has applied.
-void Replica::Core::TakeChosen() {
+void Replica::Core::CollectChosenValues() {
   bool changed = false;
   for (ChosenValue& chosen : learner_.TakeChosen()) {
     const size_t epoch_count = history_.size();
     changed |= history_.Choose(chosen.slot, chosen.value, options_.window);
     changed |= history_.size() != epoch_count;
-    chosen_.push_back(std::move(chosen));
+    undelivered_values_.push_back(std::move(chosen));
   }
   // Drop the proposer's state for chosen slots, whose configurations may have left the history.
   if (leadership_) leadership_->proposer.DiscardThrough(learner_.chosen_through());
-  if (changed) OnConfiguration();
+  if (changed) OnConfigurationChanged();
 }
 
-void Replica::Core::OnConfiguration() {
-  others_ = history_.Members();
-  std::erase(others_, options_.self);
-  catch_up_.SetPeers(others_);
+void Replica::Core::OnConfigurationChanged() {
+  other_members_ = history_.Members();
+  std::erase(other_members_, options_.self);
+  catch_up_.SetPeers(other_members_);
   MaybeEnableVoting();
   if (leadership_) leadership_->sealed = false;
   // New voters must promise before they are sent proposals to vote on.
@@ -67,7 +67,7 @@ void Replica::Core::MaybeMarkRepaired() {
   // The leader receives no heartbeats, so it checks its own recovery state.
   const bool recovered_as_leader = is_leader() &&
                                    leadership_->proposer.ballot() > acceptor_.lost_through() &&
-                                   leadership_->proposer.RecoveryComplete(watermark);
+                                   leadership_->proposer.IsRecoveryComplete(watermark);
   if (!caught_up && !recovered_as_leader) return;
   acceptor_.MarkRepaired();
   outbox_.Persist(RepairedRecord());
@@ -81,38 +81,39 @@ void Replica::Core::MaybeProposeIncarnations() {
     const ConfigurationChange change{
         Slot(), Configuration(configuration->members(), options_.candidate_uuid)};
     // No client waits for this command, so any sequence number unique to this process will do.
-    leadership_->incarnations_proposal = Value::OfCommands(
+    leadership_->incarnations_proposal = Value::FromCommands(
         {{{options_.self, boot_id_}, change.Encode(), CommandKind::kConfiguration}});
   }
 }
 
-// Seals the latest configuration once a quorum of it durably knows that all slots before its first
-// slot are chosen. Removed members may shut down only after that. Otherwise, a crash could leave
-// those slots unresolved, and only a quorum of the old configuration could recover them.
+// Seals the latest configuration once a quorum of its voters has durably recorded that all slots
+// governed by earlier configurations are chosen. Removed members may shut down only after that.
+// Otherwise, a crash could leave those slots unresolved, and only a quorum of the old configuration
+// could recover them.
 void Replica::Core::MaybeSealConfiguration() {
   const ConfigurationHistory::Epoch& latest = history_.latest();
   if (leadership_->sealed || !latest.chosen_at || !is_serving()) return;
-  const Slot last_before(latest.effective_from.value() - 1);
-  if (learner_.chosen_through() < last_before) return;
-  Tally durable;
-  if (durable_chosen_ >= last_before) durable.Add(options_.self);
+  const Slot last_old_slot(latest.effective_from.value() - 1);
+  if (learner_.chosen_through() < last_old_slot) return;
+  Tally durable_members;
+  if (durable_chosen_ >= last_old_slot) durable_members.Add(options_.self);
   for (const auto& [node, peer] : leadership_->peers) {
-    if (peer.durable_chosen >= last_before) durable.Add(node);
+    if (peer.durable_chosen >= last_old_slot) durable_members.Add(node);
   }
-  leadership_->sealed = durable.IsQuorum(*latest.configuration);
+  leadership_->sealed = durable_members.IsQuorum(*latest.configuration);
   // Proposing one more slot makes each member log its current watermark.
-  leadership_->needs_seal = !leadership_->sealed;
+  leadership_->needs_seal_no_op = !leadership_->sealed;
 }
 
 void Replica::Core::TransferLeadership(NodeId to) {
   if (!is_leader() || to == options_.self ||
-      !history_.IsVoterAbove(to, learner_.chosen_through())) {
+      !history_.IsVoterAfterSlot(to, learner_.chosen_through())) {
     return;
   }
   leadership_->transfer_deadline = now_ + static_cast<uint64_t>(options_.election_ticks);
-  leadership_->transfer_attempted.insert(to);
+  leadership_->attempted_successors.insert(to);
   leadership_->successor = to;
-  leadership_->forwarding_paused = Tally();
+  leadership_->paused_forwarders = Tally();
   BroadcastHeartbeat(leadership_->reads.round());
 }
 
@@ -123,13 +124,13 @@ bool Replica::Core::ShouldSendTakeOver() const {
   const auto timeout_ticks = static_cast<uint64_t>(options_.election_ticks);
   if (now_ + timeout_ticks / 2 >= leadership_->transfer_deadline) return true;
   return queue_.empty() && !leadership_->proposer.HasCommandsInFlight() &&
-         std::all_of(others_.begin(), others_.end(), [&](NodeId member) {
-           return leadership_->forwarding_paused.Has(member) ||
-                  now_ - LastContact(member) > timeout_ticks;
+         std::all_of(other_members_.begin(), other_members_.end(), [&](NodeId member) {
+           return leadership_->paused_forwarders.Has(member) ||
+                  now_ - LastContactTick(member) > timeout_ticks;
          });
 }
 
-void Replica::Core::TransferIfNotVoter() {
+void Replica::Core::TransferLeadershipIfNotVoter() {
   const Configuration& latest = *history_.latest().configuration;
   if (latest.IsVoter(options_.self)) return;
   const auto timeout_ticks = static_cast<uint64_t>(options_.election_ticks);
@@ -138,20 +139,20 @@ void Replica::Core::TransferIfNotVoter() {
   if (deadline != 0 && now_ < deadline + timeout_ticks) return;
   // Prefer the most up-to-date voter, which has the least catching up to do. Try each voter once,
   // because some may be down or unable to become the leader.
-  const std::pair<const NodeId, Leadership::Peer>* furthest = nullptr;
+  const std::pair<const NodeId, Leadership::Peer>* best_peer = nullptr;
   for (const auto& peer : leadership_->peers) {
-    if (!latest.IsVoter(peer.first) || now_ - peer.second.last_contact > timeout_ticks ||
-        leadership_->transfer_attempted.count(peer.first) != 0) {
+    if (!latest.IsVoter(peer.first) || now_ - peer.second.last_contact_tick > timeout_ticks ||
+        leadership_->attempted_successors.count(peer.first) != 0) {
       continue;
     }
-    if (furthest == nullptr || peer.second.chosen_through > furthest->second.chosen_through) {
-      furthest = &peer;
+    if (best_peer == nullptr || peer.second.chosen_through > best_peer->second.chosen_through) {
+      best_peer = &peer;
     }
   }
-  if (furthest != nullptr) {
-    TransferLeadership(furthest->first);
+  if (best_peer != nullptr) {
+    TransferLeadership(best_peer->first);
   } else {
-    leadership_->transfer_attempted.clear();  // Start over on the next tick.
+    leadership_->attempted_successors.clear();  // Start over on the next tick.
   }
 }
 
@@ -163,10 +164,10 @@ void Replica::Core::On(NodeId from, const TakeOver& take_over) {
 }
 
 void Replica::Core::MaybeRequestCatchUp() {
-  if (fetching_) return;
+  if (is_fetching_snapshot_) return;
   if (history_.empty()) {
-    const auto period = static_cast<uint64_t>(2 * options_.heartbeat_ticks);
-    if (contacts_.empty() || now_ % period != 0) return;
+    const auto period_ticks = static_cast<uint64_t>(2 * options_.heartbeat_ticks);
+    if (contacts_.empty() || now_ % period_ticks != 0) return;
     outbox_.Send(contacts_[next_contact_++ % contacts_.size()], LearnRequest{Slot()});
     return;
   }
@@ -176,36 +177,37 @@ void Replica::Core::MaybeRequestCatchUp() {
 }
 
 void Replica::Core::On(NodeId from, const SnapshotOffer& offer) {
-  if (fetching_ || offer.slot <= learner_.chosen_through()) return;
-  fetching_ = true;
+  if (is_fetching_snapshot_ || offer.slot <= learner_.chosen_through()) return;
+  is_fetching_snapshot_ = true;
   outbox_.AddSnapshotFetch({from, learner_.chosen_through().next()});
 }
 
-void Replica::Core::Installed(Slot slot, ConfigurationHistory configurations) {
-  fetching_ = false;
+void Replica::Core::OnSnapshotInstalled(Slot slot, ConfigurationHistory configurations) {
+  is_fetching_snapshot_ = false;
   durable_applied_ = std::max(durable_applied_, slot);
   durable_chosen_ = std::max(durable_chosen_, slot);
   vote_floor_ = std::max(vote_floor_, slot);
   // The snapshot covers undelivered values through `slot`. Later values still wait for the log.
-  while (!chosen_.empty() && chosen_.front().slot <= slot) chosen_.pop_front();
-  logged_by_.erase(logged_by_.begin(), logged_by_.upper_bound(slot));
+  while (!undelivered_values_.empty() && undelivered_values_.front().slot <= slot)
+    undelivered_values_.pop_front();
+  persist_tokens_.erase(persist_tokens_.begin(), persist_tokens_.upper_bound(slot));
   if (slot <= learner_.chosen_through() && !history_.empty()) return;
   history_ = std::move(configurations);
   learner_.JumpTo(slot);
-  TakeChosen();
-  OnConfiguration();
+  CollectChosenValues();
+  OnConfigurationChanged();
   OnWatermarkAdvanced();
 }
 
 std::vector<MemberProgress> Replica::Core::progress() const {
   std::vector<MemberProgress> members;
   if (!is_leader()) return members;
-  for (const NodeId member : others_) {
+  for (const NodeId member : other_members_) {
     const auto peer = leadership_->peers.find(member);
     const bool has_progress = peer != leadership_->peers.end();
     members.push_back({member, has_progress ? peer->second.incarnation : 0,
                        has_progress ? peer->second.chosen_through : Slot(),
-                       static_cast<int>(now_ - LastContact(member))});
+                       static_cast<int>(now_ - LastContactTick(member))});
   }
   return members;
 }

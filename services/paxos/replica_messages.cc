@@ -25,7 +25,7 @@ Replica::Core::Leadership* Replica::Core::LeadershipFor(const Ballot& ballot) {
 bool Replica::Core::MayLead() const {
   // A node that has lost its state does not know the chosen values and must wait for a snapshot.
   return may_vote() && vote_floor_ <= learner_.chosen_through() &&
-         history_.IsVoterAbove(options_.self, learner_.chosen_through());
+         history_.IsVoterAfterSlot(options_.self, learner_.chosen_through());
 }
 
 void Replica::Core::StartPreVote() {
@@ -55,7 +55,7 @@ void Replica::Core::StartPrepare() {
 
 void Replica::Core::SendPrepare() {
   const Prepare prepare{leadership_->proposer.ballot(), learner_.chosen_through()};
-  leadership_->prepared_at = prepare.chosen_through;
+  leadership_->prepare_watermark = prepare.chosen_through;
   for (const NodeId voter : leadership_->proposer.VotersToPrepare(learner_.chosen_through())) {
     // Send only after the local promise is durable, so that a restart cannot reuse this ballot.
     if (voter != options_.self) outbox_.SendAfterSync(voter, prepare);
@@ -67,7 +67,7 @@ void Replica::Core::SendPrepare() {
 // all.
 void Replica::Core::MaybeRequestMoreVotes() {
   const Slot watermark = learner_.chosen_through();
-  if (is_leader() && leadership_->prepared_at != watermark &&
+  if (is_leader() && leadership_->prepare_watermark != watermark &&
       leadership_->proposer.next_slot() == watermark.next() &&
       !leadership_->proposer.HasQuorumForNextSlot()) {
     SendPrepare();
@@ -80,7 +80,7 @@ void Replica::Core::On(NodeId from, const Prepare& prepare) {
   const size_t max_bytes =
       from == options_.self ? std::numeric_limits<size_t>::max() : options_.max_promise_bytes;
   Acceptor::PrepareResult result =
-      acceptor_.OnPrepare(prepare, floor(), learner_.waiting(), max_bytes);
+      acceptor_.OnPrepare(prepare, voting_floor(), learner_.buffered_values(), max_bytes);
   if (result.record) {
     outbox_.Persist(*result.record);
     if (from != options_.self) StepDown();
@@ -102,10 +102,10 @@ void Replica::Core::On(NodeId from, const Promise& promise) {
 
 void Replica::Core::OnElected() {
   election_.OnElected(leadership_->proposer.ballot());
-  leadership_->elected_at = now_;
-  leadership_->watermark_moved_at = now_;
+  leadership_->elected_at_tick = now_;
+  leadership_->watermark_change_tick = now_;
   BroadcastHeartbeat(leadership_->reads.round());
-  for (const uint64_t wire_id : open_reads_.OpenIds()) {
+  for (const uint64_t wire_id : pending_reads_.PendingWireIds()) {
     leadership_->reads.Add({options_.self, wire_id});
   }
 }
@@ -128,14 +128,15 @@ void Replica::Core::StepDown() {
 
 void Replica::Core::On(NodeId from, const Accept& accept) {
   if (HasWrongSender(from, accept)) return;
-  // If the slot is known to be chosen above a gap, the log must keep the chosen value. Ignoring a
-  // different value is safe. A vote for the same value may be needed to choose it again.
-  const auto known = learner_.waiting().find(accept.slot);
-  if (known != learner_.waiting().end() && !(known->second == accept.value)) return;
-  std::optional<Acceptor::AcceptResult> result = acceptor_.OnAccept(accept, floor());
+  // If the learner has buffered a chosen value for this slot, the log must keep that value.
+  // Ignoring an Accept for a different value is safe. An Accept for the same value is processed,
+  // because the leader may need this vote to choose the value again.
+  const auto buffered = learner_.buffered_values().find(accept.slot);
+  if (buffered != learner_.buffered_values().end() && !(buffered->second == accept.value)) return;
+  std::optional<Acceptor::AcceptResult> result = acceptor_.OnAccept(accept, voting_floor());
   if (result && result->record) {
-    const Slot hint = result->record->chosen_through;
-    Log(accept.slot, hint, std::move(*result->record));
+    const Slot watermark_hint = result->record->chosen_through;
+    PersistSlotRecord(accept.slot, watermark_hint, std::move(*result->record));
   }
   if (result && std::holds_alternative<Reject>(result->reply)) {
     if (from != options_.self) outbox_.Send(from, std::get<Reject>(result->reply));
@@ -171,29 +172,30 @@ void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
     repair_through_ = heartbeat.chosen_through;
   }
   MaybeMarkRepaired();
-  sealed_ = std::max(sealed_, heartbeat.sealed);
+  sealed_slot_ = std::max(sealed_slot_, heartbeat.sealed);
   transferring_ballot_ = heartbeat.transferring ? heartbeat.ballot : Ballot();
   if (heartbeat.read_round == 0) return;
-  // Round 0 confirms nothing. A log that may not vote could have lost a promise to a newer leader.
-  const uint64_t confirmed = may_vote() ? heartbeat.read_round : 0;
-  outbox_.Send(
-      from, HeartbeatReply{heartbeat.ballot, confirmed, learner_.chosen_through(), durable_applied_,
-                           incarnations_.local_incarnation(), durable_chosen_,
-                           acceptor_.lost_through(), heartbeat.transferring});
+  // Reply with round 0, which confirms no read, if this log may not vote. Such a log could have
+  // lost a promise to a newer leader.
+  const uint64_t confirmed_round = may_vote() ? heartbeat.read_round : 0;
+  outbox_.Send(from,
+               HeartbeatReply{heartbeat.ballot, confirmed_round, learner_.chosen_through(),
+                              durable_applied_, incarnations_.local_incarnation(), durable_chosen_,
+                              acceptor_.lost_through(), heartbeat.transferring});
 }
 
 void Replica::Core::FollowLeader(const Ballot& ballot, Slot watermark) {
-  const bool is_new = election_.leader_ballot() != ballot;
-  if (is_new) StepDown();
-  election_.OnLeader(ballot);
+  const bool is_new_leader = election_.leader_ballot() != ballot;
+  if (is_new_leader) StepDown();
+  election_.OnLeaderMessage(ballot);
   catch_up_.ObservePeer(ballot.node, watermark);
   learner_.OnWatermark(watermark, ballot, acceptor_);
   OnWatermarkAdvanced();
-  if (is_new) ResendReadRequests();
+  if (is_new_leader) ResendReadRequests();
 }
 
 void Replica::Core::OnWatermarkAdvanced() {
-  TakeChosen();
+  CollectChosenValues();
   acceptor_.DiscardThrough(learner_.chosen_through());
   MaybeProposeIncarnations();
   MaybeMarkRepaired();
@@ -203,14 +205,15 @@ void Replica::Core::OnWatermarkAdvanced() {
 
 Replica::Core::Leadership::Peer& Replica::Core::RecordContact(NodeId peer) {
   Leadership::Peer& state = leadership_->peers[peer];
-  state.last_contact = now_;
+  state.last_contact_tick = now_;
   return state;
 }
 
-uint64_t Replica::Core::LastContact(NodeId member) const {
+uint64_t Replica::Core::LastContactTick(NodeId member) const {
   if (member == options_.self) return now_;
   const auto peer = leadership_->peers.find(member);
-  return peer == leadership_->peers.end() ? leadership_->elected_at : peer->second.last_contact;
+  return peer == leadership_->peers.end() ? leadership_->elected_at_tick
+                                          : peer->second.last_contact_tick;
 }
 
 void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
@@ -225,7 +228,7 @@ void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
   UpdateTruncation();
   ConfirmRead(from, reply.read_round);
   peer.log_intact = !reply.lost_through;
-  if (reply.holds_commands) leadership->forwarding_paused.Add(from);
+  if (reply.holds_commands) leadership->paused_forwarders.Add(from);
   if (reply.lost_through >= reply.ballot) MaybeRaiseBallot();
 }
 
@@ -236,15 +239,16 @@ void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
 // serve requests without one.
 void Replica::Core::MaybeRaiseBallot() {
   const Slot watermark = learner_.chosen_through();
-  if (!leadership_->proposer.RecoveryComplete(watermark) || !MayLead()) return;
+  if (!leadership_->proposer.IsRecoveryComplete(watermark) || !MayLead()) return;
   MaybeMarkRepaired();
-  Tally intact;
-  if (!acceptor_.lost_through()) intact.Add(options_.self);
+  Tally intact_members;
+  if (!acceptor_.lost_through()) intact_members.Add(options_.self);
   for (const auto& [node, peer] : leadership_->peers) {
-    const bool active = now_ - peer.last_contact <= static_cast<uint64_t>(options_.election_ticks);
-    if (active && peer.log_intact) intact.Add(node);
+    const bool active =
+        now_ - peer.last_contact_tick <= static_cast<uint64_t>(options_.election_ticks);
+    if (active && peer.log_intact) intact_members.Add(node);
   }
-  if (!history_.IsQuorumOfAll(intact, watermark)) return;
+  if (!history_.IsQuorumInAllConfigurations(intact_members, watermark)) return;
   StepDown();
   StartPrepare();
 }
@@ -256,7 +260,7 @@ void Replica::Core::On(NodeId from, const LearnRequest& request) {
 
 void Replica::Core::On(NodeId from, const Learned& learned) {
   catch_up_.ObservePeer(from, learned.chosen_through);
-  const Slot before = learner_.chosen_through();
+  const Slot old_watermark = learner_.chosen_through();
   for (const ChosenValue& chosen : learned.values) {
     if (chosen.slot <= learner_.chosen_through()) continue;
     // Learn values only in order. Values after a gap would need buffering and are requested again
@@ -264,13 +268,13 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
     if (chosen.slot != learner_.chosen_through().next()) break;
     const AcceptedValue* accepted = acceptor_.Find(chosen.slot);
     if (accepted == nullptr || !(accepted->value == chosen.value) ||
-        acceptor_.IsSuspect(chosen.slot)) {
-      Log(chosen.slot, chosen.slot, LearnedRecord{chosen.slot, chosen.value});
+        acceptor_.IsVoteUnreliable(chosen.slot)) {
+      PersistSlotRecord(chosen.slot, chosen.slot, LearnedRecord{chosen.slot, chosen.value});
     }
     learner_.Choose(chosen.slot, chosen.value);
   }
   // If the response made no progress, wait for the retry timeout before sending another request.
-  if (learner_.chosen_through() > before) catch_up_.OnResponse();
+  if (learner_.chosen_through() > old_watermark) catch_up_.OnResponse();
   OnWatermarkAdvanced();
 }
 
@@ -282,12 +286,12 @@ void Replica::Core::On(NodeId from, const ReadRequest& request) {
   // The request was sent after the read began, so it is equivalent to a heartbeat reply for this
   // read. It does not confirm other nodes' reads, which may have begun later.
   if (request.confirms_leader && LeadershipFor(request.ballot) != nullptr &&
-      leadership_->proposer.RecoveryComplete(watermark)) {
+      leadership_->proposer.IsRecoveryComplete(watermark)) {
     Tally acks;
     acks.Add(options_.self);
     acks.Add(from);
-    if (acks.IsQuorum(*history_.BeginAbove(watermark)->configuration)) {
-      if (leadership_->announced < watermark) BroadcastHeartbeat(0);
+    if (acks.IsQuorum(*history_.FirstEpochAfterSlot(watermark)->configuration)) {
+      if (leadership_->announced_watermark < watermark) BroadcastHeartbeat(0);
       outbox_.Send(from, ReadReply{request.read_id, watermark});
       return;
     }
@@ -296,7 +300,7 @@ void Replica::Core::On(NodeId from, const ReadRequest& request) {
 }
 
 void Replica::Core::On(NodeId from, const ReadReply& reply) {
-  if (const auto read_id = open_reads_.Close(reply.read_id)) {
+  if (const auto read_id = pending_reads_.Complete(reply.read_id)) {
     outbox_.AddRead({*read_id, reply.slot});
   }
   // The leader sent its watermark before this reply. Catch up in case that message was lost.
@@ -322,13 +326,13 @@ void Replica::Core::ConfirmRead(NodeId voter, uint64_t round) {
 void Replica::Core::On(NodeId from, Forward& forward) {
   Leadership* leadership = LeadershipFor(forward.ballot);
   if (leadership == nullptr || !is_leader()) return;
-  if (leadership->forwards.size() >= kMaxForwardBootIds) {
+  if (leadership->last_forward_numbers.size() >= kMaxForwardBootIds) {
     // Stepping down clears the table. This is safe because a new ballot invalidates all in-flight
     // forwards.
     StepDown();
     return;
   }
-  uint64_t& last_number = leadership->forwards[{from, forward.boot_id}];
+  uint64_t& last_number = leadership->last_forward_numbers[{from, forward.boot_id}];
   if (forward.number <= last_number) return;
   last_number = forward.number;
   Rejection rejection;

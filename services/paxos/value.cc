@@ -11,9 +11,9 @@ namespace {
 constexpr size_t kCommandOverhead = 8 + 8 + 4;
 
 CommandView ReadCommand(ByteReader& reader) {
-  const NodeId origin(reader.Fixed<uint64_t>());
-  const auto sequence = reader.Fixed<uint64_t>();
-  return {{origin, sequence}, reader.Bytes()};
+  const NodeId origin(reader.ReadFixed<uint64_t>());
+  const auto sequence = reader.ReadFixed<uint64_t>();
+  return {{origin, sequence}, reader.ReadBytes()};
 }
 
 // All no-ops share one buffer, since they are common after elections.
@@ -29,7 +29,7 @@ Value::Value() : bytes_(NoOpBytes()) {}
 
 Value::Value(std::string bytes) : bytes_(std::make_shared<const std::string>(std::move(bytes))) {}
 
-Value Value::OfCommands(const std::vector<Command>& commands) {
+Value Value::FromCommands(const std::vector<Command>& commands) {
   SYNOD_CHECK(!commands.empty());
   const CommandKind kind = commands[0].kind;
   size_t size = 1;

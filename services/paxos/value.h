@@ -64,7 +64,7 @@ class Value {
   Value();
 
   // Precondition: `commands` holds either one or more requests or a single configuration change.
-  static Value OfCommands(const std::vector<Command>& commands);
+  static Value FromCommands(const std::vector<Command>& commands);
 
   // Parses the output of bytes(). Returns InvalidArgument if the encoding is truncated or
   // malformed.

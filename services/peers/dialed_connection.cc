@@ -53,7 +53,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   };
 
   void OnReady() override {
-    if (in_handshake() && StartStream(exchange_, kExchangePath)) SendHello();
+    if (in_handshake() && StartStream(exchange_stream_, kExchangePath)) SendHello();
   }
 
   void OnHello(absl::string_view bytes) {
@@ -67,9 +67,9 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
       return Close(absl::FailedPreconditionError(
           absl::StrCat("this address belongs to node ", absl::Hex(hello.from()))));
     }
-    if (!StartStream(snapshots_, kSnapshotsPath)) return;
-    exchange_.SetMaxMessageBytes(kMaxEnvelopeBytes);
-    snapshots_.SetMaxMessageBytes(kMaxEnvelopeBytes);
+    if (!StartStream(snapshot_stream_, kSnapshotsPath)) return;
+    exchange_stream_.SetMaxMessageBytes(kMaxEnvelopeBytes);
+    snapshot_stream_.SetMaxMessageBytes(kMaxEnvelopeBytes);
     AcceptHello(hello);
     Open();
   }
@@ -86,17 +86,17 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   }
 
   void Write(Channel channel, std::string frame) override {
-    (channel == kExchange ? exchange_ : snapshots_).Send(std::move(frame));
+    (channel == kExchange ? exchange_stream_ : snapshot_stream_).Send(std::move(frame));
   }
-  size_t Unsent(Channel channel) const override {
-    return (channel == kExchange ? exchange_ : snapshots_).unsent();
+  size_t UnsentBytes(Channel channel) const override {
+    return (channel == kExchange ? exchange_stream_ : snapshot_stream_).unsent();
   }
   void CloseSocket() override { http_->session().Close("closed by this node"); }
 
   std::string authority_;
-  // nghttp2 sends from the older of two streams first, so Exchange has priority.
-  Stream exchange_{this, kExchange};
-  Stream snapshots_{this, kSnapshots};
+  // nghttp2 sends data on the older of two streams first, so the Exchange stream has priority.
+  Stream exchange_stream_{this, kExchange};
+  Stream snapshot_stream_{this, kSnapshots};
   std::unique_ptr<ClientConnection> http_;
   EventLoop::TimerId handshake_timer_{absl::InfiniteDuration(), 0};
 };

@@ -9,7 +9,7 @@ namespace synod::peers {
 namespace {
 
 template <class... Reason>
-absl::Status HelloRejected(NodeId self, const Reason&... reason) {
+absl::Status HelloRejectedError(NodeId self, const Reason&... reason) {
   return absl::FailedPreconditionError(
       absl::StrCat("node ", absl::Hex(self.value()), " rejected the connection: ", reason...));
 }
@@ -22,7 +22,7 @@ absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
   if (!options.accept_identity(sender,
                                {*uuid, hello.incarnation(), hello.receiver_incarnation()})) {
     const auto describe = [](ClusterUuid id) { return id ? id.ToString() : "not chosen yet"; };
-    return HelloRejected(
+    return HelloRejectedError(
         options.self, "different clusters with the same flags: the local cluster UUID is ",
         describe(options.identity_for(sender).cluster_uuid), ", but node ", absl::Hex(hello.from()),
         " has ", describe(*uuid), "; run synodctl doctor");
@@ -61,16 +61,17 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
     return status;
   }
   if (ClusterId(hello.cluster_id()) != options.cluster) {
-    return HelloRejected(
+    return HelloRejectedError(
         self, "cluster ", absl::Hex(hello.cluster_id()), ", this node belongs to ",
         absl::Hex(options.cluster.value()),
         "; compare --initial-cluster and --initial-cluster-token (after a restore: the backup and "
-        "--bump-revision, too), or, to join a running cluster, start with an empty --data-dir and "
+        "--bump-revision as well), or, to join a running cluster, start with an empty --data-dir "
+        "and "
         "--initial-cluster-state=existing");
   }
   if (NodeId(hello.to()) != self) {
-    return HelloRejected(self, "the hello is meant for node ", absl::Hex(hello.to()),
-                         "; compare the peer addresses in --initial-cluster");
+    return HelloRejectedError(self, "the hello is meant for node ", absl::Hex(hello.to()),
+                              "; compare the peer addresses in --initial-cluster");
   }
   return CheckHelloIdentity(options, hello);
 }
@@ -83,7 +84,7 @@ absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration
     return absl::NotFoundError(
         absl::StrCat("node ", absl::Hex(hello.from()), " has been removed from the cluster"));
   }
-  return HelloRejected(self, "node ", absl::Hex(hello.from()), " is not a known member");
+  return HelloRejectedError(self, "node ", absl::Hex(hello.from()), " is not a known member");
 }
 
 }  // namespace synod::peers

@@ -1,5 +1,6 @@
-// Decides which events of a link to report. Every transition between up and down is reported, and
-// so is every new reason why the link is down. Failures that repeat with each attempt are not.
+// Decides which status changes of a peer link to report. It reports every transition between up and
+// down, and every new failure reason. It suppresses failures that repeat on each connection
+// attempt.
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_LINK_REPORTER_H_
@@ -27,12 +28,12 @@ class LinkReporter {
 
   // `status` is OK when the link is up. `now` is monotonic.
   void Update(const absl::Status& status, absl::Duration now) {
-    if (!report_ || last_ == status) return;
-    std::erase_if(reported_at_, [&](const auto& entry) {
+    if (!report_ || last_reported_status_ == status) return;
+    std::erase_if(failure_report_times_, [&](const auto& entry) {
       return status.ok() || now - entry.second >= kRepeatInterval;
     });
-    if (!status.ok() && !reported_at_.emplace(status.ToString(), now).second) return;
-    last_ = status;
+    if (!status.ok() && !failure_report_times_.emplace(status.ToString(), now).second) return;
+    last_reported_status_ = status;
     report_(status);
   }
 
@@ -41,9 +42,9 @@ class LinkReporter {
 
  private:
   std::function<void(const absl::Status&)> report_;
-  std::optional<absl::Status> last_;
+  std::optional<absl::Status> last_reported_status_;
   // Recent failures since the link was last up.
-  std::map<std::string, absl::Duration> reported_at_;
+  std::map<std::string, absl::Duration> failure_report_times_;
 };
 
 }  // namespace synod::peers

@@ -16,9 +16,9 @@ constexpr size_t kMaxIncomingCalls = 64;
 constexpr size_t kMaxUnsentResponseBytes = 32 << 20;
 
 PeerConnection::Channel ChannelOf(const paxos::v1::Request& request) {
-  const bool snapshot =
+  const bool is_snapshot_request =
       request.has_open_snapshot() || request.has_read_snapshot() || request.has_close_snapshot();
-  return snapshot ? PeerConnection::kSnapshots : PeerConnection::kExchange;
+  return is_snapshot_request ? PeerConnection::kSnapshots : PeerConnection::kExchange;
 }
 
 absl::Status StatusOf(const paxos::v1::Response& response) {
@@ -45,7 +45,7 @@ void PeerConnection::SendHello() {
 }
 
 void PeerConnection::AcceptHello(const paxos::v1::Hello& hello) {
-  deps_.options.peer_introduced(
+  deps_.options.on_peer_introduced(
       peer_, {hello.name(), {hello.client_urls().begin(), hello.client_urls().end()}});
 }
 
@@ -56,36 +56,36 @@ void PeerConnection::Open() {
 
 void PeerConnection::Retire() {
   state_ = State::kRetired;
-  for (const auto& [id, call] : incoming_) call->cancelled.store(true);
+  for (const auto& [id, call] : incoming_calls_) call->cancelled.store(true);
 }
 
 void PeerConnection::Close(const absl::Status& reason) {
   if (std::exchange(state_, State::kClosed) == State::kClosed) return;
   EndStreams(reason);
   deps_.loop->ScheduleFlush(this);
-  for (const auto& [id, call] : std::exchange(incoming_, {})) call->cancelled.store(true);
-  for (const auto& [id, call] : std::exchange(outgoing_, {})) {
+  for (const auto& [id, call] : std::exchange(incoming_calls_, {})) call->cancelled.store(true);
+  for (const auto& [id, call] : std::exchange(outgoing_calls_, {})) {
     call.done(absl::UnavailableError(reason.message()));
   }
   observer_->OnClosed(this, reason);
 }
 
 void PeerConnection::SendMessages(const std::vector<paxos::Message>& messages) {
-  paxos::v1::Envelope& envelope = sending_.Reset();
+  paxos::v1::Envelope& envelope = send_envelope_.Reset();
   for (const paxos::Message& message : messages) EncodeMessage(message, *envelope.add_messages());
   Write(kExchange, GrpcFrame(envelope));
 }
 
 void PeerConnection::Call(paxos::v1::Request request, PeerTransport::ResponseCallback done) {
   const Channel channel = ChannelOf(request);
-  outgoing_[request.id()] = {channel, std::move(done)};
+  outgoing_calls_[request.id()] = {channel, std::move(done)};
   paxos::v1::Envelope envelope;
   *envelope.mutable_request() = std::move(request);
   Write(channel, GrpcFrame(envelope));
 }
 
 void PeerConnection::CancelCall(uint64_t id) {
-  const auto call = outgoing_.extract(id);
+  const auto call = outgoing_calls_.extract(id);
   if (call.empty()) return;
   paxos::v1::Envelope envelope;
   envelope.set_cancel(id);
@@ -97,7 +97,7 @@ void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
   if (in_handshake()) {
     return Close(absl::InvalidArgumentError("received an envelope during the handshake"));
   }
-  paxos::v1::Envelope& envelope = receiving_.Reset();
+  paxos::v1::Envelope& envelope = receive_envelope_.Reset();
   if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     return Close(absl::InvalidArgumentError("received an envelope that cannot be parsed"));
   }
@@ -109,7 +109,8 @@ absl::Status PeerConnection::Dispatch(Channel channel, paxos::v1::Envelope& enve
   if (envelope.has_request()) return Serve(channel, envelope.request());
   if (envelope.has_response()) {
     CompleteCall(envelope.response());
-  } else if (const auto call = incoming_.find(envelope.cancel()); call != incoming_.end()) {
+  } else if (const auto call = incoming_calls_.find(envelope.cancel());
+             call != incoming_calls_.end()) {
     call->second->cancelled.store(true);
   }
   return absl::OkStatus();
@@ -130,28 +131,29 @@ absl::Status PeerConnection::DeliverMessages(paxos::v1::Envelope& envelope) {
 
 absl::Status PeerConnection::Serve(Channel channel, const paxos::v1::Request& request) {
   const uint64_t id = request.id();
-  if (id == 0 || incoming_.contains(id)) {
-    return absl::InvalidArgumentError(absl::StrCat("received a request with the invalid ID ", id));
+  if (id == 0 || incoming_calls_.contains(id)) {
+    return absl::InvalidArgumentError(
+        absl::StrCat("received a request with invalid (zero or duplicate) ID ", id));
   }
-  size_t& unsent = unsent_response_bytes_[channel];
-  unsent = std::min(unsent, Unsent(channel));
-  if (unsent > kMaxUnsentResponseBytes) {
+  size_t& unsent_bytes = unsent_response_bytes_[channel];
+  unsent_bytes = std::min(unsent_bytes, UnsentBytes(channel));
+  if (unsent_bytes > kMaxUnsentResponseBytes) {
     return absl::ResourceExhaustedError("the caller sends requests but does not read responses");
   }
   if (state_ == State::kRetired) {
     Respond(channel, id, absl::FailedPreconditionError("the caller is no longer a member"));
-  } else if (incoming_.size() >= kMaxIncomingCalls) {
+  } else if (incoming_calls_.size() >= kMaxIncomingCalls) {
     Respond(channel, id, absl::ResourceExhaustedError("the caller has too many calls in progress"));
   } else {
     const auto call = std::make_shared<IncomingCall>();
     call->request = request;
-    call->snapshot = snapshot_;
+    call->snapshot_cursor = snapshot_cursor_;
     call->respond = [this, channel, id, poster = scope_.poster()](auto result) {
       poster.Post([this, channel, id, result = std::move(result)]() mutable {
-        if (incoming_.erase(id) > 0) Respond(channel, id, std::move(result));
+        if (incoming_calls_.erase(id) > 0) Respond(channel, id, std::move(result));
       });
     };
-    incoming_[id] = call;
+    incoming_calls_[id] = call;
     deps_.service->Serve(call);
   }
   return absl::OkStatus();
@@ -174,7 +176,7 @@ void PeerConnection::Respond(Channel channel, uint64_t id,
 }
 
 void PeerConnection::CompleteCall(const paxos::v1::Response& response) {
-  const auto call = outgoing_.extract(response.id());
+  const auto call = outgoing_calls_.extract(response.id());
   if (call.empty()) return;  // The call was cancelled.
   if (response.code() != 0) return call.mapped().done(StatusOf(response));
   call.mapped().done(response);

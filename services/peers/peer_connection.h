@@ -35,11 +35,11 @@ inline constexpr char kExchangePath[] = "/synod.paxos.v1.Peer/Exchange";
 inline constexpr char kSnapshotsPath[] = "/synod.paxos.v1.Peer/Snapshots";
 inline constexpr char kJoinPath[] = "/synod.paxos.v1.Peer/Join";
 
-// Target size of an envelope. It is large enough to amortize framing and small enough to bound
-// latency.
-inline constexpr size_t kEnvelopeBytes = 1 << 20;
-// Envelopes from members have no practical size limit, because one message may carry everything
-// that a node missed.
+// Target size of an envelope, the gRPC message that carries a batch of Paxos messages. It is large
+// enough to amortize framing and small enough to bound latency.
+inline constexpr size_t kTargetEnvelopeBytes = 1 << 20;
+// Envelopes from members have no practical size limit, because a single catch-up message may be
+// very large.
 inline constexpr size_t kMaxEnvelopeBytes = std::numeric_limits<int>::max();
 
 // HTTP/2 flow-control windows, sized for high-latency links.
@@ -48,7 +48,7 @@ inline constexpr uint32_t kConnectionWindowBytes = 16 << 20;
 // Limits how much snapshot data can be queued in the socket ahead of a heartbeat.
 inline constexpr int kMaxUnsentSocketBytes = 128 << 10;
 
-// Idle time after which a peer is sent a PING. Also the timeout for its response.
+// Idle time after which a PING is sent to the peer. Also the timeout for the PING response.
 inline constexpr absl::Duration kPingInterval = absl::Seconds(2);
 // Limit on the time from connecting to the end of the handshake.
 inline constexpr absl::Duration kHandshakeTimeout = absl::Seconds(4);
@@ -77,7 +77,7 @@ class PeerConnection : public EventLoop::Handler {
   };
 
   // Returns whether the caller should wait for OnDrained() before calling SendMessages().
-  bool full() const { return Unsent(kExchange) >= kEnvelopeBytes; }
+  bool is_send_buffer_full() const { return UnsentBytes(kExchange) >= kTargetEnvelopeBytes; }
 
   // The following three methods require an open connection. See PeerTransport for their semantics.
   void SendMessages(const std::vector<paxos::Message>& messages);
@@ -88,7 +88,7 @@ class PeerConnection : public EventLoop::Handler {
   // marked as cancelled, but their responses are still sent.
   void Retire();
   // Returns whether a request from the peer is in progress.
-  bool serving() const { return !incoming_.empty(); }
+  bool has_incoming_calls() const { return !incoming_calls_.empty(); }
 
   // Fails the calls in progress and notifies the observer. The socket is closed at the end of the
   // event loop iteration. Idempotent.
@@ -103,7 +103,8 @@ class PeerConnection : public EventLoop::Handler {
 
   // Sends this node's hello.
   void SendHello();
-  // Reports the introduction in the peer's hello, which must have been validated.
+  // Passes the name and client URLs in the peer's hello to `on_peer_introduced`. The hello must
+  // have been validated.
   void AcceptHello(const paxos::v1::Hello& hello);
   // Completes the handshake. Both streams must exist.
   void Open();
@@ -116,7 +117,7 @@ class PeerConnection : public EventLoop::Handler {
 
   // Queues a framed gRPC message on a stream.
   virtual void Write(Channel channel, std::string frame) = 0;
-  virtual size_t Unsent(Channel channel) const = 0;
+  virtual size_t UnsentBytes(Channel channel) const = 0;
   // Stops using the streams and sends `reason` to the peer if possible.
   virtual void EndStreams(const absl::Status& /*reason*/) {}
   // Runs after Close, outside of the HTTP/2 session's callbacks.
@@ -152,12 +153,12 @@ class PeerConnection : public EventLoop::Handler {
   const NodeId peer_;
   Observer* const observer_;
   State state_ = State::kHandshake;
-  ScratchEnvelope sending_;
-  ScratchEnvelope receiving_;
-  std::map<uint64_t, OutgoingCall> outgoing_;
-  std::map<uint64_t, std::shared_ptr<IncomingCall>> incoming_;
+  ScratchEnvelope send_envelope_;
+  ScratchEnvelope receive_envelope_;
+  std::map<uint64_t, OutgoingCall> outgoing_calls_;
+  std::map<uint64_t, std::shared_ptr<IncomingCall>> incoming_calls_;
   std::array<size_t, 2> unsent_response_bytes_{};  // Upper bound, indexed by channel.
-  const std::shared_ptr<SnapshotCursor> snapshot_ = std::make_shared<SnapshotCursor>();
+  const std::shared_ptr<SnapshotCursor> snapshot_cursor_ = std::make_shared<SnapshotCursor>();
   TaskScope scope_;
 };
 

@@ -12,7 +12,7 @@ constexpr absl::Duration kMinBackoff = absl::Milliseconds(20);
 constexpr absl::Duration kMaxBackoff = absl::Milliseconds(320);
 
 // A lookup that takes longer than this is reported.
-constexpr absl::Duration kSlowLookup = absl::Seconds(2);
+constexpr absl::Duration kSlowLookupThreshold = absl::Seconds(2);
 
 }  // namespace
 
@@ -26,43 +26,45 @@ bool PeerDialer::SetUrls(std::vector<Url> urls) {
   urls_ = std::move(urls);
   Cancel();
   lookup_.reset();
-  attempt_ = 0;
+  attempt_index_ = 0;
   backoff_ = absl::ZeroDuration();
   return true;
 }
 
 void PeerDialer::Schedule() {
-  if (std::exchange(pending_, true)) return;
-  timer_ = deps_.loop->AddTimer(backoff_ * (0.5 + 0.5 * random_.Unit()), [this] { StartLookup(); });
+  if (std::exchange(attempt_pending_, true)) return;
+  timer_ = deps_.loop->AddTimer(backoff_ * (0.5 + 0.5 * random_.NextDouble()),
+                                [this] { StartLookup(); });
 }
 
 void PeerDialer::Cancel() {
-  pending_ = false;
+  attempt_pending_ = false;
   backoff_ = kMinBackoff;
   CancelTimer();
 }
 
 void PeerDialer::StartLookup() {
   if (!lookup_) {
-    if (backoff_ > absl::ZeroDuration()) ++attempt_;
+    if (backoff_ > absl::ZeroDuration()) ++attempt_index_;
     lookup_.emplace(deps_.loop, deps_.options.resolver, url().address.ToString(),
                     [this](const NameLookup::Result& addresses) { OnLookupDone(addresses); });
   }
   backoff_ = std::clamp(2 * backoff_, kMinBackoff, kMaxBackoff);
-  timer_ = deps_.loop->AddTimer(kSlowLookup, [this] {
-    callbacks_.lookup_failed(absl::UnavailableError(absl::StrCat(
-        "name resolution has not finished within ", absl::FormatDuration(kSlowLookup))));
+  timer_ = deps_.loop->AddTimer(kSlowLookupThreshold, [this] {
+    callbacks_.on_lookup_failed(absl::UnavailableError(absl::StrCat(
+        "name resolution has not finished within ", absl::FormatDuration(kSlowLookupThreshold))));
   });
 }
 
 void PeerDialer::OnLookupDone(const NameLookup::Result& addresses) {
   lookup_.reset();
-  if (!std::exchange(pending_, false)) return;
+  if (!std::exchange(attempt_pending_, false)) return;
   CancelTimer();
   if (addresses.ok()) {
-    return callbacks_.dial({url(), (*addresses)[attempt_ / urls_.size() % addresses->size()]});
+    return callbacks_.dial(
+        {url(), (*addresses)[attempt_index_ / urls_.size() % addresses->size()]});
   }
-  callbacks_.lookup_failed(absl::UnavailableError(addresses.status().message()));
+  callbacks_.on_lookup_failed(absl::UnavailableError(addresses.status().message()));
   Schedule();
 }
 

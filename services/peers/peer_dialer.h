@@ -27,7 +27,7 @@ class PeerDialer {
     // Starts a connection attempt. Call Schedule() again if it fails.
     std::function<void(const DialTarget& target)> dial;
     // Called when name resolution fails or is slow. The dialer keeps trying.
-    std::function<void(const absl::Status& reason)> lookup_failed;
+    std::function<void(const absl::Status& reason)> on_lookup_failed;
   };
 
   PeerDialer(const LinkDeps& deps, NodeId peer, Callbacks callbacks);
@@ -38,7 +38,7 @@ class PeerDialer {
   bool SetUrls(std::vector<Url> urls);
 
   // Returns the URL of the latest attempt.
-  const Url& url() const { return urls_[attempt_ % urls_.size()]; }
+  const Url& url() const { return urls_[attempt_index_ % urls_.size()]; }
 
   // Schedules one attempt after the backoff, unless one is already pending.
   void Schedule();
@@ -53,12 +53,12 @@ class PeerDialer {
   const LinkDeps& deps_;
   const Callbacks callbacks_;
   std::vector<Url> urls_;
-  size_t attempt_ = 0;
-  bool pending_ = false;
+  size_t attempt_index_ = 0;
+  bool attempt_pending_ = false;
   absl::Duration backoff_;  // Zero before the first attempt.
   Random random_;
   std::optional<EventLoop::TimerId> timer_;  // Backoff timer, then slow-lookup timer.
-  // Survives Cancel, so that a hung resolver holds only one thread per peer.
+  // Not reset by Cancel(), so that a hung resolver blocks at most one thread per peer.
   std::optional<NameLookup> lookup_;
 };
 

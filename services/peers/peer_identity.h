@@ -1,5 +1,5 @@
 // The identity that members exchange to verify that they belong to the same cluster.
-// node::ClusterIdentity makes the decision. The transport only carries the values.
+// node::ClusterIdentity performs the check. The transport only carries the values.
 #ifndef SYNOD_SERVICES_PEERS_PEER_IDENTITY_H_
 #define SYNOD_SERVICES_PEERS_PEER_IDENTITY_H_
 

@@ -8,7 +8,7 @@
 namespace synod::peers {
 namespace {
 
-absl::Status Replaced() {
+absl::Status ConnectionReplacedError() {
   return absl::UnavailableError("a newer connection has replaced this one");
 }
 
@@ -17,22 +17,23 @@ absl::Status Replaced() {
 PeerLink::PeerLink(const LinkDeps& deps, NodeId peer)
     : deps_(deps),
       peer_(peer),
-      reporter_([this](const absl::Status& status) { deps_.options.link_changed(peer_, status); }),
+      reporter_(
+          [this](const absl::Status& status) { deps_.options.on_link_changed(peer_, status); }),
       dialer_(deps, peer,
               {.dial = [this](const DialTarget& target) { Dial(target); },
-               .lookup_failed = [this](const absl::Status& reason) { OnDialFailed(reason); }}),
+               .on_lookup_failed = [this](const absl::Status& reason) { OnDialFailed(reason); }}),
       scope_(deps.loop) {}
 
 void PeerLink::SetUrls(std::vector<Url> urls) {
-  if (!dialer_.SetUrls(std::move(urls)) || open_ != nullptr) return;
-  Discard(std::move(dialing_), Replaced());
+  if (!dialer_.SetUrls(std::move(urls)) || open_connection_ != nullptr) return;
+  Discard(std::move(dialing_connection_), ConnectionReplacedError());
   dialer_.Schedule();
 }
 
 void PeerLink::Dial(const DialTarget& target) {
   auto connection = DialPeer(deps_, peer_, target, this);
   if (connection.ok()) {
-    dialing_ = *std::move(connection);
+    dialing_connection_ = *std::move(connection);
   } else {
     OnDialFailed(connection.status());
     dialer_.Schedule();
@@ -45,32 +46,33 @@ void PeerLink::OnDialFailed(const absl::Status& reason) {
 }
 
 void PeerLink::Accept(std::unique_ptr<PeerConnection> connection) {
-  Discard(std::exchange(accepting_, std::move(connection)), Replaced());
-  if (dialing_ != nullptr && deps_.options.self > peer_) {
-    Discard(std::move(dialing_), Replaced());
+  Discard(std::exchange(accepting_connection_, std::move(connection)), ConnectionReplacedError());
+  if (dialing_connection_ != nullptr && deps_.options.self > peer_) {
+    Discard(std::move(dialing_connection_), ConnectionReplacedError());
     dialer_.Schedule();  // In case the peer does not complete the handshake.
   }
 }
 
 void PeerLink::OnOpen(PeerConnection* connection) {
-  auto opened = std::move(connection == dialing_.get() ? dialing_ : accepting_);
-  if (open_ != nullptr) open_->Close(Replaced());
+  auto new_connection = std::move(connection == dialing_connection_.get() ? dialing_connection_
+                                                                          : accepting_connection_);
+  if (open_connection_ != nullptr) open_connection_->Close(ConnectionReplacedError());
   StopConnecting();
-  open_ = std::move(opened);
-  blocked_ = false;
+  open_connection_ = std::move(new_connection);
+  awaiting_drain_ = false;
   SetQueueOpen(true);
   reporter_.Update(absl::OkStatus(), deps_.loop->now());
 }
 
 void PeerLink::OnClosed(PeerConnection* connection, const absl::Status& reason) {
-  if (connection == accepting_.get()) {
-    deps_.loop->DeleteLater(std::move(accepting_));
-  } else if (connection == dialing_.get()) {
-    deps_.loop->DeleteLater(std::move(dialing_));
+  if (connection == accepting_connection_.get()) {
+    deps_.loop->DeleteLater(std::move(accepting_connection_));
+  } else if (connection == dialing_connection_.get()) {
+    deps_.loop->DeleteLater(std::move(dialing_connection_));
     OnDialFailed(reason);
     dialer_.Schedule();
-  } else if (connection == open_.get()) {
-    deps_.loop->DeleteLater(std::move(open_));
+  } else if (connection == open_connection_.get()) {
+    deps_.loop->DeleteLater(std::move(open_connection_));
     SetQueueOpen(false);
     reporter_.Update(reason, deps_.loop->now());
     if (!retired_) dialer_.Schedule();
@@ -81,8 +83,8 @@ void PeerLink::Retire() {
   retired_ = true;
   StopConnecting();
   SetQueueOpen(false);
-  if (open_ != nullptr) {
-    open_->Retire();
+  if (open_connection_ != nullptr) {
+    open_connection_->Retire();
     reporter_.Update(absl::UnavailableError("the peer is no longer a member"), deps_.loop->now());
   }
   reporter_.Stop();
@@ -91,13 +93,13 @@ void PeerLink::Retire() {
 void PeerLink::Close(const absl::Status& reason) {
   StopConnecting();
   SetQueueOpen(false);
-  Discard(std::move(open_), reason);
+  Discard(std::move(open_connection_), reason);
 }
 
 void PeerLink::StopConnecting() {
   dialer_.Cancel();
-  Discard(std::move(dialing_), Replaced());
-  Discard(std::move(accepting_), Replaced());
+  Discard(std::move(dialing_connection_), ConnectionReplacedError());
+  Discard(std::move(accepting_connection_), ConnectionReplacedError());
 }
 
 void PeerLink::Discard(std::unique_ptr<PeerConnection> connection, const absl::Status& reason) {
@@ -122,32 +124,32 @@ void PeerLink::Flush() {
     absl::MutexLock lock(&mutex_);
     if (queue_.empty()) return;
   }
-  if (flush_wanted_.exchange(true)) return;
+  if (flush_scheduled_.exchange(true)) return;
   if (deps_.loop->IsInLoopThread()) return deps_.loop->ScheduleFlush(this);
   scope_.poster().Post([this] { deps_.loop->ScheduleFlush(this); });
 }
 
 void PeerLink::OnDrained() {
-  if (std::exchange(blocked_, false)) deps_.loop->ScheduleFlush(this);
+  if (std::exchange(awaiting_drain_, false)) deps_.loop->ScheduleFlush(this);
 }
 
 void PeerLink::OnFlush() {
   // Cleared before reading the queue, so that a message queued later schedules another flush.
-  flush_wanted_.store(false);
-  if (open_ == nullptr) return;
-  while (!open_->full()) {
+  flush_scheduled_.store(false);
+  if (open_connection_ == nullptr) return;
+  while (!open_connection_->is_send_buffer_full()) {
     const std::vector<paxos::Message> batch = TakeBatch();
     if (batch.empty()) return;
-    open_->SendMessages(batch);
+    open_connection_->SendMessages(batch);
   }
-  blocked_ = true;
+  awaiting_drain_ = true;
 }
 
 std::vector<paxos::Message> PeerLink::TakeBatch() {
   std::vector<paxos::Message> batch;
   size_t bytes = 0;
   absl::MutexLock lock(&mutex_);
-  while (!queue_.empty() && (batch.empty() || bytes < kEnvelopeBytes)) {
+  while (!queue_.empty() && (batch.empty() || bytes < kTargetEnvelopeBytes)) {
     bytes += SizeOf(queue_.front());
     batch.push_back(std::move(queue_.front()));
     queue_.pop_front();

@@ -46,17 +46,19 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   void Accept(std::unique_ptr<PeerConnection> connection);
 
   // Returns the open connection, or null if there is none.
-  PeerConnection* connection() const { return open_.get(); }
+  PeerConnection* connection() const { return open_connection_.get(); }
 
   // Queues the message, or drops it when there is no connection or the queue is full.
   void Send(paxos::Message message);
   // Schedules the queued messages to be written at the end of the loop iteration.
   void Flush();
 
-  // Stops dialing and reporting because the peer is no longer a member. The connection stays open
-  // to deliver outstanding responses, such as the response to the peer's own removal request.
+  // Stops dialing and reporting status changes because the peer is no longer a member. The
+  // connection stays open to deliver outstanding responses, such as the response to the peer's own
+  // removal request.
   void Retire();
-  // Closes all connections without reporting it. Delete the link with EventLoop::DeleteLater.
+  // Closes all connections without reporting a status change. The caller must then delete the link
+  // with EventLoop::DeleteLater.
   void Close(const absl::Status& reason);
 
  private:
@@ -77,17 +79,18 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   const NodeId peer_;
   LinkReporter reporter_;
   PeerDialer dialer_;
-  std::unique_ptr<PeerConnection> open_;
-  std::unique_ptr<PeerConnection> dialing_;    // Outbound handshake. Null while open_ is set.
-  std::unique_ptr<PeerConnection> accepting_;  // Inbound handshake.
-  bool blocked_ = false;                       // Whether sending is waiting for OnDrained().
+  std::unique_ptr<PeerConnection> open_connection_;
+  std::unique_ptr<PeerConnection>
+      dialing_connection_;  // Outbound handshake. Null while open_ is set.
+  std::unique_ptr<PeerConnection> accepting_connection_;  // Inbound handshake.
+  bool awaiting_drain_ = false;  // Whether sending is waiting for OnDrained().
   bool retired_ = false;
 
   absl::Mutex mutex_;
   bool queue_open_ ABSL_GUARDED_BY(mutex_) = false;
   std::deque<paxos::Message> queue_ ABSL_GUARDED_BY(mutex_);
   size_t queued_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
-  std::atomic<bool> flush_wanted_{false};
+  std::atomic<bool> flush_scheduled_{false};
   TaskScope scope_;
 };
 

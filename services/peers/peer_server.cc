@@ -15,8 +15,8 @@
 namespace synod::peers {
 namespace {
 
-// Each member needs one connection. A flood that exhausts the limit does not isolate this node,
-// because the node also dials out.
+// Each member needs one connection. A flood of inbound connections that exhausts this limit does
+// not isolate this node, because it also dials its peers.
 constexpr size_t kMaxPeerConnections = 128;
 constexpr uint32_t kMaxStreamsPerConnection = 4;
 
@@ -26,7 +26,7 @@ class AcceptedConnection;
 // State shared by all streams on the peer port.
 struct ServerState {
   const LinkDeps& deps;
-  const FindLink find_link;
+  const LinkFinder find_link;
   // Open connections whose hello has been accepted.
   std::map<ServerConnection*, AcceptedConnection*> connections = {};
 };
@@ -48,7 +48,7 @@ class AcceptedConnection final : public PeerConnection {
 
  private:
   void Write(Channel channel, std::string frame) override;
-  size_t Unsent(Channel channel) const override;
+  size_t UnsentBytes(Channel channel) const override;
   void EndStreams(const absl::Status& reason) override;
   // The server keeps `http_` alive until the end of the loop iteration in which the streams end.
   void CloseSocket() override { http_->Close("closed by this node"); }
@@ -62,8 +62,8 @@ class AcceptedConnection final : public PeerConnection {
 // the handshake and stays attached until the connection closes.
 class AcceptedStream final : public GrpcCall {
  public:
-  AcceptedStream(const GrpcCallArgs& start, ServerState* server, PeerConnection::Channel channel)
-      : GrpcCall(start), server_(server), http_(start.connection), channel_(channel) {}
+  AcceptedStream(const GrpcCallArgs& args, ServerState* server, PeerConnection::Channel channel)
+      : GrpcCall(args), server_(server), http_(args.connection), channel_(channel) {}
 
   using GrpcCall::unsent;
 
@@ -101,11 +101,11 @@ class AcceptedStream final : public GrpcCall {
     if (server_->connections.contains(http_)) {
       return absl::FailedPreconditionError("this connection has already sent a hello");
     }
-    auto accepted =
+    auto new_connection =
         std::make_unique<AcceptedConnection>(server_, http_, NodeId(hello.from()), *link);
-    Attach(accepted.get());
-    accepted->AttachExchange(this, hello);
-    (*link)->Accept(std::move(accepted));
+    Attach(new_connection.get());
+    new_connection->AttachExchange(this, hello);
+    (*link)->Accept(std::move(new_connection));
     return absl::OkStatus();
   }
 
@@ -155,7 +155,7 @@ void AcceptedConnection::Write(Channel channel, std::string frame) {
   streams_[channel]->Send(std::move(frame));
 }
 
-size_t AcceptedConnection::Unsent(Channel channel) const {
+size_t AcceptedConnection::UnsentBytes(Channel channel) const {
   return streams_[channel]->unsent();
 }
 
@@ -166,10 +166,10 @@ void AcceptedConnection::EndStreams(const absl::Status& reason) {
   }
 }
 
-class ServedJoinCall final : public GrpcCall {
+class JoinServerCall final : public GrpcCall {
  public:
-  ServedJoinCall(const GrpcCallArgs& start, const PeerTransportOptions& options)
-      : GrpcCall(start), options_(options) {}
+  JoinServerCall(const GrpcCallArgs& args, const PeerTransportOptions& options)
+      : GrpcCall(args), options_(options) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
@@ -179,16 +179,18 @@ class ServedJoinCall final : public GrpcCall {
 
   void OnHalfClose() override {
     if (!parsed_) return Finish(absl::InvalidArgumentError("the request cannot be parsed"));
-    const absl::Status version = CheckProtocolVersion(options_.self, request_.protocol_version());
-    if (!version.ok()) return Finish(version);
-    const auto joined = options_.join({request_.peer_urls().begin(), request_.peer_urls().end()});
-    if (!joined.ok()) return Finish(joined.status());
+    const absl::Status version_status =
+        CheckProtocolVersion(options_.self, request_.protocol_version());
+    if (!version_status.ok()) return Finish(version_status);
+    const auto join_result =
+        options_.join({request_.peer_urls().begin(), request_.peer_urls().end()});
+    if (!join_result.ok()) return Finish(join_result.status());
     paxos::v1::JoinResponse response;
-    response.set_cluster_id(joined->cluster.value());
-    response.set_cluster_uuid(joined->cluster_uuid.ToString());
-    response.set_member_id(joined->member.value());
-    response.set_configuration_version(joined->configuration_version);
-    for (const group::Member& member : joined->members) {
+    response.set_cluster_id(join_result->cluster.value());
+    response.set_cluster_uuid(join_result->cluster_uuid.ToString());
+    response.set_member_id(join_result->member.value());
+    response.set_configuration_version(join_result->configuration_version);
+    for (const group::Member& member : join_result->members) {
       EncodeMember(member, *response.add_members());
     }
     Finish(absl::OkStatus(), {}, GrpcFrame(response));
@@ -201,17 +203,17 @@ class ServedJoinCall final : public GrpcCall {
 
 class PeerServer final : public HttpService {
  public:
-  PeerServer(const LinkDeps& deps, FindLink find_link) : state_{deps, std::move(find_link)} {
+  PeerServer(const LinkDeps& deps, LinkFinder find_link) : state_{deps, std::move(find_link)} {
     limits_.max_message_bytes = kMaxHelloBytes;
-    limits_.shut_down = absl::UnavailableError("the peer has shut down");
-    methods_[kExchangePath] = [this](const GrpcCallArgs& start) {
-      return std::make_unique<AcceptedStream>(start, &state_, PeerConnection::kExchange);
+    limits_.shutdown_error = absl::UnavailableError("the peer has shut down");
+    methods_[kExchangePath] = [this](const GrpcCallArgs& args) {
+      return std::make_unique<AcceptedStream>(args, &state_, PeerConnection::kExchange);
     };
-    methods_[kSnapshotsPath] = [this](const GrpcCallArgs& start) {
-      return std::make_unique<AcceptedStream>(start, &state_, PeerConnection::kSnapshots);
+    methods_[kSnapshotsPath] = [this](const GrpcCallArgs& args) {
+      return std::make_unique<AcceptedStream>(args, &state_, PeerConnection::kSnapshots);
     };
-    methods_[kJoinPath] = [this](const GrpcCallArgs& start) {
-      return std::make_unique<ServedJoinCall>(start, state_.deps.options);
+    methods_[kJoinPath] = [this](const GrpcCallArgs& args) {
+      return std::make_unique<JoinServerCall>(args, state_.deps.options);
     };
   }
 
@@ -234,7 +236,7 @@ HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
   server.program = "synod-node";
   server.listen = {absl::StrCat(options.server_tls ? "https://" : "", options.listen)};
   server.tls = options.server_tls;
-  server.logger = options.log;
+  server.logger = options.logger;
   server.max_connections = kMaxPeerConnections;
   server.max_streams_per_connection = kMaxStreamsPerConnection;
   server.stream_buffer_bytes = kStreamWindowBytes;
@@ -246,7 +248,7 @@ HttpServerOptions PeerServerOptions(const PeerTransportOptions& options) {
   return server;
 }
 
-std::unique_ptr<HttpService> MakePeerServer(const LinkDeps& deps, FindLink find_link) {
+std::unique_ptr<HttpService> MakePeerServer(const LinkDeps& deps, LinkFinder find_link) {
   return std::make_unique<PeerServer>(deps, std::move(find_link));
 }
 

@@ -21,14 +21,14 @@
 namespace synod::peers {
 
 // Returns the link to the sender of a hello that has passed CheckHello(), or an error to reject it.
-using FindLink = std::function<absl::StatusOr<PeerLink*>(const paxos::v1::Hello& hello)>;
+using LinkFinder = std::function<absl::StatusOr<PeerLink*>(const paxos::v1::Hello& hello)>;
 
 // Returns the options of the HTTP server for the peer port.
 HttpServerOptions PeerServerOptions(const PeerTransportOptions& options);
 
 // Returns the HTTP service for the peer port. It must outlive the connections that it passes to
 // links.
-std::unique_ptr<HttpService> MakePeerServer(const LinkDeps& deps, FindLink find_link);
+std::unique_ptr<HttpService> MakePeerServer(const LinkDeps& deps, LinkFinder find_link);
 
 }  // namespace synod::peers
 

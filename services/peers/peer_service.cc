@@ -16,7 +16,8 @@ namespace {
 constexpr size_t kMaxSnapshotRequests = 128;
 constexpr size_t kMaxHashRequests = 2;
 
-// Exceeds the client request timeout even with the maximum election timeout.
+// Upper limit on the timeout that a peer may request. It exceeds the client request timeout even
+// when the election timeout is at its maximum.
 constexpr uint64_t kMaxTimeoutMs = 300'000;
 
 absl::Duration TimeoutOf(const paxos::v1::Request& request) {
@@ -27,8 +28,8 @@ absl::Duration TimeoutOf(const paxos::v1::Request& request) {
 
 PeerService::PeerService(const PeerTransportOptions& options)
     : options_(options),
-      snapshots_(/*threads=*/1, kMaxSnapshotRequests),
-      hashes_(/*threads=*/1, kMaxHashRequests) {}
+      snapshot_pool_(/*threads=*/1, kMaxSnapshotRequests),
+      hash_pool_(/*threads=*/1, kMaxHashRequests) {}
 
 void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
   switch (call->request.body_case()) {
@@ -37,13 +38,13 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
     case paxos::v1::Request::kLeases:
       return QueryLeases(*call);
     case paxos::v1::Request::kHashStore:
-      return RunOn(hashes_, &PeerService::HashStore, call);
+      return RunOnPool(hash_pool_, &PeerService::HashStore, call);
     case paxos::v1::Request::kOpenSnapshot:
-      return RunOn(snapshots_, &PeerService::OpenSnapshot, call);
+      return RunOnPool(snapshot_pool_, &PeerService::OpenSnapshot, call);
     case paxos::v1::Request::kReadSnapshot:
-      return RunOn(snapshots_, &PeerService::ReadSnapshot, call);
+      return RunOnPool(snapshot_pool_, &PeerService::ReadSnapshot, call);
     case paxos::v1::Request::kCloseSnapshot:
-      return RunOn(snapshots_, &PeerService::CloseSnapshot, call);
+      return RunOnPool(snapshot_pool_, &PeerService::CloseSnapshot, call);
     case paxos::v1::Request::BODY_NOT_SET:
       break;
   }
@@ -78,15 +79,15 @@ void PeerService::QueryLeases(const IncomingCall& call) const {
     for (const group::LeaseResult& result : results) {
       paxos::v1::LeaseResult& out = *response.mutable_leases()->add_results();
       out.set_kind(static_cast<uint32_t>(result.kind));
-      out.set_seconds(static_cast<uint64_t>(result.seconds));
+      out.set_seconds(static_cast<uint64_t>(result.ttl_seconds));
     }
     respond(std::move(response));
   };
   options_.query_leases(std::move(queries), TimeoutOf(call.request), done);
 }
 
-void PeerService::RunOn(WorkPool& pool, BlockingMethod method,
-                        const std::shared_ptr<IncomingCall>& call) {
+void PeerService::RunOnPool(WorkPool& pool, BlockingMethod method,
+                            const std::shared_ptr<IncomingCall>& call) {
   if (!pool.Post([this, method, call] { call->respond((this->*method)(*call)); })) {
     call->respond(absl::ResourceExhaustedError("too many requests of this kind are in progress"));
   }
@@ -108,34 +109,36 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
 }
 
 PeerService::Result PeerService::OpenSnapshot(const IncomingCall& call) const {
-  call.snapshot->source.reset();
+  call.snapshot_cursor->source.reset();
   if (call.cancelled.load()) return absl::CancelledError();
   const paxos::v1::OpenSnapshotRequest& request = call.request.open_snapshot();
-  const auto opened = options_.open_snapshot(Slot(request.at_least()), request.snapshot());
-  if (!opened.ok()) return opened.status();
-  const group::SnapshotSource& source = **opened;
-  if (request.file() > source.files() ||
-      (request.file() < source.files() && request.offset() > source.FileBytes(request.file()))) {
+  const auto open_result = options_.open_snapshot(Slot(request.at_least()), request.snapshot());
+  if (!open_result.ok()) return open_result.status();
+  const group::SnapshotSource& source = **open_result;
+  if (request.file() > source.file_count() ||
+      (request.file() < source.file_count() &&
+       request.offset() > source.FileBytes(request.file()))) {
     return absl::OutOfRangeError("the position is beyond the end of the snapshot");
   }
-  *call.snapshot = {*opened, {request.snapshot(), request.file(), request.offset()}};
+  *call.snapshot_cursor = {*open_result, {request.snapshot(), request.file(), request.offset()}};
   paxos::v1::Response response;
   response.set_snapshot_descriptor(source.descriptor());
   return response;
 }
 
 PeerService::Result PeerService::ReadSnapshot(const IncomingCall& call) const {
-  auto& [source, next] = *call.snapshot;
+  auto& [source, next] = *call.snapshot_cursor;
   if (call.cancelled.load()) return absl::CancelledError();
-  // The connection on which the caller opened the snapshot has been replaced, or a read has failed.
+  // There is no source if a read has failed, or if the connection on which the caller opened the
+  // snapshot has been replaced.
   if (source == nullptr) return absl::UnavailableError("no snapshot transfer is in progress");
-  while (next.file < source->files() && next.offset >= source->FileBytes(next.file)) {
+  while (next.file < source->file_count() && next.offset >= source->FileBytes(next.file)) {
     ++next.file;
     next.offset = 0;
   }
   paxos::v1::Response response;
   paxos::v1::SnapshotChunk& chunk = *response.mutable_snapshot_chunk();
-  if (next.file == source->files()) return response;
+  if (next.file == source->file_count()) return response;
   auto data = source->Read(next.file, next.offset);
   if (!data.ok()) {
     source.reset();
@@ -149,7 +152,7 @@ PeerService::Result PeerService::ReadSnapshot(const IncomingCall& call) const {
 }
 
 PeerService::Result PeerService::CloseSnapshot(const IncomingCall& call) const {
-  call.snapshot->source.reset();
+  call.snapshot_cursor->source.reset();
   return paxos::v1::Response();
 }
 

@@ -25,7 +25,7 @@ struct SnapshotCursor {
 // A request from a peer that is being executed.
 struct IncomingCall {
   paxos::v1::Request request;
-  std::shared_ptr<SnapshotCursor> snapshot;
+  std::shared_ptr<SnapshotCursor> snapshot_cursor;
   // Must be called exactly once, from any thread, even if the call has been cancelled.
   PeerTransport::ResponseCallback respond;
   std::atomic<bool> cancelled{false};
@@ -46,15 +46,15 @@ class PeerService final {
   void ChangeMembers(const IncomingCall& call) const;
   void QueryLeases(const IncomingCall& call) const;
 
-  void RunOn(WorkPool& pool, BlockingMethod method, const std::shared_ptr<IncomingCall>& call);
+  void RunOnPool(WorkPool& pool, BlockingMethod method, const std::shared_ptr<IncomingCall>& call);
   Result HashStore(const IncomingCall& call) const;
   Result OpenSnapshot(const IncomingCall& call) const;
   Result ReadSnapshot(const IncomingCall& call) const;
   Result CloseSnapshot(const IncomingCall& call) const;
 
   const PeerTransportOptions& options_;
-  WorkPool snapshots_;  // Single-threaded, so that the requests of a transfer run in order.
-  WorkPool hashes_;
+  WorkPool snapshot_pool_;  // Single-threaded, so that the requests of a transfer run in order.
+  WorkPool hash_pool_;
 };
 
 }  // namespace synod::peers

@@ -36,7 +36,8 @@ class LoopPeerTransport final : public PeerTransport {
   absl::Status Start() {
     auto server = HttpServer::Start(PeerServerOptions(options_), &clock_, [this](EventLoop* loop) {
       deps_.loop = loop;
-      return MakePeerServer(deps_, [this](const paxos::v1::Hello& hello) { return Admit(hello); });
+      return MakePeerServer(
+          deps_, [this](const paxos::v1::Hello& hello) { return FindLinkForHello(hello); });
     });
     if (!server.ok()) return server.status();
     server_ = *std::move(server);
@@ -109,38 +110,39 @@ class LoopPeerTransport final : public PeerTransport {
     return link == nullptr ? nullptr : link->connection();
   }
 
-  absl::StatusOr<PeerLink*> Admit(const paxos::v1::Hello& hello) {
+  absl::StatusOr<PeerLink*> FindLinkForHello(const paxos::v1::Hello& hello) {
     if (PeerLink* link = FindLink(NodeId(hello.from()))) return link;
     return UnknownPeerError(options_.self, configuration_version_, hello);
   }
 
-  // Keeps or creates a link for each of `peers`, and returns the other links.
+  // Keeps or creates a link for each of `peers`. Removes and returns all other links.
   Links ReplaceLinks(const PeerUrls& peers) {
     absl::WriterMutexLock lock(&mutex_);
-    Links others = std::exchange(links_, {});
+    Links removed_links = std::exchange(links_, {});
     for (const auto& [peer, urls] : peers) {
-      auto kept = others.extract(peer);
-      links_[peer] = kept ? std::move(kept.mapped()) : std::make_unique<PeerLink>(deps_, peer);
+      auto existing_link = removed_links.extract(peer);
+      links_[peer] = existing_link ? std::move(existing_link.mapped())
+                                   : std::make_unique<PeerLink>(deps_, peer);
     }
-    return others;
+    return removed_links;
   }
 
   void RetireLink(std::unique_ptr<PeerLink> link) {
     link->Retire();
-    retired_.push_back(std::move(link));
-    if (retired_.size() == 1) PollRetiredLinks();
+    retired_links_.push_back(std::move(link));
+    if (retired_links_.size() == 1) PollRetiredLinks();
   }
 
   void PollRetiredLinks() {
     loop()->AddTimer(kRetiredLinkPollInterval, [this] {
-      for (std::unique_ptr<PeerLink>& link : std::exchange(retired_, {})) {
-        if (link->connection() != nullptr && link->connection()->serving()) {
-          retired_.push_back(std::move(link));
+      for (std::unique_ptr<PeerLink>& link : std::exchange(retired_links_, {})) {
+        if (link->connection() != nullptr && link->connection()->has_incoming_calls()) {
+          retired_links_.push_back(std::move(link));
         } else {
           DeleteLink(std::move(link), absl::UnavailableError("the membership has changed"));
         }
       }
-      if (!retired_.empty()) PollRetiredLinks();
+      if (!retired_links_.empty()) PollRetiredLinks();
     });
   }
 
@@ -149,7 +151,7 @@ class LoopPeerTransport final : public PeerTransport {
     configuration_version_.reset();
     const absl::Status reason = absl::UnavailableError("the peer has shut down");
     for (auto& [peer, link] : ReplaceLinks({})) DeleteLink(std::move(link), reason);
-    for (auto& link : std::exchange(retired_, {})) DeleteLink(std::move(link), reason);
+    for (auto& link : std::exchange(retired_links_, {})) DeleteLink(std::move(link), reason);
   }
 
   void DeleteLink(std::unique_ptr<PeerLink> link, const absl::Status& reason) {
@@ -167,7 +169,7 @@ class LoopPeerTransport final : public PeerTransport {
 
   // Accessed only on the loop.
   std::optional<uint64_t> configuration_version_;
-  std::vector<std::unique_ptr<PeerLink>> retired_;
+  std::vector<std::unique_ptr<PeerLink>> retired_links_;
 
   // Only the loop changes the map. Other threads use a link only while they hold the mutex.
   absl::Mutex mutex_;

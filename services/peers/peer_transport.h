@@ -73,7 +73,7 @@ struct PeerTransportOptions {
   // TLS context for dialing https URLs, which fails if this is null. http URLs use plaintext.
   std::shared_ptr<TlsContext> client_tls;
 
-  Logger* log = nullptr;  // Logs why connections are rejected. Must outlive the transport.
+  Logger* logger = nullptr;  // Logs why connections are rejected. Must outlive the transport.
 
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
 
@@ -93,20 +93,19 @@ struct PeerTransportOptions {
       [](NodeId, const PeerIdentity&) { return true; };
 
   // Called with the metadata that a peer advertised when it connected.
-  std::function<void(NodeId peer, PeerIntroduction introduction)> peer_introduced;
+  std::function<void(NodeId peer, PeerIntroduction introduction)> on_peer_introduced;
 
   // Called when a connection to a peer opens (OK), ends or cannot be established. NotFound means
   // that the peer reports this node as removed from the cluster. A failure is reported again only
   // if its reason changes.
-  std::function<void(NodeId peer, const absl::Status&)> link_changed;
+  std::function<void(NodeId peer, const absl::Status&)> on_link_changed;
 
   // Looks up the member with these peer URLs. Returns NotFound if there is none.
   std::function<absl::StatusOr<JoinResult>(const std::vector<std::string>& peer_urls)> join;
 
-  // Opens a snapshot of the state at slot `at_least` or later. If `id` is nonzero, opens exactly
-  // that snapshot or returns NotFound if it no longer exists. Runs on a worker thread and may
-  // block.
-  std::function<absl::StatusOr<std::shared_ptr<const group::SnapshotSource>>(Slot at_least,
+  // Opens a snapshot of the state at `min_slot` or later. If `id` is nonzero, opens exactly that
+  // snapshot or returns NotFound if it no longer exists. Runs on a worker thread and may block.
+  std::function<absl::StatusOr<std::shared_ptr<const group::SnapshotSource>>(Slot min_slot,
                                                                              uint64_t id)>
       open_snapshot;
 
@@ -119,12 +118,13 @@ struct PeerTransportOptions {
 
   // Starts a membership change. If this node is not the leader, returns false without calling
   // `done`.
-  std::function<bool(group::MemberChange change, absl::Duration timeout, group::MembersDone done)>
+  std::function<bool(group::MemberChange change, absl::Duration timeout,
+                     group::MemberChangeCallback done)>
       change_members;
 
-  // Executes the lease queries. If this node is not the leader, every result requests a retry.
+  // Executes the lease queries. If this node is not the leader, every result is kRetry.
   std::function<void(std::vector<group::LeaseQuery> queries, absl::Duration timeout,
-                     group::LeaseResultsDone done)>
+                     group::LeaseResultsCallback done)>
       query_leases;
 };
 

@@ -21,8 +21,8 @@
 namespace synod::storage {
 namespace {
 
-constexpr size_t kZeroBlock = 256 << 10;
-constexpr uint64_t kReadAhead = 256 << 10;
+constexpr size_t kZeroFillBlockBytes = 256 << 10;
+constexpr uint64_t kReadAheadBytes = 256 << 10;
 
 absl::Status ErrnoError(absl::string_view operation, absl::string_view path, int error) {
   return absl::ErrnoToStatus(error, absl::StrCat(operation, " ", path));
@@ -43,14 +43,15 @@ class PosixFile final : public File {
   // Waits for writeback after each block. Otherwise the final sync would submit all blocks at once,
   // and acceptor log syncs would queue behind them.
   absl::Status FillWithZeros(uint64_t size) {
-    const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroBlock)), '\0');
-    for (uint64_t done = 0; done < size; done += zeros.size()) {
-      const absl::string_view block = absl::string_view(zeros).substr(0, size - done);
-      if (absl::Status status = Write(done, block); !status.ok()) return status;
+    const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroFillBlockBytes)),
+                            '\0');
+    for (uint64_t offset = 0; offset < size; offset += zeros.size()) {
+      const absl::string_view block = absl::string_view(zeros).substr(0, size - offset);
+      if (absl::Status status = Write(offset, block); !status.ok()) return status;
       constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
-      // A device error reported here is not reported again by the sync, so it must be returned. If
-      // sync_file_range is unsupported, the sync does all the writeback.
-      if (::sync_file_range(fd_, static_cast<off_t>(done), static_cast<off_t>(block.size()),
+      // A device error reported here is not reported again by fdatasync, so it must be returned. If
+      // sync_file_range is unsupported, the final Sync() does all the writeback.
+      if (::sync_file_range(fd_, static_cast<off_t>(offset), static_cast<off_t>(block.size()),
                             kWriteAndWait) != 0 &&
           errno != ENOSYS && errno != EPERM && errno != EINVAL && errno != EOPNOTSUPP) {
         return ErrnoError("write", path_, errno);
@@ -61,18 +62,18 @@ class PosixFile final : public File {
 
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
     std::string data(size, '\0');
-    size_t done = 0;
-    while (done < size) {
-      const ssize_t got =
-          ::pread(fd_, data.data() + done, size - done, static_cast<off_t>(offset + done));
-      if (got < 0) {
+    size_t total_read = 0;
+    while (total_read < size) {
+      const ssize_t bytes_read = ::pread(fd_, data.data() + total_read, size - total_read,
+                                         static_cast<off_t>(offset + total_read));
+      if (bytes_read < 0) {
         if (errno == EINTR) continue;
         return ErrnoError("read", path_, errno);
       }
-      if (got == 0) break;
-      done += static_cast<size_t>(got);
+      if (bytes_read == 0) break;
+      total_read += static_cast<size_t>(bytes_read);
     }
-    data.resize(done);
+    data.resize(total_read);
     return data;
   }
 
@@ -94,8 +95,8 @@ class PosixFile final : public File {
   // created long ago may not be cached at all. Prefetch the pages ahead of the writer to avoid that
   // stall.
   void ReadAhead(uint64_t begin, uint64_t end) {
-    if (begin / kReadAhead == end / kReadAhead) return;
-    ::posix_fadvise(fd_, static_cast<off_t>(end), 2 * kReadAhead, POSIX_FADV_WILLNEED);
+    if (begin / kReadAheadBytes == end / kReadAheadBytes) return;
+    ::posix_fadvise(fd_, static_cast<off_t>(end), 2 * kReadAheadBytes, POSIX_FADV_WILLNEED);
   }
 
   absl::Status Write(uint64_t offset, absl::string_view data) {

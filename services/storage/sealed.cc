@@ -14,7 +14,7 @@ namespace {
 
 constexpr size_t kMagicPrefixBytes = 7;
 
-uint64_t FormatOf(absl::string_view magic) {
+uint64_t FormatVersionOf(absl::string_view magic) {
   return static_cast<uint64_t>(magic[kMagicPrefixBytes] - '0');
 }
 
@@ -30,14 +30,15 @@ std::string Seal(absl::string_view magic, absl::string_view contents, uint64_t s
 absl::StatusOr<absl::string_view> Unseal(absl::string_view name, absl::string_view magic,
                                          absl::string_view bytes, uint64_t seed) {
   ByteReader reader(bytes.substr(std::min(bytes.size(), magic.size())));
-  const absl::string_view contents = reader.Bytes();
+  const absl::string_view contents = reader.ReadBytes();
   const size_t checksum_offset = bytes.size() - reader.remaining().size();
-  const auto checksum = reader.Fixed<uint64_t>();
+  const auto checksum = reader.ReadFixed<uint64_t>();
   if (!reader.ok() || !absl::StartsWith(bytes, magic.substr(0, kMagicPrefixBytes)) ||
       checksum != XXH3_64bits_withSeed(bytes.data(), checksum_offset, seed)) {
     return absl::DataLossError(absl::StrCat(name, ": damaged"));
   }
-  if (auto status = CheckFormat(name, FormatOf(bytes), FormatOf(magic)); !status.ok()) {
+  if (auto status = CheckFormat(name, FormatVersionOf(bytes), FormatVersionOf(magic));
+      !status.ok()) {
     return status;
   }
   return contents;

@@ -15,7 +15,8 @@
 
 namespace synod::storage {
 
-// Frames `contents`. `seed` ties the checksum to the location where the bytes will be stored.
+// Returns `contents` framed with `magic`, a length and a checksum. `seed` ties the checksum to the
+// location where the bytes will be stored.
 std::string Seal(absl::string_view magic, absl::string_view contents, uint64_t seed = 0);
 
 // Returns the contents of the frame at the start of `bytes`. Returns DataLoss if the frame is

@@ -8,29 +8,30 @@
 namespace synod::watch {
 namespace {
 
-// A watcher keeps its request and both bounds of its range. Both bounds of a single key are copies
-// of that key.
+// Returns the memory used by a watcher, which stores its request and both bounds of its range. For
+// a single-key watch, both bounds are copies of the key.
 size_t CostOf(const WatchRequest& request) {
-  const size_t upper = request.range_end.empty() ? request.key.size() : request.range_end.size();
-  return sizeof(Watcher) + 2 * request.key.size() + request.range_end.size() + upper;
+  const size_t upper_bytes =
+      request.range_end.empty() ? request.key.size() : request.range_end.size();
+  return sizeof(Watcher) + 2 * request.key.size() + request.range_end.size() + upper_bytes;
 }
 
-const std::string& FromKey() {
-  static const auto& from_key = *new std::string(1, '\0');
-  return from_key;
+const std::string& NulKey() {
+  static const auto& nul_key = *new std::string(1, '\0');
+  return nul_key;
 }
 
 }  // namespace
 
 // Client requests.
 
-Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision now) {
+Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision current_revision) {
   // etcd: v3rpc/watch.go, recvLoop; mvcc/watcher.go, Watch.
-  std::string lower = request.key.empty() ? FromKey() : request.key;
+  std::string lower = request.key.empty() ? NulKey() : request.key;
   std::string upper = request.range_end;
   if (upper.empty()) {
     upper = lower + '\0';
-  } else if (upper == FromKey()) {
+  } else if (upper == NulKey()) {
     upper.clear();
   } else if (lower >= upper) {
     return {Rejection::kEmptyRange};
@@ -38,19 +39,19 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   auto& watchers = stream->watchers_;
   int64_t id = request.id;
   if (id != 0 && watchers.contains(id)) return {Rejection::kDuplicateId};
-  if (!memory_.Acquire(stream->share(), CostOf(request))) return {Rejection::kMemoryLimit};
+  if (!memory_.Acquire(stream->memory_owner(), CostOf(request))) return {Rejection::kMemoryLimit};
   if (id == 0) {
     while (watchers.contains(stream->next_id_)) ++stream->next_id_;
     id = stream->next_id_++;
   }
   request.id = id;
-  newest_ = std::max(newest_, now);
+  current_revision_ = std::max(current_revision_, current_revision);
   auto watcher =
       std::make_unique<Watcher>(stream, std::move(request), std::move(lower), std::move(upper));
-  if (watcher->request.start == 0) watcher->next = now + 1;
+  if (watcher->request.start_revision == 0) watcher->next_revision = current_revision + 1;
   ++stream->unsynced_watchers_;
-  ++size_;
-  Enroll(watcher.get());
+  ++watcher_count_;
+  AssignToGroup(watcher.get());
   watchers.emplace(id, std::move(watcher));
   return {Rejection::kNone, id};
 }
@@ -78,10 +79,10 @@ void Hub::Resume(Stream* stream) {
   // could fill the stream again and starve the lagging ones.
   bool any_unsynced = false;
   for (const auto& [id, watcher] : stream->watchers_)
-    any_unsynced = any_unsynced || watcher->next <= newest_;
+    any_unsynced = any_unsynced || watcher->next_revision <= current_revision_;
   for (const auto& [id, watcher] : stream->watchers_) {
     if (watcher->state == State::kBlocked)
-      any_unsynced ? AddUnsynced(watcher.get()) : AddSynced(watcher.get(), newest_ + 1);
+      any_unsynced ? AddUnsynced(watcher.get()) : AddSynced(watcher.get(), current_revision_ + 1);
   }
 }
 
@@ -99,16 +100,18 @@ void Hub::OnProgressTimer(Stream* stream) {
 
 // Watcher state transitions.
 
-void Hub::Enroll(Watcher* watcher) {
+void Hub::AssignToGroup(Watcher* watcher) {
   if (watcher->stream->full_) return SetState(watcher, State::kBlocked);
-  watcher->next > newest_ ? AddSynced(watcher, newest_ + 1) : AddUnsynced(watcher);
+  watcher->next_revision > current_revision_ ? AddSynced(watcher, current_revision_ + 1)
+                                             : AddUnsynced(watcher);
 }
 
 void Hub::AddUnsynced(Watcher* watcher) {
   Lane& lane = LaneOf(*watcher);
-  const bool joins = lane.unsynced.size() > 0 && !lane.isolated && !watcher->isolated &&
-                     watcher->next >= lane.unsynced.next() + (lane.unsynced.mid_revision() ? 1 : 0);
-  if (joins) {
+  const bool can_join = lane.unsynced.size() > 0 && !lane.isolated && !watcher->isolated &&
+                        watcher->next_revision >= lane.unsynced.next_revision() +
+                                                      (lane.unsynced.is_mid_revision() ? 1 : 0);
+  if (can_join) {
     lane.unsynced.Add(watcher);
     SetState(watcher, State::kUnsynced);
   } else {
@@ -117,19 +120,21 @@ void Hub::AddUnsynced(Watcher* watcher) {
   }
 }
 
-void Hub::AddSynced(Watcher* watcher, kv::Revision next) {
-  if (synced_.size() == 0) synced_.SkipTo(next);
+void Hub::AddSynced(Watcher* watcher, kv::Revision next_revision) {
+  if (synced_group_.size() == 0) synced_group_.SkipTo(next_revision);
   watcher->isolated = watcher->throttled = false;
-  synced_.Add(watcher);
+  synced_group_.Add(watcher);
   SetState(watcher, State::kSynced);
 }
 
-void Hub::Withdraw(Watcher* watcher) {
+void Hub::RemoveFromGroup(Watcher* watcher) {
   Lane& lane = LaneOf(*watcher);
   if (watcher->state == State::kWaiting) return lane.waiting.Remove(watcher);
   if (watcher->state == State::kBlocked) return;
-  WatcherGroup& group = watcher->state == State::kSynced ? synced_ : lane.unsynced;
-  watcher->next = std::min(watcher->evict_at, std::max(watcher->next, group.first_undelivered()));
+  WatcherGroup& group = watcher->state == State::kSynced ? synced_group_ : lane.unsynced;
+  watcher->next_revision =
+      std::min(watcher->eviction_revision,
+               std::max(watcher->next_revision, group.first_undelivered_revision()));
   group.Remove(watcher);
 }
 
@@ -141,10 +146,10 @@ void Hub::SetState(Watcher* watcher, State state) {
 }
 
 void Hub::Destroy(Watcher* watcher) {
-  Withdraw(watcher);
+  RemoveFromGroup(watcher);
   if (watcher->state != State::kSynced) --watcher->stream->unsynced_watchers_;
-  --size_;
-  memory_.Release(watcher->stream->share(), CostOf(watcher->request));
+  --watcher_count_;
+  memory_.Release(watcher->stream->memory_owner(), CostOf(watcher->request));
   Stream& stream = *watcher->stream;
   const int64_t id = watcher->request.id;
   stream.watchers_.erase(id);
@@ -169,9 +174,11 @@ void Hub::AdmitWaiting(Lane& lane) {
   // Alternate between isolated watchers and the rest.
   lane.isolated = first_isolated != nullptr && (admitted.empty() || !lane.isolated);
   if (lane.isolated) admitted = {first_isolated};
-  kv::Revision first = newest_ + 1;  // A throttled watcher may start in the future.
-  for (const Watcher* watcher : admitted) first = std::min(first, watcher->next);
-  lane.unsynced.SkipTo(first);
+  kv::Revision first_revision =
+      current_revision_ + 1;  // A throttled watcher may start in the future.
+  for (const Watcher* watcher : admitted)
+    first_revision = std::min(first_revision, watcher->next_revision);
+  lane.unsynced.SkipTo(first_revision);
   for (Watcher* watcher : admitted) {
     lane.waiting.Remove(watcher);
     lane.unsynced.Add(watcher);
@@ -181,42 +188,45 @@ void Hub::AdmitWaiting(Lane& lane) {
 
 void Hub::PromoteCaughtUp(Lane& lane) {
   WatcherGroup& unsynced = lane.unsynced;
-  if (unsynced.mid_revision() ||
-      unsynced.next() < synced_.next() + (synced_.mid_revision() ? 1 : 0))
+  if (unsynced.is_mid_revision() ||
+      unsynced.next_revision() <
+          synced_group_.next_revision() + (synced_group_.is_mid_revision() ? 1 : 0))
     return;
-  // The synced group visits watchers even for revisions that they have already read.
-  if (&lane == &throttled_ && unsynced.next() > synced_.next()) return;
+  // Do not promote throttled watchers that are ahead of the synced group. That group would spend
+  // time visiting them for revisions that they have already read.
+  if (&lane == &throttled_lane_ && unsynced.next_revision() > synced_group_.next_revision()) return;
   std::vector<Watcher*> caught_up;
   unsynced.VisitAll([&](Watcher* watcher) { caught_up.push_back(watcher); });
   for (Watcher* watcher : caught_up) {
-    Withdraw(watcher);
-    AddSynced(watcher, unsynced.next());
+    RemoveFromGroup(watcher);
+    AddSynced(watcher, unsynced.next_revision());
   }
 }
 
 // Event delivery.
 
 Hub::RunResult Hub::RunOnce(const kv::ReadView& view) {
-  newest_ = std::max(newest_, view.revision());
-  if (synced_.size() == 0) synced_.SkipTo(newest_ + 1);
-  bool readable = ReadPage(synced_, view);
-  ThrottleMostExpensive(synced_);
-  for (Lane* lane : {&normal_, &throttled_}) {
+  current_revision_ = std::max(current_revision_, view.revision());
+  if (synced_group_.size() == 0) synced_group_.SkipTo(current_revision_ + 1);
+  bool readable = ReadPage(synced_group_, view);
+  ThrottleMostExpensive(synced_group_);
+  for (Lane* lane : {&normal_lane_, &throttled_lane_}) {
     AdmitWaiting(*lane);
     if (!readable || lane->unsynced.size() == 0) continue;
     readable = ReadPage(lane->unsynced, view);
-    if (lane == &normal_) ThrottleMostExpensive(lane->unsynced);
+    if (lane == &normal_lane_) ThrottleMostExpensive(lane->unsynced);
     PromoteCaughtUp(*lane);
   }
   if (!readable) return RunResult::kUnreadable;
-  if (synced_.next() > newest_) SendProgress();
-  const bool more = synced_.next() <= newest_ || !normal_.empty() || !throttled_.empty();
-  return more ? RunResult::kMore : RunResult::kIdle;
+  if (synced_group_.next_revision() > current_revision_) SendPendingProgress();
+  const bool has_more = synced_group_.next_revision() <= current_revision_ ||
+                        !normal_lane_.empty() || !throttled_lane_.empty();
+  return has_more ? RunResult::kMore : RunResult::kIdle;
 }
 
 void Hub::ThrottleMostExpensive(WatcherGroup& group) {
-  for (Watcher* watcher : group.TakeMostExpensive()) {
-    Withdraw(watcher);
+  for (Watcher* watcher : group.TakeMostExpensiveWatchers()) {
+    RemoveFromGroup(watcher);
     watcher->throttled = true;
     AddUnsynced(watcher);
   }
@@ -224,40 +234,41 @@ void Hub::ThrottleMostExpensive(WatcherGroup& group) {
 
 bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
   // The synced group may briefly read below the compaction revision until it catches up.
-  const kv::Revision floor = view.compact_revision();
-  if (&group != &synced_ && !group.mid_revision() && group.next() < floor) {
-    CancelCompacted(group, floor);
+  const kv::Revision compact_revision = view.compact_revision();
+  if (&group != &synced_group_ && !group.is_mid_revision() &&
+      group.next_revision() < compact_revision) {
+    CancelCompacted(group, compact_revision);
   }
   if (group.size() == 0) return true;
   const kv::Error error = group.Read(view);
   if (error == kv::Error::kCompacted) {
-    // Otherwise, the compaction happened after the view was taken, and the next view will reflect
-    // it.
-    if (group.next() < floor) CancelCompacted(group, floor);
+    // If the group is not below the view's compaction revision, the compaction happened after the
+    // view was taken, and the next view will reflect it.
+    if (group.next_revision() < compact_revision) CancelCompacted(group, compact_revision);
     return true;
   }
   if (error != kv::Error::kNone) return false;
-  if (!group.mid_revision()) Deliver(group);
+  if (!group.is_mid_revision()) Deliver(group);
   return true;
 }
 
 void Hub::Deliver(WatcherGroup& group) {
-  const std::vector<Watcher*> pending = group.TakePending();
-  std::vector<Stream*> full;
+  const std::vector<Watcher*> pending = group.TakePendingWatchers();
+  std::vector<Stream*> full_streams;
   for (Watcher* watcher : pending) {
     const bool was_writable = !watcher->stream->full_;
     DeliverTo(watcher, group);
-    if (was_writable && watcher->stream->full_) full.push_back(watcher->stream);
+    if (was_writable && watcher->stream->full_) full_streams.push_back(watcher->stream);
   }
-  group.Clear();
+  group.ClearEvents();
   for (Watcher* watcher : pending) {
-    if (watcher->eviction != Watcher::Eviction::kNone) HandleEviction(watcher);
+    if (watcher->eviction_reason != Watcher::Eviction::kNone) HandleEviction(watcher);
   }
-  for (const Stream* stream : full) {
+  for (const Stream* stream : full_streams) {
     for (const auto& [id, watcher] : stream->watchers_) {
       if (watcher->state == State::kBlocked) continue;
-      Withdraw(watcher.get());
-      Enroll(watcher.get());
+      RemoveFromGroup(watcher.get());
+      AssignToGroup(watcher.get());
     }
   }
 }
@@ -271,64 +282,64 @@ void Hub::DeliverTo(Watcher* watcher, const WatcherGroup& group) {
     return;
   }
   stream.full_ = true;
-  watcher->eviction = Watcher::Eviction::kDeferred;
-  watcher->evict_at = events_.front()->revision;
+  watcher->eviction_reason = Watcher::Eviction::kDeferred;
+  watcher->eviction_revision = events_.front()->revision;
 }
 
 void Hub::HandleEviction(Watcher* watcher) {
-  const Watcher::Eviction reason = watcher->eviction;
-  const kv::Revision at = watcher->evict_at;
+  const Watcher::Eviction reason = watcher->eviction_reason;
+  const kv::Revision revision = watcher->eviction_revision;
   if (reason == Watcher::Eviction::kCompacted) {
-    watcher->stream->OnCompacted(*watcher, at + 1);
+    watcher->stream->OnCompacted(*watcher, revision + 1);
     return Destroy(watcher);
   }
   if (reason == Watcher::Eviction::kTooLarge) {
-    watcher->stream->OnRevisionTooLarge(*watcher, at);
+    watcher->stream->OnRevisionTooLarge(*watcher, revision);
     return Destroy(watcher);
   }
-  Withdraw(watcher);
+  RemoveFromGroup(watcher);
   watcher->isolated = watcher->isolated || reason == Watcher::Eviction::kIsolated;
-  Enroll(watcher);
+  AssignToGroup(watcher);
 }
 
 void Hub::CancelCompacted(WatcherGroup& group, kv::Revision compact_revision) {
   std::vector<Watcher*> compacted;
   group.VisitAll([&](Watcher* watcher) {
-    if (std::max(watcher->next, group.first_undelivered()) < compact_revision)
+    if (std::max(watcher->next_revision, group.first_undelivered_revision()) < compact_revision)
       compacted.push_back(watcher);
   });
   for (Watcher* watcher : compacted) {
     watcher->stream->OnCompacted(*watcher, compact_revision);
     Destroy(watcher);
   }
-  group.Clear();
+  group.ClearEvents();
   group.SkipTo(compact_revision);
 }
 
-void Hub::SendProgress() {
+void Hub::SendPendingProgress() {
   std::vector<Stream*> streams;
   streams.swap(progress_queue_);
   for (Stream* stream : streams) {
-    if (!SendProgress(stream)) progress_queue_.push_back(stream);
+    if (!TrySendProgress(stream)) progress_queue_.push_back(stream);
   }
 }
 
-bool Hub::SendProgress(Stream* stream) {
+bool Hub::TrySendProgress(Stream* stream) {
   bool all_started = true;  // No watcher starts at a future revision.
   for (const auto& [id, watcher] : stream->watchers_) {
-    const bool started = watcher->request.start <= newest_;
+    const bool started = watcher->request.start_revision <= current_revision_;
     all_started = all_started && started;
-    if (!stream->progress_due_ || !watcher->request.progress) continue;
+    if (!stream->progress_due_ || !watcher->request.progress_notify) continue;
     const bool sent_events = std::exchange(watcher->sent_events, false);
     if (!sent_events && started && watcher->state == State::kSynced) {
-      stream->OnProgress(watcher.get(), newest_);
+      stream->OnProgress(watcher.get(), current_revision_);
     }
   }
   stream->progress_due_ = false;
   if (stream->progress_requested_ && all_started && stream->unsynced_watchers_ > 0) return false;
   if (std::exchange(stream->progress_requested_, false) && all_started &&
       !stream->watchers_.empty()) {
-    stream->OnProgress(nullptr, newest_);
+    stream->OnProgress(nullptr, current_revision_);
   }
   return true;
 }

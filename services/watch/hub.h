@@ -10,9 +10,10 @@
 // does not delay other watchers. The cost of a change is proportional to the number of matching
 // watchers.
 //
-// Unsynced watchers catch up in one of two lanes. If one principal's watchers make a page too
-// expensive (ReadLimits::page_visits), they move to the throttled lane until they have caught up.
-// Each RunOnce() call reads one page for the synced group and one for each lane.
+// Unsynced watchers catch up in one of two lanes, normal or throttled, each with its own group. If
+// one principal's watchers make a page of history too expensive to dispatch
+// (PageLimits::max_page_visits), they move to the throttled lane until they have caught up. Each
+// RunOnce() call reads one page for the synced group and one for each lane.
 //
 // Invariants: a watcher receives each matching change exactly once and in order, or is canceled
 // with a reason. All of its events for one revision are delivered together. A progress notification
@@ -36,10 +37,10 @@ namespace synod::watch {
 
 class Hub {
  public:
-  explicit Hub(const EventEncoder& encode, const ReadLimits& limits = {})
-      : synced_(WatcherGroup::Kind::kSynced, encode, limits),
-        normal_(encode, limits),
-        throttled_(encode, limits) {}
+  explicit Hub(const EventEncoder& encode, const PageLimits& limits = {})
+      : synced_group_(WatcherGroup::Kind::kSynced, encode, limits),
+        normal_lane_(encode, limits),
+        throttled_lane_(encode, limits) {}
 
   // Memory limit for all watchers. FairShare divides it among clients.
   static constexpr size_t kMaxWatcherBytes = 256 << 20;
@@ -51,9 +52,8 @@ class Hub {
     int64_t id = -1;
   };
   // Creates a watcher. Events are delivered to `stream` starting with the next RunOnce() call. The
-  // stream must stay alive until the watcher is canceled or Close() is called. `now` is the current
-  // store revision.
-  CreateResult Create(Stream* stream, WatchRequest request, kv::Revision now);
+  // stream must stay alive until the watcher is canceled or Close() is called.
+  CreateResult Create(Stream* stream, WatchRequest request, kv::Revision current_revision);
 
   // Cancels a watcher. Returns false if the stream has no watcher with this ID.
   bool Cancel(Stream* stream, int64_t id);
@@ -85,14 +85,14 @@ class Hub {
   //   - kUnreadable if the store cannot be read. No further events will be delivered.
   RunResult RunOnce(const kv::ReadView& view);
 
-  size_t size() const { return size_; }
+  size_t size() const { return watcher_count_; }
 
  private:
   using State = Watcher::State;
 
   // Watchers that are catching up with the synced group.
   struct Lane {
-    Lane(const EventEncoder& encode, const ReadLimits& limits)
+    Lane(const EventEncoder& encode, const PageLimits& limits)
         : unsynced(WatcherGroup::Kind::kUnsynced, encode, limits) {}
     bool empty() const { return unsynced.size() == 0 && waiting.size() == 0; }
 
@@ -101,15 +101,17 @@ class Hub {
     RangeIndex waiting;
   };
 
-  Lane& LaneOf(const Watcher& watcher) { return watcher.throttled ? throttled_ : normal_; }
+  Lane& LaneOf(const Watcher& watcher) {
+    return watcher.throttled ? throttled_lane_ : normal_lane_;
+  }
 
   // Places the watcher in the group or state that matches its position and its stream.
-  void Enroll(Watcher* watcher);
+  void AssignToGroup(Watcher* watcher);
   void AddUnsynced(Watcher* watcher);
-  // If the synced group is empty, it resumes at `next`. The watcher must have received all events
-  // below `next`.
-  void AddSynced(Watcher* watcher, kv::Revision next);
-  void Withdraw(Watcher* watcher);
+  // If the synced group is empty, it resumes at `next_revision`. The watcher must have received all
+  // events below `next_revision`.
+  void AddSynced(Watcher* watcher, kv::Revision next_revision);
+  void RemoveFromGroup(Watcher* watcher);
   void SetState(Watcher* watcher, State state);
   void Destroy(Watcher* watcher);
 
@@ -125,17 +127,17 @@ class Hub {
   void ThrottleMostExpensive(WatcherGroup& group);
   void AdmitWaiting(Lane& lane);
   void PromoteCaughtUp(Lane& lane);
-  void SendProgress();
+  void SendPendingProgress();
   // Returns false if the notification must wait for unsynced watchers.
-  bool SendProgress(Stream* stream);
+  bool TrySendProgress(Stream* stream);
 
-  kv::Revision newest_ = 0;  // Latest known store revision.
-  WatcherGroup synced_;
-  Lane normal_;
-  Lane throttled_;
+  kv::Revision current_revision_ = 0;  // Latest known store revision.
+  WatcherGroup synced_group_;
+  Lane normal_lane_;
+  Lane throttled_lane_;
   std::vector<Stream*> progress_queue_;  // Streams with a pending progress notification.
   std::vector<const Event*> events_;     // Scratch buffer for one watcher's events.
-  size_t size_ = 0;
+  size_t watcher_count_ = 0;
   FairShare memory_{kMaxWatcherBytes};
 };
 

@@ -15,11 +15,11 @@ bool EndsAfter(absl::string_view upper, absl::string_view key) {
 }  // namespace
 
 void RangeIndex::Add(IndexedRange* range) {
-  range->order_ = ++added_;
+  range->sequence_ = ++last_sequence_;
   range->priority_ = random_.Next();
   range->left_ = nullptr;
   range->right_ = nullptr;
-  Update(range);
+  UpdateMaxUpper(range);
   root_ = Insert(root_, range);
   ++size_;
 }
@@ -30,15 +30,15 @@ void RangeIndex::Remove(IndexedRange* range) {
 }
 
 void RangeIndex::VisitOverlapping(absl::string_view lower, absl::string_view upper,
-                                  VisitRange visit) const {
+                                  RangeVisitor visit) const {
   Visit(root_, lower, upper, visit);
 }
 
 bool RangeIndex::Less(const IndexedRange& a, const IndexedRange& b) {
-  return std::tie(a.lower_, a.order_) < std::tie(b.lower_, b.order_);
+  return std::tie(a.lower_, a.sequence_) < std::tie(b.lower_, b.sequence_);
 }
 
-void RangeIndex::Update(IndexedRange* range) {
+void RangeIndex::UpdateMaxUpper(IndexedRange* range) {
   range->max_upper_ = range;
   for (const IndexedRange* child : {range->left_, range->right_}) {
     if (child == nullptr || range->max_upper_->upper_.empty()) continue;
@@ -47,57 +47,57 @@ void RangeIndex::Update(IndexedRange* range) {
   }
 }
 
-RangeIndex::Halves RangeIndex::Split(IndexedRange* tree, const IndexedRange& at) {
+RangeIndex::Halves RangeIndex::Split(IndexedRange* tree, const IndexedRange& pivot) {
   if (tree == nullptr) return {nullptr, nullptr};
-  if (Less(*tree, at)) {
-    const auto [before, after] = Split(tree->right_, at);
-    tree->right_ = before;
-    Update(tree);
-    return {tree, after};
+  if (Less(*tree, pivot)) {
+    const auto [left, right] = Split(tree->right_, pivot);
+    tree->right_ = left;
+    UpdateMaxUpper(tree);
+    return {tree, right};
   }
-  const auto [before, after] = Split(tree->left_, at);
-  tree->left_ = after;
-  Update(tree);
-  return {before, tree};
+  const auto [left, right] = Split(tree->left_, pivot);
+  tree->left_ = right;
+  UpdateMaxUpper(tree);
+  return {left, tree};
 }
 
-IndexedRange* RangeIndex::Join(IndexedRange* before, IndexedRange* after) {
-  if (before == nullptr) return after;
-  if (after == nullptr) return before;
-  if (before->priority_ >= after->priority_) {
-    before->right_ = Join(before->right_, after);
-    Update(before);
-    return before;
+IndexedRange* RangeIndex::Join(IndexedRange* left, IndexedRange* right) {
+  if (left == nullptr) return right;
+  if (right == nullptr) return left;
+  if (left->priority_ >= right->priority_) {
+    left->right_ = Join(left->right_, right);
+    UpdateMaxUpper(left);
+    return left;
   }
-  after->left_ = Join(before, after->left_);
-  Update(after);
-  return after;
+  right->left_ = Join(left, right->left_);
+  UpdateMaxUpper(right);
+  return right;
 }
 
 IndexedRange* RangeIndex::Insert(IndexedRange* tree, IndexedRange* range) {
   if (tree == nullptr) return range;
   if (range->priority_ > tree->priority_) {
     std::tie(range->left_, range->right_) = Split(tree, *range);
-    Update(range);
+    UpdateMaxUpper(range);
     return range;
   }
-  IndexedRange*& side = Less(*range, *tree) ? tree->left_ : tree->right_;
-  side = Insert(side, range);
-  Update(tree);
+  IndexedRange*& child = Less(*range, *tree) ? tree->left_ : tree->right_;
+  child = Insert(child, range);
+  UpdateMaxUpper(tree);
   return tree;
 }
 
 IndexedRange* RangeIndex::Erase(IndexedRange* tree, const IndexedRange* range) {
   SYNOD_CHECK(tree != nullptr) << "range is not in the index";
   if (tree == range) return Join(tree->left_, tree->right_);
-  IndexedRange*& side = Less(*range, *tree) ? tree->left_ : tree->right_;
-  side = Erase(side, range);
-  Update(tree);
+  IndexedRange*& child = Less(*range, *tree) ? tree->left_ : tree->right_;
+  child = Erase(child, range);
+  UpdateMaxUpper(tree);
   return tree;
 }
 
 void RangeIndex::Visit(IndexedRange* tree, absl::string_view lower, absl::string_view upper,
-                       VisitRange visit) {
+                       RangeVisitor visit) {
   if (tree == nullptr || !EndsAfter(tree->max_upper_->upper_, lower)) return;
   Visit(tree->left_, lower, upper, visit);
   if (!upper.empty() && tree->lower_ >= upper) return;  // The right subtree is out of range too.

@@ -38,7 +38,7 @@ class IndexedRange {
 
   const std::string lower_;
   const std::string upper_;
-  uint64_t order_ = 0;     // Insertion sequence number.
+  uint64_t sequence_ = 0;  // Insertion sequence number.
   uint64_t priority_ = 0;  // At least as high as the priorities of the children.
   IndexedRange* left_ = nullptr;
   IndexedRange* right_ = nullptr;
@@ -47,7 +47,7 @@ class IndexedRange {
 
 class RangeIndex {
  public:
-  using VisitRange = absl::FunctionRef<void(IndexedRange*)>;
+  using RangeVisitor = absl::FunctionRef<void(IndexedRange*)>;
 
   size_t size() const { return size_; }
 
@@ -57,25 +57,25 @@ class RangeIndex {
   void Remove(IndexedRange* range);
 
   // Visits the ranges that overlap [lower, upper). `visit` must not modify the index.
-  void VisitOverlapping(absl::string_view lower, absl::string_view upper, VisitRange visit) const;
-  void VisitAll(VisitRange visit) const { VisitOverlapping({}, {}, visit); }
+  void VisitOverlapping(absl::string_view lower, absl::string_view upper, RangeVisitor visit) const;
+  void VisitAll(RangeVisitor visit) const { VisitOverlapping({}, {}, visit); }
 
  private:
   using Halves = std::pair<IndexedRange*, IndexedRange*>;
 
   static bool Less(const IndexedRange& a, const IndexedRange& b);
-  static void Update(IndexedRange* range);
-  // Splits `tree` into the ranges ordered before `at` and the remaining ranges.
-  static Halves Split(IndexedRange* tree, const IndexedRange& at);
-  static IndexedRange* Join(IndexedRange* before, IndexedRange* after);
+  static void UpdateMaxUpper(IndexedRange* range);
+  // Splits `tree` into the ranges ordered before `pivot` and the remaining ranges.
+  static Halves Split(IndexedRange* tree, const IndexedRange& pivot);
+  static IndexedRange* Join(IndexedRange* left, IndexedRange* right);
   static IndexedRange* Insert(IndexedRange* tree, IndexedRange* range);
   static IndexedRange* Erase(IndexedRange* tree, const IndexedRange* range);
   static void Visit(IndexedRange* tree, absl::string_view lower, absl::string_view upper,
-                    VisitRange visit);
+                    RangeVisitor visit);
 
   IndexedRange* root_ = nullptr;
   size_t size_ = 0;
-  uint64_t added_ = 0;
+  uint64_t last_sequence_ = 0;
   Random random_{RandomNumber()};
 };
 

@@ -27,12 +27,12 @@ struct WatchRequest {
   int64_t id = 0;  // If 0, the hub assigns an ID.
   std::string key{};
   std::string range_end{};
-  kv::Revision start = 0;  // First revision to watch, or 0 for the next revision.
-  bool previous = false;   // Include the previous key-value pair in events.
-  bool puts = true;
-  bool deletes = true;
-  bool progress = false;  // Send periodic progress notifications.
-  bool fragment = false;  // Allow the stream to split a revision across responses.
+  kv::Revision start_revision = 0;  // First revision to watch, or 0 for the next revision.
+  bool prev_kv = false;             // Include the previous key-value pair in events.
+  bool include_puts = true;
+  bool include_deletes = true;
+  bool progress_notify = false;  // Send periodic progress notifications.
+  bool fragment = false;         // Allow the stream to split a revision across responses.
 };
 
 // A change in wire format. It is encoded once and shared by all matching watchers.
@@ -40,8 +40,8 @@ struct Event {
   kv::Revision revision = 0;
   std::string key{};
   bool deleted = false;
-  std::string bytes{};          // Encoding without the previous pair. Empty if not needed.
-  std::string with_previous{};  // Encoding with the previous pair. Empty if not needed.
+  std::string bytes{};               // Encoding without prev_kv. Empty if not needed.
+  std::string bytes_with_prev_kv{};  // Encoding with prev_kv. Empty if not needed.
 };
 
 class Watcher final : public IndexedRange {
@@ -50,16 +50,16 @@ class Watcher final : public IndexedRange {
       : IndexedRange(std::move(lower), std::move(upper)),
         stream(owner),
         request(std::move(watch_request)),
-        next(request.start) {}
+        next_revision(request.start_revision) {}
 
   bool Matches(const Event& event) const {
-    return event.revision >= next && event.revision < evict_at &&
-           (event.deleted ? request.deletes : request.puts) && Contains(event.key);
+    return event.revision >= next_revision && event.revision < eviction_revision &&
+           (event.deleted ? request.include_deletes : request.include_puts) && Contains(event.key);
   }
 
   // Returns the encoding of `event` that this watcher requested. The event must match the watcher.
   absl::string_view BytesOf(const Event& event) const {
-    return request.previous ? event.with_previous : event.bytes;
+    return request.prev_kv ? event.bytes_with_prev_kv : event.bytes;
   }
 
   static constexpr kv::Revision kNever = std::numeric_limits<kv::Revision>::max();
@@ -69,19 +69,19 @@ class Watcher final : public IndexedRange {
 
   // The watcher has received all matching events below this revision, as well as those below its
   // group's position.
-  kv::Revision next;
+  kv::Revision next_revision;
 
   // The remaining members are managed by WatcherGroup and Hub (see hub.h).
   enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
   enum class Eviction : uint8_t { kNone, kDeferred, kIsolated, kCompacted, kTooLarge };
 
   State state = State::kWaiting;
-  bool isolated = false;                // Must catch up in a group of its own.
-  bool throttled = false;               // Catches up in the lane for expensive watchers.
-  Eviction eviction = Eviction::kNone;  // Why the watcher must leave its group.
-  kv::Revision evict_at = kNever;       // First revision that the group does not deliver.
-  size_t pending_index = 0;             // 1-based index in the group's pending list, or 0.
-  size_t first_event = 0;               // Index range of this watcher's events in the page.
+  bool isolated = false;                       // Must catch up in a group of its own.
+  bool throttled = false;                      // Catches up in the lane for expensive watchers.
+  Eviction eviction_reason = Eviction::kNone;  // Why the watcher must leave its group.
+  kv::Revision eviction_revision = kNever;     // The group delivers no events from here on.
+  size_t pending_index = 0;                    // 1-based index in the group's pending list, or 0.
+  size_t first_event = 0;                      // Index range of this watcher's events in the page.
   size_t last_event = 0;
   bool sent_events = false;  // Events were sent since the last progress timer.
 };
@@ -92,9 +92,9 @@ class Stream {
  public:
   virtual ~Stream() = default;
 
-  // Returns the client whose share of the watcher memory this stream uses. The result must not
-  // change while the stream has watchers.
-  virtual ClientId share() const { return {}; }
+  // Returns the client that is charged for the memory of this stream's watchers. The result must
+  // not change while the stream has watchers.
+  virtual ClientId memory_owner() const { return {}; }
 
   // Delivers events to a watcher. A revision is never split across calls. Returns false without
   // consuming any event if the stream is full. All watchers of the stream are then blocked until

@@ -10,7 +10,7 @@ namespace synod::watch {
 namespace {
 
 size_t SizeOf(const Event& event) {
-  return sizeof event + event.key.size() + event.bytes.size() + event.with_previous.size();
+  return sizeof event + event.key.size() + event.bytes.size() + event.bytes_with_prev_kv.size();
 }
 
 }  // namespace
@@ -19,29 +19,29 @@ void WatcherGroup::VisitAll(absl::FunctionRef<void(Watcher*)> visit) const {
   index_.VisitAll([&](IndexedRange* range) { visit(static_cast<Watcher*>(range)); });
 }
 
-void WatcherGroup::SkipTo(kv::Revision next) {
-  cursor_ = {{next, 0}, {}};
+void WatcherGroup::SkipTo(kv::Revision revision) {
+  cursor_ = {{revision, 0}, {}};
   mid_revision_ = false;
   current_revision_ = 0;
 }
 
 void WatcherGroup::Remove(Watcher* watcher) {
   index_.Remove(watcher);
-  if (watcher->pending_index > 0) pending_[watcher->pending_index - 1] = nullptr;
+  if (watcher->pending_index > 0) pending_watchers_[watcher->pending_index - 1] = nullptr;
   ResetPending(watcher);
 }
 
 void WatcherGroup::ResetPending(Watcher* watcher) {
   watcher->pending_index = 0;
-  watcher->eviction = Watcher::Eviction::kNone;
-  watcher->evict_at = Watcher::kNever;
+  watcher->eviction_reason = Watcher::Eviction::kNone;
+  watcher->eviction_revision = Watcher::kNever;
 }
 
 kv::Error WatcherGroup::Read(const kv::ReadView& view) {
-  if (next() > view.revision()) return kv::Error::kNone;
-  if (!mid_revision_) page_start_ = next();
-  floor_ = view.compact_revision();
-  page_ = {};
+  if (next_revision() > view.revision()) return kv::Error::kNone;
+  if (!mid_revision_) page_start_ = next_revision();
+  compact_revision_ = view.compact_revision();
+  page_stats_ = {};
   kv::ReadResult<kv::ChangeCursor> end = view.Changes(cursor_, *this);
   if (end.error != kv::Error::kNone) {
     Rewind();
@@ -54,17 +54,17 @@ kv::Error WatcherGroup::Read(const kv::ReadView& view) {
 }
 
 void WatcherGroup::Rewind() {
-  for (Watcher* watcher : pending_) {
+  for (Watcher* watcher : pending_watchers_) {
     if (watcher != nullptr) ResetPending(watcher);
   }
-  pending_.clear();
-  Clear();
+  pending_watchers_.clear();
+  ClearEvents();
   SkipTo(page_start_);
 }
 
-std::vector<Watcher*> WatcherGroup::TakePending() {
+std::vector<Watcher*> WatcherGroup::TakePendingWatchers() {
   std::vector<Watcher*> pending;
-  pending.swap(pending_);
+  pending.swap(pending_watchers_);
   std::erase(pending, nullptr);
   for (Watcher* watcher : pending) watcher->pending_index = 0;
   return pending;
@@ -79,16 +79,17 @@ void WatcherGroup::FindEvents(const Watcher& watcher, bool first_only,
   }
 }
 
-void WatcherGroup::VisitKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const {
+void WatcherGroup::VisitWatchersOfKey(absl::string_view key,
+                                      absl::FunctionRef<void(Watcher*)> visit) const {
   index_.VisitOverlapping(key, absl::StrCat(key, absl::string_view("\0", 1)),
                           [&](IndexedRange* range) { visit(static_cast<Watcher*>(range)); });
 }
 
-std::vector<Watcher*> WatcherGroup::TakeMostExpensive() {
-  if (!std::exchange(page_.ended_by_visits, false)) return {};
+std::vector<Watcher*> WatcherGroup::TakeMostExpensiveWatchers() {
+  if (!std::exchange(page_stats_.hit_visit_limit, false)) return {};
   std::map<uint64_t, std::vector<Watcher*>> by_principal;
-  VisitKey(page_.busiest_key, [&](Watcher* watcher) {
-    by_principal[watcher->stream->share().principal].push_back(watcher);
+  VisitWatchersOfKey(page_stats_.busiest_key, [&](Watcher* watcher) {
+    by_principal[watcher->stream->memory_owner().principal].push_back(watcher);
   });
   std::vector<Watcher*> largest;
   for (auto& [principal, watchers] : by_principal) {
@@ -99,35 +100,37 @@ std::vector<Watcher*> WatcherGroup::TakeMostExpensive() {
 
 // `revision` is the revision of the next change.
 bool WatcherGroup::IsPageFull(kv::Revision revision) {
-  page_.ended_by_visits = page_.changes > 0 && page_.visits >= limits_.page_visits;
-  if (page_.ended_by_visits) return true;
+  page_stats_.hit_visit_limit =
+      page_stats_.changes > 0 && page_stats_.visits >= limits_.max_page_visits;
+  if (page_stats_.hit_visit_limit) return true;
   if (revision == current_revision_) {
-    return page_.changes >= limits_.max_page_changes && kind_ == Kind::kUnsynced;
+    return page_stats_.changes >= limits_.max_page_changes && kind_ == Kind::kUnsynced;
   }
   // End the page as soon as a partially read revision is complete, to deliver its buffered events.
-  return mid_revision_ || page_.changes >= limits_.page_changes || bytes_ >= limits_.page_bytes;
+  return mid_revision_ || page_stats_.changes >= limits_.target_page_changes ||
+         event_bytes_ >= limits_.target_page_bytes;
 }
 
 WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::string_view key) {
   if (IsPageFull(revision)) return Interest::kStop;
   if (std::exchange(current_revision_, revision) != revision) revision_bytes_ = 0;
-  matching_.clear();
-  bool previous = false;
+  matching_watchers_.clear();
+  bool wants_prev_kv = false;
   size_t visits = 0;
-  VisitKey(key, [&](Watcher* watcher) {
+  VisitWatchersOfKey(key, [&](Watcher* watcher) {
     ++visits;
-    if (revision < watcher->next || revision >= watcher->evict_at) return;
-    previous = previous || watcher->request.previous;
-    matching_.push_back(watcher);
+    if (revision < watcher->next_revision || revision >= watcher->eviction_revision) return;
+    wants_prev_kv = wants_prev_kv || watcher->request.prev_kv;
+    matching_watchers_.push_back(watcher);
   });
-  ++page_.changes;
-  page_.visits += visits;
-  if (visits > page_.busiest_key_visits) {
-    page_.busiest_key.assign(key.data(), key.size());
-    page_.busiest_key_visits = visits;
+  ++page_stats_.changes;
+  page_stats_.visits += visits;
+  if (visits > page_stats_.busiest_key_visits) {
+    page_stats_.busiest_key.assign(key.data(), key.size());
+    page_stats_.busiest_key_visits = visits;
   }
-  if (matching_.empty()) return Interest::kNone;
-  return previous ? Interest::kWithPrevious : Interest::kChange;
+  if (matching_watchers_.empty()) return Interest::kNone;
+  return wants_prev_kv ? Interest::kChangeWithPrevKv : Interest::kChange;
 }
 
 bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lower,
@@ -135,12 +138,13 @@ bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lowe
   bool wanted = false;
   index_.VisitOverlapping(lower, upper, [&](IndexedRange* range) {
     auto* watcher = static_cast<Watcher*>(range);
-    ++page_.visits;
-    if (!watcher->request.deletes) return;
-    if (revision < watcher->next || revision >= watcher->evict_at) return;
+    ++page_stats_.visits;
+    if (!watcher->request.include_deletes) return;
+    if (revision < watcher->next_revision || revision >= watcher->eviction_revision) return;
     if (kind_ == Kind::kSynced) return Evict(watcher, Watcher::Eviction::kDeferred, revision);
     // Compaction may already have removed the deleted keys.
-    if (revision <= floor_) return Evict(watcher, Watcher::Eviction::kCompacted, revision);
+    if (revision <= compact_revision_)
+      return Evict(watcher, Watcher::Eviction::kCompacted, revision);
     wanted = true;
   });
   return wanted;
@@ -148,20 +152,20 @@ bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lowe
 
 void WatcherGroup::OnChange(kv::Change change) {
   Event event{.revision = change.kv.mod_revision, .key = change.kv.key, .deleted = change.deleted};
-  for (Watcher* watcher : matching_) {
+  for (Watcher* watcher : matching_watchers_) {
     if (!watcher->Matches(event)) continue;
-    const bool previous = watcher->request.previous;
-    std::string& bytes = previous ? event.with_previous : event.bytes;
-    if (bytes.empty()) bytes = encode_(change, previous);
+    const bool wants_prev_kv = watcher->request.prev_kv;
+    std::string& bytes = wants_prev_kv ? event.bytes_with_prev_kv : event.bytes;
+    if (bytes.empty()) bytes = encode_(change, wants_prev_kv);
     MarkPending(watcher);
   }
-  if (event.bytes.empty() && event.with_previous.empty()) return;
+  if (event.bytes.empty() && event.bytes_with_prev_kv.empty()) return;
   const size_t bytes = SizeOf(event);
   events_.push_back(std::move(event));
-  bytes_ += bytes;
+  event_bytes_ += bytes;
   revision_bytes_ += bytes;
-  if (revision_bytes_ >
-      (kind_ == Kind::kSynced ? limits_.synced_revision_bytes : limits_.revision_bytes)) {
+  if (revision_bytes_ > (kind_ == Kind::kSynced ? limits_.max_synced_revision_bytes
+                                                : limits_.max_unsynced_revision_bytes)) {
     DropRevision(current_revision_);
   }
 }
@@ -171,14 +175,14 @@ void WatcherGroup::MarkPending(Watcher* watcher) {
   watcher->last_event = events_.size();
   if (watcher->pending_index > 0) return;
   watcher->first_event = events_.size();
-  pending_.push_back(watcher);
-  watcher->pending_index = pending_.size();
+  pending_watchers_.push_back(watcher);
+  watcher->pending_index = pending_watchers_.size();
 }
 
-void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revision at) {
+void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revision revision) {
   if (watcher->pending_index == 0) MarkPending(watcher);
-  watcher->eviction = reason;
-  watcher->evict_at = at;
+  watcher->eviction_reason = reason;
+  watcher->eviction_revision = revision;
 }
 
 // Drops the events of an oversized revision and evicts the matching watchers. Synced watchers retry
@@ -189,12 +193,12 @@ void WatcherGroup::DropRevision(kv::Revision revision) {
   const Watcher::Eviction reason = kind_ == Kind::kSynced ? kDeferred
                                    : size() > 1           ? kIsolated
                                                           : kTooLarge;
-  for (Watcher* watcher : pending_) {
-    if (watcher == nullptr || watcher->eviction != kNone) continue;
+  for (Watcher* watcher : pending_watchers_) {
+    if (watcher == nullptr || watcher->eviction_reason != kNone) continue;
     if (events_[watcher->last_event].revision == revision) Evict(watcher, reason, revision);
   }
   while (!events_.empty() && events_.back().revision == revision) {
-    bytes_ -= SizeOf(events_.back());
+    event_bytes_ -= SizeOf(events_.back());
     events_.pop_back();
   }
   revision_bytes_ = 0;

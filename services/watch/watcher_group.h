@@ -28,69 +28,70 @@ namespace synod::watch {
 // Encodes a change in wire format, with or without the previous key-value pair.
 using EventEncoder = std::function<std::string(const kv::Change&, bool with_previous)>;
 
-struct ReadLimits {
+struct PageLimits {
   // A page ends at the next revision boundary after this many changes or event bytes. This limits a
   // page to a few milliseconds of work. It also keeps responses below the clients' size limit (4
   // MiB by default), unless a single revision exceeds that limit.
-  size_t page_changes = 1024;
-  size_t page_bytes = 512 << 10;
+  size_t target_page_changes = 1024;
+  size_t target_page_bytes = 512 << 10;
   // An unsynced group's page ends even within a revision after this many changes. Only large
   // deletes reach this limit.
   size_t max_page_changes = 4096;
   // A page also ends, even within a revision, after this many (change, watcher) pairs have been
   // visited. Filtered changes produce no events, so no other limit covers this work.
-  size_t page_visits = 64 << 10;
-  // Limits on the buffered events of a single revision, which must be delivered together. The first
-  // limit applies to the synced group and the second to unsynced groups.
-  size_t synced_revision_bytes = 8 << 20;
-  size_t revision_bytes = 64 << 20;
+  size_t max_page_visits = 64 << 10;
+  // Limits on the buffered events of a single revision, which must be delivered together.
+  size_t max_synced_revision_bytes = 8 << 20;
+  size_t max_unsynced_revision_bytes = 64 << 20;
 };
 
 class WatcherGroup final : private kv::ChangeReader {
  public:
   enum class Kind : uint8_t {
-    kSynced,    // Must not stall. Watchers that match a very large revision are evicted first.
+    kSynced,    // Must not stall, so it evicts watchers that match a very large revision.
     kUnsynced,  // May spend several pages on a large revision.
   };
 
-  WatcherGroup(Kind kind, EventEncoder encode, const ReadLimits& limits)
+  WatcherGroup(Kind kind, EventEncoder encode, const PageLimits& limits)
       : kind_(kind), encode_(std::move(encode)), limits_(limits) {}
 
   size_t size() const { return index_.size(); }
   void VisitAll(absl::FunctionRef<void(Watcher*)> visit) const;
 
   // Returns the first revision that has not been read completely.
-  kv::Revision next() const { return cursor_.position.revision; }
-  // Returns true if revision next() has been read partially.
-  bool mid_revision() const { return mid_revision_; }
+  kv::Revision next_revision() const { return cursor_.position.revision; }
+  // Returns true if next_revision() has been read partially.
+  bool is_mid_revision() const { return mid_revision_; }
   // Returns the revision below which all events have been delivered. Events read since then are
   // buffered until the current revision is complete.
-  kv::Revision first_undelivered() const { return mid_revision_ ? page_start_ : next(); }
-  // Moves the cursor to `next`. Precondition: no watcher needs any of the skipped revisions.
-  void SkipTo(kv::Revision next);
+  kv::Revision first_undelivered_revision() const {
+    return mid_revision_ ? page_start_ : next_revision();
+  }
+  // Moves the cursor to `revision`. Precondition: no watcher needs any of the skipped revisions.
+  void SkipTo(kv::Revision revision);
 
-  // Precondition: the watcher needs no revision below next(), and does not need next() itself if
-  // mid_revision() is true.
+  // Precondition: the watcher needs no revision below next_revision(), and does not need
+  // next_revision() itself if is_mid_revision() is true.
   void Add(Watcher* watcher) { index_.Add(watcher); }
   // Removes the watcher and discards its pending events.
   void Remove(Watcher* watcher);
 
-  // Reads one page. If ReadView::Changes() fails, rewinds to first_undelivered() and returns the
-  // error.
+  // Reads one page. If ReadView::Changes() fails, rewinds to first_undelivered_revision() and
+  // returns the error.
   kv::Error Read(const kv::ReadView& view);
 
-  // If the last page ended at ReadLimits::page_visits, returns the most expensive watchers. These
-  // are the watchers of the principal that has the most watchers on the page's busiest key.
+  // If the last page reached PageLimits::max_page_visits, returns the most expensive watchers.
+  // These are the watchers of the principal that has the most watchers on the page's busiest key.
   // Otherwise, returns an empty vector.
-  std::vector<Watcher*> TakeMostExpensive();
+  std::vector<Watcher*> TakeMostExpensiveWatchers();
 
   // Returns the watchers that have pending events or were evicted, and clears the pending list.
-  // Precondition: !mid_revision().
-  std::vector<Watcher*> TakePending();
+  // Precondition: !is_mid_revision().
+  std::vector<Watcher*> TakePendingWatchers();
   // Stores the watcher's events in `events`, in order, or only the first event if `first_only` is
-  // set. The pointers are valid until Clear() is called.
+  // set. The pointers are valid until ClearEvents() is called.
   void FindEvents(const Watcher& watcher, bool first_only, std::vector<const Event*>& events) const;
-  void Clear() { events_.clear(), bytes_ = 0; }
+  void ClearEvents() { events_.clear(), event_bytes_ = 0; }
 
  private:
   Interest InterestIn(kv::Revision revision, absl::string_view key) override;
@@ -99,39 +100,39 @@ class WatcherGroup final : private kv::ChangeReader {
   void OnChange(kv::Change change) override;
 
   // Statistics for one Read() call.
-  struct PageWork {
+  struct PageStats {
     size_t changes = 0;
     size_t visits = 0;
     std::string busiest_key;
     size_t busiest_key_visits = 0;
-    bool ended_by_visits = false;
+    bool hit_visit_limit = false;
   };
 
   // Visits the watchers whose range contains `key`.
-  void VisitKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const;
+  void VisitWatchersOfKey(absl::string_view key, absl::FunctionRef<void(Watcher*)> visit) const;
   bool IsPageFull(kv::Revision revision);
   static void ResetPending(Watcher* watcher);
   void Rewind();
   void MarkPending(Watcher* watcher);
-  void Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revision at);
+  void Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revision revision);
   void DropRevision(kv::Revision revision);
 
   const Kind kind_;
   const EventEncoder encode_;
-  const ReadLimits limits_;
+  const PageLimits limits_;
   RangeIndex index_;
   kv::ChangeCursor cursor_;
   bool mid_revision_ = false;
   kv::Revision page_start_ = 0;
   kv::Revision current_revision_ = 0;  // Last revision passed to InterestIn().
-  kv::Revision floor_ = 0;             // Compaction revision of the view being read.
-  PageWork page_;
-  std::vector<Watcher*> matching_;  // Watchers that may match the current change.
+  kv::Revision compact_revision_ = 0;  // Compaction revision of the view being read.
+  PageStats page_stats_;
+  std::vector<Watcher*> matching_watchers_;  // Watchers that may match the current change.
 
   std::vector<Event> events_;
-  size_t bytes_ = 0;               // Total size of events_.
-  size_t revision_bytes_ = 0;      // Size of the events of the current revision.
-  std::vector<Watcher*> pending_;  // Removed watchers leave null entries.
+  size_t event_bytes_ = 0;                  // Total size of events_.
+  size_t revision_bytes_ = 0;               // Size of the events of the current revision.
+  std::vector<Watcher*> pending_watchers_;  // Removed watchers leave null entries.
 };
 
 }  // namespace synod::watch

@@ -26,7 +26,7 @@ void ClientConnection::Connect() {
   absl::StatusOr<int> fd = StartConnect(endpoint_.address);
   if (!fd.ok()) {
     last_error_ = std::string(fd.status().message());
-    return ConnectLater();
+    return ScheduleReconnect();
   }
   SessionOptions options;
   options.stream_window = kStreamWindow;
@@ -38,7 +38,7 @@ void ClientConnection::Connect() {
   session_->Start();
 }
 
-void ClientConnection::ConnectLater() {
+void ClientConnection::ScheduleReconnect() {
   loop_->AddTimer(kReconnectDelay, [this] { Connect(); });
 }
 
@@ -54,34 +54,34 @@ void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
 }
 
 void ClientConnection::OnStreamClosed() {
-  --streams_;
+  --open_streams_;
   if (!ready_) loop_->ScheduleFlush(this);
 }
 
 // Closes the session after a GOAWAY once the last call has ended. This must happen outside the
 // session's callbacks.
 void ClientConnection::OnFlush() {
-  if (!ready_ && streams_ == 0 && session_ != nullptr) session_->Close("received GOAWAY");
+  if (!ready_ && open_streams_ == 0 && session_ != nullptr) session_->Close("received GOAWAY");
 }
 
 void ClientConnection::OnSessionClosed(absl::string_view reason) {
   ready_ = false;
-  streams_ = 0;
+  open_streams_ = 0;
   last_error_ = std::string(reason);
   loop_->DeleteLater(std::move(session_));
-  ConnectLater();
+  ScheduleReconnect();
 }
 
 void UnaryCall::Start(const HeaderList& headers, std::string frame) {
-  bytes_ = 0;
-  sent_ = false;
+  response_bytes_ = 0;
+  request_started_ = false;
   has_status_ = false;
   error_.clear();
   body = OutgoingBody();
   body.Append(std::move(frame));
   body.End(HeaderList());
   if (connection_->session_->SubmitRequest(headers, this)) {
-    ++connection_->streams_;
+    ++connection_->open_streams_;
   } else {
     connection_->ready_ = false;
     connection_->loop_->ScheduleFlush(connection_);
@@ -101,7 +101,7 @@ void UnaryCall::OnHeaders(HeaderList&& headers, bool end_stream) {
 }
 
 void UnaryCall::OnData(absl::string_view bytes) {
-  bytes_ += bytes.size();
+  response_bytes_ += bytes.size();
   connection_->session_->Release(this, bytes.size());
 }
 
@@ -114,13 +114,13 @@ void UnaryCall::ReadStatus(const HeaderList& trailers) {
 }
 
 void UnaryCall::OnClose(const StreamEnd& end) {
-  const bool draining = !connection_->ready() && (end.unprocessed || !sent_);
+  const bool draining = !connection_->is_ready() && (end.unprocessed || !request_started_);
   if (draining && !has_status_ && error_.empty()) return OnUnprocessed();
   if (!has_status_ && error_.empty()) {
     error_ = end.connection_lost ? absl::StrCat("connection lost: ", end.reason)
                                  : absl::StrCat("stream closed without a status, code ", end.code);
   }
-  OnDone(bytes_, error_);
+  OnDone(response_bytes_, error_);
 }
 
 HeaderList RequestHeaders(absl::string_view authority, absl::string_view path,

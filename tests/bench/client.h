@@ -43,7 +43,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
 
   void Connect();
 
-  bool ready() const { return ready_ && !session_->closed(); }
+  bool is_ready() const { return ready_ && !session_->closed(); }
   const std::string& authority() const { return endpoint_.name; }
   // Returns the reason for the most recent disconnect or failed connection attempt.
   const std::string& last_error() const { return last_error_; }
@@ -56,15 +56,15 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
  private:
   friend class UnaryCall;
 
-  void ConnectLater();
+  void ScheduleReconnect();
 
   EventLoop* const loop_;
   const Endpoint endpoint_;
   TlsContext* const tls_;  // May be null.
   Observer* const observer_;
   std::unique_ptr<Http2Session> session_;  // Null while disconnected.
-  bool ready_ = false;                     // Received SETTINGS and no GOAWAY.
-  uint32_t streams_ = 0;
+  bool ready_ = false;  // True after SETTINGS is received, until a GOAWAY arrives.
+  uint32_t open_streams_ = 0;
   std::string last_error_;
 };
 
@@ -94,15 +94,15 @@ class UnaryCall : private Http2Stream {
   void OnData(absl::string_view bytes) override;
   void OnEnd(HeaderList&& trailers) override { ReadStatus(trailers); }
   void OnHeadersTooLarge() override { error_ = "headers too large"; }
-  void OnSent(size_t) override { sent_ = true; }
+  void OnSent(size_t) override { request_started_ = true; }
   void OnSendComplete() override {}
   void OnClose(const StreamEnd& end) override;
 
   void ReadStatus(const HeaderList& trailers);
 
   ClientConnection* const connection_;
-  size_t bytes_ = 0;
-  bool sent_ = false;  // True once part of the request message has been sent.
+  size_t response_bytes_ = 0;
+  bool request_started_ = false;  // True once part of the request message has been sent.
   bool has_status_ = false;
   std::string error_;
 };

@@ -2,7 +2,7 @@
 # processes listen on loopback and store their data under $work. Source this file after defining
 # $bin, $etcd, $work and fail.
 
-declare -A members=()   # Member PIDs by side (synod or etcd).
+declare -A members=()   # Member PIDs by system (synod or etcd), which these scripts call a "side".
 declare -A addresses=() # Comma-separated host:port list by side.
 declare -A proxies=()   # PIDs by proxy name.
 declare -A running=()   # Names of all running processes by PID.

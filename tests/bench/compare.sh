@@ -101,14 +101,14 @@ loads=(
 proxy_loads=(get serializable-get put)
 tls_loads=(get put)
 
-one_round() { # one_round NUMBER
-  local round=$1 line load where flags side endpoints
+run_round() { # run_round NUMBER
+  local round=$1 line load target flags side endpoints
   for line in "${loads[@]}"; do
-    IFS='|' read -r load where flags <<< "$line"
+    IFS='|' read -r load target flags <<< "$line"
     [[ $load == *-half ]] && flags+=" --rate=$(half_rate "${load%-half}")"
     for side in synod etcd; do
       endpoints=${addresses[$side]}
-      [ "$where" = all ] || endpoints=$(leader_of "$side")
+      [ "$target" = all ] || endpoints=$(leader_of "$side")
       # shellcheck disable=SC2086 # Word splitting is intended.
       measure "$load" "$side" "$side" "$round" "$endpoints" "--duration=${seconds}s" --fill=false $flags
     done
@@ -131,7 +131,7 @@ one_round() { # one_round NUMBER
   done
 }
 
-tls_round() { # tls_round NUMBER
+run_tls_round() { # run_tls_round NUMBER
   local load side
   for load in "${tls_loads[@]}"; do
     for side in synod etcd; do
@@ -156,7 +156,7 @@ growth() { # growth PARAMETER X FLAG...: measures gets and puts at one value of 
   done
 }
 
-# Memory LOAD KEYS SIDE...: records the RSS of each member in bytes, with and without mapped files.
+# memory LOAD KEYS SIDE...: records the RSS of each member in bytes, with and without mapped files.
 memory() {
   local side process
   for side in "${@:3}"; do
@@ -168,7 +168,7 @@ memory() {
   done
 }
 
-# Watchers SIDE ROUND: runs watch-bench against a new single-member cluster, so that one process
+# watchers SIDE ROUND: runs watch-bench against a new single-member cluster, so that one process
 # does all the work.
 watchers() {
   start_cluster "$1" 1
@@ -196,7 +196,7 @@ for side in synod etcd; do
 done
 for ((round = 1; round <= rounds; round++)); do
   log "round $round of $rounds"
-  one_round "$round"
+  run_round "$round"
 done
 # shellcheck disable=SC2086 # Word splitting is intended.
 stop ${proxies[synod-balancer]} ${proxies[haproxy]} ${proxies[nginx]%% *} ${proxies[plain-balancer]} ${proxies[plain-haproxy]}
@@ -227,7 +227,7 @@ for ((keys = 1000; keys <= max_keys; keys *= 10)); do
   growth keys $keys "--keys=$keys" --value-bytes=256 $many
 done
 memory memory "$max_keys" synod etcd
-log "ten times as many keys"
+log "measuring memory with ten times as many keys"
 timeout 1800 "$bin/synod-bench" "--endpoints=${addresses[synod]}" "--keys=$((10 * max_keys))" \
   --value-bytes=256 --operation=get "--duration=${seconds}s" > /dev/null
 memory more-memory $((10 * max_keys)) synod
@@ -246,7 +246,7 @@ for side in synod etcd; do
 done
 for ((round = 1; round <= rounds; round++)); do
   log "with TLS, round $round of $rounds"
-  tls_round "$round"
+  run_tls_round "$round"
 done
 
 stop "${!running[@]}"

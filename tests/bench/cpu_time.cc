@@ -21,14 +21,16 @@ absl::StatusOr<absl::Duration> ParseProcessCpuTime(absl::string_view stat,
     return absl::InvalidArgumentError("malformed stat line: missing command name");
   const std::vector<absl::string_view> fields =
       absl::StrSplit(stat.substr(name_end + 1), ' ', absl::SkipEmpty());
-  constexpr size_t kUser = 14 - 3;  // utime is field 14 in proc(5), and `fields` starts at field 3.
-  int64_t user = 0;
-  int64_t system = 0;
-  if (fields.size() <= kUser + 1 || !absl::SimpleAtoi(fields[kUser], &user) ||
-      !absl::SimpleAtoi(fields[kUser + 1], &system)) {
+  constexpr size_t kUserTimeIndex =
+      14 - 3;  // utime is field 14 in proc(5), and `fields` starts at field 3.
+  int64_t user_ticks = 0;
+  int64_t system_ticks = 0;
+  if (fields.size() <= kUserTimeIndex + 1 ||
+      !absl::SimpleAtoi(fields[kUserTimeIndex], &user_ticks) ||
+      !absl::SimpleAtoi(fields[kUserTimeIndex + 1], &system_ticks)) {
     return absl::InvalidArgumentError("malformed stat line: missing CPU time");
   }
-  return absl::Seconds(1) * (user + system) / ticks_per_second;
+  return absl::Seconds(1) * (user_ticks + system_ticks) / ticks_per_second;
 }
 
 absl::StatusOr<absl::Duration> ProcessCpuTime(int pid) {

@@ -38,25 +38,25 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
       std::clamp<int64_t>(kMaxTxnBytes / std::max<int64_t>(dataset.value_bytes, 1), 1, 100),
       dataset.keys);
   const RequestTemplate request(Operation::kTxn, dataset);
-  int64_t next = 0;
+  int64_t next_key = 0;
   const auto source = [&]() -> std::optional<CallSpec> {
-    if (next >= dataset.keys) return std::nullopt;
-    const int64_t first = std::min(next, dataset.keys - dataset.txn_puts);
-    next += dataset.txn_puts;
-    return CallSpec{&request, dataset.first_key + first};
+    if (next_key >= dataset.keys) return std::nullopt;
+    const int64_t txn_first_key = std::min(next_key, dataset.keys - dataset.txn_puts);
+    next_key += dataset.txn_puts;
+    return CallSpec{&request, dataset.first_key + txn_first_key};
   };
   WorkerOptions worker_options{.connections = {endpoint},
                                .tls = tls,
-                               .in_flight = 4,
+                               .in_flight_per_connection = 4,
                                .call_timeout = options.call_timeout,
-                               .measure_from = absl::ZeroDuration()};
+                               .measurement_start = absl::ZeroDuration()};
   const Schedule schedule(absl::ZeroDuration(), absl::InfiniteDuration(), absl::ZeroDuration());
   Worker worker(std::move(worker_options), schedule, source);
   worker.Run();
   if (worker.failures().empty()) return absl::OkStatus();
   return absl::UnavailableError(absl::StrCat(
       "failed to preload keys at ", endpoint.name, ": ", worker.failures().begin()->first,
-      worker.ended() == 0 ? "; is a cluster running there?" : ""));
+      worker.completed_calls() == 0 ? "; is a cluster running there?" : ""));
 }
 
 Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& endpoints,
@@ -67,20 +67,20 @@ Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& end
       options.rate > 0 ? absl::Seconds(options.threads / options.rate) : absl::ZeroDuration();
   Workers workers;
   for (int i = 0; i < options.threads; ++i) {
-    WorkerOptions worker{.connections = {},
-                         .tls = tls,
-                         .in_flight = options.in_flight,
-                         .call_timeout = options.call_timeout,
-                         .measure_from = measure_from};
+    WorkerOptions worker_options{.connections = {},
+                                 .tls = tls,
+                                 .in_flight_per_connection = options.in_flight_per_connection,
+                                 .call_timeout = options.call_timeout,
+                                 .measurement_start = measure_from};
     for (int c = i; c < options.connections; c += options.threads) {
-      worker.connections.push_back(endpoints[static_cast<size_t>(c) % endpoints.size()]);
+      worker_options.connections.push_back(endpoints[static_cast<size_t>(c) % endpoints.size()]);
     }
     // Stagger the schedules so that the calls of all threads are evenly spaced.
     const Schedule schedule(begin + interval * i / options.threads, measure_from + options.duration,
                             interval);
     const auto workload = std::make_shared<Workload>(
         &requests, options.mix, options.dataset, options.seed * 1000 + static_cast<uint64_t>(i));
-    workers.push_back(std::make_unique<Worker>(std::move(worker), schedule,
+    workers.push_back(std::make_unique<Worker>(std::move(worker_options), schedule,
                                                [workload] { return workload->Next(); }));
   }
   return workers;
@@ -94,8 +94,8 @@ struct Sample {
 
 Sample TakeSample(const LoadOptions& options, const Workers& workers) {
   Sample sample;
-  for (const auto& worker : workers) sample.calls += worker->ended();
-  std::vector<int> processes = options.processes;
+  for (const auto& worker : workers) sample.calls += worker->completed_calls();
+  std::vector<int> processes = options.pids;
   processes.push_back(getpid());
   for (const int pid : processes) {
     // Skip processes that have exited.
@@ -104,22 +104,22 @@ Sample TakeSample(const LoadOptions& options, const Workers& workers) {
   return sample;
 }
 
-void SleepUntil(absl::Duration until) {
-  std::this_thread::sleep_for(absl::ToChronoNanoseconds(until - SystemClock().Monotonic()));
+void SleepUntil(absl::Duration wake_time) {
+  std::this_thread::sleep_for(absl::ToChronoNanoseconds(wake_time - SystemClock().Monotonic()));
 }
 
 // Blocks until `end`, calling `progress` once per second. Elapsed time is relative to `begin`.
-void Report(const Workers& workers, absl::Duration begin, absl::Duration end,
-            const std::function<void(const Progress&)>& progress) {
+void ReportProgressUntil(const Workers& workers, absl::Duration begin, absl::Duration end,
+                         const std::function<void(const Progress&)>& progress) {
   for (absl::Duration now = SystemClock().Monotonic(); now < end;) {
     SleepUntil(std::min(now + absl::Seconds(1), end));
     now = SystemClock().Monotonic();
-    Progress so_far{.elapsed = now - begin};
+    Progress current_progress{.elapsed = now - begin};
     for (const auto& worker : workers) {
-      so_far.calls += worker->ended();
-      so_far.failures += worker->failed();
+      current_progress.calls += worker->completed_calls();
+      current_progress.failures += worker->failed_calls();
     }
-    if (progress) progress(so_far);
+    if (progress) progress(current_progress);
   }
 }
 
@@ -132,49 +132,50 @@ absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
   const SystemClock clock;
   Logger log({.level = LogLevel::kError}, &clock);
   std::shared_ptr<TlsContext> tls;
-  if (!options.trusted_ca.empty()) {
-    const TlsFiles files{.certificate = {}, .key = {}, .trusted_ca = options.trusted_ca};
-    auto loaded = TlsContext::Load(TlsContext::Side::kClient, files, &clock, &log);
-    if (!loaded.ok()) return loaded.status();
-    tls = *std::move(loaded);
+  if (!options.trusted_ca_file.empty()) {
+    const TlsFiles files{.certificate = {}, .key = {}, .trusted_ca = options.trusted_ca_file};
+    auto tls_context = TlsContext::Load(TlsContext::Side::kClient, files, &clock, &log);
+    if (!tls_context.ok()) return tls_context.status();
+    tls = *std::move(tls_context);
   }
-  for (const int pid : options.processes) {
+  for (const int pid : options.pids) {
     if (const auto time = ProcessCpuTime(pid); !time.ok()) return time.status();
   }
-  if (options.fill) {
-    if (absl::Status put = PutAllKeys(options, endpoints->front(), tls.get()); !put.ok())
-      return put;
+  if (options.preload_keys) {
+    if (absl::Status put_status = PutAllKeys(options, endpoints->front(), tls.get());
+        !put_status.ok())
+      return put_status;
   }
   std::vector<RequestTemplate> requests;
-  for (const WeightedOperation& share : options.mix)
-    requests.emplace_back(share.operation, options.dataset);
+  for (const WeightedOperation& entry : options.mix)
+    requests.emplace_back(entry.operation, options.dataset);
 
   const absl::Duration begin = SystemClock().Monotonic();
   const absl::Duration measure_from = begin + options.warmup;
   const Workers workers = MakeWorkers(options, *endpoints, requests, tls.get(), begin);
   std::vector<std::thread> threads;
   for (const auto& worker : workers) threads.emplace_back([&worker] { worker->Run(); });
-  Report(workers, begin, measure_from, progress);
+  ReportProgressUntil(workers, begin, measure_from, progress);
   const Sample before = TakeSample(options, workers);
-  Report(workers, begin, measure_from + options.duration, progress);
+  ReportProgressUntil(workers, begin, measure_from + options.duration, progress);
   const Sample after = TakeSample(options, workers);
   for (std::thread& thread : threads) thread.join();
 
   LoadResult total;
-  total.measured = options.duration;
+  total.measured_duration = options.duration;
   for (const auto& worker : workers) {
-    for (size_t i = 0; i < kOperations; ++i) {
-      total.by_operation[i].Merge(worker->latency()[i]);
+    for (size_t i = 0; i < kOperationCount; ++i) {
+      total.latency_by_operation[i].Merge(worker->latency()[i]);
       total.latency.Merge(worker->latency()[i]);
     }
-    total.not_started += worker->not_started();
+    total.skipped_calls += worker->skipped_calls();
     for (const auto& [text, count] : worker->failures()) total.failures[text] += count;
   }
   const auto calls = static_cast<int64_t>(std::max<uint64_t>(after.calls - before.calls, 1));
   for (const auto& [pid, time] : after.cpu_time) {
-    const auto earlier = before.cpu_time.find(pid);
-    if (earlier == before.cpu_time.end()) continue;
-    total.cpu_time_per_call[pid] = (time - earlier->second) / calls;
+    const auto earlier_sample = before.cpu_time.find(pid);
+    if (earlier_sample == before.cpu_time.end()) continue;
+    total.cpu_time_per_call[pid] = (time - earlier_sample->second) / calls;
   }
   return total;
 }

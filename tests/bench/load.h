@@ -19,20 +19,20 @@ namespace synod::bench {
 
 struct LoadOptions {
   std::vector<std::string> endpoints;  // host:port. Connections are assigned round-robin.
-  std::string trusted_ca;              // Path of the CA file. Empty disables TLS.
+  std::string trusted_ca_file;         // Path of the CA file. Empty disables TLS.
   std::vector<WeightedOperation> mix = {{Operation::kPut, 1}};
   Dataset dataset;
-  bool fill = true;     // Put every key before the measurement. Required for reads.
-  int connections = 8;  // Total across all threads.
-  int in_flight = 32;   // Per connection.
-  int threads = 1;      // Must not exceed `connections`.
+  bool preload_keys = true;  // Writes all keys before measuring. Required for reads.
+  int connections = 8;       // Total across all threads.
+  int in_flight_per_connection = 32;
+  int threads = 1;  // Must not exceed `connections`.
 
   double rate = 0;  // Total calls per second, or 0 for a closed loop.
 
   absl::Duration warmup = absl::Seconds(2);
   absl::Duration duration = absl::Seconds(10);
   absl::Duration call_timeout = absl::Seconds(10);
-  std::vector<int> processes;  // PIDs whose CPU time is measured.
+  std::vector<int> pids;  // PIDs whose CPU time is measured.
   uint64_t seed = 1;
 };
 
@@ -44,16 +44,16 @@ struct Progress {
 };
 
 struct LoadResult {
-  absl::Duration measured;
+  absl::Duration measured_duration;
   Histogram latency;  // Successful calls only.
-  std::array<Histogram, kOperations> by_operation;
+  std::array<Histogram, kOperationCount> latency_by_operation;
   std::map<std::string, uint64_t> failures;  // Counts by error text.
-  uint64_t not_started = 0;                  // Scheduled calls that never got a free slot.
+  uint64_t skipped_calls = 0;  // Scheduled calls that never started because of the in-flight limit.
   // Keyed by PID, including this process. The total CPU time has a resolution of 10 ms.
   std::map<int, absl::Duration> cpu_time_per_call;
 
   double CallsPerSecond() const {
-    return static_cast<double>(latency.count()) / absl::ToDoubleSeconds(measured);
+    return static_cast<double>(latency.count()) / absl::ToDoubleSeconds(measured_duration);
   }
 };
 

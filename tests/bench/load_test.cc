@@ -29,20 +29,20 @@ using ::testing::Pair;
 constexpr int64_t kValueBytes = 16;
 
 // Controls how the server handles reads. Reads are numbered from 1.
-struct Behavior {
+struct ServerBehavior {
   std::atomic<int> reads{0};
-  int lose_connection_at = 0;  // Read that closes its connection.
-  int send_goaway_at = 0;      // Read that triggers a GOAWAY.
-  int delay_response_at = 0;   // Read whose response is delayed by `delay`.
+  int close_connection_on_read = 0;  // Number of the read that closes its connection.
+  int send_goaway_on_read = 0;       // Number of the read that triggers a GOAWAY.
+  int delay_response_on_read = 0;    // Number of the read that is delayed by `delay`.
   absl::Duration delay;
   absl::Status status = absl::OkStatus();
-  bool empty = false;  // Respond without any keys.
+  bool omit_keys = false;  // Respond without any keys.
 };
 
-class Read final : public GrpcCall {
+class FakeRangeCall final : public GrpcCall {
  public:
-  Read(const GrpcCallArgs& start, Behavior* behavior)
-      : GrpcCall(start), connection_(start.connection), behavior_(*behavior) {}
+  FakeRangeCall(const GrpcCallArgs& call_args, ServerBehavior* behavior)
+      : GrpcCall(call_args), connection_(call_args.connection), behavior_(*behavior) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
@@ -50,13 +50,13 @@ class Read final : public GrpcCall {
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
   void OnHalfClose() override {
-    const int number = ++behavior_.reads;
-    if (number == behavior_.lose_connection_at) {
+    const int read_number = ++behavior_.reads;
+    if (read_number == behavior_.close_connection_on_read) {
       connection_->loop().Post([this] { connection_->Close("lost"); });
       return;
     }
-    if (number == behavior_.send_goaway_at) connection_->Drain();
-    if (number == behavior_.delay_response_at) {
+    if (read_number == behavior_.send_goaway_on_read) connection_->Drain();
+    if (read_number == behavior_.delay_response_on_read) {
       connection_->loop().AddTimer(behavior_.delay, [this] { SendResponse(); });
     } else {
       SendResponse();
@@ -66,7 +66,7 @@ class Read final : public GrpcCall {
     if (!behavior_.status.ok()) return Finish(behavior_.status);
     etcdserverpb::RangeResponse response;
     response.mutable_header()->set_revision(1);
-    if (!behavior_.empty) {
+    if (!behavior_.omit_keys) {
       auto* kv = response.add_kvs();
       kv->set_key(request_.key());
       kv->set_value(std::string(kValueBytes, 'v'));
@@ -75,14 +75,15 @@ class Read final : public GrpcCall {
   }
 
   ServerConnection* const connection_;
-  Behavior& behavior_;
+  ServerBehavior& behavior_;
   etcdserverpb::RangeRequest request_;
 };
 
 // Counts the puts in Txn requests.
-class Txn final : public GrpcCall {
+class FakeTxnCall final : public GrpcCall {
  public:
-  Txn(const GrpcCallArgs& start, std::atomic<int>* puts) : GrpcCall(start), puts_(*puts) {}
+  FakeTxnCall(const GrpcCallArgs& call_args, std::atomic<int>* puts)
+      : GrpcCall(call_args), puts_(*puts) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
@@ -103,13 +104,13 @@ class Txn final : public GrpcCall {
 class LoadTest : public ::testing::Test {
  protected:
   LoadTest() {
-    limits_.requests = &memory_;
-    limits_.responses = &memory_;
-    methods_["/etcdserverpb.KV/Range"] = [this](const GrpcCallArgs& start) {
-      return std::make_unique<Read>(start, &behavior_);
+    limits_.request_budget = &memory_;
+    limits_.response_budget = &memory_;
+    methods_["/etcdserverpb.KV/Range"] = [this](const GrpcCallArgs& call_args) {
+      return std::make_unique<FakeRangeCall>(call_args, &behavior_);
     };
-    methods_["/etcdserverpb.KV/Txn"] = [this](const GrpcCallArgs& start) {
-      return std::make_unique<Txn>(start, &puts_);
+    methods_["/etcdserverpb.KV/Txn"] = [this](const GrpcCallArgs& call_args) {
+      return std::make_unique<FakeTxnCall>(call_args, &puts_);
     };
     auto server = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}}, &clock_,
@@ -120,7 +121,7 @@ class LoadTest : public ::testing::Test {
     options_.mix = {{Operation::kGet, 1}};
     options_.dataset = {.keys = 250, .value_bytes = kValueBytes};
     options_.connections = 2;
-    options_.in_flight = 4;
+    options_.in_flight_per_connection = 4;
     options_.warmup = absl::ZeroDuration();
     options_.duration = absl::Milliseconds(200);
   }
@@ -135,26 +136,27 @@ class LoadTest : public ::testing::Test {
   std::unique_ptr<Worker> RunGets(int calls) {
     WorkerOptions options{
         .connections = {{"test", Resolve(options_.endpoints[0], /*numeric_only=*/true)->front()}},
-        .in_flight = 4,
+        .in_flight_per_connection = 4,
         .call_timeout = absl::Seconds(60),
-        .measure_from = absl::ZeroDuration()};
+        .measurement_start = absl::ZeroDuration()};
     const RequestTemplate get(Operation::kGet, options_.dataset);
-    const Schedule any_time(absl::ZeroDuration(), absl::InfiniteDuration(), absl::ZeroDuration());
-    auto worker = std::make_unique<Worker>(std::move(options), any_time, [&] {
+    const Schedule unlimited_schedule(absl::ZeroDuration(), absl::InfiniteDuration(),
+                                      absl::ZeroDuration());
+    auto worker = std::make_unique<Worker>(std::move(options), unlimited_schedule, [&] {
       return calls-- > 0 ? std::optional(CallSpec{&get, 7}) : std::nullopt;
     });
     worker->Run();
     return worker;
   }
 
-  static uint64_t Succeeded(const Worker& worker) {
+  static uint64_t CountSuccesses(const Worker& worker) {
     return worker.latency()[static_cast<size_t>(Operation::kGet)].count();
   }
 
   const SystemClock clock_;
   MemoryBudget memory_{1 << 20};
   GrpcServerLimits limits_;
-  Behavior behavior_;
+  ServerBehavior behavior_;
   std::atomic<int> puts_{0};
   GrpcMethods methods_;
   std::unique_ptr<HttpServer> server_;
@@ -173,40 +175,40 @@ TEST_F(LoadTest, PreloadsKeysAndCountsEveryRead) {
 TEST_F(LoadTest, OpenLoopMeasuresFromScheduledTime) {
   options_.rate = 500;
   options_.connections = 1;
-  options_.in_flight = 1;
-  behavior_.delay_response_at = 11;
+  options_.in_flight_per_connection = 1;
+  behavior_.delay_response_on_read = 11;
   behavior_.delay = absl::Milliseconds(100);
   const LoadResult result = Run();
-  EXPECT_EQ(result.latency.count() + result.not_started, 100u);
-  // Half of the calls that were scheduled while the 11th call held the only slot waited at least 50
-  // ms.
+  EXPECT_EQ(result.latency.count() + result.skipped_calls, 100u);
+  // The delayed 11th call blocks all other calls for 100 ms. Half of the calls that are scheduled
+  // during that time wait at least 50 ms.
   EXPECT_GE(result.latency.Percentile(0.85), absl::Milliseconds(50));
 }
 
 TEST_F(LoadTest, GroupsFailuresByStatus) {
   behavior_.status = absl::UnavailableError("no leader");
   const auto worker = RunGets(10);
-  EXPECT_EQ(Succeeded(*worker), 0u);
+  EXPECT_EQ(CountSuccesses(*worker), 0u);
   EXPECT_THAT(worker->failures(), ElementsAre(Pair("14 no leader", 10)));
 }
 
-TEST_F(LoadTest, ResponseWithoutKeyIsFailure) {
-  behavior_.empty = true;
+TEST_F(LoadTest, CountsResponseWithoutKeysAsFailure) {
+  behavior_.omit_keys = true;
   EXPECT_THAT(RunGets(10)->failures(), ElementsAre(Pair("response is missing keys", 10)));
 }
 
 TEST_F(LoadTest, ReconnectsAfterConnectionLoss) {
-  behavior_.lose_connection_at = 20;
+  behavior_.close_connection_on_read = 20;
   const auto worker = RunGets(100);
-  EXPECT_EQ(worker->ended(), 100u);
-  EXPECT_GE(worker->failed(), 1u);
-  EXPECT_GE(Succeeded(*worker), 90u);
+  EXPECT_EQ(worker->completed_calls(), 100u);
+  EXPECT_GE(worker->failed_calls(), 1u);
+  EXPECT_GE(CountSuccesses(*worker), 90u);
 }
 
-TEST_F(LoadTest, DrainedConnectionLosesNoCall) {
-  behavior_.send_goaway_at = 20;
+TEST_F(LoadTest, LosesNoCallsOnGoaway) {
+  behavior_.send_goaway_on_read = 20;
   const auto worker = RunGets(100);
-  EXPECT_EQ(Succeeded(*worker), 100u);
+  EXPECT_EQ(CountSuccesses(*worker), 100u);
   EXPECT_EQ(behavior_.reads, 100);
 }
 

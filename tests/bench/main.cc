@@ -26,21 +26,21 @@ struct Settings {
   std::string operation = "put";
   std::string processes;
   std::string format = "text";
-  std::string json;
-  std::string svg;
+  std::string json_path;
+  std::string svg_path;
   int rate = 0;
   int read_percent = 90;
 };
 
-absl::Status CheckNumbers(const LoadOptions& load) {
+absl::Status ValidateNumericFlags(const LoadOptions& load) {
   const Dataset& data = load.dataset;
   const struct {
     const char* flag;
     int64_t value;
     int64_t minimum;
-  } numbers[] = {
+  } numeric_flags[] = {
       {"connections", load.connections, 1},
-      {"in-flight", load.in_flight, 1},
+      {"in-flight", load.in_flight_per_connection, 1},
       {"threads", load.threads, 1},
       {"keys", data.keys, 1},
       {"range-keys", data.range_keys, 1},
@@ -49,23 +49,23 @@ absl::Status CheckNumbers(const LoadOptions& load) {
       {"first-key", data.first_key, 0},
       {"rate", static_cast<int64_t>(load.rate), 0},
   };
-  for (const auto& [flag, value, minimum] : numbers) {
+  for (const auto& [flag, value, minimum] : numeric_flags) {
     if (value >= minimum) continue;
     return absl::InvalidArgumentError(
         absl::StrCat("--", flag, " is ", value, "; it must be at least ", minimum));
   }
   if (load.duration <= absl::ZeroDuration())
     return absl::InvalidArgumentError("--duration must be greater than 0s");
-  for (const WeightedOperation& share : load.mix) {
-    if ((share.operation == Operation::kRange && data.range_keys > data.keys) ||
-        (share.operation == Operation::kTxn && data.txn_puts > data.keys)) {
+  for (const WeightedOperation& entry : load.mix) {
+    if ((entry.operation == Operation::kRange && data.range_keys > data.keys) ||
+        (entry.operation == Operation::kTxn && data.txn_puts > data.keys)) {
       return absl::InvalidArgumentError("--range-keys and --txn-puts must not exceed --keys");
     }
   }
   return absl::OkStatus();
 }
 
-absl::Status Complete(Settings& settings) {
+absl::Status ResolveSettings(Settings& settings) {
   LoadOptions& load = settings.load;
   load.endpoints = absl::StrSplit(settings.endpoints, ',', absl::SkipEmpty());
   if (load.endpoints.empty()) return absl::InvalidArgumentError("--endpoints is empty");
@@ -82,23 +82,23 @@ absl::Status Complete(Settings& settings) {
     return absl::InvalidArgumentError(absl::StrCat("--operation: ", mix.status().message()));
   load.mix = *mix;
   for (const absl::string_view text : absl::StrSplit(settings.processes, ',', absl::SkipEmpty())) {
-    if (!absl::SimpleAtoi(text, &load.processes.emplace_back())) {
+    if (!absl::SimpleAtoi(text, &load.pids.emplace_back())) {
       return absl::InvalidArgumentError(absl::StrCat("--processes: '", text, "' is not a number"));
     }
   }
   load.threads = std::min(load.threads, load.connections);
-  return CheckNumbers(load);
+  return ValidateNumericFlags(load);
 }
 
 // Updates the progress line on the terminal in place.
-void ShowProgress(const LoadOptions& load, const Progress& progress, uint64_t& calls_before) {
+void ShowProgress(const LoadOptions& load, const Progress& progress, uint64_t& previous_calls) {
   std::fprintf(stderr, "\r\033[K%.0f of %.0f s%s: %llu calls/s, %llu failed",
                absl::ToDoubleSeconds(progress.elapsed),
                absl::ToDoubleSeconds(load.warmup + load.duration),
                progress.elapsed <= load.warmup ? " (warm-up)" : "",
-               static_cast<unsigned long long>(progress.calls - calls_before),
+               static_cast<unsigned long long>(progress.calls - previous_calls),
                static_cast<unsigned long long>(progress.failures));
-  calls_before = progress.calls;
+  previous_calls = progress.calls;
 }
 
 bool WriteFile(const std::string& path, const std::string& text) {
@@ -112,22 +112,24 @@ bool WriteFile(const std::string& path, const std::string& text) {
 
 int Run(const Settings& settings) {
   // Check that the output files are writable before starting a long run.
-  if (!WriteFile(settings.json, "") || !WriteFile(settings.svg, "")) return 1;
-  std::function<void(const Progress&)> show;
-  uint64_t calls_before = 0;
-  const bool terminal = isatty(STDERR_FILENO) != 0;
-  if (terminal) {
-    show = [&](const Progress& progress) { ShowProgress(settings.load, progress, calls_before); };
+  if (!WriteFile(settings.json_path, "") || !WriteFile(settings.svg_path, "")) return 1;
+  std::function<void(const Progress&)> on_progress;
+  uint64_t previous_calls = 0;
+  const bool is_terminal = isatty(STDERR_FILENO) != 0;
+  if (is_terminal) {
+    on_progress = [&](const Progress& progress) {
+      ShowProgress(settings.load, progress, previous_calls);
+    };
   }
-  const absl::StatusOr<LoadResult> result = RunLoad(settings.load, show);
-  if (terminal) std::fputs("\r\033[K", stderr);
+  const absl::StatusOr<LoadResult> result = RunLoad(settings.load, on_progress);
+  if (is_terminal) std::fputs("\r\033[K", stderr);
   if (!result.ok()) {
     std::cerr << "synod-bench: " << result.status().message() << "\n";
     return 1;
   }
   std::cout << (settings.format == "json" ? ToJson(*result) : ToText(*result));
-  if (!WriteFile(settings.json, ToJson(*result)) ||
-      !WriteFile(settings.svg, ToSvg(LatencyPlot(*result)))) {
+  if (!WriteFile(settings.json_path, ToJson(*result)) ||
+      !WriteFile(settings.svg_path, ToSvg(LatencyPlot(*result)))) {
     return 1;
   }
   // A run with failed calls is not a valid measurement.
@@ -141,7 +143,7 @@ int Main(int argc, char** argv) {
               "Load generator and benchmark for an etcd v3 KV service.");
   flags.Add("endpoints", &settings.endpoints,
             "Comma-separated host:port list; connections are assigned round-robin");
-  flags.Add("trusted-ca-file", &load.trusted_ca,
+  flags.Add("trusted-ca-file", &load.trusted_ca_file,
             "PEM file with the CA that signs the server certificates; enables TLS");
   flags.Add("operation", &settings.operation,
             "put, get, serializable-get, range, txn, mixed (gets and puts), or a weighted list "
@@ -149,27 +151,28 @@ int Main(int argc, char** argv) {
   flags.Add("read-percent", &settings.read_percent,
             "Percentage of linearizable gets for --operation=mixed");
   flags.Add("connections", &load.connections, "Total number of HTTP/2 connections");
-  flags.Add("in-flight", &load.in_flight, "Calls in flight per connection");
+  flags.Add("in-flight", &load.in_flight_per_connection, "Calls in flight per connection");
   flags.Add("threads", &load.threads, "Client threads");
   flags.Add("rate", &settings.rate, "Target calls per second (open loop); 0 means closed loop");
   flags.Add("warmup", &load.warmup, "Warm-up time before the measurement");
   flags.Add("duration", &load.duration, "Duration of the measurement");
-  flags.Add("first-key", &load.dataset.first_key, "Number of the first key");
-  flags.Add("keys", &load.dataset.keys, "Number of distinct keys, chosen uniformly");
-  flags.Add("value-bytes", &load.dataset.value_bytes, "Size of each value");
+  flags.Add("first-key", &load.dataset.first_key, "Index of the first key");
+  flags.Add("keys", &load.dataset.keys,
+            "Number of distinct keys; each call picks its keys uniformly at random");
+  flags.Add("value-bytes", &load.dataset.value_bytes, "Size of each value in bytes");
   flags.Add("range-keys", &load.dataset.range_keys, "Keys per range request");
   flags.Add("txn-puts", &load.dataset.txn_puts, "Puts per transaction");
-  flags.Add("fill", &load.fill, "Put every key before the measurement");
+  flags.Add("fill", &load.preload_keys, "Preload all keys before the measurement");
   flags.Add("processes", &settings.processes,
-            "Comma-separated local PIDs whose CPU time per call is measured");
+            "Comma-separated PIDs of local processes for which to report CPU time per call");
   flags.AddChoice("format", &settings.format, {"text", "json"}, "Output format");
-  flags.Add("json", &settings.json, "File for the result as JSON");
-  flags.Add("svg", &settings.svg, "File for a plot of latency by percentile");
+  flags.Add("json", &settings.json_path, "Write the results to this file as JSON");
+  flags.Add("svg", &settings.svg_path, "Write an SVG plot of latency percentiles to this file");
 
   const auto outcome = flags.Parse(argc, argv, ProcessEnvironment());
   absl::Status status = outcome.status();
   if (status.ok() && *outcome == FlagsOutcome::kExit) return 0;
-  if (status.ok()) status = Complete(settings);
+  if (status.ok()) status = ResolveSettings(settings);
   if (!status.ok()) {
     std::cerr << "synod-bench: " << status.message() << "\n";
     return 1;

@@ -158,8 +158,8 @@ $(table '
 
 \`\`\`sh
 deploy/build.sh release
-tests/bench/compare.sh                   # --quick: done in three minutes, and noisier
-build/release/bin/synod-bench --help     # one load on one cluster
+tests/bench/compare.sh                   # --quick: takes three minutes but is noisier
+build/release/bin/synod-bench --help     # run a single workload against a cluster
 \`\`\`
 
 ## Microbenchmarks

@@ -24,8 +24,8 @@ class Worker::DueTimer final : public EventLoop::Handler {
   ~DueTimer() override { close(fd_); }
 
   void Set(absl::Duration due) {
-    if (due == due_) return;
-    due_ = due;
+    if (due == due_time_) return;
+    due_time_ = due;
     const itimerspec when{.it_interval = {}, .it_value = absl::ToTimespec(due)};
     SYNOD_CHECK(timerfd_settime(fd_, TFD_TIMER_ABSTIME, &when, nullptr) == 0) << "errno=" << errno;
   }
@@ -34,33 +34,34 @@ class Worker::DueTimer final : public EventLoop::Handler {
   void OnEvents(uint32_t) override {
     uint64_t count;
     [[maybe_unused]] const ssize_t n = read(fd_, &count, sizeof count);
-    due_ = absl::ZeroDuration();
-    worker_->StartDue();
+    due_time_ = absl::ZeroDuration();
+    worker_->StartDueCalls();
   }
 
   Worker* const worker_;
   const int fd_;
-  absl::Duration due_;  // Zero if the timer is not armed.
+  absl::Duration due_time_;  // Zero if the timer is not armed.
 };
 
 // Holds one in-flight call at a time.
 class Worker::Slot final : public UnaryCall {
  public:
-  using Headers = std::array<HeaderList, kOperations>;
+  using Headers = std::array<HeaderList, kOperationCount>;
 
   Slot(Worker* worker, ClientConnection* connection, const Headers* headers)
       : UnaryCall(connection), worker_(worker), headers_(*headers) {}
 
   void Begin(const DueCall& next) {
     call = next;
-    started = worker_->loop_.now();
+    start_time = worker_->loop_.now();
     active = true;
-    const RequestTemplate& request = *call.draw.request;
-    Start(headers_[static_cast<size_t>(request.operation())], request.Frame(call.draw.first_key));
+    const RequestTemplate& request = *call.spec.request;
+    Start(headers_[static_cast<size_t>(request.operation())],
+          request.BuildFrame(call.spec.first_key));
   }
 
   DueCall call;
-  absl::Duration started;  // Later than `call.due` if no slot was free.
+  absl::Duration start_time;  // Later than `call.due_time` if no slot was free.
   bool active = false;
 
  private:
@@ -77,7 +78,7 @@ class Worker::Slot final : public UnaryCall {
   const Headers& headers_;
 };
 
-Worker::Worker(WorkerOptions options, Schedule schedule, Source source)
+Worker::Worker(WorkerOptions options, Schedule schedule, CallSource source)
     : options_(std::move(options)),
       schedule_(schedule),
       source_(std::move(source)),
@@ -87,16 +88,16 @@ Worker::Worker(WorkerOptions options, Schedule schedule, Source source)
     connections_.push_back(
         std::make_unique<ClientConnection>(&loop_, endpoint, options_.tls, this));
     headers_.push_back(std::make_unique<Slot::Headers>());
-    for (size_t i = 0; i < kOperations; ++i) {
+    for (size_t i = 0; i < kOperationCount; ++i) {
       (*headers_.back())[i] =
           RequestHeaders(endpoint.name, PathOf(static_cast<Operation>(i)), options_.call_timeout);
     }
   }
   // Interleave the slots of different connections.
-  for (int i = 0; i < options_.in_flight; ++i) {
+  for (int i = 0; i < options_.in_flight_per_connection; ++i) {
     for (size_t c = 0; c < connections_.size(); ++c) {
       slots_.push_back(std::make_unique<Slot>(this, connections_[c].get(), headers_[c].get()));
-      parked_.push_back(slots_.back().get());
+      disconnected_slots_.push_back(slots_.back().get());
     }
   }
 }
@@ -106,30 +107,30 @@ Worker::~Worker() = default;
 void Worker::Run() {
   start_time_ = clock_.Monotonic();
   for (const auto& connection : connections_) connection->Connect();
-  loop_.AddTimer(absl::Seconds(1), [this] { Sweep(); });
+  loop_.AddTimer(absl::Seconds(1), [this] { CheckTimeouts(); });
   loop_.Run();
 }
 
 void Worker::OnReady(ClientConnection* connection) {
-  const auto ready = std::stable_partition(
-      parked_.begin(), parked_.end(),
+  const auto first_ready_slot = std::stable_partition(
+      disconnected_slots_.begin(), disconnected_slots_.end(),
       [connection](const Slot* slot) { return slot->connection() != connection; });
-  idle_.insert(idle_.end(), ready, parked_.end());
-  parked_.erase(ready, parked_.end());
-  StartDue();
+  idle_slots_.insert(idle_slots_.end(), first_ready_slot, disconnected_slots_.end());
+  disconnected_slots_.erase(first_ready_slot, disconnected_slots_.end());
+  StartDueCalls();
 }
 
-Worker::Slot* Worker::TakeIdle() {
-  while (!idle_.empty()) {
-    Slot* slot = idle_.front();
-    idle_.pop_front();
-    if (slot->connection()->ready()) return slot;
-    parked_.push_back(slot);
+Worker::Slot* Worker::TakeIdleSlot() {
+  while (!idle_slots_.empty()) {
+    Slot* slot = idle_slots_.front();
+    idle_slots_.pop_front();
+    if (slot->connection()->is_ready()) return slot;
+    disconnected_slots_.push_back(slot);
   }
   return nullptr;
 }
 
-std::optional<Worker::DueCall> Worker::TakeDue(absl::Duration now) {
+std::optional<Worker::DueCall> Worker::TakeDueCall(absl::Duration now) {
   if (!retry_queue_.empty()) {
     const DueCall call = retry_queue_.back();
     retry_queue_.pop_back();
@@ -137,72 +138,73 @@ std::optional<Worker::DueCall> Worker::TakeDue(absl::Duration now) {
   }
   const std::optional<absl::Duration> due = schedule_.Take(now);
   if (!due) return std::nullopt;
-  const std::optional<CallSpec> draw = source_();
-  source_empty_ = !draw;
-  return draw ? std::optional(DueCall{*draw, *due}) : std::nullopt;
+  const std::optional<CallSpec> spec = source_();
+  source_exhausted_ = !spec;
+  return spec ? std::optional(DueCall{*spec, *due}) : std::nullopt;
 }
 
-void Worker::StartDue() {
+void Worker::StartDueCalls() {
   const absl::Duration now = clock_.Monotonic();
-  while (Slot* slot = TakeIdle()) {
-    const std::optional<DueCall> call = TakeDue(now);
+  while (Slot* slot = TakeIdleSlot()) {
+    const std::optional<DueCall> call = TakeDueCall(now);
     if (!call) {
-      idle_.push_front(slot);
-      if (schedule_.next()) due_timer_->Set(*schedule_.next());
+      idle_slots_.push_front(slot);
+      if (schedule_.next_due_time()) due_timer_->Set(*schedule_.next_due_time());
       break;
     }
-    ++active_;
+    ++active_calls_;
     slot->Begin(*call);
   }
-  const bool finished = source_empty_ || schedule_.finished(now);
-  if (finished && active_ == 0 && retry_queue_.empty()) loop_.Stop();
+  const bool finished = source_exhausted_ || schedule_.is_finished(now);
+  if (finished && active_calls_ == 0 && retry_queue_.empty()) loop_.Stop();
 }
 
 void Worker::Requeue(Slot& slot) {
-  --active_;
+  --active_calls_;
   retry_queue_.push_back(slot.call);
-  idle_.push_back(&slot);
-  StartDue();
+  idle_slots_.push_back(&slot);
+  StartDueCalls();
 }
 
 void Worker::Finish(Slot& slot, size_t bytes, const std::string& error) {
   const absl::Duration now = clock_.Monotonic();
-  const RequestTemplate& request = *slot.call.draw.request;
-  const bool short_response = error.empty() && bytes < request.min_response_bytes();
-  const bool failed = short_response || !error.empty();
+  const RequestTemplate& request = *slot.call.spec.request;
+  const bool is_short_response = error.empty() && bytes < request.min_response_bytes();
+  const bool failed = is_short_response || !error.empty();
   // Count every call that was due in the measurement window, no matter when it ended.
-  if (slot.call.due >= options_.measure_from) {
+  if (slot.call.due_time >= options_.measurement_start) {
     if (failed) {
-      ++failures_[short_response ? "response is missing keys" : error];
+      ++failures_[is_short_response ? "response is missing keys" : error];
     } else {
-      latency_[static_cast<size_t>(request.operation())].Add(now - slot.call.due);
+      latency_[static_cast<size_t>(request.operation())].Add(now - slot.call.due_time);
     }
   }
-  --active_;
-  ended_.store(ended() + 1, std::memory_order_relaxed);
-  if (failed) failed_.store(this->failed() + 1, std::memory_order_relaxed);
-  idle_.push_back(&slot);
-  StartDue();
+  --active_calls_;
+  completed_calls_.store(completed_calls() + 1, std::memory_order_relaxed);
+  if (failed) failed_calls_.store(this->failed_calls() + 1, std::memory_order_relaxed);
+  idle_slots_.push_back(&slot);
+  StartDueCalls();
 }
 
-void Worker::Sweep() {
+void Worker::CheckTimeouts() {
   const absl::Duration now = clock_.Monotonic();
-  if (ended() == 0 && now - start_time_ > options_.call_timeout) {
+  if (completed_calls() == 0 && now - start_time_ > options_.call_timeout) {
     ++failures_[absl::StrCat("no response from ", connections_[0]->authority(), ": ",
                              connections_[0]->last_error())];
     return loop_.Stop();
   }
   // The server received the same timeout. Allow it one more second to return a more specific error.
   for (const auto& slot : slots_) {
-    if (slot->active && now - slot->started > options_.call_timeout + absl::Seconds(1)) {
+    if (slot->active && now - slot->start_time > options_.call_timeout + absl::Seconds(1)) {
       slot->Cancel("timed out waiting for a response");
     }
   }
-  const size_t lost = std::erase_if(
-      retry_queue_, [&](const DueCall& call) { return now - call.due > options_.call_timeout; });
-  if (lost > 0) failures_["timed out waiting for a connection"] += lost;
-  StartDue();
-  loop_.AddTimer(absl::Seconds(1), [this] { Sweep(); });
+  const size_t timed_out_calls = std::erase_if(retry_queue_, [&](const DueCall& call) {
+    return now - call.due_time > options_.call_timeout;
+  });
+  if (timed_out_calls > 0) failures_["timed out waiting for a connection"] += timed_out_calls;
+  StartDueCalls();
+  loop_.AddTimer(absl::Seconds(1), [this] { CheckTimeouts(); });
 }
 
 }  // namespace synod::bench

@@ -1,4 +1,4 @@
-// A Worker generates one thread's part of a load. It owns an event loop, its connections and the
+// A Worker generates one thread's share of the load. It owns an event loop, its connections and the
 // calls in flight on them.
 #ifndef SYNOD_TESTS_BENCH_WORKER_H_
 #define SYNOD_TESTS_BENCH_WORKER_H_
@@ -29,17 +29,17 @@ namespace synod::bench {
 struct WorkerOptions {
   std::vector<Endpoint> connections;  // One entry per connection.
   TlsContext* tls = nullptr;          // Null disables TLS.
-  int in_flight = 1;                  // Per connection.
+  int in_flight_per_connection = 1;
   absl::Duration call_timeout;
-  absl::Duration measure_from;  // Monotonic time. Calls due earlier are not measured.
+  absl::Duration measurement_start;  // Monotonic time. Calls due earlier are not measured.
 };
 
 class Worker final : public ClientConnection::Observer {
  public:
   // Returns the next call to make, or nullopt if there are no more calls.
-  using Source = std::function<std::optional<CallSpec>()>;
+  using CallSource = std::function<std::optional<CallSpec>()>;
 
-  Worker(WorkerOptions options, Schedule schedule, Source source);
+  Worker(WorkerOptions options, Schedule schedule, CallSource source);
   ~Worker() override;
 
   // Runs the schedule and returns when the last call has ended. Records a failure and returns early
@@ -47,55 +47,55 @@ class Worker final : public ClientConnection::Observer {
   void Run();
 
   // Numbers of completed and failed calls, including the warm-up. Thread-safe.
-  uint64_t ended() const { return ended_.load(std::memory_order_relaxed); }
-  uint64_t failed() const { return failed_.load(std::memory_order_relaxed); }
+  uint64_t completed_calls() const { return completed_calls_.load(std::memory_order_relaxed); }
+  uint64_t failed_calls() const { return failed_calls_.load(std::memory_order_relaxed); }
 
   // Results, valid after Run() returns. latency() covers successful calls and is indexed by
   // operation.
-  const std::array<Histogram, kOperations>& latency() const { return latency_; }
+  const std::array<Histogram, kOperationCount>& latency() const { return latency_; }
   const std::map<std::string, uint64_t>& failures() const { return failures_; }
-  uint64_t not_started() const { return schedule_.remaining(); }
+  uint64_t skipped_calls() const { return schedule_.remaining_calls(); }
 
  private:
   class Slot;
   class DueTimer;
   struct DueCall {
-    CallSpec draw = {};
-    absl::Duration due;
+    CallSpec spec = {};
+    absl::Duration due_time;
   };
 
   void OnReady(ClientConnection* connection) override;
-  void StartDue();
+  void StartDueCalls();
   // Returns the next call if it is due at `now`.
-  std::optional<DueCall> TakeDue(absl::Duration now);
-  Slot* TakeIdle();
+  std::optional<DueCall> TakeDueCall(absl::Duration now);
+  Slot* TakeIdleSlot();
   void Finish(Slot& slot, size_t bytes, const std::string& error);
-  // Queues a call that the server did not process for a retry.
+  // Schedules a retry of a call that the server did not process.
   void Requeue(Slot& slot);
   // Runs once per second. Cancels calls that have timed out and stops the loop when the run is
   // over.
-  void Sweep();
+  void CheckTimeouts();
 
   const WorkerOptions options_;
   const SystemClock clock_;
   Schedule schedule_;
-  const Source source_;
-  bool source_empty_ = false;
+  const CallSource source_;
+  bool source_exhausted_ = false;
   EventLoop loop_;
   std::unique_ptr<DueTimer> due_timer_;
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   // Request headers, indexed by connection and then by operation.
-  std::vector<std::unique_ptr<std::array<HeaderList, kOperations>>> headers_;
+  std::vector<std::unique_ptr<std::array<HeaderList, kOperationCount>>> headers_;
   std::vector<std::unique_ptr<Slot>> slots_;
-  std::deque<Slot*> idle_;            // Free slots whose connection was ready when added.
-  std::vector<Slot*> parked_;         // Free slots waiting for their connection.
-  std::vector<DueCall> retry_queue_;  // Calls that the server did not process.
-  size_t active_ = 0;
+  std::deque<Slot*> idle_slots_;           // Free slots whose connection was ready when added.
+  std::vector<Slot*> disconnected_slots_;  // Free slots waiting for their connection.
+  std::vector<DueCall> retry_queue_;       // Calls that the server did not process.
+  size_t active_calls_ = 0;
   absl::Duration start_time_;
-  std::array<Histogram, kOperations> latency_;
+  std::array<Histogram, kOperationCount> latency_;
   std::map<std::string, uint64_t> failures_;
-  std::atomic<uint64_t> ended_{0};
-  std::atomic<uint64_t> failed_{0};
+  std::atomic<uint64_t> completed_calls_{0};
+  std::atomic<uint64_t> failed_calls_{0};
 };
 
 }  // namespace synod::bench

@@ -12,18 +12,18 @@
 namespace synod::bench {
 namespace {
 
-constexpr std::array<absl::string_view, kOperations> kNames = {"put", "get", "serializable-get",
-                                                               "range", "txn"};
-constexpr absl::string_view kPrefix = "bench/";
-constexpr size_t kDigits = 10;
+constexpr std::array<absl::string_view, kOperationCount> kOperationNames = {
+    "put", "get", "serializable-get", "range", "txn"};
+constexpr absl::string_view kKeyPrefix = "bench/";
+constexpr size_t kKeyDigits = 10;
 
-// In a template, `number` is relative to the call's first key. Frame() replaces it with the
+// In a template, `number` is relative to the call's first key. BuildFrame() replaces it with the
 // absolute key number.
 std::string KeyOf(int64_t number) {
-  return absl::StrCat(kPrefix, absl::Dec(number, absl::kZeroPad10));
+  return absl::StrCat(kKeyPrefix, absl::Dec(number, absl::kZeroPad10));
 }
 
-// Returns a value that compresses poorly and never contains kPrefix.
+// Returns a value that compresses poorly and never contains kKeyPrefix.
 std::string RandomValue(int64_t bytes) {
   Random random(1);
   std::string value(static_cast<size_t>(bytes), 'v');
@@ -39,7 +39,7 @@ void SetPut(int64_t key, const std::string& value, etcdserverpb::PutRequest* put
 }  // namespace
 
 absl::string_view NameOf(Operation operation) {
-  return kNames[static_cast<size_t>(operation)];
+  return kOperationNames[static_cast<size_t>(operation)];
 }
 
 absl::string_view PathOf(Operation operation) {
@@ -51,15 +51,15 @@ absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text) 
   std::vector<WeightedOperation> mix;
   for (const absl::string_view part : absl::StrSplit(text, ',', absl::SkipEmpty())) {
     const std::vector<absl::string_view> words = absl::StrSplit(part, absl::MaxSplits('=', 1));
-    const auto name = std::find(kNames.begin(), kNames.end(), words[0]);
+    const auto name = std::find(kOperationNames.begin(), kOperationNames.end(), words[0]);
     double weight = 1;
-    if (name == kNames.end() ||
+    if (name == kOperationNames.end() ||
         (words.size() > 1 && (!absl::SimpleAtod(words[1], &weight) || !(weight > 0)))) {
       return absl::InvalidArgumentError(
           absl::StrCat("invalid operation '", part, "'; expected put, get, serializable-get, ",
                        "range, txn, or a weighted list such as get=9,put=1"));
     }
-    mix.push_back({static_cast<Operation>(name - kNames.begin()), weight});
+    mix.push_back({static_cast<Operation>(name - kOperationNames.begin()), weight});
   }
   if (mix.empty()) return absl::InvalidArgumentError("no operation specified");
   return mix;
@@ -90,22 +90,23 @@ RequestTemplate::RequestTemplate(Operation operation, const Dataset& dataset)
     request.set_serializable(operation == Operation::kSerializableGet);
     frame_ = GrpcFrame(request);
     min_response_bytes_ =
-        static_cast<size_t>(keys_per_call_) * (kPrefix.size() + kDigits + value_bytes);
+        static_cast<size_t>(keys_per_call_) * (kKeyPrefix.size() + kKeyDigits + value_bytes);
   }
-  for (size_t at = frame_.find(kPrefix.data(), 0, kPrefix.size()); at != std::string::npos;
-       at = frame_.find(kPrefix.data(), at + 1, kPrefix.size())) {
-    KeyField field{at + kPrefix.size(), 0};
-    for (size_t i = 0; i < kDigits; ++i)
-      field.delta = 10 * field.delta + frame_[field.offset + i] - '0';
+  for (size_t position = frame_.find(kKeyPrefix.data(), 0, kKeyPrefix.size());
+       position != std::string::npos;
+       position = frame_.find(kKeyPrefix.data(), position + 1, kKeyPrefix.size())) {
+    KeyField field{position + kKeyPrefix.size(), 0};
+    for (size_t i = 0; i < kKeyDigits; ++i)
+      field.key_delta = 10 * field.key_delta + frame_[field.offset + i] - '0';
     key_fields_.push_back(field);
   }
 }
 
-std::string RequestTemplate::Frame(int64_t first) const {
+std::string RequestTemplate::BuildFrame(int64_t first) const {
   std::string frame = frame_;
   for (const KeyField& field : key_fields_) {
-    int64_t number = first + field.delta;
-    for (size_t i = kDigits; i > 0; --i, number /= 10) {
+    int64_t number = first + field.key_delta;
+    for (size_t i = kKeyDigits; i > 0; --i, number /= 10) {
       frame[field.offset + i - 1] = static_cast<char>('0' + number % 10);
     }
   }
@@ -116,19 +117,19 @@ Workload::Workload(const std::vector<RequestTemplate>* requests,
                    const std::vector<WeightedOperation>& mix, const Dataset& dataset, uint64_t seed)
     : requests_(requests), first_key_(dataset.first_key), keys_(dataset.keys), random_(seed) {
   double sum = 0;
-  for (const WeightedOperation& share : mix) cumulative_weights_.push_back(sum += share.weight);
+  for (const WeightedOperation& entry : mix) cumulative_weights_.push_back(sum += entry.weight);
 }
 
 CallSpec Workload::Next() {
   size_t i = 0;
   if (cumulative_weights_.size() > 1) {
-    const double at = random_.Unit() * cumulative_weights_.back();
-    while (i + 1 < cumulative_weights_.size() && at >= cumulative_weights_[i]) ++i;
+    const double sample = random_.NextDouble() * cumulative_weights_.back();
+    while (i + 1 < cumulative_weights_.size() && sample >= cumulative_weights_[i]) ++i;
   }
   const RequestTemplate& request = (*requests_)[i];
-  const int64_t start_count = keys_ - request.keys_per_call() + 1;
-  return {&request,
-          first_key_ + static_cast<int64_t>(random_.Below(static_cast<uint64_t>(start_count)))};
+  const int64_t first_key_choices = keys_ - request.keys_per_call() + 1;
+  return {&request, first_key_ + static_cast<int64_t>(
+                                     random_.Below(static_cast<uint64_t>(first_key_choices)))};
 }
 
 }  // namespace synod::bench

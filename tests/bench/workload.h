@@ -1,5 +1,5 @@
-// Generates the requests of a load. Each request is encoded once as a template, and each call
-// writes its keys into a copy of the template.
+// Generates benchmark requests. Each request is encoded once as a template, and each call writes
+// its keys into a copy of the template.
 #ifndef SYNOD_TESTS_BENCH_WORKLOAD_H_
 #define SYNOD_TESTS_BENCH_WORKLOAD_H_
 
@@ -15,7 +15,7 @@
 namespace synod::bench {
 
 enum class Operation { kPut, kGet, kSerializableGet, kRange, kTxn };
-inline constexpr size_t kOperations = 5;
+inline constexpr size_t kOperationCount = 5;
 
 // Returns "put", "get", "serializable-get", "range" or "txn".
 absl::string_view NameOf(Operation operation);
@@ -53,12 +53,12 @@ class RequestTemplate {
   size_t min_response_bytes() const { return min_response_bytes_; }
 
   // Returns the request for the keys starting at number `first`, including the gRPC length prefix.
-  std::string Frame(int64_t first) const;
+  std::string BuildFrame(int64_t first) const;
 
  private:
   struct KeyField {
-    size_t offset;  // Offset of the key's digits in frame_.
-    int64_t delta;  // Key number relative to the call's first key.
+    size_t offset;      // Offset of the key's digits in frame_.
+    int64_t key_delta;  // Key number relative to the call's first key.
   };
 
   Operation operation_;
@@ -74,7 +74,8 @@ struct CallSpec {
   int64_t first_key = 0;
 };
 
-// Samples operations by weight and keys uniformly. Not thread-safe.
+// Picks operations at random according to their weights, and keys uniformly at random. Not
+// thread-safe.
 class Workload {
  public:
   // `requests` must have one template per entry of `mix` and must outlive the workload.

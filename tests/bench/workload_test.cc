@@ -20,17 +20,18 @@ Message Decode(const std::string& frame) {
 }
 
 TEST(WorkloadTest, ParsesMixes) {
-  const auto one = ParseMix("range");
-  ASSERT_TRUE(one.ok());
-  ASSERT_EQ(one->size(), 1u);
-  EXPECT_EQ(one->front().operation, Operation::kRange);
-  const auto two = ParseMix("serializable-get=9,put=0.5");
-  ASSERT_TRUE(two.ok());
-  EXPECT_EQ(two->at(0).operation, Operation::kSerializableGet);
-  EXPECT_EQ(two->at(0).weight, 9);
-  EXPECT_EQ(two->at(1).weight, 0.5);
-  for (const char* wrong : {"", "delete", "get=", "get=0", "get=-1", "get=x", "get=nan"}) {
-    EXPECT_EQ(ParseMix(wrong).status().code(), absl::StatusCode::kInvalidArgument) << wrong;
+  const auto single_operation = ParseMix("range");
+  ASSERT_TRUE(single_operation.ok());
+  ASSERT_EQ(single_operation->size(), 1u);
+  EXPECT_EQ(single_operation->front().operation, Operation::kRange);
+  const auto weighted_mix = ParseMix("serializable-get=9,put=0.5");
+  ASSERT_TRUE(weighted_mix.ok());
+  EXPECT_EQ(weighted_mix->at(0).operation, Operation::kSerializableGet);
+  EXPECT_EQ(weighted_mix->at(0).weight, 9);
+  EXPECT_EQ(weighted_mix->at(1).weight, 0.5);
+  for (const char* invalid_mix : {"", "delete", "get=", "get=0", "get=-1", "get=x", "get=nan"}) {
+    EXPECT_EQ(ParseMix(invalid_mix).status().code(), absl::StatusCode::kInvalidArgument)
+        << invalid_mix;
   }
   EXPECT_THAT(ParseMix("get,delete").status().message(), HasSubstr("'delete'"));
 }
@@ -38,23 +39,23 @@ TEST(WorkloadTest, ParsesMixes) {
 TEST(WorkloadTest, FramesContainRequestedKeys) {
   const Dataset dataset{.keys = 1000, .value_bytes = 40, .range_keys = 25, .txn_puts = 3};
   const auto get = Decode<etcdserverpb::RangeRequest>(
-      RequestTemplate(Operation::kGet, dataset).Frame(1'234'567'890));
+      RequestTemplate(Operation::kGet, dataset).BuildFrame(1'234'567'890));
   EXPECT_EQ(get.key(), "bench/1234567890");
   EXPECT_EQ(get.range_end(), "");
   EXPECT_FALSE(get.serializable());
-  const auto serializable = Decode<etcdserverpb::RangeRequest>(
-      RequestTemplate(Operation::kSerializableGet, dataset).Frame(7));
-  EXPECT_TRUE(serializable.serializable());
-  const auto range =
-      Decode<etcdserverpb::RangeRequest>(RequestTemplate(Operation::kRange, dataset).Frame(980));
+  const auto serializable_get = Decode<etcdserverpb::RangeRequest>(
+      RequestTemplate(Operation::kSerializableGet, dataset).BuildFrame(7));
+  EXPECT_TRUE(serializable_get.serializable());
+  const auto range = Decode<etcdserverpb::RangeRequest>(
+      RequestTemplate(Operation::kRange, dataset).BuildFrame(980));
   EXPECT_EQ(range.key(), "bench/0000000980");
   EXPECT_EQ(range.range_end(), "bench/0000001005");
   const auto put =
-      Decode<etcdserverpb::PutRequest>(RequestTemplate(Operation::kPut, dataset).Frame(42));
+      Decode<etcdserverpb::PutRequest>(RequestTemplate(Operation::kPut, dataset).BuildFrame(42));
   EXPECT_EQ(put.key(), "bench/0000000042");
   EXPECT_EQ(put.value().size(), 40u);
   const auto txn =
-      Decode<etcdserverpb::TxnRequest>(RequestTemplate(Operation::kTxn, dataset).Frame(99));
+      Decode<etcdserverpb::TxnRequest>(RequestTemplate(Operation::kTxn, dataset).BuildFrame(99));
   ASSERT_EQ(txn.success_size(), 3);
   EXPECT_EQ(txn.success(0).request_put().key(), "bench/0000000099");
   EXPECT_EQ(txn.success(2).request_put().key(), "bench/0000000101");
@@ -64,18 +65,18 @@ TEST(WorkloadTest, SamplesByWeightWithinKeyRange) {
   const Dataset dataset{.first_key = 70, .keys = 10, .value_bytes = 1, .range_keys = 8};
   const auto mix = *ParseMix("get=3,range=1");
   std::vector<RequestTemplate> requests;
-  for (const WeightedOperation& share : mix) requests.emplace_back(share.operation, dataset);
+  for (const WeightedOperation& entry : mix) requests.emplace_back(entry.operation, dataset);
   Workload workload(&requests, mix, dataset, /*seed=*/1);
   int ranges = 0;
   std::array<int, 10> gets{};
   for (int i = 0; i < 10'000; ++i) {
-    const CallSpec draw = workload.Next();
-    ASSERT_GE(draw.first_key, 70);
-    ASSERT_LE(draw.first_key + draw.request->keys_per_call(), 80);
-    if (draw.request->operation() == Operation::kRange) {
+    const CallSpec spec = workload.Next();
+    ASSERT_GE(spec.first_key, 70);
+    ASSERT_LE(spec.first_key + spec.request->keys_per_call(), 80);
+    if (spec.request->operation() == Operation::kRange) {
       ++ranges;
     } else {
-      ++gets[static_cast<size_t>(draw.first_key - 70)];
+      ++gets[static_cast<size_t>(spec.first_key - 70)];
     }
   }
   EXPECT_NEAR(ranges, 2500, 200);

@@ -38,10 +38,10 @@ testing::ProcessResult RunClient(const Argv& argv) {
 
 // Runs the command, expects it to succeed, and returns its standard output.
 std::string OutputOf(const Argv& argv) {
-  const testing::ProcessResult finished = RunClient(argv);
-  EXPECT_EQ(finished.exit_code, 0) << absl::StrJoin(argv, " ") << "\n"
-                                   << finished.output << finished.error;
-  return finished.output;
+  const testing::ProcessResult result = RunClient(argv);
+  EXPECT_EQ(result.exit_code, 0) << absl::StrJoin(argv, " ") << "\n"
+                                 << result.output << result.error;
+  return result.output;
 }
 
 Argv Synodctl(const Argv& arguments) {
@@ -50,16 +50,17 @@ Argv Synodctl(const Argv& arguments) {
 
 // Returns every key under k/ with its value, revisions, version and lease.
 std::string KeysOf(const std::string& address) {
-  pb::RangeResponse all;
-  const grpc::Status status = Client(address).List("k/", e2e::Read::kLinearizable, kTimeout, &all);
+  pb::RangeResponse range_response;
+  const grpc::Status status =
+      Client(address).List("k/", e2e::Read::kLinearizable, kTimeout, &range_response);
   EXPECT_TRUE(status.ok()) << status.error_message();
   std::vector<std::string> keys;
-  for (const auto& pair : all.kvs()) keys.push_back(pair.ShortDebugString());
+  for (const auto& pair : range_response.kvs()) keys.push_back(pair.ShortDebugString());
   return absl::StrJoin(keys, "\n");
 }
 
 // Performs 4,000 puts and deletes on about 500 keys, some with leases, and one compaction.
-void Fill(const std::string& address) {
+void WriteRandomData(const std::string& address) {
   Client client(address);
   Random random(11);
   for (int lease = 1; lease <= kLeases; ++lease) {
@@ -91,7 +92,7 @@ struct Release {
   std::string etcd;
   std::string etcdctl;
   std::string etcdutl;  // In etcd 3.4, these commands are part of etcdctl.
-  bool newest = false;
+  bool is_newest = false;
 };
 
 class BackupClientsTest : public ::testing::TestWithParam<const char*> {
@@ -115,7 +116,7 @@ class BackupClientsTest : public ::testing::TestWithParam<const char*> {
     return absl::StrJoin(lines, "\n");
   }
 
-  void Save(const std::string& address, const std::string& file) const {
+  void SaveSnapshot(const std::string& address, const std::string& file) const {
     OutputOf({release_.etcdctl, "--endpoints=" + address, "snapshot", "save", file});
   }
 
@@ -131,13 +132,13 @@ TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
   {
     const Etcd etcd({.program = release_.etcd});
     ASSERT_TRUE(etcd.AwaitServing());
-    ASSERT_NO_FATAL_FAILURE(Fill(etcd.address()));
+    ASSERT_NO_FATAL_FAILURE(WriteRandomData(etcd.address()));
     keys = KeysOf(etcd.address());
     leases = LeasesOf(etcd.address());
-    Save(etcd.address(), etcd_snapshot);
+    SaveSnapshot(etcd.address(), etcd_snapshot);
   }
   EXPECT_THAT(keys, HasSubstr("lease: 3"));
-  if (release_.newest) {
+  if (release_.is_newest) {
     EXPECT_EQ(OutputOf(Synodctl({"snapshot", "status", etcd_snapshot})),
               OutputOf({release_.etcdutl, "snapshot", "status", etcd_snapshot}));
   }
@@ -149,11 +150,11 @@ TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
     EXPECT_EQ(LeasesOf(cluster.balancer_address()), leases);
     EXPECT_TRUE(Client(cluster.balancer_address()).Put("k/new", "1", kTimeout).ok());
     keys = KeysOf(cluster.balancer_address());
-    Save(cluster.balancer_address(), synod_snapshot);
+    SaveSnapshot(cluster.balancer_address(), synod_snapshot);
   }
   EXPECT_THAT(OutputOf({release_.etcdutl, "snapshot", "status", synod_snapshot}), HasSubstr(", "));
   const Etcd etcd({.program = release_.etcd,
-                   .restore = {release_.etcdutl, "snapshot", "restore", synod_snapshot}});
+                   .restore_command = {release_.etcdutl, "snapshot", "restore", synod_snapshot}});
   ASSERT_TRUE(etcd.AwaitServing());
   EXPECT_EQ(KeysOf(etcd.address()), keys);
   EXPECT_EQ(LeasesOf(etcd.address()), leases);
@@ -161,7 +162,7 @@ TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Releases, BackupClientsTest, ::testing::Values("debian", "newest"),
-                         [](const auto& tested) { return std::string(tested.param); });
+                         [](const auto& param_info) { return std::string(param_info.param); });
 
 // Writes consecutive numbers. Each transaction puts the number under one of ten keys, in rotation,
 // and under "k/last". A consistent snapshot therefore contains exactly the last ten numbers.
@@ -172,13 +173,13 @@ class CounterWriter {
     stop_.store(true);
     thread_.join();
   }
-  int done() const { return done_.load(); }
+  int last_written() const { return last_written_.load(); }
 
  private:
   void Run(const std::string& address) {
     Client client(address);
     while (!stop_.load()) {
-      const int next = done_.load() + 1;
+      const int next = last_written_.load() + 1;
       pb::TxnRequest txn;
       for (const std::string& key : {absl::StrCat("k/", next % 10), std::string("k/last")}) {
         pb::PutRequest& put = *txn.add_success()->mutable_request_put();
@@ -186,20 +187,20 @@ class CounterWriter {
         put.set_value(absl::StrCat(next));
       }
       pb::TxnResponse response;
-      if (client.Txn(txn, kTimeout, &response).ok()) done_.store(next);
+      if (client.Txn(txn, kTimeout, &response).ok()) last_written_.store(next);
     }
   }
 
   std::atomic<bool> stop_{false};
-  std::atomic<int> done_{0};
+  std::atomic<int> last_written_{0};
   std::thread thread_;
 };
 
 TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
   const testing::TempDir dir;
   const std::string file = dir / "backup";
-  int before = 0;
-  int after = 0;
+  int written_before = 0;
+  int written_after = 0;
   {
     const Cluster cluster({});
     Client client(cluster.balancer_address());
@@ -207,21 +208,21 @@ TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
       ASSERT_TRUE(client.Put(absl::StrCat("large/", i), std::string(300'000, 'x'), kTimeout).ok());
     }
     const CounterWriter writer(cluster.balancer_address());
-    while (writer.done() < 20) std::this_thread::yield();
-    before = writer.done();
+    while (writer.last_written() < 20) std::this_thread::yield();
+    written_before = writer.last_written();
     OutputOf(Synodctl({"--endpoints=" + cluster.balancer_address(), "snapshot", "save", file}));
-    after = writer.done();
+    written_after = writer.last_written();
   }
   const Cluster restored({.nodes = 1, .backup = file});
-  pb::RangeResponse all;
+  pb::RangeResponse range_response;
   ASSERT_TRUE(Client(restored.balancer_address())
-                  .List("k/", e2e::Read::kLinearizable, kTimeout, &all)
+                  .List("k/", e2e::Read::kLinearizable, kTimeout, &range_response)
                   .ok());
   std::map<std::string, int> numbers;
-  for (const auto& pair : all.kvs()) numbers[pair.key()] = std::stoi(pair.value());
+  for (const auto& pair : range_response.kvs()) numbers[pair.key()] = std::stoi(pair.value());
   const int last = numbers["k/last"];
-  EXPECT_GE(last, before) << "an acknowledged write is missing";
-  EXPECT_LT(last, after) << "writes stalled during the snapshot";
+  EXPECT_GE(last, written_before) << "an acknowledged write is missing";
+  EXPECT_LT(last, written_after) << "writes stalled during the snapshot";
   for (int number = last; number > last - 10; --number) {
     EXPECT_EQ(numbers[absl::StrCat("k/", number % 10)], number);
   }
@@ -229,27 +230,28 @@ TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
 
 TEST(SynodctlSnapshotTest, RejectsCorruptSnapshotAndNonEmptyDataDir) {
   const testing::TempDir dir;
-  const std::string intact = dir / "whole";
+  const std::string intact_path = dir / "whole";
   const std::string corrupt_path = dir / "broken";
   {
     const Cluster cluster({.nodes = 1});
     ASSERT_TRUE(Client(cluster.balancer_address()).Put("k/1", "1", kTimeout).ok());
-    OutputOf(Synodctl({"--endpoints=" + cluster.balancer_address(), "snapshot", "save", intact}));
+    OutputOf(
+        Synodctl({"--endpoints=" + cluster.balancer_address(), "snapshot", "save", intact_path}));
   }
-  const std::string bytes = testing::ReadFile(intact);
-  std::string flipped = bytes;
-  flipped[flipped.size() / 2] ^= 1;
-  for (const std::string& damaged :
-       {bytes.substr(0, bytes.size() / 2), bytes.substr(0, bytes.size() - 32), flipped}) {
-    testing::WriteFile(corrupt_path, damaged);
-    const testing::ProcessResult rejected =
+  const std::string bytes = testing::ReadFile(intact_path);
+  std::string flipped_bytes = bytes;
+  flipped_bytes[flipped_bytes.size() / 2] ^= 1;
+  for (const std::string& damaged_bytes :
+       {bytes.substr(0, bytes.size() / 2), bytes.substr(0, bytes.size() - 32), flipped_bytes}) {
+    testing::WriteFile(corrupt_path, damaged_bytes);
+    const testing::ProcessResult result =
         RunClient(Synodctl({"snapshot", "restore", corrupt_path, "--data-dir=" + (dir / "data")}));
-    EXPECT_NE(rejected.exit_code, 0);
-    EXPECT_THAT(rejected.error, HasSubstr("Error: " + corrupt_path + ": "));
+    EXPECT_NE(result.exit_code, 0);
+    EXPECT_THAT(result.error, HasSubstr("Error: " + corrupt_path + ": "));
   }
-  const std::string data = "--data-dir=" + (dir / "data");
-  OutputOf(Synodctl({"snapshot", "restore", intact, data}));
-  EXPECT_THAT(RunClient(Synodctl({"snapshot", "restore", intact, data})).error,
+  const std::string data_dir_flag = "--data-dir=" + (dir / "data");
+  OutputOf(Synodctl({"snapshot", "restore", intact_path, data_dir_flag}));
+  EXPECT_THAT(RunClient(Synodctl({"snapshot", "restore", intact_path, data_dir_flag})).error,
               HasSubstr("not empty"));
 }
 

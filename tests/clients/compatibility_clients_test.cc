@@ -38,7 +38,7 @@ uint64_t Seed() {
 class DifferentialTester {
  public:
   explicit DifferentialTester(const e2e::EtcdRelease& release)
-      : release_(release), etcd_({.program = release.etcd, .flags = fast_bcrypt_}) {
+      : release_(release), etcd_({.program = release.etcd, .flags = fast_bcrypt_flags_}) {
     EXPECT_TRUE(etcd_.AwaitServing());
     for (const std::string& address : addresses()) clients_.emplace_back(address);
   }
@@ -46,28 +46,29 @@ class DifferentialTester {
   // Returns the address of etcd, followed by the addresses of Synod.
   Argv addresses() const { return Argv{etcd_.address()} + synod_.endpoints(); }
 
-  // Runs the same random commands with `ours` against Synod and with the release's etcdctl against
-  // etcd. Returns the counts of successful and failed commands as Markdown table cells.
-  std::string CompareCommands(const std::string& ours) {
+  // Runs the same random commands with `program` against Synod and with the release's etcdctl
+  // against etcd. Returns the counts of successful and failed commands as Markdown table cells.
+  std::string CompareCommands(const std::string& program) {
     Random random(Seed());
-    int rejected = 0;
+    int failed_commands = 0;
     int differences = 0;
     for (int i = 0; i < kCommands && differences < 5; ++i) {
       if (i % 50 == 0) GrantLeases();
-      const e2e::Step step = RandomCommand(random, CatchUp(), !release_.before_36);
-      auto etcd_output =
-          std::async(std::launch::async, e2e::RunToText, release_.etcdctl, etcd_.address(), step);
-      const std::string output = e2e::RunToText(ours, synod_.endpoints()[i % 4], step);
-      std::string theirs = etcd_output.get();
+      const e2e::Step step = RandomCommand(random, AwaitAllApplied(), !release_.is_older_than_36);
+      auto etcd_output = std::async(std::launch::async, e2e::RunStepAsText, release_.etcdctl,
+                                    etcd_.address(), step);
+      const std::string output = e2e::RunStepAsText(program, synod_.endpoints()[i % 4], step);
+      std::string expected = etcd_output.get();
       // etcdctl prints this prefix for errors that it does not recognize.
       static const std::regex rpc_error_prefix("rpc error: code = \\w+ desc = ");
-      if (ours != release_.etcdctl) theirs = std::regex_replace(theirs, rpc_error_prefix, "");
-      if (output != theirs) ++differences;
-      EXPECT_EQ(output, theirs) << ours << " " << absl::StrJoin(step.arguments, " ") << "\n"
-                                << step.input;
-      if (!absl::StartsWith(output, "exit 0")) ++rejected;
+      if (program != release_.etcdctl)
+        expected = std::regex_replace(expected, rpc_error_prefix, "");
+      if (output != expected) ++differences;
+      EXPECT_EQ(output, expected) << program << " " << absl::StrJoin(step.arguments, " ") << "\n"
+                                  << step.input;
+      if (!absl::StartsWith(output, "exit 0")) ++failed_commands;
     }
-    return absl::StrCat(kCommands - rejected, " | ", rejected);
+    return absl::StrCat(kCommands - failed_commands, " | ", failed_commands);
   }
 
  private:
@@ -82,7 +83,7 @@ class DifferentialTester {
 
   // Makes every member apply all writes, so that serializable reads are deterministic. Returns the
   // current revision.
-  int64_t CatchUp() {
+  int64_t AwaitAllApplied() {
     etcdserverpb::RangeResponse response;
     for (e2e::Client& client : clients_) {
       EXPECT_TRUE(client.Get("a", e2e::Read::kLinearizable, kTimeout, &response).ok());
@@ -90,50 +91,53 @@ class DifferentialTester {
     return response.header().revision();
   }
 
-  const Argv fast_bcrypt_ = {"--bcrypt-cost=4"};
+  const Argv fast_bcrypt_flags_ = {"--bcrypt-cost=4"};
   const e2e::EtcdRelease release_;
   const e2e::Etcd etcd_;
-  const e2e::Cluster synod_{{.node_flags = fast_bcrypt_}};
+  const e2e::Cluster synod_{{.node_flags = fast_bcrypt_flags_}};
   std::deque<e2e::Client> clients_;
 };
 
 std::string CommandTable() {
-  const e2e::EtcdRelease old = e2e::DebianEtcd();
+  const e2e::EtcdRelease debian = e2e::DebianEtcd();
   const e2e::EtcdRelease newest = e2e::NewestEtcd();
   std::string table =
       "| client | compared with | matching responses | matching errors |\n|---|---|--:|--:|\n";
-  const auto add = [&](const char* label, const e2e::EtcdRelease& release,
-                       const std::string& ours) {
-    absl::StrAppend(&table, "| ", label, " | ", DifferentialTester(release).CompareCommands(ours),
-                    " |\n");
+  const auto add_row = [&](const char* label, const e2e::EtcdRelease& release,
+                           const std::string& program) {
+    absl::StrAppend(&table, "| ", label, " | ",
+                    DifferentialTester(release).CompareCommands(program), " |\n");
   };
-  add("etcdctl 3.4 | etcdctl and etcd 3.4", old, old.etcdctl);
-  add("etcdctl 3.7 | etcdctl and etcd 3.7", newest, newest.etcdctl);
-  add("synodctl | etcdctl and etcd 3.7", newest, e2e::Program("synodctl"));
+  add_row("etcdctl 3.4 | etcdctl and etcd 3.4", debian, debian.etcdctl);
+  add_row("etcdctl 3.7 | etcdctl and etcd 3.7", newest, newest.etcdctl);
+  add_row("synodctl | etcdctl and etcd 3.7", newest, e2e::Program("synodctl"));
   return table;
 }
 
 std::string MethodTable() {
   const std::string go = InstallDir("go");
-  const testing::TempDir tallies;
-  Argv table = {go + "/compatibility", "table"};
-  const auto count = [&](const std::string& name, const Argv& arguments) {
-    table.push_back(tallies / name);
-    testing::WriteFile(table.back(), ExpectSuccess(Argv{table.front()} + arguments));
+  const testing::TempDir tally_dir;
+  Argv table_command = {go + "/compatibility", "table"};
+  const auto save_tally = [&](const std::string& name, const Argv& arguments) {
+    table_command.push_back(tally_dir / name);
+    testing::WriteFile(table_command.back(),
+                       ExpectSuccess(Argv{table_command.front()} + arguments));
   };
-  count("compared", Argv{"compare", absl::StrCat(Seed()), absl::StrCat(kCalls)} +
-                        DifferentialTester(e2e::NewestEtcd()).addresses());
+  save_tally("compared", Argv{"compare", absl::StrCat(Seed()), absl::StrCat(kCalls)} +
+                             DifferentialTester(e2e::NewestEtcd()).addresses());
   const e2e::Cluster cluster({});
-  const Argv record = {"record", cluster.balancer_address()};
-  count("etcdctl 3.4", record + Argv{Script("etcdctl.sh"), e2e::DebianEtcd().etcdctl});
-  count("etcdctl 3.7", record + Argv{Script("etcdctl.sh"), e2e::NewestEtcd().etcdctl});
-  count("Go", record + Argv{go + "/etcd_client"});
-  count("Java", record + JavaProgram("EtcdClient"));
-  count("Node", record + NodeProgram("etcd_client.js"));
-  count("Python", record + PythonProgram("etcd_client.py"));
-  count("Rust", record + Argv{InstallDir("rust") + "/etcd_client"});
-  count("Kubernetes", record + Argv{go + "/kubernetes"});
-  return ExpectSuccess(table);
+  const Argv record_arguments = {"record", cluster.balancer_address()};
+  save_tally("etcdctl 3.4",
+             record_arguments + Argv{Script("etcdctl.sh"), e2e::DebianEtcd().etcdctl});
+  save_tally("etcdctl 3.7",
+             record_arguments + Argv{Script("etcdctl.sh"), e2e::NewestEtcd().etcdctl});
+  save_tally("Go", record_arguments + Argv{go + "/etcd_client"});
+  save_tally("Java", record_arguments + JavaProgram("EtcdClient"));
+  save_tally("Node", record_arguments + NodeProgram("etcd_client.js"));
+  save_tally("Python", record_arguments + PythonProgram("etcd_client.py"));
+  save_tally("Rust", record_arguments + Argv{InstallDir("rust") + "/etcd_client"});
+  save_tally("Kubernetes", record_arguments + Argv{go + "/kubernetes"});
+  return ExpectSuccess(table_command);
 }
 
 TEST(CompatibilityTest, RandomRequestsAndCommandsMatchEtcd) {

@@ -120,7 +120,7 @@ std::vector<Step> StepsWithLeases() {
 }
 
 // These steps check which requests an active alarm blocks, and then disarm the alarm.
-std::vector<Step> StepsUnderAlarm() {
+std::vector<Step> StepsWithActiveAlarm() {
   return {
       {{"alarm", "list"}, ""},
       {{"put", "a", "2"}, ""},
@@ -142,11 +142,11 @@ std::vector<Step> StepsUnderAlarm() {
 }
 
 std::string RunEtcdctl(const std::string& endpoint, const Step& step) {
-  return RunToText(testing::FindProgram("etcdctl"), endpoint, step);
+  return RunStepAsText(testing::FindProgram("etcdctl"), endpoint, step);
 }
 
 std::string RunSynodctl(const std::string& endpoint, const std::vector<std::string>& arguments) {
-  return RunToText(Program("synodctl"), endpoint, {arguments, ""});
+  return RunStepAsText(Program("synodctl"), endpoint, {arguments, ""});
 }
 
 // Returns the hash in the first line ("127.0.0.1:1, 1234") of the output of `endpoint hashkv`.
@@ -175,13 +175,13 @@ class EtcdctlComparisonTest : public ::testing::TestWithParam<EtcdRelease> {
   }
 
   static std::string RunEtcdctl(const std::string& endpoint, const Step& step) {
-    return RunToText(GetParam().etcdctl, endpoint, step);
+    return RunStepAsText(GetParam().etcdctl, endpoint, step);
   }
 
-  void Compare(const std::vector<Step>& steps) {
+  void ExpectSameOutputAsEtcd(const std::vector<Step>& steps) {
     for (const Step& step : steps) {
-      const std::string theirs = RunEtcdctl(etcd_->address(), step);
-      EXPECT_EQ(RunEtcdctl(cluster_->balancer_address(), step), theirs)
+      const std::string expected = RunEtcdctl(etcd_->address(), step);
+      EXPECT_EQ(RunEtcdctl(cluster_->balancer_address(), step), expected)
           << "etcdctl " << absl::StrJoin(step.arguments, " ") << "\n"
           << step.input;
     }
@@ -192,7 +192,7 @@ class EtcdctlComparisonTest : public ::testing::TestWithParam<EtcdRelease> {
 };
 
 TEST_P(EtcdctlComparisonTest, KvCommandsMatchEtcd) {
-  Compare(Steps());
+  ExpectSameOutputAsEtcd(Steps());
 }
 
 TEST_P(EtcdctlComparisonTest, SynodctlOutputMatchesEtcdctl) {
@@ -200,72 +200,75 @@ TEST_P(EtcdctlComparisonTest, SynodctlOutputMatchesEtcdctl) {
     // Only etcdctl supports this output format.
     if (!step.arguments.empty() && step.arguments.back() == "fields") continue;
     // synodctl labels transaction responses as etcdctl 3.7 does.
-    if (GetParam().before_36 && step.arguments.size() > 1 && step.arguments[0] == "txn") continue;
-    const testing::ProcessResult theirs = RunStep(GetParam().etcdctl, etcd_->address(), step);
-    const testing::ProcessResult ours =
+    if (GetParam().is_older_than_36 && step.arguments.size() > 1 && step.arguments[0] == "txn")
+      continue;
+    const testing::ProcessResult expected = RunStep(GetParam().etcdctl, etcd_->address(), step);
+    const testing::ProcessResult actual =
         RunStep(Program("synodctl"), cluster_->balancer_address(), step);
     SCOPED_TRACE(absl::StrCat("synodctl ", absl::StrJoin(step.arguments, " "), "\n", step.input));
-    EXPECT_EQ(ours.exit_code, theirs.exit_code);
-    EXPECT_EQ(ours.output, theirs.output);
-    EXPECT_EQ(ours.error, theirs.error);
+    EXPECT_EQ(actual.exit_code, expected.exit_code);
+    EXPECT_EQ(actual.output, expected.output);
+    EXPECT_EQ(actual.error, expected.error);
   }
 }
 
 TEST_P(EtcdctlComparisonTest, LeaseCommandsMatchEtcd) {
-  constexpr int64_t kTtl = 100'000;
-  const auto grant = [&](const std::string& endpoint) {
+  constexpr int64_t kTtlSeconds = 100'000;
+  const auto grant_leases = [&](const std::string& endpoint) {
     for (const int64_t id : {0x1234, 0x5678}) {
-      const grpc::Status granted = Client(endpoint).LeaseGrant(id, kTtl, absl::Seconds(10));
-      ASSERT_TRUE(granted.ok()) << granted.error_message();
+      const grpc::Status status = Client(endpoint).LeaseGrant(id, kTtlSeconds, absl::Seconds(10));
+      ASSERT_TRUE(status.ok()) << status.error_message();
     }
   };
-  grant(etcd_->address());
-  grant(cluster_->balancer_address());
+  grant_leases(etcd_->address());
+  grant_leases(cluster_->balancer_address());
   // The remaining TTL decreases while the test runs.
   const auto mask_remaining_ttl = [](const std::string& output) {
     return std::regex_replace(output, std::regex(R"re(remaining\((99\d+|100000)s\))re"),
                               "remaining");
   };
   for (const Step& step : StepsWithLeases()) {
-    const std::string theirs = mask_remaining_ttl(RunEtcdctl(etcd_->address(), step));
+    const std::string expected = mask_remaining_ttl(RunEtcdctl(etcd_->address(), step));
     SCOPED_TRACE(absl::StrJoin(step.arguments, " "));
-    EXPECT_EQ(mask_remaining_ttl(RunEtcdctl(cluster_->balancer_address(), step)), theirs);
+    EXPECT_EQ(mask_remaining_ttl(RunEtcdctl(cluster_->balancer_address(), step)), expected);
     if (step.arguments.front() != "lease" || step.arguments.back() == "no number") continue;
     if (step.arguments[1] == "revoke") continue;  // The lease has already been revoked.
     EXPECT_EQ(mask_remaining_ttl(RunSynodctl(cluster_->balancer_address(), step.arguments)),
-              theirs);
+              expected);
   }
 }
 
 TEST_P(EtcdctlComparisonTest, EndpointHealthOutputMatchesEtcdctl) {
   // Durations vary and affect column widths. etcdctl 3.7 also uses different table borders.
   const auto mask_durations = [](const std::string& output) {
-    const std::string no_times = std::regex_replace(output, std::regex("[0-9.]+(m|µ)?s"), "TIME");
-    return std::regex_replace(no_times, std::regex("[-+| ─│┌┬┐├┼┤└┴┘]+"), " ");
+    const std::string masked_output =
+        std::regex_replace(output, std::regex("[0-9.]+(m|µ)?s"), "TIME");
+    return std::regex_replace(masked_output, std::regex("[-+| ─│┌┬┐├┼┤└┴┘]+"), " ");
   };
   for (const char* format : {"table", "json"}) {
     const Step step{{"endpoint", "health", "-w", format}, ""};
     const std::string endpoint = cluster_->balancer_address();
-    const testing::ProcessResult theirs = RunStep(GetParam().etcdctl, endpoint, step);
-    const testing::ProcessResult ours = RunStep(Program("synodctl"), endpoint, step);
-    EXPECT_EQ(ours.exit_code, theirs.exit_code);
-    EXPECT_EQ(mask_durations(ours.output), mask_durations(theirs.output));
+    const testing::ProcessResult expected = RunStep(GetParam().etcdctl, endpoint, step);
+    const testing::ProcessResult actual = RunStep(Program("synodctl"), endpoint, step);
+    EXPECT_EQ(actual.exit_code, expected.exit_code);
+    EXPECT_EQ(mask_durations(actual.output), mask_durations(expected.output));
   }
 }
 
 TEST_P(EtcdctlComparisonTest, AlarmsMatchEtcd) {
-  Compare({{{"put", "a", "1"}, ""}, {{"put", "b", "1"}, ""}, {{"put", "c", "1"}, ""}});
-  constexpr uint64_t kMember = 4711;
+  ExpectSameOutputAsEtcd(
+      {{{"put", "a", "1"}, ""}, {{"put", "b", "1"}, ""}, {{"put", "c", "1"}, ""}});
+  constexpr uint64_t kMemberId = 4711;
   for (const auto alarm : {etcdserverpb::NOSPACE, etcdserverpb::CORRUPT}) {
     for (const std::string& endpoint : {etcd_->address(), cluster_->balancer_address()}) {
       etcdserverpb::AlarmResponse response;
-      const grpc::Status raised = Client(endpoint).Alarm(
-          etcdserverpb::AlarmRequest::ACTIVATE, kMember, alarm, absl::Seconds(10), &response);
-      ASSERT_TRUE(raised.ok()) << raised.error_message();
+      const grpc::Status status = Client(endpoint).Alarm(
+          etcdserverpb::AlarmRequest::ACTIVATE, kMemberId, alarm, absl::Seconds(10), &response);
+      ASSERT_TRUE(status.ok()) << status.error_message();
     }
     EXPECT_EQ(StatusErrors(cluster_->balancer_address()), StatusErrors(etcd_->address()));
     EXPECT_NE(StatusErrors(etcd_->address()), "");
-    Compare(StepsUnderAlarm());
+    ExpectSameOutputAsEtcd(StepsWithActiveAlarm());
   }
 }
 
@@ -273,15 +276,15 @@ TEST_P(EtcdctlComparisonTest, AlarmsMatchEtcd) {
 TEST_P(EtcdctlComparisonTest, AdminCommandsMatchEtcd) {
   cluster_.emplace(ClusterOptions{.nodes = 1});
   const testing::TempDir directory;
-  const auto script = [&](const std::string& endpoint) {
-    const std::string output = RunToText(clients::Script("administration.sh"), endpoint,
-                                         {{GetParam().etcdctl, directory.path()}, ""});
+  const auto run_script = [&](const std::string& endpoint) {
+    const std::string output = RunStepAsText(clients::Script("administration.sh"), endpoint,
+                                             {{GetParam().etcdctl, directory.path()}, ""});
     static const std::regex number(R"re( *\b(n1|[0-9a-f.]+)( ?[kMG]?B|(m|µ)?s)?\b)re");
     return std::regex_replace(output, number, "#");
   };
-  const std::string theirs = script(etcd_->address());
-  EXPECT_EQ(script(cluster_->node_address(1)), theirs);
-  EXPECT_NE(theirs.find("removed from cluster"), std::string::npos) << theirs;
+  const std::string expected = run_script(etcd_->address());
+  EXPECT_EQ(run_script(cluster_->node_address(1)), expected);
+  EXPECT_NE(expected.find("removed from cluster"), std::string::npos) << expected;
 }
 
 INSTANTIATE_TEST_SUITE_P(With, EtcdctlComparisonTest, ::testing::Values(DebianEtcd(), NewestEtcd()),

@@ -24,7 +24,7 @@ enum Release { kAllReleases, kNewest };  // Debian's etcd 3.4 responds different
 struct Step {
   const char* path;
   const char* body;
-  int lines = 0;  // Number of lines to read from an endless stream, or 0 to read everything.
+  int max_lines = 0;  // Number of lines to read from an endless stream, or 0 to read everything.
   Release release = kAllReleases;
   const char* user = nullptr;  // User to authenticate as. The password equals the user name.
 };
@@ -156,27 +156,27 @@ void Normalize(json& value) {
 std::string TokenOf(const std::string& address, const std::string& user) {
   const std::string credentials =
       absl::StrCat(R"({"name":")", user, R"(","password":")", user, "\"}");
-  const testing::ProcessResult finished = testing::RunToCompletion(
+  const testing::ProcessResult result = testing::RunToCompletion(
       {.argv = {"curl", "-s", "--noproxy", "*", "-d", credentials,
                 absl::StrCat("http://", address, "/v3/auth/authenticate")}},
       absl::Seconds(30));
-  return json::parse(finished.output, nullptr, /*allow_exceptions=*/false).value("token", "none");
+  return json::parse(result.output, nullptr, /*allow_exceptions=*/false).value("token", "none");
 }
 
 std::string SendRequest(const std::string& address, const Step& step) {
   const std::string token =
       step.user == nullptr ? ""
                            : absl::StrCat("-H 'Authorization: ", TokenOf(address, step.user), "' ");
-  // For an endless stream, read only the first `step.lines` lines.
+  // For an endless stream, read only the first `step.max_lines` lines.
   const std::string curl =
       absl::StrCat("exec 3< <(curl -sSN --noproxy '*' --max-time 20 -w '\\n%{http_code}\\n' ",
                    token, "-d '", step.body, "' http://", address, "/v3/", step.path, ")\n",
-                   step.lines == 0 ? "cat <&3; wait $! || echo \"curl: $?\""
-                                   : absl::StrCat("head -n ", step.lines, " <&3; kill $!"));
-  const testing::ProcessResult finished =
+                   step.max_lines == 0 ? "cat <&3; wait $! || echo \"curl: $?\""
+                                       : absl::StrCat("head -n ", step.max_lines, " <&3; kill $!"));
+  const testing::ProcessResult result =
       testing::RunToCompletion({.argv = {"bash", "-c", curl}}, absl::Seconds(30));
   std::string response;
-  for (absl::string_view line : absl::StrSplit(finished.output, '\n', absl::SkipEmpty())) {
+  for (absl::string_view line : absl::StrSplit(result.output, '\n', absl::SkipEmpty())) {
     json value = json::parse(line.begin(), line.end(), nullptr, /*allow_exceptions=*/false);
     Normalize(value);
     absl::StrAppend(&response, value.dump(), "\n");
@@ -185,7 +185,7 @@ std::string SendRequest(const std::string& address, const Step& step) {
 }
 
 // Compares the etcd binary `program` with a Synod node, or with the balancer if `node` is 0.
-void Compare(const std::string& program, Release release, int node) {
+void ExpectSameResponsesAsEtcd(const std::string& program, Release release, int node) {
   const e2e::Etcd etcd({.program = program});
   const e2e::Cluster cluster({});
   ASSERT_TRUE(etcd.AwaitServing());
@@ -199,13 +199,13 @@ void Compare(const std::string& program, Release release, int node) {
 }
 
 TEST(GatewayTest, NodeMatchesDebianEtcd) {
-  Compare(testing::FindProgram("etcd"), kAllReleases, 2);
+  ExpectSameResponsesAsEtcd(testing::FindProgram("etcd"), kAllReleases, 2);
 }
 
 TEST(GatewayTest, BalancerMatchesNewestEtcd) {
   const std::string go = InstallDir("go");
   if (go.empty()) GTEST_SKIP() << "Go is missing, or too old for go/go.mod";
-  Compare(go + "/etcd", kNewest, 0);
+  ExpectSameResponsesAsEtcd(go + "/etcd", kNewest, 0);
 }
 
 }  // namespace

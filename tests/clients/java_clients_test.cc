@@ -27,13 +27,13 @@ TEST_F(JavaClientsTest, JetcdSurvivesFaults) {
 // Uses the interop client of grpc-java. TLS targets are skipped because the client does not accept
 // a custom CA.
 TEST_F(JavaClientsTest, PassesGrpcInteropCases) {
-  const Argv compressed = {"client_compressed_unary_noprobe",
-                           "client_compressed_streaming_noprobe"};
+  const Argv compression_cases = {"client_compressed_unary_noprobe",
+                                  "client_compressed_streaming_noprobe"};
   const InteropServers servers;
   for (const InteropServers::Target& target : servers.targets()) {
     if (target.tls) continue;
     ExpectSuccess(JavaProgram("InteropClient") + Argv{absl::StrCat(target.port)} + InteropCases() +
-                  compressed);
+                  compression_cases);
   }
 }
 

@@ -24,12 +24,12 @@ const char kRoot[] = "--user=root:rootpw";
 const char kAlice[] = "--user=alice:alicepw";
 
 // Marks steps that are skipped for Debian's etcd 3.4, which is more permissive than 3.6.
-constexpr bool kSince36 = true;
+constexpr bool kRequiresEtcd36 = true;
 
 struct AuthStep {
   std::vector<std::string> arguments;
   std::string input = {};
-  bool since_36 = false;
+  bool requires_etcd_36 = false;
 };
 
 std::vector<AuthStep> StepsWithAuthDisabled() {
@@ -54,7 +54,7 @@ std::vector<AuthStep> StepsWithAuthDisabled() {
       {{"role", "grant-permission", "r", "read", "b", "c"}},
       {{"role", "grant-permission", "r", "write", "dir/", "--prefix"}},
       {{"role", "grant-permission", "r", "read", "x", "--from-key"}},
-      {{"role", "grant-permission", "r", "read", "z", "a"}, "", kSince36},
+      {{"role", "grant-permission", "r", "read", "z", "a"}, "", kRequiresEtcd36},
       {{"role", "grant-permission", "nothing", "read", "a"}},
       {{"role", "grant-permission", "r", "see", "a"}},
       {{"role", "get", "r"}},
@@ -76,12 +76,12 @@ std::vector<AuthStep> StepsWithAuthEnabled() {
       {{"put", "a", "1"}},
       {{"get", "a"}},
       {{"get", "a", "--consistency=s"}},
-      {{"member", "list"}, "", kSince36},
+      {{"member", "list"}, "", kRequiresEtcd36},
       {{"user", "list"}},
       {{kRoot, "put", "a", "1"}},
       {{kRoot, "put", "c", "1"}},
       {{kRoot, "get", "", "--prefix", "-w", "json"}},
-      {{kRoot, "role", "get", "root"}, "", kSince36},
+      {{kRoot, "role", "get", "root"}, "", kRequiresEtcd36},
       {{kAlice, "put", "a", "2", "--prev-kv"}},
       {{kAlice, "get", "a"}},
       {{kAlice, "get", "b"}},
@@ -103,7 +103,7 @@ std::vector<AuthStep> StepsWithAuthEnabled() {
       {{kAlice, "txn"}, "value(\"c\") = \"1\"\n\nput a 4\n\n\n"},
       {{kAlice, "txn"}, "value(\"a\") = \"3\"\n\nget a\n\nput c 1\n\n"},
       {{kAlice, "txn"}, "value(\"a\") = \"3\"\n\nget a\n\nget c\n\n"},
-      {{kAlice, "compaction", "2"}, "", kSince36},
+      {{kAlice, "compaction", "2"}, "", kRequiresEtcd36},
       {{kAlice, "alarm", "disarm"}},
       {{kAlice, "user", "get", "alice"}},
       {{kAlice, "user", "get", "bob"}},
@@ -152,22 +152,22 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
  protected:
   void SetUp() override {
     if (GetParam().etcd.empty()) GTEST_SKIP() << GetParam().name << " etcd is missing";
-    const std::vector<std::string> fast_bcrypt = {"--bcrypt-cost=4"};
-    etcd_.emplace(EtcdOptions{.program = GetParam().etcd, .flags = fast_bcrypt});
-    cluster_.emplace(ClusterOptions{.node_flags = fast_bcrypt});
+    const std::vector<std::string> fast_bcrypt_flags = {"--bcrypt-cost=4"};
+    etcd_.emplace(EtcdOptions{.program = GetParam().etcd, .flags = fast_bcrypt_flags});
+    cluster_.emplace(ClusterOptions{.node_flags = fast_bcrypt_flags});
     ASSERT_TRUE(etcd_->AwaitServing());
   }
 
   // Runs every step against etcd and, through `run_synod`, against Synod, and expects the same
   // output. Matches of `ignored_pattern` are removed from etcd's output first.
   template <class RunSynod>
-  void Compare(RunSynod run_synod, const std::string& ignored_pattern = "$^") {
+  void ExpectSameOutputAsEtcd(RunSynod run_synod, const std::string& ignored_pattern = "$^") {
     for (const auto& steps : {StepsWithAuthDisabled(), StepsWithAuthEnabled()}) {
-      for (const auto& [arguments, input, since_36] : steps) {
-        if (since_36 && GetParam().before_36) continue;
+      for (const auto& [arguments, input, requires_etcd_36] : steps) {
+        if (requires_etcd_36 && GetParam().is_older_than_36) continue;
         const Step step{arguments, input};
         auto expected = std::async(std::launch::async, [this, &step] {
-          return RunToText(GetParam().etcdctl, etcd_->address(), step);
+          return RunStepAsText(GetParam().etcdctl, etcd_->address(), step);
         });
         EXPECT_EQ(run_synod(step),
                   std::regex_replace(expected.get(), std::regex(ignored_pattern), ""))
@@ -182,11 +182,12 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
 };
 
 TEST_P(AuthTest, MatchesEtcdOnEveryNodeAndThroughBalancer) {
-  size_t calls = 0;
-  Compare([&](const Step& step) {
-    const int node = static_cast<int>(calls++ % 4);
-    return RunToText(GetParam().etcdctl,
-                     node == 0 ? cluster_->balancer_address() : cluster_->node_address(node), step);
+  size_t call_count = 0;
+  ExpectSameOutputAsEtcd([&](const Step& step) {
+    const int node = static_cast<int>(call_count++ % 4);
+    return RunStepAsText(GetParam().etcdctl,
+                         node == 0 ? cluster_->balancer_address() : cluster_->node_address(node),
+                         step);
   });
 }
 
@@ -199,9 +200,9 @@ class SynodctlAuthTest : public AuthTest {};
 TEST_P(SynodctlAuthTest, OutputMatchesEtcdctl) {
   // etcdctl prints this prefix for errors that etcd's client library does not recognize.
   const std::string ignored_pattern = "rpc error: code = \\w+ desc = ";
-  Compare(
+  ExpectSameOutputAsEtcd(
       [&](const Step& step) {
-        return RunToText(Program("synodctl"), cluster_->balancer_address(), step);
+        return RunStepAsText(Program("synodctl"), cluster_->balancer_address(), step);
       },
       ignored_pattern);
 }
@@ -219,22 +220,22 @@ TEST(TokenTest, SurvivesRestartAndStateLoss) {
                                               "-H", "Authorization: " + token}},
                                     absl::Seconds(20));
   };
-  const auto authenticated = post(cluster.balancer_address() + "/v3/auth/authenticate",
-                                  R"({"name":"root","password":"pw"})", "");
-  const std::string token = nlohmann::json::parse(authenticated.output).at("token");
+  const auto auth_result = post(cluster.balancer_address() + "/v3/auth/authenticate",
+                                R"({"name":"root","password":"pw"})", "");
+  const std::string token = nlohmann::json::parse(auth_result.output).at("token");
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   ASSERT_GT(std::filesystem::remove_all(cluster.data_dir(2) + "/state"), 0u);
   for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
   for (const std::string& address : cluster.endpoints()) {
-    const auto reads_with = [&](const std::string& credential) {
+    const auto can_read_with = [&](const std::string& credential) {
       return post(address + "/v3/kv/range", R"({"key":"YQ=="})", credential).exit_code == 0;
     };
-    EXPECT_TRUE(testing::Await(absl::Seconds(30), [&] { return reads_with(token); })) << address;
-    EXPECT_FALSE(reads_with("x" + token));
+    EXPECT_TRUE(testing::Await(absl::Seconds(30), [&] { return can_read_with(token); })) << address;
+    EXPECT_FALSE(can_read_with("x" + token));
   }
 }
 
-TEST(SecretsTest, PasswordNeverReachesLogsDataOrCoreDumps) {
+TEST(SecretsTest, PasswordNeverAppearsInLogsDataOrCoreDumps) {
   const std::string password = "a-canary-of-a-password";
   Cluster cluster({.node_flags = {"--bcrypt-cost=4", "--log-level=debug"}});
   const auto run = [&](std::vector<std::string> arguments) {
@@ -244,13 +245,13 @@ TEST(SecretsTest, PasswordNeverReachesLogsDataOrCoreDumps) {
   ASSERT_EQ(run({"auth", "enable"}), 0);
   ASSERT_EQ(run({"--user=root:" + password, "put", "a", "a-harmless-value"}), 0);
   ASSERT_NE(run({"--user=root:wrong-" + password, "get", "a"}), 0);
-  const auto files_with = [&](const std::string& text) {
+  const auto files_containing = [&](const std::string& text) {
     return testing::RunToCompletion({.argv = {"grep", "-rlaF", text, cluster.data_dir(1) + "/.."}},
                                     absl::Minutes(1))
         .output;
   };
-  EXPECT_NE(files_with("a-harmless-value"), "");
-  EXPECT_EQ(files_with(password), "");
+  EXPECT_NE(files_containing("a-harmless-value"), "");
+  EXPECT_EQ(files_containing(password), "");
   for (const pid_t pid : {cluster.process(1).pid(), cluster.balancer().pid()}) {
     EXPECT_EQ(testing::ReadFile(absl::StrCat("/proc/", pid, "/coredump_filter")), "00000000\n");
   }

@@ -38,8 +38,8 @@ std::vector<std::string> Lines(const std::string& text) {
 
 // Returns the fatal error line of `program`. Another thread writes the log, so the error is not
 // necessarily the last line.
-std::string FatalErrorLine(const std::string& program, const testing::ProcessResult& finished) {
-  for (const std::string& line : Lines(finished.error)) {
+std::string FatalErrorLine(const std::string& program, const testing::ProcessResult& result) {
+  for (const std::string& line : Lines(result.error)) {
     if (absl::StartsWith(line, program + ": ")) return line;
   }
   return "";
@@ -47,14 +47,14 @@ std::string FatalErrorLine(const std::string& program, const testing::ProcessRes
 
 // Runs the command, expects it to fail with a one-line error, and returns that line.
 std::string ExpectOneLineFailure(const testing::Command& command) {
-  const testing::ProcessResult finished = testing::RunToCompletion(command, kTimeout);
+  const testing::ProcessResult result = testing::RunToCompletion(command, kTimeout);
   const std::string command_line = absl::StrJoin(command.argv, " ");
-  EXPECT_FALSE(finished.timed_out) << command_line << " did not exit\n" << finished.error;
-  EXPECT_NE(finished.exit_code, 0) << command_line;
-  EXPECT_LT(finished.exit_code, 128) << command_line << " was killed by a signal";
-  EXPECT_THAT(finished.output, IsEmpty()) << command_line;
-  const std::vector<std::string> lines = Lines(finished.error);
-  EXPECT_THAT(lines, SizeIs(1)) << command_line << "\n" << finished.error;
+  EXPECT_FALSE(result.timed_out) << command_line << " did not exit\n" << result.error;
+  EXPECT_NE(result.exit_code, 0) << command_line;
+  EXPECT_LT(result.exit_code, 128) << command_line << " was killed by a signal";
+  EXPECT_THAT(result.output, IsEmpty()) << command_line;
+  const std::vector<std::string> lines = Lines(result.error);
+  EXPECT_THAT(lines, SizeIs(1)) << command_line << "\n" << result.error;
   return lines.empty() ? "" : lines.back();
 }
 
@@ -99,17 +99,18 @@ std::vector<BadInput> BadInputs() {
 }
 
 TEST(BadInputTest, BadFlagFailsWithOneLineAndNoSideEffects) {
-  for (const BadInput& bad : BadInputs()) {
+  for (const BadInput& bad_input : BadInputs()) {
     const testing::TempDir directory;
-    const std::string data = directory.path() + "/data";
-    testing::Command command{.argv = {Program(bad.program)}, .environment = bad.environment};
-    if (bad.program == "synod-node") command.argv.push_back("--data-dir=" + data);
-    command.argv.insert(command.argv.end(), bad.flags.begin(), bad.flags.end());
+    const std::string data_dir = directory.path() + "/data";
+    testing::Command command{.argv = {Program(bad_input.program)},
+                             .environment = bad_input.environment};
+    if (bad_input.program == "synod-node") command.argv.push_back("--data-dir=" + data_dir);
+    command.argv.insert(command.argv.end(), bad_input.flags.begin(), bad_input.flags.end());
     SCOPED_TRACE(absl::StrJoin(command.argv, " "));
     const std::string error = ExpectOneLineFailure(command);
-    EXPECT_THAT(error, StartsWith(bad.program + ": "));
-    EXPECT_THAT(error, HasSubstr(bad.expected_error));
-    EXPECT_FALSE(std::filesystem::exists(data));
+    EXPECT_THAT(error, StartsWith(bad_input.program + ": "));
+    EXPECT_THAT(error, HasSubstr(bad_input.expected_error));
+    EXPECT_FALSE(std::filesystem::exists(data_dir));
   }
 }
 
@@ -117,24 +118,24 @@ TEST(BadInputTest, ReportsUnknownConfigFileKey) {
   const testing::TempDir directory;
   const std::string path = directory.path() + "/node.json";
   testing::WriteFile(path, "{\n  // comments are fine\n  \"nmae\": \"n1\"\n}\n");
-  const std::string data = directory.path() + "/data";
+  const std::string data_dir = directory.path() + "/data";
   const std::string error = ExpectOneLineFailure(
-      {.argv = {Program("synod-node"), "--config-file=" + path, "--data-dir=" + data}});
+      {.argv = {Program("synod-node"), "--config-file=" + path, "--data-dir=" + data_dir}});
   EXPECT_THAT(error, HasSubstr("nmae"));
-  EXPECT_FALSE(std::filesystem::exists(data));
+  EXPECT_FALSE(std::filesystem::exists(data_dir));
 }
 
 // The balancer learns node names from the nodes, so it detects an unknown name only after startup.
 TEST(BadInputTest, BalancerExitsOnWeightForUnknownNode) {
   Cluster cluster({});
-  const testing::ProcessResult finished = testing::RunToCompletion(
+  const testing::ProcessResult result = testing::RunToCompletion(
       {.argv = {Program("synod-balancer"), "--listen=127.0.0.1:0", "--admin-listen=127.0.0.1:0",
                 "--admin-grpc-listen=127.0.0.1:0", "--backends=" + cluster.node_address(1),
                 "--policy=weighted", "--weights=n1=5,bogus=3"}},
       kTimeout);
-  EXPECT_FALSE(finished.timed_out);
-  EXPECT_NE(finished.exit_code, 0);
-  EXPECT_THAT(FatalErrorLine("synod-balancer", finished), HasSubstr("bogus"));
+  EXPECT_FALSE(result.timed_out);
+  EXPECT_NE(result.exit_code, 0);
+  EXPECT_THAT(FatalErrorLine("synod-balancer", result), HasSubstr("bogus"));
 }
 
 // Runs a single-node cluster so that tests can start processes that conflict with it.
@@ -162,14 +163,14 @@ class OneNodeTest : public ::testing::Test {
 };
 
 TEST_F(OneNodeTest, ReportsPortInUseWithoutCreatingDataDir) {
-  const std::string taken = cluster_.node_address(1);
+  const std::string used_address = cluster_.node_address(1);
   for (const char* flag : {"--listen-client-urls", "--listen-peer-urls", "--listen-metrics-urls"}) {
     SCOPED_TRACE(flag);
-    const testing::ProcessResult finished =
-        testing::RunToCompletion(SecondNodeCommand({{flag, "http://" + taken}}), kTimeout);
-    EXPECT_FALSE(finished.timed_out);
-    EXPECT_NE(finished.exit_code, 0);
-    EXPECT_THAT(FatalErrorLine("synod-node", finished), HasSubstr(taken));
+    const testing::ProcessResult result =
+        testing::RunToCompletion(SecondNodeCommand({{flag, "http://" + used_address}}), kTimeout);
+    EXPECT_FALSE(result.timed_out);
+    EXPECT_NE(result.exit_code, 0);
+    EXPECT_THAT(FatalErrorLine("synod-node", result), HasSubstr(used_address));
     EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/data"));
   }
 }
@@ -184,27 +185,29 @@ TEST_F(OneNodeTest, BalancerReportsPortInUse) {
     flags[flag] = cluster_.balancer_address();
     testing::Command command{.argv = {Program("synod-balancer")}};
     for (const auto& [name, value] : flags) command.argv.push_back(name + "=" + value);
-    const testing::ProcessResult finished = testing::RunToCompletion(command, kTimeout);
-    EXPECT_FALSE(finished.timed_out);
-    EXPECT_NE(finished.exit_code, 0);
-    EXPECT_THAT(FatalErrorLine("synod-balancer", finished), HasSubstr(cluster_.balancer_address()));
+    const testing::ProcessResult result = testing::RunToCompletion(command, kTimeout);
+    EXPECT_FALSE(result.timed_out);
+    EXPECT_NE(result.exit_code, 0);
+    EXPECT_THAT(FatalErrorLine("synod-balancer", result), HasSubstr(cluster_.balancer_address()));
   }
 }
 
-TEST_F(OneNodeTest, RejectsLockedOrForeignDataDir) {
-  const std::string data = cluster_.data_dir(1);
-  const auto in_use = testing::RunToCompletion(SecondNodeCommand({{"--data-dir", data}}), kTimeout);
-  EXPECT_NE(in_use.exit_code, 0);
-  EXPECT_THAT(FatalErrorLine("synod-node", in_use), HasSubstr(data));
+TEST_F(OneNodeTest, RejectsDataDirThatIsLockedOrFromAnotherCluster) {
+  const std::string data_dir = cluster_.data_dir(1);
+  const auto locked_dir_result =
+      testing::RunToCompletion(SecondNodeCommand({{"--data-dir", data_dir}}), kTimeout);
+  EXPECT_NE(locked_dir_result.exit_code, 0);
+  EXPECT_THAT(FatalErrorLine("synod-node", locked_dir_result), HasSubstr(data_dir));
 
   cluster_.KillNode(1);
-  const auto before = std::filesystem::last_write_time(data);
-  const auto other = testing::RunToCompletion(
-      SecondNodeCommand({{"--data-dir", data}, {"--initial-cluster-token", "another"}}), kTimeout);
-  EXPECT_FALSE(other.timed_out);
-  EXPECT_NE(other.exit_code, 0);
-  EXPECT_THAT(FatalErrorLine("synod-node", other), HasSubstr("cluster"));
-  EXPECT_EQ(std::filesystem::last_write_time(data), before);
+  const auto mtime_before = std::filesystem::last_write_time(data_dir);
+  const auto foreign_dir_result = testing::RunToCompletion(
+      SecondNodeCommand({{"--data-dir", data_dir}, {"--initial-cluster-token", "another"}}),
+      kTimeout);
+  EXPECT_FALSE(foreign_dir_result.timed_out);
+  EXPECT_NE(foreign_dir_result.exit_code, 0);
+  EXPECT_THAT(FatalErrorLine("synod-node", foreign_dir_result), HasSubstr("cluster"));
+  EXPECT_EQ(std::filesystem::last_write_time(data_dir), mtime_before);
 
   cluster_.StartNode(1);
   EXPECT_TRUE(cluster_.AwaitServing(kTimeout)) << "the failed start damaged the data directory";

@@ -19,7 +19,7 @@ using ::testing::HasSubstr;
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 // Shell functions. `issue CA NAME EXTENSION [FLAGS]` creates NAME.crt and NAME.key.
-constexpr char kPki[] = R"sh(
+constexpr char kPkiShellFunctions[] = R"sh(
   new_key() { openssl ecparam -name prime256v1 -genkey -noout -out $1.key; }
   ca() { openssl ca -batch -config ca.cnf -cert $1.crt -keyfile $1.key "${@:2}"; }
   issue() {
@@ -57,17 +57,17 @@ class CertificatesTest : public ::testing::Test {
         issue root node $local_names && issue root alice subjectAltName=DNS:alice.example)");
   }
 
-  testing::Command Shell(const std::string& line) const {
+  testing::Command ShellCommand(const std::string& line) const {
     return {{"/bin/bash", "-c",
-             absl::StrCat(kPki, "cd ", directory_.path(), " && PATH=$(dirname ",
+             absl::StrCat(kPkiShellFunctions, "cd ", directory_.path(), " && PATH=$(dirname ",
                           Program("synod-node"), "):$PATH && ", line)}};
   }
   testing::ProcessResult Run(const std::string& line) const {
-    return testing::RunToCompletion(Shell(line), kTimeout);
+    return testing::RunToCompletion(ShellCommand(line), kTimeout);
   }
   void MustRun(const std::string& line) const {
-    const testing::ProcessResult finished = Run(line);
-    ASSERT_EQ(finished.exit_code, 0) << line << "\n" << finished.error;
+    const testing::ProcessResult result = Run(line);
+    ASSERT_EQ(result.exit_code, 0) << line << "\n" << result.error;
   }
 
   std::string Address(Port port) const { return testing::Loopback(ports_[port]); }
@@ -91,7 +91,7 @@ class CertificatesTest : public ::testing::Test {
   // Starts a process and waits until it is serving.
   void Start(const std::string& log, const std::string& line) {
     processes_.push_back(
-        std::make_unique<testing::Process>(Shell("exec " + line), directory_ / log));
+        std::make_unique<testing::Process>(ShellCommand("exec " + line), directory_ / log));
     ASSERT_TRUE(AwaitLog(log, "serving")) << testing::ReadFile(directory_ / log);
   }
   bool AwaitLog(const std::string& log, const std::string& text) const {
@@ -99,8 +99,9 @@ class CertificatesTest : public ::testing::Test {
         kTimeout, [&] { return absl::StrContains(testing::ReadFile(directory_ / log), text); });
   }
 
-  // Uses TLS 1.2, whose handshake does not end before the server has verified the client.
-  bool Accepts(Port port, const std::string& name, const std::string& flags = "") const {
+  // Returns whether the server on `port` accepts the client certificate `name`. Uses TLS 1.2, whose
+  // handshake does not complete until the server has verified the client.
+  bool AcceptsCertificate(Port port, const std::string& name, const std::string& flags = "") const {
     return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 -cert ", name, ".crt -key ", name,
                             ".key -connect ", Address(port), " ", flags, " < /dev/null"))
                .exit_code == 0;
@@ -111,23 +112,24 @@ class CertificatesTest : public ::testing::Test {
   std::vector<std::unique_ptr<testing::Process>> processes_;
 };
 
-TEST_F(CertificatesTest, AllowedNamesRejectClientsOnPeerPort) {
-  const std::string one_ca = "--trusted-ca-file=root.crt ";
-  EXPECT_THAT(Run(NodeCommand(one_ca + "--check-config")).error,
+TEST_F(CertificatesTest, NameAllowlistRejectsClientCertOnPeerPort) {
+  const std::string shared_ca_flag = "--trusted-ca-file=root.crt ";
+  EXPECT_THAT(Run(NodeCommand(shared_ca_flag + "--check-config")).error,
               HasSubstr("warning: client certificates are also accepted on the peer port"));
   const std::string flags =
-      one_ca + "--peer-cert-allowed-cn=other,node --client-cert-allowed-hostname=a,alice.example ";
+      shared_ca_flag +
+      "--peer-cert-allowed-cn=other,node --client-cert-allowed-hostname=a,alice.example ";
   EXPECT_EQ(Run(NodeCommand(flags + "--check-config")).error, "");
   EXPECT_THAT(Run(NodeCommand(flags + "--peer-cert-allowed-hostname=a --check-config")).error,
               HasSubstr("mutually exclusive"));
   EXPECT_THAT(Run(NodeCommand("--client-cert-allowed-hostname=a --check-config")).error,
               HasSubstr("needs --trusted-ca-file"));
   ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand(flags)));
-  EXPECT_TRUE(Accepts(kPeer, "node"));
-  EXPECT_FALSE(Accepts(kPeer, "alice"));
+  EXPECT_TRUE(AcceptsCertificate(kPeer, "node"));
+  EXPECT_FALSE(AcceptsCertificate(kPeer, "alice"));
   EXPECT_TRUE(AwaitLog("node.log", "none of the allowed names"));
-  EXPECT_TRUE(Accepts(kClient, "alice"));
-  EXPECT_FALSE(Accepts(kClient, "node"));
+  EXPECT_TRUE(AcceptsCertificate(kClient, "alice"));
+  EXPECT_FALSE(AcceptsCertificate(kClient, "node"));
 }
 
 TEST_F(CertificatesTest, RejectsRevokedCertificateWithoutRestart) {
@@ -142,13 +144,15 @@ TEST_F(CertificatesTest, RejectsRevokedCertificateWithoutRestart) {
                           Address(kClient), " --trusted-ca-file=root.crt --client-crl-file=crl",
                           " --admin-trusted-ca-file=root.crt --admin-crl-file=crl"))));
   const Port ports[] = {kClient, kPeer, kBalancer, kAdmin, kAdminGrpc};
-  for (const Port port : ports) EXPECT_TRUE(Accepts(port, "alice", "-sess_out session")) << port;
+  for (const Port port : ports)
+    EXPECT_TRUE(AcceptsCertificate(port, "alice", "-sess_out session")) << port;
   EXPECT_NE(Run("test -s session").exit_code, 0) << "a session could be resumed";
   MustRun(R"(ca root -revoke alice.crt && ca root -gencrl | openssl crl -outform DER -out new &&
       mv new crl)");
   for (const Port port : ports) {
-    EXPECT_TRUE(testing::Await(kTimeout, [&] { return !Accepts(port, "alice"); })) << port;
-    EXPECT_TRUE(Accepts(port, "node")) << port;
+    EXPECT_TRUE(testing::Await(kTimeout, [&] { return !AcceptsCertificate(port, "alice"); }))
+        << port;
+    EXPECT_TRUE(AcceptsCertificate(port, "node")) << port;
   }
   EXPECT_TRUE(AwaitLog("node.log", "certificate revoked"));
 }
@@ -156,7 +160,7 @@ TEST_F(CertificatesTest, RejectsRevokedCertificateWithoutRestart) {
 TEST_F(CertificatesTest, TrustsIntermediateCaWithoutRoot) {
   MustRun("issue root middle basicConstraints=critical,CA:TRUE && issue middle leaf $local_names");
   ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand("--trusted-ca-file=middle.crt", "leaf")));
-  EXPECT_FALSE(Accepts(kClient, "alice"));
+  EXPECT_FALSE(AcceptsCertificate(kClient, "alice"));
   ASSERT_NO_FATAL_FAILURE(Start(
       "balancer.log",
       BalancerCommand(absl::StrCat("--backends=", Address(kClient), CertFlags("backend-", "leaf"),
@@ -193,10 +197,10 @@ TEST_F(CertificatesTest, ReportsExpiredAndExpiringCertificates) {
   const std::string node = NodeCommand("", "soon", "old");
   const std::string balancer =
       BalancerCommand(CertFlags("", "old") + "--backends=" + Address(kClient));
-  const testing::ProcessResult check = Run(node + " --check-config");
-  EXPECT_EQ(check.exit_code, 1);
-  EXPECT_THAT(check.error, HasSubstr("warning: the certificate in --cert-file expires at"));
-  EXPECT_THAT(check.error, HasSubstr("the certificate in --peer-cert-file expired at"));
+  const testing::ProcessResult check_result = Run(node + " --check-config");
+  EXPECT_EQ(check_result.exit_code, 1);
+  EXPECT_THAT(check_result.error, HasSubstr("warning: the certificate in --cert-file expires at"));
+  EXPECT_THAT(check_result.error, HasSubstr("the certificate in --peer-cert-file expired at"));
   EXPECT_THAT(Run(balancer + " --check-config").error, HasSubstr("--cert-file expired at"));
 
   ASSERT_NO_FATAL_FAILURE(Start("node.log", node));
@@ -207,16 +211,16 @@ TEST_F(CertificatesTest, ReportsExpiredAndExpiringCertificates) {
     EXPECT_THAT(Run("curl -sk https://" + Address(port) + "/metrics").output,
                 HasSubstr("synod_certificate_expiry_timestamp_seconds{flag=\"cert-file\"} "));
   }
-  const std::string doctor =
+  const std::string doctor_command =
       absl::StrCat("synodctl --cacert=root.crt doctor --endpoints=", Address(kClient));
-  const testing::ProcessResult report = Run(doctor + "," + Address(kBalancer));
+  const testing::ProcessResult report = Run(doctor_command + "," + Address(kBalancer));
   EXPECT_EQ(report.exit_code, 5);
   EXPECT_THAT(report.output, HasSubstr("--cert-file expires at"));
   EXPECT_THAT(report.output, HasSubstr("--peer-cert-file expired at"));
   EXPECT_THAT(report.output, HasSubstr("certificate has expired"));
 
   MustRun("issue root old $local_names");
-  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Run(doctor).exit_code == 0; }));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Run(doctor_command).exit_code == 0; }));
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
-// A founding member loses its data directory and restarts with its original flags, which bootstrap
-// a second cluster with the same cluster and member IDs.
+// The member that bootstrapped a cluster loses its data directory and restarts with its original
+// flags. It then bootstraps a second cluster with the same cluster and member IDs.
 #include <filesystem>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -34,8 +34,8 @@ int64_t CountKeys(Client& client, const std::string& prefix) {
 class WipedFounderTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    ASSERT_EQ(cluster_.Grow(kTimeout), 2);
-    ASSERT_EQ(cluster_.Grow(kTimeout), 3);
+    ASSERT_EQ(cluster_.AddVoter(kTimeout), 2);
+    ASSERT_EQ(cluster_.AddVoter(kTimeout), 3);
     ASSERT_TRUE(cluster_.AwaitAllReady(kTimeout));
     ASSERT_TRUE(balancer_.Put("original", "value", kTimeout).ok());
     cluster_.KillNode(1);
@@ -43,7 +43,7 @@ class WipedFounderTest : public ::testing::Test {
   }
 
   // Expects every read and write through the balancer to reach the original cluster.
-  void ExpectOnlyTheOriginalCluster() {
+  void ExpectBalancerUsesOriginalCluster() {
     constexpr int kRounds = 30;
     ASSERT_TRUE(cluster_.AwaitServing(kTimeout));
     for (int i = 0; i < kRounds; ++i) {
@@ -68,12 +68,12 @@ TEST_F(WipedFounderTest, ExitsOnEveryStartWithoutServing) {
   for (int start = 1; start <= 3; ++start) {
     cluster_.StartNode(1);
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
-      return CountKeys(balancer_, "original") == 0 || !cluster_.process(1).Running();
+      return CountKeys(balancer_, "original") == 0 || !cluster_.process(1).IsRunning();
     }));
     ASSERT_EQ(cluster_.process(1).WaitForExit(absl::ZeroDuration()), 1) << "split brain";
   }
   EXPECT_THAT(cluster_.LogOf(1), HasSubstr("still lists it as a member"));
-  ExpectOnlyTheOriginalCluster();
+  ExpectBalancerUsesOriginalCluster();
 }
 
 TEST_F(WipedFounderTest, ExitsWhenOriginalMembersReturn) {
@@ -87,15 +87,16 @@ TEST_F(WipedFounderTest, ExitsWhenOriginalMembersReturn) {
   cluster_.StartNode(2);
   cluster_.StartNode(3);
   EXPECT_EQ(cluster_.process(1).WaitForExit(kTimeout), 1);
-  ExpectOnlyTheOriginalCluster();
+  ExpectBalancerUsesOriginalCluster();
 }
 
-// The second cluster listens for peers on another port, so it never learns of the first one.
+// The second cluster listens for peers on a different port, so it never detects the original
+// cluster.
 TEST_F(WipedFounderTest, BalancerAndDoctorDetectDuplicateCluster) {
   const testing::TempDir directory;
   const std::string client_url = "http://" + cluster_.node_address(1);
   const std::string peer_url = "http://" + cluster_.peer_address(1);
-  const testing::Process duplicate(
+  const testing::Process duplicate_node(
       {.argv = {Program("synod-node"), "--name=n1", "--data-dir=" + cluster_.data_dir(1),
                 "--listen-client-urls=" + client_url, "--advertise-client-urls=" + client_url,
                 "--listen-peer-urls=http://" + testing::Loopback(testing::FreePorts(1)[0]),
@@ -107,25 +108,26 @@ TEST_F(WipedFounderTest, BalancerAndDoctorDetectDuplicateCluster) {
     EXPECT_NE(CountKeys(balancer_, "original"), 0);
     return n1.Put("duplicate", "", absl::Milliseconds(100)).ok();
   }));
-  ExpectOnlyTheOriginalCluster();
+  ExpectBalancerUsesOriginalCluster();
   EXPECT_EQ(CountKeys(n1, "new"), 0);
 
-  const testing::ProcessResult doctor =
+  const testing::ProcessResult doctor_result =
       Synodctl({"--endpoints=" + cluster_.balancer_address(), "doctor"});
-  EXPECT_EQ(doctor.exit_code, 5);
-  EXPECT_THAT(doctor.output, HasSubstr("different clusters"));
+  EXPECT_EQ(doctor_result.exit_code, 5);
+  EXPECT_THAT(doctor_result.output, HasSubstr("different clusters"));
 
   std::string uuid;
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
-    const auto state = nlohmann::json::parse(testing::HttpGet(cluster_.admin(), "/state").body);
+    const auto state =
+        nlohmann::json::parse(testing::HttpGet(cluster_.admin_address(), "/state").body);
     for (const auto& backend : state["backends"]) {
       if (backend["name"] == "n1") uuid = backend.value("cluster_uuid", "");
     }
     return !uuid.empty() && uuid != state.value("cluster_uuid", "");
   }));
-  const testing::ProcessResult adopt =
-      Synodctl({"lb", "adopt", uuid, "--admin=" + cluster_.admin_grpc()});
-  ASSERT_EQ(adopt.exit_code, 0) << adopt.error;
+  const testing::ProcessResult adopt_result =
+      Synodctl({"lb", "adopt", uuid, "--admin=" + cluster_.admin_grpc_address()});
+  ASSERT_EQ(adopt_result.exit_code, 0) << adopt_result.error;
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(balancer_, "duplicate") == 1; }));
 }
 
@@ -138,14 +140,14 @@ TEST(ClusterAdoptionTest, RestoredClusterRejectsMemberOfPreviousRestore) {
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
   ASSERT_TRUE(Client(cluster.node_address(3)).Put("previous", "", kTimeout).ok());
   cluster.StopNodes();
-  const std::string previous_disk = cluster.data_dir(3) + ".previous";
-  fs::copy(cluster.data_dir(3), previous_disk, fs::copy_options::recursive);
+  const std::string previous_data_dir = cluster.data_dir(3) + ".previous";
+  fs::copy(cluster.data_dir(3), previous_data_dir, fs::copy_options::recursive);
   cluster.RestoreFrom(backup);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
 
   cluster.KillNode(3);
   fs::remove_all(cluster.data_dir(3));
-  fs::rename(previous_disk, cluster.data_dir(3));
+  fs::rename(previous_data_dir, cluster.data_dir(3));
   cluster.StartNode(3);
   for (const int node : {1, 2, 3}) {
     EXPECT_TRUE(testing::Await(
@@ -154,7 +156,7 @@ TEST(ClusterAdoptionTest, RestoredClusterRejectsMemberOfPreviousRestore) {
   Client balancer(cluster.balancer_address());
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return balancer.Put("new", "", kTimeout).ok(); }));
   for (int i = 0; i < 30; ++i) EXPECT_NE(CountKeys(balancer, "previous"), 1);
-  for (const int node : {1, 2, 3}) EXPECT_TRUE(cluster.process(node).Running()) << node;
+  for (const int node : {1, 2, 3}) EXPECT_TRUE(cluster.process(node).IsRunning()) << node;
 }
 
 TEST(ClusterAdoptionTest, BalancerAdoptsFullyReplacedCluster) {

@@ -29,13 +29,13 @@ class CorruptionTest : public ::testing::Test {
     ASSERT_EQ(cluster.process(node).WaitForExit(kTimeout), 0);
   }
 
-  uint64_t IdOf(int node) {
+  uint64_t MemberIdOf(int node) {
     etcdserverpb::StatusResponse status;
     EXPECT_TRUE(Client(cluster.node_address(node)).MemberStatus(kTimeout, &status).ok());
     return status.header().member_id();
   }
 
-  std::string ValueAt(int node) {
+  std::string ReadValueFromNode(int node) {
     etcdserverpb::RangeResponse response;
     const grpc::Status status =
         Client(cluster.node_address(node)).Get("k", Read::kSerializable, kTimeout, &response);
@@ -58,8 +58,8 @@ class CorruptionTest : public ::testing::Test {
     size_t count = 0;
     for (int node = 1; node <= cluster.size(); ++node) {
       const std::string log = cluster.LogOf(node);
-      for (size_t at = 0; (at = log.find("corruption check passed members=3", at)) != log.npos;
-           ++at) {
+      for (size_t offset = 0;
+           (offset = log.find("corruption check passed members=3", offset)) != log.npos; ++offset) {
         ++count;
       }
     }
@@ -74,7 +74,7 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   ASSERT_TRUE(client.Put("k", "right", kTimeout).ok());
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return PassedCheckCount() > 0; }));
-  const uint64_t corrupt_id = IdOf(kCorruptNode);
+  const uint64_t corrupt_id = MemberIdOf(kCorruptNode);
   ASSERT_NO_FATAL_FAILURE(Stop(kCorruptNode));
   ASSERT_NO_FATAL_FAILURE(
       testing::CorruptStoredValue(cluster.data_dir(kCorruptNode) + "/state", "k"));
@@ -82,25 +82,25 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
 
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return !AlarmedMembers().empty(); }));
   EXPECT_THAT(AlarmedMembers(), ElementsAre(corrupt_id));
-  EXPECT_EQ(ValueAt(kCorruptNode), "wrong");
-  const grpc::Status rejected = client.Put("k", "new", kTimeout);
-  EXPECT_EQ(rejected.error_code(), grpc::StatusCode::DATA_LOSS);
-  EXPECT_EQ(rejected.error_message(), "etcdserver: corrupt cluster");
+  EXPECT_EQ(ReadValueFromNode(kCorruptNode), "wrong");
+  const grpc::Status put_status = client.Put("k", "new", kTimeout);
+  EXPECT_EQ(put_status.error_code(), grpc::StatusCode::DATA_LOSS);
+  EXPECT_EQ(put_status.error_message(), "etcdserver: corrupt cluster");
 
   ASSERT_NO_FATAL_FAILURE(Stop(kCorruptNode));
   for (const char* state : {"/state", "/state-2"}) {
     std::filesystem::remove_all(cluster.data_dir(kCorruptNode) + state);
   }
   cluster.StartNode(kCorruptNode);
-  ASSERT_TRUE(testing::Await(kTimeout, [&] { return ValueAt(kCorruptNode) == "right"; }));
-  etcdserverpb::AlarmResponse disarmed;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return ReadValueFromNode(kCorruptNode) == "right"; }));
+  etcdserverpb::AlarmResponse disarm_response;
   ASSERT_TRUE(client
                   .Alarm(etcdserverpb::AlarmRequest::DEACTIVATE, corrupt_id, etcdserverpb::CORRUPT,
-                         kTimeout, &disarmed)
+                         kTimeout, &disarm_response)
                   .ok());
   EXPECT_TRUE(client.Put("k", "new", kTimeout).ok());
-  const size_t before = PassedCheckCount();
-  EXPECT_TRUE(testing::Await(kTimeout, [&] { return PassedCheckCount() > before; }));
+  const size_t passed_checks_before = PassedCheckCount();
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return PassedCheckCount() > passed_checks_before; }));
   EXPECT_THAT(AlarmedMembers(), IsEmpty());
 }
 

@@ -23,33 +23,34 @@ using testing::Loopback;
 
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr int kDescriptorLimit = 512;
-constexpr int kFloodSize = kDescriptorLimit + 50;
+constexpr int kFloodConnections = kDescriptorLimit + 50;
 
 class DescriptorsTest : public ::testing::Test {
  protected:
   enum Port { kClient, kPeer, kMetrics, kBalancer, kAdmin, kAdminGrpc, kPortCount };
 
   void SetUp() override {
-    if (DescriptorBudget::ForProcess().reserved < kPortCount * kFloodSize / 2 + 100) {
+    if (DescriptorBudget::ForProcess().reserved < kPortCount * kFloodConnections / 2 + 100) {
       GTEST_SKIP() << "the file descriptor limit is too low";
     }
-    node_ = StartLimited("synod-node", {"--data-dir=" + (directory_ / "data"),
-                                        "--listen-client-urls=http://" + Address(kClient),
-                                        "--listen-peer-urls=http://" + Address(kPeer),
-                                        "--listen-metrics-urls=http://" + Address(kMetrics)});
-    balancer_ = StartLimited(
+    node_ = StartWithDescriptorLimit(
+        "synod-node",
+        {"--data-dir=" + (directory_ / "data"), "--listen-client-urls=http://" + Address(kClient),
+         "--listen-peer-urls=http://" + Address(kPeer),
+         "--listen-metrics-urls=http://" + Address(kMetrics)});
+    balancer_ = StartWithDescriptorLimit(
         "synod-balancer",
         {"--backends=" + Address(kClient), "--listen=" + Address(kBalancer), "--threads=2",
          "--admin-listen=" + Address(kAdmin), "--admin-grpc-listen=" + Address(kAdminGrpc)});
-    ASSERT_TRUE(testing::Await(kTimeout, [&] { return Status(kAdmin, "/health") == 200; }));
+    ASSERT_TRUE(testing::Await(kTimeout, [&] { return HttpStatus(kAdmin, "/health") == 200; }));
   }
 
   void TearDown() override {
     for (const int fd : sockets_) close(fd);
   }
 
-  std::unique_ptr<testing::Process> StartLimited(const std::string& program,
-                                                 const std::vector<std::string>& flags) {
+  std::unique_ptr<testing::Process> StartWithDescriptorLimit(
+      const std::string& program, const std::vector<std::string>& flags) {
     testing::Command command{{"/bin/bash", "-c",
                               absl::StrCat("ulimit -n ", kDescriptorLimit, " && exec \"$@\""), "-",
                               Program(program)}};
@@ -62,18 +63,18 @@ class DescriptorsTest : public ::testing::Test {
     address.sin_family = AF_INET;
     address.sin_port = htons(static_cast<uint16_t>(ports_[port]));
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    for (int i = 0; i < kFloodSize; ++i) {
+    for (int i = 0; i < kFloodConnections; ++i) {
       sockets_.push_back(socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0));
       ASSERT_EQ(connect(sockets_.back(), reinterpret_cast<sockaddr*>(&address), sizeof address), 0);
     }
   }
 
   std::string Address(Port port) const { return Loopback(ports_[port]); }
-  int Status(Port port, const std::string& path) const {
+  int HttpStatus(Port port, const std::string& path) const {
     return testing::HttpGet(Address(port), path).status;
   }
-  testing::ProcessResult Ctl(std::vector<std::string> arguments,
-                             const std::string& input = "") const {
+  testing::ProcessResult RunSynodctl(std::vector<std::string> arguments,
+                                     const std::string& input = "") const {
     arguments.insert(arguments.begin(), {Program("synodctl"), "--endpoints=" + Address(kBalancer),
                                          "--admin=" + Address(kAdminGrpc)});
     return testing::RunToCompletion({.argv = arguments, .input = input}, kTimeout);
@@ -89,18 +90,18 @@ class DescriptorsTest : public ::testing::Test {
 TEST_F(DescriptorsTest, IdleConnectionFloodDoesNotBlockClients) {
   for (const Port port : {kMetrics, kPeer, kClient, kAdminGrpc, kAdmin, kBalancer}) Flood(port);
   for (const Port port : {kMetrics, kClient, kAdmin, kBalancer}) {
-    EXPECT_EQ(Status(port, "/health"), 200) << port;
+    EXPECT_EQ(HttpStatus(port, "/health"), 200) << port;
   }
-  EXPECT_EQ(Status(kPeer, "/"), 404);
-  EXPECT_EQ(Ctl({"lb", "status"}).exit_code, 0);
+  EXPECT_EQ(HttpStatus(kPeer, "/"), 404);
+  EXPECT_EQ(RunSynodctl({"lb", "status"}).exit_code, 0);
   // Write enough data to make the storage layer open new files.
   for (int i = 0; i < 18; ++i) {
     const testing::ProcessResult put =
-        Ctl({"put", absl::StrCat("key", i)}, std::string(1 << 20, 'v'));
+        RunSynodctl({"put", absl::StrCat("key", i)}, std::string(1 << 20, 'v'));
     ASSERT_EQ(put.exit_code, 0) << put.error;
   }
-  EXPECT_TRUE(node_->Running());
-  EXPECT_TRUE(balancer_->Running());
+  EXPECT_TRUE(node_->IsRunning());
+  EXPECT_TRUE(balancer_->IsRunning());
 }
 
 }  // namespace

@@ -27,9 +27,10 @@ using ::testing::Not;
 
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr char kRoot[] = "--user=root:pw";
-constexpr char kKeyK[] = R"({"key":"aw==","serializable":true})";
+constexpr char kRequestBody[] = R"({"key":"aw==","serializable":true})";
 
-testing::ProcessResult Ctl(const std::string& endpoint, std::vector<std::string> arguments) {
+testing::ProcessResult RunSynodctl(const std::string& endpoint,
+                                   std::vector<std::string> arguments) {
   arguments.insert(arguments.begin(), {Program("synodctl"), "--endpoints=" + endpoint});
   return testing::RunToCompletion({.argv = arguments}, kTimeout);
 }
@@ -43,15 +44,15 @@ std::string Curl(const std::string& address, const std::string& path,
 }
 
 void EnableAuth(const std::string& endpoint) {
-  ASSERT_EQ(Ctl(endpoint, {"user", "add", "root:pw"}).exit_code, 0);
-  ASSERT_EQ(Ctl(endpoint, {"user", "grant-role", "root", "root"}).exit_code, 0);
-  ASSERT_EQ(Ctl(endpoint, {"auth", "enable"}).exit_code, 0);
+  ASSERT_EQ(RunSynodctl(endpoint, {"user", "add", "root:pw"}).exit_code, 0);
+  ASSERT_EQ(RunSynodctl(endpoint, {"user", "grant-role", "root", "root"}).exit_code, 0);
+  ASSERT_EQ(RunSynodctl(endpoint, {"auth", "enable"}).exit_code, 0);
 }
 
 TEST(ExposureTest, MemberThatMissedAuthEnableRejectsRequestsAfterRestart) {
   Cluster cluster({});
   const std::string member = cluster.node_address(3);
-  ASSERT_EQ(Ctl(member, {"put", "k", "secret"}).exit_code, 0);
+  ASSERT_EQ(RunSynodctl(member, {"put", "k", "secret"}).exit_code, 0);
   cluster.process(3).Signal(SIGTERM);
   ASSERT_EQ(cluster.process(3).WaitForExit(kTimeout), 0);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
@@ -62,37 +63,39 @@ TEST(ExposureTest, MemberThatMissedAuthEnableRejectsRequestsAfterRestart) {
   cluster.StartNode(3);
   ASSERT_TRUE(
       testing::Await(kTimeout, [&] { return testing::HttpGet(member, "/livez").status == 200; }));
-  EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kKeyK}), EndsWith("503"));
+  EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kRequestBody}), EndsWith("503"));
   EXPECT_THAT(Curl(member, "/v3/cluster/member/list", {"-d", "{}"}), EndsWith("503"));
   EXPECT_THAT(Curl(member, "/v3/maintenance/status", {"-d", "{}"}), HasSubstr("has not caught up"));
   EXPECT_THAT(Curl(member, "/readyz", {}), EndsWith("503"));
-  EXPECT_THAT(Ctl(member, {"doctor"}).output, HasSubstr("has not caught up"));
+  EXPECT_THAT(RunSynodctl(member, {"doctor"}).output, HasSubstr("has not caught up"));
 
   cluster.StartNode(1);
   EXPECT_TRUE(testing::Await(kTimeout, [&] {
-    return Ctl(member, {kRoot, "get", "k"}).exit_code == 0;
+    return RunSynodctl(member, {kRoot, "get", "k"}).exit_code == 0;
   }));
-  EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kKeyK}), HasSubstr("user name is empty"));
+  EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kRequestBody}), HasSubstr("user name is empty"));
 }
 
-TEST(ExposureTest, BalancerWorksWhenAnonymousViewHidesMembers) {
+TEST(ExposureTest, BalancerWorksWhenMemberAddressesRequireAuth) {
   Cluster cluster({});
   ASSERT_NO_FATAL_FAILURE(EnableAuth(cluster.node_address(1)));
-  const std::vector<std::string> view = {"paxos", "status", "-w", "json"};
-  EXPECT_THAT(Ctl(cluster.node_address(1), view).output, Not(HasSubstr("127.0.0.1")));
-  EXPECT_THAT(Ctl(cluster.node_address(1), {kRoot, "paxos", "status", "-w", "json"}).output,
+  const std::vector<std::string> status_arguments = {"paxos", "status", "-w", "json"};
+  EXPECT_THAT(RunSynodctl(cluster.node_address(1), status_arguments).output,
+              Not(HasSubstr("127.0.0.1")));
+  EXPECT_THAT(RunSynodctl(cluster.node_address(1), {kRoot, "paxos", "status", "-w", "json"}).output,
               HasSubstr(cluster.peer_address(2)));
 
   cluster.KillBalancer();
   cluster.StartBalancer();
   EXPECT_TRUE(cluster.AwaitAllReady(kTimeout));
-  EXPECT_EQ(Ctl(cluster.balancer_address(), {kRoot, "put", "k", "v"}).exit_code, 0);
-  EXPECT_THAT(Ctl(cluster.balancer_address(), view).output, Not(HasSubstr("127.0.0.1")));
+  EXPECT_EQ(RunSynodctl(cluster.balancer_address(), {kRoot, "put", "k", "v"}).exit_code, 0);
+  EXPECT_THAT(RunSynodctl(cluster.balancer_address(), status_arguments).output,
+              Not(HasSubstr("127.0.0.1")));
 
   // With credentials, a single seed is enough to discover the other members.
   const std::vector<int> ports = testing::FreePorts(3);
   const testing::TempDir directory;
-  const testing::Process second(
+  const testing::Process second_balancer(
       {.argv = {Program("synod-balancer"), "--backends=" + cluster.node_address(1),
                 "--backend-user=root:pw", "--listen=" + testing::Loopback(ports[0]),
                 "--admin-listen=" + testing::Loopback(ports[1]),
@@ -107,11 +110,11 @@ TEST(ExposureTest, BalancerWorksWhenAnonymousViewHidesMembers) {
 TEST(ExposureTest, GatewayRejectsCrossOriginRequests) {
   const Cluster cluster({.nodes = 1});
   for (const std::string& address : cluster.endpoints()) {
-    EXPECT_THAT(
-        Curl(address, "/v3/kv/put",
-             {"-d", kKeyK, "-H", "Content-Type: text/plain", "-H", "Origin: http://evil.test"}),
-        EndsWith("403"));
-    const std::string range = Curl(address, "/v3/kv/range", {"-d", kKeyK});
+    EXPECT_THAT(Curl(address, "/v3/kv/put",
+                     {"-d", kRequestBody, "-H", "Content-Type: text/plain", "-H",
+                      "Origin: http://evil.test"}),
+                EndsWith("403"));
+    const std::string range = Curl(address, "/v3/kv/range", {"-d", kRequestBody});
     EXPECT_THAT(range, EndsWith("200"));
     EXPECT_THAT(range, Not(HasSubstr("kvs")));
   }
@@ -121,12 +124,12 @@ TEST(ExposureTest, HostAndOriginAllowlistsApplyThroughBalancer) {
   const Cluster cluster(
       {.nodes = 1, .node_flags = {"--host-whitelist=good.test", "--cors=http://ui.test"}});
   for (const std::string& address : cluster.endpoints()) {
-    EXPECT_THAT(Curl(address, "/v3/kv/put", {"-d", kKeyK, "-H", "Host: evil.test"}),
+    EXPECT_THAT(Curl(address, "/v3/kv/put", {"-d", kRequestBody, "-H", "Host: evil.test"}),
                 EndsWith("421"));
     for (const char* method : {"OPTIONS", "POST"}) {
       const std::string response = Curl(address, "/v3/kv/put",
-                                        {"-X", method, "-d", kKeyK, "-H", "Host: good.test:2379",
-                                         "-H", "Origin: http://ui.test"});
+                                        {"-X", method, "-d", kRequestBody, "-H",
+                                         "Host: good.test:2379", "-H", "Origin: http://ui.test"});
       EXPECT_THAT(response, EndsWith("200"));
       EXPECT_THAT(response, HasSubstr("access-control-allow-origin: http://ui.test"));
     }
@@ -135,28 +138,31 @@ TEST(ExposureTest, HostAndOriginAllowlistsApplyThroughBalancer) {
               EndsWith("421"));
 }
 
-void ExpectPrivate(const fs::path& path) {
-  std::error_code deleted;  // A running node removes files.
-  const fs::file_status status = fs::status(path, deleted);
-  if (deleted) return;
+void ExpectOwnerOnlyPermissions(const fs::path& path) {
+  std::error_code error;  // A running node removes files.
+  const fs::file_status status = fs::status(path, error);
+  if (error) return;
   EXPECT_EQ(static_cast<int>(status.permissions()), fs::is_directory(status) ? 0700 : 0600) << path;
   if (!fs::is_directory(status)) return;
-  for (const auto& entry : fs::directory_iterator(path, deleted)) ExpectPrivate(entry.path());
+  for (const auto& entry : fs::directory_iterator(path, error))
+    ExpectOwnerOnlyPermissions(entry.path());
 }
 
 TEST(ExposureTest, DataAndBackupsAreOwnerOnly) {
   const Cluster cluster({.nodes = 1});
   const testing::TempDir directory;
   testing::WriteFile(directory / "backup.part", "left by an earlier attempt");
-  ASSERT_EQ(Ctl(cluster.node_address(1), {"snapshot", "save", directory / "backup"}).exit_code, 0);
-  ASSERT_EQ(Ctl(cluster.node_address(1), {"snapshot", "restore", directory / "backup",
-                                          "--data-dir=" + directory / "restored"})
+  ASSERT_EQ(
+      RunSynodctl(cluster.node_address(1), {"snapshot", "save", directory / "backup"}).exit_code,
+      0);
+  ASSERT_EQ(RunSynodctl(cluster.node_address(1), {"snapshot", "restore", directory / "backup",
+                                                  "--data-dir=" + directory / "restored"})
                 .exit_code,
             0);
   for (const std::string& path :
        {cluster.data_dir(1), directory / "backup", directory / "restored"}) {
     ASSERT_TRUE(fs::exists(path));
-    ExpectPrivate(path);
+    ExpectOwnerOnlyPermissions(path);
   }
 }
 

@@ -39,19 +39,19 @@ size_t WritesPerPhase() {
 TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
 
-  const absl::Time killed = absl::Now();
+  const absl::Time kill_time = absl::Now();
   cluster.KillNode(leader);
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
   cluster.StartNode(leader);
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
   load.Stop();
 
-  RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(killed)));
-  EXPECT_LT(load.LongestPause(killed), absl::Seconds(2));
+  RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(kill_time)));
+  EXPECT_LT(load.LongestPause(kill_time), absl::Seconds(2));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout)) << "the killed node did not catch up";
 }
@@ -61,18 +61,18 @@ TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
 TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
 
-  const absl::Time signaled = absl::Now();
+  const absl::Time signal_time = absl::Now();
   cluster.process(leader).Signal(SIGTERM);
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
   EXPECT_EQ(cluster.process(leader).WaitForExit(kRecoveryTimeout), 0);
   load.Stop();
 
-  RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(signaled)));
-  EXPECT_LT(load.LongestPause(signaled), absl::Milliseconds(500));
+  RecordProperty("longest_pause_ms", absl::ToInt64Milliseconds(load.LongestPause(signal_time)));
+  EXPECT_LT(load.LongestPause(signal_time), absl::Milliseconds(500));
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
   EXPECT_THAT(load.Errors(), IsEmpty()) << "no write may fail during the leadership transfer";
   EXPECT_THAT(cluster.LogOf(leader), HasSubstr("transferring leadership"));
@@ -81,11 +81,11 @@ TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
 TEST(FailoverTest, FullClusterCrashLosesNoWrites) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
 
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (int node = 1; node <= cluster.size(); ++node) cluster.StartNode(node);
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
   load.Stop();
 
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
@@ -95,11 +95,11 @@ TEST(FailoverTest, FullClusterCrashLosesNoWrites) {
 TEST(FailoverTest, ClientsRecoverAfterBalancerRestart) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
 
   cluster.KillBalancer();
   cluster.StartBalancer();
-  ASSERT_TRUE(load.AwaitMore(WritesPerPhase(), kRecoveryTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(WritesPerPhase(), kRecoveryTimeout));
   load.Stop();
 
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
@@ -109,34 +109,34 @@ TEST(FailoverTest, ClientsRecoverAfterBalancerRestart) {
 // once.
 TEST(FailoverTest, RetriesWithRequestIdApplyOnceAcrossLeaderCrashes) {
   Cluster cluster({});
-  std::atomic<int> written{0};
+  std::atomic<int> total_writes{0};
   std::atomic<bool> stop{false};
-  std::vector<int> counts(kWriters);
+  std::vector<int> writes_per_writer(kWriters);
   std::vector<std::thread> writers;
   for (int writer = 0; writer < kWriters; ++writer) {
     writers.emplace_back([&, writer] {
       Client client(cluster.balancer_address());
-      int& count = counts[static_cast<size_t>(writer)];
-      for (; !stop; ++count, ++written) {
+      int& count = writes_per_writer[static_cast<size_t>(writer)];
+      for (; !stop; ++count, ++total_writes) {
         const std::string id = absl::StrCat("1/", writer, "-", count);
         while (!client.Put(absl::StrCat("k", writer), id, absl::Milliseconds(300), id).ok()) {
         }
       }
     });
   }
-  const auto await_more = [&](int more) {
-    const absl::Time end = absl::Now() + kRecoveryTimeout;
-    const int goal = written + more;
-    while (written < goal && absl::Now() < end) absl::SleepFor(absl::Milliseconds(5));
-    return written >= goal;
+  const auto await_more_writes = [&](int additional_writes) {
+    const absl::Time deadline = absl::Now() + kRecoveryTimeout;
+    const int target = total_writes + additional_writes;
+    while (total_writes < target && absl::Now() < deadline) absl::SleepFor(absl::Milliseconds(5));
+    return total_writes >= target;
   };
-  EXPECT_TRUE(await_more(400));
+  EXPECT_TRUE(await_more_writes(400));
   for (int i = 0; i < 3; ++i) {
     const int leader = cluster.Leader();
     cluster.KillNode(leader);
-    EXPECT_TRUE(await_more(400));
+    EXPECT_TRUE(await_more_writes(400));
     cluster.StartNode(leader);
-    EXPECT_TRUE(await_more(400));
+    EXPECT_TRUE(await_more_writes(400));
   }
   stop = true;
   for (std::thread& writer : writers) writer.join();
@@ -148,7 +148,7 @@ TEST(FailoverTest, RetriesWithRequestIdApplyOnceAcrossLeaderCrashes) {
         client.Get(absl::StrCat("k", writer), Read::kLinearizable, absl::Seconds(5), &response)
             .ok());
     ASSERT_EQ(response.kvs_size(), 1);
-    EXPECT_EQ(response.kvs(0).version(), counts[static_cast<size_t>(writer)]);
+    EXPECT_EQ(response.kvs(0).version(), writes_per_writer[static_cast<size_t>(writer)]);
   }
 }
 
@@ -172,16 +172,18 @@ TEST_P(NoQuorumTest, OnlySerializableReadsSucceed) {
 
   constexpr absl::Duration kDeadline = absl::Seconds(4);
   etcdserverpb::RangeResponse response;
-  const grpc::Status write = client.Put("k", "w", kDeadline);
-  EXPECT_EQ(write.error_code(), grpc::StatusCode::UNAVAILABLE) << write.error_message();
-  EXPECT_THAT(write.error_message(), kIsNoQuorumError);
-  const grpc::Status read = client.Get("k", Read::kLinearizable, kDeadline, &response);
-  EXPECT_EQ(read.error_code(), grpc::StatusCode::UNAVAILABLE) << read.error_message();
-  EXPECT_THAT(read.error_message(), kIsNoQuorumError);
+  const grpc::Status write_status = client.Put("k", "w", kDeadline);
+  EXPECT_EQ(write_status.error_code(), grpc::StatusCode::UNAVAILABLE)
+      << write_status.error_message();
+  EXPECT_THAT(write_status.error_message(), kIsNoQuorumError);
+  const grpc::Status read_status = client.Get("k", Read::kLinearizable, kDeadline, &response);
+  EXPECT_EQ(read_status.error_code(), grpc::StatusCode::UNAVAILABLE) << read_status.error_message();
+  EXPECT_THAT(read_status.error_message(), kIsNoQuorumError);
 
   response.Clear();
-  const grpc::Status stale = client.Get("k", Read::kSerializable, kDeadline, &response);
-  EXPECT_TRUE(stale.ok()) << stale.error_message();
+  const grpc::Status serializable_status =
+      client.Get("k", Read::kSerializable, kDeadline, &response);
+  EXPECT_TRUE(serializable_status.ok()) << serializable_status.error_message();
   ASSERT_EQ(response.kvs_size(), 1);
   EXPECT_EQ(response.kvs(0).value(), "v");
 }
@@ -190,24 +192,24 @@ INSTANTIATE_TEST_SUITE_P(Endpoints, NoQuorumTest, ::testing::Bool(), [](const au
   return parameter.param ? "Balancer" : "Node";
 });
 
-// The restarted members have never been in contact with the dead member, so they know only its
-// entry in the configuration.
+// The restarted members have not connected to the dead member since their restart, so they know of
+// it only from the cluster configuration.
 TEST(DoctorTest, ReportsDeadMemberAfterOthersRestart) {
   Cluster cluster({});
-  const auto doctor = [&] {
+  const auto run_doctor = [&] {
     return testing::RunToCompletion(
         {.argv = {Program("synodctl"), "--endpoints", cluster.node_address(1), "doctor"}},
         absl::Seconds(30));
   };
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout));
-  const testing::ProcessResult healthy = doctor();
-  EXPECT_EQ(healthy.exit_code, 0) << healthy.output;
+  const testing::ProcessResult healthy_result = run_doctor();
+  EXPECT_EQ(healthy_result.exit_code, 0) << healthy_result.output;
   for (int node = 1; node <= cluster.size(); ++node) cluster.KillNode(node);
   for (const int node : {1, 2}) cluster.StartNode(node);
   ASSERT_TRUE(cluster.AwaitServing(kRecoveryTimeout));
-  const testing::ProcessResult unhealthy = doctor();
-  EXPECT_EQ(unhealthy.exit_code, 5) << unhealthy.output;
-  EXPECT_THAT(unhealthy.output, ::testing::HasSubstr("problem: "));
+  const testing::ProcessResult unhealthy_result = run_doctor();
+  EXPECT_EQ(unhealthy_result.exit_code, 5) << unhealthy_result.output;
+  EXPECT_THAT(unhealthy_result.output, ::testing::HasSubstr("problem: "));
 }
 
 }  // namespace

@@ -27,7 +27,7 @@ namespace fs = std::filesystem;
 namespace pb = etcdserverpb;
 
 constexpr uint64_t kMiB = 1 << 20;
-// The reserve must hold a log segment, an engine flush and a compaction.
+// The reserve must be large enough for a log segment, a storage engine flush and a compaction.
 constexpr uint64_t kReserveBytes = 256 * kMiB;
 constexpr uint64_t kDiskBytes = 768 * kMiB;
 constexpr uint64_t kWritableBytes = 64 * kMiB;
@@ -45,29 +45,29 @@ bool EnterMountNamespace() {
 class SmallDisk {
  public:
   explicit SmallDisk(const std::string& path) : path_(path) {
-    const std::string before = path + ".before";
-    fs::rename(path, before);
+    const std::string saved_path = path + ".before";
+    fs::rename(path, saved_path);
     fs::create_directory(path);
     const std::string size = absl::StrCat("size=", kDiskBytes);
     SYNOD_CHECK(mount("small", path.c_str(), "tmpfs", 0, size.c_str()) == 0) << strerror(errno);
-    fs::copy(before, path, fs::copy_options::recursive);
-    fs::remove_all(before);
+    fs::copy(saved_path, path, fs::copy_options::recursive);
+    fs::remove_all(saved_path);
   }
   ~SmallDisk() { umount2(path_.c_str(), MNT_DETACH); }
 
   uint64_t free_bytes() const { return fs::space(path_).available; }
 
   // Fills the disk until only `bytes` are free.
-  void LeaveFree(uint64_t bytes) {
-    const int file = open(ballast().c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
+  void FillUntilFreeBytes(uint64_t bytes) {
+    const int file = open(BallastPath().c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
     const auto size = static_cast<off_t>(free_bytes() - bytes);
     SYNOD_CHECK(file >= 0 && posix_fallocate(file, 0, size) == 0) << path_;
     close(file);
   }
-  void RemoveBallast() { fs::remove(ballast()); }
+  void RemoveBallast() { fs::remove(BallastPath()); }
 
  private:
-  std::string ballast() const { return path_ + "/ballast"; }
+  std::string BallastPath() const { return path_ + "/ballast"; }
 
   const std::string path_;
 };
@@ -78,24 +78,24 @@ class RecordingWriter {
   explicit RecordingWriter(const std::string& address) : client_(address) {}
 
   grpc::Status PutNext() {
-    const std::string key = absl::StrCat("key", next_++);
+    const std::string key = absl::StrCat("key", next_key_index_++);
     const grpc::Status status = client_.Put(key, ValueOf(key), kTimeout);
-    if (status.ok()) acknowledged_.push_back(key);
+    if (status.ok()) acknowledged_keys_.push_back(key);
     return status;
   }
 
   // Expects every acknowledged write to be readable.
   void ExpectAllReadable() {
-    pb::RangeResponse all;
-    for (const std::string& key : acknowledged_) {
-      const grpc::Status status = client_.Get(key, Read::kLinearizable, kTimeout, &all);
+    pb::RangeResponse response;
+    for (const std::string& key : acknowledged_keys_) {
+      const grpc::Status status = client_.Get(key, Read::kLinearizable, kTimeout, &response);
       ASSERT_TRUE(status.ok()) << status.error_message();
-      ASSERT_EQ(all.kvs_size(), 1) << key;
-      ASSERT_TRUE(all.kvs(0).value() == ValueOf(key)) << key;
+      ASSERT_EQ(response.kvs_size(), 1) << key;
+      ASSERT_TRUE(response.kvs(0).value() == ValueOf(key)) << key;
     }
   }
 
-  size_t count() const { return acknowledged_.size(); }
+  size_t count() const { return acknowledged_keys_.size(); }
   size_t bytes() const { return count() * ValueOf("k").size(); }
 
  private:
@@ -106,15 +106,15 @@ class RecordingWriter {
   }
 
   Client client_;
-  int next_ = 0;
-  std::vector<std::string> acknowledged_;
+  int next_key_index_ = 0;
+  std::vector<std::string> acknowledged_keys_;
 };
 
 std::string StatusText(const grpc::Status& status) {
   return absl::StrCat(status.error_code(), " ", status.error_message());
 }
 
-std::vector<std::string> Errors(const std::string& address) {
+std::vector<std::string> StatusErrors(const std::string& address) {
   pb::StatusResponse status;
   const grpc::Status result = Client(address).MemberStatus(kTimeout, &status);
   EXPECT_TRUE(result.ok()) << result.error_message();
@@ -124,25 +124,28 @@ std::vector<std::string> Errors(const std::string& address) {
 TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
   if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
   Cluster cluster({.node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)}});
-  const std::string small = cluster.node_address(1);
+  const std::string small_disk_address = cluster.node_address(1);
   cluster.KillNode(1);
   SmallDisk disk(cluster.data_dir(1));
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
-  disk.LeaveFree(kReserveBytes + kWritableBytes);
+  disk.FillUntilFreeBytes(kReserveBytes + kWritableBytes);
 
-  RecordingWriter writes(cluster.balancer_address());
-  grpc::Status rejected;
-  while (rejected.ok() && writes.count() < 2000) rejected = writes.PutNext();
-  ASSERT_EQ(StatusText(rejected), absl::StrCat("8 ", kSpaceExceeded)) << writes.count();
-  EXPECT_GT(writes.count(), 10u);
+  RecordingWriter writer(cluster.balancer_address());
+  grpc::Status put_status;
+  while (put_status.ok() && writer.count() < 2000) put_status = writer.PutNext();
+  ASSERT_EQ(StatusText(put_status), absl::StrCat("8 ", kSpaceExceeded)) << writer.count();
+  EXPECT_GT(writer.count(), 10u);
 
   // The node stays up and can restart. Reads and deletes still succeed.
   pb::StatusResponse status;
-  ASSERT_TRUE(Client(small).MemberStatus(kTimeout, &status).ok()) << "the node is down";
-  const uint64_t member = status.header().member_id();
-  const std::vector<std::string> alarm = {absl::StrCat("memberID:", member, " alarm:NOSPACE ")};
-  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small) == alarm; }));
+  ASSERT_TRUE(Client(small_disk_address).MemberStatus(kTimeout, &status).ok())
+      << "the node is down";
+  const uint64_t member_id = status.header().member_id();
+  const std::vector<std::string> expected_errors = {
+      absl::StrCat("memberID:", member_id, " alarm:NOSPACE ")};
+  EXPECT_TRUE(testing::Await(kTimeout,
+                             [&] { return StatusErrors(small_disk_address) == expected_errors; }));
   const testing::HttpGetResult health = testing::HttpGet(cluster.metrics_address(1), "/health");
   EXPECT_EQ(health.status, 503);
   EXPECT_EQ(health.body, R"({"health":"false","reason":"ALARM NOSPACE"})");
@@ -155,28 +158,31 @@ TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
   EXPECT_EQ(get_from_balancer("/health?exclude=NOSPACE").status, 200);
   cluster.KillNode(1);
   cluster.StartNode(1);
-  writes.ExpectAllReadable();
-  pb::TxnRequest erase;
-  erase.add_success()->mutable_request_delete_range()->set_key("nothing");
-  pb::TxnResponse erased;
-  EXPECT_EQ(StatusText(Client(cluster.balancer_address()).Txn(erase, kTimeout, &erased)), "0 ");
+  writer.ExpectAllReadable();
+  pb::TxnRequest delete_request;
+  delete_request.add_success()->mutable_request_delete_range()->set_key("nothing");
+  pb::TxnResponse delete_response;
+  EXPECT_EQ(StatusText(
+                Client(cluster.balancer_address()).Txn(delete_request, kTimeout, &delete_response)),
+            "0 ");
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
-  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small) == alarm; }));
-  EXPECT_EQ(StatusText(writes.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
+  EXPECT_TRUE(testing::Await(kTimeout,
+                             [&] { return StatusErrors(small_disk_address) == expected_errors; }));
+  EXPECT_EQ(StatusText(writer.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
 
   // The operator frees space and disarms the alarm.
   disk.RemoveBallast();
   ASSERT_GT(disk.free_bytes(), kReserveBytes);
-  pb::AlarmResponse disarmed;
-  ASSERT_EQ(StatusText(
-                Client(cluster.balancer_address())
-                    .Alarm(pb::AlarmRequest::DEACTIVATE, member, pb::NOSPACE, kTimeout, &disarmed)),
+  pb::AlarmResponse disarm_response;
+  ASSERT_EQ(StatusText(Client(cluster.balancer_address())
+                           .Alarm(pb::AlarmRequest::DEACTIVATE, member_id, pb::NOSPACE, kTimeout,
+                                  &disarm_response)),
             "0 ");
-  EXPECT_EQ(disarmed.alarms_size(), 1);
-  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writes.PutNext()), "0 ");
-  writes.ExpectAllReadable();
+  EXPECT_EQ(disarm_response.alarms_size(), 1);
+  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
+  writer.ExpectAllReadable();
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
-  EXPECT_TRUE(testing::Await(kTimeout, [&] { return Errors(small).empty(); }));
+  EXPECT_TRUE(testing::Await(kTimeout, [&] { return StatusErrors(small_disk_address).empty(); }));
 }
 
 // Follows etcd's procedure for recovering from an exceeded quota. The disk itself is not full.
@@ -184,19 +190,19 @@ TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   constexpr int64_t kQuotaBytes = 32 * kMiB;
   Cluster cluster({.node_flags = {absl::StrCat("--quota-backend-bytes=", kQuotaBytes)}});
   Client client(cluster.balancer_address());
-  RecordingWriter writes(cluster.balancer_address());
-  grpc::Status rejected;
-  while (rejected.ok() && writes.count() < 1000) rejected = writes.PutNext();
-  ASSERT_EQ(StatusText(rejected), absl::StrCat("8 ", kSpaceExceeded));
-  EXPECT_GE(writes.bytes(), 0.8 * kQuotaBytes) << "each value must count once toward the quota";
+  RecordingWriter writer(cluster.balancer_address());
+  grpc::Status put_status;
+  while (put_status.ok() && writer.count() < 1000) put_status = writer.PutNext();
+  ASSERT_EQ(StatusText(put_status), absl::StrCat("8 ", kSpaceExceeded));
+  EXPECT_GE(writer.bytes(), 0.8 * kQuotaBytes) << "each value must count once toward the quota";
 
-  pb::TxnRequest erase;
-  auto* all = erase.add_success()->mutable_request_delete_range();
-  all->set_key("key");
-  all->set_range_end("kez");
-  pb::TxnResponse erased;
-  ASSERT_EQ(StatusText(client.Txn(erase, kTimeout, &erased)), "0 ");
-  ASSERT_EQ(StatusText(client.Compact(erased.header().revision(), kTimeout)), "0 ");
+  pb::TxnRequest delete_request;
+  auto* delete_range = delete_request.add_success()->mutable_request_delete_range();
+  delete_range->set_key("key");
+  delete_range->set_range_end("kez");
+  pb::TxnResponse delete_response;
+  ASSERT_EQ(StatusText(client.Txn(delete_request, kTimeout, &delete_response)), "0 ");
+  ASSERT_EQ(StatusText(client.Compact(delete_response.header().revision(), kTimeout)), "0 ");
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   for (int node = 1; node <= cluster.size(); ++node) {
     Client member(cluster.node_address(node));
@@ -211,12 +217,12 @@ TEST(QuotaTest, DeleteCompactAndDefragmentReclaimSpace) {
   ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::GET, 0, pb::NONE, kTimeout, &alarms)), "0 ");
   EXPECT_GE(alarms.alarms_size(), 1);
   for (const pb::AlarmMember& alarm : alarms.alarms()) {
-    pb::AlarmResponse disarmed;
+    pb::AlarmResponse disarm_response;
     ASSERT_EQ(StatusText(client.Alarm(pb::AlarmRequest::DEACTIVATE, alarm.memberid(), alarm.alarm(),
-                                      kTimeout, &disarmed)),
+                                      kTimeout, &disarm_response)),
               "0 ");
   }
-  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writes.PutNext()), "0 ");
+  for (int i = 0; i < 10; ++i) ASSERT_EQ(StatusText(writer.PutNext()), "0 ");
 }
 
 }  // namespace

@@ -28,14 +28,14 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
   }
 
   testing::Command Etcdctl(std::vector<std::string> arguments) const {
-    return cluster_.Ctl(testing::FindProgram("etcdctl"), node_, std::move(arguments));
+    return cluster_.CtlCommand(testing::FindProgram("etcdctl"), node_, std::move(arguments));
   }
   std::string Run(std::vector<std::string> arguments) const {
     return testing::RunToCompletion(Etcdctl(std::move(arguments)), kTimeout).output;
   }
 
   // Returns the number of renewals in the etcdctl output at `path`.
-  static int Renewals(const std::string& path) {
+  static int CountRenewals(const std::string& path) {
     std::ifstream file(path);
     int renewals = 0;
     for (std::string line; std::getline(file, line);) {
@@ -45,7 +45,7 @@ class LeaseTest : public ::testing::TestWithParam<std::tuple<bool, Security>> {
   }
 
   Cluster cluster_{{.security = std::get<Security>(GetParam())}};
-  int node_ = 0;  // The endpoint that clients call; 0 is the balancer.
+  int node_ = 0;  // The node that clients connect to, or 0 for the balancer.
   testing::TempDir directory_;
 };
 
@@ -59,12 +59,12 @@ TEST_P(LeaseTest, SurvivesLeaderCrashAndExpiresWithoutKeepAlive) {
   const std::string path = directory_.path() + "/keep-alive";
   auto keep_alive =
       std::make_unique<testing::Process>(Etcdctl({"lease", "keep-alive", "77"}), path);
-  ASSERT_TRUE(testing::Await(kTimeout, [&] { return Renewals(path) >= 2; }));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return CountRenewals(path) >= 2; }));
 
   cluster_.KillNode(leader);
-  const int before = Renewals(path);
+  const int renewals_before = CountRenewals(path);
   // Five renewals take longer than the TTL.
-  ASSERT_TRUE(testing::Await(kTimeout, [&] { return Renewals(path) >= before + 5; }));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return CountRenewals(path) >= renewals_before + 5; }));
   EXPECT_EQ(Run({"get", "session", "--print-value-only"}), "mine\n");
 
   keep_alive.reset();
@@ -74,23 +74,23 @@ TEST_P(LeaseTest, SurvivesLeaderCrashAndExpiresWithoutKeepAlive) {
 
 TEST(LeaseCheckpointTest, LeaseExpiresDespiteFrequentLeaderChanges) {
   constexpr absl::Duration kTtl = absl::Seconds(8);
-  constexpr absl::Duration kTerm = absl::Milliseconds(3500);
+  constexpr absl::Duration kLeaderChangeInterval = absl::Milliseconds(3500);
   Cluster cluster({});
   Client client(cluster.endpoint(1));
-  const absl::Time granted = absl::Now();
+  const absl::Time grant_time = absl::Now();
   ASSERT_TRUE(client.LeaseGrant(1, absl::ToInt64Seconds(kTtl), kTimeout).ok());
-  const auto expired = [&] {
+  const auto is_expired = [&] {
     etcdserverpb::LeaseTimeToLiveRequest request;
     request.set_id(1);
     etcdserverpb::LeaseTimeToLiveResponse response;
     client.Call(&etcdserverpb::Lease::Stub::LeaseTimeToLive, request, {kTimeout}, &response);
     return response.ttl() == -1;
   };
-  while (!testing::Await(kTerm, expired)) {
-    ASSERT_LT(absl::Now() - granted, 4 * kTtl);
+  while (!testing::Await(kLeaderChangeInterval, is_expired)) {
+    ASSERT_LT(absl::Now() - grant_time, 4 * kTtl);
     ASSERT_TRUE(cluster.MoveLeader(cluster.Leader() % cluster.size() + 1, kTimeout));
   }
-  EXPECT_GE(absl::Now() - granted, kTtl);
+  EXPECT_GE(absl::Now() - grant_time, kTtl);
 }
 
 std::string TestName(const ::testing::TestParamInfo<LeaseTest::ParamType>& test) {

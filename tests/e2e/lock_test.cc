@@ -24,8 +24,8 @@ namespace {
 
 constexpr absl::Duration kTimeout = absl::Seconds(20);
 
-testing::Command CommandOf(const std::string& program, const std::string& endpoint,
-                           const std::vector<std::string>& arguments) {
+testing::Command MakeCommand(const std::string& program, const std::string& endpoint,
+                             const std::vector<std::string>& arguments) {
   testing::Command command{.argv = {program, "--endpoints=" + endpoint},
                            .environment = {{"ETCDCTL_API", "3"}}};
   command.argv.insert(command.argv.end(), arguments.begin(), arguments.end());
@@ -37,14 +37,14 @@ class Candidate {
  public:
   Candidate(const std::string& program, const std::string& endpoint,
             const std::vector<std::string>& arguments)
-      : process_(CommandOf(program, endpoint, arguments), path_) {}
+      : process_(MakeCommand(program, endpoint, arguments), path_) {}
 
   // Returns the output so far, which is empty until the lock or the leadership is acquired.
   std::string output() const {
     std::ifstream file(path_);
     return {std::istreambuf_iterator<char>(file), {}};
   }
-  bool AwaitHolding() const {
+  bool AwaitAcquired() const {
     return testing::Await(kTimeout, [this] { return !output().empty(); });
   }
   // Sends SIGINT and returns the exit code.
@@ -61,8 +61,8 @@ class Candidate {
 
 // Masks lease IDs, which are random.
 std::string MaskLeaseIds(const std::string& text) {
-  static const std::regex lease("/[0-9a-f]+");
-  return std::regex_replace(text, lease, "/LEASE");
+  static const std::regex lease_id_pattern("/[0-9a-f]+");
+  return std::regex_replace(text, lease_id_pattern, "/LEASE");
 }
 
 TEST(LockTest, SynodctlMatchesEtcdctl) {
@@ -79,22 +79,22 @@ TEST(LockTest, SynodctlMatchesEtcdctl) {
   for (const std::vector<std::string>& command : commands) {
     SCOPED_TRACE(absl::StrJoin(command, " "));
     const auto run = [&](const std::string& program) {
-      return testing::RunToCompletion(CommandOf(program, cluster.balancer_address(), command),
+      return testing::RunToCompletion(MakeCommand(program, cluster.balancer_address(), command),
                                       kTimeout);
     };
-    const testing::ProcessResult theirs = run(etcdctl);
-    const testing::ProcessResult ours = run(Program("synodctl"));
-    EXPECT_EQ(ours.exit_code, theirs.exit_code);
-    EXPECT_EQ(MaskLeaseIds(ours.output), MaskLeaseIds(theirs.output));
-    EXPECT_EQ(ours.error, theirs.error);
+    const testing::ProcessResult etcdctl_result = run(etcdctl);
+    const testing::ProcessResult synodctl_result = run(Program("synodctl"));
+    EXPECT_EQ(synodctl_result.exit_code, etcdctl_result.exit_code);
+    EXPECT_EQ(MaskLeaseIds(synodctl_result.output), MaskLeaseIds(etcdctl_result.output));
+    EXPECT_EQ(synodctl_result.error, etcdctl_result.error);
   }
   // Debian's etcdctl exits with 1. Newer versions propagate the exit code of the command.
-  const testing::ProcessResult failed =
-      testing::RunToCompletion(CommandOf(Program("synodctl"), cluster.balancer_address(),
-                                         {"lock", "l", "--", "sh", "-c", "exit 3"}),
+  const testing::ProcessResult failed_result =
+      testing::RunToCompletion(MakeCommand(Program("synodctl"), cluster.balancer_address(),
+                                           {"lock", "l", "--", "sh", "-c", "exit 3"}),
                                kTimeout);
-  EXPECT_EQ(failed.exit_code, 3);
-  EXPECT_EQ(failed.error, "Error: exit status 3\n");
+  EXPECT_EQ(failed_result.exit_code, 3);
+  EXPECT_EQ(failed_result.error, "Error: exit status 3\n");
 }
 
 TEST(LockTest, EtcdctlAndSynodctlExcludeEachOtherAcrossFailover) {
@@ -110,13 +110,14 @@ TEST(LockTest, EtcdctlAndSynodctlExcludeEachOtherAcrossFailover) {
              keys.kvs_size() == count;
     });
   };
-  for (const auto& [first, second] : {std::pair(etcdctl, synodctl), std::pair(synodctl, etcdctl)}) {
+  for (const auto& [holder_program, waiter_program] :
+       {std::pair(etcdctl, synodctl), std::pair(synodctl, etcdctl)}) {
     for (const std::vector<std::string>& command :
          {std::vector<std::string>{"lock", "l"}, std::vector<std::string>{"elect", "e", "value"}}) {
-      SCOPED_TRACE(absl::StrCat(first, " ", absl::StrJoin(command, " ")));
-      Candidate holder(first, endpoint, command);
-      ASSERT_TRUE(holder.AwaitHolding());
-      Candidate waiter(second, endpoint, command);
+      SCOPED_TRACE(absl::StrCat(holder_program, " ", absl::StrJoin(command, " ")));
+      Candidate holder(holder_program, endpoint, command);
+      ASSERT_TRUE(holder.AwaitAcquired());
+      Candidate waiter(waiter_program, endpoint, command);
       ASSERT_TRUE(await_candidates(command[1], 2));
       const int leader = cluster.Leader();
       cluster.KillNode(leader);
@@ -124,7 +125,7 @@ TEST(LockTest, EtcdctlAndSynodctlExcludeEachOtherAcrossFailover) {
       ASSERT_TRUE(await_candidates(command[1], 2));
       EXPECT_EQ(waiter.output(), "");
       EXPECT_EQ(holder.Interrupt(), 0) << holder.output();
-      EXPECT_TRUE(waiter.AwaitHolding());
+      EXPECT_TRUE(waiter.AwaitAcquired());
       EXPECT_EQ(MaskLeaseIds(waiter.output()), MaskLeaseIds(holder.output()));
       EXPECT_EQ(waiter.Interrupt(), 0) << waiter.output();
       ASSERT_TRUE(await_candidates(command[1], 0));
@@ -136,15 +137,16 @@ TEST(LockTest, EtcdctlAndSynodctlExcludeEachOtherAcrossFailover) {
 
 TEST(LockTest, ObserversSeeEachLeader) {
   const Cluster cluster({});
-  const Candidate theirs(testing::FindProgram("etcdctl"), cluster.balancer_address(),
-                         {"elect", "-l", "e"});
-  const Candidate ours(Program("synodctl"), cluster.balancer_address(), {"elect", "-l", "e"});
+  const Candidate etcdctl_observer(testing::FindProgram("etcdctl"), cluster.balancer_address(),
+                                   {"elect", "-l", "e"});
+  const Candidate synodctl_observer(Program("synodctl"), cluster.balancer_address(),
+                                    {"elect", "-l", "e"});
   std::string expected;
   for (const char* value : {"one", "two"}) {
     Candidate leader(Program("synodctl"), cluster.balancer_address(), {"elect", "e", value});
-    ASSERT_TRUE(leader.AwaitHolding());
+    ASSERT_TRUE(leader.AwaitAcquired());
     expected += leader.output();
-    for (const Candidate* observer : {&theirs, &ours}) {
+    for (const Candidate* observer : {&etcdctl_observer, &synodctl_observer}) {
       EXPECT_TRUE(testing::Await(kTimeout, [&] { return observer->output() == expected; }))
           << observer->output();
     }

@@ -39,7 +39,7 @@ constexpr uint64_t kMaxLogBytes = 128 * kMiB;  // The minimum that a node accept
 constexpr uint64_t kSlackBytes = 288 * kMiB;
 constexpr size_t kValueBytes = 256 << 10;
 constexpr int kWriters = 4;
-constexpr size_t kWrites = 200;
+constexpr size_t kWritesPerPhase = 200;
 constexpr absl::Duration kTimeout = absl::Seconds(60);
 // Limit on write pauses when no election is needed.
 constexpr absl::Duration kMaxPause = absl::Seconds(1);
@@ -47,20 +47,20 @@ constexpr absl::Duration kMaxPause = absl::Seconds(1);
 // crashes, writes pause until that member has restarted and a leader is elected.
 constexpr absl::Duration kMaxFailoverPause = absl::Seconds(5);
 
-uint64_t Rounds() {
+uint64_t LogFillCount() {
   const char* text = getenv("SYNOD_E2E_LOG_ROUNDS");
   uint64_t rounds = 3;
   SYNOD_CHECK(text == nullptr || absl::SimpleAtoi(text, &rounds));
   return rounds;
 }
 
-ClusterOptions SmallLogs(Security security) {
+ClusterOptions SmallLogOptions(Security security) {
   return {.node_flags = {absl::StrCat("--max-log-bytes=", kMaxLogBytes)}, .security = security};
 }
 
 // Returns the total size of the files in `dir`. Counts by inode, so a file that is renamed during
 // the scan counts only once.
-uint64_t BytesIn(const std::string& dir) {
+uint64_t DirectorySizeBytes(const std::string& dir) {
   std::map<ino_t, uint64_t> bytes;
   std::error_code error;
   for (const auto& entry : fs::directory_iterator(dir, error)) {
@@ -80,7 +80,7 @@ class LogSizeMonitor {
           while (!stop_) {
             for (int node = 1; node <= cluster.size(); ++node) {
               uint64_t& peak = peaks_[node - 1];
-              peak = std::max(peak, BytesIn(cluster.data_dir(node) + "/log"));
+              peak = std::max(peak, DirectorySizeBytes(cluster.data_dir(node) + "/log"));
             }
             ++samples_;
             absl::SleepFor(absl::Milliseconds(5));
@@ -119,27 +119,27 @@ void WriteBytes(const Endpoint& endpoint, uint64_t bytes) {
       while (value.size() < kValueBytes) value.push_back(static_cast<char>(random.Next()));
       for (uint64_t written = 0; written < bytes / kWriters; written += kValueBytes) {
         value[written / kValueBytes % kValueBytes] ^= 1;
-        const grpc::Status put = client.Put(absl::StrCat("bulk/", writer), value, kTimeout);
-        ASSERT_TRUE(put.ok()) << put.error_message();
+        const grpc::Status status = client.Put(absl::StrCat("bulk/", writer), value, kTimeout);
+        ASSERT_TRUE(status.ok()) << status.error_message();
       }
     });
   }
   for (std::thread& thread : threads) thread.join();
 }
 
-void PrintMaxPause(const char* phase, absl::Duration longest) {
+void PrintMaxPause(const char* phase, absl::Duration pause) {
   std::cout << "longest write pause " << phase << ": "
-            << absl::FormatDuration(absl::Trunc(longest, absl::Milliseconds(1))) << std::endl;
+            << absl::FormatDuration(absl::Trunc(pause, absl::Milliseconds(1))) << std::endl;
 }
 
 TEST(LogBoundTest, LogSizeStaysBoundedUnderSustainedWrites) {
-  Cluster cluster(SmallLogs(kPlain));
+  Cluster cluster(SmallLogOptions(kPlain));
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   const absl::Time begin = absl::Now();
   LogSizeMonitor monitor(cluster);
-  WriteBytes(cluster.endpoint(), Rounds() * kMaxLogBytes);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  WriteBytes(cluster.endpoint(), LogFillCount() * kMaxLogBytes);
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
   load.Stop();
@@ -150,21 +150,22 @@ TEST(LogBoundTest, LogSizeStaysBoundedUnderSustainedWrites) {
 
 // --- Snapshot catch-up ---------------------------------------------------------------------------
 
-constexpr char kFetching[] = "fetching a snapshot";
-constexpr char kInstalled[] = "snapshot installed";
+constexpr char kFetchingSnapshotMessage[] = "fetching a snapshot";
+constexpr char kSnapshotInstalledMessage[] = "snapshot installed";
 
 // Waits until `node` has received `bytes` of a snapshot. Returns false on timeout or if the
 // snapshot has already been installed.
-bool AwaitIncoming(const Cluster& cluster, int node, uint64_t bytes) {
-  return testing::Await(kTimeout,
-                        [&] { return BytesIn(cluster.data_dir(node) + "/state-2") >= bytes; }) &&
-         !absl::StrContains(cluster.LogOf(node), kInstalled);
+bool AwaitPartialSnapshot(const Cluster& cluster, int node, uint64_t bytes) {
+  return testing::Await(
+             kTimeout,
+             [&] { return DirectorySizeBytes(cluster.data_dir(node) + "/state-2") >= bytes; }) &&
+         !absl::StrContains(cluster.LogOf(node), kSnapshotInstalledMessage);
 }
 
 // Returns the sender of the latest snapshot transfer in the log of `node`, or 0 if there is none.
 int SnapshotSenderOf(const Cluster& cluster, int node) {
   const std::string log = cluster.LogOf(node);
-  const size_t begin = log.rfind(kFetching);
+  const size_t begin = log.rfind(kFetchingSnapshotMessage);
   if (begin == std::string::npos) return 0;
   const std::string line = log.substr(begin, log.find('\n', begin) - begin);
   for (int sender = 1; sender <= cluster.size(); ++sender) {
@@ -179,16 +180,16 @@ int SnapshotSenderOf(const Cluster& cluster, int node) {
 }
 
 // Returns the serialized key-value pairs in the local store of `node`, including their revisions.
-std::string ContentsOf(const Cluster& cluster, int node) {
+std::string StoreContentsOf(const Cluster& cluster, int node) {
   Client client(cluster.endpoint(node));
   std::string contents;
   for (const char* prefix : {"bulk/", "counter/", "written/"}) {
-    etcdserverpb::RangeResponse found;
-    const grpc::Status read = client.List(prefix, Read::kSerializable, kTimeout, &found);
-    EXPECT_TRUE(read.ok()) << read.error_message();
-    EXPECT_GT(found.kvs_size(), 0) << prefix;
-    found.clear_header();
-    contents += found.SerializeAsString();
+    etcdserverpb::RangeResponse response;
+    const grpc::Status status = client.List(prefix, Read::kSerializable, kTimeout, &response);
+    EXPECT_TRUE(status.ok()) << status.error_message();
+    EXPECT_GT(response.kvs_size(), 0) << prefix;
+    response.clear_header();
+    contents += response.SerializeAsString();
   }
   return contents;
 }
@@ -199,50 +200,52 @@ INSTANTIATE_TEST_SUITE_P(With, SnapshotTest, ::testing::Values(kPlain, kTlsAndAu
                          ::testing::PrintToStringParamName());
 
 TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
-  Cluster cluster(SmallLogs(GetParam()));
+  Cluster cluster(SmallLogOptions(GetParam()));
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
-  const int lagging = cluster.Leader() % cluster.size() + 1;
-  cluster.KillNode(lagging);
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
+  const int lagging_node = cluster.Leader() % cluster.size() + 1;
+  cluster.KillNode(lagging_node);
   const absl::Time begin = absl::Now();
   LogSizeMonitor monitor(cluster);
-  WriteBytes(cluster.endpoint(), Rounds() * kMaxLogBytes);
+  WriteBytes(cluster.endpoint(), LogFillCount() * kMaxLogBytes);
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
 
   // Restart the member and kill it repeatedly during the snapshot transfer.
   constexpr int kCrashes = 3;
   for (int crash = 1; crash <= kCrashes; ++crash) {
-    cluster.StartNode(lagging);
-    ASSERT_TRUE(AwaitIncoming(cluster, lagging, crash * Rounds() * kMaxLogBytes / (kCrashes + 3)));
-    cluster.KillNode(lagging);
+    cluster.StartNode(lagging_node);
+    ASSERT_TRUE(AwaitPartialSnapshot(cluster, lagging_node,
+                                     crash * LogFillCount() * kMaxLogBytes / (kCrashes + 3)));
+    cluster.KillNode(lagging_node);
   }
-  cluster.StartNode(lagging);
-  ASSERT_TRUE(
-      AwaitIncoming(cluster, lagging, (kCrashes + 1) * Rounds() * kMaxLogBytes / (kCrashes + 3)));
+  cluster.StartNode(lagging_node);
+  ASSERT_TRUE(AwaitPartialSnapshot(
+      cluster, lagging_node, (kCrashes + 1) * LogFillCount() * kMaxLogBytes / (kCrashes + 3)));
   // Kill the snapshot sender, which forces the member to switch to another sender.
-  const int sender = SnapshotSenderOf(cluster, lagging);
-  ASSERT_NE(sender, 0) << cluster.LogOf(lagging);
-  const absl::Time killed = absl::Now();
+  const int sender = SnapshotSenderOf(cluster, lagging_node);
+  ASSERT_NE(sender, 0) << cluster.LogOf(lagging_node);
+  const absl::Time kill_time = absl::Now();
   cluster.KillNode(sender);
   cluster.StartNode(sender);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
-  ASSERT_TRUE(testing::Await(
-      kTimeout, [&] { return absl::StrContains(cluster.LogOf(lagging), kInstalled); }));
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return absl::StrContains(cluster.LogOf(lagging_node), kSnapshotInstalledMessage);
+  }));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   load.Stop();
 
-  const absl::Duration before = load.LongestPause(begin, killed);
-  PrintMaxPause("while a member was down or fetching a snapshot", before);
-  EXPECT_LT(before, kMaxPause);
-  const absl::Duration after = load.LongestPause(killed);
-  PrintMaxPause("after the snapshot sender was killed and restarted", after);
-  EXPECT_LT(after, kMaxFailoverPause);
+  const absl::Duration pause_before_kill = load.LongestPause(begin, kill_time);
+  PrintMaxPause("while a member was down or fetching a snapshot", pause_before_kill);
+  EXPECT_LT(pause_before_kill, kMaxPause);
+  const absl::Duration pause_after_kill = load.LongestPause(kill_time);
+  PrintMaxPause("after the snapshot sender was killed and restarted", pause_after_kill);
+  EXPECT_LT(pause_after_kill, kMaxFailoverPause);
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
-  const std::string contents = ContentsOf(cluster, 1);
+  const std::string contents = StoreContentsOf(cluster, 1);
   for (int node = 2; node <= cluster.size(); ++node) {
-    EXPECT_TRUE(ContentsOf(cluster, node) == contents) << "node " << node;
+    EXPECT_TRUE(StoreContentsOf(cluster, node) == contents) << "node " << node;
   }
 }
 

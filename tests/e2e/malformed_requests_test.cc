@@ -1,4 +1,4 @@
-// Malformed HTTP requests through a real balancer to a real node.
+// Tests malformed HTTP requests that are sent through a real balancer to a real node.
 #include <nlohmann/json.hpp>
 #include <string>
 #include <vector>
@@ -25,27 +25,29 @@ class MalformedRequestsTest : public ::testing::Test {
   const Cluster cluster_{{.nodes = 1}};
 };
 
-TEST_F(MalformedRequestsTest, OversizedHeadersReturn431FromEitherHop) {
+TEST_F(MalformedRequestsTest, BalancerOrNodeRejectsOversizedHeadersWith431) {
   // The balancer adds a header, so there are sizes that only the node rejects.
-  int puts = 0;
+  int successful_puts = 0;
   for (size_t size = 15'600; size <= 16'100; size += 25) {
     const std::string status = Put({"-H", "cookie: " + std::string(size, 'c')});
     EXPECT_THAT(status, ::testing::AnyOf("200", "431")) << size;
-    puts += status == "200";
+    successful_puts += status == "200";
   }
-  EXPECT_GT(puts, 0);
+  EXPECT_GT(successful_puts, 0);
   const testing::ProcessResult range =
       testing::RunToCompletion({{"curl", "-s", "-d", R"({"key":"YQ=="})",
                                  "http://" + cluster_.balancer_address() + "/v3/kv/range"}},
                                absl::Seconds(20));
-  EXPECT_THAT(range.output, ::testing::HasSubstr("\"version\":\"" + std::to_string(puts) + "\""));
+  EXPECT_THAT(range.output,
+              ::testing::HasSubstr("\"version\":\"" + std::to_string(successful_puts) + "\""));
 }
 
-TEST_F(MalformedRequestsTest, Return4xxWithoutCountingAsBackendFailures) {
+TEST_F(MalformedRequestsTest, ClientErrorsDoNotCountAsBackendFailures) {
   EXPECT_EQ(Put({"-X", "PUT"}), "405");
   EXPECT_EQ(Put({"-H", "synod-min-revision: x"}), "400");
   EXPECT_EQ(Put({"-H", "cookie: " + std::string(20'000, 'c')}), "431");
-  const auto state = nlohmann::json::parse(testing::HttpGet(cluster_.admin(), "/state").body);
+  const auto state =
+      nlohmann::json::parse(testing::HttpGet(cluster_.admin_address(), "/state").body);
   EXPECT_EQ(state["backends"][0]["failures_total"], 0);
 }
 

@@ -24,7 +24,7 @@ using ::testing::HasSubstr;
 using ::testing::Not;
 
 constexpr absl::Duration kTimeout = absl::Seconds(30);
-constexpr int kMembers = 3;
+constexpr int kMemberCount = 3;
 
 // Three members whose peer flags can change from one start to the next. Clients use plaintext.
 class PeerLinksTest : public ::testing::Test {
@@ -39,26 +39,27 @@ class PeerLinksTest : public ::testing::Test {
   void StartCluster(bool tls) {
     ASSERT_NO_FATAL_FAILURE(IssueCertificates("tls"));
     std::vector<std::string> urls;
-    for (int i = 0; i < kMembers; ++i) {
+    for (int i = 0; i < kMemberCount; ++i) {
       const std::vector<int> ports = testing::FreePorts(2);
       members_.push_back({ports[0], ports[1], tls});
       urls.push_back(absl::StrCat("n", i, "=", PeerUrl(i)));
     }
     initial_cluster_ = absl::StrJoin(urls, ",");
-    for (int i = 0; i < kMembers; ++i) Start(i);
-    for (int i = 0; i < kMembers; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "value"}));
+    for (int i = 0; i < kMemberCount; ++i) Start(i);
+    for (int i = 0; i < kMemberCount; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "value"}));
   }
 
   void TearDown() override {
-    for (int i = 0; i < kMembers && HasFailure(); ++i) std::cerr << "n" << i << ":\n" << LogOf(i);
+    for (int i = 0; i < kMemberCount && HasFailure(); ++i)
+      std::cerr << "n" << i << ":\n" << LogOf(i);
   }
 
   // Creates a CA and a certificate in the directory `name`.
   void IssueCertificates(const std::string& name) {
-    const auto issued = testing::RunToCompletion(
+    const auto result = testing::RunToCompletion(
         {.argv = {SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", dir_ / name, "peer"}},
         kTimeout);
-    ASSERT_EQ(issued.exit_code, 0) << issued.error;
+    ASSERT_EQ(result.exit_code, 0) << result.error;
   }
 
   std::string PeerUrl(int i) const {
@@ -103,13 +104,13 @@ class PeerLinksTest : public ::testing::Test {
     return nlohmann::json::parse(
         Etcdctl(i, {"endpoint", "status", "-w", "json"}).output)[0]["Status"];
   }
-  std::string IdOf(int i) const {
+  std::string MemberIdOf(int i) const {
     return absl::StrCat(absl::Hex(StatusOf(i)["header"]["member_id"].get<uint64_t>()));
   }
   int Leader() const {
     int leader = 0;
     EXPECT_TRUE(testing::Await(kTimeout, [&] {
-      leader = (leader + 1) % kMembers;
+      leader = (leader + 1) % kMemberCount;
       const nlohmann::json status = StatusOf(leader);
       return status.value("leader", uint64_t{0}) == status["header"]["member_id"].get<uint64_t>();
     }));
@@ -118,10 +119,10 @@ class PeerLinksTest : public ::testing::Test {
 
   // Grants a lease and renews it through every member.
   void ExpectKeepAlivesToWork() const {
-    const auto granted =
+    const auto grant_response =
         nlohmann::json::parse(Etcdctl(0, {"lease", "grant", "60", "-w", "json"}).output);
-    const std::string lease = absl::StrCat(absl::Hex(granted["ID"].get<int64_t>()));
-    for (int i = 0; i < kMembers; ++i) {
+    const std::string lease = absl::StrCat(absl::Hex(grant_response["ID"].get<int64_t>()));
+    for (int i = 0; i < kMemberCount; ++i) {
       EXPECT_THAT(Etcdctl(i, {"lease", "keep-alive", "--once", lease}).output, HasSubstr("TTL(60)"))
           << "through n" << i;
     }
@@ -132,11 +133,12 @@ class PeerLinksTest : public ::testing::Test {
   std::vector<Member> members_;
 };
 
-// An untrusted certificate prevents new connections, as an expired one or a DNS outage does.
+// An untrusted certificate prevents new connections, just as an expired certificate or a DNS outage
+// would.
 TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/true));
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
-    for (int i = 0; i < kMembers; ++i) {
+    for (int i = 0; i < kMemberCount; ++i) {
       const std::string log = LogOf(i);
       if (log.find("peer connected") == log.rfind("peer connected")) return false;
     }
@@ -146,7 +148,7 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   for (const std::string file : {"peer.crt", "peer.key"}) {
     std::filesystem::rename(dir_ / ("untrusted/" + file), dir_ / ("tls/" + file));
   }
-  for (int i = 0; i < kMembers; ++i) {
+  for (int i = 0; i < kMemberCount; ++i) {
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
       // A new connection triggers the certificate reload.
       testing::IsListening(testing::Loopback(members_[i].peer_port));
@@ -155,11 +157,12 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   }
 
   const int follower = Leader();
-  const int leader = (follower + 1) % kMembers;
-  ASSERT_EQ(Etcdctl(follower, {"move-leader", IdOf(leader)}).exit_code, 0);
+  const int leader = (follower + 1) % kMemberCount;
+  ASSERT_EQ(Etcdctl(follower, {"move-leader", MemberIdOf(leader)}).exit_code, 0);
   ExpectKeepAlivesToWork();
-  EXPECT_EQ(
-      Etcdctl(follower, {"member", "update", IdOf(follower), "--peer-urls=https://a:1"}).error, "");
+  EXPECT_EQ(Etcdctl(follower, {"member", "update", MemberIdOf(follower), "--peer-urls=https://a:1"})
+                .error,
+            "");
 
   // The log reports the current reason for connection failures, not just the first one.
   Stop(follower);
@@ -168,8 +171,8 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
       testing::Await(kTimeout, [&] { return absl::StrContains(LogOf(follower), "TLS: "); }));
 }
 
-// The others keep dialing the old address, as they would behind a caching DNS server.
-TEST_F(PeerLinksTest, MemberWithNewAddressRejoinsByDialingOut) {
+// The other members keep dialing the old address, as they would with a stale DNS cache.
+TEST_F(PeerLinksTest, MemberWithNewAddressRejoinsViaOutboundConnections) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
   Stop(2);
   members_[2].peer_port = testing::FreePorts(1)[0];
@@ -183,20 +186,22 @@ TEST_F(PeerLinksTest, MemberWithNewAddressRejoinsByDialingOut) {
 // Follows the procedure in docs/operations.md.
 TEST_F(PeerLinksTest, SupportsRollingMigrationToHttps) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
-  for (int moved = 0; moved < kMembers; ++moved) {
-    SCOPED_TRACE(absl::StrCat("moving n", moved));
-    members_[moved].tls = true;
-    const std::string urls = "--peer-urls=" + PeerUrl(moved);
-    ASSERT_EQ(Etcdctl(moved, {"member", "update", IdOf(moved), urls}).error, "");
-    Stop(moved);
-    EXPECT_TRUE(AwaitSuccess((moved + 1) % kMembers, {"put", "key", "while one is down"}));
-    Start(moved);
-    for (int i = 0; i < kMembers; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "value"}));
+  for (int member_index = 0; member_index < kMemberCount; ++member_index) {
+    SCOPED_TRACE(absl::StrCat("moving n", member_index));
+    members_[member_index].tls = true;
+    const std::string urls = "--peer-urls=" + PeerUrl(member_index);
+    ASSERT_EQ(Etcdctl(member_index, {"member", "update", MemberIdOf(member_index), urls}).error,
+              "");
+    Stop(member_index);
+    EXPECT_TRUE(
+        AwaitSuccess((member_index + 1) % kMemberCount, {"put", "key", "while one is down"}));
+    Start(member_index);
+    for (int i = 0; i < kMemberCount; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "value"}));
     ExpectKeepAlivesToWork();
   }
-  for (int i = 0; i < kMembers; ++i) Stop(i);
-  for (int i = 0; i < kMembers; ++i) Start(i);
-  for (int i = 0; i < kMembers; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "restarted"}));
+  for (int i = 0; i < kMemberCount; ++i) Stop(i);
+  for (int i = 0; i < kMemberCount; ++i) Start(i);
+  for (int i = 0; i < kMemberCount; ++i) ASSERT_TRUE(AwaitSuccess(i, {"put", "key", "restarted"}));
   EXPECT_THAT(Etcdctl(0, {"member", "list"}).output, HasSubstr(PeerUrl(2)));
 }
 

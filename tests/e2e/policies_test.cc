@@ -31,8 +31,8 @@ constexpr int64_t kReads = 30'000;
 class AdminClient {
  public:
   explicit AdminClient(const Cluster& cluster)
-      : stub_(Admin::NewStub(
-            grpc::CreateChannel(cluster.admin_grpc(), grpc::InsecureChannelCredentials()))) {}
+      : stub_(Admin::NewStub(grpc::CreateChannel(cluster.admin_grpc_address(),
+                                                 grpc::InsecureChannelCredentials()))) {}
 
   std::string Policy() {
     grpc::ClientContext context;
@@ -60,7 +60,7 @@ class AdminClient {
   std::unique_ptr<Admin::Stub> stub_;
 };
 
-std::vector<double> SharesOver30000Reads(const std::vector<std::string>& balancer_flags) {
+std::vector<double> MeasureReadShares(const std::vector<std::string>& balancer_flags) {
   Cluster cluster({.balancer_flags = balancer_flags});
   const std::vector<int64_t> before = ReadsServed(cluster);
   ReadLoad load(cluster.balancer_address(), kReaders, kReads);
@@ -74,10 +74,10 @@ std::vector<double> SharesOver30000Reads(const std::vector<std::string>& balance
   return Shares(before, after);
 }
 
-TEST(PoliciesTest, RoundRobinIsEqualWithinOnePercent) {
+TEST(PoliciesTest, RoundRobinIsUniformWithinOnePercent) {
   const double third = 1.0 / 3;
   const double tolerance = 0.01 * third;
-  EXPECT_THAT(SharesOver30000Reads({"--policy=round_robin"}),
+  EXPECT_THAT(MeasureReadShares({"--policy=round_robin"}),
               ElementsAre(DoubleNear(third, tolerance), DoubleNear(third, tolerance),
                           DoubleNear(third, tolerance)));
 }
@@ -85,35 +85,37 @@ TEST(PoliciesTest, RoundRobinIsEqualWithinOnePercent) {
 TEST(PoliciesTest, RandomIsUniformWithinFourSigma) {
   const double third = 1.0 / 3;
   const double four_sigma = 4 * std::sqrt(third * (1 - third) / kReads);
-  EXPECT_THAT(SharesOver30000Reads({"--policy=random"}),
+  EXPECT_THAT(MeasureReadShares({"--policy=random"}),
               ElementsAre(DoubleNear(third, four_sigma), DoubleNear(third, four_sigma),
                           DoubleNear(third, four_sigma)));
 }
 
-TEST(PoliciesTest, WeightedMatchesWeightsWithinTwoPercent) {
-  EXPECT_THAT(SharesOver30000Reads({"--policy=weighted", "--weights=n1=5,n2=3,n3=1"}),
+TEST(PoliciesTest, WeightedPolicyMatchesWeightsWithinTwoPercent) {
+  EXPECT_THAT(MeasureReadShares({"--policy=weighted", "--weights=n1=5,n2=3,n3=1"}),
               ElementsAre(DoubleNear(5.0 / 9, 0.02 * 5 / 9), DoubleNear(3.0 / 9, 0.02 * 3 / 9),
                           DoubleNear(1.0 / 9, 0.02 * 1 / 9)));
 }
 
-TEST(PoliciesTest, PerformanceAvoidsSlowReplicaUntilItRecovers) {
-  constexpr int kSlow = 3;
-  constexpr int64_t kWindow = 300;
+TEST(PoliciesTest, PerformancePolicyAvoidsSlowNodeUntilItRecovers) {
+  constexpr int kSlowNode = 3;
+  constexpr int64_t kReadsPerSample = 300;
   constexpr absl::Duration kRecoveryTimeout = absl::Seconds(30);
-  Cluster cluster({.balancer_flags = {"--policy=performance"}, .relayed_node = kSlow});
+  Cluster cluster({.balancer_flags = {"--policy=performance"}, .delayed_node = kSlowNode});
   ReadLoad load(cluster.balancer_address(), kReaders);
-  const auto share = [&] { return SharesOfNextReads(cluster, kWindow)[kSlow - 1]; };
-  ASSERT_TRUE(testing::Await(kRecoveryTimeout, [&] { return share() > 0.15; }));
+  const auto slow_node_share = [&] {
+    return SharesOfNextReads(cluster, kReadsPerSample)[kSlowNode - 1];
+  };
+  ASSERT_TRUE(testing::Await(kRecoveryTimeout, [&] { return slow_node_share() > 0.15; }));
 
-  cluster.relay().SetDelay(absl::Milliseconds(20));
-  const absl::Time slowed = absl::Now();
-  EXPECT_TRUE(testing::Await(absl::Seconds(2), [&] { return share() < 0.05; }));
-  RecordProperty("left_after_ms", absl::ToInt64Milliseconds(absl::Now() - slowed));
+  cluster.delay_proxy().SetDelay(absl::Milliseconds(20));
+  const absl::Time slowdown_time = absl::Now();
+  EXPECT_TRUE(testing::Await(absl::Seconds(2), [&] { return slow_node_share() < 0.05; }));
+  RecordProperty("left_after_ms", absl::ToInt64Milliseconds(absl::Now() - slowdown_time));
 
-  cluster.relay().SetDelay(absl::ZeroDuration());
-  const absl::Time recovered = absl::Now();
-  EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return share() > 0.15; }));
-  RecordProperty("returned_after_ms", absl::ToInt64Milliseconds(absl::Now() - recovered));
+  cluster.delay_proxy().SetDelay(absl::ZeroDuration());
+  const absl::Time recovery_time = absl::Now();
+  EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return slow_node_share() > 0.15; }));
+  RecordProperty("returned_after_ms", absl::ToInt64Milliseconds(absl::Now() - recovery_time));
   load.Stop();
   EXPECT_EQ(load.failures(), 0);
 }
@@ -123,8 +125,8 @@ TEST(PoliciesTest, SwitchingPoliciesUnderLoadLosesNoRequest) {
   AdminClient admin(cluster);
   ReadLoad load(cluster.balancer_address(), kReaders);
   for (const char* policy : {"random", "performance", "weighted", "least_request", "round_robin"}) {
-    const grpc::Status set = admin.SetPolicy(policy);
-    ASSERT_TRUE(set.ok()) << policy << ": " << set.error_message();
+    const grpc::Status status = admin.SetPolicy(policy);
+    ASSERT_TRUE(status.ok()) << policy << ": " << status.error_message();
     EXPECT_EQ(admin.Policy(), policy);
     SharesOfNextReads(cluster, 500);
   }
@@ -139,12 +141,12 @@ TEST(PoliciesTest, SwitchingPoliciesUnderLoadLosesNoRequest) {
 TEST(PoliciesTest, AdminRejectsUnknownPolicyAndBackend) {
   Cluster cluster({});
   AdminClient admin(cluster);
-  const grpc::Status policy = admin.SetPolicy("fastest");
-  EXPECT_EQ(policy.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
-  EXPECT_THAT(policy.error_message(), HasSubstr("round_robin"));
-  const grpc::Status weight = admin.SetWeight("bogus", 3);
-  EXPECT_EQ(weight.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
-  EXPECT_THAT(weight.error_message(), HasSubstr("bogus"));
+  const grpc::Status policy_status = admin.SetPolicy("fastest");
+  EXPECT_EQ(policy_status.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
+  EXPECT_THAT(policy_status.error_message(), HasSubstr("round_robin"));
+  const grpc::Status weight_status = admin.SetWeight("bogus", 3);
+  EXPECT_EQ(weight_status.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
+  EXPECT_THAT(weight_status.error_message(), HasSubstr("bogus"));
   EXPECT_EQ(admin.Policy(), "round_robin");
 }
 

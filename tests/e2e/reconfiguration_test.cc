@@ -28,7 +28,7 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
 constexpr int kWriters = 4;
-constexpr size_t kWrites = 200;
+constexpr size_t kWritesPerPhase = 200;
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 // Limit on the write pause caused by an election, as documented in README.md.
@@ -42,25 +42,25 @@ INSTANTIATE_TEST_SUITE_P(With, MembershipTest, ::testing::Values(kPlain, kTlsAnd
 TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   Cluster cluster({.nodes = 1, .security = GetParam()});
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   const absl::Time begin = absl::Now();
   for (int size = 2; size <= 5; ++size) {
-    ASSERT_EQ(cluster.Grow(kTimeout), size);
-    ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout)) << "with " << size << " members";
+    ASSERT_EQ(cluster.AddVoter(kTimeout), size);
+    ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout)) << "with " << size << " members";
   }
   // Remove the first member, and then the leader of the remaining members.
-  ASSERT_TRUE(cluster.Remove(1, kTimeout));
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(cluster.RemoveMember(1, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   const int leader = cluster.Leader();
   ASSERT_NE(leader, 0);
-  ASSERT_TRUE(cluster.Remove(leader, kTimeout));
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(cluster.RemoveMember(leader, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   load.Stop();
 
-  const absl::Duration longest = load.LongestPause(begin);
+  const absl::Duration longest_pause = load.LongestPause(begin);
   std::cout << "longest write pause: "
-            << absl::FormatDuration(absl::Trunc(longest, absl::Milliseconds(1))) << std::endl;
-  EXPECT_LT(longest, kMaxElectionPause);
+            << absl::FormatDuration(absl::Trunc(longest_pause, absl::Milliseconds(1))) << std::endl;
+  EXPECT_LT(longest_pause, kMaxElectionPause);
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }
@@ -75,9 +75,10 @@ TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   const uint64_t id = status.header().member_id();
   // MemberAdd succeeds only after all members have been connected for long enough. MemberRemove has
   // the same precondition.
-  etcdserverpb::MemberAddResponse added;
-  ASSERT_TRUE(testing::Await(
-      kTimeout, [&] { return client.MemberAdd("http://127.0.0.1:1", kTimeout, &added).ok(); }));
+  etcdserverpb::MemberAddResponse add_response;
+  ASSERT_TRUE(testing::Await(kTimeout, [&] {
+    return client.MemberAdd("http://127.0.0.1:1", kTimeout, &add_response).ok();
+  }));
 
   grpc::ClientContext context;
   const auto reflection = grpc::reflection::v1::ServerReflection::NewStub(
@@ -88,14 +89,14 @@ TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   grpc::reflection::v1::ServerReflectionResponse response;
   ASSERT_TRUE(open_stream->Write(request) && open_stream->Read(&response));
 
-  const auto has_logged = [&](const char* text) {
+  const auto await_log_message = [&](const char* text) {
     return testing::Await(kTimeout,
                           [&] { return cluster.LogOf(node).find(text) != std::string::npos; });
   };
   cluster.process(node).Signal(SIGHUP);
-  ASSERT_TRUE(has_logged("ignoring SIGHUP"));
+  ASSERT_TRUE(await_log_message("ignoring SIGHUP"));
   cluster.process(node).Signal(SIGTERM);
-  ASSERT_TRUE(has_logged("stopping"));
+  ASSERT_TRUE(await_log_message("stopping"));
   EXPECT_TRUE(client.MemberRemove(id, kTimeout).ok());
   EXPECT_EQ(cluster.process(node).WaitForExit(kTimeout), 0);
   EXPECT_THAT(cluster.LogOf(node), HasSubstr("stopped"));
@@ -122,25 +123,25 @@ TEST(ReconfigurationTest, JoiningNodeWithoutPeersExitsOnSigterm) {
 TEST_P(MembershipTest, WipedMemberExitsAndCanBeReplaced) {
   Cluster cluster({.security = GetParam()});
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   cluster.KillNode(2);
   fs::remove_all(cluster.data_dir(2));
   cluster.StartNode(2);
-  const auto code = cluster.process(2).WaitForExit(kTimeout);
-  ASSERT_TRUE(code.has_value());
-  EXPECT_NE(*code, 0);
+  const auto exit_code = cluster.process(2).WaitForExit(kTimeout);
+  ASSERT_TRUE(exit_code.has_value());
+  EXPECT_NE(*exit_code, 0);
   EXPECT_THAT(cluster.LogOf(2), HasSubstr("member remove"));
 
-  ASSERT_TRUE(cluster.Remove(2, kTimeout));
-  EXPECT_EQ(cluster.Grow(kTimeout), 4);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(cluster.RemoveMember(2, kTimeout));
+  EXPECT_EQ(cluster.AddVoter(kTimeout), 4);
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   load.Stop();
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
 }
 
 // --- Disk corruption while the node is down ------------------------------------------------------
 
-std::vector<fs::path> Files(const std::string& dir, const std::string& extension) {
+std::vector<fs::path> FilesWithExtension(const std::string& dir, const std::string& extension) {
   std::vector<fs::path> files;
   for (const auto& entry : fs::directory_iterator(dir)) {
     if (entry.path().extension() == extension) files.push_back(entry.path());
@@ -166,9 +167,9 @@ std::streamoff OffsetOf(const std::string& text, const fs::path& file) {
 
 struct DamageCase {
   const char* name;
-  void (*damage)(const std::string& data_dir);
+  void (*apply_damage)(const std::string& data_dir);
   const char* expected_log;  // Text that the node must log.
-  bool fatal = false;        // Whether the node exits instead of repairing the damage.
+  bool is_fatal = false;     // Whether the node exits instead of repairing the damage.
 };
 
 class DamageTest : public ::testing::TestWithParam<DamageCase> {};
@@ -176,21 +177,21 @@ class DamageTest : public ::testing::TestWithParam<DamageCase> {};
 TEST_P(DamageTest, MemberRecoversOrExitsWithoutDataLoss) {
   Cluster cluster({});
   WriteLoad load(cluster.endpoint(), kWriters);
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   cluster.KillNode(2);
-  GetParam().damage(cluster.data_dir(2));
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  GetParam().apply_damage(cluster.data_dir(2));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   cluster.StartNode(2);
-  if (GetParam().fatal) {
-    const auto code = cluster.process(2).WaitForExit(kTimeout);
-    ASSERT_TRUE(code.has_value()) << cluster.LogOf(2);
-    EXPECT_NE(*code, 0);
+  if (GetParam().is_fatal) {
+    const auto exit_code = cluster.process(2).WaitForExit(kTimeout);
+    ASSERT_TRUE(exit_code.has_value()) << cluster.LogOf(2);
+    EXPECT_NE(*exit_code, 0);
     EXPECT_THAT(cluster.LogOf(2), HasSubstr("synod-node: "));
   }
-  ASSERT_TRUE(load.AwaitMore(kWrites, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   load.Stop();
   EXPECT_THAT(load.Verify(cluster.endpoint()), IsEmpty());
-  if (!GetParam().fatal) {
+  if (!GetParam().is_fatal) {
     EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout)) << cluster.LogOf(2);
   }
   EXPECT_THAT(cluster.LogOf(2), HasSubstr(GetParam().expected_log));
@@ -201,7 +202,7 @@ INSTANTIATE_TEST_SUITE_P(
     ::testing::Values(
         DamageCase{"BitFlipInLogEntry",
                    [](const std::string& dir) {
-                     const fs::path file = Files(dir + "/log", ".log").front();
+                     const fs::path file = FilesWithExtension(dir + "/log", ".log").front();
                      FlipBit(file, OffsetOf("value of written/", file));
                    },
                    "the value does not match its checksum"},
@@ -216,11 +217,13 @@ INSTANTIATE_TEST_SUITE_P(
                    "both copies of this node's promises are damaged", true},
         DamageCase{"TruncatedLogSegment",
                    [](const std::string& dir) {
-                     fs::resize_file(Files(dir + "/log", ".log").front(), 8192);
+                     fs::resize_file(FilesWithExtension(dir + "/log", ".log").front(), 8192);
                    },
                    "the file has 8192 bytes"},
         DamageCase{"MissingLogSegment",
-                   [](const std::string& dir) { fs::remove(Files(dir + "/log", ".log").front()); },
+                   [](const std::string& dir) {
+                     fs::remove(FilesWithExtension(dir + "/log", ".log").front());
+                   },
                    "the file is missing"},
         DamageCase{"MissingLogDirectory",
                    [](const std::string& dir) { fs::remove_all(dir + "/log"); }, "log/ is missing",

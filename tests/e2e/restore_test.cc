@@ -1,4 +1,4 @@
-// Backup and restore with real processes.
+// Tests backup and restore with real processes.
 #include <string>
 
 #include "gmock/gmock.h"
@@ -16,27 +16,27 @@ constexpr absl::Duration kTimeout = absl::Seconds(30);
 
 class RestoreTest : public ::testing::TestWithParam<Security> {};
 
-TEST_P(RestoreTest, RestoredClusterServesBackupAndAcceptsMembers) {
+TEST_P(RestoreTest, RestoredClusterServesBackupDataAndAcceptsNewMembers) {
   Cluster cluster({.security = GetParam()});
   ASSERT_TRUE(Client(cluster.endpoint()).LeaseGrant(7, 600, kTimeout).ok());
   WriteLoad load(cluster.endpoint(), /*writers=*/4);
-  ASSERT_TRUE(load.AwaitMore(200, kTimeout));
+  ASSERT_TRUE(load.AwaitMoreWrites(200, kTimeout));
   load.Stop();
   const std::string backup = cluster.SaveBackup();
   ASSERT_TRUE(Client(cluster.endpoint()).Put("later", "lost", kTimeout).ok());
 
   cluster.RestoreFrom(backup);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
-  // A restored log does not hold the data, so a new member needs a snapshot.
-  ASSERT_EQ(cluster.Grow(kTimeout), 4);
+  // After a restore, the log does not contain the restored data, so a new member needs a snapshot.
+  ASSERT_EQ(cluster.AddVoter(kTimeout), 4);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   for (int node = 0; node <= cluster.size(); ++node) {
     SCOPED_TRACE(node);
     EXPECT_THAT(load.Verify(cluster.endpoint(node)), IsEmpty());
     Client client(cluster.endpoint(node));
-    etcdserverpb::RangeResponse found;
-    ASSERT_TRUE(client.Get("later", Read::kLinearizable, kTimeout, &found).ok());
-    EXPECT_THAT(found.kvs(), IsEmpty());
+    etcdserverpb::RangeResponse response;
+    ASSERT_TRUE(client.Get("later", Read::kLinearizable, kTimeout, &response).ok());
+    EXPECT_THAT(response.kvs(), IsEmpty());
     int64_t ttl = 0;
     EXPECT_TRUE(client.LeaseKeepAlive(7, kTimeout, &ttl).ok());
     EXPECT_EQ(ttl, 600);

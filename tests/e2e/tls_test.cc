@@ -19,12 +19,12 @@ constexpr absl::Duration kTimeout = absl::Seconds(60);
 
 class TlsTest : public ::testing::Test {
  protected:
-  testing::ProcessResult Ctl(const std::string& arguments) const {
+  testing::ProcessResult RunSynodctl(const std::string& arguments) const {
     return Run(absl::StrCat("build/release/bin/synodctl --endpoints=", cluster_.endpoint(), " ",
                             arguments));
   }
   // Returns the serial number of the certificate that the server on `port` presents.
-  std::string SerialAt(int port) const {
+  std::string CertificateSerialOnPort(int port) const {
     return Run(absl::StrCat("openssl s_client -connect 127.0.0.1:", port,
                             " < /dev/null 2> /dev/null | openssl x509 -noout -serial"))
         .output;
@@ -36,14 +36,15 @@ class TlsTest : public ::testing::Test {
 };
 
 TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
-  const std::string trust = "--cacert=build/local/tls/ca.crt ";
-  EXPECT_EQ(Ctl(trust + "put a b").output, "OK\n");
+  const std::string ca_flag = "--cacert=build/local/tls/ca.crt ";
+  EXPECT_EQ(RunSynodctl(ca_flag + "put a b").output, "OK\n");
   // A client that does not trust the CA gets a hint, not just a connection error.
-  const auto untrusting = Ctl("get a");
-  EXPECT_EQ(untrusting.exit_code, 2);
-  EXPECT_THAT(untrusting.error, HasSubstr("--cacert"));
-  const auto plain = Run(absl::StrCat("curl -s http://127.0.0.1:", cluster_.port(), "/health"));
-  EXPECT_EQ(plain.output, "This port requires TLS; use https://\n");
+  const auto no_ca_result = RunSynodctl("get a");
+  EXPECT_EQ(no_ca_result.exit_code, 2);
+  EXPECT_THAT(no_ca_result.error, HasSubstr("--cacert"));
+  const auto plaintext_result =
+      Run(absl::StrCat("curl -s http://127.0.0.1:", cluster_.port(), "/health"));
+  EXPECT_EQ(plaintext_result.output, "This port requires TLS; use https://\n");
   // Test both HTTP/2, which curl negotiates by default, and HTTP/1.1.
   for (const char* version : {"", "--http1.1 "}) {
     const auto response = Run(absl::StrCat("curl -s --cacert build/local/tls/ca.crt ", version,
@@ -51,50 +52,54 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
     EXPECT_THAT(response.output, HasSubstr("etcdserver"));
   }
 
-  std::string before[2];
-  for (int node = 0; node < 2; ++node) before[node] = SerialAt(cluster_.port(node));
-  EXPECT_THAT(before[0], HasSubstr("serial="));
-  // Each put opens a new connection, possibly after a key was replaced but before its certificate
-  // was. The background load keeps its connections open.
-  const auto puts = Run(absl::StrCat(
+  std::string old_serials[2];
+  for (int node = 0; node < 2; ++node)
+    old_serials[node] = CertificateSerialOnPort(cluster_.port(node));
+  EXPECT_THAT(old_serials[0], HasSubstr("serial="));
+  // Each put opens a new connection, possibly at a moment when the private key has been replaced
+  // but the certificate has not. The background load keeps its connections open.
+  const auto puts_result = Run(absl::StrCat(
       "{ build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt",
       " --endpoints=127.0.0.1:", cluster_.port(),
       " --operation=put --keys=100 --rate=500 --duration=3s > load 2>&1 & }; load=$!; ",
-      "for i in {1..40}; do build/release/bin/synodctl ", trust,
+      "for i in {1..40}; do build/release/bin/synodctl ", ca_flag,
       "--endpoints=", cluster_.endpoint(), " put a $i > /dev/null || exit 1; ",
       "[ $i != 10 ] || deploy/local/certificates.sh build/local/tls node balancer & done; ",
       "wait $load || cat load >&2; wait"));
-  EXPECT_EQ(puts.exit_code, 0) << puts.error;
-  EXPECT_THAT(puts.error, IsEmpty());
+  EXPECT_EQ(puts_result.exit_code, 0) << puts_result.error;
+  EXPECT_THAT(puts_result.error, IsEmpty());
   for (int node = 0; node < 2; ++node) {
-    EXPECT_TRUE(
-        testing::Await(kTimeout, [&] { return SerialAt(cluster_.port(node)) != before[node]; }));
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      return CertificateSerialOnPort(cluster_.port(node)) != old_serials[node];
+    }));
   }
-  EXPECT_EQ(Ctl(trust + "put a c").output, "OK\n");
+  EXPECT_EQ(RunSynodctl(ca_flag + "put a c").output, "OK\n");
 }
 
 TEST_F(TlsTest, KeepsOldCertificateOnKeyMismatch) {
   const std::vector<int> ports = {cluster_.port(), cluster_.port() + 2, cluster_.port() + 3};
-  const std::string old = SerialAt(ports[0]);
+  const std::string old_serial = CertificateSerialOnPort(ports[0]);
   Run("cp build/local/tls/node.key build/local/tls/balancer.key");
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
-    return SerialAt(ports[0]) == old &&
+    return CertificateSerialOnPort(ports[0]) == old_serial &&
            Run("grep 'failed to reload certificates' build/local/balancer.log").exit_code == 0;
   }));
-  for (const int port : ports) EXPECT_EQ(SerialAt(port), old) << port;
+  for (const int port : ports) EXPECT_EQ(CertificateSerialOnPort(port), old_serial) << port;
 
   Run("deploy/local/certificates.sh build/local/tls balancer");
-  const std::string renewed =
+  const std::string new_serial =
       Run("openssl x509 -noout -serial -in build/local/tls/balancer.crt").output;
-  ASSERT_NE(renewed, old);
+  ASSERT_NE(new_serial, old_serial);
   for (const int port : ports) {
-    EXPECT_TRUE(testing::Await(kTimeout, [&] { return SerialAt(port) == renewed; })) << port;
+    EXPECT_TRUE(testing::Await(kTimeout, [&] {
+      return CertificateSerialOnPort(port) == new_serial;
+    })) << port;
   }
 }
 
 TEST_F(TlsTest, PeerPortRequiresCertificateFromPeerCa) {
-  const auto connect_to_peer_port = [&](const std::string& identity) {
-    return Run(absl::StrCat("curl -s --cacert build/local/tls/peer/ca.crt ", identity,
+  const auto connect_to_peer_port = [&](const std::string& cert_flags) {
+    return Run(absl::StrCat("curl -s --cacert build/local/tls/peer/ca.crt ", cert_flags,
                             " https://localhost:", cluster_.port(1) + 1))
         .exit_code;
   };
@@ -112,7 +117,7 @@ TEST_F(TlsTest, PeerPortRequiresCertificateFromPeerCa) {
 // up.sh writes a key through the balancer, which verifies that the balancer presents its client
 // certificate to the nodes.
 TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
-  const auto restart = Run(absl::StrCat("export SYNOD_PORT=", cluster_.port(), R"(
+  const auto restart_result = Run(absl::StrCat("export SYNOD_PORT=", cluster_.port(), R"(
       tls=$PWD/build/local/tls
       deploy/local/certificates.sh $tls client && deploy/local/certificates.sh foreign client
       printf 'cert = %s\nkey = %s\n' $tls/client.crt $tls/client.key > $tls/.curlrc
@@ -120,73 +125,75 @@ TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
       export SYNOD_{NODE,BALANCER,BALANCER_ADMIN}_{CLIENT_CERT_AUTH=true,TRUSTED_CA_FILE=$tls/ca.crt}
       export SYNOD_BALANCER_BACKEND_{CERT_FILE=$tls/balancer.crt,KEY_FILE=$tls/balancer.key}
       deploy/local/down.sh && deploy/local/up.sh --tls)"));
-  ASSERT_EQ(restart.exit_code, 0) << restart.error;
+  ASSERT_EQ(restart_result.exit_code, 0) << restart_result.error;
   // Uses TLS 1.2, whose handshake does not complete until the server has verified the client.
-  const auto connects = [&](int port, const std::string& identity) {
-    return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 ", identity,
+  const auto can_connect = [&](int port, const std::string& cert_flags) {
+    return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 ", cert_flags,
                             " -connect 127.0.0.1:", port, " < /dev/null"))
                .exit_code == 0;
   };
   const int balancer_port = cluster_.port();
-  const int node = cluster_.port(1);
-  for (const int port : {balancer_port, balancer_port + 2, balancer_port + 3, node, node + 2}) {
-    EXPECT_TRUE(connects(port, "-cert build/local/tls/client.crt -key build/local/tls/client.key"))
+  const int node_port = cluster_.port(1);
+  for (const int port :
+       {balancer_port, balancer_port + 2, balancer_port + 3, node_port, node_port + 2}) {
+    EXPECT_TRUE(
+        can_connect(port, "-cert build/local/tls/client.crt -key build/local/tls/client.key"))
         << port;
-    EXPECT_FALSE(connects(port, "-cert foreign/client.crt -key foreign/client.key")) << port;
-    EXPECT_FALSE(connects(port, "")) << port;
+    EXPECT_FALSE(can_connect(port, "-cert foreign/client.crt -key foreign/client.key")) << port;
+    EXPECT_FALSE(can_connect(port, "")) << port;
   }
 }
 
 TEST_F(TlsTest, HonorsMinVersionAndCipherSuiteFlags) {
-  const auto restart = Run(absl::StrCat(
+  const auto restart_result = Run(absl::StrCat(
       "export SYNOD_PORT=", cluster_.port(),
       " SYNOD_NODE_CIPHER_SUITES=TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305",
       " SYNOD_BALANCER_TLS_MIN_VERSION=TLS1.3; deploy/local/down.sh && deploy/local/up.sh --tls"));
-  ASSERT_EQ(restart.exit_code, 0) << restart.error;
-  const auto connects = [&](int port, const std::string& tls_flags) {
+  ASSERT_EQ(restart_result.exit_code, 0) << restart_result.error;
+  const auto can_connect = [&](int port, const std::string& tls_flags) {
     return Run(absl::StrCat(
                    "cd build/local/tls/peer; openssl s_client -cert node.crt -key node.key ",
                    tls_flags, " -connect 127.0.0.1:", port, " < /dev/null"))
                .exit_code == 0;
   };
-  EXPECT_TRUE(connects(cluster_.port(), "-tls1_3"));
-  EXPECT_FALSE(connects(cluster_.port(), "-tls1_2"));
+  EXPECT_TRUE(can_connect(cluster_.port(), "-tls1_3"));
+  EXPECT_FALSE(can_connect(cluster_.port(), "-tls1_2"));
   for (const int port : {cluster_.port(1), cluster_.port(1) + 1}) {
-    EXPECT_TRUE(connects(port, "-tls1_2 -cipher CHACHA20")) << port;
-    EXPECT_FALSE(connects(port, "-tls1_2 -cipher AESGCM")) << port;
+    EXPECT_TRUE(can_connect(port, "-tls1_2 -cipher CHACHA20")) << port;
+    EXPECT_FALSE(can_connect(port, "-tls1_2 -cipher AESGCM")) << port;
   }
 }
 
 TEST_F(TlsTest, CheckConfigReportsBadFilesAndCipherSuites) {
   for (const char* program :
        {"synod-node --listen-client-urls=https://a:1", "synod-balancer --backends=a:1"}) {
-    const auto check = [&](const std::string& flags) {
+    const auto check_config = [&](const std::string& flags) {
       return Run(absl::StrCat("cd build/local/tls; ../../release/bin/", program,
                               " --check-config --cert-file=node.crt ", flags))
           .error;
     };
-    EXPECT_THAT(check("--key-file=node.key"), IsEmpty());
-    EXPECT_THAT(check("--key-file=none"), HasSubstr("none: No such file"));
-    EXPECT_THAT(check("--key-file=balancer.key"),
+    EXPECT_THAT(check_config("--key-file=node.key"), IsEmpty());
+    EXPECT_THAT(check_config("--key-file=none"), HasSubstr("none: No such file"));
+    EXPECT_THAT(check_config("--key-file=balancer.key"),
                 HasSubstr("not a valid private key for node.crt"));
-    EXPECT_THAT(check("--key-file=node.key --cipher-suites=ROT13"),
+    EXPECT_THAT(check_config("--key-file=node.key --cipher-suites=ROT13"),
                 HasSubstr("'ROT13' is not a known cipher suite"));
-    EXPECT_THAT(check("--key-file=node.key --cipher-suites=TLS_RSA_WITH_NULL_SHA256"),
+    EXPECT_THAT(check_config("--key-file=node.key --cipher-suites=TLS_RSA_WITH_NULL_SHA256"),
                 HasSubstr("provides no encryption"));
-    EXPECT_THAT(check("--key-file=node.key --cipher-suites=TLS_AES_128_GCM_SHA256"),
+    EXPECT_THAT(check_config("--key-file=node.key --cipher-suites=TLS_AES_128_GCM_SHA256"),
                 HasSubstr("--tls-min-version"));
   }
 }
 
 // Both addresses reach this machine, but the certificate lists only the first.
 TEST_F(TlsTest, RejectsServerHostnameMismatch) {
-  const auto call = [&](const std::string& host) {
+  const auto run_bench = [&](const std::string& host) {
     return Run(absl::StrCat(
         "build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt ",
         "--keys=1 --warmup=0s --duration=100ms --endpoints=", host, ":", cluster_.port(1)));
   };
-  EXPECT_EQ(call("127.0.0.1").exit_code, 0);
-  EXPECT_THAT(call("0.0.0.0").error, HasSubstr("mismatch"));
+  EXPECT_EQ(run_bench("127.0.0.1").exit_code, 0);
+  EXPECT_THAT(run_bench("0.0.0.0").error, HasSubstr("mismatch"));
 }
 
 }  // namespace

@@ -25,10 +25,10 @@ namespace {
 constexpr absl::Duration kTimeout = absl::Seconds(20);
 
 // A watch process that runs until the object is destroyed.
-class Watch {
+class WatchProcess {
  public:
-  Watch(const std::string& program, const std::string& endpoint,
-        const std::vector<std::string>& arguments) {
+  WatchProcess(const std::string& program, const std::string& endpoint,
+               const std::vector<std::string>& arguments) {
     testing::Command command{.argv = {program, "--endpoints=" + endpoint, "watch"},
                              .environment = {{"ETCDCTL_API", "3"}}};
     command.argv.insert(command.argv.end(), arguments.begin(), arguments.end());
@@ -39,9 +39,9 @@ class Watch {
     std::ifstream file(path_);
     return {std::istreambuf_iterator<char>(file), {}};
   }
-  // Waits until the output ends with `last` or the timeout expires, and returns the whole output.
-  std::string OutputUntil(const std::string& last) const {
-    testing::Await(kTimeout, [&] { return absl::EndsWith(output(), last); });
+  // Waits until the output ends with `suffix` or the timeout expires, and returns the whole output.
+  std::string AwaitOutputEndingWith(const std::string& suffix) const {
+    testing::Await(kTimeout, [&] { return absl::EndsWith(output(), suffix); });
     return output();
   }
 
@@ -53,11 +53,11 @@ class Watch {
 
 // Masks the header fields that differ between clusters.
 std::string MaskClusterIds(const std::string& text) {
-  static const std::regex identity(R"re("(cluster_id|member_id|raft_term)":\d+)re");
-  return std::regex_replace(text, identity, "$1");
+  static const std::regex identity_pattern(R"re("(cluster_id|member_id|raft_term)":\d+)re");
+  return std::regex_replace(text, identity_pattern, "$1");
 }
 
-void Write(const std::string& endpoint) {
+void WriteTestData(const std::string& endpoint) {
   Client client(endpoint);
   const auto put = [&](const std::string& key, const std::string& value) {
     ASSERT_TRUE(client.Put(key, value, kTimeout).ok());
@@ -75,9 +75,9 @@ void Write(const std::string& endpoint) {
   etcdserverpb::TxnResponse response;
   ASSERT_TRUE(client.Txn(txn, kTimeout, &response).ok());
   txn.clear_success();
-  auto& erased = *txn.add_success()->mutable_request_delete_range();
-  erased.set_key("dir/");
-  erased.set_range_end("dir/c");
+  auto& delete_range = *txn.add_success()->mutable_request_delete_range();
+  delete_range.set_key("dir/");
+  delete_range.set_range_end("dir/c");
   ASSERT_TRUE(client.Txn(txn, kTimeout, &response).ok());
   put("dir/a", "6");
   put("dir/z", "the end");
@@ -92,8 +92,8 @@ TEST(WatchTest, OutputMatchesEtcd) {
   const Etcd etcd;
   const Cluster cluster({});
   ASSERT_TRUE(etcd.AwaitServing());
-  ASSERT_NO_FATAL_FAILURE(Write(etcd.address()));
-  ASSERT_NO_FATAL_FAILURE(Write(cluster.balancer_address()));
+  ASSERT_NO_FATAL_FAILURE(WriteTestData(etcd.address()));
+  ASSERT_NO_FATAL_FAILURE(WriteTestData(cluster.balancer_address()));
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   const std::vector<std::vector<std::string>> watches = {
       {"dir/", "--prefix", "--rev=2"},
@@ -104,45 +104,45 @@ TEST(WatchTest, OutputMatchesEtcd) {
   };
   for (const std::vector<std::string>& arguments : watches) {
     SCOPED_TRACE(absl::StrJoin(arguments, " "));
-    const bool json = arguments.back() == "json";
-    const std::string last = json ? "\"Created\":false}\n" : "the end\n";
-    const Watch theirs(etcdctl, etcd.address(), arguments);
-    const std::string expected = MaskClusterIds(theirs.OutputUntil(last));
+    const bool is_json = arguments.back() == "json";
+    const std::string suffix = is_json ? "\"Created\":false}\n" : "the end\n";
+    const WatchProcess etcd_watch(etcdctl, etcd.address(), arguments);
+    const std::string expected = MaskClusterIds(etcd_watch.AwaitOutputEndingWith(suffix));
     for (const std::string& endpoint : {cluster.balancer_address(), cluster.node_address(2)}) {
-      const Watch ours(etcdctl, endpoint, arguments);
-      EXPECT_EQ(MaskClusterIds(ours.OutputUntil(last)), expected);
-      const Watch synodctl(Program("synodctl"), endpoint, arguments);
-      EXPECT_EQ(MaskClusterIds(synodctl.OutputUntil(last)), expected);
+      const WatchProcess synod_watch(etcdctl, endpoint, arguments);
+      EXPECT_EQ(MaskClusterIds(synod_watch.AwaitOutputEndingWith(suffix)), expected);
+      const WatchProcess synodctl_watch(Program("synodctl"), endpoint, arguments);
+      EXPECT_EQ(MaskClusterIds(synodctl_watch.AwaitOutputEndingWith(suffix)), expected);
     }
   }
 }
 
 TEST(WatchTest, SendsProgressNotifications) {
   const Cluster cluster({.node_flags = {"--watch-progress-notify-interval=200ms"}});
-  const Watch watch(Program("synodctl"), cluster.balancer_address(),
-                    {"quiet", "--progress-notify"});
+  const WatchProcess watch(Program("synodctl"), cluster.balancer_address(),
+                           {"quiet", "--progress-notify"});
   ASSERT_TRUE(Client(cluster.balancer_address()).Put("other", "1", kTimeout).ok());
-  EXPECT_EQ(watch.OutputUntil("progress notify: 2\n").find("progress notify: 0"),
+  EXPECT_EQ(watch.AwaitOutputEndingWith("progress notify: 2\n").find("progress notify: 0"),
             std::string::npos);
   EXPECT_TRUE(absl::EndsWith(watch.output(), "progress notify: 2\n")) << watch.output();
 }
 
 // Returns all puts to `key`, formatted like the output of `etcdctl watch`.
-std::string PutsOf(const std::string& key, const std::string& endpoint) {
+std::string ExpectedWatchOutput(const std::string& key, const std::string& endpoint) {
   Client client(endpoint);
-  etcdserverpb::RangeResponse now;
-  EXPECT_TRUE(client.Get(key, Read::kLinearizable, kTimeout, &now).ok());
+  etcdserverpb::RangeResponse current_response;
+  EXPECT_TRUE(client.Get(key, Read::kLinearizable, kTimeout, &current_response).ok());
   std::string puts;
-  for (int64_t revision = 2; revision <= now.header().revision(); ++revision) {
+  for (int64_t revision = 2; revision <= current_response.header().revision(); ++revision) {
     etcdserverpb::TxnRequest txn;
     auto& range = *txn.add_success()->mutable_request_range();
     range.set_key(key);
     range.set_revision(revision);
     etcdserverpb::TxnResponse response;
     EXPECT_TRUE(client.Txn(txn, kTimeout, &response).ok());
-    const auto& found = response.responses(0).response_range();
-    if (found.kvs_size() == 1 && found.kvs(0).mod_revision() == revision) {
-      absl::StrAppend(&puts, "PUT\n", key, "\n", found.kvs(0).value(), "\n");
+    const auto& range_response = response.responses(0).response_range();
+    if (range_response.kvs_size() == 1 && range_response.kvs(0).mod_revision() == revision) {
+      absl::StrAppend(&puts, "PUT\n", key, "\n", range_response.kvs(0).value(), "\n");
     }
   }
   return puts;
@@ -153,24 +153,24 @@ std::string PutsOf(const std::string& key, const std::string& endpoint) {
 TEST(WatchTest, MissesNoEventsAcrossNodeFailures) {
   Cluster cluster({});
   const std::string endpoint = cluster.balancer_address();
-  const Watch watch(testing::FindProgram("etcdctl"), endpoint, {"k", "--rev=2"});
+  const WatchProcess watch(testing::FindProgram("etcdctl"), endpoint, {"k", "--rev=2"});
   Client client(endpoint);
-  int next = 0;
+  int next_value = 0;
   const auto write = [&] {
     for (int i = 0; i < 10; ++i) {
-      const std::string value = absl::StrCat(next++);
+      const std::string value = absl::StrCat(next_value++);
       ASSERT_TRUE(
           testing::Await(kTimeout, [&] { return client.Put("k", value, absl::Seconds(5)).ok(); }));
     }
   };
   for (int node = 1; node <= cluster.size(); ++node) {
     ASSERT_NO_FATAL_FAILURE(write());
-    const bool hangs = node == 2;
-    hangs ? cluster.process(node).Signal(SIGSTOP) : cluster.KillNode(node);
+    const bool should_pause = node == 2;
+    should_pause ? cluster.process(node).Signal(SIGSTOP) : cluster.KillNode(node);
     ASSERT_NO_FATAL_FAILURE(write());
-    const std::string expected = PutsOf("k", endpoint);
-    EXPECT_EQ(watch.OutputUntil(expected), expected) << "without node " << node;
-    hangs ? cluster.process(node).Signal(SIGCONT) : cluster.StartNode(node);
+    const std::string expected = ExpectedWatchOutput("k", endpoint);
+    EXPECT_EQ(watch.AwaitOutputEndingWith(expected), expected) << "without node " << node;
+    should_pause ? cluster.process(node).Signal(SIGCONT) : cluster.StartNode(node);
     ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
   }
 }

@@ -1,5 +1,6 @@
-// One client's large leases and expensive writes must not delay the puts of other clients for long.
-// Every limit is relative to a time measured in the same run, so it holds on slow machines too.
+// Tests that one client's expensive writes and leases with many keys do not delay the puts of other
+// clients for long. Every limit is relative to a time measured in the same run, so it holds on slow
+// machines too.
 #include <algorithm>
 #include <atomic>
 #include <functional>
@@ -89,47 +90,50 @@ TEST(WriteFairnessTest, PutAndKeepAliveCostIsIndependentOfLeaseSize) {
   endpoint.credentials.password = "secret";
   Client user(endpoint);
   ASSERT_TRUE(user.LeaseGrant(2, 3600, kTimeout).ok());
-  const auto use = [&](int64_t lease) {
+  const auto measure_put_and_keep_alive = [&](int64_t lease) {
     return MeasureMedian([&] {
       Put(user, "k/mine", lease);
       int64_t ttl = 0;
       EXPECT_TRUE(user.LeaseKeepAlive(lease, kTimeout, &ttl).ok());
     });
   };
-  const absl::Duration small = use(2);
-  const absl::Duration large = use(1);
-  std::cout << "small lease: " << small << ", large lease: " << large << std::endl;
-  EXPECT_LT(large, 3 * small + absl::Milliseconds(10));
+  const absl::Duration small_lease_latency = measure_put_and_keep_alive(2);
+  const absl::Duration large_lease_latency = measure_put_and_keep_alive(1);
+  std::cout << "small lease: " << small_lease_latency << ", large lease: " << large_lease_latency
+            << std::endl;
+  EXPECT_LT(large_lease_latency, 3 * small_lease_latency + absl::Milliseconds(10));
 }
 
-TEST(WriteFairnessTest, RevokingScatteredLeasesBarelyDelaysPuts) {
+TEST(WriteFairnessTest, RevokingLeasesWithInterleavedKeysBarelyDelaysPuts) {
   constexpr int kLeases = 4;
   Cluster cluster({.nodes = 1});
   Client owner(cluster.endpoint(1));
-  Client other(cluster.endpoint(1));
-  const absl::Duration fill = Measure([&] { FillLeases(owner, kLeases); });
-  std::atomic<int> revoked{0};
+  Client other_client(cluster.endpoint(1));
+  const absl::Duration fill_duration = Measure([&] { FillLeases(owner, kLeases); });
+  std::atomic<int> revoked_count{0};
   std::vector<std::jthread> threads;
   for (int id = 1; id <= kLeases; ++id) {
     threads.emplace_back([&, id] {
       EXPECT_TRUE(owner.LeaseRevoke(id, kTimeout).ok());
-      ++revoked;
+      ++revoked_count;
     });
   }
-  absl::Duration longest;
-  while (revoked < kLeases) longest = std::max(longest, Measure([&] { Put(other, "other"); }));
-  std::cout << "writing the keys: " << fill << ", longest put: " << longest << std::endl;
-  EXPECT_LT(longest, fill / 10);
+  absl::Duration max_put_latency;
+  while (revoked_count < kLeases)
+    max_put_latency = std::max(max_put_latency, Measure([&] { Put(other_client, "other"); }));
+  std::cout << "writing the keys: " << fill_duration << ", longest put: " << max_put_latency
+            << std::endl;
+  EXPECT_LT(max_put_latency, fill_duration / 10);
   pb::RangeResponse remaining;
-  ASSERT_TRUE(other.List("k/", Read::kLinearizable, kTimeout, &remaining).ok());
+  ASSERT_TRUE(other_client.List("k/", Read::kLinearizable, kTimeout, &remaining).ok());
   EXPECT_EQ(remaining.count(), 0);
 }
 
 TEST(WriteFairnessTest, ExpensiveTransactionsDoNotStarveOtherClients) {
   Cluster cluster({.nodes = 1});
-  Client greedy(cluster.endpoint(1));
-  Client other(cluster.endpoint(1));
-  ASSERT_NO_FATAL_FAILURE(FillLeases(greedy, 1));
+  Client scan_client(cluster.endpoint(1));
+  Client other_client(cluster.endpoint(1));
+  ASSERT_NO_FATAL_FAILURE(FillLeases(scan_client, 1));
   pb::TxnRequest scan;
   pb::Compare& compare = *scan.add_compare();
   compare.set_key("k/");
@@ -137,20 +141,20 @@ TEST(WriteFairnessTest, ExpensiveTransactionsDoNotStarveOtherClients) {
   compare.set_target(pb::Compare::VERSION);
   compare.set_version(1);
   scan.add_success()->mutable_request_put()->set_key("scanned");
-  const auto run_scan = [&] { return greedy.Call(&pb::KV::Stub::Txn, scan, {kTimeout}); };
-  const absl::Duration one_scan = Measure([&] { EXPECT_TRUE(run_scan().ok()); });
+  const auto run_scan = [&] { return scan_client.Call(&pb::KV::Stub::Txn, scan, {kTimeout}); };
+  const absl::Duration scan_duration = Measure([&] { EXPECT_TRUE(run_scan().ok()); });
 
-  std::atomic<bool> measured{false};
+  std::atomic<bool> stop{false};
   std::vector<std::jthread> threads;
   for (int i = 0; i < 32; ++i) {
     threads.emplace_back([&] {
-      while (!measured) run_scan();  // May time out in the queue.
+      while (!stop) run_scan();  // May time out in the queue.
     });
   }
-  const absl::Duration put = MeasureMedian([&] { Put(other, "other"); });
-  measured = true;
-  std::cout << "one scan: " << one_scan << ", median put: " << put << std::endl;
-  EXPECT_LT(put, 4 * one_scan);
+  const absl::Duration median_put_latency = MeasureMedian([&] { Put(other_client, "other"); });
+  stop = true;
+  std::cout << "one scan: " << scan_duration << ", median put: " << median_put_latency << std::endl;
+  EXPECT_LT(median_put_latency, 4 * scan_duration);
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-# Fuzz targets for the parsers of untrusted input, with the invariants that each must maintain.
+# Fuzz targets for the parsers of untrusted input. Each target also checks the parser's invariants.
 synod_library(fuzz_targets
   SOURCES
     api_client.cc

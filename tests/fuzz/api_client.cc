@@ -40,8 +40,9 @@ std::string EncodeBody(const ApiCall& call) {
   std::string body;
   for (const auto& request : call.requests) {
     std::string json;
-    if (call.json) SYNOD_CHECK(google::protobuf::util::MessageToJsonString(*request, &json).ok());
-    body += call.json ? json : GrpcFrame(*request);
+    if (call.use_json)
+      SYNOD_CHECK(google::protobuf::util::MessageToJsonString(*request, &json).ok());
+    body += call.use_json ? json : GrpcFrame(*request);
   }
   return body;
 }
@@ -64,7 +65,7 @@ void ReadGrpcResult(const test::RawStream& stream, ApiResult& result) {
 }
 
 void ReadJsonResult(const ApiMethod& method, const test::RawStream& stream, ApiResult& result) {
-  if (!stream.have_headers) return;
+  if (!stream.has_headers) return;
   const std::string status = stream.Header(":status");
   if (status != "200") {
     result.outcome = status == "503" || status == "504" ? Outcome::kUnknown : Outcome::kRejected;
@@ -72,7 +73,8 @@ void ReadJsonResult(const ApiMethod& method, const test::RawStream& stream, ApiR
     return;
   }
   std::vector<absl::string_view> lines = absl::StrSplit(stream.data, '\n');
-  if (!stream.ended || lines.back().empty()) lines.pop_back();  // incomplete
+  // Drop the incomplete or empty last line
+  if (!stream.ended || lines.back().empty()) lines.pop_back();
   for (absl::string_view line : lines) {
     if (method.descriptor->server_streaming() &&
         !(absl::ConsumePrefix(&line, R"({"result":)") && absl::ConsumeSuffix(&line, "}"))) {
@@ -94,7 +96,7 @@ const std::vector<ApiMethod>& ApiMethods() {
   return methods;
 }
 
-bool ApiMethod::waits_for_others() const {
+bool ApiMethod::may_block() const {
   const std::string& name = descriptor->name();
   return name == "Lock" || name == "Campaign" || name == "Observe";
 }
@@ -117,34 +119,36 @@ ApiClient::ApiClient() {
   connection_ = test::RawPeer::Connect(server_->ports().front());
 }
 
-// A reset leaves no socket in TIME_WAIT, so a long run does not exhaust the ephemeral ports.
+// Closing with a TCP reset avoids TIME_WAIT, so a long run does not exhaust the ephemeral ports.
 ApiClient::~ApiClient() {
   connection_->Close(/*abort=*/true);
 }
 
 int32_t ApiClient::Send(const ApiCall& call) {
-  test::Headers headers = {{":method", "POST"},
-                           {":scheme", "http"},
-                           {":path", call.json ? call.method->json_path : call.method->grpc_path},
-                           {":authority", "localhost"},
-                           {"content-type", call.json ? "application/json" : "application/grpc"}};
-  if (!call.token.empty()) headers.emplace_back(call.json ? "authorization" : "token", call.token);
+  test::Headers headers = {
+      {":method", "POST"},
+      {":scheme", "http"},
+      {":path", call.use_json ? call.method->json_path : call.method->grpc_path},
+      {":authority", "localhost"},
+      {"content-type", call.use_json ? "application/json" : "application/grpc"}};
+  if (!call.token.empty())
+    headers.emplace_back(call.use_json ? "authorization" : "token", call.token);
   headers.insert(headers.end(), call.metadata.begin(), call.metadata.end());
-  const bool watch = call.method->descriptor->name() == "Watch";
-  const int32_t id = connection_->Request(headers, EncodeBody(call), /*end=*/!watch);
+  const bool is_watch = call.method->descriptor->name() == "Watch";
+  const int32_t id = connection_->Request(headers, EncodeBody(call), /*end=*/!is_watch);
   const test::RawStream& stream = connection_->stream(id);
-  const auto responded = [&] { return stream.ended || (watch && !stream.data.empty()); };
-  const bool blocks = call.method->waits_for_others();
-  test::RunUntil({connection_.get()}, responded,
-                 blocks ? absl::Milliseconds(10) : absl::Seconds(9));
-  SYNOD_CHECK(blocks || responded()) << "no response to " << call.method->grpc_path;
+  const auto has_responded = [&] { return stream.ended || (is_watch && !stream.data.empty()); };
+  const bool is_blocking = call.method->may_block();
+  test::RunUntil({connection_.get()}, has_responded,
+                 is_blocking ? absl::Milliseconds(10) : absl::Seconds(9));
+  SYNOD_CHECK(is_blocking || has_responded()) << "no response to " << call.method->grpc_path;
   return id;
 }
 
-ApiResult ApiClient::Result(const ApiCall& call, int32_t id) {
+ApiResult ApiClient::GetResult(const ApiCall& call, int32_t id) {
   const test::RawStream& stream = connection_->stream(id);
   ApiResult result{.ended = stream.ended};
-  call.json ? ReadJsonResult(*call.method, stream, result) : ReadGrpcResult(stream, result);
+  call.use_json ? ReadJsonResult(*call.method, stream, result) : ReadGrpcResult(stream, result);
   return result;
 }
 

@@ -26,7 +26,7 @@ struct ApiMethod {
   std::string json_path = {};  // empty if the gateway does not serve the method
 
   // Returns true if a call may block until another client acts.
-  bool waits_for_others() const;
+  bool may_block() const;
 };
 
 // Returns all methods of the etcd services, in a fixed order.
@@ -40,18 +40,18 @@ struct ApiCall {
   std::vector<std::shared_ptr<const google::protobuf::Message>> requests = {};
   std::string token = {};  // empty for no token
   test::Headers metadata = {};
-  bool json = false;
+  bool use_json = false;
 };
 
 struct ApiResult {
   enum class Outcome {
     kOk,        // completed successfully, or still open
-    kRejected,  // failed with an error that guarantees it had no effect
-    kUnknown,   // timed out or was unavailable
+    kRejected,  // failed with an error that guarantees the call had no effect
+    kUnknown,   // failed with a timeout or UNAVAILABLE
   };
 
   Outcome outcome = Outcome::kOk;
-  // The responses so far, serialized as protobuf messages for either protocol.
+  // The responses received so far, as serialized protobuf messages even for JSON calls.
   std::vector<std::string> responses = {};
   std::string error = {};
   bool ended = false;
@@ -62,13 +62,14 @@ class ApiClient {
   ApiClient();
   ~ApiClient();
 
-  // Sends the call and returns its stream ID. Waits until the call completes, except that it waits
-  // only for the first response of a watch and only briefly for a blocking call. Those streams stay
-  // open. CHECK-fails if the node does not respond.
+  // Sends the call and returns its stream ID. Normally waits until the call completes. For a watch,
+  // waits only for the first response, and for a blocking method, only briefly; in both cases the
+  // stream stays open. CHECK-fails if the node does not respond.
   int32_t Send(const ApiCall& call);
 
-  // Returns the responses received so far for `call` on `stream`. CHECK-fails if one is malformed.
-  ApiResult Result(const ApiCall& call, int32_t stream);
+  // Returns the responses received so far for `call` on `stream_id`. CHECK-fails if one is
+  // malformed.
+  ApiResult GetResult(const ApiCall& call, int32_t stream_id);
 
   std::shared_ptr<const kv::ReadView> state() const { return node_.View(); }
 

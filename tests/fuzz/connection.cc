@@ -14,34 +14,35 @@
 namespace synod::fuzz {
 namespace {
 
-// Exceeds every production timeout when each step takes one second.
+// Number of steps for which the remote end stays connected after sending all data. At one second
+// per step, this exceeds every production timeout.
 constexpr int kLingerSteps = 60;
 
-// The longest inputs take one step per byte.
+// Large enough to send the longest input at one byte per step.
 constexpr int kMaxSteps = 1 << 20;
 
 }  // namespace
 
 RemoteBehavior::RemoteBehavior(absl::string_view input) {
-  constexpr std::array<size_t, 4> kBytes = {64 << 10, 1, 9, 100};
+  constexpr std::array<size_t, 4> kChunkSizes = {64 << 10, 1, 9, 100};
   const auto byte = static_cast<unsigned char>(input.empty() ? 0 : input.front());
-  bytes_per_step = kBytes[byte & 3];
-  reads = (byte & 4) == 0;
-  lingers = (byte & 8) != 0;
-  step = (byte & 16) == 0 ? absl::Milliseconds(1) : absl::Seconds(1);
+  bytes_per_step = kChunkSizes[byte & 3];
+  reads_responses = (byte & 4) == 0;
+  stays_connected = (byte & 8) != 0;
+  step_duration = (byte & 16) == 0 ? absl::Milliseconds(1) : absl::Seconds(1);
 }
 
-void SteppedLoop::RunUntil(std::function<bool()> done) {
-  done_ = std::move(done);
+void SteppedLoop::RunUntil(std::function<bool()> is_done) {
+  is_done_ = std::move(is_done);
   loop_.Post([this] { RunOnce(); });
   loop_.Run();
 }
 
 // Reposts itself on every iteration so that the loop never blocks waiting for events.
 void SteppedLoop::RunOnce() {
-  if (done_()) return loop_.Stop();
-  SYNOD_CHECK(++steps_ < kMaxSteps) << "connection did not close within the step limit";
-  clock_.Advance(step_);
+  if (is_done_()) return loop_.Stop();
+  SYNOD_CHECK(++step_count_ < kMaxSteps) << "connection did not close within the step limit";
+  clock_.Advance(step_duration_);
   loop_.Post([this] { RunOnce(); });
 }
 
@@ -50,9 +51,9 @@ RemoteEnd::RemoteEnd(EventLoop* loop, int fd, const RemoteBehavior& behavior,
     : loop_(loop),
       fd_(fd),
       behavior_(behavior),
-      unsent_(data),
-      linger_steps_(behavior.lingers ? kLingerSteps : 0) {
-  loop_->Add(fd_, behavior.reads ? EPOLLIN | EPOLLOUT : EPOLLOUT, this);
+      unsent_data_(data),
+      linger_steps_(behavior.stays_connected ? kLingerSteps : 0) {
+  loop_->Add(fd_, behavior.reads_responses ? EPOLLIN | EPOLLOUT : EPOLLOUT, this);
 }
 
 RemoteEnd::~RemoteEnd() {
@@ -75,10 +76,10 @@ void RemoteEnd::OnEvents(uint32_t epoll_events) {
   }
   if ((epoll_events & (EPOLLHUP | EPOLLERR)) != 0) return Close();
   if ((epoll_events & EPOLLOUT) == 0) return;
-  if (!unsent_.empty()) {
-    const size_t size = std::min(unsent_.size(), behavior_.bytes_per_step);
-    const ssize_t n = send(fd_, unsent_.data(), size, MSG_NOSIGNAL);
-    if (n > 0) unsent_.remove_prefix(static_cast<size_t>(n));
+  if (!unsent_data_.empty()) {
+    const size_t size = std::min(unsent_data_.size(), behavior_.bytes_per_step);
+    const ssize_t n = send(fd_, unsent_data_.data(), size, MSG_NOSIGNAL);
+    if (n > 0) unsent_data_.remove_prefix(static_cast<size_t>(n));
   } else if (linger_steps_-- == 0) {
     shutdown(fd_, SHUT_WR);
     loop_->Modify(fd_, EPOLLIN, this);
@@ -89,8 +90,8 @@ SocketPair::SocketPair() {
   int fds[2];
   SYNOD_CHECK(socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) == 0)
       << "errno=" << errno;
-  local = fds[0];
-  remote = fds[1];
+  local_fd = fds[0];
+  remote_fd = fds[1];
 }
 
 }  // namespace synod::fuzz

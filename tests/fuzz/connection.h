@@ -22,29 +22,29 @@ struct RemoteBehavior {
   explicit RemoteBehavior(absl::string_view input);
 
   size_t bytes_per_step = 0;
-  bool reads = true;
-  bool lingers = false;  // stays connected for a while after sending all data
-  absl::Duration step;
+  bool reads_responses = true;
+  bool stays_connected = false;  // delays closing the connection after sending all data
+  absl::Duration step_duration;
 };
 
 class SteppedLoop {
  public:
-  explicit SteppedLoop(absl::Duration step) : step_(step) {}
+  explicit SteppedLoop(absl::Duration step_duration) : step_duration_(step_duration) {}
 
   EventLoop& loop() { return loop_; }
 
-  // Runs the loop until `done` returns true. May be called only once. CHECK-fails if the iteration
-  // limit is exceeded.
-  void RunUntil(std::function<bool()> done);
+  // Runs the loop until `is_done` returns true. May be called only once. CHECK-fails if the
+  // iteration limit is exceeded.
+  void RunUntil(std::function<bool()> is_done);
 
  private:
   void RunOnce();
 
-  const absl::Duration step_;
+  const absl::Duration step_duration_;
   testing::ManualClock clock_;
   EventLoop loop_{&clock_};
-  std::function<bool()> done_;
-  int steps_ = 0;
+  std::function<bool()> is_done_;
+  int step_count_ = 0;
 };
 
 class RemoteEnd final : public EventLoop::Handler {
@@ -64,7 +64,7 @@ class RemoteEnd final : public EventLoop::Handler {
   EventLoop* const loop_;
   int fd_;  // -1 once closed
   const RemoteBehavior behavior_;
-  absl::string_view unsent_;
+  absl::string_view unsent_data_;
   int linger_steps_;  // loop iterations left before shutdown
   std::string received_;
 };
@@ -72,8 +72,8 @@ class RemoteEnd final : public EventLoop::Handler {
 // The two ends of a new connection.
 struct SocketPair {
   SocketPair();
-  int local;
-  int remote;
+  int local_fd;
+  int remote_fd;
 };
 
 }  // namespace synod::fuzz

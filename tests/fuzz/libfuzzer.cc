@@ -23,9 +23,9 @@ namespace {
 const Target* target = nullptr;
 
 void WriteSeeds(const std::string& directory) {
-  int number = 0;
-  for (const std::string& seed : target->seeds()) {
-    std::ofstream(absl::StrCat(directory, "/seed-", number++), std::ios::binary) << seed;
+  int seed_index = 0;
+  for (const std::string& seed : target->seed_directory()) {
+    std::ofstream(absl::StrCat(directory, "/seed-", seed_index++), std::ios::binary) << seed;
   }
 }
 
@@ -33,22 +33,22 @@ void WriteSeeds(const std::string& directory) {
 }  // namespace synod::fuzz
 
 extern "C" int LLVMFuzzerInitialize(int* argc, char*** argv) {
-  std::string seeds;
+  std::string seed_directory;
   for (int i = 1; i < *argc; ++i) {
     absl::string_view argument = (*argv)[i];
     if (absl::ConsumePrefix(&argument, "--target=")) {
       synod::fuzz::target = synod::fuzz::FindTarget(argument);
     } else if (absl::ConsumePrefix(&argument, "--seeds=")) {
-      seeds = std::string(argument);
+      seed_directory = std::string(argument);
     }
   }
   if (synod::fuzz::target == nullptr) {
     std::cerr << "synod-fuzz: --target is required; valid targets:";
-    for (const auto& one : synod::fuzz::Targets()) std::cerr << " " << one.name;
+    for (const auto& candidate : synod::fuzz::Targets()) std::cerr << " " << candidate.name;
     std::cerr << "\n";
     std::exit(2);
   }
-  if (!seeds.empty()) synod::fuzz::WriteSeeds(seeds);
+  if (!seed_directory.empty()) synod::fuzz::WriteSeeds(seed_directory);
   synod::DisableProtobufLogging();
   return 0;
 }

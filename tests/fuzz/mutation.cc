@@ -23,8 +23,9 @@ Slice RandomSlice(const std::string& text, Random& random) {
 
 }  // namespace
 
-std::string Mutate(std::string input, const std::vector<std::string>& others, Random& random) {
-  for (uint64_t changes = 1 + random.Below(4); changes > 0; --changes) {
+std::string Mutate(std::string input, const std::vector<std::string>& corpus, Random& random) {
+  for (uint64_t remaining_mutations = 1 + random.Below(4); remaining_mutations > 0;
+       --remaining_mutations) {
     const Slice slice = RandomSlice(input, random);
     const bool has_byte = slice.offset < input.size();
     switch (random.Below(5)) {
@@ -44,9 +45,9 @@ std::string Mutate(std::string input, const std::vector<std::string>& others, Ra
         input.insert(slice.offset, input.substr(slice.offset, slice.size));
         break;
       default: {
-        const std::string& other = others[random.Below(others.size())];
-        const Slice source = RandomSlice(other, random);
-        input.replace(slice.offset, slice.size, other.substr(source.offset, source.size));
+        const std::string& source_input = corpus[random.Below(corpus.size())];
+        const Slice source = RandomSlice(source_input, random);
+        input.replace(slice.offset, slice.size, source_input.substr(source.offset, source.size));
       }
     }
   }

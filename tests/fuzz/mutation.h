@@ -10,9 +10,9 @@
 namespace synod::fuzz {
 
 // Applies one to four random mutations to `input`. Each flips a bit, sets a byte to a boundary
-// value, deletes or duplicates a slice, or splices in a slice from one of `others`. Precondition:
-// `others` is not empty.
-std::string Mutate(std::string input, const std::vector<std::string>& others, Random& random);
+// value, deletes or duplicates a slice, or splices in a slice of an input in `corpus`.
+// Precondition: `corpus` is not empty.
+std::string Mutate(std::string input, const std::vector<std::string>& corpus, Random& random);
 
 }  // namespace synod::fuzz
 

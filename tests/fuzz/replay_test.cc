@@ -18,7 +18,7 @@ namespace {
 namespace fs = std::filesystem;
 
 // Returns the contents of the files named regressions/TARGET-description.
-std::vector<std::string> Regressions(const std::string& target) {
+std::vector<std::string> ReadRegressionInputs(const std::string& target) {
   std::vector<std::string> inputs;
   for (const auto& entry : fs::directory_iterator(SYNOD_FUZZ_REGRESSIONS)) {
     if (!entry.path().filename().string().starts_with(target + "-")) continue;
@@ -33,10 +33,10 @@ class ReplayTest : public ::testing::TestWithParam<Target> {
   static void SetUpTestSuite() { DisableProtobufLogging(); }
 };
 
-TEST_P(ReplayTest, SurvivesHostileInputs) {
+TEST_P(ReplayTest, HandlesSeedsRegressionsAndMutations) {
   const Target& target = GetParam();
   std::vector<std::string> inputs = target.seeds();
-  for (std::string& input : Regressions(target.name)) inputs.push_back(std::move(input));
+  for (std::string& input : ReadRegressionInputs(target.name)) inputs.push_back(std::move(input));
   ASSERT_FALSE(inputs.empty());
   target.run("");
   for (const std::string& input : inputs) target.run(input);
@@ -47,9 +47,9 @@ TEST_P(ReplayTest, SurvivesHostileInputs) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Targets, ReplayTest, ::testing::ValuesIn(Targets()),
-                         [](const auto& tested) { return std::string(tested.param.name); });
+                         [](const auto& param_info) { return std::string(param_info.param.name); });
 
-TEST(RegressionsTest, EveryFileMatchesTarget) {
+TEST(RegressionsTest, EveryFileNameStartsWithTargetName) {
   for (const auto& entry : fs::directory_iterator(SYNOD_FUZZ_REGRESSIONS)) {
     const std::string name = entry.path().filename().string();
     if (name == "README.md") continue;

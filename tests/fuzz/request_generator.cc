@@ -20,20 +20,21 @@ T PickValue(const std::vector<T>& values, uint8_t choice) {
 
 std::string PickText(const FieldDescriptor& field, uint8_t choice) {
   const std::string& name = field.name();
-  const std::string zero(1, '\0');
-  if (name == "range_end") return PickValue<std::string>({"", "", "", "b", "a/2", zero}, choice);
+  const std::string zero_byte(1, '\0');
+  if (name == "range_end")
+    return PickValue<std::string>({"", "", "", "b", "a/2", zero_byte}, choice);
   if (field.type() == FieldDescriptor::TYPE_BYTES) {
-    // "a/1" is also the key of lease 1 in the lock "a".
-    return PickValue<std::string>(
-        {"a", "a", "a/1", "a/1", "a/2", "b", "secret", zero, "\xff", std::string(5000, 'a'), ""},
-        choice);
+    // "a/1" is also the key that Lock("a") creates for lease 1.
+    return PickValue<std::string>({"a", "a", "a/1", "a/1", "a/2", "b", "secret", zero_byte, "\xff",
+                                   std::string(5000, 'a'), ""},
+                                  choice);
   }
   if (name == "password") return PickValue<std::string>({"password", "other", ""}, choice);
   if (name == "peerURLs") return PickValue<std::string>({"http://n:1", "https://n:1", "n"}, choice);
   return PickValue<std::string>({"root", "alice", "bob", "carol", ""}, choice);
 }
 
-// Half of all numbers are zero, which means "not set" in most fields.
+// Returns zero for half of all choices, because zero means "not set" in most fields.
 int64_t PickNumber(uint8_t choice) {
   if (choice % 2 == 0) return 0;
   return PickValue<int64_t>({1, 1, 1, 2, 2, 3, 5, 60, -1, std::numeric_limits<int64_t>::max(),
@@ -46,30 +47,30 @@ void FillFields(google::protobuf::Message& message, ByteReader& input, int depth
 // Sets a singular field, or appends to a repeated one.
 void AddValue(google::protobuf::Message& message, const FieldDescriptor* field, ByteReader& input,
               int depth) {
-  const auto choice = input.Fixed<uint8_t>();
+  const auto choice = input.ReadFixed<uint8_t>();
   if (!input.ok()) return;
-  const auto& fields = *message.GetReflection();
+  const auto& reflection = *message.GetReflection();
   const bool repeated = field->is_repeated();
   switch (field->cpp_type()) {
     case FieldDescriptor::CPPTYPE_STRING:
-      return repeated ? fields.AddString(&message, field, PickText(*field, choice))
-                      : fields.SetString(&message, field, PickText(*field, choice));
+      return repeated ? reflection.AddString(&message, field, PickText(*field, choice))
+                      : reflection.SetString(&message, field, PickText(*field, choice));
     case FieldDescriptor::CPPTYPE_ENUM: {
       const auto* value = field->enum_type()->value(choice % field->enum_type()->value_count());
-      return repeated ? fields.AddEnum(&message, field, value)
-                      : fields.SetEnum(&message, field, value);
+      return repeated ? reflection.AddEnum(&message, field, value)
+                      : reflection.SetEnum(&message, field, value);
     }
     case FieldDescriptor::CPPTYPE_MESSAGE:
       if (depth == kMaxMessageDepth || choice == 0) return;
-      return FillFields(
-          repeated ? *fields.AddMessage(&message, field) : *fields.MutableMessage(&message, field),
-          input, depth + 1);
+      return FillFields(repeated ? *reflection.AddMessage(&message, field)
+                                 : *reflection.MutableMessage(&message, field),
+                        input, depth + 1);
     case FieldDescriptor::CPPTYPE_BOOL:
-      return fields.SetBool(&message, field, choice % 4 == 1);
+      return reflection.SetBool(&message, field, choice % 4 == 1);
     case FieldDescriptor::CPPTYPE_INT64:
-      return fields.SetInt64(&message, field, PickNumber(choice));
+      return reflection.SetInt64(&message, field, PickNumber(choice));
     case FieldDescriptor::CPPTYPE_UINT64:
-      return fields.SetUInt64(&message, field, static_cast<uint64_t>(PickNumber(choice)));
+      return reflection.SetUInt64(&message, field, static_cast<uint64_t>(PickNumber(choice)));
     default:
       return;  // No request has a field of another type.
   }
@@ -81,9 +82,9 @@ void FillFields(google::protobuf::Message& message, ByteReader& input, int depth
     const FieldDescriptor* field = type.field(i);
     if (const auto* oneof = field->containing_oneof()) {
       if (field != oneof->field(0)) continue;
-      field = oneof->field(input.Fixed<uint8_t>() % oneof->field_count());
+      field = oneof->field(input.ReadFixed<uint8_t>() % oneof->field_count());
     }
-    const int count = field->is_repeated() ? input.Fixed<uint8_t>() % 3 : 1;
+    const int count = field->is_repeated() ? input.ReadFixed<uint8_t>() % 3 : 1;
     for (int n = 0; n < count; ++n) AddValue(message, field, input, depth);
   }
 }

@@ -14,10 +14,10 @@
 namespace synod::fuzz {
 namespace {
 
-constexpr size_t kRequestMemory = 64 << 10;
+constexpr size_t kRequestMemoryBytes = 64 << 10;
 
 // Echoes each message and finishes when the client half-closes.
-class Echo final : public GrpcCall {
+class EchoCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -32,12 +32,12 @@ class Echo final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
-std::unique_ptr<GrpcCall> MakeEcho(const GrpcCallArgs& start) {
-  return std::make_unique<Echo>(start);
+std::unique_ptr<GrpcCall> MakeEchoCall(const GrpcCallArgs& args) {
+  return std::make_unique<EchoCall>(args);
 }
 
 // Serves gRPC and, like a node, the JSON gateway.
-class Service final : public HttpService {
+class EchoService final : public HttpService {
  public:
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                   ServerConnection* connection) override {
@@ -45,14 +45,15 @@ class Service final : public HttpService {
                                                      : grpc_.Begin(headers, connection);
   }
 
-  MemoryBudget& requests() { return requests_; }
+  MemoryBudget& request_memory() { return request_memory_; }
 
  private:
-  MemoryBudget requests_{kRequestMemory};
-  const GrpcServerLimits limits_{.max_message_bytes = kRequestMemory / 2, .requests = &requests_};
-  const GrpcMethods methods_ = {{"/e/E", MakeEcho},
-                                {"/etcdserverpb.KV/Range", MakeEcho},
-                                {"/etcdserverpb.Watch/Watch", MakeEcho}};
+  MemoryBudget request_memory_{kRequestMemoryBytes};
+  const GrpcServerLimits limits_{.max_message_bytes = kRequestMemoryBytes / 2,
+                                 .request_budget = &request_memory_};
+  const GrpcMethods methods_ = {{"/e/E", MakeEchoCall},
+                                {"/etcdserverpb.KV/Range", MakeEchoCall},
+                                {"/etcdserverpb.Watch/Watch", MakeEchoCall}};
   GrpcService grpc_{&methods_, &limits_};
   JsonGateway gateway_{&limits_};
 };
@@ -64,32 +65,33 @@ struct CloseObserver final : public ServerConnection::Owner {
 };
 
 // The service and the endpoints own threads, so they are shared across inputs.
-Service& SharedService() {
-  static auto& service = *new Service;
+EchoService& SharedService() {
+  static auto& service = *new EchoService;
   return service;
 }
 std::shared_ptr<HttpEndpoints> SharedEndpoints() {
-  static const auto& pages = *new std::shared_ptr<HttpEndpoints>(
+  static const auto& endpoints = *new std::shared_ptr<HttpEndpoints>(
       std::make_shared<HttpEndpoints>(std::map<std::string, HttpHandler>(), "about"));
-  return pages;
+  return endpoints;
 }
 
 }  // namespace
 
-std::string Serve(absl::string_view input) {
+std::string ServeConnection(absl::string_view input) {
   const RemoteBehavior behavior(input);
   const HttpServerOptions options{
       .program = "fuzz", .endpoints = SharedEndpoints(), .max_streams_per_connection = 8};
   const SocketPair sockets;
-  SteppedLoop stepper(behavior.step);
+  SteppedLoop stepped_loop(behavior.step_duration);
   CloseObserver owner;
-  ServerConnection connection(&stepper.loop(), std::make_unique<Transport>(sockets.local), "host",
-                              options, &SharedService(), &owner);
+  ServerConnection connection(&stepped_loop.loop(), std::make_unique<Transport>(sockets.local_fd),
+                              "host", options, &SharedService(), &owner);
   connection.Start();
-  RemoteEnd client(&stepper.loop(), sockets.remote, behavior, input.substr(input.empty() ? 0 : 1));
-  stepper.RunUntil([&owner] { return owner.closed; });
-  MemoryBudget& requests = SharedService().requests();
-  SYNOD_CHECK(MemoryShare(&requests, ClientId{}).Resize(kRequestMemory))
+  RemoteEnd client(&stepped_loop.loop(), sockets.remote_fd, behavior,
+                   input.substr(input.empty() ? 0 : 1));
+  stepped_loop.RunUntil([&owner] { return owner.closed; });
+  MemoryBudget& request_memory = SharedService().request_memory();
+  SYNOD_CHECK(MemoryShare(&request_memory, ClientId{}).Resize(kRequestMemoryBytes))
       << "a finished call leaked request memory";
   return client.received();
 }

@@ -11,7 +11,7 @@ namespace synod::fuzz {
 // Serves a client until its connection closes, and returns the bytes that the client received.
 // CHECK-fails unless the connection closes soon after the client disconnects and all request memory
 // is released. The first byte of `input` selects the RemoteBehavior (connection.h).
-std::string Serve(absl::string_view input);
+std::string ServeConnection(absl::string_view input);
 
 }  // namespace synod::fuzz
 

@@ -15,10 +15,10 @@ const std::vector<Target>& Targets() {
 }
 
 const Target* FindTarget(absl::string_view name) {
-  const auto& all = Targets();
-  const auto found =
-      std::find_if(all.begin(), all.end(), [&](const Target& one) { return name == one.name; });
-  return found == all.end() ? nullptr : &*found;
+  const auto& targets = Targets();
+  const auto found = std::find_if(targets.begin(), targets.end(),
+                                  [&](const Target& target) { return name == target.name; });
+  return found == targets.end() ? nullptr : &*found;
 }
 
 }  // namespace synod::fuzz

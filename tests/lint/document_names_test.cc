@@ -17,7 +17,7 @@ namespace {
 using ::testing::IsSupersetOf;
 using ::testing::SizeIs;
 
-std::string Read(const std::filesystem::path& path) {
+std::string ReadFileContents(const std::filesystem::path& path) {
   std::stringstream text;
   text << std::ifstream(path).rdbuf();
   return text.str();
@@ -40,13 +40,14 @@ std::set<std::string> WordsInDirectory(const char* directory) {
   std::set<std::string> words;
   for (const auto& file :
        std::filesystem::directory_iterator(std::filesystem::path(SYNOD_SOURCE_DIR) / directory)) {
-    words.merge(WordsOf(Read(file.path())));
+    words.merge(WordsOf(ReadFileContents(file.path())));
   }
   return words;
 }
 
 TEST(DocumentNamesTest, RulesReferToExistingFunctionsAndTests) {
-  const std::string document = Read(std::string(SYNOD_SOURCE_DIR) + "/docs/protocol.md");
+  const std::string document =
+      ReadFileContents(std::string(SYNOD_SOURCE_DIR) + "/docs/protocol.md");
   const size_t appendix = document.find("\n## Appendix");
   ASSERT_NE(appendix, std::string::npos);
   std::set<std::string> functions;
@@ -62,12 +63,12 @@ TEST(DocumentNamesTest, RulesReferToExistingFunctionsAndTests) {
   }
   EXPECT_THAT(tests, SizeIs(::testing::Gt(20u)));
   EXPECT_THAT(WordsInDirectory("services/paxos"), IsSupersetOf(functions));
-  std::set<std::string> known = WordsInDirectory("tests/unit/paxos");
+  std::set<std::string> known_test_names = WordsInDirectory("tests/unit/paxos");
   for (const auto& file : std::filesystem::recursive_directory_iterator(
            std::filesystem::path(SYNOD_SOURCE_DIR) / "tests/scenarios")) {
-    if (file.path().extension() == ".txt") known.merge(WordsOf(file.path().filename()));
+    if (file.path().extension() == ".txt") known_test_names.merge(WordsOf(file.path().filename()));
   }
-  EXPECT_THAT(known, IsSupersetOf(tests));
+  EXPECT_THAT(known_test_names, IsSupersetOf(tests));
 }
 
 }  // namespace

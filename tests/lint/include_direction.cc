@@ -11,7 +11,7 @@ namespace {
 struct Rule {
   std::string directory;
   // Directory trees or individual headers allowed in addition to `directory` itself.
-  std::vector<std::string> may_include;
+  std::vector<std::string> allowed_includes;
 };
 
 // The layering described in docs/ARCHITECTURE.md. The rule with the longest matching prefix
@@ -44,7 +44,7 @@ const std::vector<Rule>& Rules() {
 struct Library {
   // A header name, or a directory prefix if it ends in a slash.
   std::string header;
-  std::vector<std::string> directories;
+  std::vector<std::string> allowed_directories;
 };
 
 const std::vector<Library>& RestrictedLibraries() {
@@ -62,14 +62,14 @@ const std::vector<Library>& RestrictedLibraries() {
 }
 
 // Directories whose code must be deterministic, because the simulator replays it from a seed.
-const std::vector<std::string>& PureDirectories() {
+const std::vector<std::string>& DeterministicDirectories() {
   static const auto& directories =
       *new std::vector<std::string>{"services/paxos", "services/kv",   "services/watch",
                                     "services/group", "balancer/view", "balancer/policies"};
   return directories;
 }
 
-const std::vector<std::string>& ImpureHeaders() {
+const std::vector<std::string>& NondeterministicHeaders() {
   static const auto& headers = *new std::vector<std::string>{
       "chrono",    "condition_variable", "ctime",     "filesystem", "fstream",
       "future",    "iostream",           "pthread.h", "random",     "sys/socket.h",
@@ -101,11 +101,11 @@ const Rule* RuleFor(const std::string& path) {
 
 // Returns the header named by an #include line, or an empty string for any other line.
 std::string IncludedHeader(const std::string& line) {
-  size_t at = line.find_first_not_of(" \t");
-  if (at == std::string::npos || line[at] != '#') return "";
-  at = line.find_first_not_of(" \t", at + 1);
-  if (at == std::string::npos || line.compare(at, 7, "include") != 0) return "";
-  size_t open = line.find_first_of("\"<", at + 7);
+  size_t position = line.find_first_not_of(" \t");
+  if (position == std::string::npos || line[position] != '#') return "";
+  position = line.find_first_not_of(" \t", position + 1);
+  if (position == std::string::npos || line.compare(position, 7, "include") != 0) return "";
+  size_t open = line.find_first_of("\"<", position + 7);
   if (open == std::string::npos) return "";
   size_t close = line.find_first_of("\">", open + 1);
   if (close == std::string::npos) return "";
@@ -123,23 +123,24 @@ bool IsProjectPath(const std::string& location) {
 
 // Returns the reason why `path` must not include `header`, or an empty string if the include is
 // allowed.
-std::string Violation(const Rule& rule, const std::string& path, const std::string& header) {
+std::string FindViolation(const Rule& rule, const std::string& path, const std::string& header) {
   const std::string location = LocationOf(header);
   if (IsProjectPath(location) && !IsUnder(location, rule.directory) &&
-      !IsUnderAny(location, rule.may_include)) {
-    std::string allowed = rule.directory;
-    for (const std::string& directory : rule.may_include) allowed += ", " + directory;
-    return "it may include only " + allowed;
+      !IsUnderAny(location, rule.allowed_includes)) {
+    std::string allowed_list = rule.directory;
+    for (const std::string& directory : rule.allowed_includes) allowed_list += ", " + directory;
+    return "it may include only " + allowed_list;
   }
   for (const Library& library : RestrictedLibraries()) {
-    if (IsUnder(header, library.header) && !IsUnderAny(path, library.directories)) {
-      std::string allowed;
-      for (const std::string& directory : library.directories)
-        allowed += (allowed.empty() ? "" : ", ") + directory;
-      return library.header + " is restricted to " + allowed;
+    if (IsUnder(header, library.header) && !IsUnderAny(path, library.allowed_directories)) {
+      std::string allowed_list;
+      for (const std::string& directory : library.allowed_directories)
+        allowed_list += (allowed_list.empty() ? "" : ", ") + directory;
+      return library.header + " is restricted to " + allowed_list;
     }
   }
-  if (IsUnderAny(path, PureDirectories()) && IsUnderAny(header, ImpureHeaders())) {
+  if (IsUnderAny(path, DeterministicDirectories()) &&
+      IsUnderAny(header, NondeterministicHeaders())) {
     return "the directory must stay pure: no clocks, threads, files, or unseeded randomness";
   }
   return "";
@@ -150,8 +151,8 @@ std::string Violation(const Rule& rule, const std::string& path, const std::stri
 SourceTree ReadSourceTree(const std::string& root) {
   namespace fs = std::filesystem;
   SourceTree tree;
-  for (const char* top : {"common", "services", "balancer"}) {
-    for (const auto& entry : fs::recursive_directory_iterator(fs::path(root) / top)) {
+  for (const char* top_directory : {"common", "services", "balancer"}) {
+    for (const auto& entry : fs::recursive_directory_iterator(fs::path(root) / top_directory)) {
       const std::string extension = entry.path().extension().string();
       if (!entry.is_regular_file() || (extension != ".h" && extension != ".cc")) continue;
       std::stringstream text;
@@ -163,24 +164,24 @@ SourceTree ReadSourceTree(const std::string& root) {
 }
 
 std::vector<std::string> ForbiddenIncludes(const SourceTree& tree) {
-  std::vector<std::string> found;
+  std::vector<std::string> violations;
   for (const auto& [path, text] : tree) {
     const Rule* rule = RuleFor(path);
     if (rule == nullptr) {
-      found.push_back(path + ": no rule for its directory in tests/lint/include_direction.cc");
+      violations.push_back(path + ": no rule for its directory in tests/lint/include_direction.cc");
       continue;
     }
     std::istringstream lines(text);
     std::string line;
-    for (int number = 1; std::getline(lines, line); ++number) {
+    for (int line_number = 1; std::getline(lines, line); ++line_number) {
       const std::string header = IncludedHeader(line);
-      const std::string violation = header.empty() ? "" : Violation(*rule, path, header);
+      const std::string violation = header.empty() ? "" : FindViolation(*rule, path, header);
       if (violation.empty()) continue;
-      found.push_back(path + ":" + std::to_string(number) + ": " + rule->directory +
-                      " must not include " + header + " (" + violation + ")");
+      violations.push_back(path + ":" + std::to_string(line_number) + ": " + rule->directory +
+                           " must not include " + header + " (" + violation + ")");
     }
   }
-  return found;
+  return violations;
 }
 
 }  // namespace synod::lint

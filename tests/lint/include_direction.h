@@ -3,7 +3,7 @@
 // Most layering violations already fail to link, because each directory is a separate build target.
 // This check also catches header-only dependencies, third-party libraries used outside their
 // designated directories (such as RocksDB outside storage/), and clock, thread or file headers in
-// the pure directories.
+// directories whose code must be deterministic.
 #ifndef SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 #define SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 

@@ -32,14 +32,14 @@ TEST(IncludeDirectionTest, AcceptsAllowedIncludes) {
               IsEmpty());
 }
 
-struct Forbidden {
+struct ForbiddenIncludeCase {
   const char* path;
   const char* include;
   const char* reason;
 };
 
 TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
-  const Forbidden table[] = {
+  const ForbiddenIncludeCase cases[] = {
       {"common/a.cc", "\"services/paxos/ballot.h\"", "may include only common"},
       {"services/paxos/a.cc", "\"services/kv/types.h\"", "may include only services/paxos"},
       {"services/paxos/a.cc", "\"synod/paxos/v1/peer.pb.h\"", "may include only"},
@@ -58,12 +58,12 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"balancer/control/a.cc", "\"services/paxos/ballot.h\"", "may include only"},
       {"balancer/main.cc", "\"tests/support/process/process.h\"", "may include only"},
   };
-  for (const Forbidden& forbidden : table) {
+  for (const ForbiddenIncludeCase& test_case : cases) {
     const SourceTree tree = {
-        {forbidden.path, std::string("// text\n  #  include ") + forbidden.include + "\n"}};
+        {test_case.path, std::string("// text\n  #  include ") + test_case.include + "\n"}};
     EXPECT_THAT(ForbiddenIncludes(tree),
-                ElementsAre(AllOf(StartsWith(std::string(forbidden.path) + ":2: "),
-                                  HasSubstr("must not include"), HasSubstr(forbidden.reason))));
+                ElementsAre(AllOf(StartsWith(std::string(test_case.path) + ":2: "),
+                                  HasSubstr("must not include"), HasSubstr(test_case.reason))));
   }
 }
 

@@ -55,21 +55,21 @@ bool IsAllowed(const std::string& path) {
 }  // namespace
 
 std::vector<std::string> WallClockUses(const SourceTree& tree) {
-  std::vector<std::string> found;
+  std::vector<std::string> violations;
   for (const auto& [path, text] : tree) {
     if (IsAllowed(path)) continue;
     std::istringstream lines(text);
     std::string line;
-    for (int number = 1; std::getline(lines, line); ++number) {
+    for (int line_number = 1; std::getline(lines, line); ++line_number) {
       const std::string code = line.substr(0, line.find("//"));
       for (const Pattern& pattern : kPatterns) {
         if (code.find(pattern.text) == std::string::npos) continue;
-        found.push_back(path + ":" + std::to_string(number) + ": " + pattern.text + " " +
-                        pattern.description);
+        violations.push_back(path + ":" + std::to_string(line_number) + ": " + pattern.text + " " +
+                             pattern.description);
       }
     }
   }
-  return found;
+  return violations;
 }
 
 }  // namespace synod::lint

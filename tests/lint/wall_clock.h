@@ -10,8 +10,8 @@
 
 namespace synod::lint {
 
-// Returns one message for each read of or wait on the wall clock outside the allowed paths, sorted
-// by path. Example:
+// Returns one message for each line outside the allowed paths that reads the wall clock or waits on
+// it, sorted by path. Example:
 //   services/kv/store.cc:12: absl::Now( reads the wall clock
 std::vector<std::string> WallClockUses(const SourceTree& tree);
 

@@ -28,9 +28,10 @@ TEST(WallClockTest, CatchesEachForbiddenUse) {
 }
 
 TEST(WallClockTest, AllowsUseInListedPaths) {
-  const std::string read = "context.set_deadline(std::chrono::system_clock::now() + timeout);\n";
-  EXPECT_THAT(WallClockUses({{"services/api/a.cc", read}}), IsEmpty());
-  EXPECT_THAT(WallClockUses({{"services/node/a.cc", read}}),
+  const std::string source_line =
+      "context.set_deadline(std::chrono::system_clock::now() + timeout);\n";
+  EXPECT_THAT(WallClockUses({{"services/api/a.cc", source_line}}), IsEmpty());
+  EXPECT_THAT(WallClockUses({{"services/node/a.cc", source_line}}),
               ElementsAre("services/node/a.cc:1: system_clock reads the wall clock"));
 }
 

@@ -12,9 +12,9 @@ namespace synod::scenarios {
 namespace {
 
 constexpr int kMaxCampaignTicks = 100;
-constexpr int kMaxMessages = 10'000;  // limit for one Stabilize() call
+constexpr int kMaxStabilizeMessages = 10'000;  // limit for one Stabilize() call
 
-std::string Line(const paxos::Message& message, absl::string_view arrow) {
+std::string FormatMessageLine(const paxos::Message& message, absl::string_view arrow) {
   return absl::StrCat(NodeName(message.from), " ", arrow, " ", NodeName(message.to), "  ",
                       FormatMessage(message.body));
 }
@@ -24,10 +24,10 @@ std::string Line(const paxos::Message& message, absl::string_view arrow) {
 void Cluster::Bootstrap(const Options& options) {
   window_ = options.window;
   std::vector<NodeId> voters;
-  for (int i = 1; i <= options.voters; ++i) voters.push_back(NodeId(static_cast<uint64_t>(i)));
-  const paxos::ConfigurationHistory first(testing::ConfigurationOf(voters));
+  for (int i = 1; i <= options.num_voters; ++i) voters.push_back(NodeId(static_cast<uint64_t>(i)));
+  const paxos::ConfigurationHistory initial_configuration(testing::ConfigurationOf(voters));
   for (const NodeId voter : voters) {
-    Add({voter, first, {}, options.may_vote, window_}).Start().IgnoreError();
+    Add({voter, initial_configuration, {}, options.may_vote, window_}).Start().IgnoreError();
   }
 }
 
@@ -52,10 +52,10 @@ std::vector<NodeId> Cluster::nodes() const {
 bool Cluster::Campaign(NodeId id) {
   Node& node = at(id);
   for (int tick = 0; tick < kMaxCampaignTicks; ++tick) {
-    const paxos::Role before = node.status().role;
+    const paxos::Role previous_role = node.status().role;
     node.Tick();
     // A single-node cluster skips the pre-vote and becomes leader immediately.
-    if (before == paxos::Role::kFollower && node.status().role != before) return true;
+    if (previous_role == paxos::Role::kFollower && node.status().role != previous_role) return true;
   }
   return false;
 }
@@ -73,12 +73,12 @@ void Cluster::Deliver(const MessageFilter& filter) {
 void Cluster::Drop(const MessageFilter& filter) {
   while (auto message = network_.TakeFirst(
              [&](const paxos::Message& candidate) { return filter.Matches(candidate); })) {
-    transcript_.Add(Level::kMessage, Line(*message, "-x"));
+    transcript_.Add(Level::kMessage, FormatMessageLine(*message, "-x"));
   }
 }
 
 bool Cluster::Stabilize() {
-  for (int i = 0; i < kMaxMessages; ++i) {
+  for (int i = 0; i < kMaxStabilizeMessages; ++i) {
     auto message = network_.TakeFirst(
         [this](const paxos::Message& candidate) { return !IsReceiverPaused(candidate); });
     if (!message) return true;
@@ -90,7 +90,7 @@ bool Cluster::Stabilize() {
 void Cluster::Deliver(paxos::Message message) {
   const bool deliverable = IsDeliverable(message);
   if (transcript_.IsEnabled(Level::kMessage)) {
-    transcript_.Add(Level::kMessage, Line(message, deliverable ? "->" : "-x"));
+    transcript_.Add(Level::kMessage, FormatMessageLine(message, deliverable ? "->" : "-x"));
   }
   if (!deliverable) return;
   transcript_.BeginIndent();
@@ -100,7 +100,8 @@ void Cluster::Deliver(paxos::Message message) {
 
 bool Cluster::IsDeliverable(const paxos::Message& message) const {
   const auto node = nodes_.find(message.to);
-  return node != nodes_.end() && !node->second->down() && !network_.IsCut(message.from, message.to);
+  return node != nodes_.end() && !node->second->is_down() &&
+         !network_.IsCut(message.from, message.to);
 }
 
 bool Cluster::IsReceiverPaused(const paxos::Message& message) const {

@@ -20,9 +20,9 @@ namespace synod::scenarios {
 class Cluster {
  public:
   struct Options {
-    int voters = 0;        // n1, n2, ...
+    int num_voters = 0;    // n1, n2, ...
     bool may_vote = true;  // start as if the initial handshake had completed
-    size_t window = 0;     // α
+    size_t window = 0;     // the reconfiguration window α, in slots
   };
 
   // Starts the voters. Precondition: the cluster has no nodes.
@@ -33,7 +33,7 @@ class Cluster {
   // is unused.
   void Join(NodeId node, NodeId contact);
 
-  bool Has(NodeId node) const { return nodes_.contains(node); }
+  bool HasNode(NodeId node) const { return nodes_.contains(node); }
   Node& at(NodeId node) { return *nodes_.at(node); }
   const Node& at(NodeId node) const { return *nodes_.at(node); }
   std::vector<NodeId> nodes() const;  // ascending

@@ -27,7 +27,7 @@ bool CorruptValue(const LogLocation& log, Slot slot);
 // Returns false if the log has no such record.
 bool EraseRecord(const LogLocation& log, Slot slot, bool keep_identifiers = false);
 
-// Flips a bit in each copy of the promises.
+// Flips a bit in both copies of the manifest, which stores the promises.
 void CorruptPromises(const LogLocation& log);
 
 }  // namespace synod::scenarios

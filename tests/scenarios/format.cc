@@ -14,7 +14,7 @@ namespace {
 using paxos::MessageBody;
 
 // Message type names, in the order of MessageBody.
-constexpr std::array<const char*, std::variant_size_v<MessageBody>> kKinds = {
+constexpr std::array<const char*, std::variant_size_v<MessageBody>> kMessageKindNames = {
     "PreVote",   "PreVoteReply", "Prepare",        "Promise",       "Reject",    "Accept",
     "Accepted",  "Heartbeat",    "HeartbeatReply", "ReadRequest",   "ReadReply", "Forward",
     "Rejection", "LearnRequest", "Learned",        "SnapshotOffer", "TakeOver",  "Greeting"};
@@ -31,8 +31,8 @@ std::string SlotField(Slot slot) {
 
 // Formats the fields that follow the message type name.
 struct MessageFormatter {
-  std::string operator()(const paxos::PreVote& probe) const {
-    return absl::StrCat(BallotField(probe.ballot), ChosenThroughField(probe.chosen_through));
+  std::string operator()(const paxos::PreVote& pre_vote) const {
+    return absl::StrCat(BallotField(pre_vote.ballot), ChosenThroughField(pre_vote.chosen_through));
   }
   std::string operator()(const paxos::PreVoteReply& reply) const {
     return absl::StrCat(BallotField(reply.ballot), reply.granted ? ", granted" : ", denied",
@@ -95,7 +95,7 @@ struct MessageFormatter {
   std::string operator()(const paxos::ReadReply& reply) const { return SlotField(reply.slot); }
   std::string operator()(const paxos::Forward& forward) const {
     return absl::StrCat(BallotField(forward.ballot), ": ",
-                        FormatValue(paxos::Value::OfCommands(forward.commands)));
+                        FormatValue(paxos::Value::FromCommands(forward.commands)));
   }
   std::string operator()(const paxos::Rejection& rejection) const {
     return absl::StrCat("of commands ", absl::StrJoin(rejection.sequences, ", "));
@@ -138,9 +138,9 @@ struct RecordFormatter {
   std::string operator()(const paxos::LearnedRecord& learned) const {
     return absl::StrCat("learned ", SlotField(learned.slot), ": ", FormatValue(learned.value));
   }
-  std::string operator()(const paxos::PeerIncarnationsRecord& met) const {
+  std::string operator()(const paxos::PeerIncarnationsRecord& record) const {
     std::string names;
-    for (const auto& [node, incarnation] : met.incarnations)
+    for (const auto& [node, incarnation] : record.incarnations)
       absl::StrAppend(&names, " ", NodeName(node));
     return absl::StrCat("incarnations of", names);
   }
@@ -179,7 +179,7 @@ std::string FormatValue(const paxos::Value& value) {
     const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
     if (!change.ok()) return "unparsable configuration";
     return absl::StrCat("configuration of ", FormatConfiguration(change->next), ", based on ",
-                        SlotField(change->based_on));
+                        SlotField(change->base_slot));
   }
   return absl::StrJoin(value.Commands(), ", ", [](std::string* out, const auto& command) {
     const auto& payload = command.payload;
@@ -217,11 +217,11 @@ std::string FormatConfiguration(const paxos::Configuration& configuration) {
 }
 
 const char* KindOf(const MessageBody& body) {
-  return kKinds[body.index()];
+  return kMessageKindNames[body.index()];
 }
 
 std::vector<absl::string_view> MessageKinds() {
-  return {kKinds.begin(), kKinds.end()};
+  return {kMessageKindNames.begin(), kMessageKindNames.end()};
 }
 
 Slot SlotOf(const MessageBody& body) {
@@ -245,12 +245,12 @@ std::string FormatRecord(const paxos::RecordBody& body) {
 }
 
 std::string FormatRecoveredState(const paxos::RecoveredState& recovered) {
-  Slot chosen = recovered.applied;
+  Slot chosen_through = recovered.applied;
   for (const paxos::ChosenValue& value : recovered.chosen) {
-    if (value.slot == chosen.next()) ++chosen;
+    if (value.slot == chosen_through.next()) ++chosen_through;
   }
   std::string text = absl::StrCat("recovers: promised ", FormatBallot(recovered.promised),
-                                  ChosenThroughField(chosen));
+                                  ChosenThroughField(chosen_through));
   if (recovered.vote_floor > recovered.applied) {
     absl::StrAppend(&text, "; the log is truncated through slot ", recovered.vote_floor.value());
   }
@@ -258,7 +258,7 @@ std::string FormatRecoveredState(const paxos::RecoveredState& recovered) {
     absl::StrAppend(&text, "; accepted slot ", value.slot.value(), " at ",
                     FormatBallot(value.ballot), ": ", FormatValue(value.value));
   }
-  for (const paxos::UnknownVote& vote : recovered.unknown) {
+  for (const paxos::UnknownVote& vote : recovered.lost_votes) {
     absl::StrAppend(&text, "; ", FormatUnknownVote(vote));
   }
   if (recovered.lost_through) {

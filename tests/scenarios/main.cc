@@ -25,14 +25,14 @@ int PrintUsage() {
   return kExitSuccess;
 }
 
-bool RunOne(const std::string& path) {
+bool CheckFile(const std::string& path) {
   const absl::Status status = synod::scenarios::Check(path);
   if (status.ok()) return true;
   std::cout << status.message() << "\n";
   return false;
 }
 
-bool RewriteOne(const std::string& path) {
+bool RewriteFile(const std::string& path) {
   const absl::StatusOr<bool> changed = synod::scenarios::Rewrite(path);
   if (!changed.ok()) {
     std::cout << changed.status().message() << "\n";
@@ -59,10 +59,10 @@ int main(int argc, char** argv) {
       paths.push_back(argument);
     }
   }
-  if (paths.empty()) paths = synod::scenarios::ScenariosIn(SYNOD_SCENARIOS_DIR);
+  if (paths.empty()) paths = synod::scenarios::ListScenarios(SYNOD_SCENARIOS_DIR);
   bool ok = true;
   for (const std::string& path : paths) {
-    ok = (rewrite ? RewriteOne(path) : RunOne(path)) && ok;
+    ok = (rewrite ? RewriteFile(path) : CheckFile(path)) && ok;
   }
   return ok ? kExitSuccess : kExitMismatch;
 }

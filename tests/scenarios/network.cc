@@ -13,17 +13,17 @@ bool MessageFilter::Matches(const paxos::Message& message) const {
 }
 
 void Network::Duplicate(const MessageFilter& filter) {
-  const std::deque<paxos::Message> before = in_flight_;
-  std::copy_if(before.begin(), before.end(), std::back_inserter(in_flight_),
+  const std::deque<paxos::Message> original_messages = in_flight_;
+  std::copy_if(original_messages.begin(), original_messages.end(), std::back_inserter(in_flight_),
                [&](const paxos::Message& message) { return filter.Matches(message); });
 }
 
 std::optional<paxos::Message> Network::TakeFirst(
     const std::function<bool(const paxos::Message&)>& predicate) {
-  const auto at = std::find_if(in_flight_.begin(), in_flight_.end(), predicate);
-  if (at == in_flight_.end()) return std::nullopt;
-  paxos::Message message = std::move(*at);
-  in_flight_.erase(at);
+  const auto it = std::find_if(in_flight_.begin(), in_flight_.end(), predicate);
+  if (it == in_flight_.end()) return std::nullopt;
+  paxos::Message message = std::move(*it);
+  in_flight_.erase(it);
   return message;
 }
 

@@ -33,13 +33,13 @@ class Network {
   void Send(paxos::Message message) { in_flight_.push_back(std::move(message)); }
 
   // Drops all messages from `from` to `to`, including those in flight, until Heal() is called.
-  void Cut(NodeId from, NodeId to) { cut_.insert({from, to}); }
+  void Cut(NodeId from, NodeId to) { cut_links_.insert({from, to}); }
   void Heal(const MessageFilter& links) {
-    std::erase_if(cut_, [&](const auto& link) {
+    std::erase_if(cut_links_, [&](const auto& link) {
       return links.Matches({GroupId(), link.first, link.second, {}});
     });
   }
-  bool IsCut(NodeId from, NodeId to) const { return cut_.contains({from, to}); }
+  bool IsCut(NodeId from, NodeId to) const { return cut_links_.contains({from, to}); }
 
   const std::deque<paxos::Message>& in_flight() const { return in_flight_; }
 
@@ -52,7 +52,7 @@ class Network {
 
  private:
   std::deque<paxos::Message> in_flight_;  // in the order they were sent
-  std::set<std::pair<NodeId, NodeId>> cut_;
+  std::set<std::pair<NodeId, NodeId>> cut_links_;
 };
 
 }  // namespace synod::scenarios

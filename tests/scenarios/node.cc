@@ -9,7 +9,7 @@ namespace synod::scenarios {
 namespace {
 
 // Maximum number of values per Learned message. Small, so that catch-up takes several messages.
-constexpr size_t kLearnedValues = 2;
+constexpr size_t kMaxValuesPerLearnedMessage = 2;
 
 std::string FormatFailure(group::Failure failure) {
   switch (failure) {
@@ -26,14 +26,14 @@ std::string FormatFailure(group::Failure failure) {
 
 }  // namespace
 
-storage::AcceptorLogOptions LogOptionsOf(NodeId node, uint64_t disk) {
+storage::AcceptorLogOptions LogOptionsOf(NodeId node, uint64_t disk_generation) {
   storage::AcceptorLogOptions options;
   options.dir = kLogDir;
   options.cluster = kCluster;
   options.node = node;
   options.segment_bytes = 16 << 10;
   options.spare_segments = 0;
-  options.new_incarnation = IncarnationOf(node, disk);
+  options.new_incarnation = IncarnationOf(node, disk_generation);
   return options;
 }
 
@@ -44,17 +44,17 @@ Node::Node(Options options, Deps deps) : options_(std::move(options)), deps_(dep
 Node::~Node() = default;
 
 absl::Status Node::Start() {
-  auto log = storage::AcceptorLog::Open(disk_.get(), LogOptionsOf(id(), disks_));
+  auto log = storage::AcceptorLog::Open(disk_.get(), LogOptionsOf(id(), disk_generation_));
   if (!log.ok()) {
     Report(Level::kChange, absl::StrCat("fails to start: ", log.status().message()));
     return log.status();
   }
   log_ = *std::move(log);
-  if (options_.may_vote && disks_ == 1 && boot_count_ == 0) {
+  if (options_.may_vote && disk_generation_ == 1 && boot_count_ == 0) {
     SYNOD_CHECK(log_->Append({{paxos::Record{kGroup, paxos::MayVoteRecord{}}}}).ok());
     SYNOD_CHECK(log_->Sync().ok());
   }
-  state_ = durable_;
+  state_ = durable_state_;
   auto values = log_->ReadAbove(kGroup, state_.slot);
   if (!values.ok()) return values.status();
   paxos::RecoveredState recovered =
@@ -62,7 +62,7 @@ absl::Status Node::Start() {
                      *std::move(values));
   recovered.contacts = options_.contacts;
   if (options_.ignore_lost_votes) {
-    recovered.unknown.clear();
+    recovered.lost_votes.clear();
     recovered.lost_through = paxos::Ballot();
   }
   if (boot_count_++ > 0) Report(Level::kChange, FormatRecoveredState(recovered));
@@ -73,30 +73,30 @@ absl::Status Node::Start() {
 
 void Node::Crash() {
   group_.reset();
-  writer_.reset();
+  log_writer_.reset();
   log_.reset();
-  chosen_.clear();
-  workers_.Release(group::Task::kLog);
+  unapplied_values_.clear();
+  workers_.Release(group::WorkerKind::kLog);
   paused_ = false;
   disk_->KillProcess();
 }
 
 void Node::Wipe() {
   disk_ = std::make_unique<storage::FaultEnv>();
-  ++disks_;
+  ++disk_generation_;
   LoseState();
 }
 
 void Node::Restore(std::unique_ptr<storage::FaultEnv> disk, State state) {
   disk_ = std::move(disk);
-  durable_ = std::move(state);
+  durable_state_ = std::move(state);
 }
 
 void Node::HoldLog(bool held) {
   if (held) {
-    workers_.Hold(group::Task::kLog);
+    workers_.Hold(group::WorkerKind::kLog);
   } else {
-    workers_.Release(group::Task::kLog);
+    workers_.Release(group::WorkerKind::kLog);
     workers_.Run();
   }
 }
@@ -116,7 +116,7 @@ void Node::Propose(const std::string& payload, paxos::CommandKind kind) {
                         Report(Level::kChange, absl::StrCat("reports failure of ", description,
                                                             ": ", FormatFailure(outcome.failure)));
                       });
-  if (id) sequence_ = id->sequence;
+  if (id) last_sequence_ = id->sequence;
   workers_.Run();
 }
 
@@ -136,7 +136,7 @@ void Node::TransferLeadership(NodeId to) {
 
 void Node::TruncateLog() {
   Flush();
-  writer_->TruncateDurably(kGroup, state_.slot, [] {});
+  log_writer_->TruncateDurably(kGroup, state_.slot, [] {});
   workers_.Run();
 }
 
@@ -152,7 +152,8 @@ std::string Node::FormatState() const {
 void Node::Send(std::vector<paxos::Message> messages) {
   for (paxos::Message& message : messages) {
     if (auto* learned = std::get_if<paxos::Learned>(&message.body)) {
-      if (learned->values.size() > kLearnedValues) learned->values.resize(kLearnedValues);
+      if (learned->values.size() > kMaxValuesPerLearnedMessage)
+        learned->values.resize(kMaxValuesPerLearnedMessage);
     }
     deps_.network.Send(std::move(message));
   }
@@ -160,26 +161,26 @@ void Node::Send(std::vector<paxos::Message> messages) {
 
 // Simulates a whole snapshot transfer at once. Flushes the source's state, truncates the local log,
 // replaces the local state and notifies the group.
-void Node::Fetch(const paxos::SnapshotFetch& fetch) {
+void Node::FetchSnapshot(const paxos::SnapshotFetch& fetch) {
   const auto source = deps_.nodes.find(fetch.from);
   group::Applier& applier = group_->applier();
-  const bool reachable = source != deps_.nodes.end() && !source->second->down() &&
+  const bool reachable = source != deps_.nodes.end() && !source->second->is_down() &&
                          !deps_.network.IsCut(fetch.from, id()) &&
                          !deps_.network.IsCut(id(), fetch.from);
-  if (!reachable || source->second->state_.slot < fetch.at_least ||
+  if (!reachable || source->second->state_.slot < fetch.min_slot ||
       source->second->state_.slot <= applier.Pause()) {
     applier.Resume();
     Report(Level::kChange, absl::StrCat("cannot fetch a snapshot from ", NodeName(fetch.from)));
     return group_->OnFetchDone({});
   }
   source->second->Flush();
-  writer_->TruncateDurably(
+  log_writer_->TruncateDurably(
       kGroup, source->second->state_.slot,
-      [this, from = fetch.from, state = source->second->state_] { Install(from, state); });
+      [this, from = fetch.from, state = source->second->state_] { InstallSnapshot(from, state); });
 }
 
-void Node::Install(NodeId from, State snapshot) {
-  durable_ = state_ = std::move(snapshot);
+void Node::InstallSnapshot(NodeId from, State snapshot) {
+  durable_state_ = state_ = std::move(snapshot);
   SYNOD_CHECK(group_->applier().Replace(NewState()).ok());
   Report(Level::kChange, absl::StrCat("installs a snapshot from ", NodeName(from), " through slot ",
                                       state_.slot.value(), ": ", FormatState()));

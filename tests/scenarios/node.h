@@ -1,6 +1,6 @@
 // A cluster member for tests, consisting of a real group (services/group) and a log on an in-memory
-// disk. The workers run on the test thread until they are idle, except that the log worker can be
-// blocked. The clock advances in ticks. The state machine records the applied values.
+// disk. The workers run on the test thread until they are idle. A test can block the log worker.
+// The clock advances in ticks. The state machine records the applied values.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_NODE_H_
@@ -32,12 +32,12 @@ inline constexpr GroupId kGroup{1};
 inline constexpr ClusterId kCluster{1};
 inline constexpr char kLogDir[] = "log";
 
-// Returns the log incarnation of `node` on its `disk`-th disk. For example, n2 has incarnation 102
-// initially and 202 after its disk is wiped.
-constexpr uint64_t IncarnationOf(NodeId node, uint64_t disk = 1) {
-  return 100 * disk + node.value();
+// Returns the log incarnation of `node`. `disk_generation` starts at 1 and increases with each
+// wipe. For example, n2 has incarnation 102 initially and 202 after its disk is wiped.
+constexpr uint64_t IncarnationOf(NodeId node, uint64_t disk_generation = 1) {
+  return 100 * disk_generation + node.value();
 }
-storage::AcceptorLogOptions LogOptionsOf(NodeId node, uint64_t disk = 1);
+storage::AcceptorLogOptions LogOptionsOf(NodeId node, uint64_t disk_generation = 1);
 
 class Node final : private group::Host {
  public:
@@ -50,8 +50,8 @@ class Node final : private group::Host {
     // Injects a bug: recovery treats unreadable records as never written.
     bool ignore_lost_votes = false;
     // See group::Driver::Options.
-    size_t reject_commands_above = 32 << 20;
-    size_t drop_messages_above = 128 << 20;
+    size_t reject_commands_backlog_bytes = 32 << 20;
+    size_t drop_messages_backlog_bytes = 128 << 20;
     // If set, replaces the recording state machine. Must outlive the node.
     group::AppliedState* state = nullptr;
   };
@@ -77,28 +77,29 @@ class Node final : private group::Host {
   void Crash();
   // Wipe() gives a crashed node an empty disk. LoseState() deletes only its durable state.
   void Wipe();
-  void LoseState() { durable_ = {Slot(), options_.initial_configuration, {}}; }
+  void LoseState() { durable_state_ = {Slot(), options_.initial_configuration, {}}; }
   // Sets the disk and durable state of a node that has never been started.
   void Restore(std::unique_ptr<storage::FaultEnv> disk, State state);
   // Returns true if the node was never started, has crashed or failed to start.
-  bool down() const { return group_ == nullptr; }
+  bool is_down() const { return group_ == nullptr; }
 
   // A paused node receives no ticks, and messages to it stay queued.
-  void Pause(bool paused) { paused_ = paused; }
+  void SetPaused(bool paused) { paused_ = paused; }
   bool paused() const { return paused_; }
 
-  // Blocks or unblocks log writes. While the log is held, nothing becomes durable.
+  // Blocks (`held` is true) or unblocks log writes. While they are blocked, nothing becomes
+  // durable.
   void HoldLog(bool held);
 
-  // The methods below require !down().
+  // The methods below require the node to be running.
 
   void Tick();
   void Step(paxos::Message message);
   void Propose(const std::string& payload, paxos::CommandKind kind = paxos::CommandKind::kRequest);
   void Read(uint64_t read_id);
   void TransferLeadership(NodeId to);
-  // Makes the state durable. The group notices on the next tick.
-  void Flush() { durable_ = state_; }
+  // Makes the state durable. The group detects this on the next tick.
+  void Flush() { durable_state_ = state_; }
   // Calls Flush() and truncates the log through the applied slot.
   void TruncateLog();
 
@@ -122,8 +123,8 @@ class Node final : private group::Host {
   NodeId id() const { return options_.id; }
 
  private:
-  class Core;
-  class Machine;
+  class ReportingReplica;
+  class RecordingStateMachine;
 
   void MakeGroup(paxos::RecoveredState recovered);
   std::shared_ptr<group::State> NewState();
@@ -131,19 +132,19 @@ class Node final : private group::Host {
   // Callbacks from the group.
   void Apply(Slot slot);
   void Send(std::vector<paxos::Message> messages) override;
-  void Fetch(const paxos::SnapshotFetch& fetch) override;
+  void FetchSnapshot(const paxos::SnapshotFetch& fetch) override;
   void OnStatus(const paxos::ReplicaStatus&, absl::Duration) override {}
   void OnProgress(std::vector<paxos::MemberProgress>) override {}
   void OnResults(absl::Span<const kv::Result> results) override {
     if (results_callback_) results_callback_(results);
   }
   void OnApplied() override {}
-  void OnConfigured(const paxos::ConfigurationHistory&) override {}
+  void OnConfigurationChanged(const paxos::ConfigurationHistory&) override {}
   void OnWiped() override {}  // a real node would exit
   void OnRemoved() override {}
   void OnStateFailure(const group::State&, absl::string_view, const absl::Status&) override;
 
-  void Install(NodeId from, State snapshot);
+  void InstallSnapshot(NodeId from, State snapshot);
   void ReportChanges();
   void Report(Level level, const std::string& text);
 
@@ -151,21 +152,21 @@ class Node final : private group::Host {
   const Deps deps_;
   std::function<void(absl::Span<const kv::Result>)> results_callback_;
   std::unique_ptr<storage::FaultEnv> disk_ = std::make_unique<storage::FaultEnv>();
-  State durable_;
+  State durable_state_;
   uint64_t boot_count_ = 0;
-  uint64_t disks_ = 1;
-  uint64_t sequence_ = 0;
+  uint64_t disk_generation_ = 1;
+  uint64_t last_sequence_ = 0;
   bool paused_ = false;
   testing::ManualClock clock_;
   testing::ManualWorkers workers_{&clock_};
 
   // Volatile state, reset on restart.
   State state_;
-  std::map<Slot, paxos::Value> chosen_;   // chosen but not yet applied
-  paxos::ReplicaStatus reported_status_;  // last status written to the transcript
-  group::AppliedState applied_{nullptr};
+  std::map<Slot, paxos::Value> unapplied_values_;  // chosen but not yet applied
+  paxos::ReplicaStatus reported_status_;           // last status written to the transcript
+  group::AppliedState applied_state_{nullptr};
   std::unique_ptr<storage::AcceptorLog> log_;
-  std::unique_ptr<group::LogWriter> writer_;
+  std::unique_ptr<group::LogWriter> log_writer_;
   paxos::Replica* core_ = nullptr;  // owned by group_
   std::unique_ptr<group::Group> group_;
 };

@@ -29,9 +29,9 @@ std::string FormatRole(const paxos::ReplicaStatus& status) {
 
 }  // namespace
 
-class Node::Core final : public testing::ForwardingReplica {
+class Node::ReportingReplica final : public testing::ForwardingReplica {
  public:
-  Core(Node& node, std::unique_ptr<paxos::Replica> core)
+  ReportingReplica(Node& node, std::unique_ptr<paxos::Replica> core)
       : ForwardingReplica(std::move(core)), node_(node) {}
 
   void Step(paxos::Message message) override {
@@ -44,43 +44,45 @@ class Node::Core final : public testing::ForwardingReplica {
   }
   void TransferLeadership(NodeId to) override {
     core_->TransferLeadership(to);
-    if (core_->HasReady()) return;  // the heartbeat that announces the transfer
+    if (core_->HasReady()) return;  // success: a heartbeat announces the transfer
     node_.Report(Level::kResult, absl::StrCat("cannot transfer leadership to ", NodeName(to)));
   }
-  void Persisted(paxos::PersistToken token) override {
-    for (; !unlogged_.empty() && unlogged_.front().first <= token; unlogged_.pop_front()) {
+  void OnPersisted(paxos::PersistToken token) override {
+    for (; !unsynced_records_.empty() && unsynced_records_.front().first <= token;
+         unsynced_records_.pop_front()) {
       if (!node_.deps_.transcript.IsEnabled(Level::kRecord)) continue;
       node_.Report(Level::kRecord,
-                   absl::StrCat("logs ", FormatRecord(unlogged_.front().second.body)));
+                   absl::StrCat("logs ", FormatRecord(unsynced_records_.front().second.body)));
     }
-    core_->Persisted(token);
+    core_->OnPersisted(token);
     node_.ReportChanges();
   }
   paxos::Ready TakeReady() override {
     paxos::Ready ready = core_->TakeReady();
     for (const paxos::ChosenValue& chosen : ready.chosen) {
-      node_.chosen_.insert_or_assign(chosen.slot, chosen.value);
+      node_.unapplied_values_.insert_or_assign(chosen.slot, chosen.value);
     }
-    for (const paxos::Record& record : ready.records) unlogged_.emplace_back(ready.token, record);
+    for (const paxos::Record& record : ready.records)
+      unsynced_records_.emplace_back(ready.token, record);
     node_.ReportChanges();
     return ready;
   }
 
  private:
   Node& node_;
-  std::deque<std::pair<paxos::PersistToken, paxos::Record>> unlogged_;
+  std::deque<std::pair<paxos::PersistToken, paxos::Record>> unsynced_records_;
 };
 
 // State machine that stores its state in the Node.
-class Node::Machine final : public kv::StateMachine {
+class Node::RecordingStateMachine final : public kv::StateMachine {
  public:
-  explicit Machine(Node& node)
+  explicit RecordingStateMachine(Node& node)
       : node_(node), configurations_(node.state_.configurations.Encode()) {}
 
   Slot applied() const override { return node_.state_.slot; }
   const std::string& configurations() const override { return configurations_; }
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
-                                                KeepResponse) override {
+                                                ResponseFilter) override {
     std::vector<kv::Result> results;
     for (const kv::SlotCommands& slot : slots) {
       if (!slot.configurations.empty()) configurations_ = std::string(slot.configurations);
@@ -95,7 +97,7 @@ class Node::Machine final : public kv::StateMachine {
     return kv::Error::kNone;
   }
   absl::StatusOr<bool> Sweep() override { return false; }
-  absl::StatusOr<Slot> DurableApplied() override { return node_.durable_.slot; }
+  absl::StatusOr<Slot> DurableAppliedSlot() override { return node_.durable_state_.slot; }
   absl::StatusOr<uint32_t> Hash() const override { return 0; }
 
  private:
@@ -105,51 +107,52 @@ class Node::Machine final : public kv::StateMachine {
 
 std::shared_ptr<group::State> Node::NewState() {
   auto state = std::make_shared<group::State>();
-  state->machine = std::make_unique<Machine>(*this);
+  state->machine = std::make_unique<RecordingStateMachine>(*this);
   return state;
 }
 
 void Node::MakeGroup(paxos::RecoveredState recovered) {
-  testing::NullTelemetry& sinks = testing::NullTelemetry::ForThisThread();
-  writer_ = std::make_unique<group::LogWriter>(
-      group::LogWriter::Deps{log_.get(), &sinks.metrics, &sinks.logger, &clock_},
-      workers_.New(group::Task::kLog), [](absl::string_view operation, const absl::Status& error) {
+  testing::NullTelemetry& telemetry = testing::NullTelemetry::ForThisThread();
+  log_writer_ = std::make_unique<group::LogWriter>(
+      group::LogWriter::Deps{log_.get(), &telemetry.metrics, &telemetry.logger, &clock_},
+      workers_.New(group::WorkerKind::kLog),
+      [](absl::string_view operation, const absl::Status& error) {
         SYNOD_CHECK(false) << operation << ": " << error;
       });
-  applied_.Replace(NewState());
+  applied_state_.Replace(NewState());
 
   group::Group::Options options{
       .self = id(),
       .driver = {.group = kGroup,
                  .ticks = kTicks,
                  .no_leader_timeout = 3 * kTicks.election_ticks() * kTicks.tick(),
-                 .reject_commands_above = options_.reject_commands_above,
-                 .drop_messages_above = options_.drop_messages_above},
+                 .reject_commands_backlog_bytes = options_.reject_commands_backlog_bytes,
+                 .drop_messages_backlog_bytes = options_.drop_messages_backlog_bytes},
       .applier = {.self = id(),
                   .window = options_.window,
-                  .batch_slots = 1,
+                  .max_batch_slots = 1,
                   .durable_check_interval = kTicks.tick()},
-      .first_sequence = sequence_ + 1};
+      .first_sequence = last_sequence_ + 1};
   // The scenario state machine accepts any text as a command.
   if (options_.state == nullptr) options.is_decodable = [](absl::string_view) { return true; };
-  const group::Group::Recovered known{recovered.vote_floor, recovered.configurations};
+  const group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
 
-  paxos::ReplicaOptions replica;
-  replica.group = kGroup;
-  replica.self = id();
-  replica.window = options_.window;
-  replica.seed = 1000 * boot_count_ + id().value();
-  auto core =
-      std::make_unique<Core>(*this, paxos::Replica::New(std::move(replica), std::move(recovered)));
+  paxos::ReplicaOptions replica_options;
+  replica_options.group = kGroup;
+  replica_options.self = id();
+  replica_options.window = options_.window;
+  replica_options.seed = 1000 * boot_count_ + id().value();
+  auto core = std::make_unique<ReportingReplica>(
+      *this, paxos::Replica::New(std::move(replica_options), std::move(recovered)));
   core_ = core.get();
   reported_status_ = status();
   group_ = std::make_unique<group::Group>(
       options,
-      group::Group::Deps{&workers_, log_.get(), writer_.get(),
-                         options_.state == nullptr ? &applied_ : options_.state, this,
-                         &sinks.metrics, &sinks.logger, &clock_},
-      std::move(core), known);
-  writer_->Start();
+      group::Group::Deps{&workers_, log_.get(), log_writer_.get(),
+                         options_.state == nullptr ? &applied_state_ : options_.state, this,
+                         &telemetry.metrics, &telemetry.logger, &clock_},
+      std::move(core), group_state);
+  log_writer_->Start();
   group_->Start();
 }
 
@@ -159,7 +162,7 @@ void Node::Tick() {
 }
 
 void Node::Apply(Slot slot) {
-  const paxos::Value value = chosen_.extract(slot).mapped();
+  const paxos::Value value = unapplied_values_.extract(slot).mapped();
   state_.slot = slot;
   state_.values.emplace(slot, value);
   const bool takes_effect = state_.configurations.Choose(slot, value, options_.window);
@@ -175,20 +178,20 @@ void Node::Apply(Slot slot) {
 }
 
 void Node::ReportChanges() {
-  const paxos::ReplicaStatus before = std::exchange(reported_status_, status());
+  const paxos::ReplicaStatus previous = std::exchange(reported_status_, status());
   if (!deps_.transcript.IsEnabled(Level::kChange)) return;
-  const paxos::ReplicaStatus& now = reported_status_;
-  if (FormatRole(before) != FormatRole(now)) Report(Level::kChange, FormatRole(now));
-  if (now.leader_serving && !before.leader_serving) Report(Level::kChange, "serves");
-  if (now.may_vote && !before.may_vote) Report(Level::kChange, "may vote");
-  if (now.wiped && !before.wiped) {
+  const paxos::ReplicaStatus& current = reported_status_;
+  if (FormatRole(previous) != FormatRole(current)) Report(Level::kChange, FormatRole(current));
+  if (current.leader_serving && !previous.leader_serving) Report(Level::kChange, "serves");
+  if (current.may_vote && !previous.may_vote) Report(Level::kChange, "may vote");
+  if (current.wiped && !previous.wiped) {
     Report(Level::kChange, "was wiped: its peers know a different log incarnation");
   }
-  if (now.sealed > before.sealed) {
+  if (current.sealed_slot > previous.sealed_slot) {
     Report(Level::kChange, absl::StrCat("learns that the configuration of slot ",
-                                        now.sealed.value(), " is sealed"));
+                                        current.sealed_slot.value(), " is sealed"));
   }
-  if (now.removed && !before.removed) Report(Level::kChange, "is removed and can shut down");
+  if (current.removed && !previous.removed) Report(Level::kChange, "is removed and can shut down");
 }
 
 }  // namespace synod::scenarios

@@ -16,7 +16,7 @@
 namespace synod::scenarios {
 namespace {
 
-// One protocol bug changes all later output, so only the first differences are useful.
+// A single protocol bug changes all later output, so only the first few differences are useful.
 constexpr int kMaxReportedDifferences = 3;
 
 std::string CommandNames() {
@@ -40,7 +40,7 @@ absl::Status RunCommand(const Step& step, Cluster& cluster) {
       step.line, ": '", step.command, "': ", arguments.error(), "; usage: ", command->usage));
 }
 
-absl::StatusOr<Script> Read(const std::string& path) {
+absl::StatusOr<Script> ReadScript(const std::string& path) {
   std::ifstream file(path);
   if (!file) return absl::NotFoundError(absl::StrCat(path, ": cannot be read"));
   std::ostringstream text;
@@ -56,23 +56,24 @@ absl::Status WithPath(const std::string& path, const absl::Status& status) {
 }  // namespace
 
 absl::StatusOr<Script> Run(const Script& script) {
-  Script got = script;
+  Script actual = script;
   Cluster cluster;
-  for (Step& step : got.steps) {
+  for (Step& step : actual.steps) {
     if (absl::Status status = RunCommand(step, cluster); !status.ok()) return status;
     step.output = cluster.transcript().TakeLines();
   }
-  return got;
+  return actual;
 }
 
-std::string Differences(const std::string& path, const Script& recorded, const Script& got) {
+std::string FormatDifferences(const std::string& path, const Script& recorded,
+                              const Script& actual) {
   std::string text;
   int mismatches = 0;
   for (size_t i = 0; i < recorded.steps.size(); ++i) {
     const Step& step = recorded.steps[i];
-    if (step.output == got.steps[i].output || ++mismatches > kMaxReportedDifferences) continue;
+    if (step.output == actual.steps[i].output || ++mismatches > kMaxReportedDifferences) continue;
     absl::StrAppend(&text, path, ":", step.line, ": > ", step.command, "  (- expected, + got)\n",
-                    absl::StrJoin(Diff(step.output, got.steps[i].output), "\n"), "\n");
+                    absl::StrJoin(Diff(step.output, actual.steps[i].output), "\n"), "\n");
   }
   if (mismatches > kMaxReportedDifferences) {
     absl::StrAppend(&text, "and ", mismatches - kMaxReportedDifferences,
@@ -82,20 +83,20 @@ std::string Differences(const std::string& path, const Script& recorded, const S
 }
 
 absl::Status Check(const std::string& path) {
-  const auto recorded = Read(path);
+  const auto recorded = ReadScript(path);
   if (!recorded.ok()) return WithPath(path, recorded.status());
-  const auto got = Run(*recorded);
-  if (!got.ok()) return WithPath(path, got.status());
-  const std::string differences = Differences(path, *recorded, *got);
+  const auto actual = Run(*recorded);
+  if (!actual.ok()) return WithPath(path, actual.status());
+  const std::string differences = FormatDifferences(path, *recorded, *actual);
   return differences.empty() ? absl::OkStatus() : absl::AbortedError(differences);
 }
 
 absl::StatusOr<bool> Rewrite(const std::string& path) {
-  const auto recorded = Read(path);
+  const auto recorded = ReadScript(path);
   if (!recorded.ok()) return WithPath(path, recorded.status());
-  const auto got = Run(*recorded);
-  if (!got.ok()) return WithPath(path, got.status());
-  const std::string text = FormatScript(*got);
+  const auto actual = Run(*recorded);
+  if (!actual.ok()) return WithPath(path, actual.status());
+  const std::string text = FormatScript(*actual);
   if (text == FormatScript(*recorded)) return false;
   std::ofstream file(path, std::ios::trunc);
   file << text << std::flush;
@@ -103,7 +104,7 @@ absl::StatusOr<bool> Rewrite(const std::string& path) {
   return true;
 }
 
-std::vector<std::string> ScenariosIn(const std::string& dir) {
+std::vector<std::string> ListScenarios(const std::string& dir) {
   std::vector<std::string> paths;
   for (const auto& entry : std::filesystem::recursive_directory_iterator(dir)) {
     if (entry.path().extension() == ".txt" && entry.path().filename() != "CMakeLists.txt") {

@@ -17,7 +17,8 @@ absl::StatusOr<Script> Run(const Script& script);
 
 // Returns a human-readable diff for each command whose output differs, with its line number in
 // `path`. Returns "" if there are no differences.
-std::string Differences(const std::string& path, const Script& recorded, const Script& got);
+std::string FormatDifferences(const std::string& path, const Script& recorded,
+                              const Script& actual);
 
 // Runs the file. Returns OK if the output matches the recorded output, Aborted with the diff if it
 // does not, or another error if the file is unreadable or invalid.
@@ -27,7 +28,7 @@ absl::Status Check(const std::string& path);
 absl::StatusOr<bool> Rewrite(const std::string& path);
 
 // Returns the sorted paths of all scenario files (*.txt) under `dir`.
-std::vector<std::string> ScenariosIn(const std::string& dir);
+std::vector<std::string> ListScenarios(const std::string& dir);
 
 }  // namespace synod::scenarios
 

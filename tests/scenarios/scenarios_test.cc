@@ -19,12 +19,12 @@ TEST_P(ScenarioTest, MatchesRecordedOutput) {
       << " and review the diff.";
 }
 
-std::string FileName(const testing::TestParamInfo<std::string>& file) {
+std::string ScenarioTestName(const testing::TestParamInfo<std::string>& file) {
   return std::filesystem::path(file.param).stem().string();
 }
 
-INSTANTIATE_TEST_SUITE_P(Files, ScenarioTest, testing::ValuesIn(ScenariosIn(SYNOD_SCENARIOS_DIR)),
-                         FileName);
+INSTANTIATE_TEST_SUITE_P(Files, ScenarioTest, testing::ValuesIn(ListScenarios(SYNOD_SCENARIOS_DIR)),
+                         ScenarioTestName);
 
 }  // namespace
 }  // namespace synod::scenarios

@@ -22,22 +22,22 @@ bool IsCommentOrBlank(absl::string_view line) {
 absl::StatusOr<Script> ParseScript(absl::string_view text) {
   Script script;
   bool in_output = false;
-  int number = 0;
+  int line_number = 0;
   std::vector<std::string> lines = absl::StrSplit(absl::StripSuffix(text, "\n"), '\n');
   for (std::string& line : lines) {
-    ++number;
+    ++line_number;
     if (absl::StartsWith(line, kPrompt)) {
       script.steps.push_back(
-          {std::exchange(script.after, {}), number, line.substr(kPrompt.size()), {}});
+          {std::exchange(script.trailing_lines, {}), line_number, line.substr(kPrompt.size()), {}});
       in_output = true;
     } else if (IsCommentOrBlank(line)) {
-      script.after.push_back(std::move(line));
+      script.trailing_lines.push_back(std::move(line));
       in_output = false;
     } else if (in_output) {
       script.steps.back().output.push_back(std::move(line));
     } else {
       return absl::InvalidArgumentError(absl::StrCat(
-          number, ": '", line,
+          line_number, ": '", line,
           "' does not follow a command; start comments with '#' and commands with '> '"));
     }
   }
@@ -46,38 +46,41 @@ absl::StatusOr<Script> ParseScript(absl::string_view text) {
 
 std::string FormatScript(const Script& script) {
   std::string text;
-  const auto add = [&](absl::string_view line) { absl::StrAppend(&text, line, "\n"); };
+  const auto append_line = [&](absl::string_view line) { absl::StrAppend(&text, line, "\n"); };
   for (const Step& step : script.steps) {
-    for (const std::string& line : step.before) add(line);
-    add(absl::StrCat(kPrompt, step.command));
-    for (const std::string& line : step.output) add(line);
+    for (const std::string& line : step.preceding_lines) append_line(line);
+    append_line(absl::StrCat(kPrompt, step.command));
+    for (const std::string& line : step.output) append_line(line);
   }
-  for (const std::string& line : script.after) add(line);
+  for (const std::string& line : script.trailing_lines) append_line(line);
   return text;
 }
 
 std::vector<std::string> Diff(const std::vector<std::string>& expected,
-                              const std::vector<std::string>& got) {
-  // longest[i][j] is the length of the longest common subsequence of expected[i:] and got[j:].
-  std::vector<std::vector<size_t>> longest(expected.size() + 1,
-                                           std::vector<size_t>(got.size() + 1, 0));
+                              const std::vector<std::string>& actual) {
+  // lcs_length[i][j] is the length of the longest common subsequence of expected[i:] and
+  // actual[j:].
+  std::vector<std::vector<size_t>> lcs_length(expected.size() + 1,
+                                              std::vector<size_t>(actual.size() + 1, 0));
   for (size_t i = expected.size(); i-- > 0;) {
-    for (size_t j = got.size(); j-- > 0;) {
-      longest[i][j] = expected[i] == got[j] ? longest[i + 1][j + 1] + 1
-                                            : std::max(longest[i + 1][j], longest[i][j + 1]);
+    for (size_t j = actual.size(); j-- > 0;) {
+      lcs_length[i][j] = expected[i] == actual[j]
+                             ? lcs_length[i + 1][j + 1] + 1
+                             : std::max(lcs_length[i + 1][j], lcs_length[i][j + 1]);
     }
   }
   std::vector<std::string> lines;
   size_t i = 0;
   size_t j = 0;
-  while (i < expected.size() || j < got.size()) {
-    if (i < expected.size() && j < got.size() && expected[i] == got[j]) {
+  while (i < expected.size() || j < actual.size()) {
+    if (i < expected.size() && j < actual.size() && expected[i] == actual[j]) {
       lines.push_back(absl::StrCat("  ", expected[i++]));
       ++j;
-    } else if (j == got.size() || (i < expected.size() && longest[i + 1][j] >= longest[i][j + 1])) {
+    } else if (j == actual.size() ||
+               (i < expected.size() && lcs_length[i + 1][j] >= lcs_length[i][j + 1])) {
       lines.push_back(absl::StrCat("- ", expected[i++]));
     } else {
-      lines.push_back(absl::StrCat("+ ", got[j++]));
+      lines.push_back(absl::StrCat("+ ", actual[j++]));
     }
   }
   return lines;

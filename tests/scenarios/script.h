@@ -18,26 +18,27 @@
 namespace synod::scenarios {
 
 struct Step {
-  std::vector<std::string> before;  // comments and blank lines above the command, verbatim
-  int line = 0;                     // 1-based line number of the command
+  std::vector<std::string> preceding_lines;  // comments and blank lines above the command, verbatim
+  int line = 0;                              // 1-based line number of the command
   std::string command;
   std::vector<std::string> output;
 };
 
 struct Script {
   std::vector<Step> steps;
-  std::vector<std::string> after;  // lines below the last output
+  std::vector<std::string> trailing_lines;  // lines below the last output
 };
 
-// Returns InvalidArgument, with the line number, if output does not follow a command.
+// Parses a scenario file. Returns InvalidArgument, with the line number, if an output line has no
+// preceding command.
 absl::StatusOr<Script> ParseScript(absl::string_view text);
 
 // Serializes `script`. This is the inverse of ParseScript().
 std::string FormatScript(const Script& script);
 
-// Returns a line-by-line diff: "  common", "- only in expected", "+ only in got".
+// Returns a line-by-line diff: "  common", "- only in expected", "+ only in actual".
 std::vector<std::string> Diff(const std::vector<std::string>& expected,
-                              const std::vector<std::string>& got);
+                              const std::vector<std::string>& actual);
 
 }  // namespace synod::scenarios
 

@@ -37,7 +37,7 @@ TEST(ScriptTest, ParsesCommentsCommandsAndOutput) {
   const auto script = ParseScript(text);
   ASSERT_TRUE(script.ok()) << script.status();
   ASSERT_EQ(script->steps.size(), 2u);
-  EXPECT_THAT(script->steps[0].before, ElementsAre("# Title", ""));
+  EXPECT_THAT(script->steps[0].preceding_lines, ElementsAre("# Title", ""));
   EXPECT_THAT(script->steps[0].output, IsEmpty());
   EXPECT_EQ(script->steps[1].line, 4);
   EXPECT_EQ(script->steps[1].command, "transfer n1 n1");
@@ -121,7 +121,7 @@ TEST(CommandsTest, NamesAreUnique) {
 
 // With an empty directory, the scenario suite would pass vacuously.
 TEST(ScenariosTest, DirectoryIsNotEmpty) {
-  EXPECT_FALSE(ScenariosIn(SYNOD_SCENARIOS_DIR).empty());
+  EXPECT_FALSE(ListScenarios(SYNOD_SCENARIOS_DIR).empty());
 }
 
 }  // namespace

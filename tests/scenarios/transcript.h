@@ -19,14 +19,14 @@ enum class Level {
 
 class Transcript {
  public:
-  // Suppresses lines above `level`. Returns the previous level.
+  // Suppresses lines that are more verbose than `level`. Returns the previous level.
   Level SetLevel(Level level) { return std::exchange(level_, level); }
   bool IsEnabled(Level level) const { return level <= level_; }
 
   void Add(Level level, std::string line) {
     if (!IsEnabled(level)) return;
-    const bool consequence = level == Level::kChange || level == Level::kRecord;
-    lines_.push_back((consequence && indent_ ? "  " : "") + std::move(line));
+    const bool is_effect = level == Level::kChange || level == Level::kRecord;
+    lines_.push_back((is_effect && indent_ ? "  " : "") + std::move(line));
   }
 
   // Lines added until EndIndent() are effects of the last message and are indented under it.

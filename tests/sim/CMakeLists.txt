@@ -58,11 +58,11 @@ synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 # Regression seeds and the cases they cover:
 #   1650: a slot covered by a snapshot is delivered after the snapshot is installed
 #   3711: truncation frees a missing segment and drops the record of its lost slots
-#   3835: writes are expected from a node that only becomes a voter later
+#   3835: the checker expects a write from a node that only becomes a voter later
 #   3393: the ID of a former member is reused for a new member
 #   1709: the leader election deadline starts while a slow disk is still syncing
 #   4845: an unreadable zeroed sector passes the scan and fails the subsequent read
-#   3539: a leader is expected although too few initial members can ever vote
+#   3539: the checker expects a leader although too few initial members can ever vote
 #   756356893171: same as 3539, and one of the members that can vote has a corrupt log
 #   132967858082: a majority is healed while a pending membership change makes it a minority
 #   590175265011: a misdirected read returns the bytes that a misdirected write overwrote
@@ -100,7 +100,8 @@ foreach(row IN LISTS rows)
   string(REPLACE " " ";" row ${row})
   list(GET row 0 bug)
   list(GET row 1 first)
-  # A bug that early seeds catch must remain easy to catch.
+  # If one of the first 100 seeds caught the bug, allow fewer attempts so that it stays easy to
+  # catch.
   if(first LESS 100)
     math(EXPR last "${first} + 300")
   else()

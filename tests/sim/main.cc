@@ -34,7 +34,7 @@ using synod::sim::Schedule;
 
 constexpr int kMaxShrinkRuns = 2000;
 constexpr uint64_t kMaxBugSeeds = 5000;
-constexpr uint64_t kRandomStarts = 1'000'000'000'000;
+constexpr uint64_t kMaxRandomFirstSeed = 1'000'000'000'000;
 
 int UsageError(absl::string_view message) {
   std::cerr << "synod-sim: " << message << "\n";
@@ -48,24 +48,24 @@ void PrintFailure(const RunResult& result, Bug bug) {
             << std::endl;
 }
 
-int RunOne(const RunSpec& spec, bool trace) {
+int RunSeed(const RunSpec& spec, bool trace) {
   synod::sim::SetCurrentRun(spec.seed, spec.bug);
   const RunResult result = synod::sim::Run(spec, trace ? &std::cout : nullptr);
   std::cout << "seed " << spec.seed << ": trace_hash=" << std::hex << result.trace_hash << std::dec
             << " events=" << result.events
-            << " simulated=" << absl::FormatDuration(result.simulated)
-            << " faults=" << result.faults << " messages_disturbed=" << result.disturbed
+            << " simulated=" << absl::FormatDuration(result.simulated_time)
+            << " faults=" << result.faults << " messages_disturbed=" << result.disturbed_messages
             << " elections=" << result.elections << " chosen_slots=" << result.chosen_slots
-            << " operations=" << result.operations << " succeeded=" << result.succeeded
-            << " leader=" << result.leader_timeouts << " recovery=" << result.recovery_timeouts
-            << "\n";
+            << " operations=" << result.operations << " succeeded=" << result.successful_operations
+            << " leader_timeouts=" << result.leader_timeouts
+            << " recovery_timeouts=" << result.recovery_timeouts << "\n";
   if (result.failure.empty()) return kExitSuccess;
   PrintFailure(result, spec.bug);
   return kExitViolation;
 }
 
 // Prints the shortest failing schedule found, in the format that --schedule accepts.
-int ShrinkOne(const RunSpec& spec) {
+int ShrinkSeed(const RunSpec& spec) {
   const std::string rule = synod::sim::RunInSubprocess(spec);
   if (rule.empty()) return UsageError(Concat("seed ", spec.seed, " does not fail"));
   const Schedule original = spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec.seed);
@@ -89,8 +89,8 @@ absl::StatusOr<Schedule> ReadSchedule(const std::string& path) {
 }
 
 void PrintTotals(const synod::sim::SweepTotals& totals, double wall_time, int jobs) {
-  const double simulated = absl::ToDoubleSeconds(totals.simulated);
-  const double cpu = absl::ToDoubleSeconds(totals.cpu);
+  const double simulated_seconds = absl::ToDoubleSeconds(totals.simulated_time);
+  const double cpu_seconds = absl::ToDoubleSeconds(totals.cpu_time);
   std::cout << absl::StrFormat(
       "%d runs, %d failed, %d run twice; %.0f s simulated in %.1f s (%.0f simulated seconds per "
       "wall-clock second, %d threads; %.1f simulated hours per CPU minute)\n"
@@ -99,28 +99,31 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double wall_time, int jo
       "operations %d, succeeded %d; short histories searched %d, step limit reached %d\n"
       "runs exempt from liveness checks because initial members were wiped during bootstrap: "
       "%d\n"
-      "a healed majority had a leader within %.1f election timeouts (seed %d), and writes through "
-      "every node within %.1f (seed %d); %d runs exclude time spent waiting for snapshots or "
+      "a healed majority elected a leader within %.1f election timeouts (seed %d), and completed a "
+      "write on "
+      "every node within %.1f timeouts (seed %d); %d runs exclude time spent waiting for snapshots "
+      "or "
       "truncated promises\n",
-      totals.runs, totals.failures, totals.repeated, simulated, wall_time, simulated / wall_time,
-      jobs, simulated / 60 / cpu, totals.faults,
-      static_cast<double>(totals.faults) / static_cast<double>(totals.runs), totals.disturbed,
-      totals.elections, totals.chosen_slots, totals.events, totals.traces, totals.operations,
-      totals.succeeded, totals.searched, totals.step_limit_reached, totals.bootstrap_failures,
-      totals.slowest_leader, totals.slowest_leader_seed, totals.slowest_recovery,
-      totals.slowest_recovery_seed, totals.elections_discounted);
+      totals.runs, totals.failures, totals.repeated_runs, simulated_seconds, wall_time,
+      simulated_seconds / wall_time, jobs, simulated_seconds / 60 / cpu_seconds, totals.faults,
+      static_cast<double>(totals.faults) / static_cast<double>(totals.runs),
+      totals.disturbed_messages, totals.elections, totals.chosen_slots, totals.events,
+      totals.combined_trace_hash, totals.operations, totals.successful_operations,
+      totals.verified_histories, totals.step_limit_reached, totals.bootstrap_failures,
+      totals.max_leader_timeouts, totals.max_leader_timeouts_seed, totals.max_recovery_timeouts,
+      totals.max_recovery_timeouts_seed, totals.adjusted_election_times);
 }
 
-int RunMany(const synod::sim::SweepOptions& options, bool coverage) {
+int RunSweep(const synod::sim::SweepOptions& options, bool check_coverage) {
   const auto start = std::chrono::steady_clock::now();
   const synod::sim::SweepTotals totals = synod::sim::Sweep(
       options, [&options](const RunResult& result) { PrintFailure(result, options.bug); });
   const std::chrono::duration<double> wall_time = std::chrono::steady_clock::now() - start;
   PrintTotals(totals, wall_time.count(), options.jobs);
   if (totals.failures > 0) return kExitViolation;
-  if (!coverage) return kExitSuccess;
-  std::cout << totals.coverage.Table();
-  const std::string missing = totals.coverage.Missing();
+  if (!check_coverage) return kExitSuccess;
+  std::cout << totals.coverage.FormatTable();
+  const std::string missing = totals.coverage.FormatMissingPoints();
   if (missing.empty()) return kExitSuccess;
   std::cout << "NOT COVERED: " << missing << "\n";
   return kExitViolation;
@@ -129,19 +132,19 @@ int RunMany(const synod::sim::SweepOptions& options, bool coverage) {
 // Parses a seed range such as "1-1000".
 bool ParseRange(const std::string& range, synod::sim::SweepOptions& options) {
   const std::pair<std::string, std::string> bounds = absl::StrSplit(range, absl::MaxSplits('-', 1));
-  return absl::SimpleAtoi(bounds.first, &options.first) &&
-         absl::SimpleAtoi(bounds.second, &options.last) && options.first > 0 &&
-         options.first <= options.last;
+  return absl::SimpleAtoi(bounds.first, &options.first_seed) &&
+         absl::SimpleAtoi(bounds.second, &options.last_seed) && options.first_seed > 0 &&
+         options.first_seed <= options.last_seed;
 }
 
 // Picks a random range of seeds, because the code would become overfitted to a fixed range.
 void DrawRange(int64_t runs, synod::sim::SweepOptions& options) {
   std::random_device device;
-  const uint64_t draw = uint64_t{device()} << 32 | device();
-  options.first = 1 + draw % kRandomStarts;
-  options.last = options.first + static_cast<uint64_t>(runs) - 1;
-  std::cout << "random seed range; to reproduce: synod-sim --seeds " << options.first << "-"
-            << options.last << std::endl;
+  const uint64_t random_bits = uint64_t{device()} << 32 | device();
+  options.first_seed = 1 + random_bits % kMaxRandomFirstSeed;
+  options.last_seed = options.first_seed + static_cast<uint64_t>(runs) - 1;
+  std::cout << "random seed range; to reproduce: synod-sim --seeds " << options.first_seed << "-"
+            << options.last_seed << std::endl;
 }
 
 int ListBugs() {
@@ -158,39 +161,39 @@ int main(int argc, char** argv) {
   // not need it.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   int64_t seed = 0;
-  int64_t random = 0;
-  std::string seeds;
+  int64_t num_random_seeds = 0;
+  std::string seed_range;
   int jobs = static_cast<int>(std::max(1u, std::thread::hardware_concurrency()));
   std::string bug_name;
   std::string schedule_file;
   bool trace = false;
   bool shrink = false;
-  bool coverage = false;
+  bool check_coverage = false;
   bool list_bugs = false;
-  bool bugs = false;
+  bool print_bug_seeds = false;
   synod::sim::SweepOptions options;
   synod::Flags flags("synod-sim", "SYNOD_SIM",
                      "Runs deterministic cluster simulations, one per seed.");
   flags.Add("seed", &seed, "Run a single seed (must be positive)");
-  flags.Add("seeds", &seeds, "Run all seeds in a range, such as 1-1000");
-  flags.Add("random", &random,
+  flags.Add("seeds", &seed_range, "Run all seeds in a range, such as 1-1000");
+  flags.Add("random", &num_random_seeds,
             "Run this many consecutive seeds from a random start, and print the range");
   flags.Add("jobs", &jobs, "Number of seeds to run in parallel");
   flags.Add("bug", &bug_name, "Inject this bug (see --list-bugs)");
   flags.Add("trace", &trace, "With --seed: print every event");
   flags.Add("shrink", &shrink, "With --seed: print a minimal fault schedule that still fails");
   flags.Add("schedule", &schedule_file, "With --seed: read the fault schedule from this file");
-  flags.Add("coverage", &coverage,
+  flags.Add("coverage", &check_coverage,
             "With --seeds: print coverage counts, and fail if a coverage point was not reached");
   flags.Add("until-failure", &options.stop_at_failure, "With --seeds: stop at the first failure");
   flags.Add("list-bugs", &list_bugs, "List the bugs that can be injected");
-  flags.Add("bugs", &bugs,
+  flags.Add("bugs", &print_bug_seeds,
             "Print the first seed that catches each injected bug; takes several minutes");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) return UsageError(Concat(outcome.status().message()));
   if (*outcome != synod::FlagsOutcome::kRun) return kExitSuccess;
   if (list_bugs) return ListBugs();
-  if (bugs)
+  if (print_bug_seeds)
     return synod::sim::PrintBugTable(kMaxBugSeeds, std::cout) ? kExitSuccess : kExitViolation;
 
   options.jobs = jobs;
@@ -199,7 +202,7 @@ int main(int argc, char** argv) {
     if (!bug) return UsageError(Concat("unknown bug '", bug_name, "'; see synod-sim --list-bugs"));
     options.bug = *bug;
   }
-  if ((seed > 0) + (random > 0) + !seeds.empty() != 1 || jobs < 1) {
+  if ((seed > 0) + (num_random_seeds > 0) + !seed_range.empty() != 1 || jobs < 1) {
     return UsageError(
         "specify exactly one of --seed N, --seeds A-B or --random N; N and --jobs must be "
         "positive");
@@ -212,12 +215,12 @@ int main(int argc, char** argv) {
       if (!schedule.ok()) return UsageError(Concat("--schedule: ", schedule.status().message()));
       spec.schedule = *std::move(schedule);
     }
-    return shrink ? ShrinkOne(spec) : RunOne(spec, trace);
+    return shrink ? ShrinkSeed(spec) : RunSeed(spec, trace);
   }
-  if (random > 0) {
-    DrawRange(random, options);
-  } else if (!ParseRange(seeds, options)) {
-    return UsageError(Concat("--seeds '", seeds, "' is not a range like 1-1000"));
+  if (num_random_seeds > 0) {
+    DrawRange(num_random_seeds, options);
+  } else if (!ParseRange(seed_range, options)) {
+    return UsageError(Concat("--seeds '", seed_range, "' is not a range like 1-1000"));
   }
-  return RunMany(options, coverage);
+  return RunSweep(options, check_coverage);
 }

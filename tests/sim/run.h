@@ -34,23 +34,24 @@ struct RunResult {
   std::string failure;  // Empty if the run passed.
   uint64_t trace_hash = 0;
   uint64_t events = 0;
-  absl::Duration simulated;
+  absl::Duration simulated_time;
   Schedule schedule;  // The fault schedule that was used.
   Coverage coverage;
-  uint64_t faults = 0;     // Number of faults injected by the nemesis.
-  uint64_t disturbed = 0;  // Number of messages lost, duplicated, or delayed.
+  uint64_t faults = 0;              // Number of faults injected by the nemesis.
+  uint64_t disturbed_messages = 0;  // Number of messages lost, duplicated, or delayed.
   uint64_t elections = 0;
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
-  uint64_t succeeded = 0;
+  uint64_t successful_operations = 0;
   bool bootstrap_failed =
       false;  // True if too few initial members could ever vote, so liveness was not checked.
-  // True if L3 holds only after excluding the time spent on snapshots and truncated promises.
-  bool election_time_discounted = false;
+  // True if the election deadline (rule L3) was met only after excluding the time spent on
+  // snapshots and truncated promises.
+  bool election_time_adjusted = false;
   // Result of the linearizer. A violation is also reported in `failure`.
-  SearchOutcome search = SearchOutcome::kTooLong;
-  // Time from healing a majority until it has a serving leader, and until each of its nodes has
-  // completed a write, respectively. Both are measured in election timeouts.
+  SearchOutcome search_outcome = SearchOutcome::kHistoryTooLong;
+  // Time from healing a majority until it has a serving leader (leader_timeouts), and until each of
+  // its nodes has completed a write (recovery_timeouts). Both are measured in election timeouts.
   double leader_timeouts = 0;
   double recovery_timeouts = 0;
 };

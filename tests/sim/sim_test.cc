@@ -15,7 +15,7 @@ namespace {
 
 TEST(SimTest, SweepPassesAndExercisesCluster) {
   SweepOptions options;
-  options.last = 30;
+  options.last_seed = 30;
   options.jobs = 2;
   const SweepTotals totals = Sweep(options, [](const RunResult& result) {
     ADD_FAILURE() << result.failure << "\nreplay: " << ReplayCommand(result.seed, Bug::kNone)
@@ -26,7 +26,7 @@ TEST(SimTest, SweepPassesAndExercisesCluster) {
   EXPECT_GT(totals.faults, 300);
   EXPECT_GT(totals.elections, 30);
   EXPECT_GT(totals.chosen_slots, 1500);
-  EXPECT_GT(totals.succeeded, 3000);
+  EXPECT_GT(totals.successful_operations, 3000);
 }
 
 TEST(SimTest, SeedIsDeterministicWithAndWithoutTracing) {

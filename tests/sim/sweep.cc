@@ -16,14 +16,14 @@ namespace synod::sim {
 namespace {
 
 // The message that the signal handler prints. Each thread sets it before starting a run.
-thread_local char current_replay[128] = "";
+thread_local char crash_message[128] = "";
 
-extern "C" void PrintReplay(int signal) {
+extern "C" void PrintCrashMessageAndExit(int signal) {
   size_t length = 0;
-  while (current_replay[length] != '\0') ++length;
+  while (crash_message[length] != '\0') ++length;
   // Exit with the shell's status code for the signal. A core dump is unnecessary because the run
   // can be replayed.
-  if (write(STDERR_FILENO, current_replay, length) < 0) _exit(1);
+  if (write(STDERR_FILENO, crash_message, length) < 0) _exit(1);
   _exit(128 + signal);
 }
 
@@ -40,29 +40,29 @@ absl::Duration ThreadCpuTime() {
   return absl::DurationFromTimespec(time);
 }
 
-void Add(SweepTotals& totals, const RunResult& result) {
+void AddToTotals(SweepTotals& totals, const RunResult& result) {
   ++totals.runs;
-  totals.traces ^= result.trace_hash;
+  totals.combined_trace_hash ^= result.trace_hash;
   totals.events += result.events;
   totals.faults += result.faults;
-  totals.disturbed += result.disturbed;
+  totals.disturbed_messages += result.disturbed_messages;
   totals.elections += result.elections;
   totals.chosen_slots += result.chosen_slots;
   totals.operations += result.operations;
-  totals.succeeded += result.succeeded;
-  totals.searched += result.search == SearchOutcome::kLinearizable ? 1 : 0;
-  totals.step_limit_reached += result.search == SearchOutcome::kStepLimitReached ? 1 : 0;
+  totals.successful_operations += result.successful_operations;
+  totals.verified_histories += result.search_outcome == SearchOutcome::kLinearizable ? 1 : 0;
+  totals.step_limit_reached += result.search_outcome == SearchOutcome::kStepLimitReached ? 1 : 0;
   totals.bootstrap_failures += result.bootstrap_failed ? 1 : 0;
-  totals.elections_discounted += result.election_time_discounted ? 1 : 0;
-  totals.simulated += result.simulated;
+  totals.adjusted_election_times += result.election_time_adjusted ? 1 : 0;
+  totals.simulated_time += result.simulated_time;
   totals.coverage.Add(result.coverage);
-  if (result.leader_timeouts > totals.slowest_leader) {
-    totals.slowest_leader = result.leader_timeouts;
-    totals.slowest_leader_seed = result.seed;
+  if (result.leader_timeouts > totals.max_leader_timeouts) {
+    totals.max_leader_timeouts = result.leader_timeouts;
+    totals.max_leader_timeouts_seed = result.seed;
   }
-  if (result.recovery_timeouts > totals.slowest_recovery) {
-    totals.slowest_recovery = result.recovery_timeouts;
-    totals.slowest_recovery_seed = result.seed;
+  if (result.recovery_timeouts > totals.max_recovery_timeouts) {
+    totals.max_recovery_timeouts = result.recovery_timeouts;
+    totals.max_recovery_timeouts_seed = result.seed;
   }
   if (result.failure.empty()) return;
   ++totals.failures;
@@ -73,23 +73,23 @@ void Add(SweepTotals& totals, const RunResult& result) {
 }
 
 // Distributes seeds to the threads of a sweep and collects their results.
-class Progress {
+class SweepRunner {
  public:
-  Progress(const SweepOptions& options, const std::function<void(const RunResult&)>& on_failure)
-      : options_(options), on_failure_(on_failure), next_(options.first) {}
+  SweepRunner(const SweepOptions& options, const std::function<void(const RunResult&)>& on_failure)
+      : options_(options), on_failure_(on_failure), next_seed_(options.first_seed) {}
 
-  void Work() {
-    for (uint64_t seed = Next(); seed != 0; seed = Next()) {
+  void RunSeeds() {
+    for (uint64_t seed = NextSeed(); seed != 0; seed = NextSeed()) {
       SetCurrentRun(seed, options_.bug);
       const RunSpec spec{seed, options_.bug, std::nullopt};
       const absl::Duration start = ThreadCpuTime();
       RunResult result = Run(spec, nullptr);
-      const absl::Duration cpu = ThreadCpuTime() - start;
+      const absl::Duration cpu_time = ThreadCpuTime() - start;
       const bool repeat = seed % options_.repeat_every == 0;
       if (repeat && result.failure.empty() && Run(spec, nullptr).trace_hash != result.trace_hash) {
         result.failure = "D1: the same seed produced a different trace";
       }
-      Finish(result, cpu, repeat);
+      RecordResult(result, cpu_time, repeat);
     }
   }
 
@@ -100,24 +100,24 @@ class Progress {
 
  private:
   // Returns the next seed, or zero when the sweep is done.
-  uint64_t Next() {
+  uint64_t NextSeed() {
     absl::MutexLock lock(&mutex_);
     const bool stop = options_.stop_at_failure && totals_.failures > 0;
-    return stop || next_ > options_.last ? 0 : next_++;
+    return stop || next_seed_ > options_.last_seed ? 0 : next_seed_++;
   }
 
-  void Finish(const RunResult& result, absl::Duration cpu, bool repeated) {
+  void RecordResult(const RunResult& result, absl::Duration cpu_time, bool repeated) {
     absl::MutexLock lock(&mutex_);
-    Add(totals_, result);
-    totals_.cpu += cpu;
-    totals_.repeated += repeated ? 1 : 0;
+    AddToTotals(totals_, result);
+    totals_.cpu_time += cpu_time;
+    totals_.repeated_runs += repeated ? 1 : 0;
     if (!result.failure.empty()) on_failure_(result);
   }
 
   const SweepOptions& options_;
   const std::function<void(const RunResult&)>& on_failure_;
   mutable absl::Mutex mutex_;
-  uint64_t next_ ABSL_GUARDED_BY(mutex_);
+  uint64_t next_seed_ ABSL_GUARDED_BY(mutex_);
   SweepTotals totals_ ABSL_GUARDED_BY(mutex_);
 };
 
@@ -130,23 +130,23 @@ std::string ReplayCommand(uint64_t seed, Bug bug) {
 }
 
 void SetCurrentRun(uint64_t seed, Bug bug) {
-  std::snprintf(current_replay, sizeof current_replay, "crashed; replay: %s\n",
+  std::snprintf(crash_message, sizeof crash_message, "crashed; replay: %s\n",
                 ReplayCommand(seed, bug).c_str());
 }
 
 void InstallCrashHandler() {
-  std::signal(SIGABRT, PrintReplay);
-  std::signal(SIGSEGV, PrintReplay);
+  std::signal(SIGABRT, PrintCrashMessageAndExit);
+  std::signal(SIGSEGV, PrintCrashMessageAndExit);
 }
 
 SweepTotals Sweep(const SweepOptions& options,
                   const std::function<void(const RunResult&)>& on_failure) {
-  Progress progress(options, on_failure);
+  SweepRunner runner(options, on_failure);
   std::vector<std::thread> threads;
-  for (int i = 1; i < options.jobs; ++i) threads.emplace_back([&progress] { progress.Work(); });
-  progress.Work();
+  for (int i = 1; i < options.jobs; ++i) threads.emplace_back([&runner] { runner.RunSeeds(); });
+  runner.RunSeeds();
   for (std::thread& thread : threads) thread.join();
-  return progress.totals();
+  return runner.totals();
 }
 
 }  // namespace synod::sim

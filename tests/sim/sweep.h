@@ -14,8 +14,8 @@
 namespace synod::sim {
 
 struct SweepOptions {
-  uint64_t first = 1;
-  uint64_t last = 1;  // Inclusive.
+  uint64_t first_seed = 1;
+  uint64_t last_seed = 1;  // Inclusive.
   int jobs = 1;
   Bug bug = Bug::kNone;
   bool stop_at_failure = false;
@@ -27,26 +27,26 @@ struct SweepTotals {
   uint64_t failures = 0;
   uint64_t first_failing_seed = 0;  // Lowest failing seed, or zero if none failed.
   std::string first_failure;
-  uint64_t repeated = 0;
-  uint64_t traces = 0;  // XOR of the trace hashes of all runs.
+  uint64_t repeated_runs = 0;
+  uint64_t combined_trace_hash = 0;  // XOR of the trace hashes of all runs.
   uint64_t events = 0;
   uint64_t faults = 0;
-  uint64_t disturbed = 0;
+  uint64_t disturbed_messages = 0;
   uint64_t elections = 0;
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
-  uint64_t succeeded = 0;
-  uint64_t searched = 0;  // Histories that the linearizer verified.
+  uint64_t successful_operations = 0;
+  uint64_t verified_histories = 0;  // Histories that the linearizer verified.
   uint64_t step_limit_reached = 0;
   uint64_t bootstrap_failures = 0;
-  uint64_t elections_discounted = 0;
-  absl::Duration simulated;
-  absl::Duration cpu;  // Total CPU time of the runs, excluding repetitions.
+  uint64_t adjusted_election_times = 0;
+  absl::Duration simulated_time;
+  absl::Duration cpu_time;  // Total CPU time of the runs, excluding repetitions.
   Coverage coverage;
-  double slowest_leader = 0;  // In election timeouts, like slowest_recovery.
-  uint64_t slowest_leader_seed = 0;
-  double slowest_recovery = 0;
-  uint64_t slowest_recovery_seed = 0;
+  double max_leader_timeouts = 0;
+  uint64_t max_leader_timeouts_seed = 0;
+  double max_recovery_timeouts = 0;
+  uint64_t max_recovery_timeouts_seed = 0;
 };
 
 // Runs the sweep. `on_failure` is called on the thread of the failed run, and calls are serialized.

@@ -4,8 +4,8 @@
 
 namespace synod::testing {
 
-bool Await(absl::Duration limit, const std::function<bool()>& condition) {
-  const absl::Time deadline = absl::Now() + limit;
+bool Await(absl::Duration timeout, const std::function<bool()>& condition) {
+  const absl::Time deadline = absl::Now() + timeout;
   while (!condition()) {
     if (absl::Now() >= deadline) return false;
     absl::SleepFor(absl::Milliseconds(5));

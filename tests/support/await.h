@@ -8,9 +8,9 @@
 
 namespace synod::testing {
 
-// Polls `condition` every few milliseconds. Returns true as soon as it holds, or false once `limit`
-// has elapsed. The condition is evaluated at least once, on the calling thread.
-bool Await(absl::Duration limit, const std::function<bool()>& condition);
+// Polls `condition` every few milliseconds. Returns true as soon as it holds, or false once
+// `timeout` has elapsed. The condition is evaluated at least once, on the calling thread.
+bool Await(absl::Duration timeout, const std::function<bool()>& condition);
 
 }  // namespace synod::testing
 

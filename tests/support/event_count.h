@@ -24,11 +24,11 @@ class EventCount {
     return value_;
   }
 
-  // Waits until the count reaches `value`. Returns false if `limit` elapses first.
-  bool Await(uint64_t value, absl::Duration limit = absl::Seconds(10)) const {
+  // Waits until the count reaches `value`. Returns false if `timeout` elapses first.
+  bool Await(uint64_t value, absl::Duration timeout = absl::Seconds(10)) const {
     const auto reached = [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return value_ >= value; };
     absl::MutexLock lock(&mutex_);
-    return mutex_.AwaitWithTimeout(absl::Condition(&reached), limit);
+    return mutex_.AwaitWithTimeout(absl::Condition(&reached), timeout);
   }
 
  private:

@@ -24,12 +24,12 @@ class ForwardingReplica : public paxos::Replica {
   void TransferLeadership(NodeId to) override { core_->TransferLeadership(to); }
   paxos::Admission Read(uint64_t read_id) override { return core_->Read(read_id); }
   void CancelReads() override { core_->CancelReads(); }
-  void Persisted(paxos::PersistToken token) override { core_->Persisted(token); }
-  void Applied(Slot durable) override { core_->Applied(durable); }
-  void Installed(Slot slot, paxos::ConfigurationHistory configurations) override {
-    core_->Installed(slot, std::move(configurations));
+  void OnPersisted(paxos::PersistToken token) override { core_->OnPersisted(token); }
+  void OnApplied(Slot durable) override { core_->OnApplied(durable); }
+  void OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory configurations) override {
+    core_->OnSnapshotInstalled(slot, std::move(configurations));
   }
-  void FetchFailed() override { core_->FetchFailed(); }
+  void OnSnapshotFetchFailed() override { core_->OnSnapshotFetchFailed(); }
   bool HasReady() const override { return core_->HasReady(); }
   paxos::Ready TakeReady() override { return core_->TakeReady(); }
   paxos::ReplicaStatus status() const override { return core_->status(); }

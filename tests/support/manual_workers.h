@@ -15,12 +15,12 @@
 
 namespace synod::testing {
 
-class ManualWorkers final : public group::Workers {
+class ManualWorkers final : public group::WorkerFactory {
  public:
   // If not null, `clock` must outlive this object. Without a clock, time never advances.
   explicit ManualWorkers(const Clock* clock = nullptr) : clock_(clock) {}
 
-  std::unique_ptr<group::Worker> New(group::Task task) override {
+  std::unique_ptr<group::Worker> New(group::WorkerKind task) override {
     auto worker = std::make_unique<Worker>(task, *this);
     workers_.push_back(worker.get());
     return worker;
@@ -29,42 +29,42 @@ class ManualWorkers final : public group::Workers {
   // Runs the workers until none is due at the current time.
   void Run() {
     while (std::any_of(workers_.begin(), workers_.end(),
-                       [this](Worker* worker) { return worker->RunIfDue(held_); })) {
+                       [this](Worker* worker) { return worker->RunIfDue(held_tasks_); })) {
     }
   }
 
   // Pauses the workers for `task` until Release() is called.
-  void Hold(group::Task task) { held_.insert(task); }
-  void Release(group::Task task) { held_.erase(task); }
+  void Hold(group::WorkerKind task) { held_tasks_.insert(task); }
+  void Release(group::WorkerKind task) { held_tasks_.erase(task); }
 
  private:
   class Worker final : public group::Worker {
    public:
-    Worker(group::Task task, ManualWorkers& owner) : task_(task), owner_(owner) {}
+    Worker(group::WorkerKind task, ManualWorkers& owner) : task_(task), owner_(owner) {}
     ~Worker() override { std::erase(owner_.workers_, this); }
 
     void Start(group::RunOnceFn run_once) override {
       run_once_ = std::move(run_once);
       Wake();
     }
-    void Wake() override { due_ = absl::ZeroDuration(); }
+    void Wake() override { due_time_ = absl::ZeroDuration(); }
     void Stop() override { run_once_ = nullptr; }
 
     // Runs one iteration if the worker is due and not held. Returns true if it ran.
-    bool RunIfDue(const std::set<group::Task>& held) {
+    bool RunIfDue(const std::set<group::WorkerKind>& held_tasks) {
       const absl::Duration now = owner_.Now();
-      if (run_once_ == nullptr || due_ > now || held.contains(task_)) return false;
-      due_ = absl::InfiniteDuration();
+      if (run_once_ == nullptr || due_time_ > now || held_tasks.contains(task_)) return false;
+      due_time_ = absl::InfiniteDuration();
       const absl::Duration wait = run_once_();
-      due_ = std::min(due_, now + wait);
+      due_time_ = std::min(due_time_, now + wait);
       return true;
     }
 
    private:
-    const group::Task task_;
+    const group::WorkerKind task_;
     ManualWorkers& owner_;
     group::RunOnceFn run_once_;
-    absl::Duration due_ = absl::InfiniteDuration();
+    absl::Duration due_time_ = absl::InfiniteDuration();
   };
 
   absl::Duration Now() const {
@@ -73,7 +73,7 @@ class ManualWorkers final : public group::Workers {
 
   const Clock* const clock_;
   std::vector<Worker*> workers_;
-  std::set<group::Task> held_;
+  std::set<group::WorkerKind> held_tasks_;
 };
 
 }  // namespace synod::testing

@@ -20,11 +20,11 @@ constexpr size_t kChecksumBytes = sizeof(uint64_t);
 //   for each entry: column (u8, starting at 1), key, value
 //   terminator (u8, 0)
 //   checksum of all preceding bytes (u64)
-std::string Seal(const std::string& entries, size_t number, size_t parts) {
+std::string EncodePart(const std::string& entries, size_t index, size_t part_count) {
   std::string out;
   AppendFixed(out, kMagic);
-  AppendFixed(out, static_cast<uint32_t>(number));
-  AppendFixed(out, static_cast<uint32_t>(parts));
+  AppendFixed(out, static_cast<uint32_t>(index));
+  AppendFixed(out, static_cast<uint32_t>(part_count));
   out += entries;
   AppendFixed<uint8_t>(out, 0);
   AppendFixed<uint64_t>(out, XXH3_64bits(out.data(), out.size()));
@@ -34,26 +34,26 @@ std::string Seal(const std::string& entries, size_t number, size_t parts) {
 bool ChecksumMatches(absl::string_view part) {
   if (part.size() < kChecksumBytes) return false;
   ByteReader trailer(part.substr(part.size() - kChecksumBytes));
-  return trailer.Fixed<uint64_t>() == XXH3_64bits(part.data(), part.size() - kChecksumBytes);
+  return trailer.ReadFixed<uint64_t>() == XXH3_64bits(part.data(), part.size() - kChecksumBytes);
 }
 
-struct PartNumber {
-  uint32_t number = 0;
-  uint32_t parts = 0;
+struct PartHeader {
+  uint32_t index = 0;
+  uint32_t part_count = 0;
 };
 
-bool DecodePart(absl::string_view part, PartNumber& number, MemoryImage& image) {
+bool DecodePart(absl::string_view part, PartHeader& header, MemoryImage& image) {
   if (!ChecksumMatches(part)) return false;
   ByteReader reader(part);
-  if (reader.Fixed<uint64_t>() != kMagic) return false;
-  number.number = reader.Fixed<uint32_t>();
-  number.parts = reader.Fixed<uint32_t>();
-  while (const size_t column = reader.Fixed<uint8_t>()) {
+  if (reader.ReadFixed<uint64_t>() != kMagic) return false;
+  header.index = reader.ReadFixed<uint32_t>();
+  header.part_count = reader.ReadFixed<uint32_t>();
+  while (const size_t column = reader.ReadFixed<uint8_t>()) {
     if (column > image.size()) return false;
-    const absl::string_view key = reader.Bytes();
-    image[column - 1].Put(key, reader.Bytes());
+    const absl::string_view key = reader.ReadBytes();
+    image[column - 1].Put(key, reader.ReadBytes());
   }
-  reader.Fixed<uint64_t>();
+  reader.ReadFixed<uint64_t>();
   return reader.done();
 }
 
@@ -70,18 +70,18 @@ std::vector<std::string> EncodeImage(const MemoryImage& image) {
       AppendBytes(parts.back(), cursor.value());
     }
   }
-  for (size_t i = 0; i < parts.size(); ++i) parts[i] = Seal(parts[i], i, parts.size());
+  for (size_t i = 0; i < parts.size(); ++i) parts[i] = EncodePart(parts[i], i, parts.size());
   return parts;
 }
 
 absl::StatusOr<MemoryImage> DecodeImage(const std::vector<std::string>& parts) {
   MemoryImage image;
-  std::set<uint32_t> numbers;
+  std::set<uint32_t> seen_indexes;
   for (const std::string& part : parts) {
-    PartNumber number;
-    if (!DecodePart(part, number, image)) return absl::DataLossError("corrupt image part");
-    if (number.parts != parts.size() || number.number >= number.parts ||
-        !numbers.insert(number.number).second) {
+    PartHeader header;
+    if (!DecodePart(part, header, image)) return absl::DataLossError("corrupt image part");
+    if (header.part_count != parts.size() || header.index >= header.part_count ||
+        !seen_indexes.insert(header.index).second) {
       return absl::DataLossError("image parts are inconsistent or missing");
     }
   }
@@ -122,7 +122,8 @@ absl::StatusOr<std::vector<std::string>> MemoryDisk::ReadFiles(const std::string
   return files;
 }
 
-// Skips files that were already imported, because the engine may have stored a newer image since.
+// Skips files that were already imported, because the engine may have stored a newer image in the
+// meantime.
 absl::Status MemoryDisk::ImportFiles(const std::string& dir) {
   const auto files = ReadFiles(dir);
   if (!files.ok()) return files.status();

@@ -27,7 +27,7 @@
 namespace synod::storage {
 
 // The contents of all columns. Copying an image takes a snapshot.
-using MemoryImage = std::array<MemoryTree, kColumns>;
+using MemoryImage = std::array<MemoryTree, kNumColumns>;
 
 // Encodes `image` in parts of about 8 KiB. Each part contains its index, the total number of parts,
 // and a checksum.

@@ -35,7 +35,7 @@ class MemoryBatch final : public EngineBatch {
   void ApplyTo(MemoryImage& image) const {
     for (const Change& change : changes_) {
       MemoryTree& tree = ColumnOf(image, change.column);
-      if (change.put) {
+      if (change.is_put) {
         tree.Put(change.key, change.value);
       } else {
         tree.Erase(change.key);
@@ -46,7 +46,7 @@ class MemoryBatch final : public EngineBatch {
  private:
   struct Change {
     Column column;
-    bool put;
+    bool is_put;
     std::string key;
     std::string value;
   };

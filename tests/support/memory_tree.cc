@@ -28,80 +28,82 @@ struct MemoryTree::Node {
       entry;  // Shared between versions, so copying a path copies no keys or values.
   uint64_t priority = 0;
   uint64_t bytes = 0;  // Total size of the keys and values in this subtree.
-  Link left;
-  Link right;
+  NodePtr left;
+  NodePtr right;
 };
 
 // Returns `node` for in-place modification if no other version shares it, and a copy otherwise.
-std::shared_ptr<MemoryTree::Node> MemoryTree::Open(Link node) {
+std::shared_ptr<MemoryTree::Node> MemoryTree::MakeMutable(NodePtr node) {
   return node.use_count() == 1 ? std::const_pointer_cast<Node>(std::move(node))
                                : std::make_shared<Node>(*node);
 }
 
-MemoryTree::Link MemoryTree::Close(std::shared_ptr<Node> node) {
+MemoryTree::NodePtr MemoryTree::UpdateSubtreeSize(std::shared_ptr<Node> node) {
   node->bytes = node->entry->key.size() + node->entry->value.size() +
                 (node->left ? node->left->bytes : 0) + (node->right ? node->right->bytes : 0);
   return node;
 }
 
 // Precondition: every key in `left` is less than every key in `right`.
-MemoryTree::Link MemoryTree::Join(Link left, Link right) {
+MemoryTree::NodePtr MemoryTree::Join(NodePtr left, NodePtr right) {
   if (!left) return right;
   if (!right) return left;
   if (left->priority >= right->priority) {
-    auto node = Open(std::move(left));
+    auto node = MakeMutable(std::move(left));
     node->right = Join(std::move(node->right), std::move(right));
-    return Close(std::move(node));
+    return UpdateSubtreeSize(std::move(node));
   }
-  auto node = Open(std::move(right));
+  auto node = MakeMutable(std::move(right));
   node->left = Join(std::move(left), std::move(node->left));
-  return Close(std::move(node));
+  return UpdateSubtreeSize(std::move(node));
 }
 
-// Splits `from` into `below`, which holds the keys less than `key`, and `rest`.
-void MemoryTree::Split(Link from, absl::string_view key, Link& below, Link& rest) {
-  if (!from) {
-    below = rest = nullptr;
+// Splits `root` into `left_part`, with the keys less than `key`, and `right_part`, with all other
+// keys.
+void MemoryTree::Split(NodePtr root, absl::string_view key, NodePtr& left_part,
+                       NodePtr& right_part) {
+  if (!root) {
+    left_part = right_part = nullptr;
     return;
   }
-  auto node = Open(std::move(from));
+  auto node = MakeMutable(std::move(root));
   if (node->entry->key < key) {
-    Split(std::move(node->right), key, node->right, rest);
-    below = Close(std::move(node));
+    Split(std::move(node->right), key, node->right, right_part);
+    left_part = UpdateSubtreeSize(std::move(node));
   } else {
-    Split(std::move(node->left), key, below, node->left);
-    rest = Close(std::move(node));
+    Split(std::move(node->left), key, left_part, node->left);
+    right_part = UpdateSubtreeSize(std::move(node));
   }
 }
 
-// Inserts `fresh`, a node without children. Replaces any existing entry with the same key.
-MemoryTree::Link MemoryTree::Insert(Link into, std::shared_ptr<Node> fresh) {
-  if (!into) return Close(std::move(fresh));
-  const std::string& key = fresh->entry->key;
-  const int order = key.compare(into->entry->key);
+// Inserts `new_node`, which must have no children. Replaces any existing entry with the same key.
+MemoryTree::NodePtr MemoryTree::Insert(NodePtr root, std::shared_ptr<Node> new_node) {
+  if (!root) return UpdateSubtreeSize(std::move(new_node));
+  const std::string& key = new_node->entry->key;
+  const int order = key.compare(root->entry->key);
   if (order == 0) {
-    fresh->left = into->left;
-    fresh->right = into->right;
-    return Close(std::move(fresh));
+    new_node->left = root->left;
+    new_node->right = root->right;
+    return UpdateSubtreeSize(std::move(new_node));
   }
-  if (into->priority < fresh->priority) {
-    Split(std::move(into), key, fresh->left, fresh->right);
-    return Close(std::move(fresh));
+  if (root->priority < new_node->priority) {
+    Split(std::move(root), key, new_node->left, new_node->right);
+    return UpdateSubtreeSize(std::move(new_node));
   }
-  auto node = Open(std::move(into));
-  Link& side = order < 0 ? node->left : node->right;
-  side = Insert(std::move(side), std::move(fresh));
-  return Close(std::move(node));
+  auto node = MakeMutable(std::move(root));
+  NodePtr& child = order < 0 ? node->left : node->right;
+  child = Insert(std::move(child), std::move(new_node));
+  return UpdateSubtreeSize(std::move(node));
 }
 
 // Precondition: the key is present.
-MemoryTree::Link MemoryTree::Remove(Link from, absl::string_view key) {
-  const int order = key.compare(from->entry->key);
-  if (order == 0) return Join(from->left, from->right);
-  auto node = Open(std::move(from));
-  Link& side = order < 0 ? node->left : node->right;
-  side = Remove(std::move(side), key);
-  return Close(std::move(node));
+MemoryTree::NodePtr MemoryTree::Remove(NodePtr root, absl::string_view key) {
+  const int order = key.compare(root->entry->key);
+  if (order == 0) return Join(root->left, root->right);
+  auto node = MakeMutable(std::move(root));
+  NodePtr& child = order < 0 ? node->left : node->right;
+  child = Remove(std::move(child), key);
+  return UpdateSubtreeSize(std::move(node));
 }
 
 const std::string* MemoryTree::Find(absl::string_view key) const {
@@ -115,10 +117,11 @@ const std::string* MemoryTree::Find(absl::string_view key) const {
 }
 
 void MemoryTree::Put(absl::string_view key, absl::string_view value) {
-  auto fresh = std::make_shared<Node>();
-  fresh->entry = std::make_shared<const TreeEntry>(TreeEntry{std::string(key), std::string(value)});
-  fresh->priority = Priority(key);
-  root_ = Insert(std::move(root_), std::move(fresh));
+  auto new_node = std::make_shared<Node>();
+  new_node->entry =
+      std::make_shared<const TreeEntry>(TreeEntry{std::string(key), std::string(value)});
+  new_node->priority = Priority(key);
+  root_ = Insert(std::move(root_), std::move(new_node));
 }
 
 void MemoryTree::Erase(absl::string_view key) {
@@ -127,12 +130,12 @@ void MemoryTree::Erase(absl::string_view key) {
 
 void MemoryTree::EraseRange(absl::string_view lower, absl::string_view upper) {
   if (!upper.empty() && lower >= upper) return;
-  Link below;
-  Link erased;
-  Link above;
-  Split(std::move(root_), lower, below, erased);
-  if (!upper.empty()) Split(std::move(erased), upper, erased, above);
-  root_ = Join(std::move(below), std::move(above));
+  NodePtr left_part;
+  NodePtr erased_part;
+  NodePtr upper_part;
+  Split(std::move(root_), lower, left_part, erased_part);
+  if (!upper.empty()) Split(std::move(erased_part), upper, erased_part, upper_part);
+  root_ = Join(std::move(left_part), std::move(upper_part));
 }
 
 uint64_t MemoryTree::bytes() const {
@@ -159,26 +162,26 @@ void MemoryTree::Cursor::SeekLast() {
 
 void MemoryTree::Cursor::SeekAtLeast(absl::string_view key) {
   path_.clear();
-  size_t best = 0;  // Length of the path to the smallest key >= `key` found so far.
+  size_t best_path_length = 0;  // Length of the path to the smallest key >= `key` found so far.
   for (const Node* node = root_.get(); node != nullptr;) {
     path_.push_back(node);
-    const bool candidate = node->entry->key >= key;
-    if (candidate) best = path_.size();
-    node = candidate ? node->left.get() : node->right.get();
+    const bool is_candidate = node->entry->key >= key;
+    if (is_candidate) best_path_length = path_.size();
+    node = is_candidate ? node->left.get() : node->right.get();
   }
-  path_.resize(best);
+  path_.resize(best_path_length);
 }
 
 void MemoryTree::Cursor::SeekBelow(absl::string_view key) {
   path_.clear();
-  size_t best = 0;  // Length of the path to the largest key < `key` found so far.
+  size_t best_path_length = 0;  // Length of the path to the largest key < `key` found so far.
   for (const Node* node = root_.get(); node != nullptr;) {
     path_.push_back(node);
-    const bool candidate = node->entry->key < key;
-    if (candidate) best = path_.size();
-    node = candidate ? node->right.get() : node->left.get();
+    const bool is_candidate = node->entry->key < key;
+    if (is_candidate) best_path_length = path_.size();
+    node = is_candidate ? node->right.get() : node->left.get();
   }
-  path_.resize(best);
+  path_.resize(best_path_length);
 }
 
 void MemoryTree::Cursor::Next() {

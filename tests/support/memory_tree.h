@@ -34,7 +34,7 @@ class MemoryTree {
 
  private:
   struct Node;
-  using Link = std::shared_ptr<const Node>;
+  using NodePtr = std::shared_ptr<const Node>;
 
  public:
   // An iterator over one version of the tree. The cursor keeps that version alive.
@@ -55,19 +55,19 @@ class MemoryTree {
     void DescendLeft(const Node* node);
     void DescendRight(const Node* node);
 
-    Link root_;
+    NodePtr root_;
     std::vector<const Node*> path_;  // Path from the root to the current node. Empty if invalid.
   };
 
  private:
-  static std::shared_ptr<Node> Open(Link node);
-  static Link Close(std::shared_ptr<Node> node);
-  static Link Join(Link left, Link right);
-  static void Split(Link from, absl::string_view key, Link& below, Link& rest);
-  static Link Insert(Link into, std::shared_ptr<Node> fresh);
-  static Link Remove(Link from, absl::string_view key);
+  static std::shared_ptr<Node> MakeMutable(NodePtr node);
+  static NodePtr UpdateSubtreeSize(std::shared_ptr<Node> node);
+  static NodePtr Join(NodePtr left, NodePtr right);
+  static void Split(NodePtr root, absl::string_view key, NodePtr& left_part, NodePtr& right_part);
+  static NodePtr Insert(NodePtr root, std::shared_ptr<Node> new_node);
+  static NodePtr Remove(NodePtr root, absl::string_view key);
 
-  Link root_;
+  NodePtr root_;
 };
 
 }  // namespace synod::storage

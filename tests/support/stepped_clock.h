@@ -16,14 +16,14 @@ namespace synod::testing {
 class SteppedClock final : public Clock {
  public:
   absl::Duration Monotonic() const override {
-    return system_.Monotonic() + absl::Nanoseconds(ahead_ns_.load());
+    return system_clock_.Monotonic() + absl::Nanoseconds(offset_ns_.load());
   }
-  absl::Time Wall() const override { return system_.Wall(); }
-  void Advance(absl::Duration step) { ahead_ns_ += absl::ToInt64Nanoseconds(step); }
+  absl::Time Wall() const override { return system_clock_.Wall(); }
+  void Advance(absl::Duration step) { offset_ns_ += absl::ToInt64Nanoseconds(step); }
 
  private:
-  const SystemClock system_;
-  std::atomic<int64_t> ahead_ns_{0};
+  const SystemClock system_clock_;
+  std::atomic<int64_t> offset_ns_{0};
 };
 
 }  // namespace synod::testing

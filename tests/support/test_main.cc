@@ -7,16 +7,16 @@
 
 namespace {
 
-constexpr int kSkipped = 77;  // SKIP_RETURN_CODE in cmake/SynodTesting.cmake.
+constexpr int kSkippedExitCode = 77;  // SKIP_RETURN_CODE in cmake/SynodTesting.cmake.
 
 }  // namespace
 
 int main(int argc, char** argv) {
   ::testing::InitGoogleMock(&argc, argv);
-  const int failed = RUN_ALL_TESTS();
-  if (failed != 0) return failed;
-  const int skipped = ::testing::UnitTest::GetInstance()->skipped_test_count();
-  if (skipped == 0) return 0;
-  std::cout << skipped << " tests were skipped\n";
-  return kSkipped;
+  const int exit_code = RUN_ALL_TESTS();
+  if (exit_code != 0) return exit_code;
+  const int skipped_tests = ::testing::UnitTest::GetInstance()->skipped_test_count();
+  if (skipped_tests == 0) return 0;
+  std::cout << skipped_tests << " tests were skipped\n";
+  return kSkippedExitCode;
 }

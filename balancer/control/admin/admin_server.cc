@@ -86,7 +86,7 @@ class AdminService final : public proto::Admin::Service {
 };
 
 // Creates a socket pair, passes one end to `server` and returns the other end.
-absl::StatusOr<int> ConnectTo(grpc::Server* server) {
+absl::StatusOr<int> ConnectViaSocketPair(grpc::Server* server) {
   int fds[2];
   if (socketpair(AF_UNIX, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds) != 0) {
     return absl::UnavailableError(std::strerror(errno));
@@ -97,7 +97,7 @@ absl::StatusOr<int> ConnectTo(grpc::Server* server) {
 
 // Returns a view with the admin service as its only backend. The address is a placeholder that is
 // never dialed.
-std::shared_ptr<const View> AdminServiceView() {
+std::shared_ptr<const View> MakeAdminServiceView() {
   auto view = std::make_shared<View>();
   view->generic = true;
   view->policy = "round_robin";
@@ -111,7 +111,7 @@ std::shared_ptr<const View> AdminServiceView() {
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& listen,
+absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& listen_address,
                                                                 std::shared_ptr<TlsContext> tls,
                                                                 Control* control, Logger* log,
                                                                 const Clock* clock) {
@@ -129,16 +129,16 @@ absl::StatusOr<std::unique_ptr<AdminServer>> AdminServer::Start(const HostPort& 
   if (admin->server_ == nullptr)
     return absl::InternalError("failed to start the gRPC admin service");
   ProxyOptions options;
-  options.listen = listen.ToString();
+  options.listen = listen_address.ToString();
   options.tls = std::move(tls);
   options.log = log;
   options.role = ListenerRole::kControl;
   options.connect = [server = admin->server_.get()](const SocketAddress&) {
-    return ConnectTo(server);
+    return ConnectViaSocketPair(server);
   };
   options.max_connections_per_backend = 1;
   options.drain_timeout = absl::ZeroDuration();
-  auto proxy = Proxy::Start(std::move(options), AdminServiceView(), clock);
+  auto proxy = Proxy::Start(std::move(options), MakeAdminServiceView(), clock);
   if (!proxy.ok()) return proxy.status();
   admin->proxy_ = *std::move(proxy);
   return admin;

@@ -3,8 +3,9 @@
 //
 // Any client that can connect can reconfigure the balancer, so the default address is loopback.
 //
-// The gRPC library cannot limit its connections and has its own TLS setup, so it does not listen
-// itself. A Proxy accepts the connections and forwards the calls to it over a socket pair.
+// The gRPC server does not listen on the port itself, because it cannot limit the number of
+// connections and would need a separate TLS configuration. Instead, a Proxy accepts the connections
+// and forwards the calls to the gRPC server over a socket pair.
 #ifndef SYNOD_BALANCER_CONTROL_ADMIN_ADMIN_SERVER_H_
 #define SYNOD_BALANCER_CONTROL_ADMIN_ADMIN_SERVER_H_
 
@@ -27,7 +28,7 @@ class AdminServer {
   // Starts the server. Port 0 selects a free port. Returns FailedPrecondition if the address cannot
   // be bound. `control`, `log` and `clock` must outlive the server. TLS is disabled if `tls` is
   // null.
-  static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const HostPort& listen,
+  static absl::StatusOr<std::unique_ptr<AdminServer>> Start(const HostPort& listen_address,
                                                             std::shared_ptr<TlsContext> tls,
                                                             Control* control, Logger* log,
                                                             const Clock* clock);

@@ -16,10 +16,10 @@ using prometheus::MetricType;
 
 double LatencySeconds(const Backend& backend, MethodClass method_class, absl::Duration now) {
   return absl::ToDoubleSeconds(
-      LatencyOf(backend, method_class, now).value_or(absl::ZeroDuration()));
+      EstimatedLatency(backend, method_class, now).value_or(absl::ZeroDuration()));
 }
 
-ClientMetric Metric(MetricType type, double value) {
+ClientMetric MakeMetric(MetricType type, double value) {
   ClientMetric metric;
   (type == MetricType::Counter ? metric.counter.value : metric.gauge.value) = value;
   return metric;
@@ -27,63 +27,66 @@ ClientMetric Metric(MetricType type, double value) {
 
 }  // namespace
 
-std::vector<MetricFamily> Metrics(const View& view, const ProxyCounters& counters,
-                                  absl::Duration now) {
+std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& counters,
+                                         absl::Duration now) {
   std::vector<MetricFamily> families;
-  const auto per_backend = [&](std::string name, std::string help, MetricType type, auto value) {
+  const auto add_per_backend_metric = [&](std::string name, std::string help, MetricType type,
+                                          auto value) {
     MetricFamily family{std::move(name), std::move(help), type, {}};
     for (const Backend& backend : view.backends) {
-      family.metric.push_back(Metric(type, value(backend)));
+      family.metric.push_back(MakeMetric(type, value(backend)));
       family.metric.back().label = {{"backend", backend.name}, {"address", backend.address}};
     }
     families.push_back(std::move(family));
   };
-  const auto single = [&](std::string name, std::string help, MetricType type, double value) {
-    families.push_back({std::move(name), std::move(help), type, {Metric(type, value)}});
+  const auto add_metric = [&](std::string name, std::string help, MetricType type, double value) {
+    families.push_back({std::move(name), std::move(help), type, {MakeMetric(type, value)}});
   };
   constexpr auto kCounter = MetricType::Counter;
   constexpr auto kGauge = MetricType::Gauge;
-  per_backend("synod_balancer_backend_calls_total", "Attempts sent to the backend", kCounter,
-              [](const Backend& b) { return b.stats->calls_total.Sum(); });
-  per_backend("synod_balancer_backend_failures_total",
-              "Attempts that failed because of the backend", kCounter,
-              [](const Backend& b) { return b.stats->failures_total.load(); });
-  per_backend("synod_balancer_backend_calls_in_flight", "Attempts in flight", kGauge,
-              [](const Backend& b) { return b.stats->in_flight(); });
-  per_backend("synod_balancer_backend_ready", "1 if the backend is ready, otherwise 0", kGauge,
-              [](const Backend& b) { return b.state == BackendState::kReady; });
-  per_backend("synod_balancer_backend_leader",
-              "1 if the backend is the confirmed leader, otherwise 0", kGauge,
-              [&](const Backend& b) { return &b == view.ConfirmedLeader(); });
-  per_backend("synod_balancer_backend_applied_slot", "Last applied slot reported by the node",
-              kGauge, [](const Backend& b) { return b.applied_slot; });
-  per_backend("synod_balancer_backend_read_latency_seconds",
-              "Peak EWMA of read latency, 0 if unknown", kGauge,
-              [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
-  per_backend("synod_balancer_backend_write_latency_seconds",
-              "Peak EWMA of write latency, 0 if unknown", kGauge,
-              [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
-  single("synod_balancer_calls_total", "Calls received from clients", kCounter,
-         counters.calls.total);
-  single("synod_balancer_refusals_total", "Calls rejected by the balancer", kCounter,
-         counters.calls.rejections_total);
-  single("synod_balancer_replays_total", "Transparent retries of unprocessed attempts", kCounter,
-         counters.calls.replays_total);
-  single("synod_balancer_retries_total", "Retries of attempts that may have reached a backend",
-         kCounter, counters.calls.retries_total);
-  single("synod_balancer_yields_total", "Calls preempted to free a stream for another client",
-         kCounter, counters.calls.preemptions_total);
-  single("synod_balancer_connections_refused_total",
-         "Client connections rejected at the connection limit", kCounter,
-         counters.connections.rejected_total);
-  single("synod_balancer_client_connections", "Open client connections", kGauge,
-         counters.connections.open);
-  single("synod_balancer_connections_punished_total",
-         "Client connections closed for exceeding the reset or frame rate limit", kCounter,
-         counters.connections.closed_for_abuse_total);
-  single("synod_balancer_streams_open", "Calls in flight", kGauge, counters.calls.open);
-  single("synod_balancer_view_version",
-         "Version of the routing view; increases with every routing change", kGauge, view.version);
+  add_per_backend_metric("synod_balancer_backend_calls_total", "Attempts sent to the backend",
+                         kCounter, [](const Backend& b) { return b.stats->calls_total.Sum(); });
+  add_per_backend_metric("synod_balancer_backend_failures_total",
+                         "Attempts that failed because of the backend", kCounter,
+                         [](const Backend& b) { return b.stats->failures_total.load(); });
+  add_per_backend_metric("synod_balancer_backend_calls_in_flight", "Attempts in flight", kGauge,
+                         [](const Backend& b) { return b.stats->in_flight(); });
+  add_per_backend_metric("synod_balancer_backend_ready", "1 if the backend is ready, otherwise 0",
+                         kGauge, [](const Backend& b) { return b.state == BackendState::kReady; });
+  add_per_backend_metric("synod_balancer_backend_leader",
+                         "1 if the backend is the confirmed leader, otherwise 0", kGauge,
+                         [&](const Backend& b) { return &b == view.ConfirmedLeader(); });
+  add_per_backend_metric("synod_balancer_backend_applied_slot",
+                         "Last applied slot reported by the backend", kGauge,
+                         [](const Backend& b) { return b.applied_slot; });
+  add_per_backend_metric(
+      "synod_balancer_backend_read_latency_seconds", "Peak EWMA of read latency, 0 if unknown",
+      kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
+  add_per_backend_metric(
+      "synod_balancer_backend_write_latency_seconds", "Peak EWMA of write latency, 0 if unknown",
+      kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
+  add_metric("synod_balancer_calls_total", "Calls received from clients", kCounter,
+             counters.calls.total);
+  add_metric("synod_balancer_refusals_total", "Calls rejected by the balancer", kCounter,
+             counters.calls.rejections_total);
+  add_metric("synod_balancer_replays_total", "Transparent retries of unprocessed attempts",
+             kCounter, counters.calls.replays_total);
+  add_metric("synod_balancer_retries_total", "Retries of attempts that may have reached a backend",
+             kCounter, counters.calls.retries_total);
+  add_metric("synod_balancer_yields_total", "Calls preempted to free a stream for another client",
+             kCounter, counters.calls.preemptions_total);
+  add_metric("synod_balancer_connections_refused_total",
+             "Client connections rejected at the connection limit", kCounter,
+             counters.connections.rejected_total);
+  add_metric("synod_balancer_client_connections", "Open client connections", kGauge,
+             counters.connections.open);
+  add_metric("synod_balancer_connections_punished_total",
+             "Client connections closed for exceeding the reset or frame rate limit", kCounter,
+             counters.connections.closed_for_abuse_total);
+  add_metric("synod_balancer_streams_open", "Calls in flight", kGauge, counters.calls.open);
+  add_metric("synod_balancer_view_version",
+             "Version of the routing view; increases with every routing change", kGauge,
+             view.version);
   return families;
 }
 

@@ -11,17 +11,17 @@
 namespace synod::balancer {
 namespace {
 
-constexpr absl::Duration kMinLatency = absl::Microseconds(10);
+constexpr absl::Duration kMinReportedLatency = absl::Microseconds(10);
 
 std::optional<double> LatencyUs(const Backend& backend, MethodClass method_class,
                                 absl::Duration now) {
-  const auto latency = LatencyOf(backend, method_class, now);
+  const auto latency = EstimatedLatency(backend, method_class, now);
   if (!latency) return std::nullopt;
   return absl::ToDoubleMicroseconds(*latency);
 }
 
 template <class T>
-nlohmann::json OrNull(const std::optional<T>& value) {
+nlohmann::json ToJsonOrNull(const std::optional<T>& value) {
   return value ? nlohmann::json(*value) : nlohmann::json(nullptr);
 }
 
@@ -34,12 +34,12 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"reason", backend.reason},
       {"cluster_uuid", backend.cluster_uuid},
       {"leader", &backend == view.ConfirmedLeader()},
-      {"weight", OrNull(backend.weight)},
+      {"weight", ToJsonOrNull(backend.weight)},
       {"calls_in_flight", backend.stats->in_flight()},
       {"calls_total", backend.stats->calls_total.Sum()},
       {"failures_total", backend.stats->failures_total.load(std::memory_order_relaxed)},
-      {"read_latency_us", OrNull(LatencyUs(backend, MethodClass::kRead, now))},
-      {"write_latency_us", OrNull(LatencyUs(backend, MethodClass::kWrite, now))},
+      {"read_latency_us", ToJsonOrNull(LatencyUs(backend, MethodClass::kRead, now))},
+      {"write_latency_us", ToJsonOrNull(LatencyUs(backend, MethodClass::kWrite, now))},
       {"applied_slot", backend.applied_slot},
       {"quorum_contact_age_ms", absl::ToInt64Milliseconds(backend.quorum_contact_age)},
   };
@@ -47,10 +47,10 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
 
 }  // namespace
 
-std::optional<absl::Duration> LatencyOf(const Backend& backend, MethodClass method_class,
-                                        absl::Duration now) {
-  const auto estimate = backend.stats->of(method_class).latency.Estimate(now);
-  return estimate && *estimate >= kMinLatency ? estimate : std::nullopt;
+std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodClass method_class,
+                                               absl::Duration now) {
+  const auto estimate = backend.stats->ForClass(method_class).latency.Estimate(now);
+  return estimate && *estimate >= kMinReportedLatency ? estimate : std::nullopt;
 }
 
 void FillState(const View& view, absl::Duration now, v1::State* state) {
@@ -62,24 +62,25 @@ void FillState(const View& view, absl::Duration now, v1::State* state) {
   state->set_cluster_uuid(view.cluster_uuid);
   state->set_leader_ballot_round(view.leader_ballot_round);
   if (const Backend* leader = view.ConfirmedLeader()) state->set_leader(leader->name);
-  for (const Backend& from : view.backends) {
-    v1::Backend* to = state->add_backends();
-    to->set_name(from.name);
-    to->set_address(from.address);
-    const absl::string_view name = BackendStateName(from.state);
-    to->set_state(name.data(), name.size());
-    to->set_reason(from.reason);
-    to->set_cluster_uuid(from.cluster_uuid);
-    to->set_leader(&from == view.ConfirmedLeader());
-    if (from.weight) to->set_weight(*from.weight);
-    to->set_calls_in_flight(from.stats->in_flight());
-    to->set_calls_total(from.stats->calls_total.Sum());
-    to->set_failures_total(from.stats->failures_total.load(std::memory_order_relaxed));
-    to->set_read_latency_us(LatencyUs(from, MethodClass::kRead, now).value_or(0));
-    to->set_write_latency_us(LatencyUs(from, MethodClass::kWrite, now).value_or(0));
-    to->set_applied_slot(from.applied_slot);
-    to->set_quorum_contact_age_ms(
-        static_cast<uint64_t>(absl::ToInt64Milliseconds(from.quorum_contact_age)));
+  for (const Backend& backend : view.backends) {
+    v1::Backend* backend_proto = state->add_backends();
+    backend_proto->set_name(backend.name);
+    backend_proto->set_address(backend.address);
+    const absl::string_view state_name = BackendStateName(backend.state);
+    backend_proto->set_state(state_name.data(), state_name.size());
+    backend_proto->set_reason(backend.reason);
+    backend_proto->set_cluster_uuid(backend.cluster_uuid);
+    backend_proto->set_leader(&backend == view.ConfirmedLeader());
+    if (backend.weight) backend_proto->set_weight(*backend.weight);
+    backend_proto->set_calls_in_flight(backend.stats->in_flight());
+    backend_proto->set_calls_total(backend.stats->calls_total.Sum());
+    backend_proto->set_failures_total(
+        backend.stats->failures_total.load(std::memory_order_relaxed));
+    backend_proto->set_read_latency_us(LatencyUs(backend, MethodClass::kRead, now).value_or(0));
+    backend_proto->set_write_latency_us(LatencyUs(backend, MethodClass::kWrite, now).value_or(0));
+    backend_proto->set_applied_slot(backend.applied_slot);
+    backend_proto->set_quorum_contact_age_ms(
+        static_cast<uint64_t>(absl::ToInt64Milliseconds(backend.quorum_contact_age)));
   }
 }
 
@@ -98,7 +99,7 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
       {"leader", leader == nullptr ? "" : leader->name},
       {"leader_ballot_round", view.leader_ballot_round},
       {"alarms", view.alarms},
-      {"minimum_in_use", MinimumInUse(view)},
+      {"minimum_in_use", MinActiveBackends(view)},
       {"proxy",
        {{"client_connections", counters.connections.open},
         {"streams_open", counters.calls.open},

@@ -18,8 +18,8 @@ namespace synod::balancer {
 // Returns the backend's estimated latency. Returns nullopt if there are no samples, or if the
 // backend has been idle so long that the estimate has decayed below any realistic value. `now` is
 // monotonic time.
-std::optional<absl::Duration> LatencyOf(const Backend& backend, MethodClass method_class,
-                                        absl::Duration now);
+std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodClass method_class,
+                                               absl::Duration now);
 
 // Fills `state` from `view`. Latency estimates are decayed to the monotonic time `now`.
 void FillState(const View& view, absl::Duration now, v1::State* state);
@@ -34,8 +34,9 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
 
 // Returns the synod_balancer_* metrics served at /metrics: per-backend statistics and the data
 // plane counters. Defined in metrics.cc.
-std::vector<prometheus::MetricFamily> Metrics(const View& view, const ProxyCounters& counters,
-                                              absl::Duration now);
+std::vector<prometheus::MetricFamily> CollectMetrics(const View& view,
+                                                     const ProxyCounters& counters,
+                                                     absl::Duration now);
 
 }  // namespace synod::balancer
 

@@ -137,15 +137,16 @@ refresh();
 )html";
 
 bool CanServe(const Backend& backend) {
-  return backend.state == BackendState::kReady || backend.last_resort;
+  return backend.state == BackendState::kReady || backend.is_last_resort;
 }
 
-HttpResponse Ready(const View& view, bool draining) {
+HttpResponse ReadinessResponse(const View& view, bool draining) {
   if (draining) return {.status = 503, .body = "draining: the balancer is shutting down\n"};
-  const auto ready = std::count_if(view.backends.begin(), view.backends.end(), CanServe);
-  if (ready > 0) {
-    return {.body = absl::StrCat("ok: ", ready,
-                                 ready == 1 ? " backend available\n" : " backends available\n")};
+  const auto available_count = std::count_if(view.backends.begin(), view.backends.end(), CanServe);
+  if (available_count > 0) {
+    return {.body = absl::StrCat(
+                "ok: ", available_count,
+                available_count == 1 ? " backend available\n" : " backends available\n")};
   }
   HttpResponse response{.status = 503, .body = "no backend available\n"};
   for (const Backend& backend : view.backends) {
@@ -157,7 +158,7 @@ HttpResponse Ready(const View& view, bool draining) {
 
 // Reports whether the cluster can serve linearizable reads, or serializable reads if the query
 // requests that check. The format matches a node's /health response.
-HttpResponse ClusterHealth(const View& view, const HttpQuery& query) {
+HttpResponse ClusterHealthResponse(const View& view, const HttpQuery& query) {
   return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {
       return "NO NODE AVAILABLE";
@@ -168,9 +169,9 @@ HttpResponse ClusterHealth(const View& view, const HttpQuery& query) {
 
 }  // namespace
 
-std::map<std::string, HttpHandler> StatusHandlers(StateSource source,
-                                                  std::function<bool()> draining,
-                                                  const Clock* clock) {
+std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
+                                                      std::function<bool()> is_draining,
+                                                      const Clock* clock) {
   std::map<std::string, HttpHandler> handlers;
   handlers["/"] = [](const HttpQuery&) {
     return HttpResponse{.content_type = "text/html; charset=utf-8",
@@ -181,23 +182,25 @@ std::map<std::string, HttpHandler> StatusHandlers(StateSource source,
                         .body = StateJson(*source.view(), source.counters(), clock->Monotonic())};
   };
   handlers["/metrics"] = [source, clock](const HttpQuery&) {
-    return MakeMetricsResponse(Metrics(*source.view(), source.counters(), clock->Monotonic()));
+    return MakeMetricsResponse(
+        CollectMetrics(*source.view(), source.counters(), clock->Monotonic()));
   };
   handlers["/healthz"] =
       handlers["/livez"] = [](const HttpQuery&) { return HttpResponse{.body = "ok\n"}; };
   handlers["/health"] = [source](const HttpQuery& query) {
-    return ClusterHealth(*source.view(), query);
+    return ClusterHealthResponse(*source.view(), query);
   };
   handlers["/version"] = [](const HttpQuery&) { return MakeVersionResponse(); };
-  handlers["/readyz"] = [source, draining = std::move(draining)](const HttpQuery&) {
-    return Ready(*source.view(), draining());
+  handlers["/readyz"] = [source, draining = std::move(is_draining)](const HttpQuery&) {
+    return ReadinessResponse(*source.view(), draining());
   };
   return handlers;
 }
 
-std::map<std::string, HttpHandler> ClientPortHandlers(std::map<std::string, HttpHandler> all) {
-  for (const char* path : {"/", "/state", "/healthz"}) all.erase(path);
-  return all;
+std::map<std::string, HttpHandler> FilterClientPortHandlers(
+    std::map<std::string, HttpHandler> handlers) {
+  for (const char* path : {"/", "/state", "/healthz"}) handlers.erase(path);
+  return handlers;
 }
 
 }  // namespace synod::balancer

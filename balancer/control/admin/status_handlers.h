@@ -23,17 +23,18 @@ struct StateSource {
 //   /state             The same data as JSON.
 //   /metrics           Prometheus metrics.
 //   /healthz, /livez   200 as long as the process is running.
-//   /readyz            200 if a backend is available, even without a quorum, and `draining`
+//   /readyz            200 if a backend is available, even without a quorum, and `is_draining`
 //                      returns false. Otherwise 503 with the reason.
 //   /health, /version  Same format as on a node. /health reports the health of the cluster.
 //
 // `clock` and the objects referenced by `source` must outlive the server.
-std::map<std::string, HttpHandler> StatusHandlers(StateSource source,
-                                                  std::function<bool()> draining,
-                                                  const Clock* clock);
+std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
+                                                      std::function<bool()> is_draining,
+                                                      const Clock* clock);
 
-// Returns the subset of `all` that etcd serves on its client port.
-std::map<std::string, HttpHandler> ClientPortHandlers(std::map<std::string, HttpHandler> all);
+// Returns the subset of `handlers` whose paths etcd also serves on its client port.
+std::map<std::string, HttpHandler> FilterClientPortHandlers(
+    std::map<std::string, HttpHandler> handlers);
 
 }  // namespace synod::balancer
 

@@ -27,7 +27,7 @@ constexpr int kMaxMessagesPerIteration = 256;
 constexpr char kMetadataPrefix[] = "grpc-metadata-";
 
 // Translates the client's HTTP headers into request headers for the inner call.
-HeaderList HeadersFor(absl::string_view method, const HeaderList& headers) {
+HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& headers) {
   HeaderList result;
   for (size_t i = 0; i < headers.size(); ++i) {
     absl::string_view name = headers.name(i);
@@ -41,7 +41,7 @@ HeaderList HeadersFor(absl::string_view method, const HeaderList& headers) {
   return result;
 }
 
-absl::Status StatusOfTrailers(const HeaderList& trailers) {
+absl::Status ParseTrailerStatus(const HeaderList& trailers) {
   const auto code = ParseGrpcStatus(trailers.Get("grpc-status"));
   return {code.value_or(absl::StatusCode::kUnknown), PercentDecode(trailers.Get("grpc-message"))};
 }
@@ -50,15 +50,16 @@ absl::Status StatusOfTrailers(const HeaderList& trailers) {
 
 JsonCall::JsonCall(JsonCallEnvironment* environment,
                    const google::protobuf::MethodDescriptor& method,
-                   const GrpcMethods::mapped_type& factory, const GrpcCallArgs& start)
+                   const GrpcMethods::mapped_type& factory, const GrpcCallArgs& args)
     : environment_(*environment),
       method_(method),
       factory_(factory),
-      connection_(start.connection),
-      objects_(start.limits.max_decoding_overhead / kFieldOverheadBytes),
-      request_memory_(start.limits.requests, ClientOf(start.headers, connection_),
-                      kCountedRequestBytes),
-      response_memory_(start.limits.responses, request_memory_.client(), kCountedResponseBytes) {}
+      connection_(args.connection),
+      splitter_(args.limits.max_decoding_overhead / kFieldOverheadBytes),
+      request_memory_(args.limits.request_budget, ClientOf(args.headers, connection_),
+                      kMinChargedRequestBytes),
+      response_memory_(args.limits.response_budget, request_memory_.client(),
+                       kMinChargedResponseBytes) {}
 
 JsonCall::~JsonCall() {
   if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
@@ -68,34 +69,34 @@ JsonCall::~JsonCall() {
 
 void JsonCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   const std::string path = absl::StrCat("/", method_.service()->full_name(), "/", method_.name());
-  HeaderList request = HeadersFor(path, headers);
+  HeaderList request = MakeInnerCallHeaders(path, headers);
   origin_ = std::string(headers.Get("origin"));
   std::unique_ptr<GrpcCall> call = factory_({request, connection_, environment_.limits, this});
-  call_ = call.get();
-  inner_stream_ = static_cast<Exchange*>(call_)->stream();
+  inner_call_ = call.get();
+  inner_stream_ = static_cast<Exchange*>(inner_call_)->stream();
   connection_->Adopt(std::move(call));
   inner_stream_->OnHeaders(std::move(request), /*end_stream=*/false);
-  AdoptClient();
+  ChargeToInnerCallClient();
   if (end_stream) OnEnd(HeaderList());
 }
 
 void JsonCall::OnRequestResumed() {
-  AdoptClient();
+  ChargeToInnerCallClient();
   ChargeRequestMemory();
-  Schedule();
+  ScheduleProcessing();
 }
 
-void JsonCall::AdoptClient() {
-  request_memory_.Reassign(call_->client());
-  response_memory_.Reassign(call_->client());
+void JsonCall::ChargeToInnerCallClient() {
+  request_memory_.Reassign(inner_call_->client());
+  response_memory_.Reassign(inner_call_->client());
 }
 
 void JsonCall::OnData(absl::string_view bytes) {
-  unreleased_ += bytes.size();
-  const bool wanted =
-      !finished_ && call_->wants_messages() && (!message_delivered_ || method_.client_streaming());
-  if (wanted && objects_.buffered_bytes() == 0) waiting_since_ = now();
-  if (wanted) objects_.Add(bytes);
+  unreleased_bytes_ += bytes.size();
+  const bool wants_data = !finished_ && inner_call_->wants_messages() &&
+                          (!message_delivered_ || method_.client_streaming());
+  if (wants_data && splitter_.buffered_bytes() == 0) waiting_since_ = now();
+  if (wants_data) splitter_.Add(bytes);
   ChargeRequestMemory();
   ProcessRequest();
 }
@@ -107,14 +108,14 @@ void JsonCall::OnEnd(HeaderList&&) {
 
 void JsonCall::ChargeRequestMemory() {
   if (offloaded_ || finished_) return;  // Flow control bounds the data that arrives meanwhile.
-  if (!call_->wants_messages()) return;
-  const size_t held = objects_.buffered_bytes();
-  const size_t max_bytes = call_->max_message_bytes() / 2 * 3;  // Base64 adds a third.
-  if (held > max_bytes) {
-    Finish(absl::ResourceExhaustedError(
-        absl::StrCat("grpc: received message larger than max (", held, " vs. ", max_bytes, ")")));
-  } else if (!request_memory_.Resize(held)) {
-    Finish(environment_.limits.no_memory);
+  if (!inner_call_->wants_messages()) return;
+  const size_t buffered_bytes = splitter_.buffered_bytes();
+  const size_t max_bytes = inner_call_->max_message_bytes() / 2 * 3;  // Base64 adds a third.
+  if (buffered_bytes > max_bytes) {
+    Finish(absl::ResourceExhaustedError(absl::StrCat("grpc: received message larger than max (",
+                                                     buffered_bytes, " vs. ", max_bytes, ")")));
+  } else if (!request_memory_.Resize(buffered_bytes)) {
+    Finish(environment_.limits.out_of_memory_error);
   } else if (!slow_client_timer_) {
     StartSlowClientTimer();
   }
@@ -122,10 +123,10 @@ void JsonCall::ChargeRequestMemory() {
 
 void JsonCall::ProcessRequest() {
   for (int messages = 0; !offloaded_ && !finished_ && !half_close_delivered_; ++messages) {
-    if (call_->paused() || !call_->wants_messages()) break;
-    if (messages == kMaxMessagesPerIteration) return Schedule();
+    if (inner_call_->paused() || !inner_call_->wants_messages()) break;
+    if (messages == kMaxMessagesPerIteration) return ScheduleProcessing();
     absl::StatusOr<std::optional<std::string>> object = std::nullopt;
-    if (!message_delivered_ || method_.client_streaming()) object = objects_.Next();
+    if (!message_delivered_ || method_.client_streaming()) object = splitter_.Next();
     if (!object.ok()) {
       Finish(object.status());
     } else if (object->has_value()) {
@@ -138,12 +139,12 @@ void JsonCall::ProcessRequest() {
     }
   }
   if (offloaded_) return;
-  request_memory_.Resize(objects_.buffered_bytes());
-  connection_->session().Release(this, std::exchange(unreleased_, 0));
+  request_memory_.Resize(splitter_.buffered_bytes());
+  connection_->session().Release(this, std::exchange(unreleased_bytes_, 0));
 }
 
 void JsonCall::Parse(absl::string_view json) {
-  message_ = environment_.messages.Parse(*method_.input_type(), json);
+  message_ = environment_.codec.Parse(*method_.input_type(), json);
 }
 
 void JsonCall::DeliverMessage() {
@@ -152,12 +153,12 @@ void JsonCall::DeliverMessage() {
   std::string frame;
   AddGrpcPrefix(message_->size(), frame);
   frame.append(*message_);
-  std::string().swap(*message_);  // A stream may stay open for days.
+  std::string().swap(*message_);  // Free the buffer, because a stream may stay open for days.
   inner_stream_->OnData(frame);
 }
 
 void JsonCall::EndRequest() {
-  if (!message_delivered_ && objects_.buffered_bytes() > 0) {
+  if (!message_delivered_ && splitter_.buffered_bytes() > 0) {
     return Finish(absl::InvalidArgumentError("invalid JSON: unexpected end of input"));
   }
   if (!message_delivered_ && !method_.client_streaming()) {  // An empty body is an empty message.
@@ -175,10 +176,10 @@ void JsonCall::SubmitResponse(const HeaderList& headers, Http2Stream*) {
     const absl::string_view name = headers.name(i);
     if (name != ":status" && name != "content-type") metadata_.Add(name, headers.value(i));
   }
-  Schedule();
+  ScheduleProcessing();
 }
 
-void JsonCall::Schedule() {
+void JsonCall::ScheduleProcessing() {
   if (std::exchange(scheduled_, true)) return;
   connection_->loop().Post([this] {
     scheduled_ = false;
@@ -191,43 +192,45 @@ void JsonCall::Schedule() {
 void JsonCall::ProcessResponse() {
   while (!offloaded_ && !finished_ && body.unsent() == 0) {
     OutgoingBody& response = inner_stream_->body;
-    if (method_.server_streaming() && printed_ > 0) {  // The converted messages have been sent.
-      const size_t sent = std::exchange(printed_, 0);
-      response.MarkSent(sent);
+    if (method_.server_streaming() &&
+        converted_bytes_ > 0) {  // The converted messages have been sent.
+      const size_t sent_bytes = std::exchange(converted_bytes_, 0);
+      response.MarkSent(sent_bytes);
       response_memory_.Resize(0);
-      inner_stream_->OnSent(sent);
+      inner_stream_->OnSent(sent_bytes);
     }
-    absl::string_view frames = response.unsent_bytes().substr(printed_);
+    absl::string_view frames = response.unsent_bytes().substr(converted_bytes_);
     if (frames.empty()) {
       if (!response.ended()) return;
       const HeaderList& trailers = response.trailers().empty() ? metadata_ : response.trailers();
-      return Finish(StatusOfTrailers(trailers), trailers);
+      return Finish(ParseTrailerStatus(trailers), trailers);
     }
     if (!response.ended()) frames = frames_copy_ = std::string(frames);
     RunOrOffload(
-        frames.size(), [this, frames] { Print(frames); },
-        [this, frames] { SendPrinted(frames.size()); });
+        frames.size(), [this, frames] { ConvertToJson(frames); },
+        [this, frames] { SendJson(frames.size()); });
   }
 }
 
-void JsonCall::Print(absl::string_view frames) {
-  const bool stream = method_.server_streaming();
+void JsonCall::ConvertToJson(absl::string_view frames) {
+  const bool is_streaming = method_.server_streaming();
   GrpcMessageReader reader(std::numeric_limits<size_t>::max());
-  absl::Status printed;
-  const absl::Status read = reader.Read(frames, [&](absl::string_view message) {
-    if (!printed.ok()) return;
-    if (stream) text_ += "{\"result\":";
-    printed = environment_.messages.Print(*method_.output_type(), message, response_memory_, text_);
-    if (stream) text_ += "}\n";
+  absl::Status print_status;
+  const absl::Status read_status = reader.Read(frames, [&](absl::string_view message) {
+    if (!print_status.ok()) return;
+    if (is_streaming) response_json_ += "{\"result\":";
+    print_status =
+        environment_.codec.Print(*method_.output_type(), message, response_memory_, response_json_);
+    if (is_streaming) response_json_ += "}\n";
   });
-  print_status_ = read.ok() ? printed : read;
+  conversion_status_ = read_status.ok() ? print_status : read_status;
 }
 
-void JsonCall::SendPrinted(size_t frame_bytes) {
-  if (!print_status_.ok()) return Finish(print_status_);
-  printed_ += frame_bytes;
+void JsonCall::SendJson(size_t frame_bytes) {
+  if (!conversion_status_.ok()) return Finish(conversion_status_);
+  converted_bytes_ += frame_bytes;
   if (!method_.server_streaming()) return;  // Buffer the text until the status is known.
-  body.Append(std::exchange(text_, {}));
+  body.Append(std::exchange(response_json_, {}));
   waiting_since_ = now();
   StartSlowClientTimer();
   Respond(200);
@@ -237,8 +240,8 @@ void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
   finished_ = true;
   CloseInnerCall();  // Free the inner call's memory without waiting for the client to read.
   if (!status.ok()) {
-    text_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
-    response_memory_.Resize(text_.size());
+    response_json_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
+    response_memory_.Resize(response_json_.size());
   }
   if (!status.ok() && trailers.empty()) {  // The gateway failed, not the method.
     etcd::Outcome outcome = etcd::OutcomeOf(status);
@@ -250,16 +253,16 @@ void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
   }
   // Repeat a failure in the headers, so that a proxy can retry on another server before it forwards
   // anything.
-  const HeaderList failure = status.ok() ? HeaderList() : trailers;
-  body.Append(std::exchange(text_, {}));
+  const HeaderList failure_headers = status.ok() ? HeaderList() : trailers;
+  body.Append(std::exchange(response_json_, {}));
   body.End(std::move(trailers));
   waiting_since_ = now();
   StartSlowClientTimer();
-  Respond(HttpStatusFor(status.code()), failure);
+  Respond(HttpStatusFor(status.code()), failure_headers);
 }
 
 void JsonCall::Respond(int http_status, const HeaderList& extra_headers) {
-  if (std::exchange(responding_, true)) return connection_->session().Resume(this);
+  if (std::exchange(headers_sent_, true)) return connection_->session().Resume(this);
   HeaderList headers;
   headers.Add(":status", absl::StrCat(http_status));
   headers.Add("content-type", "application/json");
@@ -270,15 +273,15 @@ void JsonCall::Respond(int http_status, const HeaderList& extra_headers) {
 
 // --- Slow clients --------------------------------------------------------------------------------
 
-const MemoryShare& JsonCall::memory() const {
+const MemoryShare& JsonCall::monitored_memory() const {
   return finished_ || body.unsent() > 0 ? response_memory_ : request_memory_;
 }
 
 void JsonCall::StartSlowClientTimer() {
   if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
   slow_client_timer_.reset();
-  if (memory().taken() == 0) return;
-  shortages_ = memory().shortages();
+  if (monitored_memory().charged_bytes() == 0) return;
+  last_shortage_count_ = monitored_memory().shortage_count();
   slow_client_timer_ =
       connection_->loop().AddTimer(kMemoryPressureTimeout, [this] { CheckSlowClient(); });
 }
@@ -286,23 +289,24 @@ void JsonCall::StartSlowClientTimer() {
 void JsonCall::CheckSlowClient() {
   slow_client_timer_.reset();
   if (offloaded_) return;  // The delay is not caused by the client.
-  const size_t bytes = BytesDue(memory().taken(), body.unsent());
+  const size_t bytes = BytesForTimeout(monitored_memory().charged_bytes(), body.unsent());
   const absl::Duration timeout = TransferTimeoutUnderPressure(bytes);
-  const bool slow = memory().taken() > 0 && now() - waiting_since_ >= timeout;
-  if (!slow || memory().shortages() == shortages_) return StartSlowClientTimer();
+  const bool is_slow = monitored_memory().charged_bytes() > 0 && now() - waiting_since_ >= timeout;
+  if (!is_slow || monitored_memory().shortage_count() == last_shortage_count_)
+    return StartSlowClientTimer();
   if (finished_ || body.unsent() > 0) {
     return connection_->session().Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
   }
-  Finish(environment_.limits.no_memory);
+  Finish(environment_.limits.out_of_memory_error);
 }
 
 void JsonCall::CheckStall(absl::Duration limit) {
   if (offloaded_ || closed_) return;
-  const size_t bytes =
-      finished_ ? BytesDue(response_memory_.taken(), body.unsent()) : objects_.buffered_bytes();
+  const size_t bytes = finished_ ? BytesForTimeout(response_memory_.charged_bytes(), body.unsent())
+                                 : splitter_.buffered_bytes();
   const absl::Duration timeout = TransferTimeout(bytes, limit);
   if (now() - waiting_since_ < timeout) return;
-  if (finished_) {  // Until then, the inner call handles slow readers.
+  if (finished_) {  // Before Finish(), the inner call handles slow readers.
     connection_->session().Reset(this, NGHTTP2_CANCEL);
   } else if (bytes > 0) {
     Finish(RequestTooSlow(timeout));
@@ -312,23 +316,23 @@ void JsonCall::CheckStall(absl::Duration limit) {
 // --- Offloading and teardown ---------------------------------------------------------------------
 
 void JsonCall::RunOrOffload(size_t bytes, const std::function<void()>& work,
-                            const std::function<void()>& then) {
+                            const std::function<void()>& continuation) {
   if (bytes <= kMaxInlineBytes) {
     work();
-    return then();
+    return continuation();
   }
-  offloaded_ = environment_.conversion_pool.Post(request_memory_.client(),
-                                                 [this, work, then, loop = &connection_->loop()] {
-                                                   work();
-                                                   loop->Post([this, then] {
-                                                     offloaded_ = false;
-                                                     if (closed_) return MaybeDelete();
-                                                     then();
-                                                     ProcessRequest();
-                                                     ProcessResponse();
-                                                   });
-                                                 });
-  if (!offloaded_) Finish(environment_.limits.no_memory);
+  offloaded_ = environment_.conversion_pool.Post(
+      request_memory_.client(), [this, work, continuation, loop = &connection_->loop()] {
+        work();
+        loop->Post([this, continuation] {
+          offloaded_ = false;
+          if (closed_) return MaybeDelete();
+          continuation();
+          ProcessRequest();
+          ProcessResponse();
+        });
+      });
+  if (!offloaded_) Finish(environment_.limits.out_of_memory_error);
 }
 
 void JsonCall::CloseInnerCall() {
@@ -339,7 +343,7 @@ void JsonCall::CloseInnerCall() {
 
 void JsonCall::OnClose(const StreamEnd&) {
   closed_ = true;
-  connection_->session().Release(this, std::exchange(unreleased_, 0));
+  connection_->session().Release(this, std::exchange(unreleased_bytes_, 0));
   MaybeDelete();
 }
 

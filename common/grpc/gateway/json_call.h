@@ -36,17 +36,17 @@ namespace synod {
 
 // State shared by all JSON calls of a server.
 struct JsonCallEnvironment {
-  // The JSON text of responses is charged to limits.responses.
+  // The JSON text of responses is charged to limits.response_budget.
   const GrpcServerLimits& limits;
-  const JsonCodec messages;
+  const JsonCodec codec;
   FairPool conversion_pool;  // Converts messages that are too large for the event loop.
 };
 
 class JsonCall final : public Exchange, private Http2Stream, private HttpSession {
  public:
-  // All arguments except `start` must outlive the call. `factory` creates the inner call.
+  // All arguments except `args` must outlive the call. `factory` creates the inner call.
   JsonCall(JsonCallEnvironment* environment, const google::protobuf::MethodDescriptor& method,
-           const GrpcMethods::mapped_type& factory, const GrpcCallArgs& start);
+           const GrpcMethods::mapped_type& factory, const GrpcCallArgs& args);
   ~JsonCall() override;
 
  private:
@@ -59,7 +59,7 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   void OnEnd(HeaderList&& trailers) override;
   void OnHeadersTooLarge() override { OnEnd(HeaderList()); }  // Only trailers reach this point.
   void OnSent(size_t) override {
-    if (body.unsent() == 0 && !finished_) Schedule();
+    if (body.unsent() == 0 && !finished_) ScheduleProcessing();
   }
   // Remaining request data is discarded. See EndpointExchange.
   void OnSendComplete() override {}
@@ -67,7 +67,7 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
 
   // HttpSession implementation for the inner call.
   void SubmitResponse(const HeaderList& headers, Http2Stream* inner_stream) override;
-  void Resume(Http2Stream*) override { Schedule(); }
+  void Resume(Http2Stream*) override { ScheduleProcessing(); }
   void Reset(Http2Stream*, uint32_t code) override { connection_->session().Reset(this, code); }
   void Release(Http2Stream*, size_t) override {}  // The inner call receives whole messages.
   void OnRequestResumed() override;
@@ -79,29 +79,29 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   void DeliverMessage();
   void EndRequest();
   // Charges memory to the client that the inner call has identified.
-  void AdoptClient();
+  void ChargeToInnerCallClient();
   // Reserves memory for the buffered request. Fails the call if a limit is exceeded.
   void ChargeRequestMemory();
 
   // Posts a task that continues processing, so that the inner call is never reentered.
-  void Schedule();
+  void ScheduleProcessing();
   void ProcessResponse();
-  void Print(absl::string_view frames);
-  void SendPrinted(size_t frame_bytes);
+  void ConvertToJson(absl::string_view frames);
+  void SendJson(size_t frame_bytes);
   // Ends the response, with an error body unless `status` is OK, and closes the inner call.
   void Finish(const absl::Status& status, HeaderList trailers = {});
   void Respond(int http_status, const HeaderList& extra_headers = {});
 
-  // Under memory pressure, a client that holds memory must make progress quickly. The timer covers
-  // the response once there is one, and the request until then.
+  // Under memory pressure, a client that holds memory must make progress quickly. The timer
+  // monitors the request until a response is pending, and then monitors the response.
   void StartSlowClientTimer();
   void CheckSlowClient();
-  const MemoryShare& memory() const;
+  const MemoryShare& monitored_memory() const;
 
-  // Runs `work` and then `then`. If `bytes` is large, `work` runs on the conversion pool. The call
-  // does no other processing in between.
+  // Runs `work` and then `continuation`. If `bytes` is large, `work` runs on the conversion pool.
+  // The call does no other processing in between.
   void RunOrOffload(size_t bytes, const std::function<void()>& work,
-                    const std::function<void()>& then);
+                    const std::function<void()>& continuation);
   void CloseInnerCall();
   // Deletes the call once the client's stream is closed and no task is pending.
   void MaybeDelete();
@@ -112,33 +112,33 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   const google::protobuf::MethodDescriptor& method_;
   const GrpcMethods::mapped_type& factory_;
   ServerConnection* const connection_;
-  GrpcCall* call_ = nullptr;             // Valid while inner_stream_ is not null.
+  GrpcCall* inner_call_ = nullptr;       // Valid while inner_stream_ is not null.
   Http2Stream* inner_stream_ = nullptr;  // Null once the inner call is closed.
   bool offloaded_ = false;               // Work is running on the conversion pool.
   bool scheduled_ = false;
   bool closed_ = false;
 
-  JsonObjectSplitter objects_;
+  JsonObjectSplitter splitter_;
   MemoryShare request_memory_;
   absl::StatusOr<std::string> message_;  // Result of parsing the last JSON object.
-  size_t unreleased_ = 0;                // Flow-control bytes not yet released.
+  size_t unreleased_bytes_ = 0;          // Flow-control bytes not yet released.
   bool message_delivered_ = false;       // The inner call has received a message.
   bool client_half_closed_ = false;      // The client has finished sending.
   bool half_close_delivered_ = false;    // The inner call has seen the half-close.
   // When the call started waiting for the rest of an object or for the client to read a response.
   absl::Duration waiting_since_;
   std::optional<EventLoop::TimerId> slow_client_timer_;
-  uint64_t shortages_ = 0;  // Value of memory().shortages() at the last check.
+  uint64_t last_shortage_count_ = 0;  // The shortage_count() at the last check.
 
   std::string origin_;   // The browser's origin, which the gateway has allowed. May be empty.
   HeaderList metadata_;  // Response headers of the inner call.
   // Bytes at the front of the inner call's body that have already been converted to JSON.
-  size_t printed_ = 0;
+  size_t converted_bytes_ = 0;
   std::string frames_copy_;  // Stable copy of frames while the inner call may still append.
-  std::string text_;
-  absl::Status print_status_;
+  std::string response_json_;
+  absl::Status conversion_status_;
   MemoryShare response_memory_;
-  bool responding_ = false;
+  bool headers_sent_ = false;
   bool finished_ = false;
 };
 

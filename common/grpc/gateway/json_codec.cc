@@ -28,37 +28,37 @@ std::string TypeUrl(const protobuf::Descriptor& type) {
 }
 
 // An output stream that appends to a string and charges its growth to a MemoryShare.
-class CountedOutput final : public protobuf::io::ZeroCopyOutputStream {
+class BudgetedOutputStream final : public protobuf::io::ZeroCopyOutputStream {
  public:
-  CountedOutput(std::string* out, MemoryShare* memory)
-      : out_(*out), memory_(*memory), begin_(out->size()) {}
+  BudgetedOutputStream(std::string* out, MemoryShare* memory)
+      : out_(*out), memory_(*memory), initial_size_(out->size()) {}
 
   bool Next(void** data, int* size) override {
     const size_t written = out_.size();
     const size_t growth = std::clamp(written, kMinGrowthBytes, kMaxGrowthBytes);
-    full_ = !memory_.Resize(written + growth);
-    if (full_) return false;
+    out_of_memory_ = !memory_.Resize(written + growth);
+    if (out_of_memory_) return false;
     out_.resize(written + growth);
     *data = out_.data() + written;
     *size = static_cast<int>(growth);
     return true;
   }
   void BackUp(int count) override { out_.resize(out_.size() - static_cast<size_t>(count)); }
-  int64_t ByteCount() const override { return static_cast<int64_t>(out_.size() - begin_); }
+  int64_t ByteCount() const override { return static_cast<int64_t>(out_.size() - initial_size_); }
 
-  bool full() const { return full_; }
+  bool out_of_memory() const { return out_of_memory_; }
 
  private:
   std::string& out_;
   MemoryShare& memory_;
-  const size_t begin_;
-  bool full_ = false;
+  const size_t initial_size_;
+  bool out_of_memory_ = false;
 };
 
 }  // namespace
 
 JsonCodec::JsonCodec()
-    : types_(protobuf::util::NewTypeResolverForDescriptorPool(
+    : type_resolver_(protobuf::util::NewTypeResolverForDescriptorPool(
           kTypeUrlPrefix, protobuf::DescriptorPool::generated_pool())) {}
 
 absl::StatusOr<std::string> JsonCodec::Parse(const protobuf::Descriptor& type,
@@ -67,7 +67,7 @@ absl::StatusOr<std::string> JsonCodec::Parse(const protobuf::Descriptor& type,
   options.ignore_unknown_fields = true;
   std::string message;
   const auto status = protobuf::util::JsonToBinaryString(
-      types_.get(), TypeUrl(type), {json.data(), json.size()}, &message, options);
+      type_resolver_.get(), TypeUrl(type), {json.data(), json.size()}, &message, options);
   if (status.ok()) return message;
   // Keep only the first line. The remaining lines point at the error location.
   const absl::string_view text(status.message().data(), status.message().size());
@@ -80,10 +80,10 @@ absl::Status JsonCodec::Print(const protobuf::Descriptor& type, absl::string_vie
   protobuf::util::JsonPrintOptions options;
   options.preserve_proto_field_names = true;
   protobuf::io::ArrayInputStream input(message.data(), static_cast<int>(message.size()));
-  CountedOutput output(&out, &memory);
-  const auto status =
-      protobuf::util::BinaryToJsonStream(types_.get(), TypeUrl(type), &input, &output, options);
-  if (output.full()) {
+  BudgetedOutputStream output(&out, &memory);
+  const auto status = protobuf::util::BinaryToJsonStream(type_resolver_.get(), TypeUrl(type),
+                                                         &input, &output, options);
+  if (output.out_of_memory()) {
     return absl::ResourceExhaustedError(
         "synod: not enough memory to encode the response as JSON; request less data or use gRPC");
   }
@@ -93,30 +93,30 @@ absl::Status JsonCodec::Print(const protobuf::Descriptor& type, absl::string_vie
 }
 
 absl::StatusOr<std::optional<std::string>> JsonObjectSplitter::Next() {
-  for (; scanned_ < text_.size(); ++scanned_) {
-    const char c = text_[scanned_];
+  for (; scan_offset_ < text_.size(); ++scan_offset_) {
+    const char c = text_[scan_offset_];
     if (depth_ == 0 && absl::ascii_isspace(static_cast<unsigned char>(c))) {
-      ++begin_;
+      ++object_offset_;
     } else if (depth_ == 0 && c != '{') {
       return absl::InvalidArgumentError("invalid JSON: expected an object");
-    } else if (quoted_) {
-      quoted_ = escaped_ || c != '"';
+    } else if (in_string_) {
+      in_string_ = escaped_ || c != '"';
       escaped_ = !escaped_ && c == '\\';
     } else if (c == '"') {
-      quoted_ = true;
+      in_string_ = true;
     } else if (c == '{' || c == '[' || c == ',') {
       if (c != ',' && ++depth_ > kMaxJsonDepth) {
         return absl::InvalidArgumentError(
             absl::StrCat("invalid JSON: nested more than ", kMaxJsonDepth, " levels deep"));
       }
-      if (++values_ > max_values_) {
+      if (++value_count_ > max_values_) {
         return absl::InvalidArgumentError(
             absl::StrCat("invalid JSON: more than ", max_values_, " values"));
       }
     } else if ((c == '}' || c == ']') && --depth_ == 0) {
-      std::string object = text_.substr(begin_, ++scanned_ - begin_);
-      begin_ = scanned_;
-      values_ = 0;
+      std::string object = text_.substr(object_offset_, ++scan_offset_ - object_offset_);
+      object_offset_ = scan_offset_;
+      value_count_ = 0;
       DropConsumed();
       return object;
     }
@@ -126,9 +126,9 @@ absl::StatusOr<std::optional<std::string>> JsonObjectSplitter::Next() {
 }
 
 void JsonObjectSplitter::DropConsumed() {
-  if (begin_ == 0 || begin_ < buffered_bytes()) return;
-  text_.substr(begin_).swap(text_);
-  scanned_ -= std::exchange(begin_, 0);
+  if (object_offset_ == 0 || object_offset_ < buffered_bytes()) return;
+  text_.substr(object_offset_).swap(text_);
+  scan_offset_ -= std::exchange(object_offset_, 0);
 }
 
 }  // namespace synod

@@ -37,7 +37,7 @@ class JsonCodec {
                      MemoryShare& memory, std::string& out) const;
 
  private:
-  const std::unique_ptr<google::protobuf::util::TypeResolver> types_;
+  const std::unique_ptr<google::protobuf::util::TypeResolver> type_resolver_;
 };
 
 // Splits a byte stream into consecutive JSON objects. It does not validate their contents.
@@ -45,29 +45,31 @@ class JsonCodec {
 // Thread-safety: none.
 class JsonObjectSplitter {
  public:
-  // `max_values` limits the members and array elements of one object, at all depths together.
+  // `max_values` limits the total number of members and array elements in one object, including
+  // nested ones.
   explicit JsonObjectSplitter(size_t max_values = 128 << 10) : max_values_(max_values) {}
 
   void Add(absl::string_view bytes) { text_.append(bytes.data(), bytes.size()); }
 
-  // Returns the next object once it is complete. InvalidArgument if something else follows, or if
-  // the object has too many values or is nested too deeply.
+  // Returns the next object, or nullopt if it is still incomplete. Returns InvalidArgument if the
+  // input is not an object, or if the object has too many values or is nested too deeply.
   absl::StatusOr<std::optional<std::string>> Next();
 
   // Returns the number of buffered bytes that Next() has not returned yet.
-  size_t buffered_bytes() const { return text_.size() - begin_; }
+  size_t buffered_bytes() const { return text_.size() - object_offset_; }
 
  private:
-  // Frees the text before begin_ if that is at least half of it, which keeps the total cost linear.
+  // Frees the text before object_offset_ once it makes up at least half of the buffer. This keeps
+  // the total cost linear.
   void DropConsumed();
 
   const size_t max_values_;
   std::string text_;
-  size_t begin_ = 0;    // The offset of the current object.
-  size_t scanned_ = 0;  // The offset of the first byte that has not been scanned.
-  int depth_ = 0;       // Number of open brackets at scanned_.
-  size_t values_ = 0;   // Number of values in the current object, up to scanned_.
-  bool quoted_ = false;
+  size_t object_offset_ = 0;  // The offset of the current object.
+  size_t scan_offset_ = 0;    // The offset of the first byte that has not been scanned.
+  int depth_ = 0;             // Number of open brackets at scan_offset_.
+  size_t value_count_ = 0;    // Number of values scanned in the current object.
+  bool in_string_ = false;
   bool escaped_ = false;
 };
 

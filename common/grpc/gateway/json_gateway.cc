@@ -13,8 +13,8 @@
 namespace synod {
 namespace {
 
-constexpr int kThreads = 2;
-constexpr size_t kMaxWaiting = 1'000;
+constexpr int kConversionThreads = 2;
+constexpr size_t kMaxQueuedConversions = 1'000;
 
 std::unique_ptr<Exchange> Reject(ServerConnection* connection, int http_status,
                                  const absl::Status& status) {
@@ -34,7 +34,7 @@ std::unique_ptr<Exchange> AllowPreflight(ServerConnection* connection, absl::str
 
 JsonGateway::JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins)
     : origins_(std::move(origins)),
-      environment_{*limits, JsonCodec(), FairPool(kThreads, kMaxWaiting)} {}
+      environment_{*limits, JsonCodec(), FairPool(kConversionThreads, kMaxQueuedConversions)} {}
 
 std::unique_ptr<Exchange> JsonGateway::Begin(const HeaderList& headers,
                                              ServerConnection* connection,

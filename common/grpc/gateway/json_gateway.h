@@ -2,9 +2,9 @@
 // POST to /v3/kv/range becomes a call to /etcdserverpb.KV/Range.
 //
 // Each request creates a regular call (server_call.h) with the same handler, limits, and lifecycle
-// as a gRPC call. The gateway carries its stream instead of a connection. Request headers become
-// metadata, and the `authorization` header supplies the token. A streaming response is a sequence
-// of {"result":...} lines.
+// as a gRPC call. The call exchanges messages with the gateway rather than directly with the
+// connection. Request headers become metadata, and the `authorization` header supplies the token. A
+// streaming response is a sequence of {"result":...} lines.
 //
 // Thread-safety: thread-safe. The exchanges that it creates are not.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
@@ -24,9 +24,9 @@ namespace synod {
 class JsonGateway {
  public:
   // `limits` must outlive the gateway, and the gateway must outlive the server. JSON response text
-  // is charged to limits->responses. That budget must be separate from the one that the methods
-  // use, or large responses could deadlock. Browser requests from an origin that `origins` does not
-  // allow get status 403.
+  // is charged to limits->response_budget. That budget must be separate from the one that the
+  // methods use, or large responses could deadlock. Browser requests from an origin that `origins`
+  // does not allow get status 403.
   explicit JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins = {});
 
   // Returns the exchange for a request on a gateway path. `methods` must outlive the exchange.

@@ -17,36 +17,36 @@ namespace synod {
 
 class ConnectionLimit {
  public:
-  explicit ConnectionLimit(size_t max_connections) : free_(max_connections) {}
+  explicit ConnectionLimit(size_t max_connections) : free_connections_(max_connections) {}
 
   // Counts a new connection from `host`. Returns false if the limit has been reached.
   bool Admit(const std::string& host) {
     absl::MutexLock lock(&mutex_);
-    const auto held = by_host_.find(host);
-    if ((held == by_host_.end() ? 0 : held->second) >= 9 * free_) return false;
-    ++by_host_[host];
-    --free_;
+    const auto it = connections_by_host_.find(host);
+    if ((it == connections_by_host_.end() ? 0 : it->second) >= 9 * free_connections_) return false;
+    ++connections_by_host_[host];
+    --free_connections_;
     return true;
   }
 
   // Returns the number of connections that the host has.
-  size_t HeldBy(const std::string& host) {
+  size_t ConnectionCount(const std::string& host) {
     absl::MutexLock lock(&mutex_);
-    const auto held = by_host_.find(host);
-    return held == by_host_.end() ? 0 : held->second;
+    const auto it = connections_by_host_.find(host);
+    return it == connections_by_host_.end() ? 0 : it->second;
   }
 
   // Releases a connection that Admit() has counted.
   void Release(const std::string& host) {
     absl::MutexLock lock(&mutex_);
-    if (--by_host_[host] == 0) by_host_.erase(host);
-    ++free_;
+    if (--connections_by_host_[host] == 0) connections_by_host_.erase(host);
+    ++free_connections_;
   }
 
  private:
   absl::Mutex mutex_;
-  size_t free_ ABSL_GUARDED_BY(mutex_);
-  absl::flat_hash_map<std::string, size_t> by_host_ ABSL_GUARDED_BY(mutex_);
+  size_t free_connections_ ABSL_GUARDED_BY(mutex_);
+  absl::flat_hash_map<std::string, size_t> connections_by_host_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod

@@ -22,10 +22,10 @@ std::string Http2Rejection(absl::string_view text) {
   // length and debug data of the GOAWAY are filled in below.
   constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  //
                               0, 0, 0, 7, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 11};
-  constexpr size_t kGoawayLength = 11;  // Offset of the low byte of the length field.
-  constexpr size_t kGoawayFixed = 8;
+  constexpr size_t kGoawayLengthOffset = 11;  // Offset of the low byte of the length field.
+  constexpr size_t kGoawayFixedBytes = 8;
   std::string frames = absl::StrCat(absl::string_view(kFrames, sizeof kFrames), text);
-  frames[kGoawayLength] = static_cast<char>(kGoawayFixed + text.size());
+  frames[kGoawayLengthOffset] = static_cast<char>(kGoawayFixedBytes + text.size());
   return frames;
 }
 
@@ -37,9 +37,9 @@ std::string Http1Rejection(absl::string_view text) {
 // The write is best effort. A new socket's send buffer has room for these few bytes.
 void SendRejection(Transport& client, absl::string_view text) {
   std::array<char, Transport::kMinReadBufferBytes> buffer;
-  const absl::string_view first(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
-  const bool http1 = first.size() >= 3 && !absl::StartsWith(first, "PRI");
-  client.Write(http1 ? Http1Rejection(text) : Http2Rejection(text));
+  const absl::string_view initial_bytes(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
+  const bool is_http1 = initial_bytes.size() >= 3 && !absl::StartsWith(initial_bytes, "PRI");
+  client.Write(is_http1 ? Http1Rejection(text) : Http2Rejection(text));
 }
 
 }  // namespace
@@ -63,7 +63,7 @@ class ConnectionRejector::PendingConnection final : public EventLoop::Handler {
     loop.Remove(client_->fd());
     SendRejection(*client_, owner_->text_);
     client_.reset();
-    auto& pending = owner_->waiting_;
+    auto& pending = owner_->pending_connections_;
     const auto self =
         absl::c_find_if(pending, [this](const auto& entry) { return entry.get() == this; });
     loop.DeleteLater(std::move(*self));
@@ -76,16 +76,16 @@ class ConnectionRejector::PendingConnection final : public EventLoop::Handler {
   const EventLoop::TimerId timer_;
 };
 
-ConnectionRejector::ConnectionRejector(EventLoop* loop, std::string text, size_t max_waiting)
-    : loop_(loop), text_(std::move(text)), max_waiting_(max_waiting) {
+ConnectionRejector::ConnectionRejector(EventLoop* loop, std::string text, size_t max_pending)
+    : loop_(loop), text_(std::move(text)), max_pending_(max_pending) {
   SYNOD_CHECK(text_.size() < 247) << text_;
 }
 
 ConnectionRejector::~ConnectionRejector() = default;
 
 void ConnectionRejector::Add(int fd) {
-  if (waiting_.size() == max_waiting_) waiting_.front()->End();
-  waiting_.push_back(std::make_unique<PendingConnection>(this, fd));
+  if (pending_connections_.size() == max_pending_) pending_connections_.front()->End();
+  pending_connections_.push_back(std::make_unique<PendingConnection>(this, fd));
 }
 
 }  // namespace synod

@@ -19,7 +19,7 @@ class ConnectionRejector {
  public:
   // `loop` must outlive the rejector. `text` is the error message and must be shorter than 247
   // bytes. At most `max_waiting` sockets are held at a time. Precondition: max_waiting >= 1.
-  ConnectionRejector(EventLoop* loop, std::string text, size_t max_waiting);
+  ConnectionRejector(EventLoop* loop, std::string text, size_t max_pending);
   ~ConnectionRejector();
 
   // Takes ownership of `fd`, which must not use TLS.
@@ -30,8 +30,8 @@ class ConnectionRejector {
 
   EventLoop* const loop_;
   const std::string text_;
-  const size_t max_waiting_;
-  std::vector<std::unique_ptr<PendingConnection>> waiting_;
+  const size_t max_pending_;
+  std::vector<std::unique_ptr<PendingConnection>> pending_connections_;
 };
 
 }  // namespace synod

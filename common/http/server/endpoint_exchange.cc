@@ -9,13 +9,13 @@
 namespace synod {
 
 void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
-  head_ = request.Get(":method") == "HEAD";
+  is_head_request_ = request.Get(":method") == "HEAD";
   if (endpoints_ == nullptr) return Respond();
-  waiting_ = true;
+  handler_running_ = true;
   endpoints_->Get(request.Get(":path"), [this, loop = &connection_->loop()](HttpResponse response) {
     loop->Post([this, response = std::move(response)] {
       response_ = response;
-      waiting_ = false;
+      handler_running_ = false;
       if (closed_) return connection_->End(this);  // Deletes this.
       Respond();
     });
@@ -23,7 +23,7 @@ void EndpointExchange::OnHeaders(HeaderList&& request, bool) {
 }
 
 void EndpointExchange::Respond() {
-  responded_at_ = connection_->loop().now();
+  response_time_ = connection_->loop().now();
   if (!connection_->ChargeBuffer(this, response_.body.size())) {
     response_ = {.status = 429, .body = "too many unread responses on this connection\n"};
     response_.body.shrink_to_fit();
@@ -33,7 +33,7 @@ void EndpointExchange::Respond() {
   headers.Add("content-type", response_.content_type);
   headers.Add("content-length", absl::StrCat(response_.body.size()));
   headers.Append(headers_);
-  if (!head_) body.Append(std::move(response_.body));
+  if (!is_head_request_) body.Append(std::move(response_.body));
   body.End(HeaderList());
   connection_->session().SubmitResponse(headers, this);
 }
@@ -43,19 +43,19 @@ void EndpointExchange::OnData(absl::string_view bytes) {
 }
 
 void EndpointExchange::OnHeadersTooLarge() {
-  if (waiting_ || body.ended()) return;  // Ignore oversized trailers.
+  if (handler_running_ || body.ended()) return;  // Ignore oversized trailers.
   response_ = {.status = 431, .body = "request headers are too large\n"};
   Respond();
 }
 
 void EndpointExchange::CheckStall(absl::Duration limit) {
-  if (waiting_ || connection_->loop().now() - responded_at_ < limit) return;
+  if (handler_running_ || connection_->loop().now() - response_time_ < limit) return;
   connection_->session().Reset(this, NGHTTP2_CANCEL);
 }
 
 void EndpointExchange::OnClose(const StreamEnd&) {
   closed_ = true;
-  if (!waiting_) connection_->End(this);  // Deletes this.
+  if (!handler_running_) connection_->End(this);  // Deletes this.
 }
 
 }  // namespace synod

@@ -1,5 +1,5 @@
-// Serves a plain HTTP request, such as one from a browser or curl, with the response of an endpoint
-// or with a fixed response.
+// Serves a plain HTTP request, such as one from a browser or curl. The response either comes from
+// an endpoint handler or is fixed.
 //
 // Thread-safety: none; the connection's event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ENDPOINT_EXCHANGE_H_
@@ -29,7 +29,7 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   Http2Stream* stream() override { return this; }
   void Abort(absl::string_view) override {}
   void CheckStall(absl::Duration limit) override;
-  bool IsComplete() const override { return !waiting_; }
+  bool IsWaitingOnlyForClient() const override { return !handler_running_; }
 
   void OnHeaders(HeaderList&& request, bool end_stream) override;
   void OnData(absl::string_view bytes) override;
@@ -47,9 +47,10 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   HttpEndpoints* const endpoints_ = nullptr;
   HttpResponse response_;
   const HeaderList headers_ = {};
-  absl::Duration responded_at_;
-  bool head_ = false;     // This is a HEAD request.
-  bool waiting_ = false;  // The handler is running. It completes even if the client disconnects.
+  absl::Duration response_time_;
+  bool is_head_request_ = false;  // This is a HEAD request.
+  bool handler_running_ =
+      false;  // The handler is running. It completes even if the client disconnects.
   bool closed_ = false;
 };
 

@@ -11,11 +11,11 @@ namespace synod {
 namespace {
 
 // /health and /readyz block for up to a second on a node that has lost its quorum.
-constexpr int kThreads = 4;
-constexpr size_t kMaxWaiting = 256;
+constexpr int kHandlerThreads = 4;
+constexpr size_t kMaxPendingRequests = 256;
 
 // Decodes %XX escapes and '+'. All other characters are left unchanged.
-std::string Decode(absl::string_view text) {
+std::string UrlDecode(absl::string_view text) {
   std::string out;
   for (size_t i = 0; i < text.size(); ++i) {
     if (text[i] == '%' && i + 2 < text.size() &&
@@ -35,7 +35,7 @@ HttpQuery ParseQuery(absl::string_view text) {
   for (absl::string_view field : absl::StrSplit(text, '&', absl::SkipEmpty())) {
     const std::pair<absl::string_view, absl::string_view> pair =
         absl::StrSplit(field, absl::MaxSplits('=', 1));
-    query.emplace(Decode(pair.first), Decode(pair.second));
+    query.emplace(UrlDecode(pair.first), UrlDecode(pair.second));
   }
   return query;
 }
@@ -45,18 +45,19 @@ HttpQuery ParseQuery(absl::string_view text) {
 HttpEndpoints::HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description)
     : handlers_(std::move(handlers)),
       description_(std::move(description)),
-      pool_(kThreads, kMaxWaiting) {}
+      pool_(kHandlerThreads, kMaxPendingRequests) {}
 
 void HttpEndpoints::Get(absl::string_view target, std::function<void(HttpResponse)> done) {
   const std::pair<absl::string_view, absl::string_view> parts =
       absl::StrSplit(target, absl::MaxSplits('?', 1));
-  const auto endpoint = handlers_.find(Decode(parts.first));
+  const auto endpoint = handlers_.find(UrlDecode(parts.first));
   if (endpoint == handlers_.end()) {
-    std::string known;
-    for (const auto& [path, handler] : handlers_) absl::StrAppend(&known, " ", path);
-    return done({.status = 404,
-                 .body = absl::StrCat("not found: ", parts.first, "\n", description_,
-                                      "\nendpoints:", known.empty() ? " none" : known, "\n")});
+    std::string known_paths;
+    for (const auto& [path, handler] : handlers_) absl::StrAppend(&known_paths, " ", path);
+    return done(
+        {.status = 404,
+         .body = absl::StrCat("not found: ", parts.first, "\n", description_,
+                              "\nendpoints:", known_paths.empty() ? " none" : known_paths, "\n")});
   }
   const bool queued = pool_.Post([&handler = endpoint->second, query = ParseQuery(parts.second),
                                   done] { done(handler(query)); });

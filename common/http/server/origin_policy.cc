@@ -32,11 +32,11 @@ AllowedHosts::AllowedHosts(absl::string_view list) {
   if (ContainsIgnoringCase(hosts_, "*")) hosts_.clear();
 }
 
-bool AllowedHosts::IsListed(const HeaderList& request) const {
+bool AllowedHosts::IsListedOrExempt(const HeaderList& request) const {
   if (request.Get(":scheme") == "https") return true;
-  const bool grpc = request.Get(":method") == "POST" &&
-                    absl::StartsWith(request.Get("content-type"), "application/grpc");
-  if (grpc && request.Get("origin").data() == nullptr) return true;
+  const bool is_grpc = request.Get(":method") == "POST" &&
+                       absl::StartsWith(request.Get("content-type"), "application/grpc");
+  if (is_grpc && request.Get("origin").data() == nullptr) return true;
   return ContainsIgnoringCase(hosts_, WithoutPort(request.Get(":authority")));
 }
 

@@ -1,8 +1,8 @@
 // Keeps web pages from using a visitor's browser to reach a server on the visitor's network.
 //
-// A page can send a POST to any address without reading the response, which AllowedOrigins
-// prevents. It can also make its own name resolve to that address (DNS rebinding) and then appear
-// to have the same origin, which AllowedHosts prevents.
+// A page can send a POST to any address, even though it cannot read the response. AllowedOrigins
+// prevents that. A page can also make its own host name resolve to the server's address (DNS
+// rebinding) and so appear to have the same origin. AllowedHosts prevents that.
 //
 // Thread-safety: immutable values.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_
@@ -25,13 +25,15 @@ class AllowedHosts {
   // hosts.
   explicit AllowedHosts(absl::string_view list);
 
-  // Requests over TLS are always allowed, because the browser has verified the name. So are gRPC
-  // calls that do not come from a browser, whose authority is often not a host name. Only the
-  // headers are consulted, so the result is the same behind a proxy.
-  bool Allows(const HeaderList& request) const { return hosts_.empty() || IsListed(request); }
+  // Requests over TLS are always allowed, because the browser has verified the host name. gRPC
+  // calls that do not come from a browser are also allowed, because their authority is often not a
+  // host name. Only the headers are consulted, so the result is the same behind a proxy.
+  bool Allows(const HeaderList& request) const {
+    return hosts_.empty() || IsListedOrExempt(request);
+  }
 
  private:
-  bool IsListed(const HeaderList& request) const;
+  bool IsListedOrExempt(const HeaderList& request) const;
 
   std::vector<std::string> hosts_;
 };

@@ -54,8 +54,8 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
                                                                   ? budget.client_connections
                                                                   : budget.control_connections);
   auto server = absl::WrapUnique(new HttpServer(std::move(options)));
-  const auto count = static_cast<size_t>(server->options_.threads);
-  std::vector<std::vector<ListeningSocket>> sockets(count);  // Indexed by thread.
+  const auto thread_count = static_cast<size_t>(server->options_.threads);
+  std::vector<std::vector<ListeningSocket>> sockets(thread_count);  // Indexed by thread.
   auto close_all = absl::MakeCleanup([&sockets] {
     for (const auto& thread_sockets : sockets) {
       for (const ListeningSocket& socket : thread_sockets) close(socket.fd);
@@ -69,7 +69,7 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
         ListenAll(std::string(address), server->options_.threads);
     if (!listeners.ok()) return listeners.status();
     server->ports_.push_back(LocalPort(listeners->front()));
-    for (size_t i = 0; i < count; ++i) sockets[i].push_back({(*listeners)[i], tls});
+    for (size_t i = 0; i < thread_count; ++i) sockets[i].push_back({(*listeners)[i], tls});
   }
   std::move(close_all).Cancel();
   for (const auto& thread_sockets : sockets) {
@@ -91,8 +91,8 @@ ConnectionCounters<uint64_t> HttpServer::counters() const {
   return sum;
 }
 
-void HttpServer::Drain(absl::Duration grace) {
-  for (auto& thread : threads_) thread->Drain(grace);
+void HttpServer::Drain(absl::Duration grace_period) {
+  for (auto& thread : threads_) thread->Drain(grace_period);
   for (auto& thread : threads_) thread->Join();
 }
 

@@ -47,11 +47,11 @@ class HttpServer {
 
   ConnectionCounters<uint64_t> counters() const;
 
-  // Shuts down gracefully. Stops accepting connections, sends two GOAWAYs, waits up to `grace` for
-  // exchanges to finish, aborts the remaining ones, and closes the connections. Returns when all
-  // exchanges have ended. Must not be called from a server thread. Subsequent calls do nothing. The
-  // destructor drains with no grace period.
-  void Drain(absl::Duration grace);
+  // Shuts down gracefully. Stops accepting connections, sends two GOAWAYs, waits up to
+  // `grace_period` for exchanges to finish, aborts the remaining ones, and closes the connections.
+  // Returns when all exchanges have ended. Must not be called from a server thread. Subsequent
+  // calls do nothing. The destructor drains with no grace period.
+  void Drain(absl::Duration grace_period);
 
  private:
   explicit HttpServer(HttpServerOptions options);

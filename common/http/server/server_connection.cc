@@ -19,7 +19,8 @@ constexpr double kMisuseBurst = 10'000;
 constexpr double kMisusesPerSecond = 1000;
 
 // HPACK lets a few bytes on the wire stand for kilobytes of headers, which a proxy then encodes and
-// its backend decodes again. Charging extra for unusually large headers bounds that work too.
+// its backend decodes again. Charging unusually large headers more than their size limits that CPU
+// cost as well as memory.
 size_t CostOfHeaders(const HeaderList& headers) {
   constexpr size_t kTypicalBytes = 2 << 10;
   constexpr size_t kExcessFactor = 8;
@@ -30,15 +31,15 @@ size_t CostOfHeaders(const HeaderList& headers) {
 // Rate limit for PING, SETTINGS, and empty DATA frames. nghttp2 ignores PRIORITY frames. gRPC
 // clients estimate bandwidth with about one PING per round trip while receiving data, so each frame
 // sent to a client refunds one token.
-constexpr double kControlBurst = 1000;
-constexpr double kControlPerSecond = 100;
+constexpr double kControlFrameBurst = 1000;
+constexpr double kControlFramesPerSecond = 100;
 
 // Time after which the second GOAWAY is sent if the client has not acknowledged the first.
-constexpr absl::Duration kDrainRoundTrip = absl::Seconds(1);
+constexpr absl::Duration kFinalGoawayDelay = absl::Seconds(1);
 
-SessionOptions ServerSession(const HttpServerOptions& options) {
+SessionOptions MakeServerSessionOptions(const HttpServerOptions& options) {
   SessionOptions session;
-  session.server = true;
+  session.is_server = true;
   session.max_header_bytes = options.max_header_bytes;
   session.stream_window = static_cast<uint32_t>(options.stream_buffer_bytes);
   session.connection_window = static_cast<uint32_t>(options.connection_buffer_bytes);
@@ -74,12 +75,12 @@ ServerConnection::ServerConnection(EventLoop* loop, std::unique_ptr<Transport> t
       owner_(owner),
       host_(std::move(host)),
       fd_(transport->fd()),
-      session_(
-          std::make_unique<Http2Session>(loop, std::move(transport), ServerSession(options), this)),
-      last_used_(loop->now()),
-      close_at_(loop->now() + options.identify_timeout),
-      misuses_(kMisuseBurst, kMisusesPerSecond, loop->now()),
-      control_frames_(kControlBurst, kControlPerSecond, loop->now()) {}
+      session_(std::make_unique<Http2Session>(loop, std::move(transport),
+                                              MakeServerSessionOptions(options), this)),
+      last_used_time_(loop->now()),
+      identify_deadline_(loop->now() + options.identify_timeout),
+      misuse_limiter_(kMisuseBurst, kMisusesPerSecond, loop->now()),
+      control_frame_limiter_(kControlFrameBurst, kControlFramesPerSecond, loop->now()) {}
 
 ServerConnection::~ServerConnection() {
   loop_->CancelTimer(check_timer_);
@@ -98,10 +99,10 @@ bool ServerConnection::IsEvictable() const {
   if (session_ended_) return false;
   if (options_.role == ListenerRole::kClients) return exchanges_.empty() && !settings_received_;
   return std::all_of(exchanges_.begin(), exchanges_.end(),
-                     [](const auto& exchange) { return exchange->IsComplete(); });
+                     [](const auto& exchange) { return exchange->IsWaitingOnlyForClient(); });
 }
 
-bool ServerConnection::Recharge(size_t& charge, size_t bytes) {
+bool ServerConnection::UpdateCharge(size_t& charge, size_t bytes) {
   const size_t total = charged_bytes_ - charge + bytes;
   if (!owner_->ChargeMemory(*this, charged_bytes_, total)) return false;
   charged_bytes_ = total;
@@ -118,9 +119,9 @@ void ServerConnection::Drain() {
   if (drain_state_ != DrainState::kNotStarted || session().closed()) return;
   drain_state_ = DrainState::kAnnounced;
   session_->SubmitShutdownNotice();
-  // HTTP/1.1 has no announcement to wait for.
-  const absl::Duration wait = http1_ == nullptr ? kDrainRoundTrip : absl::ZeroDuration();
-  drain_timer_ = loop_->AddTimer(wait, [this] { FinishDrain(); });
+  // HTTP/1.1 has no GOAWAY, so there is no acknowledgment to wait for.
+  const absl::Duration delay = http1_ == nullptr ? kFinalGoawayDelay : absl::ZeroDuration();
+  drain_timer_ = loop_->AddTimer(delay, [this] { FinishDrain(); });
 }
 
 void ServerConnection::FinishDrain() {
@@ -144,11 +145,12 @@ void ServerConnection::Abort(absl::string_view reason) {
 
 Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
   // An exchange may still be running after the client has cancelled its stream.
-  const bool too_many = exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
-  if (drain_state_ == DrainState::kFinal || abusive_ || too_many) return nullptr;
+  const bool too_many_exchanges =
+      exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
+  if (drain_state_ == DrainState::kFinal || abuse_recorded_ || too_many_exchanges) return nullptr;
   size_t charge = 0;
-  if (!Recharge(charge, kExchangeBytes + CostOfHeaders(headers))) return nullptr;
-  last_used_ = loop_->now();
+  if (!UpdateCharge(charge, kExchangeBytes + CostOfHeaders(headers))) return nullptr;
+  last_used_time_ = loop_->now();
   const absl::string_view method = headers.Get(":method");
   std::unique_ptr<Exchange> exchange;
   if (!headers.empty() && !options_.allowed_hosts.Allows(headers)) {
@@ -162,7 +164,7 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
     exchange = service_->Begin(headers, this);
   }
   if (exchange == nullptr) {
-    Recharge(charge, 0);
+    UpdateCharge(charge, 0);
     return nullptr;
   }
   Adopt(std::move(exchange));
@@ -179,7 +181,7 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
   const bool ack = (frame.hd.flags & NGHTTP2_FLAG_ACK) != 0;
   if (sent) {
     if (frame.hd.type == NGHTTP2_DATA || frame.hd.type == NGHTTP2_HEADERS)
-      control_frames_.Refund(1);
+      control_frame_limiter_.Refund(1);
     if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
       RecordAbuse(GoawayReason(frame.goaway));
     }
@@ -188,8 +190,9 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
     if (frame.hd.type == NGHTTP2_GOAWAY && drain_state_ == DrainState::kAnnounced) session_->Ping();
   } else if (IsControlFrame(frame)) {
     if (frame.hd.type == NGHTTP2_SETTINGS) settings_received_ = true;
-    if (!control_frames_.Take(loop_->now())) {
-      TerminateForAbuse(RateLimitMessage("PING, SETTINGS or empty DATA frames", kControlPerSecond));
+    if (!control_frame_limiter_.Take(loop_->now())) {
+      TerminateForAbuse(
+          RateLimitMessage("PING, SETTINGS or empty DATA frames", kControlFramesPerSecond));
     }
   } else if (frame.hd.type == NGHTTP2_PING && ack) {
     FinishDrain();
@@ -197,13 +200,13 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
 }
 
 void ServerConnection::OnMisuse() {
-  if (misuses_.Take(loop_->now())) return;
+  if (misuse_limiter_.Take(loop_->now())) return;
   TerminateForAbuse(
       RateLimitMessage("rapid stream resets or invalid HTTP/2 frames", kMisusesPerSecond));
 }
 
 void ServerConnection::RecordAbuse(absl::string_view reason) {
-  if (std::exchange(abusive_, true)) return;
+  if (std::exchange(abuse_recorded_, true)) return;
   owner_->OnClosedForAbuse();
   if (options_.logger == nullptr) return;
   options_.logger->Warn("closed client connection")
@@ -212,7 +215,7 @@ void ServerConnection::RecordAbuse(absl::string_view reason) {
 }
 
 void ServerConnection::TerminateForAbuse(absl::string_view reason) {
-  if (abusive_) return;
+  if (abuse_recorded_) return;
   RecordAbuse(reason);
   session_->Terminate(NGHTTP2_ENHANCE_YOUR_CALM, absl::StrCat(options_.program, ": ", reason));
 }
@@ -223,43 +226,44 @@ void ServerConnection::CloseForAbuse(absl::string_view reason) {
 }
 
 void ServerConnection::CheckTimeouts() {
-  if (loop_->now() >= close_at_) Close("the client did not identify itself in time");
-  const absl::Duration open = session_->HeadersOpenFor(loop_->now());
-  if (!session_->closed()) CheckClient(open);
+  if (loop_->now() >= identify_deadline_) Close("the client did not identify itself in time");
+  const absl::Duration headers_duration = session_->PendingHeadersDuration(loop_->now());
+  if (!session_->closed()) CheckHttp2Timeouts(headers_duration);
   if (http1_ != nullptr) http1_->CheckTimeouts(options_.header_timeout, options_.stall_timeout);
   const absl::Duration limit = options_.header_timeout;
-  check_timer_ = loop_->AddTimer(open < limit ? limit - open : limit, [this] { CheckTimeouts(); });
+  check_timer_ = loop_->AddTimer(headers_duration < limit ? limit - headers_duration : limit,
+                                 [this] { CheckTimeouts(); });
   // Iterate in reverse, as in Abort().
   for (size_t i = exchanges_.size(); i > 0; --i) {
     exchanges_[i - 1]->CheckStall(options_.stall_timeout);
   }
 }
 
-void ServerConnection::CheckClient(absl::Duration headers_open) {
+void ServerConnection::CheckHttp2Timeouts(absl::Duration headers_duration) {
   if (!settings_received_)
     return CloseForAbuse("timed out waiting for HTTP/2 preface and SETTINGS");
-  if (abusive_ || session_->BlockedFor(loop_->now()) >= options_.stall_timeout) {
+  if (abuse_recorded_ || session_->WriteBlockedDuration(loop_->now()) >= options_.stall_timeout) {
     return CloseForAbuse("client is not reading");
   }
-  if (headers_open < options_.header_timeout) return CheckAlive();
+  if (headers_duration < options_.header_timeout) return CheckKeepalive();
   TerminateForAbuse("timed out reading request headers");
 }
 
-void ServerConnection::CheckAlive() {
+void ServerConnection::CheckKeepalive() {
   const absl::Duration now = loop_->now();
-  if (now - session_->last_read() < options_.ping_interval) return;
-  if (pinged_at_ < session_->last_read()) {
-    pinged_at_ = now;
+  if (now - session_->last_read_time() < options_.ping_interval) return;
+  if (last_ping_time_ < session_->last_read_time()) {
+    last_ping_time_ = now;
     session_->Ping();
-  } else if (now - pinged_at_ >= options_.ping_timeout) {
+  } else if (now - last_ping_time_ >= options_.ping_timeout) {
     CloseForAbuse("keepalive PING timed out");
   }
 }
 
 void ServerConnection::OnOtherProtocol(std::unique_ptr<Transport> transport,
                                        absl::string_view initial_bytes) {
-  http1_ =
-      std::make_unique<Http1Session>(loop_, std::move(transport), ServerSession(options_), this);
+  http1_ = std::make_unique<Http1Session>(loop_, std::move(transport),
+                                          MakeServerSessionOptions(options_), this);
   http1_->Start(initial_bytes);
 }
 
@@ -275,7 +279,7 @@ void ServerConnection::OnSessionClosed(absl::string_view) {
 
 void ServerConnection::End(Exchange* exchange) {
   size_t charge = exchange->fixed_bytes_ + exchange->buffer_bytes_;
-  Recharge(charge, 0);
+  UpdateCharge(charge, 0);
   const size_t position = exchange->index_;
   std::swap(exchanges_[position], exchanges_.back());
   exchanges_[position]->index_ = position;

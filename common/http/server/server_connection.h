@@ -41,7 +41,7 @@ class Exchange {
   // than `limit`.
   virtual void CheckStall(absl::Duration limit) = 0;
   // Returns whether the exchange is waiting only for the client.
-  virtual bool IsComplete() const { return false; }
+  virtual bool IsWaitingOnlyForClient() const { return false; }
 
  private:
   friend class ServerConnection;
@@ -73,8 +73,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
     // Called when the connection is closed and all its exchanges have ended. The owner must delete
     // the connection with DeleteLater().
     virtual void OnConnectionClosed(ServerConnection* connection) = 0;
-    // Changes the bytes that one connection's exchanges hold. Returns false, and changes nothing,
-    // if an increase exceeds the connection's share.
+    // Updates the memory charged to a connection for its exchanges. Returns false without changing
+    // anything if an increase exceeds the connection's share.
     virtual bool ChargeMemory(const ServerConnection&, size_t /*before*/, size_t /*after*/) {
       return true;
     }
@@ -97,7 +97,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   void Close(absl::string_view reason);
 
   // Exempts the connection from HttpServerOptions::identify_timeout.
-  void MarkIdentified() { close_at_ = absl::InfiniteDuration(); }
+  void MarkIdentified() { identify_deadline_ = absl::InfiniteDuration(); }
 
   // Returns the socket, for setting options while the session is open.
   int fd() const { return fd_; }
@@ -106,18 +106,18 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   const std::string& host() const { return host_; }
   bool uses_http1() const { return http1_ != nullptr; }
   // Returns the time when the connection was opened or last received a request.
-  absl::Duration last_used() const { return last_used_; }
+  absl::Duration last_used_time() const { return last_used_time_; }
   // Returns whether the connection may be closed to admit another one. See ListenerRole.
   bool IsEvictable() const;
   // Returns the session that carries the streams of the exchanges.
   HttpSession& session() const;
-  // Takes ownership of an exchange whose stream is carried by another exchange.
+  // Takes ownership of an inner exchange, such as the gRPC call behind a JSON request.
   void Adopt(std::unique_ptr<Exchange> exchange);
   // Declares that the exchange now buffers `bytes`. Returns false, and keeps the previous charge,
   // if that exceeds the connection's share of exchange_memory_bytes.
   bool ChargeBuffer(Exchange* exchange, size_t bytes) {
     if (bytes <= kUnchargedBufferBytes) bytes = 0;
-    return bytes == exchange->buffer_bytes_ || Recharge(exchange->buffer_bytes_, bytes);
+    return bytes == exchange->buffer_bytes_ || UpdateCharge(exchange->buffer_bytes_, bytes);
   }
   // Deletes the exchange. Precondition: its stream is closed.
   void End(Exchange* exchange);
@@ -151,7 +151,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   static constexpr size_t kUnchargedBufferBytes = 1 << 10;
 
   // Replaces `charge`, a part of charged_bytes_, with `bytes` if the owner allows it.
-  bool Recharge(size_t& charge, size_t bytes);
+  bool UpdateCharge(size_t& charge, size_t bytes);
   void FinishDrain();
   // Counts and logs, at most once, that the connection is being closed for client misbehavior.
   void RecordAbuse(absl::string_view reason);
@@ -160,8 +160,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   void TerminateForAbuse(absl::string_view reason);
   void CloseForAbuse(absl::string_view reason);
   void CheckTimeouts();
-  void CheckClient(absl::Duration headers_open);
-  void CheckAlive();
+  void CheckHttp2Timeouts(absl::Duration headers_duration);
+  void CheckKeepalive();
 
   EventLoop* const loop_;
   const HttpServerOptions& options_;
@@ -173,15 +173,15 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   std::unique_ptr<Http1Session> http1_;  // Set if the client uses HTTP/1.1.
   std::vector<std::unique_ptr<Exchange>> exchanges_;
   size_t charged_bytes_ = 0;
-  absl::Duration last_used_;
+  absl::Duration last_used_time_;
   DrainState drain_state_ = DrainState::kNotStarted;
   bool settings_received_ = false;  // The client's SETTINGS frame has arrived.
-  bool abusive_ = false;
+  bool abuse_recorded_ = false;
   bool session_ended_ = false;
-  absl::Duration pinged_at_ = -absl::InfiniteDuration();  // Time of the last keepalive PING.
-  absl::Duration close_at_;                               // Deadline for MarkIdentified().
-  TokenBucket misuses_;
-  TokenBucket control_frames_;
+  absl::Duration last_ping_time_ = -absl::InfiniteDuration();  // Time of the last keepalive PING.
+  absl::Duration identify_deadline_;                           // Deadline for MarkIdentified().
+  TokenBucket misuse_limiter_;
+  TokenBucket control_frame_limiter_;
   EventLoop::TimerId check_timer_;
   EventLoop::TimerId drain_timer_;
 };

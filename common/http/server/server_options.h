@@ -16,11 +16,12 @@
 
 namespace synod {
 
-// Selects a server's share of the file descriptors (common/base/descriptor_budget.h), and which
-// connections it closes to admit a new one when that share is used up.
+// Determines a server's share of the file descriptors (common/base/descriptor_budget.h), and which
+// connections it may evict to admit a new one when that share is used up.
 enum class ListenerRole : uint8_t {
-  kControl,  // Peers, metrics, administration. Closes any connection without a request in progress.
-  kClients,  // Closes only idle connections that have not started HTTP/2.
+  // Peers, metrics, and administration. May evict any connection without an active request.
+  kControl,
+  kClients,  // May evict only idle connections that have not started HTTP/2.
 };
 
 struct HttpServerOptions {

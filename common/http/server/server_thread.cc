@@ -31,7 +31,7 @@ std::string RejectionMessage(const HttpServerOptions& options) {
                       ", at most 90% per host); reuse connections or use another endpoint");
 }
 
-size_t MaxWaitingRejections(const HttpServerOptions& options) {
+size_t MaxPendingRejections(const HttpServerOptions& options) {
   const size_t total = options.max_connections / kConnectionsPerRejection;
   return std::clamp<size_t>(total / static_cast<size_t>(options.threads), 1, 64);
 }
@@ -63,7 +63,7 @@ HttpServerThread::HttpServerThread(const std::vector<ListeningSocket>& listeners
     : options_(options),
       limit_(limit),
       loop_(clock),
-      rejector_(&loop_, RejectionMessage(options), MaxWaitingRejections(options)),
+      rejector_(&loop_, RejectionMessage(options), MaxPendingRejections(options)),
       service_(make_service(&loop_)) {
   for (const ListeningSocket& socket : listeners) {
     listeners_.push_back(std::make_unique<Listener>(this, socket));
@@ -74,14 +74,14 @@ HttpServerThread::~HttpServerThread() {
   Join();
 }
 
-void HttpServerThread::Start(absl::Span<const std::unique_ptr<HttpServerThread>> peers) {
-  peers_ = peers;
+void HttpServerThread::Start(absl::Span<const std::unique_ptr<HttpServerThread>> all_threads) {
+  all_threads_ = all_threads;
   for (const auto& listener : listeners_) loop_.Add(listener->fd(), EPOLLIN, listener.get());
   thread_ = std::thread([this] { loop_.Run(); });
 }
 
-void HttpServerThread::Drain(absl::Duration grace) {
-  loop_.Post([this, grace] { BeginDrain(grace); });
+void HttpServerThread::Drain(absl::Duration grace_period) {
+  loop_.Post([this, grace_period] { BeginDrain(grace_period); });
 }
 
 void HttpServerThread::Join() {
@@ -98,7 +98,7 @@ void HttpServerThread::Accept(const Listener& listener) {
       return;
     }
     const std::string host = HostOf(PeerAddress(fd));
-    if (!limit_->Admit(host) && !(EvictFor(host) && limit_->Admit(host))) {
+    if (!limit_->Admit(host) && !(EvictConnectionFor(host) && limit_->Admit(host))) {
       ++counters_.rejected_total;
       if (options_.logger != nullptr) {
         options_.logger->Warn("too many connections; rejecting new connection")
@@ -112,8 +112,8 @@ void HttpServerThread::Accept(const Listener& listener) {
       }
       continue;
     }
-    HttpServerThread* thread = LeastLoaded();
-    // Count the connection before the handoff, so that the next LeastLoaded() call sees it.
+    HttpServerThread* thread = LeastLoadedThread();
+    // Count the connection before the handoff, so that the next LeastLoadedThread() call sees it.
     ++thread->counters_.open;
     SetConnectionOptions(fd);
     auto transport =
@@ -123,21 +123,23 @@ void HttpServerThread::Accept(const Listener& listener) {
     } else {
       // Tasks must be copyable, hence the shared_ptr. It closes the socket if the target loop has
       // stopped.
-      auto handed = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
-      thread->loop_.Post([thread, handed, host] { thread->Adopt(std::move(*handed), host); });
+      auto shared_transport = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
+      thread->loop_.Post(
+          [thread, shared_transport, host] { thread->Adopt(std::move(*shared_transport), host); });
     }
   }
 }
 
-bool HttpServerThread::EvictFor(const std::string& host) {
-  const size_t held = limit_->HeldBy(host);
+bool HttpServerThread::EvictConnectionFor(const std::string& host) {
+  const size_t host_connections = limit_->ConnectionCount(host);
   ServerConnection* victim = nullptr;
   for (size_t i = 0; i < std::min(connections_.size(), kMaxEvictionCandidates); ++i) {
     ServerConnection* const candidate =
         connections_[eviction_cursor_++ % connections_.size()].get();
     if (!candidate->IsEvictable()) continue;
-    if (victim != nullptr && victim->last_used() <= candidate->last_used()) continue;
-    if (candidate->host() == host || limit_->HeldBy(candidate->host()) > held) victim = candidate;
+    if (victim != nullptr && victim->last_used_time() <= candidate->last_used_time()) continue;
+    if (candidate->host() == host || limit_->ConnectionCount(candidate->host()) > host_connections)
+      victim = candidate;
   }
   if (victim == nullptr) return false;
   if (options_.logger != nullptr) {
@@ -149,22 +151,23 @@ bool HttpServerThread::EvictFor(const std::string& host) {
   return true;
 }
 
-bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t before,
-                                    size_t after) {
+bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t old_bytes,
+                                    size_t new_bytes) {
   // The connection limit bounds the guaranteed bytes, so only the rest counts against the budget.
-  before -= std::min(before, kGuaranteedExchangeBytes);
-  after -= std::min(after, kGuaranteedExchangeBytes);
+  old_bytes -= std::min(old_bytes, kGuaranteedExchangeBytes);
+  new_bytes -= std::min(new_bytes, kGuaranteedExchangeBytes);
   ServerConnection::HostUsage& host = *connection.host_usage;
-  const size_t total = exchange_bytes_ - before + after;
+  const size_t total = exchange_bytes_ - old_bytes + new_bytes;
   const size_t budget = options_.exchange_memory_bytes;
-  if (total > budget && after > before) {
+  if (total > budget && new_bytes > old_bytes) {
     const size_t host_share = budget / hosts_.size();
-    if (after > host_share / host.connections) return false;
-    // Shares shrink as connections are added while the earlier ones keep theirs, hence the caps.
-    // The last part is reserved for hosts that are within their share.
+    if (new_bytes > host_share / host.connections) return false;
+    // Shares shrink as connections are added, but existing connections keep the memory that they
+    // hold, so the total can exceed the budget. Cap it at twice the budget, or at 1.5 times the
+    // budget for a host that exceeds its share.
     if (total > (host.exchange_bytes > host_share ? budget + budget / 2 : 2 * budget)) return false;
   }
-  host.exchange_bytes = host.exchange_bytes - before + after;
+  host.exchange_bytes = host.exchange_bytes - old_bytes + new_bytes;
   exchange_bytes_ = total;
   return true;
 }
@@ -188,15 +191,15 @@ void HttpServerThread::Adopt(std::unique_ptr<Transport> transport, std::string h
   if (draining_) connections_.back()->Drain();
 }
 
-HttpServerThread* HttpServerThread::LeastLoaded() const {
+HttpServerThread* HttpServerThread::LeastLoadedThread() const {
   const auto load = [](const HttpServerThread* thread) -> uint64_t {
     return thread->counters_.open;
   };
-  auto* least = const_cast<HttpServerThread*>(this);
-  for (const auto& peer : peers_) {
-    if (load(peer.get()) < load(least)) least = peer.get();
+  auto* least_loaded = const_cast<HttpServerThread*>(this);
+  for (const auto& other_thread : all_threads_) {
+    if (load(other_thread.get()) < load(least_loaded)) least_loaded = other_thread.get();
   }
-  return least;
+  return least_loaded;
 }
 
 void HttpServerThread::OnConnectionClosed(ServerConnection* connection) {
@@ -213,7 +216,7 @@ void HttpServerThread::OnConnectionClosed(ServerConnection* connection) {
   if (draining_ && connections_.empty()) loop_.Stop();
 }
 
-void HttpServerThread::BeginDrain(absl::Duration grace) {
+void HttpServerThread::BeginDrain(absl::Duration grace_period) {
   if (std::exchange(draining_, true)) return;
   for (auto& listener : listeners_) {
     loop_.Remove(listener->fd());
@@ -222,7 +225,7 @@ void HttpServerThread::BeginDrain(absl::Duration grace) {
   listeners_.clear();
   if (connections_.empty()) return loop_.Stop();
   for (const auto& connection : connections_) connection->Drain();
-  loop_.AddTimer(grace, [this] { EndDrain(); });
+  loop_.AddTimer(grace_period, [this] { EndDrain(); });
 }
 
 void HttpServerThread::EndDrain() {

@@ -42,13 +42,13 @@ class HttpServerThread final : public ServerConnection::Owner {
                    const HttpServer::ServiceFactory& make_service);
   ~HttpServerThread() override;
 
-  // Starts the thread. `peers` lists all threads of the server, including this one. They must stay
-  // alive while this thread runs.
-  void Start(absl::Span<const std::unique_ptr<HttpServerThread>> peers);
+  // Starts the thread. `all_threads` lists the threads of the server, including this one. They must
+  // stay alive while this thread runs.
+  void Start(absl::Span<const std::unique_ptr<HttpServerThread>> all_threads);
 
-  // Starts draining. The thread exits when the last connection has closed, or after `grace` plus
-  // the time needed to abort the remaining exchanges.
-  void Drain(absl::Duration grace);
+  // Starts draining. The thread exits when the last connection has closed, or after `grace_period`
+  // plus the time needed to abort the remaining exchanges.
+  void Drain(absl::Duration grace_period);
   void Join();
 
   const ConnectionCounters<std::atomic<uint64_t>>& counters() const { return counters_; }
@@ -58,16 +58,17 @@ class HttpServerThread final : public ServerConnection::Owner {
 
   void OnClosedForAbuse() override { ++counters_.closed_for_abuse_total; }
   void OnConnectionClosed(ServerConnection* connection) override;
-  bool ChargeMemory(const ServerConnection& connection, size_t before, size_t after) override;
+  bool ChargeMemory(const ServerConnection& connection, size_t old_bytes,
+                    size_t new_bytes) override;
 
   void Accept(const Listener& listener);
   // Closes the least recently used evictable connection of `host`, or of a host that has more
   // connections. Returns false if this thread has none.
-  bool EvictFor(const std::string& host);
+  bool EvictConnectionFor(const std::string& host);
   void PauseAccepting();
   void Adopt(std::unique_ptr<Transport> transport, std::string host);
-  HttpServerThread* LeastLoaded() const;
-  void BeginDrain(absl::Duration grace);
+  HttpServerThread* LeastLoadedThread() const;
+  void BeginDrain(absl::Duration grace_period);
   void EndDrain();
   void CloseRemaining();
 
@@ -77,7 +78,7 @@ class HttpServerThread final : public ServerConnection::Owner {
   ConnectionCounters<std::atomic<uint64_t>> counters_;
   ConnectionRejector rejector_;
   std::unique_ptr<HttpService> service_;
-  absl::Span<const std::unique_ptr<HttpServerThread>> peers_;
+  absl::Span<const std::unique_ptr<HttpServerThread>> all_threads_;
   std::vector<std::unique_ptr<Listener>> listeners_;  // Empty once draining has started.
   std::vector<std::unique_ptr<ServerConnection>> connections_;
   std::map<std::string, ServerConnection::HostUsage> hosts_;

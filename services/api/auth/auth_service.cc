@@ -33,21 +33,21 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
     if (!tokens().can_sign()) {
       return Fail(absl::UnknownError("auth: token signing attempted with verify-only key"));
     }
-    if (!tokens().HasKey(auth_store)) return ChooseTokenKey();
+    if (!tokens().HasKey(auth_store)) return ProposeTokenKey();
     const kv::User* const user = auth_store.FindUser(request_.name());
     if (user != nullptr && user->no_password) {
       return Fail(absl::UnknownError(
           "auth: authentication failed, password was given for no password user"));
     }
-    // Authenticate calls are anonymous, so calls from one host are scheduled by the claimed user
-    // name. All unknown names use a single share. Failed logins as one user therefore do not delay
-    // another user.
-    ClientId share = client();
-    share.principal = absl::HashOf(share.principal, user == nullptr ? "" : request_.name());
-    SchedulePasswordHash(share, [this, hash = user == nullptr ? "" : user->password_hash] {
-      const bool correct = VerifyPassword(request_.password(), hash);
+    // Authenticate calls are anonymous, so the hashing pool is shared fairly by host and claimed
+    // user name. All unknown names count as one user. Failed logins as one user therefore do not
+    // delay other users.
+    ClientId client_id = client();
+    client_id.principal = absl::HashOf(client_id.principal, user == nullptr ? "" : request_.name());
+    SchedulePasswordHash(client_id, [this, hash = user == nullptr ? "" : user->password_hash] {
+      const bool password_matches = VerifyPassword(request_.password(), hash);
       WipePassword(request_.mutable_password());
-      correct ? IssueToken(hash) : Fail(ToStatus(errors::kAuthFailed));
+      password_matches ? IssueToken(hash) : Fail(ToStatus(errors::kAuthFailed));
     });
   }
 
@@ -65,11 +65,11 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
   }
 
   kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ShowAuthStatus());
+    return kv::RequiredAccessFor(kv::AuthStatusAction());
   }
 
   // After a restore, the first login proposes a new token key and then restarts the call.
-  void ChooseTokenKey() {
+  void ProposeTokenKey() {
     kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
                         {.member = backend().Status().self}};
     backend().Propose(std::move(command), Deadline(), [this](const group::ProposeOutcome& outcome) {
@@ -114,12 +114,13 @@ kv::AuthChange ToAuthChange(const pb::AuthRoleRevokePermissionRequest& request) 
 }
 
 template <class Request>
-absl::Status Check(const Request&) {
+absl::Status ValidateAuthRequest(const Request&) {
   return absl::OkStatus();
 }
-absl::Status Check(const pb::AuthRoleGrantPermissionRequest& request) {
-  const bool known = authpb::Permission::Type_IsValid(request.perm().permtype());
-  return request.has_perm() && known ? absl::OkStatus() : ToStatus(errors::kPermissionNotGiven);
+absl::Status ValidateAuthRequest(const pb::AuthRoleGrantPermissionRequest& request) {
+  const bool is_valid_type = authpb::Permission::Type_IsValid(request.perm().permtype());
+  return request.has_perm() && is_valid_type ? absl::OkStatus()
+                                             : ToStatus(errors::kPermissionNotGiven);
 }
 
 // An auth mutation that requires no password hashing before it is proposed.
@@ -130,7 +131,8 @@ class AuthChangeCall final : public UnaryCall<Request, Response> {
 
   void Begin() override {
     if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
-    if (const absl::Status status = Check(this->request_); !status.ok()) return this->Fail(status);
+    if (const absl::Status status = ValidateAuthRequest(this->request_); !status.ok())
+      return this->Fail(status);
     this->Propose(kv::AuthRequest{ToAuthChange(this->request_)});
   }
 
@@ -194,16 +196,16 @@ class PasswordCall final : public UnaryCall<Request, Response> {
   // The state machine cannot compare the passwords of two attempts: their hashes have different
   // salts, and a fast unsalted hash in the log would expose the password to guessing.
   void OnApplied(kv::Result result) override {
-    auto* const first = std::get_if<kv::AuthResponse>(&result.response);
-    if (!result.repeated || first == nullptr) return this->Reply(result.revision);
+    auto* const stored_response = std::get_if<kv::AuthResponse>(&result.response);
+    if (!result.is_duplicate || stored_response == nullptr) return this->Reply(result.revision);
     const auto finish = [this, revision = result.revision](bool same_password) {
       same_password ? this->Reply(revision) : this->Fail(ToStatus(kv::Error::kRequestIdInUse));
     };
     if (!NeedsHash(this->request_)) {
-      return finish(ProvidedHash(this->request_).value_or("") == first->password_hash);
+      return finish(ProvidedHash(this->request_).value_or("") == stored_response->password_hash);
     }
     this->SchedulePasswordHash(this->client(),
-                               [this, finish, hash = std::move(first->password_hash)] {
+                               [this, finish, hash = std::move(stored_response->password_hash)] {
                                  finish(VerifyPassword(this->request_.password(), hash));
                                });
   }
@@ -212,13 +214,13 @@ class PasswordCall final : public UnaryCall<Request, Response> {
 // --- Queries -----------------------------------------------------------------------------------
 
 kv::ApiAction ToAuthQuery(const pb::AuthStatusRequest&) {
-  return kv::ShowAuthStatus();
+  return kv::AuthStatusAction();
 }
 kv::ApiAction ToAuthQuery(const pb::AuthUserGetRequest& request) {
-  return kv::ShowUser{request.name()};
+  return kv::GetUserAction{request.name()};
 }
 kv::ApiAction ToAuthQuery(const pb::AuthRoleGetRequest& request) {
-  return kv::ShowRole{request.role()};
+  return kv::GetRoleAction{request.role()};
 }
 kv::ApiAction ToAuthQuery(const pb::AuthUserListRequest&) {
   return kv::AdminAction();
@@ -242,7 +244,7 @@ kv::Error FillAuthResponse(const pb::AuthUserGetRequest& request, const kv::Auth
   return kv::Error::kNone;
 }
 
-void Fill(const kv::Permission& permission, authpb::Permission& out) {
+void FillPermission(const kv::Permission& permission, authpb::Permission& out) {
   out.set_permtype(static_cast<authpb::Permission::Type>(permission.type));
   out.set_key(permission.key);
   out.set_range_end(permission.range_end);
@@ -253,10 +255,12 @@ kv::Error FillAuthResponse(const pb::AuthRoleGetRequest& request, const kv::Auth
   const auto role = auth_store.roles().find(request.role());
   if (role == auth_store.roles().end()) return kv::Error::kRoleNotFound;
   if (request.role() == kv::AuthStore::kRoot) {
-    Fill({kv::PermissionType::kReadWrite, "", std::string(1, '\0')}, *response.add_perm());
+    FillPermission({kv::PermissionType::kReadWrite, "", std::string(1, '\0')},
+                   *response.add_perm());
     return kv::Error::kNone;
   }
-  for (const kv::Permission& permission : role->second) Fill(permission, *response.add_perm());
+  for (const kv::Permission& permission : role->second)
+    FillPermission(permission, *response.add_perm());
   return kv::Error::kNone;
 }
 
@@ -295,39 +299,41 @@ class AuthQueryCall final : public UnaryCall<Request, Response> {
 
 }  // namespace
 
-void ServeAuth(const LoopEnvironment& environment, GrpcMethods& methods) {
-  Serve<AuthenticateCall>(environment, Method::kAuthenticate, methods);
-  Serve<AuthChangeCall<pb::AuthEnableRequest, pb::AuthEnableResponse>>(
+void RegisterAuthService(const LoopEnvironment& environment, GrpcMethods& methods) {
+  RegisterCall<AuthenticateCall>(environment, Method::kAuthenticate, methods);
+  RegisterCall<AuthChangeCall<pb::AuthEnableRequest, pb::AuthEnableResponse>>(
       environment, Method::kAuthEnable, methods);
-  Serve<AuthChangeCall<pb::AuthDisableRequest, pb::AuthDisableResponse>>(
+  RegisterCall<AuthChangeCall<pb::AuthDisableRequest, pb::AuthDisableResponse>>(
       environment, Method::kAuthDisable, methods);
-  Serve<AuthQueryCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(environment,
-                                                                      Method::kAuthStatus, methods);
-  Serve<PasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(environment,
-                                                                       Method::kUserAdd, methods);
-  Serve<AuthQueryCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(environment,
-                                                                        Method::kUserGet, methods);
-  Serve<AuthQueryCall<pb::AuthUserListRequest, pb::AuthUserListResponse>>(
+  RegisterCall<AuthQueryCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(
+      environment, Method::kAuthStatus, methods);
+  RegisterCall<PasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(
+      environment, Method::kUserAdd, methods);
+  RegisterCall<AuthQueryCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(
+      environment, Method::kUserGet, methods);
+  RegisterCall<AuthQueryCall<pb::AuthUserListRequest, pb::AuthUserListResponse>>(
       environment, Method::kUserList, methods);
-  Serve<AuthChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(
+  RegisterCall<AuthChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(
       environment, Method::kUserDelete, methods);
-  Serve<PasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
+  RegisterCall<PasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
       environment, Method::kUserChangePassword, methods);
-  Serve<AuthChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
+  RegisterCall<AuthChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
       environment, Method::kUserGrantRole, methods);
-  Serve<AuthChangeCall<pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse>>(
+  RegisterCall<AuthChangeCall<pb::AuthUserRevokeRoleRequest, pb::AuthUserRevokeRoleResponse>>(
       environment, Method::kUserRevokeRole, methods);
-  Serve<AuthChangeCall<pb::AuthRoleAddRequest, pb::AuthRoleAddResponse>>(environment,
-                                                                         Method::kRoleAdd, methods);
-  Serve<AuthQueryCall<pb::AuthRoleGetRequest, pb::AuthRoleGetResponse>>(environment,
-                                                                        Method::kRoleGet, methods);
-  Serve<AuthQueryCall<pb::AuthRoleListRequest, pb::AuthRoleListResponse>>(
+  RegisterCall<AuthChangeCall<pb::AuthRoleAddRequest, pb::AuthRoleAddResponse>>(
+      environment, Method::kRoleAdd, methods);
+  RegisterCall<AuthQueryCall<pb::AuthRoleGetRequest, pb::AuthRoleGetResponse>>(
+      environment, Method::kRoleGet, methods);
+  RegisterCall<AuthQueryCall<pb::AuthRoleListRequest, pb::AuthRoleListResponse>>(
       environment, Method::kRoleList, methods);
-  Serve<AuthChangeCall<pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse>>(
+  RegisterCall<AuthChangeCall<pb::AuthRoleDeleteRequest, pb::AuthRoleDeleteResponse>>(
       environment, Method::kRoleDelete, methods);
-  Serve<AuthChangeCall<pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse>>(
+  RegisterCall<
+      AuthChangeCall<pb::AuthRoleGrantPermissionRequest, pb::AuthRoleGrantPermissionResponse>>(
       environment, Method::kRoleGrantPermission, methods);
-  Serve<AuthChangeCall<pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse>>(
+  RegisterCall<
+      AuthChangeCall<pb::AuthRoleRevokePermissionRequest, pb::AuthRoleRevokePermissionResponse>>(
       environment, Method::kRoleRevokePermission, methods);
 }
 

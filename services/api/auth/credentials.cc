@@ -22,7 +22,7 @@ absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
   return *std::move(principal);
 }
 
-bool IsCurrent(const kv::Principal& principal, const kv::AuthStore& auth_store) {
+bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& auth_store) {
   const kv::User* const user = auth_store.FindUser(principal.user);
   return user != nullptr && principal.revision >= user->credential_revision;
 }

@@ -34,7 +34,7 @@ absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
                                                const kv::AuthStore& auth_store);
 
 // Returns whether the user exists and has not changed its password since it authenticated.
-bool IsCurrent(const kv::Principal& principal, const kv::AuthStore& auth_store);
+bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& auth_store);
 
 // Version of the auth store. Changes whenever authentication or authorization results may change.
 struct AuthVersion {

@@ -37,7 +37,7 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) 
     return absl::InvalidArgumentError("synod: password must not contain a NUL byte");
   }
   char setting[CRYPT_GENSALT_OUTPUT_SIZE];
-  const auto rounds = static_cast<unsigned long>(cost);  // NOLINT(google-runtime-int): libcrypt's
+  const auto rounds = static_cast<unsigned long>(cost);  // NOLINT(google-runtime-int): C API type
   SYNOD_CHECK(crypt_gensalt_rn("$2b$", rounds, nullptr, 0, setting, sizeof setting) != nullptr);
   std::string hash = Crypt(password, setting);
   SYNOD_CHECK(!hash.empty());
@@ -45,7 +45,8 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) 
 }
 
 bool VerifyPassword(const std::string& password, const std::string& hash) {
-  // A client may set the hash directly, and libcrypt has other methods with unbounded memory use.
+  // Accept only bcrypt. A client may set the hash directly, and some of libcrypt's other algorithms
+  // can use unbounded memory.
   const bool is_valid = absl::StartsWith(hash, "$2") && password.find('\0') == std::string::npos;
   // Go's "2a" variant is equivalent to libcrypt's "2b".
   std::string expected = is_valid ? hash : kDummyBcryptSetting;

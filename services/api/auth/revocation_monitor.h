@@ -42,7 +42,7 @@ class RevocationMonitor {
   EventLoop& loop_;
   absl::flat_hash_set<Call*> calls_;
   std::optional<EventLoop::TimerId> timer_;  // Set while there are calls.
-  AuthVersion checked_;
+  AuthVersion checked_auth_version_;
 };
 
 }  // namespace synod::api

@@ -22,7 +22,7 @@ struct Algorithm {
   int key_type;
   const EVP_MD* (*digest)();  // Null if the algorithm has a built-in digest.
   int curve_bytes = 0;        // Size of the ECDSA values r and s, in bytes.
-  bool pss = false;
+  bool uses_pss = false;
 };
 
 constexpr Algorithm kAlgorithms[] = {
@@ -54,8 +54,8 @@ unsigned char* Bytes(std::string& text) {
 // Converts an ECDSA signature from OpenSSL's DER encoding to the JWT encoding, which is the
 // concatenation of r and s.
 std::string DerToRawSignature(absl::string_view asn1, int curve_bytes) {
-  const unsigned char* from = Bytes(asn1);
-  const Signature signature(d2i_ECDSA_SIG(nullptr, &from, static_cast<int64_t>(asn1.size())));
+  const unsigned char* der_cursor = Bytes(asn1);
+  const Signature signature(d2i_ECDSA_SIG(nullptr, &der_cursor, static_cast<int64_t>(asn1.size())));
   SYNOD_CHECK(signature != nullptr);
   std::string out(2 * static_cast<size_t>(curve_bytes), '\0');
   BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), Bytes(out), curve_bytes);
@@ -70,8 +70,8 @@ std::string RawToDerSignature(absl::string_view raw, int curve_bytes) {
   ECDSA_SIG_set0(signature.get(), BN_bin2bn(Bytes(raw), curve_bytes, nullptr),
                  BN_bin2bn(Bytes(raw) + curve_bytes, curve_bytes, nullptr));
   std::string out(static_cast<size_t>(i2d_ECDSA_SIG(signature.get(), nullptr)), '\0');
-  unsigned char* to = Bytes(out);
-  i2d_ECDSA_SIG(signature.get(), &to);
+  unsigned char* der_cursor = Bytes(out);
+  i2d_ECDSA_SIG(signature.get(), &der_cursor);
   return out;
 }
 
@@ -118,7 +118,7 @@ class OpenSslKey final : public SigningKey {
     EVP_PKEY_CTX* options = nullptr;
     const EVP_MD* const digest = algorithm_.digest == nullptr ? nullptr : algorithm_.digest();
     SYNOD_CHECK(init(context.get(), &options, digest, nullptr, key_.get()) == 1) << name_;
-    if (algorithm_.pss) {
+    if (algorithm_.uses_pss) {
       EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING);
       EVP_PKEY_CTX_set_rsa_pss_saltlen(options, RSA_PSS_SALTLEN_DIGEST);
     }
@@ -158,7 +158,8 @@ absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algo
   return key;
 }
 
-std::shared_ptr<const SigningKey> SecretKey(const Algorithm& algorithm, absl::string_view secret) {
+std::shared_ptr<const SigningKey> MakeHmacKey(const Algorithm& algorithm,
+                                              absl::string_view secret) {
   Key key(EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, nullptr, Bytes(secret), secret.size()));
   SYNOD_CHECK(key != nullptr);
   return std::make_shared<OpenSslKey>(algorithm, std::move(key), /*can_sign=*/true);
@@ -167,32 +168,33 @@ std::shared_ptr<const SigningKey> SecretKey(const Algorithm& algorithm, absl::st
 }  // namespace
 
 std::shared_ptr<const SigningKey> SigningKey::FromSecret(absl::string_view secret) {
-  return SecretKey(kAlgorithms[0], secret);
+  return MakeHmacKey(kAlgorithms[0], secret);
 }
 
 absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::string& algorithm,
                                                                    const Files& files) {
-  const auto* const found =
+  const auto* const algorithm_info =
       std::find_if(std::begin(kAlgorithms), std::end(kAlgorithms),
                    [&](const Algorithm& candidate) { return candidate.name == algorithm; });
-  if (found == std::end(kAlgorithms)) {
-    std::string allowed;
-    for (const Algorithm& candidate : kAlgorithms) absl::StrAppend(&allowed, " ", candidate.name);
+  if (algorithm_info == std::end(kAlgorithms)) {
+    std::string supported_names;
+    for (const Algorithm& candidate : kAlgorithms)
+      absl::StrAppend(&supported_names, " ", candidate.name);
     return absl::InvalidArgumentError(
-        absl::StrCat("invalid sign-method '", algorithm, "'; must be one of", allowed));
+        absl::StrCat("invalid sign-method '", algorithm, "'; must be one of", supported_names));
   }
-  if (found->key_type == EVP_PKEY_HMAC) {
+  if (algorithm_info->key_type == EVP_PKEY_HMAC) {
     if (files.private_file.empty()) {
       return absl::InvalidArgumentError(
           absl::StrCat(algorithm, " requires a secret; set priv-key"));
     }
     const auto secret = ReadFile(files.private_file);
     if (!secret.ok()) return secret.status();
-    return SecretKey(*found, *secret);
+    return MakeHmacKey(*algorithm_info, *secret);
   }
   Key public_key;
   if (!files.public_file.empty()) {
-    auto key = ReadKey(files.public_file, /*is_private=*/false, *found);
+    auto key = ReadKey(files.public_file, /*is_private=*/false, *algorithm_info);
     if (!key.ok()) return key.status();
     public_key = *std::move(key);
   }
@@ -201,15 +203,15 @@ absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::st
       return absl::InvalidArgumentError(absl::StrCat(
           algorithm, " requires a key; set priv-key, or pub-key to only verify tokens"));
     }
-    return std::make_shared<OpenSslKey>(*found, std::move(public_key), /*can_sign=*/false);
+    return std::make_shared<OpenSslKey>(*algorithm_info, std::move(public_key), /*can_sign=*/false);
   }
-  auto key = ReadKey(files.private_file, /*is_private=*/true, *found);
+  auto key = ReadKey(files.private_file, /*is_private=*/true, *algorithm_info);
   if (!key.ok()) return key.status();
   if (public_key != nullptr && EVP_PKEY_eq(key->get(), public_key.get()) != 1) {
     return FileError(files.public_file,
                      absl::StrCat("public key does not match ", files.private_file));
   }
-  return std::make_shared<OpenSslKey>(*found, *std::move(key), /*can_sign=*/true);
+  return std::make_shared<OpenSslKey>(*algorithm_info, *std::move(key), /*can_sign=*/true);
 }
 
 }  // namespace synod::api

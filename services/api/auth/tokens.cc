@@ -36,7 +36,7 @@ json DecodeJwtSegment(absl::string_view part) {
 }
 
 // Returns whether a claim is a number that converts to a 64-bit integer without overflow.
-bool IsInRange(const json& claim) {
+bool FitsInInt64(const json& claim) {
   return claim.is_number() && claim.get<double>() >= 0 && claim.get<double>() < 0x1p63;
 }
 
@@ -98,12 +98,12 @@ std::shared_ptr<const SigningKey> TokenProvider::KeyFor(const kv::AuthStore& aut
 
 std::string TokenProvider::Sign(const std::string& user, const kv::AuthStore& auth_store) const {
   const auto key = KeyFor(auth_store);
-  const std::string text =
+  const std::string signing_input =
       absl::StrCat(EncodeJwtSegment({{"alg", key->algorithm()}, {"typ", "JWT"}}), ".",
                    EncodeJwtSegment({{"username", user},
                                      {"revision", auth_store.revision()},
                                      {"exp", absl::ToUnixSeconds(clock_->Wall() + ttl_)}}));
-  return absl::StrCat(text, ".", absl::WebSafeBase64Escape(key->Sign(text)));
+  return absl::StrCat(signing_input, ".", absl::WebSafeBase64Escape(key->Sign(signing_input)));
 }
 
 std::optional<TokenProvider::Claims> TokenProvider::Verify(const std::string& token,
@@ -119,24 +119,25 @@ std::optional<TokenProvider::Claims> TokenProvider::Verify(const std::string& to
   if (parts.size() != 3 || !absl::WebSafeBase64Unescape(parts[2], &signature)) return std::nullopt;
   // The decoder ignores padding and whitespace, so reject non-canonical encodings.
   if (absl::WebSafeBase64Escape(signature) != parts[2]) return std::nullopt;
-  const absl::string_view text = absl::string_view(token).substr(0, token.rfind('.'));
-  if (!key->Verify(text, signature)) return std::nullopt;
-  // Parse only after verifying the signature. The JSON library copies nested values recursively.
+  const absl::string_view signing_input = absl::string_view(token).substr(0, token.rfind('.'));
+  if (!key->Verify(signing_input, signature)) return std::nullopt;
+  // Parse only after verifying the signature, because the JSON library copies nested values
+  // recursively and untrusted input could overflow the stack.
   if (DecodeJwtSegment(parts[0]).value("alg", json()) != key->algorithm()) return std::nullopt;
   const json claims = DecodeJwtSegment(parts[1]);
   const json name = claims.value("username", json());
   const json revision = claims.value("revision", json());
   const json expiry = claims.value("exp", json());
-  if (!name.is_string() || !IsInRange(revision)) return std::nullopt;
-  if (expiry.is_number() && !IsInRange(expiry)) return std::nullopt;
-  const Claims signed_claims{
+  if (!name.is_string() || !FitsInInt64(revision)) return std::nullopt;
+  if (expiry.is_number() && !FitsInInt64(expiry)) return std::nullopt;
+  const Claims verified_claims{
       {name.get<std::string>(), revision.get<uint64_t>()},
       expiry.is_number() ? absl::FromUnixSeconds(expiry.get<int64_t>()) : absl::InfiniteFuture(),
       key};
   absl::MutexLock lock(&mutex_);
   if (cache_.size() >= kMaxCachedTokens) cache_.clear();
-  cache_.insert_or_assign(token, signed_claims);
-  return signed_claims;
+  cache_.insert_or_assign(token, verified_claims);
+  return verified_claims;
 }
 
 std::optional<kv::Principal> TokenProvider::Authenticate(absl::string_view token,

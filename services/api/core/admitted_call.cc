@@ -30,7 +30,7 @@ bool RequiresUser(Method method) {
 }
 
 bool IsLongLived(Method method) {
-  return etcd::InfoOf(method).kind == etcd::MethodKind::kStream;
+  return etcd::GetMethodInfo(method).kind == etcd::MethodKind::kStream;
 }
 
 }  // namespace
@@ -41,23 +41,23 @@ bool IsQuorumUnavailable(group::Failure failure) {
 }
 
 AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
-                           const GrpcCallArgs& start)
-    : GrpcCall(start),
+                           const GrpcCallArgs& args)
+    : GrpcCall(args),
       loop_environment_(environment),
       etcd_method_(method),
-      certificate_name_(environment.server.CertificateName(start)) {}
+      certificate_name_(environment.server.CertificateName(args)) {}
 
 AdmittedCall::~AdmittedCall() {
-  if (stream_slot_.has_value()) loop_environment_.revocations.Remove(this);
+  if (stream_slot_.has_value()) loop_environment_.revocation_monitor.Remove(this);
 }
 
 void AdmittedCall::OnStart() {
   TryAdmit(std::nullopt);
 }
 
-void AdmittedCall::TryAdmit(std::optional<group::Failure> read) {
+void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const CallEnvironment& server = loop_environment_.server;
-  if (!server.startup.is_open()) return AdmitWhileStarting(read);
+  if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
   if (IsPublic(etcd_method_)) return Accept(/*anonymous=*/true);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
   if (!view->auth().enabled()) return Accept(/*anonymous=*/false);
@@ -65,43 +65,45 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read) {
   absl::StatusOr<kv::Principal> principal = Authenticate(view->auth());
   if (principal.ok()) {
     principal_ = *std::move(principal);
-    ClientId user = client();
-    user.principal = absl::HashOf(absl::string_view("user"), principal_.user);
-    ChargeTo(user);
+    ClientId user_client_id = client();
+    user_client_id.principal = absl::HashOf(absl::string_view("user"), principal_.user);
+    ChargeTo(user_client_id);
     return Accept(/*anonymous=*/false);
   }
-  if (!read.has_value()) return RetryAfterRead(server.options.request_timeout);
+  if (!read_result.has_value()) return RetryAfterRead(server.options.request_timeout);
   if (!RequiresUser(etcd_method_)) return Accept(/*anonymous=*/true);
-  const bool is_definitive = *read == group::Failure::kNone || IsQuorumUnavailable(*read);
+  const bool is_definitive =
+      *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
   if (is_definitive) return Reject(principal.status());
-  if (*read != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read));
-  // A caller without valid credentials must not be able to count a timeout against this member.
-  Reject(
-      etcd::WithOutcome(ToStatus(*read), etcd::Reason::kDeadline, etcd::Execution::kNotExecuted));
+  if (*read_result != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read_result));
+  // Attribute the timeout to the client's deadline, so that a caller without valid credentials
+  // cannot make this member appear unhealthy.
+  Reject(etcd::WithOutcome(ToStatus(*read_result), etcd::Reason::kDeadline,
+                           etcd::Execution::kNotExecuted));
 }
 
-void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read) {
+void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result) {
   CallEnvironment& server = loop_environment_.server;
   const bool is_status = etcd_method_ == Method::kStatus;
-  if (!read.has_value()) {
+  if (!read_result.has_value()) {
     constexpr absl::Duration kMaxStatusWait = absl::Milliseconds(200);
-    return RetryAfterRead(is_status ? kMaxStatusWait : server.options.quorum_contact_limit);
+    return RetryAfterRead(is_status ? kMaxStatusWait : server.options.quorum_contact_timeout);
   }
-  if (*read == group::Failure::kNone) {
-    server.startup.Open();
-    return TryAdmit(read);
+  if (*read_result == group::Failure::kNone) {
+    server.startup_gate.Open();
+    return TryAdmit(read_result);
   }
   if (is_status) return Accept(/*anonymous=*/true);  // Status has a minimal response for this case.
-  const bool has_etcd_text =
-      *read == group::Failure::kNoLeader || *read == group::Failure::kStopped;
-  Reject(has_etcd_text ? ToStatus(*read) : StillStarting());
+  const bool has_etcd_error =
+      *read_result == group::Failure::kNoLeader || *read_result == group::Failure::kStopped;
+  Reject(has_etcd_error ? ToStatus(*read_result) : StillStartingError());
 }
 
 void AdmittedCall::RetryAfterRead(absl::Duration max_wait) {
   PauseRequest();
   const absl::Duration deadline = loop_environment_.server.backend->Now() +
                                   std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
-  loop_environment_.gate.Await(client(), deadline, [this](group::Failure failure) {
+  loop_environment_.read_gate.Await(client(), deadline, [this](group::Failure failure) {
     ResumeRequest([this, failure] { TryAdmit(failure); });
   });
 }
@@ -111,29 +113,31 @@ void AdmittedCall::Accept(bool anonymous) {
   if (anonymous) SetMaxMessageBytes(kMaxAnonymousMessageBytes);
   if (IsLongLived(etcd_method_)) {
     CallEnvironment& server = loop_environment_.server;
-    stream_slot_.emplace(anonymous ? &server.anonymous_streams : &server.streams, client());
+    stream_slot_.emplace(anonymous ? &server.anonymous_stream_budget : &server.stream_budget,
+                         client());
     if (!stream_slot_->Resize(1)) return Reject(ToStatus(group::Failure::kOverloaded));
-    loop_environment_.revocations.Add(this);
+    loop_environment_.revocation_monitor.Add(this);
   }
   OnAdmitted();
 }
 
 void AdmittedCall::CheckCredentials(const kv::AuthStore& auth_store) {
   if (!principal_.user.empty()) {
-    if (!IsCurrent(principal_, auth_store)) AbortWithStatus(ToStatus(errors::kInvalidAuthToken));
+    if (!HasCurrentCredentials(principal_, auth_store))
+      AbortWithStatus(ToStatus(errors::kInvalidAuthToken));
   } else if (RequiresUser(etcd_method_)) {  // Authentication was enabled after admission.
     if (const auto principal = Authenticate(auth_store); !principal.ok())
       AbortWithStatus(principal.status());
   }
 }
 
-absl::StatusOr<kv::Principal> AdmittedCall::Identify(const kv::AuthStore& auth_store) const {
-  if (IsCurrent(principal_, auth_store)) return principal_;
+absl::StatusOr<kv::Principal> AdmittedCall::IdentifyCaller(const kv::AuthStore& auth_store) const {
+  if (HasCurrentCredentials(principal_, auth_store)) return principal_;
   return ResolvePrincipal(credentials(), *loop_environment_.server.tokens, auth_store);
 }
 
 absl::StatusOr<kv::Principal> AdmittedCall::Authenticate(const kv::AuthStore& auth_store) const {
-  absl::StatusOr<kv::Principal> principal = Identify(auth_store);
+  absl::StatusOr<kv::Principal> principal = IdentifyCaller(auth_store);
   if (principal.ok() && principal->user.empty()) return ToStatus(kv::Error::kUserEmpty);
   return principal;
 }
@@ -142,7 +146,7 @@ absl::Status AdmittedCall::Authorize(const kv::RequiredAccess& access, const kv:
                                      kv::IsCancelled is_cancelled) const {
   if (!view.auth().enabled() || access.level == kv::RequiredAccess::Level::kPublic)
     return absl::OkStatus();
-  const absl::StatusOr<kv::Principal> principal = Identify(view.auth());
+  const absl::StatusOr<kv::Principal> principal = IdentifyCaller(view.auth());
   return principal.ok() ? ToStatus(view.Authorize(*principal, access, is_cancelled))
                         : principal.status();
 }

@@ -35,7 +35,7 @@ bool IsQuorumUnavailable(group::Failure failure);
 class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
  public:
   // `environment` must outlive the call.
-  AdmittedCall(const LoopEnvironment& environment, etcd::Method method, const GrpcCallArgs& start);
+  AdmittedCall(const LoopEnvironment& environment, etcd::Method method, const GrpcCallArgs& args);
   ~AdmittedCall() override;
 
   Credentials credentials() const {
@@ -44,16 +44,16 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
  protected:
   // Returns whether the call was admitted without authentication.
-  bool anonymous() const { return anonymous_; }
+  bool is_anonymous() const { return anonymous_; }
 
   // Runs before the first message, unless the call is rejected or canceled first.
   virtual void OnAdmitted() {}
-  // Ends a call that was not admitted. By default this responds and then runs OnCancel().
+  // Ends a call that was not admitted. By default, sends `status` and then runs OnCancel().
   virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
 
   // Returns the caller's principal according to `auth_store`, or an error from ResolvePrincipal().
   // An admitted call remains valid after its token expires.
-  absl::StatusOr<kv::Principal> Identify(const kv::AuthStore& auth_store) const;
+  absl::StatusOr<kv::Principal> IdentifyCaller(const kv::AuthStore& auth_store) const;
 
   // Returns OK if `view` grants `access` to the caller. Returns Cancelled if `is_cancelled` returns
   // true.
@@ -64,14 +64,14 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   void OnStart() final;
   void CheckCredentials(const kv::AuthStore& auth_store) final;
 
-  // `read` is the result of the linearizable read that the call waited for, if any.
-  void TryAdmit(std::optional<group::Failure> read);
+  // `read_result` is the result of the linearizable read that the call waited for, if any.
+  void TryAdmit(std::optional<group::Failure> read_result);
   // Handles a call that arrives before the member's first linearizable read. The call waits briefly
   // for such a read, so that a client that connects during the first election sees no error.
-  void AdmitWhileStarting(std::optional<group::Failure> read);
+  void AdmitWhileStarting(std::optional<group::Failure> read_result);
   void RetryAfterRead(absl::Duration max_wait);
   void Accept(bool anonymous);
-  // Like Identify(), but a caller without credentials is an error.
+  // Like IdentifyCaller(), but returns an error if the caller has no credentials.
   absl::StatusOr<kv::Principal> Authenticate(const kv::AuthStore& auth_store) const;
 
   const LoopEnvironment& loop_environment_;

@@ -20,7 +20,7 @@ namespace {
 constexpr size_t kMaxQueuedReads = 16'384;
 constexpr size_t kMaxQueuedLargeReads = 1'024;
 constexpr size_t kMaxQueuedFullScans = 16;
-constexpr size_t kMaxQueuedPasswords = 1'024;
+constexpr size_t kMaxQueuedPasswordHashes = 1'024;
 
 // Memory limits shared by all calls. A request is charged until its call completes, and a response
 // until it has been sent.
@@ -32,17 +32,18 @@ constexpr size_t kResponseBytesPerClient = 32 << 20;
 constexpr size_t kMaxBackups = 4;
 constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 
-// A tenth of the client's timeout, up to kMaxMargin, is reserved for delivering the response.
-constexpr int kMarginDivisor = 10;
-constexpr absl::Duration kMaxMargin = absl::Milliseconds(250);
+// A tenth of the client's timeout, up to kMaxDeadlineMargin, is reserved for delivering the
+// response.
+constexpr int kDeadlineMarginDivisor = 10;
+constexpr absl::Duration kMaxDeadlineMargin = absl::Milliseconds(250);
 
-// A timeout is attributed to the client if its deadline allows less time than this. Otherwise a
-// client could make a healthy node appear slow.
-constexpr absl::Duration kMinFairTimeout = absl::Milliseconds(800);
+// Minimum client timeout for which a timed-out call is attributed to this node. Shorter timeouts
+// are attributed to the client, which could otherwise make a healthy node appear slow.
+constexpr absl::Duration kMinAttributableTimeout = absl::Milliseconds(800);
 
-// Reads are time-limited because each occupies a pool thread and pins the files of a state that a
-// snapshot may have replaced. Full scans have a dedicated thread and are limited only by the
-// client's deadline.
+// Reads are time-limited because each one occupies a pool thread and keeps the database files of
+// its view open, even after a snapshot has replaced them. Full scans have a dedicated thread and
+// are limited only by the client's deadline.
 constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
 constexpr size_t kMaxSmallResponseBytes = 4 << 20;
 constexpr size_t kMaxLargeResponseBytes = 128 << 20;
@@ -52,7 +53,7 @@ constexpr size_t kMaxRequestIdBytes = 80;
 
 // Returns the client's timeout minus the margin for delivering the response.
 absl::Duration TimeoutWithMargin(absl::Duration timeout) {
-  return timeout - std::min(timeout / kMarginDivisor, kMaxMargin);
+  return timeout - std::min(timeout / kDeadlineMarginDivisor, kMaxDeadlineMargin);
 }
 
 }  // namespace
@@ -60,19 +61,19 @@ absl::Duration TimeoutWithMargin(absl::Duration timeout) {
 CallEnvironment::CallEnvironment(ClientServerOptions server_options, Backend* node_backend)
     : backend(node_backend),
       options(std::move(server_options)),
-      requests(kRequestBudgetBytes),
-      responses(kResponseBudgetBytes),
-      streams(options.max_long_lived_calls),
-      anonymous_streams(options.max_long_lived_calls / 8),
-      backups(kMaxBackups, kBackupReserves),
-      large_reads({.share_bytes = kResponseBytesPerClient,
-                   .reads_per_client = kMaxQueuedLargeReads,
-                   .reads = kMaxQueuedReads},
-                  &responses),
-      range_reads(options.read_threads, kMaxQueuedReads),
-      full_scans(1, kMaxQueuedFullScans),
-      writes(backend),
-      passwords(options.password_threads, kMaxQueuedPasswords),
+      request_budget(kRequestBudgetBytes),
+      response_budget(kResponseBudgetBytes),
+      stream_budget(options.max_long_lived_calls),
+      anonymous_stream_budget(options.max_long_lived_calls / 8),
+      backup_budget(kMaxBackups, kBackupReserves),
+      large_reads({.max_bytes_per_client = kResponseBytesPerClient,
+                   .max_reads_per_client = kMaxQueuedLargeReads,
+                   .max_reads = kMaxQueuedReads},
+                  &response_budget),
+      range_read_pool(options.read_threads, kMaxQueuedReads),
+      full_scan_pool(1, kMaxQueuedFullScans),
+      write_scheduler(backend),
+      password_pool(options.password_threads, kMaxQueuedPasswordHashes),
       tokens(options.tokens != nullptr
                  ? options.tokens
                  : std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock)) {
@@ -83,22 +84,22 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, Backend* no
 }
 
 // The certificate of a forwarded request identifies the proxy, not the client, so it is ignored.
-std::string CallEnvironment::CertificateName(const GrpcCallArgs& start) const {
+std::string CallEnvironment::CertificateName(const GrpcCallArgs& args) const {
   if (!options.cert_common_name_auth) return "";
-  for (const char* forwarder : {etcd::kForwardedKey, "grpcgateway-accept"}) {
-    if (start.headers.Get(forwarder).data() != nullptr) return "";
+  for (const char* proxy_header : {etcd::kForwardedKey, "grpcgateway-accept"}) {
+    if (args.headers.Get(proxy_header).data() != nullptr) return "";
   }
-  return (start.session != nullptr ? start.session : &start.connection->session())->PeerName();
+  return (args.session != nullptr ? args.session : &args.connection->session())->PeerName();
 }
 
-Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& start)
-    : AdmittedCall(environment, method, start),
+Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
+    : AdmittedCall(environment, method, args),
       environment_(environment.server),
-      gate_(environment.gate),
+      read_gate_(environment.read_gate),
       method_(method),
-      started_(environment_.backend->Now()) {
-  client_deadline_ = started_ + TimeoutWithMargin(timeout());
-  if (options().observer != nullptr) options().observer->Started(method_);
+      start_time_(environment_.backend->Now()) {
+  client_deadline_ = start_time_ + TimeoutWithMargin(timeout());
+  if (options().observer != nullptr) options().observer->OnCallStarted(method_);
 }
 
 Call::~Call() {
@@ -106,7 +107,7 @@ Call::~Call() {
 }
 
 void Call::OnMessage(absl::string_view bytes) {
-  if (std::exchange(parsed_, true)) {
+  if (std::exchange(request_received_, true)) {
     return Fail(absl::InvalidArgumentError("synod: the request cannot be parsed"));
   }
   if (const auto decoded = Decode(bytes, request_message()); !decoded.ok()) Fail(decoded.status());
@@ -114,14 +115,15 @@ void Call::OnMessage(absl::string_view bytes) {
 
 void Call::OnHalfClose() {
   ResetDeadline();
-  if (!parsed_) return Fail(absl::InvalidArgumentError("synod: the request cannot be parsed"));
-  begun_ = true;
+  if (!request_received_)
+    return Fail(absl::InvalidArgumentError("synod: the request cannot be parsed"));
+  begin_called_ = true;
   Begin();
 }
 
 void Call::ResetDeadline() {
-  started_ = backend().Now();
-  deadline_ = std::min(client_deadline_, started_ + options().request_timeout);
+  start_time_ = backend().Now();
+  deadline_ = std::min(client_deadline_, start_time_ + options().request_timeout);
   read_kind_ = ReadKind::kNone;
 }
 
@@ -132,8 +134,8 @@ void Call::DetachFromClient() {
 }
 
 void Call::OnCancel() {
-  const bool working = begun_ && !std::exchange(sending_chunk_, false);
-  working ? OnAbandon() : Fail(ToStatus(kv::Error::kCancelled));
+  const bool is_working = begin_called_ && !std::exchange(sending_chunk_, false);
+  is_working ? OnAbandon() : Fail(ToStatus(kv::Error::kCancelled));
 }
 
 absl::Status Call::ParseMetadata() {
@@ -170,7 +172,7 @@ void Call::BeginRead(bool linearizable, ReadKind kind) {
     return kind == ReadKind::kPoint ? ReadLatest() : PostRead();
   }
   caught_up_ = true;
-  gate_.Await(client(), Deadline(), [this](group::Failure failure) {
+  read_gate_.Await(client(), Deadline(), [this](group::Failure failure) {
     if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
     read_kind_ == ReadKind::kPoint ? ReadLatest() : PostRead();
   });
@@ -181,22 +183,22 @@ void Call::PostRead() {
   const auto read = [this] { ReadLatest(); };
   const bool posted = read_kind_ == ReadKind::kLarge ? environment_.large_reads.Post(client(), read)
                       : read_kind_ == ReadKind::kFullScan
-                          ? environment_.full_scans.Post(client(), read)
-                          : environment_.range_reads.Post(client(), read);
+                          ? environment_.full_scan_pool.Post(client(), read)
+                          : environment_.range_read_pool.Post(client(), read);
   if (!posted) Fail(FailureToStatus(group::Failure::kOverloaded));
 }
 
 bool Call::ReserveResponseMemory(size_t bytes) {
-  if (bytes < kCountedResponseBytes) return true;
-  if (small_read() && !environment_.large_reads.HasCapacity(client())) return false;
+  if (bytes < kMinChargedResponseBytes) return true;
+  if (is_small_read() && !environment_.large_reads.HasCapacity(client())) return false;
   if (read_kind_ != ReadKind::kLarge) return response_memory_.Resize(bytes);
   return response_memory_.Await(bytes, [this] { return IsAbandoned(); });
 }
 
 void Call::ReleaseResponseMemory() {
-  if (response_memory_.taken() == 0) return;
+  if (response_memory_.charged_bytes() == 0) return;
   response_memory_.Resize(0);
-  environment_.large_reads.OnReleased(client());
+  environment_.large_reads.OnMemoryReleased(client());
 }
 
 void Call::SendChunk(std::string messages) {
@@ -229,13 +231,14 @@ void Call::ReadLatest() {
     if (read_kind_ == ReadKind::kLarge) return Fail(FailureToStatus(group::Failure::kOverloaded));
     return FailRead(kv::Error::kCancelled);
   }
-  read_started_ = backend().Now();
+  read_start_time_ = backend().Now();
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   if (view->revision() < min_revision_) {
-    const absl::Status too_new = absl::UnavailableError(
+    const absl::Status revision_error = absl::UnavailableError(
         absl::StrCat("synod: synod-min-revision ", min_revision_,
                      " is ahead of this member's revision ", view->revision()));
-    return Fail(etcd::WithOutcome(too_new, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
+    return Fail(
+        etcd::WithOutcome(revision_error, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
   }
   if (AuthorizeRead(*view)) Read(*view);
 }
@@ -250,23 +253,23 @@ bool Call::AuthorizeRead(const kv::ReadView& view) {
   } else if (caught_up_) {
     Fail(rejection);
   } else {
-    PostToLoop([this, denial = rejection] { RecheckAfterRead(denial); });
+    PostToLoop([this, denial = rejection] { ReauthorizeAfterRead(denial); });
   }
   return false;
 }
 
-void Call::RecheckAfterRead(const absl::Status& denial) {
+void Call::ReauthorizeAfterRead(const absl::Status& denial) {
   caught_up_ = true;
-  gate_.Await(client(), Deadline(), [this, denial](group::Failure failure) {
+  read_gate_.Await(client(), Deadline(), [this, denial](group::Failure failure) {
     if (IsQuorumUnavailable(failure)) return Fail(denial);
     if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
     read_kind_ == ReadKind::kPoint ? ReadLatest() : PostRead();
   });
 }
 
-void Call::SchedulePasswordHash(const ClientId& share, std::function<void()> work) {
+void Call::SchedulePasswordHash(const ClientId& client_id, std::function<void()> work) {
   // Skip abandoned calls so that they do not delay other calls.
-  const bool posted = environment_.passwords.Post(share, [this, work = std::move(work)] {
+  const bool posted = environment_.password_pool.Post(client_id, [this, work = std::move(work)] {
     if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
     if (backend().Now() >= deadline_) return Fail(FailureToStatus(group::Failure::kTimeout));
     work();
@@ -275,24 +278,25 @@ void Call::SchedulePasswordHash(const ClientId& share, std::function<void()> wor
 }
 
 size_t Call::max_response_bytes() const {
-  return small_read() ? kMaxSmallResponseBytes : kMaxLargeResponseBytes;
+  return is_small_read() ? kMaxSmallResponseBytes : kMaxLargeResponseBytes;
 }
 
 bool Call::IsReadCancelled() const {
-  return IsAbandoned() || (small_read() && environment_.backend->Now() - read_started_ >
-                                               options().max_small_read_duration);
+  return IsAbandoned() || (is_small_read() && environment_.backend->Now() - read_start_time_ >
+                                                  options().max_small_read_duration);
 }
 
 bool Call::IsAbandoned() const {
   const bool full_scan = read_kind_ == ReadKind::kFullScan;
   const absl::Duration read_deadline =
-      full_scan ? client_deadline_ : std::min(client_deadline_, started_ + kMaxReadDuration);
+      full_scan ? client_deadline_ : std::min(client_deadline_, start_time_ + kMaxReadDuration);
   return cancelled() || environment_.backend->Now() >= read_deadline;
 }
 
 void Call::FailRead(kv::Error error) {
-  const bool needs_more = error == kv::Error::kResponseTooLarge || error == kv::Error::kCancelled;
-  if (small_read() && needs_more && !IsAbandoned()) {
+  const bool needs_large_read =
+      error == kv::Error::kResponseTooLarge || error == kv::Error::kCancelled;
+  if (is_small_read() && needs_large_read && !IsAbandoned()) {
     read_kind_ = ReadKind::kLarge;
     return PostRead();
   }
@@ -322,7 +326,7 @@ void Call::Complete(kv::Revision revision) {
 void Call::SendResponse(const absl::Status& status, std::string message, HeaderList trailers) {
   trailers.Add(etcd::kMemberKey, environment_.name);
   if (options().observer != nullptr) {
-    options().observer->Finished(method_, status, backend().Now() - started_);
+    options().observer->OnCallFinished(method_, status, backend().Now() - start_time_);
   }
   // The failure of a later step does not undo the writes of earlier steps.
   const bool partly_executed = has_written_ && !status.ok();
@@ -332,15 +336,15 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
 
 absl::Status Call::FailureToStatus(group::Failure failure) const {
   const bool isolated =
-      failure == group::Failure::kTimeout &&
-      environment_.backend->Status().quorum_contact_age > environment_.options.quorum_contact_limit;
+      failure == group::Failure::kTimeout && environment_.backend->Status().quorum_contact_age >
+                                                 environment_.options.quorum_contact_timeout;
   if (isolated) {
     return etcd::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), etcd::Reason::kIsolated,
                              etcd::Execution::kUnknown);
   }
   const bool timed_out =
       failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
-  if (timed_out && client_deadline_ - started_ < kMinFairTimeout) {
+  if (timed_out && client_deadline_ - start_time_ < kMinAttributableTimeout) {
     return etcd::WithOutcome(ToStatus(failure), etcd::Reason::kDeadline, etcd::Execution::kUnknown);
   }
   return ToStatus(failure);

@@ -52,7 +52,7 @@ struct CallEnvironment {
 
   // Returns the common name of the client certificate, or an empty string if the name must not be
   // used for authentication.
-  std::string CertificateName(const GrpcCallArgs& start) const;
+  std::string CertificateName(const GrpcCallArgs& args) const;
 
   Backend* const backend;
   const ClientServerOptions options;
@@ -62,19 +62,20 @@ struct CallEnvironment {
   NodeId self;
   std::string name;
 
-  StartupGate startup;
+  StartupGate startup_gate;
 
   // Declaration order matters: each member may depend on earlier ones.
-  MemoryBudget requests;
-  MemoryBudget responses;
-  MemoryBudget streams;            // One unit for each long-lived call.
-  MemoryBudget anonymous_streams;  // Replaces `streams` for callers that failed to authenticate.
-  MemoryBudget backups;            // One unit for each backup in progress.
-  LargeReads large_reads;
-  FairPool range_reads;
-  FairPool full_scans;  // Reads of the entire store.
-  WriteScheduler writes;
-  FairPool passwords;
+  MemoryBudget request_budget;
+  MemoryBudget response_budget;
+  MemoryBudget stream_budget;  // One unit for each long-lived call.
+  // Replaces `stream_budget` for callers that failed to authenticate.
+  MemoryBudget anonymous_stream_budget;
+  MemoryBudget backup_budget;  // One unit for each backup in progress.
+  LargeReadScheduler large_reads;
+  FairPool range_read_pool;
+  FairPool full_scan_pool;  // Reads of the entire store.
+  WriteScheduler write_scheduler;
+  FairPool password_pool;
 
   const SystemClock clock;
   const std::shared_ptr<const TokenProvider> tokens;
@@ -89,14 +90,14 @@ class WatchService;
 // State shared by the calls of one event loop.
 struct LoopEnvironment {
   CallEnvironment& server;
-  ReadGate& gate;
-  WatchService& watches;
-  RevocationMonitor& revocations;
+  ReadGate& read_gate;
+  WatchService& watch_service;
+  RevocationMonitor& revocation_monitor;
 };
 
 class Call : public AdmittedCall {
  public:
-  Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& start);
+  Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args);
   ~Call() override;
 
  protected:
@@ -107,7 +108,7 @@ class Call : public AdmittedCall {
 
   Backend& backend() { return *environment_.backend; }
   const ClientServerOptions& options() const { return environment_.options; }
-  bool starting() const { return !environment_.startup.is_open(); }
+  bool is_starting() const { return !environment_.startup_gate.is_open(); }
 
   // Parses the request metadata. On error, the caller must fail the call with the returned status.
   //   client-api-version    Must be valid UTF-8. Otherwise ignored.
@@ -125,7 +126,7 @@ class Call : public AdmittedCall {
   // the call if no suitable view is available. Range reads always run on a thread pool, which
   // bounds their concurrency.
   //
-  // Calls that need authorization but read no data also start here.
+  // Calls that need authorization but read no data also use BeginRead().
   void BeginRead(bool linearizable, ReadKind kind = ReadKind::kPoint);
   virtual void Read(const kv::ReadView& view);
   // Returns the permissions that Read() requires. The default is administrator access.
@@ -156,7 +157,7 @@ class Call : public AdmittedCall {
   virtual void OnChunkSent();
 
   // Runs `work` on the password hashing pool. Fails the call if the pool's queue is full.
-  void SchedulePasswordHash(const ClientId& share, std::function<void()> work);
+  void SchedulePasswordHash(const ClientId& client_id, std::function<void()> work);
   const TokenProvider& tokens() const { return *environment_.tokens; }
 
   // Proposes `request` and calls OnApplied() once it has been applied locally. Fails the call on
@@ -168,14 +169,14 @@ class Call : public AdmittedCall {
   // passed it. May be called from any thread.
   void ScheduleProposal(kv::Request request);
 
-  // Returns the deadline for backend operations. This is the earlier of the server's request
-  // timeout and the client's deadline, less a margin.
+  // Returns the deadline for backend operations: the server's request timeout, or the client's
+  // deadline minus a margin for delivering the response, whichever comes first.
   absl::Duration Deadline() const { return deadline_; }
 
   // Restarts the server's request timeout, so that time spent waiting for clients is not counted.
   void ResetDeadline();
-  // Like ResetDeadline(), but for cleanup on behalf of the client. The client's deadline and
-  // permissions, which may have been revoked, no longer apply.
+  // Like ResetDeadline(), but for cleanup on behalf of the client. Afterward, the call ignores the
+  // client's deadline and the client's permissions (which may have been revoked).
   void DetachFromClient();
 
   // Converts `failure` to the status that is returned to the client.
@@ -201,18 +202,18 @@ class Call : public AdmittedCall {
   void OnHalfClose() final;
   void OnCancel() final;
   void OnAllSent() final;
-  bool AllowsSlowReader() const final { return response_memory_.taken() == 0; }
+  bool AllowsSlowReader() const final { return response_memory_.charged_bytes() == 0; }
   void ReadLatest();
   // Authorizes again after a linearizable read. Without a quorum, fails the call with `denial`.
-  void RecheckAfterRead(const absl::Status& denial);
+  void ReauthorizeAfterRead(const absl::Status& denial);
   // Returns an error if the local state shows that the write would be rejected. Resolves the
   // caller's principal if one is required.
   absl::Status PrecheckWrite(const kv::Request& request);
-  // Completes a write with a request ID under the NOSPACE alarm, without using the log. Responds
-  // with the stored result if the write was already applied, and with the alarm's error otherwise.
-  // The view must be current.
-  void ReplayWithoutSpace(kv::Request request);
-  void ProposeNow(kv::Request request, group::ProposeDone done);
+  // Handles a write that has a request ID while the NOSPACE alarm is active, without using the log.
+  // Responds with the stored result if the write was already applied, and with the alarm's error
+  // otherwise. Requires a preceding linearizable read.
+  void ReplayUnderNoSpaceAlarm(kv::Request request);
+  void ProposeNow(kv::Request request, group::ProposeCallback done);
   void OnProposeOutcome(group::ProposeOutcome outcome);
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
   void PostRead();
@@ -220,26 +221,26 @@ class Call : public AdmittedCall {
   // Returns whether the client has disconnected or the read's deadline has expired. As in etcd, the
   // server's request timeout does not apply to a read that has already started.
   bool IsAbandoned() const;
-  bool small_read() const {
+  bool is_small_read() const {
     return read_kind_ == ReadKind::kPoint || read_kind_ == ReadKind::kRange;
   }
 
   CallEnvironment& environment_;
-  ReadGate& gate_;
+  ReadGate& read_gate_;
   const Method method_;
   absl::Duration client_deadline_;
-  absl::Duration started_;  // Time of the last ResetDeadline().
+  absl::Duration start_time_;  // Time of the last ResetDeadline().
   absl::Duration deadline_;
   ReadKind read_kind_ = ReadKind::kNone;
   bool caught_up_ = false;  // The view reflects all writes acknowledged before the call.
-  absl::Duration read_started_;
+  absl::Duration read_start_time_;
   kv::Revision min_revision_ = 0;
   kv::CommandHeader header_;
-  MemoryShare response_memory_{&environment_.responses, client()};
+  MemoryShare response_memory_{&environment_.response_budget, client()};
   bool sending_chunk_ = false;
   bool has_written_ = false;  // A proposal of this call has been applied.
-  bool parsed_ = false;
-  bool begun_ = false;
+  bool request_received_ = false;
+  bool begin_called_ = false;
 };
 
 // A call with typed request and response messages. `Base` must be Call or a subclass of it.
@@ -252,7 +253,7 @@ class UnaryCall : public Base {
   // Fills in the header and sends the response.
   void Reply(kv::Revision revision) {
     this->FillHeader(revision, response_.mutable_header());
-    if (this->ReserveResponseMemory(encoded_.size() + response_.ByteSizeLong())) {
+    if (this->ReserveResponseMemory(encoded_fields_.size() + response_.ByteSizeLong())) {
       return this->Complete(revision);
     }
     DropResponse();
@@ -261,28 +262,28 @@ class UnaryCall : public Base {
   // Frees the response. Clear() would retain its memory.
   void DropResponse() {
     ResponseMessage().Swap(&response_);
-    std::string(kGrpcPrefixBytes, '\0').swap(encoded_);
+    std::string(kGrpcPrefixBytes, '\0').swap(encoded_fields_);
   }
 
   RequestMessage request_;
   ResponseMessage response_;
   // Response fields that are already encoded. They are sent before `response_` (see GrpcFrame).
-  std::string encoded_ = std::string(kGrpcPrefixBytes, '\0');
+  std::string encoded_fields_ = std::string(kGrpcPrefixBytes, '\0');
 
  private:
   google::protobuf::Message& request_message() final { return request_; }
   std::string TakeResponse() final {
     ResponseMessage response;
     response.Swap(&response_);
-    return GrpcFrame(response, std::move(encoded_));
+    return GrpcFrame(response, std::move(encoded_fields_));
   }
 };
 
 // Registers `CallType` as the handler for `method`. `environment` must outlive the calls.
 template <class CallType>
-void Serve(const LoopEnvironment& environment, Method method, GrpcMethods& methods) {
-  methods[etcd::InfoOf(method).path] = [&environment, method](const GrpcCallArgs& start) {
-    return std::make_unique<CallType>(environment, method, start);
+void RegisterCall(const LoopEnvironment& environment, Method method, GrpcMethods& methods) {
+  methods[etcd::GetMethodInfo(method).path] = [&environment, method](const GrpcCallArgs& args) {
+    return std::make_unique<CallType>(environment, method, args);
   };
 }
 

@@ -11,21 +11,22 @@ namespace synod::api {
 
 using etcd::Method;
 
-// Number of observed methods, which precede the long-lived streams in the Method enum.
+// Number of observed methods. They precede the long-lived streams in the Method enum.
 inline constexpr int kMethodCount = static_cast<int>(Method::kSnapshot);
 
 // Returns the method's path without the leading slash, e.g. "etcdserverpb.KV/Range".
 inline absl::string_view MethodName(Method method) {
-  return etcd::InfoOf(method).path.substr(1);
+  return etcd::GetMethodInfo(method).path.substr(1);
 }
 
 // Thread safety: called from any thread on the request path. Implementations must be fast.
 class CallObserver {
  public:
   virtual ~CallObserver() = default;
-  virtual void Started(Method method) = 0;
-  // Called once for each Started(), with the status that is returned to the client.
-  virtual void Finished(Method method, const absl::Status& status, absl::Duration latency) = 0;
+  virtual void OnCallStarted(Method method) = 0;
+  // Called once for each OnCallStarted(), with the status that is returned to the client.
+  virtual void OnCallFinished(Method method, const absl::Status& status,
+                              absl::Duration latency) = 0;
 };
 
 }  // namespace synod::api

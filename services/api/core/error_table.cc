@@ -12,7 +12,7 @@ namespace {
 using enum absl::StatusCode;
 using etcd::Reason;
 
-// For failures whose status code does not imply the right outcome.
+// These attach an explicit outcome to failures whose status code does not imply the right one.
 absl::Status NotExecuted(Reason reason, absl::Status status) {
   return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kNotExecuted);
 }
@@ -102,7 +102,7 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kTooManyKeys:
       return {kResourceExhausted,
               absl::StrCat(
-                  "synod: write would scan more than ", kv::kMaxKeys,
+                  "synod: write would scan more than ", kv::kMaxKeysPerCommand,
                   " keys or 128 MiB of values; use a smaller range or a read-only transaction")};
     case kv::Error::kResponseDropped:
       return {kUnknown,
@@ -187,7 +187,7 @@ absl::Status ToStatus(group::Failure failure) {
 }
 
 absl::Status ToStatus(const EtcdError& error) {
-  return {error.code, error.text};
+  return {error.code, error.message};
 }
 
 absl::Status ResponseTooLarge(size_t max_bytes) {

@@ -22,7 +22,7 @@ absl::Status ToStatus(group::Failure failure);
 // An etcd error that has no counterpart in the enums above.
 struct EtcdError {
   absl::StatusCode code;
-  const char* text;
+  const char* message;
 };
 absl::Status ToStatus(const EtcdError& error);
 

@@ -6,20 +6,21 @@
 
 namespace synod::api {
 
-bool LargeReads::Post(ClientId id, std::function<void()> read) {
+bool LargeReadScheduler::Post(ClientId id, std::function<void()> read) {
   absl::MutexLock lock(&mutex_);
-  if (slots_.HeldBy(id) >= limits_.reads_per_client || !slots_.Acquire(id)) return false;
+  if (queue_slots_.HeldBy(id) >= limits_.max_reads_per_client || !queue_slots_.Acquire(id))
+    return false;
   clients_[id].reads.push_back(std::move(read));
-  Advance(id);
+  ScheduleNextRead(id);
   return true;
 }
 
-void LargeReads::OnReleased(ClientId id) {
+void LargeReadScheduler::OnMemoryReleased(ClientId id) {
   absl::MutexLock lock(&mutex_);
-  if (clients_.contains(id)) Advance(id);
+  if (clients_.contains(id)) ScheduleNextRead(id);
 }
 
-void LargeReads::Advance(ClientId id) {
+void LargeReadScheduler::ScheduleNextRead(ClientId id) {
   Client& client = clients_.at(id);
   if (client.scheduled) return;
   if (client.reads.empty()) {
@@ -31,9 +32,9 @@ void LargeReads::Advance(ClientId id) {
   const bool posted = thread_.Post(id, [this, id, read = std::move(client.reads.front())] {
     read();
     absl::MutexLock lock(&mutex_);
-    slots_.Release(id);
+    queue_slots_.Release(id);
     clients_.at(id).scheduled = false;
-    Advance(id);
+    ScheduleNextRead(id);
   });
   SYNOD_CHECK(posted);
   client.reads.pop_front();

@@ -20,25 +20,27 @@
 
 namespace synod::api {
 
-class LargeReads {
+class LargeReadScheduler {
  public:
   struct Limits {
-    size_t share_bytes;  // Per-client memory limit. May be exceeded by one response.
-    size_t reads_per_client;
-    size_t reads;
+    size_t max_bytes_per_client;  // Per-client memory limit. May be exceeded by one response.
+    size_t max_reads_per_client;
+    size_t max_reads;
   };
 
   // `responses` must outlive this object.
-  LargeReads(const Limits& limits, const MemoryBudget* responses)
-      : limits_(limits), responses_(*responses), slots_(limits.reads) {}
+  LargeReadScheduler(const Limits& limits, const MemoryBudget* responses)
+      : limits_(limits), response_budget_(*responses), queue_slots_(limits.max_reads) {}
 
   // Queues `read` for the client. Returns false and drops `read` if the queue is full.
   bool Post(ClientId id, std::function<void()> read);
 
   // Must be called when the client has released response memory.
-  void OnReleased(ClientId id);
+  void OnMemoryReleased(ClientId id);
   // Returns whether the client is below its memory limit.
-  bool HasCapacity(ClientId id) const { return responses_.HeldBy(id) < limits_.share_bytes; }
+  bool HasCapacity(ClientId id) const {
+    return response_budget_.HeldBy(id) < limits_.max_bytes_per_client;
+  }
 
  private:
   struct Client {
@@ -47,14 +49,14 @@ class LargeReads {
   };
 
   // Schedules the client's next read if it is eligible. Removes the client if it is idle.
-  void Advance(ClientId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void ScheduleNextRead(ClientId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Limits limits_;
-  const MemoryBudget& responses_;
+  const MemoryBudget& response_budget_;
   absl::Mutex mutex_;
   std::map<ClientId, Client> clients_ ABSL_GUARDED_BY(mutex_);
-  FairShare slots_ ABSL_GUARDED_BY(mutex_);
-  FairPool thread_{1, std::numeric_limits<size_t>::max()};  // slots_ bounds its queue.
+  FairShare queue_slots_ ABSL_GUARDED_BY(mutex_);
+  FairPool thread_{1, std::numeric_limits<size_t>::max()};  // Bounded by `queue_slots_`.
 };
 
 }  // namespace synod::api

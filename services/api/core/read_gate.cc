@@ -6,12 +6,12 @@
 
 namespace synod::api {
 
-void ReadGate::Await(const ClientId& client, absl::Duration deadline, Done done) {
-  if (uncharged_ < kMaxUnchargedReads) {
-    ++uncharged_;
-    arrived_.push_back({deadline, std::move(done), nullptr});
-  } else if (charged_.Acquire(client)) {
-    arrived_.push_back({deadline, std::move(done), std::make_unique<ClientId>(client)});
+void ReadGate::Await(const ClientId& client, absl::Duration deadline, Callback done) {
+  if (uncharged_read_count_ < kMaxUnchargedReads) {
+    ++uncharged_read_count_;
+    next_batch_.push_back({deadline, std::move(done), nullptr});
+  } else if (charged_reads_.Acquire(client)) {
+    next_batch_.push_back({deadline, std::move(done), std::make_unique<ClientId>(client)});
   } else {
     return done(group::Failure::kOverloaded);
   }
@@ -19,14 +19,14 @@ void ReadGate::Await(const ClientId& client, absl::Duration deadline, Done done)
 }
 
 void ReadGate::OnFlush() {
-  if (!arrived_.empty()) SendBatch(std::make_shared<Batch>(std::exchange(arrived_, {})));
+  if (!next_batch_.empty()) SendBatch(std::make_shared<Batch>(std::exchange(next_batch_, {})));
 }
 
 void ReadGate::SendBatch(std::shared_ptr<Batch> batch) {
-  const auto first = std::min_element(
+  const auto earliest_read = std::min_element(
       batch->begin(), batch->end(),
       [](const Read& left, const Read& right) { return left.deadline < right.deadline; });
-  backend_->AwaitReadable(first->deadline, [this, batch](group::Failure failure) {
+  backend_->AwaitReadable(earliest_read->deadline, [this, batch](group::Failure failure) {
     loop_->Post([this, batch, failure] { OnBatchDone(batch, failure); });
   });
 }
@@ -38,19 +38,19 @@ void ReadGate::OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure)
   if (timed_out()) {
     // The earliest deadline has expired. Retry the reads that still have time left.
     const absl::Duration now = backend_->Now();
-    const auto unexpired = std::partition(batch->begin(), batch->end(),
-                                          [now](const Read& read) { return read.deadline <= now; });
-    if (unexpired != batch->end() && unexpired != batch->begin()) {
-      SendBatch(std::make_shared<Batch>(std::make_move_iterator(unexpired),
+    const auto first_unexpired = std::partition(
+        batch->begin(), batch->end(), [now](const Read& read) { return read.deadline <= now; });
+    if (first_unexpired != batch->end() && first_unexpired != batch->begin()) {
+      SendBatch(std::make_shared<Batch>(std::make_move_iterator(first_unexpired),
                                         std::make_move_iterator(batch->end())));
-      batch->erase(unexpired, batch->end());
+      batch->erase(first_unexpired, batch->end());
     }
   }
   for (Read& read : *batch) {
-    if (read.charged != nullptr) {
-      charged_.Release(*read.charged);
+    if (read.charged_client != nullptr) {
+      charged_reads_.Release(*read.charged_client);
     } else {
-      --uncharged_;
+      --uncharged_read_count_;
     }
     read.done(failure);
   }

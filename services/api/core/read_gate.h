@@ -24,7 +24,7 @@ namespace synod::api {
 class ReadGate final : public EventLoop::Handler {
  public:
   // Runs on the event loop.
-  using Done = absl::AnyInvocable<void(group::Failure)>;
+  using Callback = absl::AnyInvocable<void(group::Failure)>;
 
   // Limits on pending reads. As an optimization, the first kMaxUnchargedReads are not charged to a
   // client.
@@ -37,15 +37,15 @@ class ReadGate final : public EventLoop::Handler {
   // Runs `done` once the backend's view reflects every write acknowledged by any member before this
   // call. Fails soon after `deadline` (on the backend's clock), or immediately with kOverloaded if
   // `client` has exhausted its share of the pending reads.
-  void Await(const ClientId& client, absl::Duration deadline, Done done);
+  void Await(const ClientId& client, absl::Duration deadline, Callback done);
 
   void OnFlush() override;
 
  private:
   struct Read {
     absl::Duration deadline;
-    Done done;
-    std::unique_ptr<ClientId> charged;  // The client whose share the read uses, if any.
+    Callback done;
+    std::unique_ptr<ClientId> charged_client;  // The client whose share the read uses, if any.
   };
   using Batch = std::vector<Read>;
 
@@ -54,9 +54,9 @@ class ReadGate final : public EventLoop::Handler {
 
   Backend* const backend_;
   EventLoop* const loop_;
-  Batch arrived_;  // Reads that arrived in the current loop iteration.
-  size_t uncharged_ = 0;
-  FairShare charged_{kMaxChargedReads};
+  Batch next_batch_;  // Reads that arrived in the current loop iteration.
+  size_t uncharged_read_count_ = 0;
+  FairShare charged_reads_{kMaxChargedReads};
 };
 
 }  // namespace synod::api

@@ -10,7 +10,7 @@ void StartupGate::Probe(Backend& backend, absl::Duration timeout) {
   });
 }
 
-absl::Status StillStarting() {
+absl::Status StillStartingError() {
   return absl::UnavailableError(
       "synod: this member has not caught up with a quorum since it started; retry or use another "
       "endpoint");

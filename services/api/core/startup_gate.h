@@ -37,7 +37,7 @@ class StartupGate {
 };
 
 // Returns the error for calls that are rejected while the gate is closed.
-absl::Status StillStarting();
+absl::Status StillStartingError();
 
 }  // namespace synod::api
 

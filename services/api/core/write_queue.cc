@@ -21,9 +21,9 @@ constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
 }  // namespace
 
 bool WriteQueue::Add(Write write, absl::Duration now) {
-  if (!slots_.Acquire(write.charge.client)) return false;
+  if (!queue_slots_.Acquire(write.charge.client)) return false;
   Account& account = accounts_[write.charge.client];
-  account.waiting.push_back(std::move(write));
+  account.waiting_writes.push_back(std::move(write));
   Schedule(account, now);
   return true;
 }
@@ -31,31 +31,31 @@ bool WriteQueue::Add(Write write, absl::Duration now) {
 void WriteQueue::Schedule(Account& account, absl::Duration now) {
   if (account.scheduled || !account.CanStart(now)) return;
   account.scheduled = true;
-  run_queue_.Push(account.waiting.front().charge.client, &account);
+  run_queue_.Push(account.waiting_writes.front().charge.client, &account);
 }
 
 bool WriteQueue::Account::CanStart(absl::Duration now) const {
-  return !waiting.empty() && paused_until <= now &&
-         cost_in_flight + waiting.front().charge.cost <= kMaxClientCostInFlight;
+  return !waiting_writes.empty() && paused_until <= now &&
+         cost_in_flight + waiting_writes.front().charge.cost <= kMaxClientCostInFlight;
 }
 
 std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
   std::vector<Write> ready;
-  while (next_ != nullptr || !run_queue_.empty()) {
-    if (next_ == nullptr) next_ = run_queue_.Pop();
-    Account& account = *next_;
+  while (next_account_ != nullptr || !run_queue_.empty()) {
+    if (next_account_ == nullptr) next_account_ = run_queue_.Pop();
+    Account& account = *next_account_;
     // While it was queued, the account may have been paused or its writes may have expired.
     if (account.CanStart(now)) {
-      const Charge charge = account.waiting.front().charge;
-      // Cheaper writes must not overtake this one, or it might never fit.
+      const Charge charge = account.waiting_writes.front().charge;
+      // Cheaper writes must not overtake this one, or it could starve.
       if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
       cost_in_flight_ += charge.cost;
       account.cost_in_flight += charge.cost;
-      slots_.Release(charge.client);
-      ready.push_back(std::move(account.waiting.front()));
-      account.waiting.pop_front();
+      queue_slots_.Release(charge.client);
+      ready.push_back(std::move(account.waiting_writes.front()));
+      account.waiting_writes.pop_front();
     }
-    next_ = nullptr;
+    next_account_ = nullptr;
     account.scheduled = false;
     Schedule(account, now);
   }
@@ -65,14 +65,14 @@ std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
 std::vector<WriteQueue::Write> WriteQueue::Poll(absl::Duration now) {
   std::vector<Write> expired;
   for (auto& [client, account] : accounts_) {
-    for (auto write = account.waiting.begin(); write != account.waiting.end();) {
+    for (auto write = account.waiting_writes.begin(); write != account.waiting_writes.end();) {
       if (write->deadline > now) {
         ++write;
         continue;
       }
-      slots_.Release(client);
+      queue_slots_.Release(client);
       expired.push_back(std::move(*write));
-      write = account.waiting.erase(write);
+      write = account.waiting_writes.erase(write);
     }
     Schedule(account, now);
   }

@@ -6,7 +6,7 @@
 //      unpredictable cost is charged that maximum, so each client runs one such write at a time.
 //   2. The total cost of all in-flight writes is at most four times that maximum. Waiting clients
 //      are served round-robin (FairQueue), so a principal cannot increase its share by using more
-//      connections or proxied names.
+//      connections or more client identities behind a proxy.
 //   3. If a write takes longer to apply than the maximum estimate, its client is paused for three
 //      times the excess. A client thus gets about a quarter of the applier's time per member.
 //
@@ -46,8 +46,9 @@ class WriteQueue {
     std::function<void()> expire{};
   };
 
-  // `max_waiting` limits the writes that have not started. FairShare divides it among clients.
-  explicit WriteQueue(size_t max_waiting) : slots_(max_waiting) {}
+  // `max_waiting_writes` limits the number of writes that have not started. FairShare divides this
+  // limit among clients.
+  explicit WriteQueue(size_t max_waiting_writes) : queue_slots_(max_waiting_writes) {}
 
   // Returns false, and drops the write, if the client's share of the queue is full.
   bool Add(Write write, absl::Duration now);
@@ -70,22 +71,22 @@ class WriteQueue {
     // Returns whether the account's limits allow its first waiting write to start.
     bool CanStart(absl::Duration now) const;
     bool IsIdle(absl::Duration now) const {
-      return waiting.empty() && !scheduled && cost_in_flight == 0 && paused_until <= now;
+      return waiting_writes.empty() && !scheduled && cost_in_flight == 0 && paused_until <= now;
     }
 
-    std::list<Write> waiting;
+    std::list<Write> waiting_writes;
     int64_t cost_in_flight = 0;
     absl::Duration paused_until = -absl::InfiniteDuration();
-    bool scheduled = false;  // The account is in `run_queue_` or is `next_`.
+    bool scheduled = false;  // The account is in `run_queue_` or is `next_account_`.
   };
 
   // Adds the account to the run queue if it can start a write and is not already scheduled.
   void Schedule(Account& account, absl::Duration now);
 
-  FairShare slots_;
+  FairShare queue_slots_;
   std::map<ClientId, Account> accounts_;
   FairQueue<Account*> run_queue_;
-  Account* next_ = nullptr;  // Next account to run. Blocked by the limit on total cost.
+  Account* next_account_ = nullptr;  // Next account to run, once the total cost limit allows it.
   int64_t cost_in_flight_ = 0;
 };
 

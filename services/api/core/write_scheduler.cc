@@ -12,7 +12,7 @@ constexpr size_t kMaxWaitingWrites = 32'768;
 constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
 
 // Maximum time that a write counts as in flight after its deadline.
-constexpr absl::Duration kMaxTimeInFlight = absl::Seconds(3);
+constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 
 }  // namespace
 
@@ -24,7 +24,7 @@ WriteScheduler::~WriteScheduler() {
   {
     absl::MutexLock lock(&mutex_);
     stopping_ = true;
-    changed_.Signal();
+    queue_changed_.Signal();
   }
   thread_.join();
 }
@@ -43,7 +43,7 @@ bool WriteScheduler::Submit(WriteQueue::Write write) {
     const absl::Duration now = backend_->Now();
     if (!queue_.Add(std::move(write), now)) return false;
     ready = queue_.TakeReady(now);
-    changed_.Signal();
+    queue_changed_.Signal();
   }
   for (const WriteQueue::Write& ready_write : ready) ready_write.start();
   return true;
@@ -53,7 +53,8 @@ void WriteScheduler::Finish(const WriteQueue::Charge& charge,
                             const group::ProposeOutcome& outcome) {
   if (outcome.failure != group::Failure::kTimeout)
     return Release(charge, outcome.result.apply_time);
-  AfterApplierCatchesUp([this, charge](absl::Duration waited) { Release(charge, waited); });
+  RunAfterApplierCatchesUp(
+      [this, charge](absl::Duration wait_time) { Release(charge, wait_time); });
 }
 
 void WriteScheduler::FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome) {
@@ -61,18 +62,18 @@ void WriteScheduler::FinishUnqueued(int64_t cost, const group::ProposeOutcome& o
     unqueued_cost_.fetch_sub(cost, std::memory_order_relaxed);
   };
   if (outcome.failure != group::Failure::kTimeout) return release(absl::ZeroDuration());
-  AfterApplierCatchesUp(release);
+  RunAfterApplierCatchesUp(release);
 }
 
-// Leaves it to the scheduler's thread to start the next write. A write can fail synchronously and
-// call Finish(), so starting it here could recurse through the entire queue.
+// The next write is started by the scheduler's thread rather than here. A write can fail
+// synchronously and call Finish(), so starting it here could recurse through the entire queue.
 void WriteScheduler::Release(const WriteQueue::Charge& charge, absl::Duration apply_time) {
   absl::MutexLock lock(&mutex_);
   queue_.Finish(charge, apply_time, backend_->Now());
-  if (!queue_.empty()) changed_.Signal();
+  if (!queue_.empty()) queue_changed_.Signal();
 }
 
-void WriteScheduler::AfterApplierCatchesUp(std::function<void(absl::Duration)> release) {
+void WriteScheduler::RunAfterApplierCatchesUp(std::function<void(absl::Duration)> release) {
   const absl::Duration start = backend_->Now();
   auto done = [this, alive = lifetime_.token(), release = std::move(release),
                start](group::Failure failure) {
@@ -82,7 +83,7 @@ void WriteScheduler::AfterApplierCatchesUp(std::function<void(absl::Duration)> r
     alive.RunIfAlive(
         [&] { release(waited_for_applier ? backend_->Now() - start : absl::ZeroDuration()); });
   };
-  backend_->AwaitReadable(start + kMaxTimeInFlight, std::move(done));
+  backend_->AwaitReadable(start + kMaxInFlightTimeAfterDeadline, std::move(done));
 }
 
 void WriteScheduler::Run() {
@@ -100,8 +101,8 @@ void WriteScheduler::Run() {
       }
       ready = queue_.TakeReady(now);
       if (expired.empty() && ready.empty()) {
-        changed_.WaitWithTimeout(&mutex_,
-                                 queue_.empty() ? absl::InfiniteDuration() : kWritePollInterval);
+        queue_changed_.WaitWithTimeout(
+            &mutex_, queue_.empty() ? absl::InfiniteDuration() : kWritePollInterval);
       }
     }
     for (const WriteQueue::Write& write : expired) write.expire();

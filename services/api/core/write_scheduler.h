@@ -56,14 +56,14 @@ class WriteScheduler {
   void Release(const WriteQueue::Charge& charge, absl::Duration apply_time);
   // Calls `release` with the time spent waiting for the applier, once a linearizable read has
   // completed. Does not call it if the scheduler has been destroyed by then.
-  void AfterApplierCatchesUp(std::function<void(absl::Duration)> release);
+  void RunAfterApplierCatchesUp(std::function<void(absl::Duration)> release);
   void Run();
 
   Backend* const backend_;
   LifetimeGuard lifetime_;
   std::atomic<int64_t> unqueued_cost_{0};
   absl::Mutex mutex_;
-  SteadyCondVar changed_;
+  SteadyCondVar queue_changed_;
   WriteQueue queue_ ABSL_GUARDED_BY(mutex_);
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread thread_;

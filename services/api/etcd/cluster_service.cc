@@ -18,7 +18,7 @@ namespace pb = etcdserverpb;
 // As in etcd, the headers of membership responses carry no revision.
 constexpr kv::Revision kNoRevision = 0;
 
-void Fill(const group::Member& member, pb::Member& out) {
+void FillMember(const group::Member& member, pb::Member& out) {
   out.set_id(member.id.value());
   out.set_name(member.name);
   for (const std::string& url : member.peer_urls) out.add_peerurls(url);
@@ -38,12 +38,12 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
  private:
   void Read(const kv::ReadView& view) override {
     for (const group::Member& member : backend().Status().members)
-      Fill(member, *response_.add_members());
+      FillMember(member, *response_.add_members());
     FillHeader(kNoRevision, response_.mutable_header());
     Complete(view.revision());
   }
   kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ShowMembers());
+    return kv::RequiredAccessFor(kv::ListMembersAction());
   }
 };
 
@@ -91,9 +91,9 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
       return this->Fail(ToStatus(outcome.rejection));
     }
     for (const group::Member& member : outcome.members) {
-      Fill(member, *this->response_.add_members());
+      FillMember(member, *this->response_.add_members());
       if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
-        if (member.id == outcome.added) Fill(member, *this->response_.mutable_member());
+        if (member.id == outcome.added_id) FillMember(member, *this->response_.mutable_member());
       }
     }
     this->FillHeader(kNoRevision, this->response_.mutable_header());
@@ -107,15 +107,15 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
 
 // A new voting member is reported as a learner until it has caught up. It is then promoted
 // automatically (see member_change.h).
-void ServeCluster(const LoopEnvironment& environment, GrpcMethods& methods) {
-  Serve<MemberListCall>(environment, Method::kMemberList, methods);
-  Serve<MemberChangeCall<pb::MemberAddRequest, pb::MemberAddResponse>>(environment,
-                                                                       Method::kMemberAdd, methods);
-  Serve<MemberChangeCall<pb::MemberRemoveRequest, pb::MemberRemoveResponse>>(
+void RegisterClusterService(const LoopEnvironment& environment, GrpcMethods& methods) {
+  RegisterCall<MemberListCall>(environment, Method::kMemberList, methods);
+  RegisterCall<MemberChangeCall<pb::MemberAddRequest, pb::MemberAddResponse>>(
+      environment, Method::kMemberAdd, methods);
+  RegisterCall<MemberChangeCall<pb::MemberRemoveRequest, pb::MemberRemoveResponse>>(
       environment, Method::kMemberRemove, methods);
-  Serve<MemberChangeCall<pb::MemberUpdateRequest, pb::MemberUpdateResponse>>(
+  RegisterCall<MemberChangeCall<pb::MemberUpdateRequest, pb::MemberUpdateResponse>>(
       environment, Method::kMemberUpdate, methods);
-  Serve<MemberChangeCall<pb::MemberPromoteRequest, pb::MemberPromoteResponse>>(
+  RegisterCall<MemberChangeCall<pb::MemberPromoteRequest, pb::MemberPromoteResponse>>(
       environment, Method::kMemberPromote, methods);
 }
 

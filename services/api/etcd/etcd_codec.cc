@@ -21,33 +21,34 @@ using Output = google::protobuf::io::CodedOutputStream;
 constexpr int kVarint = 0;
 constexpr int kLengthDelimited = 2;
 
-size_t SizeOf(absl::string_view bytes) {
+size_t EncodedFieldSize(absl::string_view bytes) {
   return bytes.empty() ? 0 : 1 + Output::VarintSize64(bytes.size()) + bytes.size();
 }
-size_t SizeOf(int64_t number) {
+size_t EncodedFieldSize(int64_t number) {
   return number == 0 ? 0 : 1 + Output::VarintSize64(static_cast<uint64_t>(number));
 }
 
 // Requires `field` < 16, so that the tag fits in one byte.
-uint8_t* WriteTag(int field, int type, uint8_t* to) {
-  *to = static_cast<uint8_t>(field << 3 | type);
-  return to + 1;
+uint8_t* WriteTag(int field, int type, uint8_t* cursor) {
+  *cursor = static_cast<uint8_t>(field << 3 | type);
+  return cursor + 1;
 }
-uint8_t* Write(int field, absl::string_view bytes, uint8_t* to) {
-  if (bytes.empty()) return to;
-  to = Output::WriteVarint64ToArray(bytes.size(), WriteTag(field, kLengthDelimited, to));
-  return Output::WriteRawToArray(bytes.data(), static_cast<int>(bytes.size()), to);
+uint8_t* WriteField(int field, absl::string_view bytes, uint8_t* cursor) {
+  if (bytes.empty()) return cursor;
+  cursor = Output::WriteVarint64ToArray(bytes.size(), WriteTag(field, kLengthDelimited, cursor));
+  return Output::WriteRawToArray(bytes.data(), static_cast<int>(bytes.size()), cursor);
 }
-uint8_t* Write(int field, int64_t number, uint8_t* to) {
-  if (number == 0) return to;
-  return Output::WriteVarint64ToArray(static_cast<uint64_t>(number), WriteTag(field, kVarint, to));
+uint8_t* WriteField(int field, int64_t number, uint8_t* cursor) {
+  if (number == 0) return cursor;
+  return Output::WriteVarint64ToArray(static_cast<uint64_t>(number),
+                                      WriteTag(field, kVarint, cursor));
 }
 
 // --- Requests ----------------------------------------------------------------------------------
 
 // The kv enums use etcd's values. Out-of-range values become 255, which fails validation.
 template <class Enum>
-Enum FromNumber(int number, int max_value) {
+Enum EnumFromNumber(int number, int max_value) {
   return static_cast<Enum>(number < 0 || number > max_value ? 255 : number);
 }
 
@@ -126,8 +127,8 @@ absl::Status Translate(const pb::RequestOp& in, int max_ops, kv::Operation& out)
 }
 
 absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out) {
-  const int longest = std::max({in.compare_size(), in.success_size(), in.failure_size()});
-  if (longest > max_ops) return ToStatus(kv::Error::kTooManyOps);
+  const int max_list_size = std::max({in.compare_size(), in.success_size(), in.failure_size()});
+  if (max_list_size > max_ops) return ToStatus(kv::Error::kTooManyOps);
   for (const pb::Compare& compare : in.compare()) {
     if (compare.key().empty()) return ToStatus(kv::Error::kEmptyKey);
     if (absl::Status status = Translate(compare, out.compare.emplace_back()); !status.ok()) {
@@ -138,7 +139,7 @@ absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& ou
     branch.reserve(static_cast<size_t>(operations.size()));
     absl::Status status;
     for (auto it = operations.begin(); it != operations.end() && status.ok(); ++it) {
-      status = Translate(*it, max_ops - longest, branch.emplace_back());
+      status = Translate(*it, max_ops - max_list_size, branch.emplace_back());
     }
     return status;
   };
@@ -150,8 +151,9 @@ absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& ou
 // once, at the first operation that modifies the store.
 class TxnWriter {
  public:
-  TxnWriter(const kv::TxnResponse& txn, kv::Revision after)
-      : revision_(HasEffect(txn) ? after - 1 : after), after_(after) {}
+  TxnWriter(const kv::TxnResponse& txn, kv::Revision final_revision)
+      : revision_(HasModifiedStore(txn) ? final_revision - 1 : final_revision),
+        final_revision_(final_revision) {}
 
   void Write(kv::TxnResponse in, pb::TxnResponse& out) {
     out.set_succeeded(in.succeeded);
@@ -161,13 +163,13 @@ class TxnWriter {
   }
 
  private:
-  static bool HasEffect(const kv::TxnResponse& response) {
+  static bool HasModifiedStore(const kv::TxnResponse& response) {
     for (const kv::OperationResponse& item : response.responses) {
       if (std::holds_alternative<kv::PutResponse>(item)) return true;
       const auto* deletion = std::get_if<kv::DeleteRangeResponse>(&item);
       if (deletion != nullptr && deletion->deleted > 0) return true;
       const auto* nested = std::get_if<kv::TxnResponse>(&item);
-      if (nested != nullptr && HasEffect(*nested)) return true;
+      if (nested != nullptr && HasModifiedStore(*nested)) return true;
     }
     return false;
   }
@@ -179,13 +181,13 @@ class TxnWriter {
   }
   void Add(kv::PutResponse in, pb::ResponseOp& out) {
     auto& response = *out.mutable_response_put();
-    revision_ = after_;
+    revision_ = final_revision_;
     response.mutable_header()->set_revision(revision_);
     ToProto(std::move(in), response);
   }
   void Add(kv::DeleteRangeResponse in, pb::ResponseOp& out) {
     auto& response = *out.mutable_response_delete_range();
-    if (in.deleted > 0) revision_ = after_;
+    if (in.deleted > 0) revision_ = final_revision_;
     response.mutable_header()->set_revision(revision_);
     ToProto(std::move(in), response);
   }
@@ -196,7 +198,7 @@ class TxnWriter {
   }
 
   kv::Revision revision_;
-  const kv::Revision after_;
+  const kv::Revision final_revision_;
 };
 
 }  // namespace
@@ -207,8 +209,9 @@ kv::RangeRequest FromProto(const pb::RangeRequest& in) {
   out.range_end = in.range_end();
   out.limit = in.limit();
   out.revision = in.revision();
-  out.sort_order = FromNumber<kv::SortOrder>(in.sort_order(), pb::RangeRequest::SortOrder_MAX);
-  out.sort_target = FromNumber<kv::SortTarget>(in.sort_target(), pb::RangeRequest::SortTarget_MAX);
+  out.sort_order = EnumFromNumber<kv::SortOrder>(in.sort_order(), pb::RangeRequest::SortOrder_MAX);
+  out.sort_target =
+      EnumFromNumber<kv::SortTarget>(in.sort_target(), pb::RangeRequest::SortTarget_MAX);
   out.serializable = in.serializable();
   out.keys_only = in.keys_only();
   out.count_only = in.count_only();
@@ -259,21 +262,22 @@ void ToProto(kv::RangeResponse in, pb::RangeResponse& out) {
   out.set_count(in.count);
 }
 
-void AppendPair(const kv::KeyValueView& pair, std::string& response) {
+void AppendKeyValue(const kv::KeyValueView& pair, std::string& response) {
   using Pair = mvccpb::KeyValue;
-  const size_t size = SizeOf(pair.key) + SizeOf(pair.create_revision) + SizeOf(pair.mod_revision) +
-                      SizeOf(pair.version) + SizeOf(pair.value) + SizeOf(pair.lease);
-  const size_t before = response.size();
-  response.resize(before + 1 + Output::VarintSize64(size) + size);
-  auto* to = reinterpret_cast<uint8_t*>(response.data() + before);
-  to = WriteTag(pb::RangeResponse::kKvsFieldNumber, kLengthDelimited, to);
-  to = Output::WriteVarint64ToArray(size, to);
-  to = Write(Pair::kKeyFieldNumber, pair.key, to);
-  to = Write(Pair::kCreateRevisionFieldNumber, pair.create_revision, to);
-  to = Write(Pair::kModRevisionFieldNumber, pair.mod_revision, to);
-  to = Write(Pair::kVersionFieldNumber, pair.version, to);
-  to = Write(Pair::kValueFieldNumber, pair.value, to);
-  Write(Pair::kLeaseFieldNumber, pair.lease, to);
+  const size_t size = EncodedFieldSize(pair.key) + EncodedFieldSize(pair.create_revision) +
+                      EncodedFieldSize(pair.mod_revision) + EncodedFieldSize(pair.version) +
+                      EncodedFieldSize(pair.value) + EncodedFieldSize(pair.lease);
+  const size_t old_size = response.size();
+  response.resize(old_size + 1 + Output::VarintSize64(size) + size);
+  auto* cursor = reinterpret_cast<uint8_t*>(response.data() + old_size);
+  cursor = WriteTag(pb::RangeResponse::kKvsFieldNumber, kLengthDelimited, cursor);
+  cursor = Output::WriteVarint64ToArray(size, cursor);
+  cursor = WriteField(Pair::kKeyFieldNumber, pair.key, cursor);
+  cursor = WriteField(Pair::kCreateRevisionFieldNumber, pair.create_revision, cursor);
+  cursor = WriteField(Pair::kModRevisionFieldNumber, pair.mod_revision, cursor);
+  cursor = WriteField(Pair::kVersionFieldNumber, pair.version, cursor);
+  cursor = WriteField(Pair::kValueFieldNumber, pair.value, cursor);
+  WriteField(Pair::kLeaseFieldNumber, pair.lease, cursor);
 }
 
 void ToProto(kv::PutResponse in, pb::PutResponse& out) {

@@ -33,7 +33,7 @@ void ToProto(kv::PutResponse in, etcdserverpb::PutResponse& out);
 void ToProto(kv::DeleteRangeResponse in, etcdserverpb::DeleteRangeResponse& out);
 
 // Appends a key-value pair to an encoded RangeResponse.
-void AppendPair(const kv::KeyValueView& pair, std::string& response);
+void AppendKeyValue(const kv::KeyValueView& pair, std::string& response);
 
 // `revision` is the store revision after the transaction. As in etcd, the header of a nested
 // response contains only the revision at which that operation ran.

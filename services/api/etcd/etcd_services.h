@@ -9,29 +9,29 @@
 namespace synod::api {
 
 // Range, RangeStream, Put, DeleteRange, Txn and Compact.
-void ServeKv(const LoopEnvironment& environment, GrpcMethods& methods);
+void RegisterKvService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // All Lease methods. Expiry is handled by the leader (see group/leader/lessor.h).
-void ServeLease(const LoopEnvironment& environment, GrpcMethods& methods);
+void RegisterLeaseService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // MemberList, MemberAdd, MemberRemove, MemberUpdate and MemberPromote.
-void ServeCluster(const LoopEnvironment& environment, GrpcMethods& methods);
+void RegisterClusterService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // All Auth methods.
-void ServeAuth(const LoopEnvironment& environment, GrpcMethods& methods);
+void RegisterAuthService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // Status, Defragment, Hash, HashKV and MoveLeader, which apply to this member, and Alarm and
 // Downgrade, which apply to the cluster.
-void ServeMaintenance(const LoopEnvironment& environment, GrpcMethods& methods);
+void RegisterMaintenanceService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // Lock and Unlock.
-void ServeLock(const LoopEnvironment& environment, GrpcMethods& methods);
+void RegisterLockService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // Campaign, Proclaim, Leader, Observe and Resign.
-void ServeElection(const LoopEnvironment& environment, GrpcMethods& methods);
+void RegisterElectionService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // The Snapshot method of the Maintenance service (see services/backup).
-void ServeSnapshot(const LoopEnvironment& environment, GrpcMethods& methods);
+void RegisterSnapshotMethod(const LoopEnvironment& environment, GrpcMethods& methods);
 
 }  // namespace synod::api
 

@@ -52,7 +52,7 @@ class RangeCall final : public KvCall<pb::RangeRequest, pb::RangeResponse> {
   void Read(const kv::ReadView& view) override {
     const kv::ReadResult<kv::RangeResponse> result =
         view.Range(range_, {[this] { return IsReadCancelled(); }, max_response_bytes()},
-                   [this](const kv::KeyValueView& pair) { AppendPair(pair, encoded_); });
+                   [this](const kv::KeyValueView& pair) { AppendKeyValue(pair, encoded_fields_); });
     if (result.error != kv::Error::kNone) {
       DropResponse();
       return FailRead(result.error);
@@ -80,10 +80,10 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     if (const kv::Error error = kv::Validate(range_); error != kv::Error::kNone) {
       return Fail(ToStatus(error));
     }
-    const bool by_key =
+    const bool is_sorted_by_key =
         range_.sort_order == kv::SortOrder::kNone ||
         (range_.sort_order == kv::SortOrder::kAscend && range_.sort_target == kv::SortTarget::kKey);
-    if (!by_key) {
+    if (!is_sorted_by_key) {
       return Fail(absl::UnimplementedError("RangeStream does not support custom sort orders"));
     }
     if (request_.min_mod_revision() != 0 || request_.max_mod_revision() != 0 ||
@@ -91,8 +91,8 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
       return Fail(absl::UnimplementedError("RangeStream does not support revision filters"));
     }
     range_.sort_target = kv::SortTarget::kKey;
-    if (range_.limit > 0) remaining_ = range_.limit;
-    range_.limit = std::min(kInitialChunkKeys, remaining_);
+    if (range_.limit > 0) remaining_keys_ = range_.limit;
+    range_.limit = std::min(kInitialChunkKeys, remaining_keys_);
     BeginRead(!range_.serializable, ReadKind::kRange);
   }
 
@@ -111,27 +111,27 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     if (chunk.error != kv::Error::kNone) return FailRead(chunk.error);
     if (!range_.skip_count) {
       revision_ = view.revision();
-      count_ = chunk.response.count;
+      total_key_count_ = chunk.response.count;
       if (range_.revision <= 0) range_.revision = revision_;
       range_.skip_count = true;
     }
-    const bool more = chunk.response.more;
-    const auto read = static_cast<int64_t>(chunk.response.kvs.size());
-    std::string next = more ? chunk.response.kvs.back().key + '\0' : "";
-    const bool last = !more || read == remaining_;
+    const bool has_more = chunk.response.more;
+    const auto key_count = static_cast<int64_t>(chunk.response.kvs.size());
+    std::string next_key = has_more ? chunk.response.kvs.back().key + '\0' : "";
+    const bool is_last_chunk = !has_more || key_count == remaining_keys_;
     pb::RangeResponse& response = *response_.mutable_range_response();
     ToProto(std::move(chunk.response), response);
-    response.set_more(last && more);
-    response.set_count(last ? count_ : 0);
-    if (last) FillHeader(revision_, response.mutable_header());
+    response.set_more(is_last_chunk && has_more);
+    response.set_count(is_last_chunk ? total_key_count_ : 0);
+    if (is_last_chunk) FillHeader(revision_, response.mutable_header());
     const size_t bytes = response_.ByteSizeLong();
     const bool reserved = ReserveResponseMemory(bytes);
-    if (reserved && last) return Complete(revision_);
+    if (reserved && is_last_chunk) return Complete(revision_);
     std::string message = reserved ? GrpcFrame(response_) : "";
     pb::RangeStreamResponse().Swap(&response_);
     if (!reserved) return OnResponseDropped();
-    range_.key = std::move(next);
-    remaining_ -= read;
+    range_.key = std::move(next_key);
+    remaining_keys_ -= key_count;
     AdjustLimit(bytes);
     SendChunk(std::move(message));
   }
@@ -141,15 +141,15 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     const size_t target_bytes = options().max_request_bytes;
     if (bytes < target_bytes / 2) range_.limit *= 2;
     if (bytes > target_bytes * 2) range_.limit = std::max<int64_t>(1, range_.limit / 2);
-    range_.limit = std::min(range_.limit, remaining_);
+    range_.limit = std::min(range_.limit, remaining_keys_);
   }
 
   void OnChunkSent() override { BeginRead(/*linearizable=*/false, ReadKind::kRange); }
 
   kv::RangeRequest range_;  // Request for the next chunk.
-  int64_t remaining_ = std::numeric_limits<int64_t>::max();
-  kv::Revision revision_ = 0;  // Store revision when the first chunk was read.
-  int64_t count_ = 0;          // Number of keys in the entire range.
+  int64_t remaining_keys_ = std::numeric_limits<int64_t>::max();
+  kv::Revision revision_ = 0;    // Store revision when the first chunk was read.
+  int64_t total_key_count_ = 0;  // Number of keys in the entire range.
 };
 
 // Put and DeleteRange.
@@ -229,13 +229,13 @@ class CompactCall final : public KvCall<pb::CompactionRequest, pb::CompactionRes
 
 }  // namespace
 
-void ServeKv(const LoopEnvironment& environment, GrpcMethods& methods) {
-  Serve<RangeCall>(environment, Method::kRange, methods);
-  Serve<RangeStreamCall>(environment, Method::kRangeStream, methods);
-  Serve<PutCall>(environment, Method::kPut, methods);
-  Serve<DeleteRangeCall>(environment, Method::kDeleteRange, methods);
-  Serve<TxnCall>(environment, Method::kTxn, methods);
-  Serve<CompactCall>(environment, Method::kCompact, methods);
+void RegisterKvService(const LoopEnvironment& environment, GrpcMethods& methods) {
+  RegisterCall<RangeCall>(environment, Method::kRange, methods);
+  RegisterCall<RangeStreamCall>(environment, Method::kRangeStream, methods);
+  RegisterCall<PutCall>(environment, Method::kPut, methods);
+  RegisterCall<DeleteRangeCall>(environment, Method::kDeleteRange, methods);
+  RegisterCall<TxnCall>(environment, Method::kTxn, methods);
+  RegisterCall<CompactCall>(environment, Method::kCompact, methods);
 }
 
 }  // namespace synod::api

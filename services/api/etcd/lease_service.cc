@@ -28,18 +28,18 @@ class LeaseGrantCall final : public UnaryCall<pb::LeaseGrantRequest, pb::LeaseGr
     if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
     if (request_.ttl() > kv::kMaxLeaseTtl) return Fail(ToStatus(kv::Error::kLeaseTtlTooLarge));
     kv::LeaseGrantRequest grant{.id = request_.id(),
-                                .ttl = std::max(request_.ttl(), options().min_lease_ttl),
+                                .ttl = std::max(request_.ttl(), options().min_lease_ttl_seconds),
                                 .generated_id = request_.id() == 0};
-    constexpr uint64_t kPositive = std::numeric_limits<int64_t>::max();
-    while (grant.id == 0) grant.id = static_cast<int64_t>(RandomNumber() & kPositive);
+    constexpr uint64_t kPositiveIdMask = std::numeric_limits<int64_t>::max();
+    while (grant.id == 0) grant.id = static_cast<int64_t>(RandomNumber() & kPositiveIdMask);
     Propose(grant);
   }
 
  private:
   void OnApplied(kv::Result result) override {
-    const auto& granted = std::get<kv::LeaseGrantResponse>(result.response);
-    response_.set_id(granted.id);
-    response_.set_ttl(granted.ttl);
+    const auto& grant_response = std::get<kv::LeaseGrantResponse>(result.response);
+    response_.set_id(grant_response.id);
+    response_.set_ttl(grant_response.ttl);
     Reply(result.revision);
   }
 };
@@ -55,12 +55,13 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
 
  private:
   void OnApplied(kv::Result result) override {
-    const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response);
-    if (revoked == nullptr || !revoked->more) return Reply(result.revision);
-    // A retry with the same request ID receives the stored result and thus refers to the same
-    // grant. The follow-up proposal is therefore idempotent and needs no request ID.
-    ScheduleProposal(
-        kv::LeaseRevokeRequest{.id = revoked->id, .grant = revoked->grant, .large = true});
+    const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
+    if (revoke_response == nullptr || !revoke_response->more) return Reply(result.revision);
+    // The lease still has keys, so propose the rest of the revocation. A retry with the same
+    // request ID receives the stored result, which has the same grant ID. The follow-up proposal is
+    // therefore idempotent and needs no request ID.
+    ScheduleProposal(kv::LeaseRevokeRequest{
+        .id = revoke_response->id, .grant = revoke_response->grant, .large = true});
   }
 };
 
@@ -82,7 +83,7 @@ class LeaseTimeToLiveCall final
     response_.set_id(request_.id());
     const auto lease = view.FindLease(request_.id());
     if (lease.error != kv::Error::kNone) return FailRead(lease.error);
-    if (!lease.response.has_value()) return ReplyWithoutLease(view.revision());
+    if (!lease.response.has_value()) return ReplyLeaseNotFound(view.revision());
     response_.set_grantedttl(lease.response->ttl);
     if (request_.keys()) {
       auto keys = view.KeysOfLease(request_.id(),
@@ -90,24 +91,24 @@ class LeaseTimeToLiveCall final
       if (keys.error != kv::Error::kNone) return FailRead(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
     }
-    const group::LeaseQuery query{.id = request_.id(), .grant = lease.response->grant};
+    const group::LeaseQuery query{.id = request_.id(), .grant_id = lease.response->grant};
     backend().QueryLease(query, Deadline(),
                          [this, revision = view.revision()](const group::LeaseOutcome& outcome) {
                            if (outcome.failure != group::Failure::kNone)
                              return Fail(FailureToStatus(outcome.failure));
-                           if (outcome.result.kind == group::LeaseResult::Kind::kNoLease) {
-                             return ReplyWithoutLease(revision);
+                           if (outcome.result.kind == group::LeaseResult::Kind::kNotFound) {
+                             return ReplyLeaseNotFound(revision);
                            }
-                           response_.set_ttl(outcome.result.seconds);
+                           response_.set_ttl(outcome.result.ttl_seconds);
                            Reply(revision);
                          });
   }
 
   kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ShowLease{request_.id(), request_.keys()});
+    return kv::RequiredAccessFor(kv::GetLeaseAction{request_.id(), request_.keys()});
   }
 
-  void ReplyWithoutLease(kv::Revision revision) {
+  void ReplyLeaseNotFound(kv::Revision revision) {
     response_.Clear();
     response_.set_id(request_.id());
     response_.set_ttl(-1);
@@ -131,22 +132,22 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 
   void Read(const kv::ReadView& view) override {
     pb::LeaseLeasesResponse response;
-    for (int64_t after = 0;;) {
+    for (int64_t last_lease_id = 0;;) {
       if (IsReadCancelled()) return FailRead(kv::Error::kCancelled);
-      const auto page = view.Leases(after, kLeasesPerPage);
+      const auto page = view.Leases(last_lease_id, kLeasesPerPage);
       if (page.error != kv::Error::kNone) return FailRead(page.error);
       for (const kv::Lease& lease : page.response) response.add_leases()->set_id(lease.id);
       if (static_cast<size_t>(response.leases_size()) * kBytesPerLease > max_response_bytes()) {
         return FailRead(kv::Error::kResponseTooLarge);
       }
       if (page.response.size() < kLeasesPerPage) break;
-      after = page.response.back().id;
+      last_lease_id = page.response.back().id;
     }
     response_.Swap(&response);
     Reply(view.revision());
   }
   kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ShowLeases());
+    return kv::RequiredAccessFor(kv::ListLeasesAction());
   }
 };
 
@@ -157,12 +158,12 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 // when no renewals are outstanding.
 class LeaseKeepAliveCall final : public AdmittedCall {
  public:
-  LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcCallArgs& start)
-      : AdmittedCall(environment, Method::kLeaseKeepAlive, start),
+  LeaseKeepAliveCall(const LoopEnvironment& environment, const GrpcCallArgs& args)
+      : AdmittedCall(environment, Method::kLeaseKeepAlive, args),
         server_(environment.server),
-        gate_(environment.gate),
-        loop_(start.connection->loop()),
-        memory_(&server_.requests, client(), kCountedResponseBytes) {}
+        read_gate_(environment.read_gate),
+        loop_(args.connection->loop()),
+        memory_(&server_.request_budget, client(), kMinChargedResponseBytes) {}
 
  private:
   // The stream is closed if the client sends requests faster than it reads responses and exceeds
@@ -172,13 +173,13 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   // Approximate memory use of a pending renewal.
   static constexpr size_t kBytesPerRenewal = 256;
 
-  // A permission check that needs more seeks than this moves off the event loop.
+  // A permission check that needs more storage seeks than this is moved to a thread pool.
   static constexpr int kMaxSeeksOnLoop = 8;
   static constexpr uint64_t kChecksPerBatch = 64;
 
   // Identifies a renewal by its sequence number and lease ID.
-  struct Attempt {
-    uint64_t number = 0;
+  struct RenewalRef {
+    uint64_t sequence = 0;
     int64_t id = 0;
   };
 
@@ -189,18 +190,18 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   void OnAdmitted() override {
     memory_.Reassign(client());
-    FinishWhenDone();  // The server may have begun to drain during admission.
+    FinishIfDone();  // The server may have begun to drain during admission.
     if (Metadata(etcd::kHasLeaderKey) == "true" && !server_.backend->Status().leader) {
       End(ToStatus(group::Failure::kNoLeader));
     }
   }
 
   void OnMessage(absl::string_view bytes) override {
-    if (end_.has_value()) return;
+    if (final_status_.has_value()) return;
     pb::LeaseKeepAliveRequest request;
     if (const auto decoded = Decode(bytes, request); !decoded.ok()) return End(decoded.status());
     if (renewals_.size() >= kMaxPendingRenewals || unsent() >= kMaxUnsentResponseBytes ||
-        !UpdateMemory()) {
+        !UpdateMemoryCharge()) {
       return End(ToStatus(group::Failure::kOverloaded));
     }
     Renewal& renewal = renewals_.emplace_back();
@@ -209,43 +210,50 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     // revision.
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     FillHeader(server_, view->revision(), renewal.response.mutable_header());
-    ++outstanding_;
-    CatchUp();
+    ++outstanding_renewals_;
+    StartLinearizableRead();
   }
 
   // A renewal extends a lease, so it is authorized against linearizable state, even if the local
   // state shows authentication as disabled. A single read covers all waiting renewals.
-  void CatchUp() {
-    const uint64_t end = first_ + renewals_.size();
-    if (next_unchecked_ == end || std::exchange(catching_up_, true)) return;
-    gate_.Await(client(), Deadline(), [this, end](group::Failure read) { CheckUntil(end, read); });
+  void StartLinearizableRead() {
+    const uint64_t end_sequence = first_sequence_ + renewals_.size();
+    if (next_unchecked_sequence_ == end_sequence || std::exchange(read_in_progress_, true)) return;
+    read_gate_.Await(client(), Deadline(), [this, end_sequence](group::Failure read_result) {
+      ProcessRenewalsBefore(end_sequence, read_result);
+    });
   }
 
-  // Processes the renewals with sequence numbers below `end`. `read` is the result of their
-  // linearizable read. Yields to the event loop between batches, so that a long backlog does not
-  // delay other clients.
-  void CheckUntil(uint64_t end, group::Failure read) {
-    const uint64_t batch_end = std::min(end, next_unchecked_ + kChecksPerBatch);
-    while (next_unchecked_ < batch_end) {
-      const uint64_t number = next_unchecked_++;
-      read == group::Failure::kNone ? Check({number, renewals_[number - first_].response.id()})
-                                    : OnRenewalDone(number, {read, {}});
+  // Processes the renewals with sequence numbers below `end_sequence`. `read_result` is the result
+  // of their linearizable read. Yields to the event loop between batches, so that a long backlog
+  // does not delay other clients.
+  void ProcessRenewalsBefore(uint64_t end_sequence, group::Failure read_result) {
+    const uint64_t batch_end = std::min(end_sequence, next_unchecked_sequence_ + kChecksPerBatch);
+    while (next_unchecked_sequence_ < batch_end) {
+      const uint64_t sequence = next_unchecked_sequence_++;
+      read_result == group::Failure::kNone
+          ? AuthorizeAndRenew({sequence, renewals_[sequence - first_sequence_].response.id()})
+          : OnRenewalDone(sequence, {read_result, {}});
     }
-    if (batch_end < end) return loop_.Post([this, end, read] { CheckUntil(end, read); });
-    catching_up_ = false;
-    CatchUp();
+    if (batch_end < end_sequence)
+      return loop_.Post(
+          [this, end_sequence, read_result] { ProcessRenewalsBefore(end_sequence, read_result); });
+    read_in_progress_ = false;
+    StartLinearizableRead();
   }
 
   // Returns false if the client's share of the request memory is used up.
-  bool UpdateMemory() { return memory_.Resize(renewals_.size() * kBytesPerRenewal + unsent()); }
-  void OnAllSent() override { UpdateMemory(); }
+  bool UpdateMemoryCharge() {
+    return memory_.Resize(renewals_.size() * kBytesPerRenewal + unsent());
+  }
+  void OnAllSent() override { UpdateMemoryCharge(); }
 
   absl::Duration Deadline() const {
     return server_.backend->Now() + server_.options.request_timeout;
   }
 
-  // Checks that the client may write all keys of the lease. Returns the grant number of the lease
-  // that was checked, or zero if the local view has no such lease. Thread-safe.
+  // Checks that the client may write all keys of the lease. Returns the grant ID of the lease that
+  // was checked, or zero if the local view has no such lease. Thread-safe.
   absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::IsCancelled is_cancelled) const {
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     const absl::Status status =
@@ -256,52 +264,57 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     return lease.response.has_value() ? lease.response->grant : 0;
   }
 
-  void Check(Attempt attempt) {
-    if (!server_.backend->View()->auth().enabled()) return Renew(attempt, /*grant=*/0);
+  void AuthorizeAndRenew(RenewalRef renewal_ref) {
+    if (!server_.backend->View()->auth().enabled()) return Renew(renewal_ref, /*grant=*/0);
     int seeks = 0;
-    const auto grant = AuthorizeRenewal(attempt.id, [&seeks] { return ++seeks > kMaxSeeksOnLoop; });
-    if (seeks <= kMaxSeeksOnLoop) return OnChecked(attempt, grant);
-    const bool posted = server_.range_reads.Post(client(), [this, attempt] {
-      const auto checked = AuthorizeRenewal(attempt.id, [this] { return cancelled(); });
-      loop_.Post([this, attempt, checked] { OnChecked(attempt, checked); });
+    const auto grant_id =
+        AuthorizeRenewal(renewal_ref.id, [&seeks] { return ++seeks > kMaxSeeksOnLoop; });
+    if (seeks <= kMaxSeeksOnLoop) return OnAuthorizationDone(renewal_ref, grant_id);
+    const bool posted = server_.range_read_pool.Post(client(), [this, renewal_ref] {
+      const auto grant_or_error = AuthorizeRenewal(renewal_ref.id, [this] { return cancelled(); });
+      loop_.Post([this, renewal_ref, grant_or_error] {
+        OnAuthorizationDone(renewal_ref, grant_or_error);
+      });
     });
-    if (!posted) OnRenewalDone(attempt.number, {group::Failure::kOverloaded, {}});
+    if (!posted) OnRenewalDone(renewal_ref.sequence, {group::Failure::kOverloaded, {}});
   }
 
-  void OnChecked(Attempt attempt, const absl::StatusOr<int64_t>& grant) {
-    if (grant.ok() && *grant != 0) return Renew(attempt, *grant);
-    if (grant.ok()) {
-      return OnRenewalDone(attempt.number, {.result = {group::LeaseResult::Kind::kNoLease, 0}});
+  void OnAuthorizationDone(RenewalRef renewal_ref, const absl::StatusOr<int64_t>& grant_id) {
+    if (grant_id.ok() && *grant_id != 0) return Renew(renewal_ref, *grant_id);
+    if (grant_id.ok()) {
+      return OnRenewalDone(renewal_ref.sequence,
+                           {.result = {group::LeaseResult::Kind::kNotFound, 0}});
     }
-    --outstanding_;
-    End(grant.status());
+    --outstanding_renewals_;
+    End(grant_id.status());
   }
 
-  // A nonzero `grant` restricts the renewal to the lease that was authorized.
-  void Renew(Attempt attempt, int64_t grant) {
-    const group::LeaseQuery query{.id = attempt.id, .renew = true, .grant = grant};
+  // A nonzero `grant_id` restricts the renewal to the lease that was authorized.
+  void Renew(RenewalRef renewal_ref, int64_t grant_id) {
+    const group::LeaseQuery query{.id = renewal_ref.id, .renew = true, .grant_id = grant_id};
     server_.backend->QueryLease(
-        query, Deadline(), [this, attempt](const group::LeaseOutcome& outcome) {
-          loop_.Post([this, attempt, outcome] { OnRenewalDone(attempt.number, outcome); });
+        query, Deadline(), [this, renewal_ref](const group::LeaseOutcome& outcome) {
+          loop_.Post(
+              [this, renewal_ref, outcome] { OnRenewalDone(renewal_ref.sequence, outcome); });
         });
   }
 
-  void OnRenewalDone(uint64_t number, const group::LeaseOutcome& outcome) {
-    --outstanding_;
+  void OnRenewalDone(uint64_t sequence, const group::LeaseOutcome& outcome) {
+    --outstanding_renewals_;
     if (outcome.failure == group::Failure::kNone) {
-      Renewal& renewal = renewals_[number - first_];
-      renewal.response.set_ttl(outcome.result.seconds);  // Zero if the lease does not exist.
+      Renewal& renewal = renewals_[sequence - first_sequence_];
+      renewal.response.set_ttl(outcome.result.ttl_seconds);  // Zero if the lease does not exist.
       renewal.completed = true;
       SendResponses();
     } else {
-      SetEnd(ToStatus(outcome.failure));
+      SetFinalStatus(ToStatus(outcome.failure));
     }
-    FinishWhenDone();
+    FinishIfDone();
   }
 
   void SendResponses() {
     std::string frames;
-    for (; !renewals_.empty() && renewals_.front().completed; ++first_) {
+    for (; !renewals_.empty() && renewals_.front().completed; ++first_sequence_) {
       frames += GrpcFrame(renewals_.front().response);
       renewals_.pop_front();
     }
@@ -314,42 +327,43 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   // Stops accepting requests. The call finishes once all outstanding renewals have completed.
   void End(const absl::Status& status) {
-    SetEnd(status);
-    FinishWhenDone();
+    SetFinalStatus(status);
+    FinishIfDone();
   }
 
-  void SetEnd(const absl::Status& status) {
-    if (!end_.has_value() || end_->ok()) end_ = status;
+  void SetFinalStatus(const absl::Status& status) {
+    if (!final_status_.has_value() || final_status_->ok()) final_status_ = status;
   }
 
-  void FinishWhenDone() {
+  void FinishIfDone() {
     if (paused()) return;
-    if (end_.has_value() && outstanding_ == 0 && !std::exchange(finished_, true)) Finish(*end_);
+    if (final_status_.has_value() && outstanding_renewals_ == 0 && !std::exchange(finished_, true))
+      Finish(*final_status_);
   }
 
   CallEnvironment& server_;
-  ReadGate& gate_;
+  ReadGate& read_gate_;
   EventLoop& loop_;
   MemoryShare memory_;
-  std::deque<Renewal> renewals_;  // Renewals whose responses have not been sent.
-  uint64_t first_ = 0;            // Sequence number of renewals_.front().
-  uint64_t next_unchecked_ = 0;   // The first renewal that still needs a linearizable read.
-  bool catching_up_ = false;
-  size_t outstanding_ = 0;  // Number of renewals that have not completed.
-  std::optional<absl::Status> end_;
+  std::deque<Renewal> renewals_;          // Renewals whose responses have not been sent.
+  uint64_t first_sequence_ = 0;           // Sequence number of renewals_.front().
+  uint64_t next_unchecked_sequence_ = 0;  // The first renewal that still needs a linearizable read.
+  bool read_in_progress_ = false;
+  size_t outstanding_renewals_ = 0;  // Number of renewals that have not completed.
+  std::optional<absl::Status> final_status_;
   bool finished_ = false;
 };
 
 }  // namespace
 
-void ServeLease(const LoopEnvironment& environment, GrpcMethods& methods) {
-  Serve<LeaseGrantCall>(environment, Method::kLeaseGrant, methods);
-  Serve<LeaseRevokeCall>(environment, Method::kLeaseRevoke, methods);
-  Serve<LeaseTimeToLiveCall>(environment, Method::kLeaseTimeToLive, methods);
-  Serve<LeaseLeasesCall>(environment, Method::kLeaseLeases, methods);
-  methods[etcd::InfoOf(etcd::Method::kLeaseKeepAlive).path] =
-      [&environment](const GrpcCallArgs& start) {
-        return std::make_unique<LeaseKeepAliveCall>(environment, start);
+void RegisterLeaseService(const LoopEnvironment& environment, GrpcMethods& methods) {
+  RegisterCall<LeaseGrantCall>(environment, Method::kLeaseGrant, methods);
+  RegisterCall<LeaseRevokeCall>(environment, Method::kLeaseRevoke, methods);
+  RegisterCall<LeaseTimeToLiveCall>(environment, Method::kLeaseTimeToLive, methods);
+  RegisterCall<LeaseLeasesCall>(environment, Method::kLeaseLeases, methods);
+  methods[etcd::GetMethodInfo(etcd::Method::kLeaseKeepAlive).path] =
+      [&environment](const GrpcCallArgs& args) {
+        return std::make_unique<LeaseKeepAliveCall>(environment, args);
       };
 }
 

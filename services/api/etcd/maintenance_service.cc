@@ -17,7 +17,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-void Write(const kv::Alarm& alarm, pb::AlarmMember& out) {
+void FillAlarm(const kv::Alarm& alarm, pb::AlarmMember& out) {
   out.set_memberid(alarm.member.value());
   out.set_alarm(static_cast<pb::AlarmType>(alarm.type));  // The enum values match etcd's.
 }
@@ -35,7 +35,7 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
   // Served from local state even without a leader, so ParseMetadata() is skipped. Runs as a range
   // read because computing the database size inspects all files.
   void Begin() override {
-    starting() ? ReplyWhileStarting() : BeginRead(/*linearizable=*/false, ReadKind::kRange);
+    is_starting() ? ReplyWhileStarting() : BeginRead(/*linearizable=*/false, ReadKind::kRange);
   }
 
  private:
@@ -46,7 +46,7 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
     if (!status.leader) {
       response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
     }
-    response_.add_errors(std::string(StillStarting().message()));
+    response_.add_errors(std::string(StillStartingError().message()));
     for (const group::Member& member : status.members) {
       if (member.id == status.self) response_.set_islearner(member.non_voting);
     }
@@ -79,7 +79,7 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
     Complete(view.revision());
   }
   kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ShowMembers());
+    return kv::RequiredAccessFor(kv::ListMembersAction());
   }
 };
 
@@ -115,7 +115,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
     ReplyWith(result.response, view.revision());
   }
   kv::RequiredAccess RequiredAccess() const override {
-    return kv::RequiredAccessFor(kv::ShowMembers());
+    return kv::RequiredAccessFor(kv::ListMembersAction());
   }
 
   void OnApplied(kv::Result result) override {
@@ -123,7 +123,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
   }
 
   void ReplyWith(const kv::AlarmResponse& alarms, kv::Revision revision) {
-    for (const kv::Alarm& alarm : alarms.alarms) Write(alarm, *response_.add_alarms());
+    for (const kv::Alarm& alarm : alarms.alarms) FillAlarm(alarm, *response_.add_alarms());
     Reply(revision);
   }
 };
@@ -213,8 +213,8 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
  private:
   // As in etcd, the response is empty.
   void Read(const kv::ReadView&) override {
-    const NodeId to(request_.targetid());
-    backend().MoveLeader(to, Deadline(), [this](TransferOutcome outcome) {
+    const NodeId transferee(request_.targetid());
+    backend().MoveLeader(transferee, Deadline(), [this](TransferOutcome outcome) {
       switch (outcome) {
         case TransferOutcome::kDone:
           return Complete(backend().View()->revision());
@@ -242,14 +242,14 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
 
  private:
   void Read(const kv::ReadView& view) override {
-    const bool cancels = request_.action() == pb::DowngradeRequest::CANCEL;
-    const bool validates = request_.action() == pb::DowngradeRequest::VALIDATE;
-    if (!cancels && !validates && request_.action() != pb::DowngradeRequest::ENABLE) {
+    const bool is_cancel = request_.action() == pb::DowngradeRequest::CANCEL;
+    const bool is_validate = request_.action() == pb::DowngradeRequest::VALIDATE;
+    if (!is_cancel && !is_validate && request_.action() != pb::DowngradeRequest::ENABLE) {
       return Fail(absl::UnknownError("etcdserver: unknown method"));
     }
-    const absl::Status target = cancels ? absl::OkStatus() : CheckTarget();
-    if (!target.ok()) return Fail(target);
-    if (!cancels && !validates) {
+    const absl::Status target_status = is_cancel ? absl::OkStatus() : ValidateTargetVersion();
+    if (!target_status.ok()) return Fail(target_status);
+    if (!is_cancel && !is_validate) {
       return Fail(
           absl::FailedPreconditionError("synod: downgrade is not supported; copy the keys to an "
                                         "etcd cluster of the target version"));
@@ -259,7 +259,7 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
   }
 
   // etcd downgrades by one minor version at a time.
-  absl::Status CheckTarget() const {
+  absl::Status ValidateTargetVersion() const {
     const std::vector<std::string> parts =
         absl::StrSplit(request_.version(), absl::MaxSplits('.', 3));
     int numbers[3] = {};
@@ -274,14 +274,14 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
 
 }  // namespace
 
-void ServeMaintenance(const LoopEnvironment& environment, GrpcMethods& methods) {
-  Serve<StatusCall>(environment, Method::kStatus, methods);
-  Serve<AlarmCall>(environment, Method::kAlarm, methods);
-  Serve<DefragmentCall>(environment, Method::kDefragment, methods);
-  Serve<StoreHashCall>(environment, Method::kHash, methods);
-  Serve<HashKvCall>(environment, Method::kHashKv, methods);
-  Serve<MoveLeaderCall>(environment, Method::kMoveLeader, methods);
-  Serve<DowngradeCall>(environment, Method::kDowngrade, methods);
+void RegisterMaintenanceService(const LoopEnvironment& environment, GrpcMethods& methods) {
+  RegisterCall<StatusCall>(environment, Method::kStatus, methods);
+  RegisterCall<AlarmCall>(environment, Method::kAlarm, methods);
+  RegisterCall<DefragmentCall>(environment, Method::kDefragment, methods);
+  RegisterCall<StoreHashCall>(environment, Method::kHash, methods);
+  RegisterCall<HashKvCall>(environment, Method::kHashKv, methods);
+  RegisterCall<MoveLeaderCall>(environment, Method::kMoveLeader, methods);
+  RegisterCall<DowngradeCall>(environment, Method::kDowngrade, methods);
 }
 
 }  // namespace synod::api

@@ -26,11 +26,11 @@ constexpr absl::Duration kBackupReadTimeout = absl::Seconds(2);
 
 class SnapshotCall final : public AdmittedCall {
  public:
-  SnapshotCall(const LoopEnvironment& environment, const GrpcCallArgs& start)
-      : AdmittedCall(environment, Method::kSnapshot, start),
+  SnapshotCall(const LoopEnvironment& environment, const GrpcCallArgs& args)
+      : AdmittedCall(environment, Method::kSnapshot, args),
         environment_(environment.server),
-        gate_(environment.gate),
-        slot_(&environment_.backups, client()) {}
+        read_gate_(environment.read_gate),
+        backup_slot_(&environment_.backup_budget, client()) {}
 
  private:
   enum class Phase : uint8_t { kWaiting, kWorking, kEnded };
@@ -46,21 +46,21 @@ class SnapshotCall final : public AdmittedCall {
     if (options.backups.dir.empty()) {
       return End(absl::UnimplementedError("synod: this member has no backup directory configured"));
     }
-    if (!StartWork()) return;
-    gate_.Await(client(), environment_.backend->Now() + kBackupReadTimeout,
-                [this](group::Failure) { Reserve(); });
+    if (!TryStartWork()) return;
+    read_gate_.Await(client(), environment_.backend->Now() + kBackupReadTimeout,
+                     [this](group::Failure) { ReserveBackupSlot(); });
   }
 
-  // Only an authorized caller may take a slot or a place in the queue.
-  void Reserve() {
-    const absl::Status authorized = AuthorizeBackup(*environment_.backend->View());
-    if (!authorized.ok()) return End(authorized);
-    slot_.Reassign(client());
-    if (!slot_.Resize(1)) {
+  // Only an authorized caller may reserve a backup slot or be queued for a full scan.
+  void ReserveBackupSlot() {
+    const absl::Status auth_status = AuthorizeBackup(*environment_.backend->View());
+    if (!auth_status.ok()) return End(auth_status);
+    backup_slot_.Reassign(client());
+    if (!backup_slot_.Resize(1)) {
       return End(absl::ResourceExhaustedError(
           "synod: too many backups are in progress; wait for one to end or use another endpoint"));
     }
-    Post(environment_.full_scans, [this] { Copy(); });
+    Post(environment_.full_scan_pool, [this] { CopyStore(); });
   }
 
   absl::Status AuthorizeBackup(const kv::ReadView& view) const {
@@ -69,17 +69,17 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   void OnAllSent() override {
-    if (StartWork()) Post(environment_.range_reads, [this] { SendNext(); });
+    if (TryStartWork()) Post(environment_.range_read_pool, [this] { SendNextChunk(); });
   }
 
   // An active worker detects the cancellation itself. Otherwise, end the call on a pool thread
   // because deleting the copy may be slow.
   void OnCancel() override {
-    if (StartWork()) Post(environment_.range_reads, [this] { End(ClientCancelled()); });
+    if (TryStartWork()) Post(environment_.range_read_pool, [this] { End(ClientCancelledError()); });
   }
 
   // Marks the call as working. Returns false if a worker is already active or the call has ended.
-  bool StartWork() {
+  bool TryStartWork() {
     absl::MutexLock lock(&mutex_);
     if (phase_ != Phase::kWaiting) return false;
     phase_ = Phase::kWorking;
@@ -90,7 +90,7 @@ class SnapshotCall final : public AdmittedCall {
     if (!pool.Post(client(), std::move(work))) End(ToStatus(group::Failure::kOverloaded));
   }
 
-  void Copy() {
+  void CopyStore() {
     const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
     if (const absl::Status status = AuthorizeBackup(*view); !status.ok()) return End(status);
     revision_ = view->revision();
@@ -99,10 +99,10 @@ class SnapshotCall final : public AdmittedCall {
                                                [this] { return cancelled(); });
     if (!stream.ok()) return Fail(stream.status());
     stream_ = *std::move(stream);
-    SendNext();
+    SendNextChunk();
   }
 
-  void SendNext() {
+  void SendNextChunk() {
     absl::StatusOr<std::string> chunk = stream_->Next();
     if (!chunk.ok()) return Fail(chunk.status());
     if (chunk->empty()) return End(absl::OkStatus());
@@ -118,10 +118,10 @@ class SnapshotCall final : public AdmittedCall {
         return Send(GrpcFrame(response));
       }
     }
-    End(ClientCancelled());
+    End(ClientCancelledError());
   }
 
-  static absl::Status ClientCancelled() {
+  static absl::Status ClientCancelledError() {
     return absl::CancelledError("synod: backup canceled by the client");
   }
 
@@ -132,7 +132,7 @@ class SnapshotCall final : public AdmittedCall {
   // Finishes the call. The object may be destroyed by the time this returns.
   void End(const absl::Status& status) {
     stream_.reset();
-    slot_.Resize(0);
+    backup_slot_.Resize(0);
     {
       absl::MutexLock lock(&mutex_);
       phase_ = Phase::kEnded;
@@ -143,9 +143,9 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   CallEnvironment& environment_;
-  ReadGate& gate_;
+  ReadGate& read_gate_;
   // Accessed only by the active worker.
-  MemoryShare slot_;
+  MemoryShare backup_slot_;
   kv::Revision revision_ = 0;
   std::unique_ptr<backup::BackupStream> stream_;
 
@@ -155,10 +155,11 @@ class SnapshotCall final : public AdmittedCall {
 
 }  // namespace
 
-void ServeSnapshot(const LoopEnvironment& environment, GrpcMethods& methods) {
-  methods[etcd::InfoOf(etcd::Method::kSnapshot).path] = [&environment](const GrpcCallArgs& start) {
-    return std::make_unique<SnapshotCall>(environment, start);
-  };
+void RegisterSnapshotMethod(const LoopEnvironment& environment, GrpcMethods& methods) {
+  methods[etcd::GetMethodInfo(etcd::Method::kSnapshot).path] =
+      [&environment](const GrpcCallArgs& args) {
+        return std::make_unique<SnapshotCall>(environment, args);
+      };
 }
 
 }  // namespace synod::api

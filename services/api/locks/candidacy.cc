@@ -13,47 +13,49 @@ namespace synod::api {
 namespace {
 
 // Lease TTL, in seconds, if the client provides no lease (etcd: client/v3/concurrency/session.go).
-constexpr int64_t kDefaultSessionTtl = 60;
+constexpr int64_t kDefaultSessionTtlSeconds = 60;
 
 // Used to estimate the size of the log entry, which contains several copies of the name and the
-// value. kLeaseBytes covers the slash and the lease ID that are appended to the name.
+// value. kLeaseSuffixBytes covers the slash and the lease ID that are appended to the name.
 constexpr size_t kNameCopies = 5;
 constexpr size_t kValueCopies = 3;
-constexpr size_t kLeaseBytes = 18;
+constexpr size_t kLeaseSuffixBytes = 18;
 
-// Withdrawal is retried, for example while there is no leader. Most leases expire within this many
-// attempts.
+// A failed withdrawal is retried, for example while there is no leader. Most leases expire before
+// the attempts are exhausted.
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 
-watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start) {
-  return {.key = std::move(key), .start = start, .puts = false};
+watch::WatchRequest WatchForDeletion(std::string key, kv::Revision start_revision) {
+  return {.key = std::move(key), .start_revision = start_revision, .include_puts = false};
 }
 
 }  // namespace
 
-void Candidacy::Enqueue(const std::string& name, int64_t lease, std::optional<std::string> value) {
+void CandidateCall::Enqueue(const std::string& name, int64_t lease,
+                            std::optional<std::string> value) {
   candidates_.emplace(name);
   if (Metadata(etcd::kRequestIdKey).data() != nullptr) {
     return Fail(absl::InvalidArgumentError(
-        "synod: Lock and Campaign take no synod-request-id: call again with the same lease"));
+        "synod: Lock and Campaign do not support synod-request-id; retry with the same lease"));
   }
   value_ = std::move(value);
   lease_ = lease;
   const size_t value_bytes = value_.has_value() ? value_->size() : 0;
-  if (kNameCopies * (name.size() + kLeaseBytes) + kValueCopies * value_bytes >
+  if (kNameCopies * (name.size() + kLeaseSuffixBytes) + kValueCopies * value_bytes >
       options().max_request_bytes) {
     return Fail(ToStatus(errors::kRequestTooLarge));
   }
   if (lease_ != 0) return Propose(BuildEnqueueTxn());
   lease_ = static_cast<int64_t>(RandomNumber() >> 1 | 1);
-  Propose(kv::LeaseGrantRequest{lease_, std::max(kDefaultSessionTtl, options().min_lease_ttl)});
+  Propose(kv::LeaseGrantRequest{
+      lease_, std::max(kDefaultSessionTtlSeconds, options().min_lease_ttl_seconds)});
 }
 
-kv::TxnRequest Candidacy::BuildEnqueueTxn() {
+kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
   key_ = candidates_->KeyOf(lease_);
   const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
-  kv::TxnRequest txn = IfCreatedAt(0, key_, put);
+  kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
   // Overwrite an existing key to take ownership of it, so that an earlier call cannot delete it.
   kv::PutRequest overwrite = put;
@@ -62,7 +64,7 @@ kv::TxnRequest Candidacy::BuildEnqueueTxn() {
   return txn;
 }
 
-void Candidacy::OnApplied(kv::Result result) {
+void CandidateCall::OnApplied(kv::Result result) {
   if (failure_.has_value()) return WaitingCall::Fail(*failure_);
   if (std::holds_alternative<kv::LeaseGrantResponse>(result.response)) {
     return ScheduleProposal(BuildEnqueueTxn());
@@ -76,11 +78,11 @@ void Candidacy::OnApplied(kv::Result result) {
   PostToLoop([this] { BeginRead(/*linearizable=*/false, ReadKind::kRange); });
 }
 
-void Candidacy::OnChanged(const std::string&) {
+void CandidateCall::OnChanged(const std::string&) {
   BeginRead(/*linearizable=*/true, ReadKind::kRange);
 }
 
-void Candidacy::Read(const kv::ReadView& view) {
+void CandidateCall::Read(const kv::ReadView& view) {
   const auto is_cancelled = [this] { return IsReadCancelled(); };
   auto position =
       FindQueuePosition(view, *candidates_, {.key = key_, .create_revision = create_revision_},
@@ -93,11 +95,12 @@ void Candidacy::Read(const kv::ReadView& view) {
   predecessor_ = std::move(position.response.predecessor);
   if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
   if (!predecessor_.has_value()) return OnGranted(view.revision());
-  const kv::Revision next = view.revision() + 1;
-  Await({WatchForDeletion(key_, next), WatchForDeletion(predecessor_->key, next)});
+  const kv::Revision next_revision = view.revision() + 1;
+  AwaitChange(
+      {WatchForDeletion(key_, next_revision), WatchForDeletion(predecessor_->key, next_revision)});
 }
 
-void Candidacy::Fail(const absl::Status& status) {
+void CandidateCall::Fail(const absl::Status& status) {
   if (create_revision_ == 0 || (shares_key() && !predecessor_.has_value()))
     return WaitingCall::Fail(status);
   if (!failure_.has_value()) {
@@ -112,7 +115,7 @@ void Candidacy::Fail(const absl::Status& status) {
   PostToLoop([this] { loop().AddTimer(kWithdrawRetryInterval, [this] { Withdraw(); }); });
 }
 
-void Candidacy::Withdraw() {
+void CandidateCall::Withdraw() {
   DetachFromClient();
   kv::TxnRequest txn;
   txn.compare.push_back(

@@ -9,7 +9,7 @@
 //      lease expires.
 //   3. As an exception, a key is never deleted if another call of the same session may hold it.
 //      This is the case if a later call has overwritten the key, or if an earlier call created the
-//      key and it no longer has a predecessor.
+//      key and the key is now first in the queue.
 //
 // Thread safety: same as WaitingCall.
 #ifndef SYNOD_SERVICES_API_LOCKS_CANDIDACY_H_
@@ -26,7 +26,7 @@
 
 namespace synod::api {
 
-class Candidacy : public WaitingCall {
+class CandidateCall : public WaitingCall {
  public:
   using WaitingCall::WaitingCall;
 
@@ -37,8 +37,8 @@ class Candidacy : public WaitingCall {
   // Eventually calls OnGranted() or Fail().
   void Enqueue(const std::string& name, int64_t lease, std::optional<std::string> value);
 
-  // Called when the candidate is first in the queue. `revision` is the store revision of that
-  // check.
+  // Called when the candidate is first in the queue. `revision` is the store revision at which its
+  // position was checked.
   virtual void OnGranted(kv::Revision revision) = 0;
   // Returns the error to report if the key is deleted during the wait, typically by lease expiry.
   virtual absl::Status SessionExpiredError() const = 0;
@@ -62,7 +62,7 @@ class Candidacy : public WaitingCall {
   // Returns whether an earlier call created the key.
   bool shares_key() const { return create_revision_ != enqueue_revision_; }
 
-  std::optional<Candidates> candidates_;
+  std::optional<CandidateRange> candidates_;
   std::optional<std::string> value_;
   std::string key_;
   int64_t lease_ = 0;

@@ -19,8 +19,8 @@
 
 namespace synod::api {
 
-struct Candidates {
-  explicit Candidates(absl::string_view name);
+struct CandidateRange {
+  explicit CandidateRange(absl::string_view name);
 
   std::string KeyOf(int64_t lease) const;
 
@@ -32,10 +32,11 @@ struct Candidates {
   std::string end;
 };
 
-using Candidate = kv::ReadResult<std::optional<kv::KeyValue>>;
+using CandidateResult = kv::ReadResult<std::optional<kv::KeyValue>>;
 
 // Returns the key-value pair of the lock holder, or nullopt if the lock is not held.
-Candidate FindHolder(const kv::ReadView& view, const Candidates& candidates, kv::ReadLimits limits);
+CandidateResult FindHolder(const kv::ReadView& view, const CandidateRange& candidates,
+                           kv::ReadLimits limits);
 
 // A candidate's position in the queue. The candidate holds the lock if its key exists and has no
 // predecessor.
@@ -45,13 +46,15 @@ struct QueuePosition {
   // predecessor, which avoids a thundering herd.
   std::optional<kv::KeyValue> predecessor{};
 };
-// `own` must contain the candidate's key and creation revision.
+// `own_key` must contain the candidate's key and creation revision.
 kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
-                                                const Candidates& candidates,
-                                                const kv::KeyValue& own, kv::ReadLimits limits);
+                                                const CandidateRange& candidates,
+                                                const kv::KeyValue& own_key, kv::ReadLimits limits);
 
-// Returns a transaction that runs `operation` if the creation revision of `key` equals `created`.
-kv::TxnRequest IfCreatedAt(kv::Revision created, const std::string& key, kv::Operation operation);
+// Returns a transaction that runs `operation` if the creation revision of `key` equals
+// `expected_revision`.
+kv::TxnRequest TxnIfCreatedAt(kv::Revision expected_revision, const std::string& key,
+                              kv::Operation operation);
 
 }  // namespace synod::api
 

@@ -13,12 +13,12 @@
 namespace synod::api {
 namespace {
 
-absl::Status NotLeader() {
+absl::Status NotLeaderError() {
   return absl::UnknownError("election: not leader");
 }
 
-class CampaignCall final
-    : public UnaryCall<v3electionpb::CampaignRequest, v3electionpb::CampaignResponse, Candidacy> {
+class CampaignCall final : public UnaryCall<v3electionpb::CampaignRequest,
+                                            v3electionpb::CampaignResponse, CandidateCall> {
  public:
   using UnaryCall::UnaryCall;
 
@@ -32,8 +32,8 @@ class CampaignCall final
     leader.set_lease(lease());
     Reply(enqueue_revision());
   }
-  // In etcd, Campaign succeeds even if the session has expired.
-  absl::Status SessionExpiredError() const override { return NotLeader(); }
+  // Differs from etcd, where Campaign succeeds even if the session has expired.
+  absl::Status SessionExpiredError() const override { return NotLeaderError(); }
 };
 
 // Base class of Proclaim and Resign, which modify the leader key if its creation revision matches.
@@ -52,7 +52,7 @@ class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
       return this->Fail(absl::UnknownError("\"leader\" field must be provided"));
     }
     if (leader.key().empty()) return this->Fail(ToStatus(kv::Error::kEmptyKey));
-    kv::TxnRequest txn = IfCreatedAt(leader.rev(), leader.key(), BuildOperation());
+    kv::TxnRequest txn = TxnIfCreatedAt(leader.rev(), leader.key(), BuildOperation());
     if (this->request_.ByteSizeLong() + leader.key().size() > this->options().max_request_bytes) {
       return this->Fail(ToStatus(errors::kRequestTooLarge));
     }
@@ -60,7 +60,7 @@ class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
   }
   void OnApplied(kv::Result result) final {
     if (requires_leadership() && !std::get<kv::TxnResponse>(result.response).succeeded) {
-      return this->Fail(NotLeader());
+      return this->Fail(NotLeaderError());
     }
     this->Reply(result.revision);
   }
@@ -102,12 +102,12 @@ class LeaderCall final
  private:
   void Start() override { BeginRead(/*linearizable=*/true, ReadKind::kRange); }
   kv::RequiredAccess RequiredAccess() const override {
-    return Candidates(request_.name()).RequiredAccess();
+    return CandidateRange(request_.name()).RequiredAccess();
   }
   void Read(const kv::ReadView& view) override {
     const auto is_cancelled = [this] { return IsReadCancelled(); };
-    Candidate leader =
-        FindHolder(view, Candidates(request_.name()), {is_cancelled, max_response_bytes()});
+    CandidateResult leader =
+        FindHolder(view, CandidateRange(request_.name()), {is_cancelled, max_response_bytes()});
     if (leader.error != kv::Error::kNone) return FailRead(leader.error);
     if (!leader.response.has_value()) return Fail(absl::UnknownError("election: no leader"));
     ToProto(*std::move(leader.response), *response_.mutable_kv());
@@ -125,18 +125,18 @@ class ObserveCall final
  private:
   void Start() override { BeginRead(/*linearizable=*/true, ReadKind::kRange); }
   kv::RequiredAccess RequiredAccess() const override {
-    return Candidates(request_.name()).RequiredAccess();
+    return CandidateRange(request_.name()).RequiredAccess();
   }
 
   void Read(const kv::ReadView& view) override {
     const auto is_cancelled = [this] { return IsReadCancelled(); };
-    Candidate leader =
-        FindHolder(view, Candidates(request_.name()), {is_cancelled, max_response_bytes()});
+    CandidateResult leader =
+        FindHolder(view, CandidateRange(request_.name()), {is_cancelled, max_response_bytes()});
     if (leader.error != kv::Error::kNone) return FailRead(leader.error);
-    next_ = view.revision() + 1;
-    leader_.clear();
+    next_revision_ = view.revision() + 1;
+    leader_key_.clear();
     if (!leader.response.has_value()) return WatchLeader();
-    leader_ = leader.response->key;
+    leader_key_ = leader.response->key;
     mvccpb::KeyValue kv;
     ToProto(*std::move(leader.response), kv);
     std::string message = EncodeResponse(std::move(kv), view.revision());
@@ -146,26 +146,30 @@ class ObserveCall final
 
   // Watches the leader's key. If there is no leader, waits for the first candidate.
   void WatchLeader() {
-    if (!leader_.empty()) return Await({{.key = leader_, .start = next_}});
-    const Candidates all(request_.name());
-    Await({{.key = all.begin, .range_end = all.end, .start = next_, .deletes = false}});
+    if (!leader_key_.empty())
+      return AwaitChange({{.key = leader_key_, .start_revision = next_revision_}});
+    const CandidateRange candidates(request_.name());
+    AwaitChange({{.key = candidates.begin,
+                  .range_end = candidates.end,
+                  .start_revision = next_revision_,
+                  .include_deletes = false}});
   }
 
   void OnChanged(const std::string& events) override {
     if (!AuthorizeRead(*backend().View())) return;
     etcdserverpb::WatchResponse changes;
-    const bool readable = changes.ParseFromString(events) && !changes.events().empty();
-    ended_ = !readable;
+    const bool has_events = changes.ParseFromString(events) && !changes.events().empty();
+    must_reread_leader_ = !has_events;
     std::string messages;
     for (mvccpb::Event& event : *changes.mutable_events()) {
-      ended_ = event.type() == mvccpb::Event::DELETE;
-      if (ended_) break;
+      must_reread_leader_ = event.type() == mvccpb::Event::DELETE;
+      if (must_reread_leader_) break;
       const kv::Revision revision = event.kv().mod_revision();
-      const bool first = leader_.empty();
-      if (first) leader_ = event.kv().key();
-      next_ = revision + 1;
+      const bool is_new_leader = leader_key_.empty();
+      if (is_new_leader) leader_key_ = event.kv().key();
+      next_revision_ = revision + 1;
       messages += EncodeResponse(std::move(*event.mutable_kv()), revision);
-      if (first) break;  // The remaining events may belong to other candidates.
+      if (is_new_leader) break;  // The remaining events may belong to other candidates.
     }
     if (messages.empty()) return OnChunkSent();
     if (!ReserveResponseMemory(messages.size())) return Fail(ToStatus(group::Failure::kOverloaded));
@@ -180,23 +184,23 @@ class ObserveCall final
   }
 
   void OnChunkSent() override {
-    if (!std::exchange(ended_, false)) return WatchLeader();
+    if (!std::exchange(must_reread_leader_, false)) return WatchLeader();
     BeginRead(/*linearizable=*/false, ReadKind::kRange);
   }
 
-  std::string leader_;     // The leader's key. Empty if there is no leader.
-  kv::Revision next_ = 0;  // First revision that has not been sent to the client.
-  bool ended_ = false;     // The leader key was deleted, or events were lost.
+  std::string leader_key_;           // The leader's key. Empty if there is no leader.
+  kv::Revision next_revision_ = 0;   // First revision that has not been sent to the client.
+  bool must_reread_leader_ = false;  // The leader key was deleted, or events were lost.
 };
 
 }  // namespace
 
-void ServeElection(const LoopEnvironment& environment, GrpcMethods& methods) {
-  Serve<CampaignCall>(environment, Method::kCampaign, methods);
-  Serve<ProclaimCall>(environment, Method::kProclaim, methods);
-  Serve<LeaderCall>(environment, Method::kLeader, methods);
-  Serve<ObserveCall>(environment, Method::kObserve, methods);
-  Serve<ResignCall>(environment, Method::kResign, methods);
+void RegisterElectionService(const LoopEnvironment& environment, GrpcMethods& methods) {
+  RegisterCall<CampaignCall>(environment, Method::kCampaign, methods);
+  RegisterCall<ProclaimCall>(environment, Method::kProclaim, methods);
+  RegisterCall<LeaderCall>(environment, Method::kLeader, methods);
+  RegisterCall<ObserveCall>(environment, Method::kObserve, methods);
+  RegisterCall<ResignCall>(environment, Method::kResign, methods);
 }
 
 }  // namespace synod::api

@@ -9,7 +9,8 @@
 namespace synod::api {
 namespace {
 
-class LockCall final : public UnaryCall<v3lockpb::LockRequest, v3lockpb::LockResponse, Candidacy> {
+class LockCall final
+    : public UnaryCall<v3lockpb::LockRequest, v3lockpb::LockResponse, CandidateCall> {
  public:
   using UnaryCall::UnaryCall;
 
@@ -42,9 +43,9 @@ class UnlockCall final
 
 }  // namespace
 
-void ServeLock(const LoopEnvironment& environment, GrpcMethods& methods) {
-  Serve<LockCall>(environment, Method::kLock, methods);
-  Serve<UnlockCall>(environment, Method::kUnlock, methods);
+void RegisterLockService(const LoopEnvironment& environment, GrpcMethods& methods) {
+  RegisterCall<LockCall>(environment, Method::kLock, methods);
+  RegisterCall<UnlockCall>(environment, Method::kUnlock, methods);
 }
 
 }  // namespace synod::api

@@ -14,22 +14,22 @@ void WaitingCall::Begin() {
   status.ok() ? Start() : Call::Fail(status);
 }
 
-void WaitingCall::Await(std::vector<watch::WatchRequest> any_of) {
-  PostToLoop([this, any_of = std::move(any_of)]() mutable {
+void WaitingCall::AwaitChange(std::vector<watch::WatchRequest> watch_requests) {
+  PostToLoop([this, any_of = std::move(watch_requests)]() mutable {
     if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
-    wait_ = watches_.Await({client(), std::move(any_of)},
-                           [this](const absl::Status& status, std::string events) {
-                             PostToLoop([this, status, events = std::move(events)] {
-                               wait_.reset();
-                               ResetDeadline();
-                               status.ok() ? OnChanged(events) : Fail(status);
-                             });
-                           });
+    wait_id_ = watch_service_.AwaitChange({client(), std::move(any_of)},
+                                          [this](const absl::Status& status, std::string events) {
+                                            PostToLoop([this, status, events = std::move(events)] {
+                                              wait_id_.reset();
+                                              ResetDeadline();
+                                              status.ok() ? OnChanged(events) : Fail(status);
+                                            });
+                                          });
   });
 }
 
 void WaitingCall::OnChanged(const std::string&) {
-  SYNOD_CHECK(false) << "a call that uses Await() must override OnChanged()";
+  SYNOD_CHECK(false) << "a call that uses AwaitChange() must override OnChanged()";
 }
 
 void WaitingCall::Fail(const absl::Status& status) {
@@ -49,7 +49,7 @@ void WaitingCall::Fail(const absl::Status& status) {
 }
 
 void WaitingCall::OnAbandon() {
-  if (wait_.has_value()) watches_.CancelWait(*wait_);
+  if (wait_id_.has_value()) watch_service_.CancelWait(*wait_id_);
 }
 
 }  // namespace synod::api

@@ -19,19 +19,19 @@ namespace synod::api {
 
 class WaitingCall : public Call {
  public:
-  WaitingCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& start)
-      : Call(environment, method, start),
-        loop_(start.connection->loop()),
-        watches_(environment.watches) {}
+  WaitingCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
+      : Call(environment, method, args),
+        loop_(args.connection->loop()),
+        watch_service_(environment.watch_service) {}
 
  protected:
   // Called by Begin() once the metadata has been parsed.
   virtual void Start() = 0;
 
-  // Waits for an event that matches any of the requests, then calls OnChanged() with the events as
-  // described at ChangeWaits::Callback. Calls Fail() instead if the client disconnects, the server
+  // Waits for an event that matches any of the requests, then calls OnChanged() with the events
+  // (see ChangeWaitRegistry::Callback). Calls Fail() instead if the client disconnects, the server
   // stops, or the node loses contact with the cluster. May be called from any thread.
-  void Await(std::vector<watch::WatchRequest> any_of);
+  void AwaitChange(std::vector<watch::WatchRequest> watch_requests);
   virtual void OnChanged(const std::string& events);
 
   // etcd implements these services with an internal client, which loses status codes, so rejections
@@ -47,8 +47,8 @@ class WaitingCall : public Call {
   void Begin() final;
 
   EventLoop& loop_;
-  WatchService& watches_;
-  std::optional<uint64_t> wait_;  // Accessed only on the event loop.
+  WatchService& watch_service_;
+  std::optional<uint64_t> wait_id_;  // Accessed only on the event loop.
 };
 
 }  // namespace synod::api

@@ -9,9 +9,9 @@
 
 namespace synod::api {
 
-class HealthService::Check final : public GrpcCall {
+class HealthService::CheckCall final : public GrpcCall {
  public:
-  Check(const GrpcCallArgs& start, HealthService* service) : GrpcCall(start), service_(service) {
+  CheckCall(const GrpcCallArgs& args, HealthService* service) : GrpcCall(args), service_(service) {
     SetMaxMessageBytes(kMaxRequestBytes);
   }
 
@@ -27,7 +27,7 @@ class HealthService::Check final : public GrpcCall {
           absl::NotFoundError(absl::StrCat("unknown service '", request_.service(), "'")));
     }
     absl::MutexLock lock(&service_->mutex_);
-    Finish(absl::OkStatus(), {}, GrpcFrame(service_->State()));
+    Finish(absl::OkStatus(), {}, GrpcFrame(service_->CurrentStatus()));
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
 
@@ -42,12 +42,12 @@ HealthService::HealthService(std::set<std::string> services)
         return std::move(services);
       }()) {}
 
-void HealthService::Serve(GrpcMethods& methods) {
-  methods[etcd::InfoOf(etcd::Method::kHealthCheck).path] = [this](const GrpcCallArgs& start) {
-    return std::make_unique<Check>(start, this);
+void HealthService::Register(GrpcMethods& methods) {
+  methods[etcd::GetMethodInfo(etcd::Method::kHealthCheck).path] = [this](const GrpcCallArgs& args) {
+    return std::make_unique<CheckCall>(args, this);
   };
-  methods[etcd::InfoOf(etcd::Method::kHealthWatch).path] = [this](const GrpcCallArgs& start) {
-    return std::make_unique<Watch>(start, this);
+  methods[etcd::GetMethodInfo(etcd::Method::kHealthWatch).path] = [this](const GrpcCallArgs& args) {
+    return std::make_unique<Watch>(args, this);
   };
 }
 
@@ -63,16 +63,17 @@ void HealthService::Shutdown() {
   serving_ = false;
   shut_down_ = true;
   Publish();
-  for (const auto& [watch, served] : watches_) watch->End(ToStatus(group::Failure::kStopped));
+  for (const auto& [watch, is_known_service] : watches_)
+    watch->End(ToStatus(group::Failure::kStopped));
 }
 
 void HealthService::OnOpen(Watch* watch, const Request& request) {
   absl::MutexLock lock(&mutex_);
-  const bool served = services_.contains(request.service());
-  watches_[watch] = served;
-  Response response = State();
+  const bool is_known_service = services_.contains(request.service());
+  watches_[watch] = is_known_service;
+  Response response = CurrentStatus();
   // This status is permanent because the set of services is fixed.
-  if (!served) response.set_status(Response::SERVICE_UNKNOWN);
+  if (!is_known_service) response.set_status(Response::SERVICE_UNKNOWN);
   watch->Publish(std::move(response));
   if (shut_down_) watch->End(ToStatus(group::Failure::kStopped));
 }
@@ -82,15 +83,15 @@ void HealthService::OnDestroyed(Watch* watch) {
   watches_.erase(watch);
 }
 
-HealthService::Response HealthService::State() const {
+HealthService::Response HealthService::CurrentStatus() const {
   Response state;
   state.set_status(serving_ ? Response::SERVING : Response::NOT_SERVING);
   return state;
 }
 
 void HealthService::Publish() {
-  for (const auto& [watch, served] : watches_) {
-    if (served) watch->Publish(State());
+  for (const auto& [watch, is_known_service] : watches_) {
+    if (is_known_service) watch->Publish(CurrentStatus());
   }
 }
 

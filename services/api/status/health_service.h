@@ -19,8 +19,8 @@
 
 namespace synod::api {
 
-class HealthService final : public LatestStream<grpc::health::v1::HealthCheckRequest,
-                                                grpc::health::v1::HealthCheckResponse>::Owner {
+class HealthService final : public LatestValueStream<grpc::health::v1::HealthCheckRequest,
+                                                     grpc::health::v1::HealthCheckResponse>::Owner {
  public:
   using Request = grpc::health::v1::HealthCheckRequest;
   using Response = grpc::health::v1::HealthCheckResponse;
@@ -29,7 +29,7 @@ class HealthService final : public LatestStream<grpc::health::v1::HealthCheckReq
   explicit HealthService(std::set<std::string> services);
 
   // Registers Check and Watch. The service must outlive their calls.
-  void Serve(GrpcMethods& methods);
+  void Register(GrpcMethods& methods);
 
   void SetServing(bool serving);
 
@@ -37,13 +37,13 @@ class HealthService final : public LatestStream<grpc::health::v1::HealthCheckReq
   void Shutdown();
 
  private:
-  using Watch = LatestStream<Request, Response>;
-  class Check;
+  using Watch = LatestValueStream<Request, Response>;
+  class CheckCall;
 
   void OnOpen(Watch* watch, const Request& request) override;
   void OnDestroyed(Watch* watch) override;
 
-  Response State() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  Response CurrentStatus() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Publish() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const std::set<std::string> services_;

@@ -22,26 +22,26 @@
 namespace synod::api {
 
 template <class Request, class Value>
-class LatestStream final : public GrpcCall {
+class LatestValueStream final : public GrpcCall {
  public:
   // Receives the stream's lifecycle events. Must outlive the stream.
   class Owner {
    public:
     virtual ~Owner() = default;
-    virtual void OnOpen(LatestStream* stream, const Request& request) = 0;
-    // Called on destruction, even if OnOpen() was not. Publish() and End() must not be called
-    // afterward.
-    virtual void OnDestroyed(LatestStream* stream) = 0;
+    virtual void OnOpen(LatestValueStream* stream, const Request& request) = 0;
+    // Called on destruction, even if OnOpen() was never called. Publish() and End() must not be
+    // called afterward.
+    virtual void OnDestroyed(LatestValueStream* stream) = 0;
   };
 
-  LatestStream(const GrpcCallArgs& start, Owner* owner, std::string certificate_name = "")
-      : GrpcCall(start),
-        connection_(start.connection),
+  LatestValueStream(const GrpcCallArgs& args, Owner* owner, std::string certificate_name = "")
+      : GrpcCall(args),
+        connection_(args.connection),
         owner_(owner),
         certificate_name_(std::move(certificate_name)) {
     SetMaxMessageBytes(kMaxRequestBytes);
   }
-  ~LatestStream() override { owner_->OnDestroyed(this); }
+  ~LatestValueStream() override { owner_->OnDestroyed(this); }
 
   const ServerConnection* connection() const { return connection_; }
   Credentials credentials() const {
@@ -51,7 +51,7 @@ class LatestStream final : public GrpcCall {
   void Publish(Value value) {
     absl::MutexLock lock(&mutex_);
     if (ended_) return;
-    next_ = std::move(value);
+    pending_value_ = std::move(value);
     SendNext();
   }
 
@@ -84,18 +84,18 @@ class LatestStream final : public GrpcCall {
   void OnCancel() override { End(absl::CancelledError()); }
 
   void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-    if (sending_ || !next_.has_value()) return;
+    if (sending_ || !pending_value_.has_value()) return;
     sending_ = true;
-    Send(GrpcFrame(*next_));
-    next_.reset();
+    Send(GrpcFrame(*pending_value_));
+    pending_value_.reset();
   }
 
   const ServerConnection* const connection_;
   Owner* const owner_;
   const std::string certificate_name_;
-  std::optional<std::string> request_;  // Kept encoded, which bounds its memory.
+  std::optional<std::string> request_;  // Stored in encoded form to bound its memory use.
   absl::Mutex mutex_;
-  std::optional<Value> next_ ABSL_GUARDED_BY(mutex_);
+  std::optional<Value> pending_value_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;
   bool ended_ ABSL_GUARDED_BY(mutex_) = false;
 };

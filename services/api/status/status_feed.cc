@@ -6,7 +6,7 @@ namespace synod::api {
 
 StatusFeed::StatusFeed(Backend* backend, PollCallback poll)
     : backend_(backend), poll_(std::move(poll)) {
-  backend_->OnChange([this] {
+  backend_->SetStatusChangeCallback([this] {
     absl::MutexLock lock(&mutex_);
     changed_ = true;
     wake_.Signal();
@@ -15,7 +15,7 @@ StatusFeed::StatusFeed(Backend* backend, PollCallback poll)
 }
 
 StatusFeed::~StatusFeed() {
-  backend_->OnChange(nullptr);
+  backend_->SetStatusChangeCallback(nullptr);
   {
     absl::MutexLock lock(&mutex_);
     stopping_ = true;
@@ -26,9 +26,9 @@ StatusFeed::~StatusFeed() {
 
 void StatusFeed::Run() {
   for (bool changed = false;;) {
-    const absl::Duration wait = poll_(changed);
+    const absl::Duration poll_delay = poll_(changed);
     absl::MutexLock lock(&mutex_);
-    if (!changed_ && !stopping_) wake_.WaitWithTimeout(&mutex_, wait);
+    if (!changed_ && !stopping_) wake_.WaitWithTimeout(&mutex_, poll_delay);
     if (stopping_) return;
     changed = std::exchange(changed_, false);
   }

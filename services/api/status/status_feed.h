@@ -20,7 +20,7 @@ class StatusFeed {
   // Returns the maximum delay until the next poll.
   using PollCallback = std::function<absl::Duration(bool changed)>;
 
-  // Polls for the first time immediately. `backend` must outlive the feed.
+  // The first poll starts immediately. `backend` must outlive the feed.
   StatusFeed(Backend* backend, PollCallback poll);
   StatusFeed(const StatusFeed&) = delete;
   StatusFeed& operator=(const StatusFeed&) = delete;

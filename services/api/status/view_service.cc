@@ -31,14 +31,14 @@ wire::View ViewOf(const Backend& backend) {
   view.set_leader_id(status.leader.value());
   view.mutable_leader_ballot()->set_round(status.ballot_round);
   view.mutable_leader_ballot()->set_node(status.ballot_node.value());
-  view.set_leading(status.leading);
+  view.set_leading(status.is_leader);
   view.set_chosen_slot(status.chosen.value());
   view.set_applied_slot(status.applied.value());
   const auto state = backend.View();
   view.set_revision(state->revision());
   for (const std::string& alarm : ActiveAlarms(*state)) view.add_alarms(alarm);
-  const int64_t age = absl::ToInt64Milliseconds(status.quorum_contact_age);
-  view.set_quorum_contact_age_ms(static_cast<uint64_t>(std::max<int64_t>(age, 0)));
+  const int64_t contact_age_ms = absl::ToInt64Milliseconds(status.quorum_contact_age);
+  view.set_quorum_contact_age_ms(static_cast<uint64_t>(std::max<int64_t>(contact_age_ms, 0)));
   view.mutable_load()->set_cpu_utilization(status.load.cpu_utilization);
   view.mutable_load()->set_requests_per_second(status.load.requests_per_second);
   view.mutable_load()->set_errors_per_second(status.load.errors_per_second);
@@ -48,7 +48,7 @@ wire::View ViewOf(const Backend& backend) {
 
 // Removes the fields that otherwise only MemberList and Status disclose. The node's own ID and name
 // remain because every response carries them, including the public AuthStatus response.
-wire::View Restrict(wire::View view, bool starting) {
+wire::View ToRestrictedView(wire::View view, bool starting) {
   wire::Restriction& restriction = *view.mutable_restriction();
   restriction.set_starting(starting);
   restriction.set_member_count(static_cast<uint32_t>(view.members_size()));
@@ -66,9 +66,9 @@ wire::View Restrict(wire::View view, bool starting) {
 
 struct ViewService::Views {
   explicit Views(const CallEnvironment& environment)
-      : starting(!environment.startup.is_open()),
+      : starting(!environment.startup_gate.is_open()),
         full(ViewOf(*environment.backend)),
-        restricted(Restrict(full, starting)),
+        restricted(ToRestrictedView(full, starting)),
         state(environment.backend->View()) {}
 
   // Initialized first, so that if it is false, `state` is at least as new as the first linearizable
@@ -82,36 +82,37 @@ struct ViewService::Views {
 ViewService::ViewService(const CallEnvironment* environment)
     : environment_(*environment), backend_(environment->backend) {}
 
-const wire::View& ViewService::Select(const Views& views, const Stream& stream,
-                                      Schedule& schedule) const {
-  schedule.sent_while_starting = views.starting;
+const wire::View& ViewService::SelectView(const Views& views, const Stream& stream,
+                                          StreamState& stream_state) const {
+  stream_state.sent_while_starting = views.starting;
   const Credentials credentials = stream.credentials();
   // The common name need not match a user, so a certificate is sufficient for a balancer.
   if (!credentials.certificate_name.empty()) return views.full;
   if (views.starting) return views.restricted;
   const kv::AuthStore& auth_store = views.state->auth();
   if (!auth_store.enabled()) return views.full;
-  if (std::exchange(schedule.checked, VersionOf(auth_store)) != VersionOf(auth_store)) {
+  if (std::exchange(stream_state.checked_auth_version, VersionOf(auth_store)) !=
+      VersionOf(auth_store)) {
     const absl::StatusOr<kv::Principal> caller =
         ResolvePrincipal(credentials, *environment_.tokens, auth_store);
-    schedule.authenticated = caller.ok() && !caller->user.empty();
+    stream_state.authenticated = caller.ok() && !caller->user.empty();
   }
-  return schedule.authenticated ? views.full : views.restricted;
+  return stream_state.authenticated ? views.full : views.restricted;
 }
 
 std::vector<std::string> ActiveAlarms(const kv::ReadView& state) {
-  const auto raised = [&](kv::AlarmType type) {
+  const auto is_active = [&](kv::AlarmType type) {
     return !state.Alarms(type).response.alarms.empty();
   };
-  std::vector<std::string> kinds;
-  if (raised(kv::AlarmType::kNoSpace)) kinds.push_back("NOSPACE");
-  if (raised(kv::AlarmType::kCorrupt)) kinds.push_back("CORRUPT");
-  return kinds;
+  std::vector<std::string> alarm_names;
+  if (is_active(kv::AlarmType::kNoSpace)) alarm_names.push_back("NOSPACE");
+  if (is_active(kv::AlarmType::kCorrupt)) alarm_names.push_back("CORRUPT");
+  return alarm_names;
 }
 
-void ViewService::Serve(GrpcMethods& methods) {
-  methods[etcd::InfoOf(etcd::Method::kWatchView).path] = [this](const GrpcCallArgs& start) {
-    return std::make_unique<Stream>(start, this, environment_.CertificateName(start));
+void ViewService::Register(GrpcMethods& methods) {
+  methods[etcd::GetMethodInfo(etcd::Method::kWatchView).path] = [this](const GrpcCallArgs& args) {
+    return std::make_unique<Stream>(args, this, environment_.CertificateName(args));
   };
 }
 
@@ -127,12 +128,12 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
     stream->End(absl::ResourceExhaustedError(absl::StrCat("synod: too many view streams (limit ",
                                                           kMaxStreams, "); close unused streams")));
   } else {
-    Schedule& schedule = streams_[{stream->connection(), stream}];
-    stream->Publish(Select(Views(environment_), *stream, schedule));
-    schedule.host = stream->connection()->host();
-    schedule.interval = interval;
-    ++streams_by_host_[schedule.host];
-    schedule.due = backend_->Now() + IntervalOf(schedule);
+    StreamState& stream_state = streams_[{stream->connection(), stream}];
+    stream->Publish(SelectView(Views(environment_), *stream, stream_state));
+    stream_state.host = stream->connection()->host();
+    stream_state.interval = interval;
+    ++streams_by_host_[stream_state.host];
+    stream_state.next_send_time = backend_->Now() + IntervalOf(stream_state);
   }
 }
 
@@ -145,36 +146,38 @@ void ViewService::OnDestroyed(Stream* stream) {
 }
 
 bool ViewService::HasStream(const ServerConnection* connection) const {
-  const auto first = streams_.lower_bound({connection, nullptr});
-  return first != streams_.end() && first->first.first == connection;
+  const auto entry = streams_.lower_bound({connection, nullptr});
+  return entry != streams_.end() && entry->first.first == connection;
 }
 
-absl::Duration ViewService::IntervalOf(const Schedule& schedule) const {
-  const int streams = streams_by_host_.at(schedule.host);
-  return std::max(schedule.interval, absl::Seconds(streams) / kMaxViewsPerSecondPerHost);
+absl::Duration ViewService::IntervalOf(const StreamState& stream_state) const {
+  const int stream_count = streams_by_host_.at(stream_state.host);
+  return std::max(stream_state.interval, absl::Seconds(stream_count) / kMaxViewsPerSecondPerHost);
 }
 
-absl::Duration ViewService::Publish(bool to_all) {
+absl::Duration ViewService::Publish(bool send_to_all) {
   absl::MutexLock lock(&mutex_);
   const absl::Duration now = backend_->Now();
-  absl::Duration next = absl::InfiniteDuration();
-  const bool started = environment_.startup.is_open();
+  absl::Duration next_delay = absl::InfiniteDuration();
+  const bool started = environment_.startup_gate.is_open();
   std::optional<Views> views;
-  for (auto& [key, schedule] : streams_) {
-    if (to_all || schedule.due <= now || (started && schedule.sent_while_starting)) {
+  for (auto& [key, stream_state] : streams_) {
+    if (send_to_all || stream_state.next_send_time <= now ||
+        (started && stream_state.sent_while_starting)) {
       if (!views) views.emplace(environment_);
-      key.second->Publish(Select(*views, *key.second, schedule));
-      schedule.due = now + IntervalOf(schedule);
+      key.second->Publish(SelectView(*views, *key.second, stream_state));
+      stream_state.next_send_time = now + IntervalOf(stream_state);
     }
-    next = std::min(next, schedule.due - now);
+    next_delay = std::min(next_delay, stream_state.next_send_time - now);
   }
-  return std::max(next, kMinInterval);  // Each call iterates over all streams.
+  return std::max(next_delay, kMinInterval);  // Rate-limited because Publish() visits all streams.
 }
 
 void ViewService::Shutdown() {
   absl::MutexLock lock(&mutex_);
   shut_down_ = true;
-  for (const auto& [key, schedule] : streams_) key.second->End(ToStatus(group::Failure::kStopped));
+  for (const auto& [key, stream_state] : streams_)
+    key.second->End(ToStatus(group::Failure::kStopped));
 }
 
 }  // namespace synod::api

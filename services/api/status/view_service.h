@@ -32,7 +32,7 @@ std::vector<std::string> ActiveAlarms(const kv::ReadView& state);
 struct CallEnvironment;
 
 class ViewService final
-    : public LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>::Owner {
+    : public LatestValueStream<cluster::v1::WatchViewRequest, cluster::v1::View>::Owner {
  public:
   // Streams beyond this limit are rejected with RESOURCE_EXHAUSTED. The first stream of each
   // connection is exempt, so that other clients cannot lock out a balancer.
@@ -44,44 +44,47 @@ class ViewService final
   explicit ViewService(const CallEnvironment* environment);
 
   // Registers WatchView. The service must outlive its calls.
-  void Serve(GrpcMethods& methods);
+  void Register(GrpcMethods& methods);
 
-  // Sends the current view to the streams that are due, or to all streams if `to_all` is true.
-  // Returns the delay until the next call. New streams receive their first view immediately.
-  absl::Duration Publish(bool to_all);
+  // Sends the current view to the streams that are due, or to all streams if `send_to_all` is true.
+  // Returns the delay until Publish() should be called again. New streams receive their first view
+  // immediately.
+  absl::Duration Publish(bool send_to_all);
 
   // Closes all streams and rejects new ones.
   void Shutdown();
 
  private:
-  using Stream = LatestStream<cluster::v1::WatchViewRequest, cluster::v1::View>;
+  using Stream = LatestValueStream<cluster::v1::WatchViewRequest, cluster::v1::View>;
 
   void OnOpen(Stream* stream, const cluster::v1::WatchViewRequest& request) override;
   void OnDestroyed(Stream* stream) override;
 
-  struct Schedule {
+  struct StreamState {
     std::string host;
-    absl::Duration interval;  // Interval requested by the client.
-    absl::Duration due;       // Time of the next send, on the backend's clock.
+    absl::Duration interval;        // Interval requested by the client.
+    absl::Duration next_send_time;  // Time of the next send, on the backend's clock.
     // Auth version at which the caller's token was last checked, and the result of that check.
-    std::optional<AuthVersion> checked;
+    std::optional<AuthVersion> checked_auth_version;
     bool authenticated = false;
-    bool sent_while_starting = false;  // The last view predates the end of startup.
+    bool sent_while_starting = false;  // The last view was sent before startup completed.
   };
 
   // The full and restricted views at one point in time.
   struct Views;
-  const cluster::v1::View& Select(const Views& views, const Stream& stream,
-                                  Schedule& schedule) const;
+  const cluster::v1::View& SelectView(const Views& views, const Stream& stream,
+                                      StreamState& stream_state) const;
 
   bool HasStream(const ServerConnection* connection) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  absl::Duration IntervalOf(const Schedule& schedule) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::Duration IntervalOf(const StreamState& stream_state) const
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const CallEnvironment& environment_;
   Backend* const backend_;
   absl::Mutex mutex_;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
-  std::map<std::pair<const ServerConnection*, Stream*>, Schedule> streams_ ABSL_GUARDED_BY(mutex_);
+  std::map<std::pair<const ServerConnection*, Stream*>, StreamState> streams_
+      ABSL_GUARDED_BY(mutex_);
   absl::flat_hash_map<std::string, int> streams_by_host_ ABSL_GUARDED_BY(mutex_);
 };
 

@@ -9,15 +9,15 @@
 
 namespace synod::api {
 
-class ChangeWaits::Wait final : public watch::Stream {
+class ChangeWaitRegistry::Wait final : public watch::Stream {
  public:
-  Wait(uint64_t id, const ClientId& client, Callback callback, ChangeWaits* waits)
+  Wait(uint64_t id, const ClientId& client, Callback callback, ChangeWaitRegistry* waits)
       : callback_(std::move(callback)),
         id_(id),
-        changed_ids_(waits->changed_),
-        memory_(waits->event_memory_, client, kCountedResponseBytes) {}
+        triggered_wait_ids_(waits->triggered_wait_ids_),
+        memory_(waits->event_memory_, client, kMinChargedResponseBytes) {}
 
-  ClientId share() const override { return memory_.client(); }
+  ClientId memory_owner() const override { return memory_.client(); }
 
   void Notify(const absl::Status& status) { callback_(status, std::move(events_)); }
 
@@ -38,32 +38,33 @@ class ChangeWaits::Wait final : public watch::Stream {
 
  private:
   void MarkChanged() {
-    if (!std::exchange(changed_, true)) changed_ids_.push_back(id_);
+    if (!std::exchange(changed_, true)) triggered_wait_ids_.push_back(id_);
   }
 
   const Callback callback_;
   const uint64_t id_;
-  std::vector<uint64_t>& changed_ids_;
+  std::vector<uint64_t>& triggered_wait_ids_;
   MemoryShare memory_;
   std::string events_;
   bool changed_ = false;
 };
 
-ChangeWaits::ChangeWaits(watch::Hub* hub, MemoryBudget* event_memory)
+ChangeWaitRegistry::ChangeWaitRegistry(watch::Hub* hub, MemoryBudget* event_memory)
     : hub_(*hub), event_memory_(event_memory) {}
 
-ChangeWaits::~ChangeWaits() = default;
+ChangeWaitRegistry::~ChangeWaitRegistry() = default;
 
-void ChangeWaits::Begin(uint64_t id, Request request, kv::Revision now, Callback callback) {
+void ChangeWaitRegistry::Begin(uint64_t id, Request request, kv::Revision current_revision,
+                               Callback callback) {
   auto& wait = waits_[id];
   wait = std::make_unique<Wait>(id, request.client, std::move(callback), this);
-  for (watch::WatchRequest& watch : request.any_of) {
-    if (hub_.Create(wait.get(), std::move(watch), now).id >= 0) continue;
+  for (watch::WatchRequest& watch : request.watch_requests) {
+    if (hub_.Create(wait.get(), std::move(watch), current_revision).id >= 0) continue;
     return End(id, ToStatus(group::Failure::kOverloaded));
   }
 }
 
-void ChangeWaits::End(uint64_t id, const absl::Status& status) {
+void ChangeWaitRegistry::End(uint64_t id, const absl::Status& status) {
   const auto found = waits_.find(id);
   if (found == waits_.end()) return;
   const std::unique_ptr<Wait> wait = std::move(found->second);
@@ -72,12 +73,12 @@ void ChangeWaits::End(uint64_t id, const absl::Status& status) {
   wait->Notify(status);
 }
 
-void ChangeWaits::EndAll(const absl::Status& status) {
+void ChangeWaitRegistry::EndAll(const absl::Status& status) {
   while (!waits_.empty()) End(waits_.begin()->first, status);
 }
 
-void ChangeWaits::NotifyChanged() {
-  for (const uint64_t id : std::exchange(changed_, {})) End(id, absl::OkStatus());
+void ChangeWaitRegistry::NotifyChanged() {
+  for (const uint64_t id : std::exchange(triggered_wait_ids_, {})) End(id, absl::OkStatus());
 }
 
 }  // namespace synod::api

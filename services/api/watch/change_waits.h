@@ -21,7 +21,7 @@
 
 namespace synod::api {
 
-class ChangeWaits {
+class ChangeWaitRegistry {
  public:
   // Called once when the wait ends. Must be fast. An OK status means that a key changed, and
   // `events` holds the first events, encoded as a WatchResponse. `events` is empty if the events
@@ -30,16 +30,16 @@ class ChangeWaits {
   using Callback = std::function<void(const absl::Status&, std::string events)>;
 
   // Large events are charged to `event_memory`. Both arguments must outlive this object.
-  ChangeWaits(watch::Hub* hub, MemoryBudget* event_memory);
-  ~ChangeWaits();
+  ChangeWaitRegistry(watch::Hub* hub, MemoryBudget* event_memory);
+  ~ChangeWaitRegistry();
 
-  // Begin() waits for the first event that matches any of the requests. `now` is the current store
-  // revision. The wait fails with ResourceExhausted if the client's watcher memory is exhausted.
+  // Begin() waits for the first event that matches any of the requests. The wait fails with
+  // ResourceExhausted if the client's watcher memory is exhausted.
   struct Request {
     ClientId client{};
-    std::vector<watch::WatchRequest> any_of{};
+    std::vector<watch::WatchRequest> watch_requests{};
   };
-  void Begin(uint64_t id, Request request, kv::Revision now, Callback callback);
+  void Begin(uint64_t id, Request request, kv::Revision current_revision, Callback callback);
 
   // Ends a wait with `status`, which must not be OK. Does nothing if the wait has already ended.
   void End(uint64_t id, const absl::Status& status);
@@ -54,7 +54,7 @@ class ChangeWaits {
   watch::Hub& hub_;
   MemoryBudget* const event_memory_;
   std::map<uint64_t, std::unique_ptr<Wait>> waits_;
-  std::vector<uint64_t> changed_;
+  std::vector<uint64_t> triggered_wait_ids_;
 };
 
 }  // namespace synod::api

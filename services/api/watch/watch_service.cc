@@ -24,13 +24,13 @@ watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
   watch::WatchRequest out{.id = in.watch_id(),
                           .key = in.key(),
                           .range_end = in.range_end(),
-                          .start = in.start_revision(),
-                          .previous = in.prev_kv(),
-                          .progress = in.progress_notify(),
+                          .start_revision = in.start_revision(),
+                          .prev_kv = in.prev_kv(),
+                          .progress_notify = in.progress_notify(),
                           .fragment = in.fragment()};
   for (const int filter : in.filters()) {
-    if (filter == pb::WatchCreateRequest::NOPUT) out.puts = false;
-    if (filter == pb::WatchCreateRequest::NODELETE) out.deletes = false;
+    if (filter == pb::WatchCreateRequest::NOPUT) out.include_puts = false;
+    if (filter == pb::WatchCreateRequest::NODELETE) out.include_deletes = false;
   }
   return out;
 }
@@ -58,25 +58,26 @@ WatchService::WatchService(const CallEnvironment* environment)
       hub_(EncodeEvent),
       random_(environment->self.value()),
       thread_(1, std::numeric_limits<size_t>::max()) {
-  environment_.backend->OnNewState([this] {
+  environment_.backend->SetApplyCallback([this] {
     if (awaiting_apply_.exchange(false)) thread_.Post([this] { RunOnce(); });
   });
 }
 
 WatchService::~WatchService() {
-  environment_.backend->OnNewState(nullptr);
+  environment_.backend->SetApplyCallback(nullptr);
   lifetime_.End();
 }
 
-void WatchService::Serve(const LoopEnvironment& environment, GrpcMethods& methods) {
+void WatchService::Register(const LoopEnvironment& environment, GrpcMethods& methods) {
   WatchStream::Owner* const owner = this;
-  methods[etcd::InfoOf(etcd::Method::kWatch).path] = [this, &environment,
-                                                      owner](const GrpcCallArgs& start) {
-    return std::make_unique<WatchStream>(start, environment, &large_event_memory_, owner);
+  methods[etcd::GetMethodInfo(etcd::Method::kWatch).path] = [this, &environment,
+                                                             owner](const GrpcCallArgs& args) {
+    return std::make_unique<WatchStream>(args, environment, &large_event_memory_, owner);
   };
 }
 
-uint64_t WatchService::Await(ChangeWaits::Request request, ChangeWaits::Callback callback) {
+uint64_t WatchService::AwaitChange(ChangeWaitRegistry::Request request,
+                                   ChangeWaitRegistry::Callback callback) {
   const uint64_t id = ++last_wait_id_;
   ++open_count_;
   auto on_done = [this, callback = std::move(callback)](const absl::Status& status,
@@ -93,8 +94,8 @@ uint64_t WatchService::Await(ChangeWaits::Request request, ChangeWaits::Callback
   return id;
 }
 
-void WatchService::CancelWait(uint64_t wait) {
-  thread_.Post([this, wait] { change_waits_.End(wait, ToStatus(kv::Error::kCancelled)); });
+void WatchService::CancelWait(uint64_t wait_id) {
+  thread_.Post([this, wait_id] { change_waits_.End(wait_id, ToStatus(kv::Error::kCancelled)); });
 }
 
 void WatchService::Poll(bool connected) {
@@ -116,65 +117,69 @@ void WatchService::OnOpen(WatchStream* stream) {
   ++open_count_;
   // `stream` remains valid until End() is called.
   thread_.Post([this, stream] {
-    streams_[stream->id()] = {stream, NextProgress()};
+    streams_[stream->id()] = {stream, NextProgressTime()};
     if (shut_down_) End(*stream, ToStatus(group::Failure::kStopped));
   });
 }
 
-void WatchService::OnRequest(uint64_t stream, WatchStream::Request request) {
-  thread_.Post([this, stream, request = std::move(request)]() mutable {
-    const auto found = streams_.find(stream);
+void WatchService::OnRequest(uint64_t stream_id, WatchStream::Request request) {
+  thread_.Post([this, stream_id, request = std::move(request)]() mutable {
+    const auto found = streams_.find(stream_id);
     if (found == streams_.end()) return;
-    StreamState& open = found->second;
-    open.backlog.push_back(std::move(request));
-    if (open.backlog.size() == 1) HandleBacklog(open, /*caught_up=*/0);
+    StreamState& state = found->second;
+    state.backlog.push_back(std::move(request));
+    if (state.backlog.size() == 1) HandleBacklog(state, /*caught_up=*/0);
   });
 }
 
-void WatchService::OnWritable(uint64_t stream) {
-  Post(stream, [this](WatchStream& open) {
-    hub_.Resume(&open);
+void WatchService::OnWritable(uint64_t stream_id) {
+  Post(stream_id, [this](WatchStream& watch_stream) {
+    hub_.Resume(&watch_stream);
     Wake();
   });
 }
 
-void WatchService::OnCloseRequested(uint64_t stream, const absl::Status& status) {
-  Post(stream, [this, status](WatchStream& open) { End(open, status); });
+void WatchService::OnCloseRequested(uint64_t stream_id, const absl::Status& status) {
+  Post(stream_id, [this, status](WatchStream& watch_stream) { End(watch_stream, status); });
 }
 
-void WatchService::Post(uint64_t stream, std::function<void(WatchStream&)> task) {
-  thread_.Post([this, stream, task = std::move(task)] {
-    const auto found = streams_.find(stream);
+void WatchService::Post(uint64_t stream_id, std::function<void(WatchStream&)> task) {
+  thread_.Post([this, stream_id, task = std::move(task)] {
+    const auto found = streams_.find(stream_id);
     if (found != streams_.end()) task(*found->second.stream);
   });
 }
 
 // --- Called on the watch thread ----------------------------------------------------------------
 
-void WatchService::HandleBacklog(StreamState& open, size_t caught_up) {
-  for (size_t handled = 0; !open.backlog.empty(); ++handled) {
-    if (!Handle(*open.stream, open.backlog.front().message, handled < caught_up)) break;
-    open.stream->OnRequestHandled(open.backlog.front());
-    open.backlog.pop_front();
+void WatchService::HandleBacklog(StreamState& state, size_t caught_up_count) {
+  for (size_t handled = 0; !state.backlog.empty(); ++handled) {
+    if (!TryHandleRequest(*state.stream, state.backlog.front().message, handled < caught_up_count))
+      break;
+    state.stream->OnRequestHandled(state.backlog.front());
+    state.backlog.pop_front();
   }
-  if (open.backlog.empty()) return;
+  if (state.backlog.empty()) return;
   environment_.backend->AwaitReadable(
       environment_.backend->Now() + environment_.options.request_timeout,
-      [this, alive = lifetime_.token(), id = open.stream->id(),
-       count = open.backlog.size()](group::Failure) {
+      [this, alive = lifetime_.token(), id = state.stream->id(),
+       count = state.backlog.size()](group::Failure) {
         alive.RunIfAlive([&] {
           Post(id, [this, id, count](WatchStream&) { HandleBacklog(streams_[id], count); });
         });
       });
 }
 
-bool WatchService::Handle(WatchStream& stream, const pb::WatchRequest& request, bool caught_up) {
-  if (request.has_create_request()) return Create(stream, request.create_request(), caught_up);
+bool WatchService::TryHandleRequest(WatchStream& stream, const pb::WatchRequest& request,
+                                    bool caught_up) {
+  if (request.has_create_request())
+    return TryCreateWatcher(stream, request.create_request(), caught_up);
   if (request.has_cancel_request()) {
     pb::WatchResponse response;
     response.set_watch_id(request.cancel_request().watch_id());
     response.set_canceled(true);
-    if (!hub_.Cancel(&stream, response.watch_id())) return true;  // etcd does not respond either.
+    // As in etcd, no response is sent.
+    if (!hub_.Cancel(&stream, response.watch_id())) return true;
     stream.SendResponse(environment_.backend->View()->revision(), std::move(response));
   } else if (request.has_progress_request()) {
     hub_.RequestProgress(&stream);
@@ -183,34 +188,35 @@ bool WatchService::Handle(WatchStream& stream, const pb::WatchRequest& request, 
   return true;
 }
 
-bool WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& request,
-                          bool caught_up) {
+bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRequest& request,
+                                    bool caught_up) {
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
-  const kv::Revision now = view->revision();
+  const kv::Revision current_revision = view->revision();
   pb::WatchResponse response;
   response.set_created(true);
   const auto reject = [&](absl::string_view reason) {
     response.set_watch_id(-1);
     response.set_canceled(true);
     response.set_cancel_reason(std::string(reason));
-    stream.SendResponse(now, std::move(response));
+    stream.SendResponse(current_revision, std::move(response));
     return true;
   };
   if (request.start_revision() < 0) return reject(ToStatus(kv::Error::kCompacted).message());
-  StreamState& open = streams_[stream.id()];
+  StreamState& state = streams_[stream.id()];
   const AuthVersion version = VersionOf(view->auth());
   const absl::StatusOr<kv::Principal> principal =
-      !open.token_error.ok() && open.token_checked == version
-          ? absl::StatusOr<kv::Principal>(open.token_error)
+      !state.token_error.ok() && state.token_checked_version == version
+          ? absl::StatusOr<kv::Principal>(state.token_error)
           : ResolvePrincipal(stream.credentials(), *environment_.tokens, view->auth());
-  open.token_error = principal.status();
-  open.token_checked = version;
+  state.token_error = principal.status();
+  state.token_checked_version = version;
   const absl::Status rejection =
       principal.ok() ? AuthorizeWatch(*view, *principal, request.key(), request.range_end())
                      : principal.status();
   if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
-  const watch::Hub::CreateResult created = hub_.Create(&stream, FromProto(request), now);
-  switch (created.rejection) {
+  const watch::Hub::CreateResult create_result =
+      hub_.Create(&stream, FromProto(request), current_revision);
+  switch (create_result.rejection) {
     case watch::Hub::Rejection::kNone:
       break;
     case watch::Hub::Rejection::kEmptyRange:
@@ -222,9 +228,9 @@ bool WatchService::Create(WatchStream& stream, const pb::WatchCreateRequest& req
                                  watch::Hub::kMaxWatcherBytes >> 20,
                                  " MiB) is exhausted; cancel watches or use another endpoint"));
   }
-  if (open.principal.user.empty()) open.principal = *principal;
-  response.set_watch_id(created.id);
-  stream.SendResponse(now, std::move(response));
+  if (state.principal.user.empty()) state.principal = *principal;
+  response.set_watch_id(create_result.id);
+  stream.SendResponse(current_revision, std::move(response));
   Wake();
   return true;
 }
@@ -235,49 +241,49 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
   const AuthVersion version = VersionOf(auth_store);
   if (std::exchange(checked_auth_version_, version) == version || !auth_store.enabled()) return;
   for (auto next = streams_.begin(); next != streams_.end();) {
-    const StreamState& open = (next++)->second;
-    if (!open.principal.user.empty() && !IsCurrent(open.principal, auth_store)) {
-      End(*open.stream, ToStatus(errors::kInvalidAuthToken));
+    const StreamState& state = (next++)->second;
+    if (!state.principal.user.empty() && !HasCurrentCredentials(state.principal, auth_store)) {
+      End(*state.stream, ToStatus(errors::kInvalidAuthToken));
       continue;
     }
-    for (const watch::Watcher* watcher : hub_.WatchersOf(*open.stream)) {
+    for (const watch::Watcher* watcher : hub_.WatchersOf(*state.stream)) {
       const watch::WatchRequest& request = watcher->request;
       const absl::Status rejection =
-          AuthorizeWatch(view, open.principal, request.key, request.range_end);
+          AuthorizeWatch(view, state.principal, request.key, request.range_end);
       if (rejection.ok()) continue;
       pb::WatchResponse response;
       response.set_watch_id(request.id);
       response.set_canceled(true);
       response.set_cancel_reason(FormatAsGoRpcError(rejection));
-      hub_.Cancel(open.stream, response.watch_id());
-      open.stream->SendResponse(view.revision(), std::move(response));
+      hub_.Cancel(state.stream, response.watch_id());
+      state.stream->SendResponse(view.revision(), std::move(response));
     }
   }
 }
 
 void WatchService::EndAllOnIsolation() {
-  const absl::Status no_leader = ToStatus(group::Failure::kNoLeader);
+  const absl::Status no_leader_error = ToStatus(group::Failure::kNoLeader);
   // etcd clients return the "no leader" error to the application, so it is sent only to streams
   // that require a leader. After the error below, clients reconnect automatically.
-  const absl::Status isolated = absl::UnavailableError(
+  const absl::Status isolation_error = absl::UnavailableError(
       "synod: member lost contact with the cluster; resume the watch on another endpoint");
   while (!streams_.empty()) {
     WatchStream& stream = *streams_.begin()->second.stream;
-    End(stream, stream.needs_leader() ? no_leader : isolated);
+    End(stream, stream.needs_leader() ? no_leader_error : isolation_error);
   }
-  change_waits_.EndAll(no_leader);
+  change_waits_.EndAll(no_leader_error);
 }
 
 void WatchService::SendDueProgress() {
   const absl::Duration now = environment_.backend->Now();
-  for (auto& [id, open] : streams_) {
-    if (open.stream->TakeStarved()) {
-      hub_.Resume(open.stream);
+  for (auto& [id, state] : streams_) {
+    if (state.stream->TakeStarvedFlag()) {
+      hub_.Resume(state.stream);
       Wake();
     }
-    if (now < open.next_progress) continue;
-    open.next_progress = NextProgress();
-    hub_.OnProgressTimer(open.stream);
+    if (now < state.next_progress_time) continue;
+    state.next_progress_time = NextProgressTime();
+    hub_.OnProgressTimer(state.stream);
     Wake();
   }
 }
@@ -294,9 +300,9 @@ void WatchService::EndAll(const absl::Status& status) {
   change_waits_.EndAll(status);
 }
 
-absl::Duration WatchService::NextProgress() {
+absl::Duration WatchService::NextProgressTime() {
   const absl::Duration interval = environment_.options.watch_progress_interval;
-  return environment_.backend->Now() + interval * (1 + random_.Unit() / kJitterDivisor);
+  return environment_.backend->Now() + interval * (1 + random_.NextDouble() / kJitterDivisor);
 }
 
 void WatchService::Wake() {
@@ -310,9 +316,9 @@ void WatchService::RunOnce() {
   awaiting_apply_.store(true);
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   RecheckPermissions(*view);
-  const watch::Hub::RunResult next = hub_.RunOnce(*view);
+  const watch::Hub::RunResult run_result = hub_.RunOnce(*view);
   change_waits_.NotifyChanged();
-  switch (next) {
+  switch (run_result) {
     case watch::Hub::RunResult::kIdle:
       return;
     case watch::Hub::RunResult::kMore:

@@ -46,13 +46,13 @@ class WatchService final : private WatchStream::Owner {
   ~WatchService() override;
 
   // Registers the Watch method. The service must outlive its calls.
-  void Serve(const LoopEnvironment& environment, GrpcMethods& methods);
+  void Register(const LoopEnvironment& environment, GrpcMethods& methods);
 
-  // Calls ChangeWaits::Begin() on the watch thread, where `callback` also runs. Returns the wait
-  // ID.
-  uint64_t Await(ChangeWaits::Request request, ChangeWaits::Callback callback);
+  // Calls ChangeWaitRegistry::Begin() on the watch thread, where `callback` also runs. Returns the
+  // wait ID.
+  uint64_t AwaitChange(ChangeWaitRegistry::Request request, ChangeWaitRegistry::Callback callback);
   // Ends the wait with Cancelled. Does nothing if the wait has already ended.
-  void CancelWait(uint64_t wait);
+  void CancelWait(uint64_t wait_id);
 
   // Sends the progress notifications that are due. Must be called several times per second.
   // `connected` is false if this node has been out of contact with the cluster for too long, in
@@ -65,47 +65,49 @@ class WatchService final : private WatchStream::Owner {
  private:
   struct StreamState {
     WatchStream* stream = nullptr;
-    absl::Duration next_progress;  // On the backend's clock.
-    kv::Principal principal{};     // The creator of the watchers; empty without authentication.
+    absl::Duration next_progress_time;  // On the backend's clock.
+    kv::Principal principal{};  // The creator of the watchers; empty without authentication.
     // Cached token error, which avoids verifying a rejected token's signature for each request.
     absl::Status token_error{};
-    AuthVersion token_checked{};
+    AuthVersion token_checked_version{};
     // Clients match responses to requests by order, so later requests are queued here while the
     // first one waits for a linearizable read.
     std::list<WatchStream::Request> backlog{};
   };
 
   void OnOpen(WatchStream* stream) override;
-  void OnRequest(uint64_t stream, WatchStream::Request request) override;
-  void OnWritable(uint64_t stream) override;
-  void OnCloseRequested(uint64_t stream, const absl::Status& status) override;
+  void OnRequest(uint64_t stream_id, WatchStream::Request request) override;
+  void OnWritable(uint64_t stream_id) override;
+  void OnCloseRequested(uint64_t stream_id, const absl::Status& status) override;
 
   // Runs `task` on the watch thread, unless the stream has ended by then.
-  void Post(uint64_t stream, std::function<void(WatchStream&)> task);
+  void Post(uint64_t stream_id, std::function<void(WatchStream&)> task);
 
   // The methods below run on the watch thread.
   //
-  // Handles requests in order until one has to wait. The first `caught_up` requests arrived before
-  // a linearizable read that has since completed.
-  void HandleBacklog(StreamState& open, size_t caught_up);
+  // Handles requests in order until one has to wait. The first `caught_up_count` requests arrived
+  // before a linearizable read that has since completed.
+  void HandleBacklog(StreamState& state, size_t caught_up_count);
   // These return false, without any effect, if the request would be denied and `caught_up` is
   // false.
-  bool Handle(WatchStream& stream, const etcdserverpb::WatchRequest& request, bool caught_up);
-  bool Create(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request, bool caught_up);
+  bool TryHandleRequest(WatchStream& stream, const etcdserverpb::WatchRequest& request,
+                        bool caught_up);
+  bool TryCreateWatcher(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request,
+                        bool caught_up);
   // Cancels the watchers whose clients no longer have permission to read the watched keys.
   void RecheckPermissions(const kv::ReadView& view);
   void SendDueProgress();
   void EndAllOnIsolation();
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
-  absl::Duration NextProgress();
+  absl::Duration NextProgressTime();
   void Wake();
   void RunOnce();
 
   const CallEnvironment& environment_;
   MemoryBudget large_event_memory_;  // Budget for large events that slow clients have not read.
   watch::Hub hub_;
-  ChangeWaits change_waits_{&hub_, &large_event_memory_};
+  ChangeWaitRegistry change_waits_{&hub_, &large_event_memory_};
   std::map<uint64_t, StreamState> streams_;
   Random random_;
   AuthVersion checked_auth_version_;  // Version at which the watchers were last authorized.

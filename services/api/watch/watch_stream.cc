@@ -27,40 +27,41 @@ constexpr size_t kMaxAnonymousPendingBytes = 64 << 10;
 constexpr size_t kQueuedRequestBytes = 128;  // Memory overhead of each queued request.
 
 // Added to --max-request-bytes to obtain the maximum fragment size (etcd: embed/config.go).
-constexpr size_t kFragmentOverhead = 512 << 10;
+constexpr size_t kFragmentOverheadBytes = 512 << 10;
 
 uint64_t NextId() {
-  static std::atomic<uint64_t> last{0};
-  return ++last;
+  static std::atomic<uint64_t> last_id{0};
+  return ++last_id;
 }
 
 }  // namespace
 
-std::string EncodeEvent(const kv::Change& change, bool with_previous) {
+std::string EncodeEvent(const kv::Change& change, bool with_prev_kv) {
   pb::WatchResponse response;
   mvccpb::Event* event = response.add_events();
   event->set_type(change.deleted ? mvccpb::Event::DELETE : mvccpb::Event::PUT);
   ToProto(change.kv, *event->mutable_kv());
-  if (with_previous && change.previous) ToProto(*change.previous, *event->mutable_prev_kv());
+  if (with_prev_kv && change.prev_kv) ToProto(*change.prev_kv, *event->mutable_prev_kv());
   return response.SerializeAsString();
 }
 
-WatchStream::WatchStream(const GrpcCallArgs& start, const LoopEnvironment& environment,
-                         MemoryBudget* large, Owner* owner)
-    : AdmittedCall(environment, Method::kWatch, start),
+WatchStream::WatchStream(const GrpcCallArgs& args, const LoopEnvironment& environment,
+                         MemoryBudget* large_event_budget, Owner* owner)
+    : AdmittedCall(environment, Method::kWatch, args),
       environment_(environment.server),
       owner_(owner),
       id_(NextId()),
-      large_event_memory_(large, client()),
-      pending_memory_(&environment.server.requests, client(), kCountedRequestBytes),
-      control_memory_(large, client(), kCountedRequestBytes) {}
+      large_event_memory_(large_event_budget, client()),
+      pending_request_memory_(&environment.server.request_budget, client(),
+                              kMinChargedRequestBytes),
+      control_memory_(large_event_budget, client(), kMinChargedRequestBytes) {}
 
 // --- Called on the event loop ------------------------------------------------------------------
 
 void WatchStream::OnAdmitted() {
   {
     absl::MutexLock lock(&mutex_);
-    for (MemoryShare* memory : {&large_event_memory_, &pending_memory_, &control_memory_}) {
+    for (MemoryShare* memory : {&large_event_memory_, &pending_request_memory_, &control_memory_}) {
       memory->Reassign(client());
     }
   }
@@ -76,22 +77,22 @@ void WatchStream::OnAdmitted() {
 
 void WatchStream::OnMessage(absl::string_view bytes) {
   Request request;
-  const absl::StatusOr<size_t> decoded = Decode(bytes, request.message);
-  if (!decoded.ok()) return AbortWithStatus(decoded.status());
-  request.bytes = kQueuedRequestBytes + *decoded;
-  if (!ReserveRequest(request.bytes)) {
+  const absl::StatusOr<size_t> decoded_bytes = Decode(bytes, request.message);
+  if (!decoded_bytes.ok()) return AbortWithStatus(decoded_bytes.status());
+  request.bytes = kQueuedRequestBytes + *decoded_bytes;
+  if (!ReserveRequestMemory(request.bytes)) {
     return AbortWithStatus(absl::ResourceExhaustedError(
         "synod: too many pending requests on the watch stream; wait for the responses"));
   }
   owner_->OnRequest(id_, std::move(request));
 }
 
-bool WatchStream::ReserveRequest(size_t bytes) {
+bool WatchStream::ReserveRequestMemory(size_t bytes) {
   absl::MutexLock lock(&mutex_);
-  const size_t limit = anonymous() ? kMaxAnonymousPendingBytes : kMaxPendingBytes;
-  if (pending_bytes_ > 0 && pending_bytes_ + bytes > limit) return false;
-  if (!pending_memory_.Resize(pending_bytes_ + bytes)) return false;
-  pending_bytes_ += bytes;
+  const size_t limit = is_anonymous() ? kMaxAnonymousPendingBytes : kMaxPendingBytes;
+  if (pending_request_bytes_ > 0 && pending_request_bytes_ + bytes > limit) return false;
+  if (!pending_request_memory_.Resize(pending_request_bytes_ + bytes)) return false;
+  pending_request_bytes_ += bytes;
   return true;
 }
 
@@ -104,8 +105,8 @@ void WatchStream::OnAllSent() {
   {
     absl::MutexLock lock(&mutex_);
     sending_ = false;
-    large_event_memory_.Resize(waiting_.large);
-    control_bytes_ = waiting_.control;
+    large_event_memory_.Resize(buffered_frames_.large_event_bytes);
+    control_bytes_ = buffered_frames_.control_bytes;
     control_memory_.Resize(control_bytes_);
     if (ended_) return;
     SendNext();
@@ -114,18 +115,18 @@ void WatchStream::OnAllSent() {
   owner_->OnWritable(id_);
 }
 
-// A client may be slow for any length of time, unless it holds part of the shared memory budget.
+// A slow client is tolerated indefinitely, unless it holds part of the shared memory budget.
 bool WatchStream::AllowsSlowReader() const {
   absl::MutexLock lock(&mutex_);
-  return large_event_memory_.taken() == 0;
+  return large_event_memory_.charged_bytes() == 0;
 }
 
 // --- Called on the watch thread ----------------------------------------------------------------
 
 void WatchStream::OnRequestHandled(const Request& request) {
   absl::MutexLock lock(&mutex_);
-  pending_bytes_ -= request.bytes;
-  pending_memory_.Resize(pending_bytes_);
+  pending_request_bytes_ -= request.bytes;
+  pending_request_memory_.Resize(pending_request_bytes_);
 }
 
 void WatchStream::FillHeader(kv::Revision revision, pb::WatchResponse& response) const {
@@ -137,11 +138,11 @@ void WatchStream::FillHeader(kv::Revision revision, pb::WatchResponse& response)
 }
 
 void WatchStream::SendNext() {
-  if (sending_ || waiting_.bytes.empty()) return;
+  if (sending_ || buffered_frames_.bytes.empty()) return;
   sending_ = true;
-  waiting_.large = 0;
-  waiting_.control = 0;
-  Send(std::exchange(waiting_.bytes, {}));
+  buffered_frames_.large_event_bytes = 0;
+  buffered_frames_.control_bytes = 0;
+  Send(std::exchange(buffered_frames_.bytes, {}));
 }
 
 void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response) {
@@ -150,14 +151,14 @@ void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response
   {
     absl::MutexLock lock(&mutex_);
     if (ended_) return;
-    if (waiting_.control <= kMaxBufferedControlBytes &&
+    if (buffered_frames_.control_bytes <= kMaxBufferedControlBytes &&
         control_memory_.Resize(control_bytes_ + frame.size())) {
       control_bytes_ += frame.size();
-      waiting_.control += frame.size();
-      waiting_.bytes.append(frame);
+      buffered_frames_.control_bytes += frame.size();
+      buffered_frames_.bytes.append(frame);
       return SendNext();
     }
-    ended_ = true;  // Later responses must not follow the one that is dropped.
+    ended_ = true;  // No further responses may be sent once one has been dropped.
   }
   owner_->OnCloseRequested(
       id_, absl::ResourceExhaustedError("synod: too many unread responses on the watch stream; "
@@ -165,18 +166,18 @@ void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response
 }
 
 void WatchStream::AddResponse(const watch::Watcher& watcher,
-                              absl::Span<const watch::Event* const> events, bool more,
+                              absl::Span<const watch::Event* const> events, bool has_more_fragments,
                               std::string& frames) const {
   pb::WatchResponse response;
   FillHeader(events.back()->revision, response);
   response.set_watch_id(watcher.request.id);
-  response.set_fragment(more);
-  const std::string head = response.SerializeAsString();
-  size_t size = head.size();
+  response.set_fragment(has_more_fragments);
+  const std::string encoded_prefix = response.SerializeAsString();
+  size_t size = encoded_prefix.size();
   for (const watch::Event* event : events) size += watcher.BytesOf(*event).size();
   frames.reserve(frames.size() + size + 8);
   AddGrpcPrefix(size, frames);
-  frames.append(head);
+  frames.append(encoded_prefix);
   // Concatenated protobuf encodings are parsed as a single merged message.
   for (const watch::Event* event : events) absl::StrAppend(&frames, watcher.BytesOf(*event));
 }
@@ -186,10 +187,10 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
   {
     absl::MutexLock lock(&mutex_);
     if (ended_) return true;
-    backpressured_ = waiting_.bytes.size() >= kMaxBufferedEventBytes;
+    backpressured_ = buffered_frames_.bytes.size() >= kMaxBufferedEventBytes;
     if (backpressured_) return false;
   }
-  const size_t max_fragment_bytes = environment_.options.max_request_bytes + kFragmentOverhead;
+  const size_t max_fragment_bytes = environment_.options.max_request_bytes + kFragmentOverheadBytes;
   std::string frames;
   while (!events.empty()) {
     size_t count = events.size();
@@ -203,17 +204,18 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
     AddResponse(watcher, events.first(count), count < events.size(), frames);
     events.remove_prefix(count);
   }
-  const size_t large = frames.size() >= kCountedResponseBytes ? frames.size() : 0;
+  const size_t large_event_bytes = frames.size() >= kMinChargedResponseBytes ? frames.size() : 0;
   absl::MutexLock lock(&mutex_);
-  backpressured_ = !large_event_memory_.Resize(large_event_memory_.taken() + large);
+  backpressured_ =
+      !large_event_memory_.Resize(large_event_memory_.charged_bytes() + large_event_bytes);
   if (backpressured_) return false;
-  waiting_.large += large;
-  waiting_.bytes.append(frames);
+  buffered_frames_.large_event_bytes += large_event_bytes;
+  buffered_frames_.bytes.append(frames);
   SendNext();
   return true;
 }
 
-bool WatchStream::TakeStarved() {
+bool WatchStream::TakeStarvedFlag() {
   absl::MutexLock lock(&mutex_);
   return !sending_ && std::exchange(backpressured_, false);
 }
@@ -225,11 +227,11 @@ void WatchStream::OnProgress(const watch::Watcher* watcher, kv::Revision revisio
 }
 
 // As in etcd, the response has no cancel reason and no header revision.
-void WatchStream::OnCompacted(const watch::Watcher& watcher, kv::Revision readable) {
+void WatchStream::OnCompacted(const watch::Watcher& watcher, kv::Revision compact_revision) {
   pb::WatchResponse response;
   response.set_watch_id(watcher.request.id);
   response.set_canceled(true);
-  response.set_compact_revision(readable);
+  response.set_compact_revision(compact_revision);
   SendResponse(0, std::move(response));
 }
 
@@ -244,13 +246,13 @@ void WatchStream::OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision
 }
 
 void WatchStream::End(const absl::Status& status) {
-  std::string last;
+  std::string remaining_frames;
   {
     absl::MutexLock lock(&mutex_);
     ended_ = true;
-    last = std::exchange(waiting_.bytes, {});
+    remaining_frames = std::exchange(buffered_frames_.bytes, {});
   }
-  Finish(status, {}, std::move(last));
+  Finish(status, {}, std::move(remaining_frames));
 }
 
 }  // namespace synod::api

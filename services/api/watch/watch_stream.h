@@ -30,7 +30,7 @@
 namespace synod::api {
 
 // Encodes an event as a partial WatchResponse that can be concatenated with others.
-std::string EncodeEvent(const kv::Change& change, bool with_previous);
+std::string EncodeEvent(const kv::Change& change, bool with_prev_kv);
 
 class WatchStream final : public AdmittedCall, public watch::Stream {
  public:
@@ -46,18 +46,18 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
     virtual void OnOpen(WatchStream* stream) = 0;
     // These take a stream ID because the stream may be destroyed before the owner handles the
     // event.
-    virtual void OnRequest(uint64_t stream, Request request) = 0;
-    virtual void OnWritable(uint64_t stream) = 0;
+    virtual void OnRequest(uint64_t stream_id, Request request) = 0;
+    virtual void OnWritable(uint64_t stream_id) = 0;
     // The owner must respond by calling End().
-    virtual void OnCloseRequested(uint64_t stream, const absl::Status& status) = 0;
+    virtual void OnCloseRequested(uint64_t stream_id, const absl::Status& status) = 0;
   };
 
-  // `large` is the shared budget for large events. The pointer arguments must outlive the stream.
-  WatchStream(const GrpcCallArgs& start, const LoopEnvironment& environment, MemoryBudget* large,
-              Owner* owner);
+  // `large_event_budget` is shared by all streams. The pointer arguments must outlive the stream.
+  WatchStream(const GrpcCallArgs& args, const LoopEnvironment& environment,
+              MemoryBudget* large_event_budget, Owner* owner);
 
   uint64_t id() const { return id_; }
-  ClientId share() const override { return client(); }
+  ClientId memory_owner() const override { return client(); }
   // Returns whether the client requires a leader, as with etcd's clientv3.WithRequireLeader().
   bool needs_leader() const { return Metadata(etcd::kHasLeaderKey) == "true"; }
 
@@ -67,22 +67,22 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnRequestHandled(const Request& request);
   // Finishes the call. The stream may be destroyed by the time this returns.
   void End(const absl::Status& status);
-  // Returns true, once, if Deliver() failed because other streams exhausted the shared budget. The
-  // owner must poll for this case because OnWritable() is not called.
-  bool TakeStarved();
+  // Returns whether Deliver() failed because other streams exhausted the shared budget, and clears
+  // that state. The owner must poll for this case because OnWritable() is not called.
+  bool TakeStarvedFlag();
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override;
   void OnProgress(const watch::Watcher* watcher, kv::Revision revision) override;
-  void OnCompacted(const watch::Watcher& watcher, kv::Revision readable) override;
+  void OnCompacted(const watch::Watcher& watcher, kv::Revision compact_revision) override;
   void OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
 
  private:
   // Buffered frames and the memory that is charged for them.
   struct Frames {
     std::string bytes{};
-    size_t large = 0;
-    size_t control = 0;  // Bytes of responses without events.
+    size_t large_event_bytes = 0;
+    size_t control_bytes = 0;  // Bytes of responses without events.
   };
 
   bool AllowsSlowReader() const override;
@@ -93,10 +93,10 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnAllSent() override;
   void OnCancel() override;
 
-  bool ReserveRequest(size_t bytes);
+  bool ReserveRequestMemory(size_t bytes);
   void FillHeader(kv::Revision revision, etcdserverpb::WatchResponse& response) const;
   void AddResponse(const watch::Watcher& watcher, absl::Span<const watch::Event* const> events,
-                   bool more, std::string& frames) const;
+                   bool has_more_fragments, std::string& frames) const;
   void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const CallEnvironment& environment_;
@@ -105,12 +105,13 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   bool opened_ = false;  // OnOpen() has been called. Accessed only on the event loop.
 
   mutable absl::Mutex mutex_;
-  Frames waiting_ ABSL_GUARDED_BY(mutex_);
+  Frames buffered_frames_ ABSL_GUARDED_BY(mutex_);
   // Large events that are buffered or being sent.
   MemoryShare large_event_memory_ ABSL_GUARDED_BY(mutex_);
-  size_t pending_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Size of the unhandled requests.
-  MemoryShare pending_memory_ ABSL_GUARDED_BY(mutex_);
-  size_t control_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Frames::control, waiting or being sent.
+  size_t pending_request_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Size of the unhandled requests.
+  MemoryShare pending_request_memory_ ABSL_GUARDED_BY(mutex_);
+  // Size of the control responses that are buffered or being sent.
+  size_t control_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   MemoryShare control_memory_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;
   bool backpressured_ ABSL_GUARDED_BY(mutex_) = false;

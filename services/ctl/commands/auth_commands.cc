@@ -21,19 +21,19 @@ ExitCode Enable(const Session& session) {
     return Call<Auth>(session, channel, &Auth::Stub::AuthEnable, AuthEnableRequest()).status();
   };
   absl::Status status = enable();
-  AuthUserGetRequest user;
-  user.set_name(kRoot);
+  AuthUserGetRequest user_request;
+  user_request.set_name(kRoot);
   // AuthEnable requires that the root user exists and has the root role.
   if (absl::IsFailedPrecondition(status) &&
-      Call<Auth>(session, channel, &Auth::Stub::UserGet, user).ok()) {
-    AuthRoleAddRequest role;
-    role.set_name(kRoot);
-    status = Call<Auth>(session, channel, &Auth::Stub::RoleAdd, role).status();
-    AuthUserGrantRoleRequest grant;
-    grant.set_user(kRoot);
-    grant.set_role(kRoot);
+      Call<Auth>(session, channel, &Auth::Stub::UserGet, user_request).ok()) {
+    AuthRoleAddRequest role_request;
+    role_request.set_name(kRoot);
+    status = Call<Auth>(session, channel, &Auth::Stub::RoleAdd, role_request).status();
+    AuthUserGrantRoleRequest grant_request;
+    grant_request.set_user(kRoot);
+    grant_request.set_role(kRoot);
     if (status.ok()) {
-      status = Call<Auth>(session, channel, &Auth::Stub::UserGrantRole, grant).status();
+      status = Call<Auth>(session, channel, &Auth::Stub::UserGrantRole, grant_request).status();
     }
     if (status.ok()) status = enable();
   }
@@ -43,9 +43,9 @@ ExitCode Enable(const Session& session) {
 }
 
 ExitCode Disable(const Session& session) {
-  const auto disabled =
+  const auto response =
       Call<Auth>(session, session.Connect(), &Auth::Stub::AuthDisable, AuthDisableRequest());
-  if (!disabled.ok()) return Session::Fail(disabled.status());
+  if (!response.ok()) return Session::Fail(response.status());
   std::cout << "Authentication Disabled\n";
   return kOk;
 }

@@ -35,12 +35,12 @@ void PrintState(const State& state) {
     std::cout << "cluster "
               << (state.cluster_uuid().empty() ? "not selected" : state.cluster_uuid()) << "\n";
   }
-  int ready = 0;
-  bool weighted = false;
+  int ready_count = 0;
+  bool has_weights = false;
   std::vector<Row> rows;
   for (const auto& backend : state.backends()) {
-    ready += backend.state() == "ready";
-    weighted = weighted || backend.has_weight();
+    ready_count += backend.state() == "ready";
+    has_weights = has_weights || backend.has_weight();
     rows.push_back({backend.name() + (backend.leader() ? " *" : ""), backend.address(),
                     backend.state(), backend.has_weight() ? absl::StrCat(backend.weight()) : "-",
                     absl::StrCat(backend.calls_in_flight()), absl::StrCat(backend.calls_total()),
@@ -48,8 +48,8 @@ void PrintState(const State& state) {
                     FormatLatency(backend.read_latency_us()),
                     FormatLatency(backend.write_latency_us()), backend.reason()});
   }
-  std::cout << ready << " of " << state.backends_size() << " backends ready\n";
-  if (weighted && state.policy() != "weighted" && state.policy() != "least_request") {
+  std::cout << ready_count << " of " << state.backends_size() << " backends ready\n";
+  if (has_weights && state.policy() != "weighted" && state.policy() != "least_request") {
     std::cout << "weights have no effect: only the weighted and least_request policies use them\n";
   }
   std::cout << FormatTable({"BACKEND", "ADDRESS", "STATE", "WEIGHT", "IN FLIGHT", "CALLS",
@@ -61,10 +61,10 @@ void PrintState(const State& state) {
 template <class Request>
 ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> method,
                    const Request& request) {
-  auto channel = session.ConnectTo(session.admin());
+  auto channel = session.ConnectTo(session.admin_endpoint());
   if (!channel.ok()) {
     channel = absl::UnavailableError(
-        absl::StrCat(session.admin(), ": ", channel.status().message(),
+        absl::StrCat(session.admin_endpoint(), ": ", channel.status().message(),
                      "; --admin must be the balancer's gRPC admin listener, not its client port"));
   }
   return PrintResponse(session, Call<Admin>(session, channel, method, request), PrintState);
@@ -86,8 +86,8 @@ absl::StatusOr<balancer::v1::SetWeightsRequest> ParseWeights(const std::string& 
   return request;
 }
 
-void AddDrain(CLI::App& lb, Action& action, const std::string& name, const std::string& help,
-              UnaryMethod<Admin, balancer::v1::DrainRequest, State> method) {
+void AddDrainCommand(CLI::App& lb, Action& action, const std::string& name, const std::string& help,
+                     UnaryMethod<Admin, balancer::v1::DrainRequest, State> method) {
   const auto backend = std::make_shared<std::string>();
   auto* command = lb.add_subcommand(name, help);
   command->add_option("backend", *backend, "Node name or address")->required();
@@ -100,7 +100,7 @@ void AddDrain(CLI::App& lb, Action& action, const std::string& name, const std::
   });
 }
 
-void AddAdopt(CLI::App& lb, Action& action) {
+void AddAdoptCommand(CLI::App& lb, Action& action) {
   const auto uuid = std::make_shared<std::string>();
   auto* command = lb.add_subcommand("adopt", "Switches the balancer to a different cluster");
   command->add_option("uuid", *uuid, "Cluster UUID, as shown by 'lb status'")->required();
@@ -129,9 +129,8 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
   auto* set_policy =
       lb->add_subcommand("policy", "Changes the balancing policy without dropping requests");
   set_policy
-      ->add_option(
-          "name", *policy,
-          "Policy name: round_robin, random, weighted, performance, least_request or ring_hash")
+      ->add_option("name", *policy,
+                   "Policy name: round_robin, random, weighted, performance or least_request")
       ->required();
   set_policy->callback([policy, &action] {
     action = [policy](const Session& session) {
@@ -155,10 +154,11 @@ void AddBalancerCommands(CLI::App& app, Action& action) {
     };
   });
 
-  AddDrain(*lb, action, "drain", "Stops sending new requests to a backend", &Admin::Stub::Drain);
-  AddDrain(*lb, action, "undrain", "Resumes sending requests to a drained backend",
-           &Admin::Stub::Undrain);
-  AddAdopt(*lb, action);
+  AddDrainCommand(*lb, action, "drain", "Stops sending new requests to a backend",
+                  &Admin::Stub::Drain);
+  AddDrainCommand(*lb, action, "undrain", "Resumes sending requests to a drained backend",
+                  &Admin::Stub::Undrain);
+  AddAdoptCommand(*lb, action);
 }
 
 }  // namespace synod::ctl

@@ -32,7 +32,7 @@ std::string FormatBool(bool value) {
 }
 
 void PrintRows(const Session& session, const Row& header, const std::vector<Row>& rows) {
-  if (session.output() == "table") {
+  if (session.output_format() == "table") {
     std::cout << FormatTable(header, rows);
     return;
   }
@@ -122,24 +122,24 @@ ExitCode EndpointHealth(const Session& session) {
   request.set_key("health");
   std::vector<Row> rows;
   nlohmann::ordered_json objects = nlohmann::ordered_json::array();
-  bool healthy = true;
+  bool all_healthy = true;
   for (const std::string& endpoint : session.endpoints()) {
-    const auto begin = std::chrono::steady_clock::now();
+    const auto start_time = std::chrono::steady_clock::now();
     absl::Status status =
         Call<KV>(session, session.ConnectTo(endpoint), &KV::Stub::Range, request).status();
     // A permission error also proves that the endpoint reached a quorum.
     if (absl::IsPermissionDenied(status)) status = absl::OkStatus();
-    const std::string took =
-        absl::FormatDuration(absl::FromChrono(std::chrono::steady_clock::now() - begin));
-    healthy = healthy && status.ok();
+    const std::string elapsed =
+        absl::FormatDuration(absl::FromChrono(std::chrono::steady_clock::now() - start_time));
+    all_healthy = all_healthy && status.ok();
     const std::string error(status.message());
-    rows.push_back({endpoint, FormatBool(status.ok()), took, error});
-    objects.push_back({{"endpoint", endpoint}, {"health", status.ok()}, {"took", took}});
+    rows.push_back({endpoint, FormatBool(status.ok()), elapsed, error});
+    objects.push_back({{"endpoint", endpoint}, {"health", status.ok()}, {"took", elapsed}});
     if (!status.ok()) objects.back()["error"] = error;
   }
   if (session.json()) {
     std::cout << objects.dump() << "\n";
-  } else if (session.output() == "table") {
+  } else if (session.output_format() == "table") {
     std::cout << FormatTable({"ENDPOINT", "HEALTH", "TOOK", "ERROR"}, rows);
   } else {
     for (const Row& row : rows) {
@@ -151,7 +151,7 @@ ExitCode EndpointHealth(const Session& session) {
           << "\n";
     }
   }
-  return healthy ? kOk : kUnhealthy;
+  return all_healthy ? kOk : kUnhealthy;
 }
 
 ExitCode EndpointHashKv(const Session& session, int64_t revision) {
@@ -172,8 +172,9 @@ std::function<Action(Action)> AddClusterFlag(CLI::App& command) {
   return [flag](Action action) -> Action {
     if (!flag->as<bool>()) return action;
     return [action](const Session& session) {
-      const absl::StatusOr<Session> all = session.WithAllMembers();
-      return all.ok() ? action(*all) : Session::Fail(all.status());
+      const absl::StatusOr<Session> cluster_session = session.WithAllMembers();
+      return cluster_session.ok() ? action(*cluster_session)
+                                  : Session::Fail(cluster_session.status());
     };
   };
 }

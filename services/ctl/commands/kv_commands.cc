@@ -49,7 +49,7 @@ std::string RangeStart(const RangeFlags& flags) {
 template <class Request, class Response, class Print>
 ExitCode CallKv(const Session& session, UnaryMethod<KV, Request, Response> method,
                 const Request& request, Print print) {
-  if (session.output() == "table") {
+  if (session.output_format() == "table") {
     return Session::FailInput(absl::InvalidArgumentError(
         "-w table is not supported by this command; use simple or json"));
   }
@@ -100,7 +100,7 @@ struct GetFlags {
   RangeRequest filters;  // Holds the create and mod revision filters.
 };
 
-RangeRequest GetRequest(const GetFlags& flags) {
+RangeRequest MakeRangeRequest(const GetFlags& flags) {
   RangeRequest request = flags.filters;
   request.set_key(RangeStart(flags.range));
   request.set_range_end(RangeEnd(flags.range));
@@ -126,19 +126,19 @@ ExitCode GetStreaming(const Session& session, const GetFlags& flags) {
   if (!channel.ok()) return Session::Fail(channel.status());
   const auto context = session.NewContext();
   const auto stub = KV::NewStub(*channel);
-  const auto reader = stub->RangeStream(context.get(), GetRequest(flags));
+  const auto reader = stub->RangeStream(context.get(), MakeRangeRequest(flags));
   RangeResponse merged;
   for (RangeStreamResponse chunk; reader->Read(&chunk);) {
     session.json() ? merged.MergeFrom(chunk.range_response())
                    : Print(chunk.range_response(), flags.value_only);
   }
-  if (const absl::Status status = ToAbsl(reader->Finish()); !status.ok())
+  if (const absl::Status status = ToAbslStatus(reader->Finish()); !status.ok())
     return Session::Fail(status);
   if (session.json()) std::cout << ToJson(merged) << "\n";
   return kOk;
 }
 
-void AddGet(CLI::App& app, Action& action) {
+void AddGetCommand(CLI::App& app, Action& action) {
   auto* command = app.add_subcommand("get", "Gets a key or a range of keys");
   const auto flags = std::make_shared<GetFlags>();
   AddRangeFlags(*command, flags->range);
@@ -154,20 +154,25 @@ void AddGet(CLI::App& app, Action& action) {
   command->add_flag("--count-only", flags->count_only, "Get only the count (requires -w json)");
   command->add_flag("--print-value-only", flags->value_only, "Print only the values");
   command->add_flag("--stream", flags->stream, "Stream the result in chunks, for large ranges");
-  const auto filter = [&](const char* name, void (RangeRequest::*set)(int64_t), const char* help) {
-    command->add_option_function<int64_t>(name, std::bind_front(set, &flags->filters), help);
+  const auto add_filter_flag = [&](const char* name, void (RangeRequest::*setter)(int64_t),
+                                   const char* help) {
+    command->add_option_function<int64_t>(name, std::bind_front(setter, &flags->filters), help);
   };
-  filter("--min-create-rev", &RangeRequest::set_min_create_revision, "Minimum create revision");
-  filter("--max-create-rev", &RangeRequest::set_max_create_revision, "Maximum create revision");
-  filter("--min-mod-rev", &RangeRequest::set_min_mod_revision, "Minimum modification revision");
-  filter("--max-mod-rev", &RangeRequest::set_max_mod_revision, "Maximum modification revision");
+  add_filter_flag("--min-create-rev", &RangeRequest::set_min_create_revision,
+                  "Minimum create revision");
+  add_filter_flag("--max-create-rev", &RangeRequest::set_max_create_revision,
+                  "Maximum create revision");
+  add_filter_flag("--min-mod-rev", &RangeRequest::set_min_mod_revision,
+                  "Minimum modification revision");
+  add_filter_flag("--max-mod-rev", &RangeRequest::set_max_mod_revision,
+                  "Maximum modification revision");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
       if (flags->count_only && !session.json()) {
         return Session::FailInput(absl::InvalidArgumentError("--count-only requires -w json"));
       }
       if (flags->stream) return GetStreaming(session, *flags);
-      return CallKv(session, &KV::Stub::Range, GetRequest(*flags),
+      return CallKv(session, &KV::Stub::Range, MakeRangeRequest(*flags),
                     [&](const RangeResponse& response) { Print(response, flags->value_only); });
     };
   });
@@ -182,7 +187,7 @@ struct PutFlags {
   bool ignore_lease = false;
 };
 
-absl::StatusOr<PutRequest> MakePut(const PutFlags& flags) {
+absl::StatusOr<PutRequest> MakePutRequest(const PutFlags& flags) {
   PutRequest request;
   request.set_key(flags.key);
   if (flags.value) {
@@ -194,7 +199,7 @@ absl::StatusOr<PutRequest> MakePut(const PutFlags& flags) {
   request.set_lease(static_cast<int64_t>(std::strtoull(flags.lease.c_str(), &end, 16)));
   if (*end != '\0') {
     return absl::InvalidArgumentError(
-        absl::StrCat("--lease: \"", flags.lease, "\" is not a lease ID in hexadecimal"));
+        absl::StrCat("--lease: \"", flags.lease, "\" is not a hexadecimal lease ID"));
   }
   request.set_prev_kv(flags.prev_kv);
   request.set_ignore_value(flags.ignore_value);
@@ -202,7 +207,7 @@ absl::StatusOr<PutRequest> MakePut(const PutFlags& flags) {
   return request;
 }
 
-void AddPut(CLI::App& app, Action& action) {
+void AddPutCommand(CLI::App& app, Action& action) {
   auto* command = app.add_subcommand("put", "Puts a key into the store");
   const auto flags = std::make_shared<PutFlags>();
   command->add_option("key", flags->key, "Key")->required();
@@ -215,7 +220,7 @@ void AddPut(CLI::App& app, Action& action) {
                     "Update the key using its current lease");
   command->callback([flags, &action] {
     action = [flags](const Session& session) {
-      const absl::StatusOr<PutRequest> request = MakePut(*flags);
+      const absl::StatusOr<PutRequest> request = MakePutRequest(*flags);
       if (!request.ok()) return Session::FailInput(request.status());
       return CallKv(session, &KV::Stub::Put, *request,
                     [](const PutResponse& response) { Print(response); });
@@ -223,7 +228,7 @@ void AddPut(CLI::App& app, Action& action) {
   });
 }
 
-void AddDel(CLI::App& app, Action& action) {
+void AddDelCommand(CLI::App& app, Action& action) {
   struct Flags {
     RangeFlags range;
     bool prev_kv = false;
@@ -245,7 +250,7 @@ void AddDel(CLI::App& app, Action& action) {
   });
 }
 
-void AddTxn(CLI::App& app, Action& action) {
+void AddTxnCommand(CLI::App& app, Action& action) {
   auto* command = app.add_subcommand(
       "txn",
       "Runs a transaction read from stdin\n"
@@ -260,7 +265,7 @@ void AddTxn(CLI::App& app, Action& action) {
   });
 }
 
-void AddCompaction(CLI::App& app, Action& action) {
+void AddCompactionCommand(CLI::App& app, Action& action) {
   struct Flags {
     int64_t revision = 0;
     bool physical = false;
@@ -285,11 +290,11 @@ void AddCompaction(CLI::App& app, Action& action) {
 }  // namespace
 
 void AddKvCommands(CLI::App& app, Action& action) {
-  AddGet(app, action);
-  AddPut(app, action);
-  AddDel(app, action);
-  AddTxn(app, action);
-  AddCompaction(app, action);
+  AddGetCommand(app, action);
+  AddPutCommand(app, action);
+  AddDelCommand(app, action);
+  AddTxnCommand(app, action);
+  AddCompactionCommand(app, action);
 }
 
 }  // namespace synod::ctl

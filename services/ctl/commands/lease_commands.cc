@@ -25,9 +25,9 @@ using Json = nlohmann::ordered_json;
 
 // Prints the header fields and `fields` as one flat object, as etcdctl does for lease responses.
 ExitCode PrintJson(const ResponseHeader& header, const Json& fields) {
-  Json all = Json::parse(ToJson(header));
-  all.update(fields);
-  std::cout << all.dump() << std::endl;
+  Json object = Json::parse(ToJson(header));
+  object.update(fields);
+  std::cout << object.dump() << std::endl;
   return kOk;
 }
 
@@ -45,21 +45,21 @@ template <class Run>
 CLI::App* AddCommand(CLI::App& lease, Action& action, const std::string& name,
                      const std::string& description, Run run) {
   auto* command = lease.add_subcommand(name, description);
-  const auto text = std::make_shared<std::string>();
-  command->add_option("lease", *text, "Lease ID in hexadecimal")->required();
-  command->callback([text, &action, run] {
-    action = [text, run](const Session& session) {
+  const auto id_text = std::make_shared<std::string>();
+  command->add_option("lease", *id_text, "Lease ID in hexadecimal")->required();
+  command->callback([id_text, &action, run] {
+    action = [id_text, run](const Session& session) {
       int64_t id = 0;
-      if (absl::SimpleHexAtoi(*text, &id)) return run(session, id);
+      if (absl::SimpleHexAtoi(*id_text, &id)) return run(session, id);
       Session::Fail(absl::InvalidArgumentError(
-          absl::StrCat("\"", *text, "\" is not a lease ID in hexadecimal")));
+          absl::StrCat("\"", *id_text, "\" is not a hexadecimal lease ID")));
       return kBadArguments;
     };
   });
   return command;
 }
 
-void AddGrant(CLI::App& lease, Action& action) {
+void AddGrantCommand(CLI::App& lease, Action& action) {
   auto* command = lease.add_subcommand("grant", "Creates a lease");
   const auto ttl = std::make_shared<int64_t>(0);
   command->add_option("ttl", *ttl, "Time to live in seconds")->required();
@@ -162,14 +162,14 @@ ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
     if (once) return kOk;
     absl::SleepFor(absl::Seconds(response.ttl()) / 3);
   }
-  return Session::Fail(ToAbsl(stream->Finish()));
+  return Session::Fail(ToAbslStatus(stream->Finish()));
 }
 
 }  // namespace
 
 void AddLeaseCommands(CLI::App& app, Action& action) {
   auto* lease = app.add_subcommand("lease", "Manages leases")->require_subcommand(1);
-  AddGrant(*lease, action);
+  AddGrantCommand(*lease, action);
   AddCommand(*lease, action, "revoke", "Revokes a lease and deletes its attached keys", Revoke);
   const auto keys = std::make_shared<bool>(false);
   AddCommand(*lease, action, "timetolive", "Prints the remaining TTL of a lease",

@@ -19,7 +19,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr int64_t kElectionTtl = 60;  // seconds
+constexpr int64_t kElectionTtlSeconds = 60;  // seconds
 
 void Print(const Session& session, const pb::RangeResponse& response) {
   if (session.json()) {
@@ -63,15 +63,15 @@ ExitCode HoldUntilSignal(const Session& session, LongRunningCommand& command,
 struct LockFlags {
   std::string name;
   std::vector<std::string> command;
-  int64_t ttl = 10;
+  int64_t ttl_seconds = 10;
 };
 
 ExitCode Lock(const Session& session, const LockFlags& flags) {
   if (flags.name.empty()) {
     return FailUsage("lock takes a lock name argument and an optional command to execute");
   }
-  if (flags.ttl < 1) return FailUsage("--ttl must be at least one second");
-  const auto command = LongRunningCommand::Start(&session, flags.ttl);
+  if (flags.ttl_seconds < 1) return FailUsage("--ttl must be at least one second");
+  const auto command = LongRunningCommand::Start(&session, flags.ttl_seconds);
   if (!command.ok()) return Session::Fail(command.status());
   v3lockpb::LockRequest request;
   request.set_name(flags.name);
@@ -89,8 +89,8 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
   const ExitCode code =
       RunProgram(flags.command, {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
                                  absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())});
-  const absl::Status released = (*command)->Revoke();
-  return code != kOk || released.ok() ? code : Session::Fail(released);
+  const absl::Status revoke_status = (*command)->Revoke();
+  return code != kOk || revoke_status.ok() ? code : Session::Fail(revoke_status);
 }
 
 // --- elect -------------------------------------------------------------------------------------
@@ -101,7 +101,7 @@ struct ElectFlags {
 };
 
 ExitCode Campaign(const Session& session, const ElectFlags& flags) {
-  const auto command = LongRunningCommand::Start(&session, kElectionTtl);
+  const auto command = LongRunningCommand::Start(&session, kElectionTtlSeconds);
   if (!command.ok()) return Session::Fail(command.status());
   v3electionpb::CampaignRequest request;
   request.set_name(flags.arguments[0]);
@@ -159,12 +159,14 @@ ExitCode Elect(const Session& session, const ElectFlags& flags) {
 
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action) {
   auto* lock = app.add_subcommand(
-      "lock", "Acquires a named lock and holds it until interrupted or a command exits");
+      "lock",
+      "Acquires a named lock and holds it until interrupted, or until the given command exits");
   const auto lock_flags = std::make_shared<LockFlags>();
   lock->add_option("name", lock_flags->name, "Lock name");
   lock->add_option("program", lock_flags->command,
                    "Command to run while holding the lock (after --)");
-  lock->add_option("--ttl", lock_flags->ttl, "Session TTL in seconds")->capture_default_str();
+  lock->add_option("--ttl", lock_flags->ttl_seconds, "Session TTL in seconds")
+      ->capture_default_str();
   lock->callback([lock_flags, &program, &action] {
     lock_flags->command.insert(lock_flags->command.end(), program.begin(), program.end());
     LongRunningCommand::BlockSignals();

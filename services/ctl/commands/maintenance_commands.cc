@@ -29,7 +29,7 @@ ExitCode AlarmDisarm(const Session& session) {
   const auto channel = session.Connect();
   const auto alarms = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, {});
   if (!alarms.ok()) return Session::Fail(alarms.status());
-  absl::StatusOr<etcdserverpb::AlarmResponse> disarmed(absl::in_place);
+  absl::StatusOr<etcdserverpb::AlarmResponse> disarmed_alarms(absl::in_place);
   for (const auto& alarm : alarms->alarms()) {
     etcdserverpb::AlarmRequest request;
     request.set_action(etcdserverpb::AlarmRequest::DEACTIVATE);
@@ -37,9 +37,9 @@ ExitCode AlarmDisarm(const Session& session) {
     request.set_alarm(alarm.alarm());
     const auto response = Call<Maintenance>(session, channel, &Maintenance::Stub::Alarm, request);
     if (!response.ok()) return Session::Fail(response.status());
-    disarmed->MergeFrom(*response);
+    disarmed_alarms->MergeFrom(*response);
   }
-  return PrintResponse(session, disarmed, PrintAlarms);
+  return PrintResponse(session, disarmed_alarms, PrintAlarms);
 }
 
 ExitCode Defrag(const Session& session) {
@@ -59,10 +59,10 @@ ExitCode Defrag(const Session& session) {
   return result;
 }
 
-void AddDowngrade(CLI::App& app, Action& action) {
+void AddDowngradeCommands(CLI::App& app, Action& action) {
   using Request = etcdserverpb::DowngradeRequest;
   auto* downgrade =
-      app.add_subcommand("downgrade", "Downgrade commands (for etcdctl compatibility)")
+      app.add_subcommand("downgrade", "Manages cluster downgrades (for etcdctl compatibility)")
           ->require_subcommand(1);
   const auto add = [&](const char* verb, Request::DowngradeAction downgrade_action,
                        const char* help) {
@@ -101,7 +101,7 @@ void AddMaintenanceCommands(CLI::App& app, Action& action) {
   auto* defrag = app.add_subcommand(
       "defrag", "Defragments the storage of each endpoint (may need a longer --command-timeout)");
   defrag->callback([at_each = AddClusterFlag(*defrag), &action] { action = at_each(Defrag); });
-  AddDowngrade(app, action);
+  AddDowngradeCommands(app, action);
 }
 
 }  // namespace synod::ctl

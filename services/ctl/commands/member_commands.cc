@@ -44,9 +44,9 @@ void PrintStartupFlags(const MemberArguments& arguments, const pb::MemberAddResp
   const std::string& name = arguments.name;
   std::vector<std::string> cluster;
   for (const pb::Member& member : response.members()) {
-    const bool added = member.id() == response.member().id();
+    const bool is_new_member = member.id() == response.member().id();
     for (const std::string& url : member.peerurls()) {
-      cluster.push_back(absl::StrCat(added ? name : member.name(), "=", url));
+      cluster.push_back(absl::StrCat(is_new_member ? name : member.name(), "=", url));
     }
   }
   std::cout << "Member " << Hex(response.member().id()) << " added to cluster "
@@ -122,9 +122,9 @@ ExitCode MoveLeader(const Session& session, const MemberArguments& arguments) {
   if (!id.ok()) return Session::FailInput(id.status());
   pb::MoveLeaderRequest request;
   request.set_targetid(*id);
-  const auto moved = Call<pb::Maintenance>(session, ConnectToLeader(session),
-                                           &pb::Maintenance::Stub::MoveLeader, request);
-  if (!moved.ok()) return Session::Fail(moved.status());
+  const auto response = Call<pb::Maintenance>(session, ConnectToLeader(session),
+                                              &pb::Maintenance::Stub::MoveLeader, request);
+  if (!response.ok()) return Session::Fail(response.status());
   std::cout << "Leadership transferred to " << Hex(*id) << "\n";
   return kOk;
 }
@@ -159,7 +159,7 @@ void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action) {
   update->add_option("id", arguments->id, id_description)->required();
   update
       ->add_option("--peer-urls", arguments->peer_urls,
-                   "Comma-separated new peer URLs of the member")
+                   "Comma-separated list of the member's new peer URLs")
       ->required();
   AddCommand(member, action, "promote", "Promotes a learner to a voting member", arguments,
              MemberPromote)

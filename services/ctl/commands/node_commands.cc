@@ -38,7 +38,7 @@ absl::StatusOr<cluster::v1::View> FetchView(const Session& session, const std::s
     context->TryCancel();
     return view;
   }
-  return ToAbsl(reader->Finish());
+  return ToAbslStatus(reader->Finish());
 }
 
 std::string LeaderName(const cluster::v1::View& view) {
@@ -101,7 +101,7 @@ class ClusterDoctor {
         view->has_restriction() ? ReportRestricted(endpoint, *view) : RecordMembers(*view);
         continue;
       }
-      reported_.insert(endpoint);
+      reported_endpoints_.insert(endpoint);
       ReportProblem(absl::StrCat(endpoint, " is unreachable (", view.status().message(),
                                  "); start the node or fix --endpoints"));
     }
@@ -125,12 +125,13 @@ class ClusterDoctor {
     std::cout << "problem: " << text << "\n";
   }
 
-  // Reports the endpoint's certificates once, and returns its view. If a TLS connection fails, the
-  // error has the reason, such as an expired certificate.
+  // Returns the endpoint's view. On the first call for an endpoint, also reports expired or
+  // expiring certificates. If the TLS connection fails, the error includes the reason, such as an
+  // expired certificate.
   absl::StatusOr<cluster::v1::View> CheckEndpoint(const std::string& endpoint) {
     auto view = FetchView(session_, endpoint);
     if (!view.ok() && !absl::StartsWith(endpoint, "https://")) return view;
-    if (!certificates_checked_.insert(endpoint).second) return view;
+    if (!certificate_checked_endpoints_.insert(endpoint).second) return view;
     const absl::StatusOr<std::string> body = session_.FetchHttp(endpoint, "/certificates");
     if (!body.ok()) return view.ok() ? view : body.status();
     const absl::Time now = absl::Now();
@@ -149,7 +150,7 @@ class ClusterDoctor {
   };
 
   void ReportRestricted(const std::string& endpoint, const cluster::v1::View& view) {
-    reported_.insert(endpoint);
+    reported_endpoints_.insert(endpoint);
     ReportProblem(absl::StrCat(
         view.name(), " (", endpoint, ") ",
         view.restriction().starting()
@@ -166,16 +167,16 @@ class ClusterDoctor {
 
   // Merges the members in `view` into `members_`, filling in missing names and endpoints.
   void RecordMembers(const cluster::v1::View& view) {
-    for (const auto& listed : view.members()) {
-      Member& member = members_[{view.cluster_uuid(), listed.id()}];
-      if (member.name.empty()) member.name = listed.name();
-      if (member.endpoint.empty()) member.endpoint = EndpointOf(listed);
+    for (const auto& listed_member : view.members()) {
+      Member& member = members_[{view.cluster_uuid(), listed_member.id()}];
+      if (member.name.empty()) member.name = listed_member.name();
+      if (member.endpoint.empty()) member.endpoint = EndpointOf(listed_member);
     }
   }
 
   void CheckMember(uint64_t id, const Member& member) {
     const std::string& endpoint = member.endpoint;
-    if (reported_.contains(endpoint)) return;
+    if (reported_endpoints_.contains(endpoint)) return;
     if (endpoint.empty()) {
       const std::string name =
           member.name.empty() ? absl::StrCat("member ", absl::Hex(id)) : member.name;
@@ -258,8 +259,10 @@ class ClusterDoctor {
   std::map<std::pair<std::string, uint64_t>, Member> members_;  // Keyed by cluster UUID and ID.
   std::map<std::string, std::set<std::string>> clusters_;       // Nodes by cluster UUID.
   std::map<std::string, cluster::v1::View> views_;              // Keyed by endpoint.
-  std::set<std::string> reported_;  // Endpoints already reported as unreachable or restricted.
-  std::set<std::string> certificates_checked_;  // Endpoints whose certificates were checked.
+  std::set<std::string>
+      reported_endpoints_;  // Endpoints already reported as unreachable or restricted.
+  std::set<std::string>
+      certificate_checked_endpoints_;  // Endpoints whose certificates were checked.
   bool healthy_ = true;
 };
 

@@ -152,16 +152,16 @@ void AddRangeFlags(CLI::App& command, RoleFlags& flags) {
 
 std::string FormatRole(const std::string& name, const AuthRoleGetResponse& role) {
   std::string text = absl::StrCat("Role ", name, "\nKV Read:\n");
-  const auto list = [&](authpb::Permission::Type type) {
+  const auto append_permissions = [&](authpb::Permission::Type type) {
     for (const authpb::Permission& permission : role.perm()) {
       if (permission.permtype() != type && permission.permtype() != authpb::Permission::READWRITE)
         continue;
       absl::StrAppend(&text, "\t", FormatPermission(permission), "\n");
     }
   };
-  list(authpb::Permission::READ);
+  append_permissions(authpb::Permission::READ);
   text += "KV Write:\n";
-  list(authpb::Permission::WRITE);
+  append_permissions(authpb::Permission::WRITE);
   return text;
 }
 

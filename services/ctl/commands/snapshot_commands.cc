@@ -56,14 +56,16 @@ class ProgressMeter {
     if (shown_) std::cerr << "\n";
   }
 
-  void Add(uint64_t bytes, uint64_t remaining = 0) {
+  void Add(uint64_t bytes, uint64_t remaining_bytes = 0) {
     bytes_done_ += bytes;
     const absl::Time now = absl::Now();
     if (!is_terminal_ || now < next_update_) return;
     next_update_ = now + absl::Milliseconds(200);
     shown_ = true;
     std::cerr << "\r" << label_ << " " << FormatBytes(bytes_done_)
-              << (remaining > 0 ? absl::StrCat(" of ", FormatBytes(bytes_done_ + remaining)) : "")
+              << (remaining_bytes > 0
+                      ? absl::StrCat(" of ", FormatBytes(bytes_done_ + remaining_bytes))
+                      : "")
               << "   " << std::flush;
   }
 
@@ -90,12 +92,12 @@ class AtomicFileWriter {
 
   absl::Status Create() {
     std::error_code ignored;
-    const auto existing = std::filesystem::status(path_, ignored);
-    if (std::filesystem::exists(existing) && !std::filesystem::is_regular_file(existing)) {
+    const auto file_status = std::filesystem::status(path_, ignored);
+    if (std::filesystem::exists(file_status) && !std::filesystem::is_regular_file(file_status)) {
       return absl::InvalidArgumentError(
           absl::StrCat(path_, " exists and is not a regular file; choose another path"));
     }
-    unlink(temp_path_.c_str());  // An existing file would keep its mode.
+    unlink(temp_path_.c_str());  // A leftover file would keep its old permissions.
     fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     return fd_ >= 0 ? absl::OkStatus() : IoError("create");
   }
@@ -140,8 +142,8 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& 
 
 // Downloads the snapshot into `file` and verifies its checksum. Returns the storage version
 // reported by the server, which may be empty.
-absl::StatusOr<std::string> Receive(const Session& session, Maintenance::Stub& stub,
-                                    AtomicFileWriter& file) {
+absl::StatusOr<std::string> DownloadSnapshot(const Session& session, Maintenance::Stub& stub,
+                                             AtomicFileWriter& file) {
   grpc::ClientContext context;  // No deadline, as in etcdctl.
   session.AddToken(context);
   const auto stream = stub.Snapshot(&context, {});
@@ -159,7 +161,7 @@ absl::StatusOr<std::string> Receive(const Session& session, Maintenance::Stub& s
   if (!status.ok()) context.TryCancel();
   const grpc::Status stream_status = stream->Finish();
   if (!status.ok()) return status;
-  if (!stream_status.ok()) return ToAbsl(stream_status);
+  if (!stream_status.ok()) return ToAbslStatus(stream_status);
   if (last_chunk != hash.Finish()) {
     return absl::DataLossError("snapshot SHA-256 checksum mismatch; retry the download");
   }
@@ -170,10 +172,10 @@ ExitCode Save(const Session& session, const SnapshotArguments& arguments) {
   const auto channel = ConnectToFollower(session);
   if (!channel.ok()) return Session::Fail(channel.status());
   AtomicFileWriter file(arguments.file);
-  if (auto created = file.Create(); !created.ok()) return Session::Fail(created);
-  const auto version = Receive(session, *Maintenance::NewStub(*channel), file);
+  if (auto create_status = file.Create(); !create_status.ok()) return Session::Fail(create_status);
+  const auto version = DownloadSnapshot(session, *Maintenance::NewStub(*channel), file);
   if (!version.ok()) return Session::Fail(version.status());
-  if (auto finished = file.Finish(); !finished.ok()) return Session::Fail(finished);
+  if (auto finish_status = file.Finish(); !finish_status.ok()) return Session::Fail(finish_status);
   std::cout << "Snapshot saved at " << arguments.file << "\n";
   if (!version->empty()) std::cout << "Server version " << *version << "\n";
   return kOk;
@@ -181,7 +183,7 @@ ExitCode Save(const Session& session, const SnapshotArguments& arguments) {
 
 // --- status and restore ------------------------------------------------------------------------
 
-ExitCode FailFile(const SnapshotArguments& arguments, const absl::Status& status) {
+ExitCode FailWithFileError(const SnapshotArguments& arguments, const absl::Status& status) {
   return Session::Fail({status.code(), absl::StrCat(arguments.file, ": ", status.message())});
 }
 
@@ -189,16 +191,16 @@ ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) 
   ProgressMeter progress("read");
   const auto file = backup::OpenBackup(arguments.file, backup::HashCheck::kIfPresent,
                                        [&](uint64_t bytes) { progress.Add(bytes); });
-  if (!file.ok()) return FailFile(arguments, file.status());
+  if (!file.ok()) return FailWithFileError(arguments, file.status());
   const auto info = backup::GetBackupStatus(*file);
-  if (!info.ok()) return FailFile(arguments, info.status());
+  if (!info.ok()) return FailWithFileError(arguments, info.status());
   const Row row = {absl::StrCat(absl::Hex(info->hash)), absl::StrCat(info->revision),
-                   absl::StrCat(info->keys), FormatBytes(info->bytes), info->version};
+                   absl::StrCat(info->key_count), FormatBytes(info->size_bytes), info->version};
   if (session.json()) {
     std::cout << absl::StrFormat(
         "{\"hash\":%d,\"revision\":%d,\"totalKey\":%d,\"totalSize\":%d,\"version\":\"%s\"}\n",
-        info->hash, info->revision, info->keys, info->bytes, info->version);
-  } else if (session.output() == "table") {
+        info->hash, info->revision, info->key_count, info->size_bytes, info->version);
+  } else if (session.output_format() == "table") {
     std::cout << FormatTable({"HASH", "REVISION", "TOTAL KEYS", "TOTAL SIZE", "VERSION"}, {row});
   } else {
     std::cout << absl::StrJoin(row, ", ") << "\n";
@@ -216,7 +218,7 @@ ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
       arguments.skip_hash_check ? backup::HashCheck::kSkipped : backup::HashCheck::kRequired;
   const auto file =
       backup::OpenBackup(arguments.file, check, [&](uint64_t bytes) { progress.Add(bytes); });
-  if (!file.ok()) return FailFile(arguments, file.status());
+  if (!file.ok()) return FailWithFileError(arguments, file.status());
   node::RestoreOptions options{.flags = {}, .bump_revision = arguments.revision_bump};
   for (const auto& [flag, value] : arguments.node_flags) {
     if (!value.empty()) options.flags.push_back(absl::StrCat("--", flag, "=", value));

@@ -33,27 +33,27 @@ size_t FindClosingParen(absl::string_view line, size_t pos) {
 
 absl::StatusOr<Compare> ParseCompare(absl::string_view line) {
   constexpr absl::string_view kUsage =
-      "invalid comparison; expected TARGET(\"key\") OP \"value\" with TARGET mod, create, version, "
-      "value or lease and OP =, !=, < or >";
-  const size_t open = line.find('(');
-  if (open == absl::string_view::npos) return SyntaxError(line, kUsage);
-  const size_t close = FindClosingParen(line, open + 1);
-  if (close == absl::string_view::npos) return SyntaxError(line, kUsage);
-  const std::string target(absl::StripAsciiWhitespace(line.substr(0, open)));
-  const auto key = SplitWords(line.substr(open + 1, close - open - 1));
-  const auto rest = SplitWords(line.substr(close + 1));
+      "invalid comparison; expected TARGET(\"key\") OP \"value\" where TARGET is mod, create, "
+      "version, value or lease, and OP is =, !=, < or >";
+  const size_t open_paren = line.find('(');
+  if (open_paren == absl::string_view::npos) return SyntaxError(line, kUsage);
+  const size_t close_paren = FindClosingParen(line, open_paren + 1);
+  if (close_paren == absl::string_view::npos) return SyntaxError(line, kUsage);
+  const std::string target(absl::StripAsciiWhitespace(line.substr(0, open_paren)));
+  const auto key = SplitWords(line.substr(open_paren + 1, close_paren - open_paren - 1));
+  const auto rest = SplitWords(line.substr(close_paren + 1));
   if (!key.ok() || key->size() != 1 || !rest.ok() || rest->size() != 2)
     return SyntaxError(line, kUsage);
 
   Compare compare;
   compare.set_key((*key)[0]);
-  static const auto* const results =
+  static const auto* const operators =
       new std::map<std::string, Compare::CompareResult>{{"=", Compare::EQUAL},
                                                         {"!=", Compare::NOT_EQUAL},
                                                         {"<", Compare::LESS},
                                                         {">", Compare::GREATER}};
-  const auto result = results->find((*rest)[0]);
-  if (result == results->end()) return SyntaxError(line, kUsage);
+  const auto result = operators->find((*rest)[0]);
+  if (result == operators->end()) return SyntaxError(line, kUsage);
   compare.set_result(result->second);
 
   const std::string& operand = (*rest)[1];
@@ -82,7 +82,7 @@ absl::StatusOr<Compare> ParseCompare(absl::string_view line) {
     return SyntaxError(line, kUsage);
   }
   if (!is_number) {
-    return SyntaxError(line, is_lease ? "the operand is not a lease ID in hexadecimal"
+    return SyntaxError(line, is_lease ? "the operand is not a hexadecimal lease ID"
                                       : "the operand is not a number");
   }
   return compare;

@@ -27,7 +27,7 @@ struct UserFlags {
 };
 using UserCommand = ExitCode (*)(const Session&, const UserFlags&);
 
-ExitCode FailArguments(const absl::Status& status) {
+ExitCode FailWithBadArguments(const absl::Status& status) {
   Session::Fail(status);
   return kBadArguments;
 }
@@ -51,11 +51,11 @@ ExitCode AddUser(const Session& session, const UserFlags& flags) {
     request.set_name(flags.name.substr(0, colon));
     request.set_password(flags.name.substr(colon + 1));
     if (colon == 0) {
-      return FailArguments(absl::InvalidArgumentError("empty user name is not allowed"));
+      return FailWithBadArguments(absl::InvalidArgumentError("empty user name is not allowed"));
     }
   } else if (!flags.no_password) {
     const auto password = NewPassword(flags);
-    if (!password.ok()) return FailArguments(password.status());
+    if (!password.ok()) return FailWithBadArguments(password.status());
     request.set_password(*password);
   }
   return CallAndPrint<Auth>(session, &Auth::Stub::UserAdd, request,
@@ -109,7 +109,7 @@ ExitCode ListUsers(const Session& session) {
 
 ExitCode ChangePassword(const Session& session, const UserFlags& flags) {
   const auto password = NewPassword(flags);
-  if (!password.ok()) return FailArguments(password.status());
+  if (!password.ok()) return FailWithBadArguments(password.status());
   AuthUserChangePasswordRequest request;
   request.set_name(flags.name);
   request.set_password(*password);

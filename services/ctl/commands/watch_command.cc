@@ -32,16 +32,16 @@ struct WatchFlags {
   int64_t revision = 0;
   bool prefix = false;
   bool prev_kv = false;
-  bool progress = false;
+  bool progress_notify = false;
 };
 
-pb::WatchCreateRequest MakeWatch(const WatchFlags& flags) {
+pb::WatchCreateRequest MakeWatchRequest(const WatchFlags& flags) {
   pb::WatchCreateRequest request;
   request.set_key(flags.prefix ? PrefixStart(flags.key) : flags.key);
   request.set_range_end(flags.prefix ? PrefixEnd(flags.key) : flags.end);
   request.set_start_revision(flags.revision);
   request.set_prev_kv(flags.prev_kv);
-  request.set_progress_notify(flags.progress);
+  request.set_progress_notify(flags.progress_notify);
   return request;
 }
 
@@ -50,21 +50,22 @@ void PrintKeyValue(const mvccpb::KeyValue& kv) {
 }
 
 // Formats `response` as JSON. As in etcdctl, the top-level keys are Go field names.
-std::string WatchJson(const pb::WatchResponse& response) {
-  const auto flag = [](bool value) { return value ? "true" : "false"; };
+std::string WatchResponseToJson(const pb::WatchResponse& response) {
+  const auto format_bool = [](bool value) { return value ? "true" : "false"; };
   return absl::StrCat(
       "{\"Header\":", ToJson(response.header()), ",\"Events\":[",
       absl::StrJoin(response.events(), ",",
                     [](std::string* out, const mvccpb::Event& event) { *out += ToJson(event); }),
       "],\"CompactRevision\":", response.compact_revision(),
-      ",\"Canceled\":", flag(response.canceled()), ",\"Created\":", flag(response.created()), "}");
+      ",\"Canceled\":", format_bool(response.canceled()),
+      ",\"Created\":", format_bool(response.created()), "}");
 }
 
 void Print(const Session& session, const pb::WatchResponse& response) {
   if (response.events().empty()) {
     std::cout << "progress notify: " << response.header().revision() << "\n";
   }
-  if (session.json()) std::cout << WatchJson(response) << "\n";
+  if (session.json()) std::cout << WatchResponseToJson(response) << "\n";
   for (const mvccpb::Event& event : response.events()) {
     if (session.json()) break;
     std::cout << mvccpb::Event::EventType_Name(event.type()) << "\n";
@@ -76,15 +77,15 @@ void Print(const Session& session, const pb::WatchResponse& response) {
 
 // Returns `text` as a quoted Go string literal.
 std::string GoQuote(const std::string& text) {
-  constexpr absl::string_view kSpecial = "\a\b\f\n\r\t\v\"\\";
-  constexpr absl::string_view kLetters = "abfnrtv\"\\";
-  const bool utf8 = IsUtf8(text);
+  constexpr absl::string_view kEscapedChars = "\a\b\f\n\r\t\v\"\\";
+  constexpr absl::string_view kEscapeLetters = "abfnrtv\"\\";
+  const bool is_utf8 = IsUtf8(text);
   std::string out = "\"";
   for (const char c : text) {
     const auto byte = static_cast<unsigned char>(c);
-    if (const size_t special = kSpecial.find(c); special != kSpecial.npos) {
-      absl::StrAppend(&out, "\\", kLetters.substr(special, 1));
-    } else if (absl::ascii_isprint(byte) || (utf8 && !absl::ascii_isascii(byte))) {
+    if (const size_t escape_index = kEscapedChars.find(c); escape_index != kEscapedChars.npos) {
+      absl::StrAppend(&out, "\\", kEscapeLetters.substr(escape_index, 1));
+    } else if (absl::ascii_isprint(byte) || (is_utf8 && !absl::ascii_isascii(byte))) {
       out += c;
     } else {
       absl::StrAppend(&out, "\\x", absl::Hex(byte, absl::kZeroPad2));
@@ -96,17 +97,17 @@ std::string GoQuote(const std::string& text) {
 // Runs `program` once per event, with the same environment variables and quoting as etcdctl.
 // Returns false if the program fails.
 bool RunForEvents(const std::vector<std::string>& program, const pb::WatchResponse& response) {
-  const auto quoted = [](absl::string_view name, const std::string& text) {
+  const auto quoted_variable = [](absl::string_view name, const std::string& text) {
     return absl::StrCat(name, "=", GoQuote(text));
   };
   return program.empty() || absl::c_all_of(response.events(), [&](const mvccpb::Event& event) {
            return kOk ==
-                  RunProgram(
-                      program,
-                      {absl::StrCat("ETCD_WATCH_REVISION=", response.header().revision()),
-                       quoted("ETCD_WATCH_EVENT_TYPE", mvccpb::Event::EventType_Name(event.type())),
-                       quoted("ETCD_WATCH_KEY", event.kv().key()),
-                       quoted("ETCD_WATCH_VALUE", event.kv().value())});
+                  RunProgram(program,
+                             {absl::StrCat("ETCD_WATCH_REVISION=", response.header().revision()),
+                              quoted_variable("ETCD_WATCH_EVENT_TYPE",
+                                              mvccpb::Event::EventType_Name(event.type())),
+                              quoted_variable("ETCD_WATCH_KEY", event.kv().key()),
+                              quoted_variable("ETCD_WATCH_VALUE", event.kv().value())});
          });
 }
 
@@ -145,15 +146,15 @@ absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::
     if (!RunForEvents(program, response))
       return cancel_stream(absl::UnknownError("watch stopped because the command failed"));
   }
-  return ToAbsl(stream->Finish());
+  return ToAbslStatus(stream->Finish());
 }
 
 ExitCode Watch(const Session& session, const WatchFlags& flags) {
-  if (session.output() == "table") {
+  if (session.output_format() == "table") {
     return Session::FailInput(absl::InvalidArgumentError(
         "-w table is not supported by this command; use simple or json"));
   }
-  pb::WatchCreateRequest watch = MakeWatch(flags);
+  pb::WatchCreateRequest watch = MakeWatchRequest(flags);
   auto channel = session.Connect();
   if (!channel.ok()) return Session::Fail(channel.status());
   while (true) {
@@ -186,7 +187,7 @@ void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Act
   command->add_option("--rev", flags->revision, "Revision to start watching from");
   command->add_flag("--prev-kv", flags->prev_kv,
                     "Also print the previous key-value pair of each event");
-  command->add_flag("--progress-notify", flags->progress,
+  command->add_flag("--progress-notify", flags->progress_notify,
                     "Request periodic progress notifications from the server");
   command->callback([flags, &program, &action] {
     flags->program = program;

@@ -19,9 +19,9 @@ std::string FormatTableRow(const Row& row, const std::vector<size_t>& widths, bo
   std::string line = "|";
   for (size_t i = 0; i < widths.size(); ++i) {
     const size_t padding = widths[i] - row[i].size();
-    const size_t left = centered ? padding / 2 : padding;
-    absl::StrAppend(&line, std::string(left + 1, ' '), row[i], std::string(padding - left + 1, ' '),
-                    "|");
+    const size_t left_padding = centered ? padding / 2 : padding;
+    absl::StrAppend(&line, std::string(left_padding + 1, ' '), row[i],
+                    std::string(padding - left_padding + 1, ' '), "|");
   }
   return line + "\n";
 }

@@ -10,7 +10,8 @@
 namespace synod::group {
 namespace {
 
-// Delay between the steps of a blocking sweep, so that the apply worker can acquire the mutex.
+// Delay between the garbage collection steps of DropHistory(), so that the apply worker can acquire
+// the mutex.
 constexpr absl::Duration kSweepDelay = absl::Milliseconds(1);
 
 size_t CostOf(const paxos::ChosenValue& chosen) {
@@ -20,17 +21,17 @@ size_t CostOf(const paxos::ChosenValue& chosen) {
 }  // namespace
 
 Applier::Applier(Options options, const Deps& deps, paxos::ConfigurationHistory configurations,
-                 Workers& workers)
+                 WorkerFactory& workers)
     : options_(options),
       deps_(deps),
-      worker_(workers.New(Task::kApply)),
-      flusher_(workers.New(Task::kFlush)),
+      worker_(workers.New(WorkerKind::kApply)),
+      flusher_(workers.New(WorkerKind::kFlush)),
       mailbox_(worker_.get()),
-      stall_(deps.clock),
+      stall_meter_(deps.clock),
       applied_(deps.state->Get()->machine->applied().value()),
       configurations_(std::move(configurations)),
-      durable_(applied()),
-      flush_requested_at_(applied()) {}
+      durable_slot_(applied()),
+      flush_requested_slot_(applied()) {}
 
 void Applier::Start() {
   worker_->Start([this] { return RunOnce(); });
@@ -47,46 +48,46 @@ void Applier::Post(std::vector<paxos::ChosenValue> chosen) {
 }
 
 absl::Duration Applier::RunOnce() {
-  for (paxos::ChosenValue& chosen : mailbox_.Take()) waiting_.push_back(std::move(chosen));
-  if (!waiting_.empty()) stall_.Begin();
+  for (paxos::ChosenValue& chosen : mailbox_.Take()) queued_slots_.push_back(std::move(chosen));
+  if (!queued_slots_.empty()) stall_meter_.Begin();
   absl::MutexLock lock(&mutex_);
   if (paused_ || failed_) return absl::InfiniteDuration();
-  if (!waiting_.empty()) Apply(TakeBatch());
+  if (!queued_slots_.empty()) Apply(TakeBatch());
   const absl::Duration now = deps_.clock->Monotonic();
-  if (!failed_ && now >= next_check_) CheckDurable(now);
+  if (!failed_ && now >= next_durable_check_) CheckDurableSlot(now);
   if (failed_) return absl::InfiniteDuration();
-  if (!waiting_.empty()) return absl::ZeroDuration();
-  stall_.End();
-  return next_check_ - now;
+  if (!queued_slots_.empty()) return absl::ZeroDuration();
+  stall_meter_.End();
+  return next_durable_check_ - now;
 }
 
 std::vector<paxos::ChosenValue> Applier::TakeBatch() {
   std::vector<paxos::ChosenValue> batch;
   size_t bytes = 0;
   do {
-    bytes += CostOf(waiting_.front());
-    batch.push_back(std::move(waiting_.front()));
-    waiting_.pop_front();
-  } while (!waiting_.empty() && batch.size() < options_.batch_slots &&
-           bytes < options_.batch_bytes);
+    bytes += CostOf(queued_slots_.front());
+    batch.push_back(std::move(queued_slots_.front()));
+    queued_slots_.pop_front();
+  } while (!queued_slots_.empty() && batch.size() < options_.max_batch_slots &&
+           bytes < options_.max_batch_bytes);
   return batch;
 }
 
 void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   const absl::Duration start = deps_.clock->Monotonic();
   kv::StateMachine& machine = *deps_.state->Get()->machine;
-  const Slot before = machine.applied();
+  const Slot last_applied = machine.applied();
   std::vector<kv::SlotCommands> batch;
   std::vector<paxos::CommandId> ids;  // IDs of the requests, one per result.
   Results results;
   size_t bytes = 0;
-  // Kept per slot because the state may be written after any slot.
+  // One encoded history per slot that changes it, because the state may be written after any slot.
   std::list<std::string> configurations;
   batch.reserve(slots.size());
   for (const paxos::ChosenValue& chosen : slots) {
     bytes += CostOf(chosen);
     kv::SlotCommands& commands = batch.emplace_back(kv::SlotCommands{chosen.slot, {}});
-    if (chosen.slot <= before) continue;  // Already covered by an installed snapshot.
+    if (chosen.slot <= last_applied) continue;  // Already covered by an installed snapshot.
     if (UpdateConfigurations(chosen, results) ||
         (machine.configurations().empty() && configurations.empty())) {
       commands.configurations = configurations.emplace_back(configurations_.Encode());
@@ -98,11 +99,11 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     }
   }
   // Commands that are replayed after a restart have no waiting client.
-  const std::vector<bool> awaited = deps_.pending->ArePending(ids);
-  std::vector<size_t> memory(ids.size());
+  const std::vector<bool> has_waiter = deps_.pending->ArePending(ids);
+  std::vector<size_t> reserved_bytes(ids.size());
   auto command_results = machine.Apply(batch, [&](size_t i, size_t result_bytes) {
-    if (!awaited[i] || !deps_.pending->ReserveMemory(result_bytes)) return false;
-    memory[i] = result_bytes;
+    if (!has_waiter[i] || !deps_.pending->ReserveMemory(result_bytes)) return false;
+    reserved_bytes[i] = result_bytes;
     return true;
   });
   if (!command_results.ok()) {
@@ -115,12 +116,13 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
       << command_results->size() << " results for " << ids.size() << " commands";
   deps_.host->OnResults(*command_results);
   for (size_t i = 0; i < ids.size(); ++i) {
-    if (awaited[i])
-      results.local.push_back({ids[i].sequence, std::move((*command_results)[i]), memory[i]});
+    if (has_waiter[i])
+      results.completed.push_back(
+          {ids[i].sequence, std::move((*command_results)[i]), reserved_bytes[i]});
   }
-  mailbox_.Done(bytes);
+  mailbox_.MarkDone(bytes);
   bytes_since_flush_ += bytes;
-  if (!configurations.empty()) deps_.host->OnConfigured(configurations_);
+  if (!configurations.empty()) deps_.host->OnConfigurationChanged(configurations_);
   Publish(machine.applied(), std::move(results));
 
   deps_.metrics->commands_applied.Increment(static_cast<double>(ids.size()));
@@ -129,26 +131,26 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
 }
 
 bool Applier::UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results) {
-  const size_t epochs = configurations_.size();
+  const size_t epoch_count = configurations_.size();
   const bool took_effect = configurations_.Choose(chosen.slot, chosen.value, options_.window);
   if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) {
     const paxos::CommandId id = chosen.value.configuration().id;
     if (id.origin == options_.self && took_effect) {
-      results.local.push_back({id.sequence, {}});
+      results.completed.push_back({id.sequence, {}});
     } else if (id.origin == options_.self) {
-      results.superseded.push_back(id.sequence);
+      results.superseded_sequences.push_back(id.sequence);
     }
   }
-  return took_effect || configurations_.size() != epochs;
+  return took_effect || configurations_.size() != epoch_count;
 }
 
 // Advances the applied slot before notifying any waiter.
 void Applier::Publish(Slot applied, Results results) {
   applied_.store(applied.value(), std::memory_order_release);
   deps_.host->OnApplied();
-  deps_.pending->Resolve(std::move(results.local));
-  deps_.pending->Fail(results.superseded, Failure::kSuperseded);
-  deps_.reads->Applied(applied);
+  deps_.pending->Resolve(std::move(results.completed));
+  deps_.pending->Fail(results.superseded_sequences, Failure::kSuperseded);
+  deps_.reads->OnApplied(applied);
 }
 
 Slot Applier::Pause() {
@@ -166,7 +168,7 @@ void Applier::Resume() {
 }
 
 absl::Status Applier::Replace(std::shared_ptr<State> state) {
-  const Slot installed = state->machine->applied();
+  const Slot installed_slot = state->machine->applied();
   auto configurations = paxos::ConfigurationHistory::Parse(state->machine->configurations());
   if (!configurations.ok()) return configurations.status();
   {
@@ -174,12 +176,12 @@ absl::Status Applier::Replace(std::shared_ptr<State> state) {
     SYNOD_CHECK(paused_) << "the applier must be paused before its state is replaced";
     configurations_ = *std::move(configurations);
     deps_.state->Replace(std::move(state));
-    durable_ = installed;
-    flush_requested_at_ = installed;
+    durable_slot_ = installed_slot;
+    flush_requested_slot_ = installed_slot;
     bytes_since_flush_ = 0;
-    deps_.host->OnConfigured(configurations_);
-    Publish(installed, {});
-    deps_.inbox->PostDurable(installed);
+    deps_.host->OnConfigurationChanged(configurations_);
+    Publish(installed_slot, {});
+    deps_.inbox->PostDurableSlot(installed_slot);
   }
   Resume();
   return absl::OkStatus();
@@ -196,41 +198,41 @@ absl::StatusOr<Slot> Applier::Checkpoint(const std::string& dir) {
 
 absl::Status Applier::DropHistory() {
   if (auto status = deps_.state->Get()->engine->Flush(); !status.ok()) return status;
-  absl::StatusOr<bool> more = true;
-  while (more.ok() && *more) {
+  absl::StatusOr<bool> has_more = true;
+  while (has_more.ok() && *has_more) {
     absl::SleepFor(kSweepDelay);
     absl::MutexLock lock(&mutex_);
-    more = deps_.state->Get()->machine->Sweep();
+    has_more = deps_.state->Get()->machine->Sweep();
   }
-  if (!more.ok()) return more.status();
+  if (!has_more.ok()) return has_more.status();
   absl::MutexLock lock(&mutex_);
-  return deps_.state->Get()->machine->DurableApplied().status();
+  return deps_.state->Get()->machine->DurableAppliedSlot().status();
 }
 
-void Applier::CheckDurable(absl::Duration now) {
-  next_check_ = now + options_.durable_check_interval;
+void Applier::CheckDurableSlot(absl::Duration now) {
+  next_durable_check_ = now + options_.durable_check_interval;
   const std::shared_ptr<State> state = deps_.state->Get();
-  const auto durable = state->machine->DurableApplied();
-  if (!durable.ok()) {
+  const auto durable_slot = state->machine->DurableAppliedSlot();
+  if (!durable_slot.ok()) {
     failed_ = true;
-    deps_.host->OnStateFailure(*state, "reading the durable state", durable.status());
+    deps_.host->OnStateFailure(*state, "reading the durable state", durable_slot.status());
     return;
   }
-  if (*durable != durable_) {
-    durable_ = *durable;
-    deps_.inbox->PostDurable(durable_);
+  if (*durable_slot != durable_slot_) {
+    durable_slot_ = *durable_slot;
+    deps_.inbox->PostDurableSlot(durable_slot_);
   }
-  const absl::StatusOr<bool> more = state->machine->Sweep();
-  if (!more.ok()) {
+  const absl::StatusOr<bool> has_more = state->machine->Sweep();
+  if (!has_more.ok()) {
     failed_ = true;
-    deps_.host->OnStateFailure(*state, "deleting obsolete records", more.status());
+    deps_.host->OnStateFailure(*state, "deleting obsolete records", has_more.status());
     return;
   }
-  if (*more) next_check_ = now;
+  if (*has_more) next_durable_check_ = now;
   const Slot applied = state->machine->applied();
-  if (applied - std::max(durable_, flush_requested_at_) >= options_.flush_slots ||
-      bytes_since_flush_ >= options_.flush_bytes) {
-    flush_requested_at_ = applied;
+  if (applied - std::max(durable_slot_, flush_requested_slot_) >= options_.flush_threshold_slots ||
+      bytes_since_flush_ >= options_.flush_threshold_bytes) {
+    flush_requested_slot_ = applied;
     bytes_since_flush_ = 0;
     flush_due_.store(true);
     flusher_->Wake();
@@ -240,7 +242,7 @@ void Applier::CheckDurable(absl::Duration now) {
 absl::Duration Applier::Flush() {
   if (!flush_due_.exchange(false)) return absl::InfiniteDuration();
   const absl::Duration start = deps_.clock->Monotonic();
-  // Keep a reference because the state may be replaced before the flush fails.
+  // Keep a reference, so that a failure is reported for this state even if it has been replaced.
   const std::shared_ptr<State> state = deps_.state->Get();
   if (auto status = state->engine->Flush(); !status.ok()) {
     deps_.host->OnStateFailure(*state, "flushing the state engine", status);

@@ -40,11 +40,11 @@ class Applier {
  public:
   struct Options {
     NodeId self;
-    uint64_t window = 0;             // paxos::ReplicaOptions::window
-    size_t batch_slots = 256;        // Maximum number of slots per engine write.
-    size_t batch_bytes = 1 << 20;    // Approximate size limit of an engine write.
-    uint64_t flush_slots = 100'000;  // Number of unflushed slots that triggers a flush.
-    size_t flush_bytes = 128 << 20;  // Size of unflushed values that triggers a flush.
+    uint64_t window = 0;                       // paxos::ReplicaOptions::window
+    size_t max_batch_slots = 256;              // Maximum number of slots per engine write.
+    size_t max_batch_bytes = 1 << 20;          // Approximate size limit of an engine write.
+    uint64_t flush_threshold_slots = 100'000;  // Number of unflushed slots that triggers a flush.
+    size_t flush_threshold_bytes = 128 << 20;  // Size of unflushed values that triggers a flush.
     // Interval between checks of the durable slot.
     absl::Duration durable_check_interval = absl::Seconds(1);
   };
@@ -62,7 +62,7 @@ class Applier {
 
   // `configurations` is the configuration history as of the last applied slot.
   Applier(Options options, const Deps& deps, paxos::ConfigurationHistory configurations,
-          Workers& workers);
+          WorkerFactory& workers);
 
   void Start();
   void Stop();
@@ -83,21 +83,22 @@ class Applier {
   // Copies the durable state to `dir`, which must not exist. Returns the applied slot of the copy.
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
 
-  // Flushes the applied state and deletes the history below the compaction floor, which was
-  // retained only for crash recovery. Blocks.
+  // Flushes the applied state and deletes the history below the compaction revision, which was
+  // retained only for crash recovery. Blocks until done.
   absl::Status DropHistory();
 
   // Returns the size of the values that have been posted but not yet applied.
   size_t backlog_bytes() const { return mailbox_.backlog(); }
   // Returns the time spent so far on the current batch or durability check.
-  absl::Duration stalled_for() const { return stall_.Age(); }
+  absl::Duration stalled_for() const { return stall_meter_.Elapsed(); }
   Slot applied() const { return Slot(applied_.load(std::memory_order_acquire)); }
 
  private:
   // Results of the commands that this node proposed.
   struct Results {
-    std::vector<PendingTable::Applied> local;
-    std::vector<uint64_t> superseded;  // Sequence numbers of superseded membership changes.
+    std::vector<PendingTable::AppliedCommand> completed;
+    std::vector<uint64_t>
+        superseded_sequences;  // Sequence numbers of superseded membership changes.
   };
 
   absl::Duration RunOnce();
@@ -107,7 +108,7 @@ class Applier {
   bool UpdateConfigurations(const paxos::ChosenValue& chosen, Results& results)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Publish(Slot applied, Results results);
-  void CheckDurable(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  void CheckDurableSlot(absl::Duration now) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   absl::Duration Flush();
 
   const Options options_;
@@ -115,18 +116,18 @@ class Applier {
   const std::unique_ptr<Worker> worker_;
   const std::unique_ptr<Worker> flusher_;
   Mailbox<paxos::ChosenValue> mailbox_;
-  StallMeter stall_;
+  StallMeter stall_meter_;
   std::atomic<uint64_t> applied_;
   std::atomic<bool> flush_due_{false};
-  std::deque<paxos::ChosenValue> waiting_;  // Accessed only by `worker_`.
+  std::deque<paxos::ChosenValue> queued_slots_;  // Accessed only by `worker_`.
 
   absl::Mutex mutex_;  // Held while applying slots or replacing the state.
   bool paused_ ABSL_GUARDED_BY(mutex_) = false;
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration next_check_ ABSL_GUARDED_BY(mutex_);
-  Slot durable_ ABSL_GUARDED_BY(mutex_);
-  Slot flush_requested_at_ ABSL_GUARDED_BY(mutex_);       // Applied slot at the last flush request.
+  absl::Duration next_durable_check_ ABSL_GUARDED_BY(mutex_);
+  Slot durable_slot_ ABSL_GUARDED_BY(mutex_);
+  Slot flush_requested_slot_ ABSL_GUARDED_BY(mutex_);     // Applied slot at the last flush request.
   size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Counts value bytes.
 };
 

@@ -18,7 +18,7 @@ constexpr absl::Duration kCompactTimeout = absl::Seconds(10);
 absl::Duration SampleInterval(const Compactor::Retention& retention) {
   if (retention.revisions > 0) return kRevisionModeInterval;
   return std::max(kMinSampleInterval,
-                  std::min(retention.time, kMaxCompactionPeriod) / kSamplesPerPeriod);
+                  std::min(retention.period, kMaxCompactionPeriod) / kSamplesPerPeriod);
 }
 
 }  // namespace
@@ -27,26 +27,29 @@ Compactor::Compactor(const Retention& retention, Group* group)
     : retention_(retention),
       group_(group),
       deps_(group->deps()),
-      interval_(SampleInterval(retention)),
-      compacted_at_(deps_.clock->Monotonic()),
-      period_(retention.time) {
+      check_interval_(SampleInterval(retention)),
+      last_compaction_time_(deps_.clock->Monotonic()),
+      compaction_delay_(retention.period) {
   if (retention.revisions == 0) SampleRevision();
-  group_->leader_tasks().RunEvery(interval_, [this](const paxos::ReplicaStatus& status, auto done) {
-    const kv::Revision next = NextCompactRevision();
-    next > compacted_ ? Compact(status.leader_ballot, next, std::move(done)) : done();
-  });
+  group_->leader_tasks().RunEvery(
+      check_interval_, [this](const paxos::ReplicaStatus& status, auto done) {
+        const kv::Revision next = NextCompactRevision();
+        next > compacted_revision_ ? Compact(status.leader_ballot, next, std::move(done)) : done();
+      });
 }
 
 void Compactor::SampleRevision() {
-  revisions_.push_back(deps_.state->View()->revision());
-  if (revisions_.size() > static_cast<size_t>(retention_.time / interval_) + 1)
-    revisions_.pop_front();
-  group_->leader_tasks().RunAfter(interval_, [this] { SampleRevision(); });
+  revision_samples_.push_back(deps_.state->View()->revision());
+  if (revision_samples_.size() > static_cast<size_t>(retention_.period / check_interval_) + 1)
+    revision_samples_.pop_front();
+  group_->leader_tasks().RunAfter(check_interval_, [this] { SampleRevision(); });
 }
 
 kv::Revision Compactor::NextCompactRevision() const {
   if (retention_.revisions > 0) return deps_.state->View()->revision() - retention_.revisions;
-  return deps_.clock->Monotonic() - compacted_at_ < period_ ? 0 : revisions_.front();
+  return deps_.clock->Monotonic() - last_compaction_time_ < compaction_delay_
+             ? 0
+             : revision_samples_.front();
 }
 
 void Compactor::Compact(const paxos::Ballot& ballot, kv::Revision revision,
@@ -63,9 +66,9 @@ void Compactor::Compact(const paxos::Ballot& ballot, kv::Revision revision,
           deps_.logger->Warn("auto-compaction failed; will retry").With("revision", revision);
         } else if (error == kv::Error::kNone || error == kv::Error::kCompacted) {
           deps_.logger->Info("completed auto-compaction").With("revision", revision);
-          compacted_ = revision;
-          compacted_at_ = deps_.clock->Monotonic();
-          period_ = std::min(retention_.time, kMaxCompactionPeriod);
+          compacted_revision_ = revision;
+          last_compaction_time_ = deps_.clock->Monotonic();
+          compaction_delay_ = std::min(retention_.period, kMaxCompactionPeriod);
         }
         done();
       });

@@ -21,7 +21,7 @@ class Compactor {
   // Amount of history to retain. One of the fields must be nonzero.
   struct Retention {
     // Checked every tenth of this period, or every six minutes if that is shorter.
-    absl::Duration time{};
+    absl::Duration period{};
     kv::Revision revisions = 0;  // Checked every five minutes.
   };
 
@@ -37,11 +37,11 @@ class Compactor {
   const Retention retention_;
   Group* const group_;
   const Group::Deps& deps_;
-  const absl::Duration interval_;       // Interval between checks.
-  std::deque<kv::Revision> revisions_;  // Samples within the retention period.
-  kv::Revision compacted_ = 0;          // Last revision that this member compacted to.
-  absl::Duration compacted_at_;         // Time of the last compaction, or the start time.
-  absl::Duration period_;               // Delay until the next compaction.
+  const absl::Duration check_interval_;        // Interval between checks.
+  std::deque<kv::Revision> revision_samples_;  // Samples within the retention period.
+  kv::Revision compacted_revision_ = 0;        // Last revision that this member compacted to.
+  absl::Duration last_compaction_time_;        // Time of the last compaction, or the start time.
+  absl::Duration compaction_delay_;            // Delay until the next compaction.
 };
 
 }  // namespace synod::group

@@ -16,7 +16,7 @@ constexpr int kMaxAlarmAttempts = 10;
 
 }  // namespace
 
-std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voters) {
+std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count) {
   struct HashGroup {
     std::vector<NodeId> members;
     size_t votes = 0;
@@ -28,10 +28,10 @@ std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, si
     if (entry.is_voter) ++hash_group.votes;
   }
   std::vector<NodeId> divergent;
-  for (const auto& [floor, by_hash] : by_compact_revision) {
+  for (const auto& [compact_revision, by_hash] : by_compact_revision) {
     if (by_hash.size() == 1) continue;
     for (const auto& [hash, hash_group] : by_hash) {
-      if (2 * hash_group.votes > voters) continue;
+      if (2 * hash_group.votes > voter_count) continue;
       divergent.insert(divergent.end(), hash_group.members.begin(), hash_group.members.end());
     }
   }
@@ -103,17 +103,17 @@ void CorruptionChecker::CompareHashes(const Round& round) {
     RaiseAlarm(member, round.leader_status.leader_ballot, kMaxAlarmAttempts);
 }
 
-void CorruptionChecker::RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts) {
+void CorruptionChecker::RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts_left) {
   const kv::AlarmRequest alarm{.action = kv::AlarmAction::kActivate,
                                .alarm = {member, kv::AlarmType::kCorrupt}};
   const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
   group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(alarm, header),
                   deps_.clock->Monotonic() + kAlarmProposalTimeout,
-                  [this, member, ballot, attempts](const ProposeOutcome& outcome) {
-                    if (outcome.failure == Failure::kNone || attempts == 1) return;
+                  [this, member, ballot, attempts_left](const ProposeOutcome& outcome) {
+                    if (outcome.failure == Failure::kNone || attempts_left == 1) return;
                     group_->leader_tasks().RunAfter(kAlarmRetryDelay,
-                                                    [this, member, ballot, attempts] {
-                                                      RaiseAlarm(member, ballot, attempts - 1);
+                                                    [this, member, ballot, attempts_left] {
+                                                      RaiseAlarm(member, ballot, attempts_left - 1);
                                                     });
                   });
 }

@@ -7,7 +7,7 @@
 // member that does not respond or cannot read its own blocks is skipped, because neither failure is
 // evidence of divergence.
 //
-// The check is a leader task and is canceled when the leader's ballot ends. A mismatch that has
+// The check is a leader task and is canceled when this member loses leadership. A mismatch that has
 // already been found remains valid under any leader, so its alarms may be proposed through the next
 // leader.
 //
@@ -35,9 +35,9 @@ struct MemberHash {
 
 // Returns the members whose data cannot be trusted, in ascending order. Hashes are comparable only
 // if they have the same compaction revision. If comparable hashes differ, every member whose hash
-// is not shared by a majority of all `voters` is divergent. Without such a majority, all compared
-// members are divergent.
-std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voters);
+// is not shared by a majority of the `voter_count` voters is divergent. Without such a majority,
+// all compared members are divergent.
+std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count);
 
 class CorruptionChecker {
  public:
@@ -63,7 +63,7 @@ class CorruptionChecker {
   void CompareHashes(const Round& round);
   // `ballot` is the ballot at which the mismatch was found. The number of attempts is limited
   // because a much later alarm could name a member that has since been replaced.
-  void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts);
+  void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts_left);
 
   Group* const group_;
   const Group::Deps& deps_;

@@ -11,7 +11,7 @@ void LeaderTasks::Shutdown() {
     shut_down_ = true;
     scheduled.swap(scheduled_);
   }
-  for (const auto& [at, work] : scheduled) work();
+  for (const auto& [due_time, work] : scheduled) work();
 }
 
 void LeaderTasks::RunEvery(absl::Duration interval, PeriodicTask task) {

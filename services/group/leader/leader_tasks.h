@@ -3,7 +3,7 @@
 //
 // A task receives the ballot at which this replica is the serving leader. It must use callbacks
 // instead of blocking, and must check IsLeaderAt() before it continues, because its work becomes
-// invalid when that ballot ends. The next leader runs the same tasks.
+// invalid when this replica loses leadership. The next leader runs the same tasks.
 //
 // Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
 #ifndef SYNOD_SERVICES_GROUP_LEADER_LEADER_TASKS_H_

@@ -25,11 +25,11 @@
 
 namespace synod::group {
 
-// Identifies one grant of a lease ID (kv::Lease::grant). LeaseExpiryQueue ignores a reference to a
-// grant that has ended, even if the ID is in use again.
+// Identifies one grant of a lease ID (see kv::Lease). LeaseExpiryQueue ignores a reference to a
+// revoked grant, even if the lease ID has been reused.
 struct GrantRef {
   int64_t id = 0;
-  int64_t grant = 0;
+  int64_t grant_id = 0;
 
   friend bool operator==(const GrantRef&, const GrantRef&) = default;
 };
@@ -40,11 +40,11 @@ class LeaseExpiryQueue {
   enum class CheckpointState : uint8_t { kNone, kStored, kPending };
 
   struct Entry {
-    int64_t grant = 0;
-    int64_t ttl = 0;                 // seconds
-    absl::Duration expiry{};         // monotonic
-    absl::Duration checkpoint_at{};  // Time at which a checkpoint is due.
-    bool revoking = false;           // Set once TakeExpired() has returned the lease.
+    int64_t grant_id = 0;
+    int64_t ttl = 0;                       // seconds
+    absl::Duration expiry{};               // monotonic
+    absl::Duration checkpoint_due_time{};  // Time at which a checkpoint is due.
+    bool revoking = false;                 // Set once TakeExpired() has returned the lease.
     CheckpointState checkpoint_state = CheckpointState::kNone;
   };
 
@@ -63,34 +63,33 @@ class LeaseExpiryQueue {
 
   // Returns up to `limit` expired leases, earliest expiry first, and marks them as being revoked.
   std::vector<GrantRef> TakeExpired(absl::Duration now, size_t limit);
-  // Reschedules a lease whose revocation failed. TakeExpired() returns it again at time `at`.
-  void RetryExpiry(GrantRef ref, absl::Duration at);
+  // Reschedules a lease whose revocation failed. TakeExpired() returns it again at `retry_time`.
+  void RetryExpiry(GrantRef ref, absl::Duration retry_time);
 
-  // Scans one page of leases, starting at ID `from`, and returns those whose checkpoint is due.
+  // Scans one page of leases, starting at `first_id`, and returns those whose checkpoint is due.
   // They remain kPending until SetCheckpointState() is called. A checkpoint is due
   //   - immediately for a lease that was taken over,
   //   - two seconds after a grant, and
-  //   - half a TTL, but at most five minutes, after a renewal. Clients renew after a third of the
-  //     TTL.
+  //   - half a TTL, but at most five minutes, after a renewal (clients renew every TTL/3).
   struct CheckpointPage {
-    struct Due {
+    struct DueLease {
       GrantRef ref;
       absl::Duration expiry;
     };
-    std::vector<Due> due;
+    std::vector<DueLease> due_leases;
     // Earliest expiry among the leases in the page that already have a checkpoint.
     std::optional<absl::Duration> earliest_expiry;
-    std::optional<int64_t> next;  // first ID of the next page, if there is one
+    std::optional<int64_t> next_page_id;  // first ID of the next page, if there is one
   };
-  CheckpointPage TakeCheckpoints(int64_t from, absl::Duration now);
+  CheckpointPage TakeCheckpoints(int64_t first_id, absl::Duration now);
   // Records whether the log now holds a checkpoint for the lease.
   void SetCheckpointState(GrantRef ref, CheckpointState checkpoint_state);
 
  private:
   using Leases = absl::btree_map<int64_t, Entry>;
 
-  Leases::iterator Locate(GrantRef ref);
-  void Schedule(Leases::iterator lease, absl::Duration expiry, absl::Duration checkpoint_at);
+  Leases::iterator FindGrant(GrantRef ref);
+  void Schedule(Leases::iterator lease, absl::Duration expiry, absl::Duration checkpoint_due_time);
 
   Leases leases_;
   absl::btree_set<std::pair<absl::Duration, int64_t>> expiries_;  // Excludes revocations in flight.

@@ -13,32 +13,32 @@ namespace synod::group {
 
 struct LeaseQuery {
   int64_t id = 0;
-  bool renew = false;  // If true, restores the full TTL. Otherwise, the query is read-only.
-  int64_t grant = 0;   // if nonzero, any other grant of `id` yields kNoLease (kv::Lease::grant)
+  bool renew = false;    // If true, restores the full TTL. Otherwise, the query is read-only.
+  int64_t grant_id = 0;  // If nonzero, any other grant of `id` yields kNotFound.
 };
 
 struct LeaseResult {
   // The numeric values are part of the peer protocol.
   enum class Kind : uint8_t {
     kRetry = 0,  // This replica is not the leader or is not ready. Retry shortly.
-    kNoLease = 1,
-    kSeconds = 2,
+    kNotFound = 1,
+    kOk = 2,
   };
   Kind kind = Kind::kRetry;
-  int64_t seconds = 0;  // Granted TTL for a renewal, otherwise the remaining TTL.
+  int64_t ttl_seconds = 0;  // Granted TTL for a renewal, otherwise the remaining TTL.
 
   friend bool operator==(const LeaseResult&, const LeaseResult&) = default;
 };
 
 // Receives one result per query, in order.
-using LeaseResultsDone = std::function<void(std::vector<LeaseResult>)>;
+using LeaseResultsCallback = std::function<void(std::vector<LeaseResult>)>;
 
 // Final outcome of a client's lease query.
 struct LeaseOutcome {
   Failure failure = Failure::kNone;
   LeaseResult result;  // Valid if `failure` is kNone. Never kRetry.
 };
-using LeaseDone = std::function<void(LeaseOutcome)>;
+using LeaseOutcomeCallback = std::function<void(LeaseOutcome)>;
 
 }  // namespace synod::group
 

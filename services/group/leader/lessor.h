@@ -7,9 +7,9 @@
 //               after the request arrived. Nothing is written to the log.
 //   expiry      An expired lease is revoked through the log. Small leases are revoked in batches
 //               and large leases one at a time, so that other writes are applied in between.
-//   checkpoint  The deadline of a lease that is not being renewed is written to the log once. While
-//               such leases exist, the leader advances the lease time (kv/leases.h), so that the
-//               next leader continues their TTLs instead of restarting them.
+//   checkpoint  The deadline of a lease that is not being renewed is written to the log once.
+//               While such leases exist, the leader advances the lease clock (kv/leases.h), so
+//               that the next leader continues their TTLs instead of restarting them.
 //
 // Invariants:
 //   1. A lease does not expire until its TTL has elapsed since the last acknowledged renewal, even
@@ -51,45 +51,47 @@ class Lessor {
   Lessor(const Options& options, Group* group);
 
   // Evaluates the queries and runs `done` exactly once, no later than `deadline`.
-  void Query(std::vector<LeaseQuery> queries, absl::Duration deadline, LeaseResultsDone done);
+  void Query(std::vector<LeaseQuery> queries, absl::Duration deadline, LeaseResultsCallback done);
 
   // Must be called with every applied result, in order (Host::OnResults).
   void OnApplied(absl::Span<const kv::Result> results);
 
  private:
-  using Done = std::function<void()>;
+  using DoneCallback = std::function<void()>;
   using Deadlines = std::vector<kv::LeaseCheckpointRequest::Deadline>;
 
   // State that is reset on each takeover.
-  struct Term {
-    absl::Duration start{};            // monotonic time of the takeover
-    absl::Duration origin{};           // monotonic time that corresponds to lease time zero
-    absl::Duration last_checkpoint{};  // monotonic
-    size_t small_revocations = 0;      // in flight
-    bool large_revocation = false;     // One is in flight, or the pause after it has not ended.
-    std::deque<GrantRef> large{};      // Expired leases waiting for a large revocation.
+  struct TakeoverState {
+    absl::Duration start_time{};            // Monotonic time of the takeover.
+    absl::Duration lease_clock_origin{};    // Monotonic time at which the lease clock is zero.
+    absl::Duration last_checkpoint_time{};  // monotonic
+    size_t small_revocations_in_flight = 0;
+    bool large_revocation_active = false;  // Also true during the pause after a revocation.
+    std::deque<GrantRef> large_revocation_queue{};  // Expired leases with many keys.
   };
 
   bool HasTakenOver(const paxos::Ballot& ballot);
-  void TakeOver(const paxos::Ballot& ballot, Done done);
-  // Adds the stored leases with IDs greater than `after` to the expiry queue, one page at a time.
-  void Load(const paxos::Ballot& ballot, int64_t after, Done done);
+  void TakeOver(const paxos::Ballot& ballot, DoneCallback done);
+  // Adds the stored leases with IDs greater than `after_id` to the expiry queue, one page at a
+  // time.
+  void LoadLeases(const paxos::Ballot& ballot, int64_t after_id, DoneCallback done);
   void RevokeExpired();
   void OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest& request,
                  const ProposeOutcome& outcome);
   void AllowLargeRevocation(const paxos::Ballot& ballot);
-  // Writes the checkpoints that are due, page by page, starting at lease ID `from`.
-  void Checkpoint(const paxos::Ballot& ballot, int64_t from, Done done);
+  // Writes the checkpoints that are due, page by page, starting at lease `first_id`.
+  void WriteCheckpoints(const paxos::Ballot& ballot, int64_t first_id, DoneCallback done);
   // Precondition: the checkpoint state of the leases in `request` is kPending.
   void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
-                         Done done);
-  // Adds to `to_clear` the checkpoint that must be cleared before the lease can be renewed.
-  LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view, Deadlines& to_clear)
-      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+                         DoneCallback done);
+  // Evaluates one query. If the lease has a checkpoint that must be cleared before it can be
+  // renewed, adds the lease to `checkpoints_to_clear`.
+  LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view,
+                       Deadlines& checkpoints_to_clear) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   // Proposes `request`, tagged with `ballot`. The outcome is known unless this replica loses
   // leadership.
-  void Propose(const paxos::Ballot& ballot, const kv::Request& request, ProposeDone done);
+  void Propose(const paxos::Ballot& ballot, const kv::Request& request, ProposeCallback done);
   bool IsActiveAt(const paxos::Ballot& ballot) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     return expiry_queue_.has_value() && ballot_ == ballot;
   }
@@ -102,8 +104,8 @@ class Lessor {
   absl::Mutex mutex_;
   paxos::Ballot ballot_ ABSL_GUARDED_BY(mutex_);  // Ballot of the last takeover.
   std::optional<LeaseExpiryQueue> expiry_queue_
-      ABSL_GUARDED_BY(mutex_);  // Reset when `ballot_` has ended.
-  Term term_ ABSL_GUARDED_BY(mutex_);
+      ABSL_GUARDED_BY(mutex_);  // Reset when leadership is lost.
+  TakeoverState takeover_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::group

@@ -15,8 +15,9 @@ constexpr size_t kCompletionBatchSize = 32;
 
 }  // namespace
 
-CompletionPool::CompletionPool(Workers& workers, size_t count) {
-  for (size_t i = 0; i < count; ++i) workers_.push_back(workers.New(Task::kComplete));
+CompletionPool::CompletionPool(WorkerFactory& workers, size_t worker_count) {
+  for (size_t i = 0; i < worker_count; ++i)
+    workers_.push_back(workers.New(WorkerKind::kCompletion));
 }
 
 void CompletionPool::Start() {
@@ -43,9 +44,9 @@ void CompletionPool::Post(std::vector<Completion> completions) {
     const auto size = std::min<std::ptrdiff_t>(kCompletionBatchSize, completions.end() - begin);
     batches_.emplace_back(std::make_move_iterator(begin), std::make_move_iterator(begin + size));
     begin += size;
-    if (idle_.empty()) continue;
-    to_wake.push_back(idle_.back());
-    idle_.pop_back();
+    if (idle_workers_.empty()) continue;
+    to_wake.push_back(idle_workers_.back());
+    idle_workers_.pop_back();
   }
   lock.Release();  // Unlock first because woken workers immediately acquire the mutex.
   for (const size_t worker : to_wake) workers_[worker]->Wake();
@@ -56,7 +57,7 @@ absl::Duration CompletionPool::RunOnce(size_t worker) {
   {
     absl::MutexLock lock(&mutex_);
     if (batches_.empty()) {
-      idle_.push_back(worker);
+      idle_workers_.push_back(worker);
       return absl::InfiniteDuration();
     }
     batch = std::move(batches_.front());

@@ -1,5 +1,5 @@
 // Runs client completion callbacks in batches on dedicated workers, so that neither consensus nor
-// the state machine waits for response encoding, short reads or socket writes.
+// the state machine waits for response encoding, small range reads or socket writes.
 //
 // The queue is implicitly bounded because only admitted requests have a completion.
 //
@@ -23,7 +23,7 @@ class CompletionPool {
  public:
   using Completion = absl::AnyInvocable<void()>;
 
-  CompletionPool(Workers& workers, size_t count);
+  CompletionPool(WorkerFactory& workers, size_t worker_count);
   ~CompletionPool() { StopWorkers(); }
 
   void Start();
@@ -39,7 +39,7 @@ class CompletionPool {
   std::vector<std::unique_ptr<Worker>> workers_;
   absl::Mutex mutex_;
   std::deque<std::vector<Completion>> batches_ ABSL_GUARDED_BY(mutex_);
-  std::vector<size_t> idle_ ABSL_GUARDED_BY(mutex_);  // Indexes of the idle workers.
+  std::vector<size_t> idle_workers_ ABSL_GUARDED_BY(mutex_);  // Indexes of the idle workers.
 };
 
 }  // namespace synod::group

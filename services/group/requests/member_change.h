@@ -21,8 +21,8 @@ struct Member {
   bool non_voting = false;
 };
 
-// Adds a member without a vote. Unless `non_voting` is set, the member is promoted automatically
-// once it has caught up.
+// Adds a member, initially as non-voting. Unless `non_voting` is set, the member is promoted
+// automatically once it has caught up.
 struct AddMember {
   std::vector<std::string> peer_urls;
   bool non_voting = false;
@@ -61,11 +61,11 @@ struct MemberOutcome {
   MemberRejection rejection = MemberRejection::kNone;  // Valid if `failure` is kNone.
 
   // Valid only if the change succeeded.
-  NodeId added;
+  NodeId added_id;
   std::vector<Member> members;  // Membership after the change.
 };
 
-using MembersDone = std::function<void(MemberOutcome)>;
+using MemberChangeCallback = std::function<void(MemberOutcome)>;
 
 }  // namespace synod::group
 

@@ -28,8 +28,8 @@ struct ProposeOutcome {
 };
 
 // Callbacks that run exactly once, on a completion worker (completion_pool.h).
-using ProposeDone = std::function<void(ProposeOutcome)>;
-using ReadableDone = std::function<void(Failure)>;
+using ProposeCallback = std::function<void(ProposeOutcome)>;
+using ReadCallback = std::function<void(Failure)>;
 
 }  // namespace synod::group
 

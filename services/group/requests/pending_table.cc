@@ -7,20 +7,20 @@
 namespace synod::group {
 namespace {
 
-CompletionPool::Completion MakeFailedCompletion(ProposeDone done, Failure failure) {
+CompletionPool::Completion MakeFailedCompletion(ProposeCallback done, Failure failure) {
   return [done = std::move(done), failure] { done({failure, {}}); };
 }
 
 }  // namespace
 
-std::optional<paxos::CommandId> PendingTable::Add(absl::Duration deadline, ProposeDone& done,
+std::optional<paxos::CommandId> PendingTable::Add(absl::Duration deadline, ProposeCallback& done,
                                                   absl::FunctionRef<bool(paxos::CommandId)> post) {
   absl::MutexLock lock(&mutex_);
   if (pending_.size() >= max_pending_) return std::nullopt;
   const paxos::CommandId id{self_, next_sequence_};
   if (!post(id)) return std::nullopt;
   ++next_sequence_;
-  pending_.emplace(id.sequence, Pending{deadline, std::move(done)});
+  pending_.emplace(id.sequence, PendingProposal{deadline, std::move(done)});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
   return id;
 }
@@ -35,27 +35,28 @@ std::vector<bool> PendingTable::ArePending(absl::Span<const paxos::CommandId> co
 }
 
 bool PendingTable::ReserveMemory(size_t bytes) {
-  if (memory_.fetch_add(bytes) + bytes <= kMaxMemory) return true;
-  memory_.fetch_sub(bytes);
+  if (reserved_bytes_.fetch_add(bytes) + bytes <= kMaxResultBytes) return true;
+  reserved_bytes_.fetch_sub(bytes);
   return false;
 }
 
-CompletionPool::Completion PendingTable::MakeCompletion(ProposeDone done, Applied applied) {
+CompletionPool::Completion PendingTable::MakeCompletion(ProposeCallback done,
+                                                        AppliedCommand applied) {
   return [this, done = std::move(done), applied = std::move(applied)]() mutable {
     done({Failure::kNone, std::move(applied.result)});
-    memory_.fetch_sub(applied.memory);
+    reserved_bytes_.fetch_sub(applied.reserved_bytes);
   };
 }
 
-void PendingTable::Resolve(std::vector<Applied> applied) {
+void PendingTable::Resolve(std::vector<AppliedCommand> applied) {
   std::vector<CompletionPool::Completion> completions;
   completions.reserve(applied.size());
   {
     absl::MutexLock lock(&mutex_);
-    for (Applied& entry : applied) {
+    for (AppliedCommand& entry : applied) {
       const auto it = pending_.find(entry.sequence);
       if (it == pending_.end()) {
-        memory_.fetch_sub(entry.memory);
+        reserved_bytes_.fetch_sub(entry.reserved_bytes);
         continue;
       }
       completions.push_back(MakeCompletion(std::move(it->second.done), std::move(entry)));
@@ -102,7 +103,8 @@ void PendingTable::FailThrough(uint64_t sequence, Failure failure) {
   {
     absl::MutexLock lock(&mutex_);
     completions = FailIf(
-        [sequence](uint64_t candidate, const Pending&) { return candidate <= sequence; }, failure);
+        [sequence](uint64_t candidate, const PendingProposal&) { return candidate <= sequence; },
+        failure);
   }
   completions_->Post(std::move(completions));
 }
@@ -117,7 +119,7 @@ void PendingTable::Expire(absl::Duration now) {
     absl::MutexLock lock(&mutex_);
     if (now < earliest_deadline_) return;
     completions =
-        FailIf([now](uint64_t, const Pending& pending) { return pending.deadline <= now; },
+        FailIf([now](uint64_t, const PendingProposal& pending) { return pending.deadline <= now; },
                Failure::kTimeout);
   }
   completions_->Post(std::move(completions));

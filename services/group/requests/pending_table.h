@@ -31,7 +31,7 @@ namespace synod::group {
 class PendingTable {
  public:
   // Memory limit for results that have been produced but not yet delivered, in bytes.
-  static constexpr size_t kMaxMemory = 128 << 20;
+  static constexpr size_t kMaxResultBytes = 128 << 20;
 
   // Sequence numbers start at `first_sequence` and must not have been used before a restart.
   // `completions` must outlive the table.
@@ -45,7 +45,7 @@ class PendingTable {
   // Assigns a command ID, submits the proposal by calling `post`, and returns the ID. `post` is
   // called in ID order and must not reenter the table. Returns nullopt, without consuming `done`,
   // if the table is full or `post` returns false.
-  std::optional<paxos::CommandId> Add(absl::Duration deadline, ProposeDone& done,
+  std::optional<paxos::CommandId> Add(absl::Duration deadline, ProposeCallback& done,
                                       absl::FunctionRef<bool(paxos::CommandId)> post);
 
   // Returns, for each command, whether a local client is waiting for its result.
@@ -56,12 +56,12 @@ class PendingTable {
   bool ReserveMemory(size_t bytes);
 
   // Result of an applied command. Resolve() ignores commands that are no longer pending.
-  struct Applied {
+  struct AppliedCommand {
     uint64_t sequence = 0;
     kv::Result result;
-    size_t memory = 0;  // Bytes reserved with ReserveMemory().
+    size_t reserved_bytes = 0;  // Bytes reserved with ReserveMemory().
   };
-  void Resolve(std::vector<Applied> applied);
+  void Resolve(std::vector<AppliedCommand> applied);
 
   // Fails the proposals with the given sequence numbers.
   void Fail(absl::Span<const uint64_t> sequences, Failure failure);
@@ -78,11 +78,11 @@ class PendingTable {
   uint64_t failed_total() const;
 
  private:
-  struct Pending {
+  struct PendingProposal {
     absl::Duration deadline;
-    ProposeDone done;
+    ProposeCallback done;
   };
-  CompletionPool::Completion MakeCompletion(ProposeDone done, Applied applied);
+  CompletionPool::Completion MakeCompletion(ProposeCallback done, AppliedCommand applied);
   template <class Predicate>
   std::vector<CompletionPool::Completion> FailIf(Predicate predicate, Failure failure)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -90,11 +90,11 @@ class PendingTable {
   const NodeId self_;
   const size_t max_pending_;
   CompletionPool* const completions_;
-  std::atomic<size_t> memory_{0};  // Bytes currently reserved.
+  std::atomic<size_t> reserved_bytes_{0};  // Bytes currently reserved.
 
   mutable absl::Mutex mutex_;
   uint64_t next_sequence_ ABSL_GUARDED_BY(mutex_);
-  std::map<uint64_t, Pending> pending_ ABSL_GUARDED_BY(mutex_);
+  std::map<uint64_t, PendingProposal> pending_ ABSL_GUARDED_BY(mutex_);
   uint64_t failed_total_ ABSL_GUARDED_BY(mutex_) = 0;
   // Lower bound on the pending deadlines. May belong to a proposal that has already completed.
   absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();

@@ -5,56 +5,56 @@
 
 namespace synod::group {
 
-ReadBatcher::Added ReadBatcher::Add(absl::Duration deadline, ReadableDone& done) {
+ReadBatcher::AddResult ReadBatcher::Add(absl::Duration deadline, ReadCallback& done) {
   absl::MutexLock lock(&mutex_);
-  if (size_ >= max_reads_) return Added::kFull;
+  if (size_ >= max_reads_) return AddResult::kFull;
   ++size_;
-  waiting_.push_back({deadline, std::move(done)});
+  waiting_reads_.push_back({deadline, std::move(done)});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
-  return waiting_.size() == 1 && !round_in_flight_ ? Added::kFirst : Added::kJoined;
+  return waiting_reads_.size() == 1 && !round_in_flight_ ? AddResult::kFirst : AddResult::kJoined;
 }
 
 std::optional<uint64_t> ReadBatcher::StartRound() {
   absl::MutexLock lock(&mutex_);
-  if (round_in_flight_ || waiting_.empty()) return std::nullopt;
+  if (round_in_flight_ || waiting_reads_.empty()) return std::nullopt;
   round_in_flight_ = true;
-  in_round_.swap(waiting_);
+  round_reads_.swap(waiting_reads_);
   return ++round_;
 }
 
-void ReadBatcher::Abandon(uint64_t round) {
+void ReadBatcher::RequeueRound(uint64_t round) {
   absl::MutexLock lock(&mutex_);
   if (!round_in_flight_ || round != round_) return;
   round_in_flight_ = false;
-  // Keep the abandoned reads ahead of the reads that arrived later.
-  std::move(waiting_.begin(), waiting_.end(), std::back_inserter(in_round_));
-  waiting_.clear();
-  waiting_.swap(in_round_);
+  // Keep the requeued reads ahead of the reads that arrived later.
+  std::move(waiting_reads_.begin(), waiting_reads_.end(), std::back_inserter(round_reads_));
+  waiting_reads_.clear();
+  waiting_reads_.swap(round_reads_);
 }
 
-void ReadBatcher::Confirmed(uint64_t round, Slot slot) {
+void ReadBatcher::OnConfirmed(uint64_t round, Slot slot) {
   Completions completions;
   {
     absl::MutexLock lock(&mutex_);
     if (!round_in_flight_ || round != round_) return;
     round_in_flight_ = false;
-    if (slot <= applied_) {
-      Complete(in_round_, Failure::kNone, completions);
+    if (slot <= applied_slot_) {
+      Complete(round_reads_, Failure::kNone, completions);
     } else {
       Batch& batch = awaiting_apply_[slot];
-      std::move(in_round_.begin(), in_round_.end(), std::back_inserter(batch));
-      in_round_.clear();
+      std::move(round_reads_.begin(), round_reads_.end(), std::back_inserter(batch));
+      round_reads_.clear();
     }
   }
   completions_->Post(std::move(completions));
 }
 
-void ReadBatcher::Applied(Slot slot) {
+void ReadBatcher::OnApplied(Slot slot) {
   Completions completions;
   {
     absl::MutexLock lock(&mutex_);
-    applied_ = std::max(applied_, slot);
-    while (!awaiting_apply_.empty() && awaiting_apply_.begin()->first <= applied_) {
+    applied_slot_ = std::max(applied_slot_, slot);
+    while (!awaiting_apply_.empty() && awaiting_apply_.begin()->first <= applied_slot_) {
       Complete(awaiting_apply_.begin()->second, Failure::kNone, completions);
       awaiting_apply_.erase(awaiting_apply_.begin());
     }
@@ -88,10 +88,10 @@ void ReadBatcher::Expire(absl::Duration now) {
     absl::MutexLock lock(&mutex_);
     if (now < earliest_deadline_) return;
     earliest_deadline_ = absl::InfiniteDuration();
-    ExpireIn(waiting_, now, Failure::kTimeout, completions);
-    ExpireIn(in_round_, now, Failure::kTimeout, completions);
+    ExpireBatch(waiting_reads_, now, Failure::kTimeout, completions);
+    ExpireBatch(round_reads_, now, Failure::kTimeout, completions);
     for (auto& [slot, batch] : awaiting_apply_) {
-      ExpireIn(batch, now, Failure::kTimeoutNotApplied, completions);
+      ExpireBatch(batch, now, Failure::kTimeoutNotApplied, completions);
     }
   }
   completions_->Post(std::move(completions));
@@ -103,8 +103,8 @@ size_t ReadBatcher::size() const {
 }
 
 void ReadBatcher::CompleteUnconfirmed(Failure failure, Completions& completions) {
-  Complete(in_round_, failure, completions);
-  Complete(waiting_, failure, completions);
+  Complete(round_reads_, failure, completions);
+  Complete(waiting_reads_, failure, completions);
   round_in_flight_ = false;
 }
 
@@ -116,8 +116,8 @@ void ReadBatcher::Complete(Batch& batch, Failure failure, Completions& completio
   batch.clear();
 }
 
-void ReadBatcher::ExpireIn(Batch& batch, absl::Duration now, Failure failure,
-                           Completions& completions) {
+void ReadBatcher::ExpireBatch(Batch& batch, absl::Duration now, Failure failure,
+                              Completions& completions) {
   const auto first_unexpired = std::partition(
       batch.begin(), batch.end(), [now](const Read& read) { return read.deadline <= now; });
   Batch expired(std::make_move_iterator(batch.begin()), std::make_move_iterator(first_unexpired));

@@ -1,13 +1,13 @@
 // Batches the linearizable reads of this node's clients into rounds. Each round requests one read
 // index from the core, and its reads complete when this replica has applied that slot.
 //
-//   waiting --StartRound()--> in round --Confirmed(slot)--> awaiting apply --Applied()--> done
+//   waiting --StartRound()--> in round --OnConfirmed()--> awaiting apply --OnApplied()--> done
 //
 // Invariant: a read joins a round only if it arrived before the round started (Ongaro 2014, section
 // 6.4). At most one round is in flight. Reads that arrive in the meantime form the next round.
 //
-// Thread safety: all methods are thread-safe. The driver calls StartRound(), Confirmed() and
-// Abandon(). The applier calls Applied().
+// Thread safety: all methods are thread-safe. The driver calls StartRound(), OnConfirmed() and
+// RequeueRound(). The applier calls OnApplied().
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_READ_BATCHER_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_READ_BATCHER_H_
 
@@ -30,27 +30,27 @@ class ReadBatcher {
  public:
   // `applied` is the initial applied slot. `completions` must outlive this object.
   ReadBatcher(size_t max_reads, Slot applied, CompletionPool* completions)
-      : max_reads_(max_reads), completions_(completions), applied_(applied) {}
+      : max_reads_(max_reads), completions_(completions), applied_slot_(applied) {}
 
-  enum class Added {
+  enum class AddResult {
     kFirst,   // The caller must wake the driver to start a round.
     kJoined,  // The driver does not need to be woken.
     kFull,    // The read was rejected, and `done` was not consumed.
   };
-  Added Add(absl::Duration deadline, ReadableDone& done);
+  AddResult Add(absl::Duration deadline, ReadCallback& done);
 
   // Starts a round for all waiting reads and returns its ID. Returns nullopt if no read is waiting
   // or a round is already in flight.
   std::optional<uint64_t> StartRound();
 
   // Requeues the reads of a round that the core rejected.
-  void Abandon(uint64_t round);
+  void RequeueRound(uint64_t round);
 
   // Records that the reads of `round` are linearizable once `slot` is applied. Ignores stale
   // rounds.
-  void Confirmed(uint64_t round, Slot slot);
+  void OnConfirmed(uint64_t round, Slot slot);
 
-  void Applied(Slot slot);
+  void OnApplied(Slot slot);
 
   // Fails all reads that have no confirmed slot, and ends the round in flight.
   void FailUnconfirmed(Failure failure);
@@ -66,7 +66,7 @@ class ReadBatcher {
  private:
   struct Read {
     absl::Duration deadline;
-    ReadableDone done;
+    ReadCallback done;
   };
   using Batch = std::vector<Read>;
 
@@ -74,7 +74,7 @@ class ReadBatcher {
 
   void Complete(Batch& batch, Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  void ExpireIn(Batch& batch, absl::Duration now, Failure failure, Completions& completions)
+  void ExpireBatch(Batch& batch, absl::Duration now, Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void CompleteUnconfirmed(Failure failure, Completions& completions)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
@@ -84,11 +84,11 @@ class ReadBatcher {
 
   mutable absl::Mutex mutex_;
   size_t size_ ABSL_GUARDED_BY(mutex_) = 0;
-  Slot applied_ ABSL_GUARDED_BY(mutex_);
-  Batch waiting_ ABSL_GUARDED_BY(mutex_);
+  Slot applied_slot_ ABSL_GUARDED_BY(mutex_);
+  Batch waiting_reads_ ABSL_GUARDED_BY(mutex_);
   uint64_t round_ ABSL_GUARDED_BY(mutex_) = 0;  // ID of the most recent round.
   bool round_in_flight_ ABSL_GUARDED_BY(mutex_) = false;
-  Batch in_round_ ABSL_GUARDED_BY(mutex_);
+  Batch round_reads_ ABSL_GUARDED_BY(mutex_);
   std::map<Slot, Batch> awaiting_apply_ ABSL_GUARDED_BY(mutex_);
   // Lower bound on the pending deadlines. May belong to a read that has already completed.
   absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();

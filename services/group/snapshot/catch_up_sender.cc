@@ -34,7 +34,7 @@ void CatchUpSender::Post(std::vector<paxos::LearnReply> replies) {
 absl::Duration CatchUpSender::RunOnce() {
   for (const paxos::LearnReply& reply : mailbox_.Take()) {
     SendReply(reply);
-    mailbox_.Done(1);
+    mailbox_.MarkDone(1);
   }
   return absl::InfiniteDuration();
 }

@@ -12,7 +12,7 @@ namespace synod::group {
 
 // Byte position within a snapshot.
 struct SnapshotPosition {
-  uint64_t snapshot = 0;  // Snapshot ID. Zero selects the start of any snapshot.
+  uint64_t snapshot_id = 0;  // Snapshot ID. Zero selects the start of any snapshot.
   uint32_t file = 0;
   uint64_t offset = 0;
 };
@@ -25,7 +25,7 @@ class SnapshotSource {
   // Returns the encoded descriptor.
   virtual std::string descriptor() const = 0;
 
-  virtual uint32_t files() const = 0;
+  virtual uint32_t file_count() const = 0;
   virtual uint64_t FileBytes(uint32_t file) const = 0;
 
   // Reads between 1 byte and 1 MiB, starting at `offset`. Returns DataLoss if the file cannot be

@@ -25,7 +25,7 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
   bool was_read() const { return was_read_.load(std::memory_order_relaxed); }
 
   std::string descriptor() const override { return descriptor_.Encode(); }
-  uint32_t files() const override { return static_cast<uint32_t>(descriptor_.files.size()); }
+  uint32_t file_count() const override { return static_cast<uint32_t>(descriptor_.files.size()); }
   uint64_t FileBytes(uint32_t file) const override { return descriptor_.files[file].bytes; }
   absl::StatusOr<std::string> Read(uint32_t file, uint64_t offset) const override {
     was_read_.store(true, std::memory_order_relaxed);
@@ -40,7 +40,7 @@ class SnapshotStore::Snapshot final : public SnapshotSource {
   mutable std::atomic<bool> was_read_{false};
 };
 
-SnapshotStore::SnapshotStore(Options options, storage::Env* env, Checkpoint checkpoint,
+SnapshotStore::SnapshotStore(Options options, storage::Env* env, CheckpointFn checkpoint,
                              const Clock* clock)
     : options_(std::move(options)), env_(env), checkpoint_(std::move(checkpoint)), clock_(clock) {
   const auto leftovers = env_->List(options_.dir);
@@ -52,35 +52,36 @@ SnapshotStore::SnapshotStore(Options options, storage::Env* env, Checkpoint chec
 
 SnapshotStore::~SnapshotStore() = default;
 
-absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot at_least,
+absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot min_slot,
                                                                           uint64_t id) {
   // Concurrent callers wait for the snapshot that is being created and then share it.
   absl::MutexLock lock(&mutex_);
   last_used_ = clock_->Monotonic();
-  if (newest_ != nullptr && (id == 0 ? newest_->slot() >= at_least : newest_->id() == id)) {
-    return newest_;
+  if (latest_snapshot_ != nullptr &&
+      (id == 0 ? latest_snapshot_->slot() >= min_slot : latest_snapshot_->id() == id)) {
+    return latest_snapshot_;
   }
   if (id != 0) return absl::NotFoundError("snapshot no longer exists; request a new one");
 
   if (auto status = env_->CreateDirs(options_.dir); !status.ok()) return status;
   const std::string dir = absl::StrCat(options_.dir, "/", ++created_count_);
-  auto created = Create(dir, at_least);
+  auto created = Create(dir, min_slot);
   if (!created.ok()) {
     storage::RemoveDirectory(env_, dir).IgnoreError();
     return created.status();
   }
-  newest_ = *std::move(created);
+  latest_snapshot_ = *std::move(created);
   last_used_ = clock_->Monotonic();
-  return newest_;
+  return latest_snapshot_;
 }
 
 absl::StatusOr<std::shared_ptr<const SnapshotStore::Snapshot>> SnapshotStore::Create(
-    const std::string& dir, Slot at_least) {
+    const std::string& dir, Slot min_slot) {
   const auto slot = checkpoint_(dir);
   if (!slot.ok()) return slot.status();
-  if (*slot < at_least) {
+  if (*slot < min_slot) {
     return absl::FailedPreconditionError(absl::StrCat(
-        "applied slot ", slot->value(), " is below the requested slot ", at_least.value()));
+        "applied slot ", slot->value(), " is below the requested slot ", min_slot.value()));
   }
   auto descriptor = storage::DescribeSnapshot(env_, dir, options_.cluster, *slot, &stopping_);
   if (!descriptor.ok()) return descriptor.status();
@@ -88,15 +89,15 @@ absl::StatusOr<std::shared_ptr<const SnapshotStore::Snapshot>> SnapshotStore::Cr
 }
 
 void SnapshotStore::RemoveIdle() {
-  std::shared_ptr<const Snapshot> idle;  // Destroyed after the mutex is released.
-  if (!mutex_.TryLock()) return;         // Do not block while a snapshot is being created.
-  if (newest_ != nullptr) {
+  std::shared_ptr<const Snapshot> idle_snapshot;  // Destroyed after the mutex is released.
+  if (!mutex_.TryLock()) return;                  // Do not block while a snapshot is being created.
+  if (latest_snapshot_ != nullptr) {
     const absl::Duration now = clock_->Monotonic();
-    if (newest_.use_count() > 1) {
+    if (latest_snapshot_.use_count() > 1) {
       last_used_ = now;
     } else if (now - last_used_ >
-               (newest_->was_read() ? options_.idle_timeout : options_.unread_timeout)) {
-      idle.swap(newest_);
+               (latest_snapshot_->was_read() ? options_.idle_timeout : options_.unread_timeout)) {
+      idle_snapshot.swap(latest_snapshot_);
     }
   }
   mutex_.Unlock();

@@ -27,7 +27,7 @@ namespace synod::group {
 class SnapshotStore {
  public:
   // Copies the durable state to a directory and returns the applied slot of the copy.
-  using Checkpoint = std::function<absl::StatusOr<Slot>(const std::string& dir)>;
+  using CheckpointFn = std::function<absl::StatusOr<Slot>(const std::string& dir)>;
 
   struct Options {
     std::string dir;  // Owned by this store. Leftovers from a previous run are deleted.
@@ -42,14 +42,14 @@ class SnapshotStore {
   };
 
   // `env` and `clock` must outlive the store.
-  SnapshotStore(Options options, storage::Env* env, Checkpoint checkpoint, const Clock* clock);
+  SnapshotStore(Options options, storage::Env* env, CheckpointFn checkpoint, const Clock* clock);
   ~SnapshotStore();
 
-  // Returns a snapshot at slot `at_least` or later. If `id` is nonzero, returns exactly that
-  // snapshot, or NotFound if it no longer exists.
-  absl::StatusOr<std::shared_ptr<const SnapshotSource>> Open(Slot at_least, uint64_t id);
+  // Returns a snapshot at `min_slot` or later. If `id` is nonzero, returns exactly that snapshot,
+  // or NotFound if it no longer exists.
+  absl::StatusOr<std::shared_ptr<const SnapshotSource>> Open(Slot min_slot, uint64_t id);
 
-  // Makes current and future Open() calls return Cancelled instead of scanning a new snapshot.
+  // Makes current and future Open() calls return Cancelled instead of finishing a new snapshot.
   void Stop() { stopping_.store(true); }
 
   // Deletes the snapshot if it has been idle for too long. Should be called every few seconds.
@@ -59,19 +59,19 @@ class SnapshotStore {
   class Snapshot;
 
   // Creates a snapshot in `dir`. Returns FailedPrecondition if the state has not reached
-  // `at_least`.
-  absl::StatusOr<std::shared_ptr<const Snapshot>> Create(const std::string& dir, Slot at_least);
+  // `min_slot`.
+  absl::StatusOr<std::shared_ptr<const Snapshot>> Create(const std::string& dir, Slot min_slot);
 
   const Options options_;
   storage::Env* const env_;
-  const Checkpoint checkpoint_;
+  const CheckpointFn checkpoint_;
   const Clock* const clock_;
 
   std::atomic<bool> stopping_ = false;
 
   absl::Mutex mutex_;
   uint64_t created_count_ ABSL_GUARDED_BY(mutex_) = 0;
-  std::shared_ptr<const Snapshot> newest_ ABSL_GUARDED_BY(mutex_);
+  std::shared_ptr<const Snapshot> latest_snapshot_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_used_ ABSL_GUARDED_BY(mutex_);  // Time of the last request or observed use.
 };
 

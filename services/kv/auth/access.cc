@@ -51,22 +51,22 @@ class AccessCollector {
     RequireLease(PermissionType::kWrite, revoke.id, revoke.grant);
   }
   void operator()(const RenewLease& renew) { RequireLease(PermissionType::kWrite, renew.id); }
-  void operator()(const ShowLease& show) {
+  void operator()(const GetLeaseAction& action) {
     RequireAuthentication();
-    if (show.keys) RequireLease(PermissionType::kRead, show.id);
+    if (action.include_keys) RequireLease(PermissionType::kRead, action.id);
   }
-  void operator()(const ShowLeases&) { RequireLease(PermissionType::kRead, 0); }
+  void operator()(const ListLeasesAction&) { RequireLease(PermissionType::kRead, 0); }
 
-  void operator()(const ShowUser& show) {
+  void operator()(const GetUserAction& action) {
     RequireAuthentication();
-    access_.user = show.name;
+    access_.user = action.name;
   }
-  void operator()(const ShowRole& show) {
+  void operator()(const GetRoleAction& action) {
     RequireAuthentication();
-    access_.role = show.name;
+    access_.role = action.name;
   }
-  void operator()(const ShowMembers&) { RequireAuthentication(); }
-  void operator()(const ShowAuthStatus&) { access_.level = RequiredAccess::Level::kPublic; }
+  void operator()(const ListMembersAction&) { RequireAuthentication(); }
+  void operator()(const AuthStatusAction&) { access_.level = RequiredAccess::Level::kPublic; }
 
   template <class Other>
   void operator()(const Other&) {
@@ -89,11 +89,12 @@ class AccessCollector {
 
   void RequireLease(PermissionType type, int64_t id, int64_t grant = 0) {
     RequireAuthentication();
-    const bool known = std::any_of(access_.leases.begin(), access_.leases.end(),
-                                   [&](const RequiredAccess::LeaseKeys& required) {
-                                     return required.type == type && required.lease == id;
-                                   });
-    if (!known) access_.leases.push_back({type, id, grant});
+    const bool already_required =
+        std::any_of(access_.leases.begin(), access_.leases.end(),
+                    [&](const RequiredAccess::LeaseKeys& required) {
+                      return required.type == type && required.lease == id;
+                    });
+    if (!already_required) access_.leases.push_back({type, id, grant});
   }
 
   RequiredAccess access_;
@@ -108,23 +109,24 @@ RequiredAccess CollectAccess(const T& request) {
 }
 
 const KeySet& PermittedKeys(const User& user, PermissionType type) {
-  return type == PermissionType::kRead ? user.readable : user.writable;
+  return type == PermissionType::kRead ? user.readable_keys : user.writable_keys;
 }
 
-absl::StatusOr<bool> MayAccessLeaseKeys(const User& user, const RequiredAccess::LeaseKeys& keys,
+absl::StatusOr<bool> CanAccessLeaseKeys(const User& user, const RequiredAccess::LeaseKeys& keys,
                                         const Versions& versions) {
-  const KeySet& allowed = PermittedKeys(user, keys.type);
-  if (keys.lease != 0) return ContainsLeaseKeys(allowed, versions, keys.lease, keys.grant);
-  for (int64_t after = 0;;) {
-    const auto leases = ListLeases(versions, after, kLeasesPerPage);
+  const KeySet& permitted_keys = PermittedKeys(user, keys.type);
+  if (keys.lease != 0)
+    return ContainsAllLeaseKeys(permitted_keys, versions, keys.lease, keys.grant);
+  for (int64_t after_id = 0;;) {
+    const auto leases = ListLeases(versions, after_id, kLeasesPerPage);
     if (!leases.ok()) return leases.status();
     for (const Lease& lease : *leases) {
       const absl::StatusOr<bool> contains =
-          ContainsLeaseKeys(allowed, versions, lease.id, lease.grant);
+          ContainsAllLeaseKeys(permitted_keys, versions, lease.id, lease.grant);
       if (!contains.ok() || !*contains) return contains;
     }
     if (leases->size() < kLeasesPerPage) return true;
-    after = leases->back().id;
+    after_id = leases->back().id;
   }
 }
 
@@ -165,7 +167,7 @@ absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& princi
     if (!PermittedKeys(*user, keys.type).Covers(keys.span)) return Error::kPermissionDenied;
   }
   for (const RequiredAccess::LeaseKeys& keys : access.leases) {
-    const absl::StatusOr<bool> permitted = MayAccessLeaseKeys(*user, keys, versions);
+    const absl::StatusOr<bool> permitted = CanAccessLeaseKeys(*user, keys, versions);
     if (!permitted.ok()) return permitted.status();
     if (!*permitted) return Error::kPermissionDenied;
   }

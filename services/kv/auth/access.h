@@ -36,7 +36,7 @@ struct RequiredAccess {
   struct LeaseKeys {
     PermissionType type = PermissionType::kRead;
     int64_t lease = 0;  // 0 means all leases
-    int64_t grant = 0;  // if nonzero, another grant of `lease` needs no permission
+    int64_t grant = 0;  // if nonzero, the check applies only to the lease with this grant number
   };
 
   Level level = Level::kRoot;
@@ -48,7 +48,7 @@ struct RequiredAccess {
   std::optional<std::string> role{};
 };
 
-// API calls that are neither a Request nor a read of keys.
+// The following types describe the API calls that are not a Request, a range or a transaction.
 struct WatchKeys {
   std::string key{};  // empty means the smallest key
   std::string range_end{};
@@ -56,23 +56,24 @@ struct WatchKeys {
 struct RenewLease {
   int64_t id = 0;
 };
-struct ShowLease {
+struct GetLeaseAction {
   int64_t id = 0;
-  bool keys = false;
+  bool include_keys = false;
 };
-struct ShowLeases {};
-struct ShowUser {
+struct ListLeasesAction {};
+struct GetUserAction {
   std::string name{};
 };
-struct ShowRole {
+struct GetRoleAction {
   std::string name{};
 };
-struct ShowMembers {};     // member list, member status, and alarm list
-struct ShowAuthStatus {};  // AuthStatus and Authenticate
-struct AdminAction {};     // everything else: membership, defragmentation, hashes, snapshots, etc.
+struct ListMembersAction {};  // member list, member status, and alarm list
+struct AuthStatusAction {};   // the AuthStatus and Authenticate RPCs
+struct AdminAction {};  // everything else: membership, defragmentation, hashes, snapshots, etc.
 
-using ApiAction = std::variant<WatchKeys, RenewLease, ShowLease, ShowLeases, ShowUser, ShowRole,
-                               ShowMembers, ShowAuthStatus, AdminAction>;
+using ApiAction =
+    std::variant<WatchKeys, RenewLease, GetLeaseAction, ListLeasesAction, GetUserAction,
+                 GetRoleAction, ListMembersAction, AuthStatusAction, AdminAction>;
 
 RequiredAccess RequiredAccessFor(const Request& request);
 RequiredAccess RequiredAccessFor(const RangeRequest& request);

@@ -117,17 +117,17 @@ struct AuthStore::ChangeApplier {
     const auto role = auth.roles_.find(change.role);
     if (role == auth.roles_.end()) return Error::kRoleNotFound;
     const auto& [type, key, range_end] = change.permission;
-    Role& granted = role->second;
+    Role& permissions = role->second;
     const auto existing = std::find_if(
-        granted.begin(), granted.end(),
+        permissions.begin(), permissions.end(),
         [&](const Permission& permission) { return MatchesRange(permission, key, range_end); });
-    if (existing != granted.end()) {
+    if (existing != permissions.end()) {
       existing->type = type;
     } else {
       const auto next = std::find_if(
-          granted.begin(), granted.end(),
+          permissions.begin(), permissions.end(),
           [&](const Permission& permission) { return permission.key > change.permission.key; });
-      granted.insert(next, change.permission);
+      permissions.insert(next, change.permission);
     }
     return OnRoleChanged(change.role);
   }
@@ -172,15 +172,15 @@ Error AuthStore::Apply(const AuthChange& change) {
 }
 
 void AuthStore::RebuildKeySets(User& user) const {
-  user.readable = {};
-  user.writable = {};
+  user.readable_keys = {};
+  user.writable_keys = {};
   for (const std::string& name : user.roles) {
     const auto role = roles_.find(name);
     if (role == roles_.end()) continue;  // the root role does not have to exist
     for (const Permission& permission : role->second) {
       const Span span = SpanOf({permission.key, permission.range_end});
-      if (permission.type != PermissionType::kWrite) user.readable.Add(span);
-      if (permission.type != PermissionType::kRead) user.writable.Add(span);
+      if (permission.type != PermissionType::kWrite) user.readable_keys.Add(span);
+      if (permission.type != PermissionType::kRead) user.writable_keys.Add(span);
     }
   }
 }
@@ -213,27 +213,28 @@ std::string AuthStore::Encode() const {
 
 bool AuthStore::Decode(absl::string_view bytes) {
   ByteReader reader(bytes);
-  enabled_ = reader.Fixed<uint8_t>() != 0;
-  revision_ = reader.Fixed<uint64_t>();
-  token_key_ = std::string(reader.Bytes());
-  for (auto roles = reader.Fixed<uint32_t>(); roles > 0 && reader.ok(); --roles) {
-    Role& role = roles_[std::string(reader.Bytes())];
-    for (auto size = reader.Fixed<uint32_t>(); size > 0 && reader.ok(); --size) {
+  enabled_ = reader.ReadFixed<uint8_t>() != 0;
+  revision_ = reader.ReadFixed<uint64_t>();
+  token_key_ = std::string(reader.ReadBytes());
+  for (auto role_count = reader.ReadFixed<uint32_t>(); role_count > 0 && reader.ok();
+       --role_count) {
+    Role& role = roles_[std::string(reader.ReadBytes())];
+    for (auto count = reader.ReadFixed<uint32_t>(); count > 0 && reader.ok(); --count) {
       Permission& permission = role.emplace_back();
-      const auto type = reader.Fixed<uint8_t>();
+      const auto type = reader.ReadFixed<uint8_t>();
       if (type > static_cast<uint8_t>(PermissionType::kReadWrite)) return false;
       permission.type = static_cast<PermissionType>(type);
-      permission.key = std::string(reader.Bytes());
-      permission.range_end = std::string(reader.Bytes());
+      permission.key = std::string(reader.ReadBytes());
+      permission.range_end = std::string(reader.ReadBytes());
     }
   }
   while (reader.ok() && !reader.done()) {
-    User& user = users_[std::string(reader.Bytes())];
-    user.credential_revision = reader.Fixed<uint64_t>();
-    user.no_password = reader.Fixed<uint8_t>() != 0;
-    user.password_hash = std::string(reader.Bytes());
-    for (auto size = reader.Fixed<uint32_t>(); size > 0 && reader.ok(); --size) {
-      user.roles.emplace_back(reader.Bytes());
+    User& user = users_[std::string(reader.ReadBytes())];
+    user.credential_revision = reader.ReadFixed<uint64_t>();
+    user.no_password = reader.ReadFixed<uint8_t>() != 0;
+    user.password_hash = std::string(reader.ReadBytes());
+    for (auto count = reader.ReadFixed<uint32_t>(); count > 0 && reader.ok(); --count) {
+      user.roles.emplace_back(reader.ReadBytes());
     }
     RebuildKeySets(user);
   }

@@ -32,8 +32,8 @@ struct User {
   uint64_t credential_revision = 0;
 
   // Union of the permissions of the user's roles.
-  KeySet readable{};
-  KeySet writable{};
+  KeySet readable_keys{};
+  KeySet writable_keys{};
 };
 
 // Sorted by key. Permissions with the same key are in the order in which they were granted.
@@ -41,29 +41,29 @@ using Role = std::vector<Permission>;
 
 class AuthStore {
  public:
-  // Name of the user that must exist to enable authentication, and of the role that has all
-  // permissions.
+  // Name of the root user, which must exist before authentication can be enabled. Also the name of
+  // the root role, which has all permissions.
   static constexpr char kRoot[] = "root";
 
   // Limit on the size of Encode()'s result. Every change rewrites the whole record.
   static constexpr size_t kMaxEncodedBytes = 4 << 20;
 
   template <class T>
-  using ByName = std::map<std::string, T, std::less<>>;
+  using NameMap = std::map<std::string, T, std::less<>>;
 
   bool enabled() const { return enabled_; }
   uint64_t revision() const { return revision_; }
   // Empty while authentication is off, and after a restore until InitTokenKey is applied.
   const std::string& token_key() const { return token_key_; }
-  const ByName<User>& users() const { return users_; }
-  const ByName<Role>& roles() const { return roles_; }
+  const NameMap<User>& users() const { return users_; }
+  const NameMap<Role>& roles() const { return roles_; }
 
   // Returns null if the user does not exist.
   const User* FindUser(absl::string_view name) const;
 
-  // Applies `change`, or returns an error and leaves the store unmodified. Differs from etcd in one
-  // respect. Granting a permission again replaces it even if other permissions have the same key,
-  // so that a permission can always be narrowed.
+  // Applies `change`, or returns an error and leaves the store unmodified. Unlike in etcd, a grant
+  // replaces the existing permission on the same range even if other permissions start at the same
+  // key. A permission can therefore always be narrowed.
   Error Apply(const AuthChange& change);
 
   // Raises the revision of an imported auth store, so that clients that authenticated with the
@@ -84,8 +84,8 @@ class AuthStore {
   bool enabled_ = false;
   uint64_t revision_ = 1;
   std::string token_key_;
-  ByName<User> users_;
-  ByName<Role> roles_;
+  NameMap<User> users_;
+  NameMap<Role> roles_;
 };
 
 bool HasRole(const User& user, absl::string_view role);

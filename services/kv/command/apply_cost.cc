@@ -7,14 +7,15 @@ namespace synod::kv {
 namespace {
 
 constexpr size_t kBytesPerCostUnit = 8 << 10;
-// The stored value may be large.
+// A value compare reads the stored value, which may be large.
 constexpr int64_t kValueCompareCost = 8;
 // Only the keys in the buckets at both ends of the range are deleted individually.
 constexpr int64_t kRangeDeleteCost = kMaxApplyCost / 4;
 // Most leases have very few keys, and each key was already charged for when it was put. Closing a
-// session or releasing a lock should not queue with expensive writes.
+// session or releasing a lock should not wait behind expensive writes.
 constexpr int64_t kSmallRevocationCost = kMaxSmallLeaseKeys / 4;
-// A response with more stored values than this may be very large.
+// A request that returns more stored values than this gets kMaxApplyCost, because its response may
+// be very large.
 constexpr int64_t kMaxPredictableValues = 4;
 
 struct WorkEstimate {
@@ -22,7 +23,8 @@ struct WorkEstimate {
   int64_t returned_values = 0;
 };
 
-// Counts all bytes of an operation, so that a bound on cost also bounds the size of requests.
+// Returns the cost of the combined size of `fields`. All bytes of an operation are counted, so that
+// a limit on cost also limits the size of requests.
 int64_t CostOfBytes(const auto&... fields) {
   return static_cast<int64_t>((fields.size() + ...) / kBytesPerCostUnit);
 }
@@ -41,8 +43,8 @@ struct WorkEstimator {
   }
   WorkEstimate operator()(const Compare& compare) const {
     if (!compare.range_end.empty()) return {kMaxApplyCost};
-    const int64_t lookup = compare.target == CompareTarget::kValue ? kValueCompareCost : 1;
-    return {lookup + CostOfBytes(compare.key, compare.value)};
+    const int64_t lookup_cost = compare.target == CompareTarget::kValue ? kValueCompareCost : 1;
+    return {lookup_cost + CostOfBytes(compare.key, compare.value)};
   }
   // Both branches are decoded and authorized, but only one returns values.
   WorkEstimate operator()(const TxnRequest& txn) const {

@@ -8,17 +8,17 @@
 namespace synod::kv {
 namespace {
 
-constexpr uint8_t kFormat = 4;
+constexpr uint8_t kCommandFormat = 4;
 
 // Header fields precede the request. Each field is a tag followed by its bytes, in ascending tag
-// order. This bit distinguishes a tag from a request kind, so an empty header takes no space.
+// order. kFieldBit distinguishes a tag from a request kind, so an empty header takes no space.
 constexpr uint8_t kFieldBit = 0x80;
-constexpr uint8_t kRequestId = kFieldBit | 1;
-constexpr uint8_t kBallot = kFieldBit | 2;
-constexpr uint8_t kPrincipal = kFieldBit | 3;
-constexpr uint8_t kMember = kFieldBit | 4;
-constexpr uint8_t kSession = kFieldBit | 5;
-constexpr uint8_t kClientHash = kFieldBit | 6;
+constexpr uint8_t kRequestIdTag = kFieldBit | 1;
+constexpr uint8_t kBallotTag = kFieldBit | 2;
+constexpr uint8_t kPrincipalTag = kFieldBit | 3;
+constexpr uint8_t kMemberTag = kFieldBit | 4;
+constexpr uint8_t kSessionTag = kFieldBit | 5;
+constexpr uint8_t kClientHashTag = kFieldBit | 6;
 
 struct RequestKinds {
   template <class T>
@@ -30,39 +30,39 @@ struct RequestKinds {
 class Encoder final : public FieldWriter<RequestKinds> {
  public:
   explicit Encoder(const CommandHeader& header)
-      : FieldWriter(std::string(1, static_cast<char>(kFormat))) {
-    if (!header.request_id.empty()) Field(kRequestId, header.request_id);
+      : FieldWriter(std::string(1, static_cast<char>(kCommandFormat))) {
+    if (!header.request_id.empty()) WriteField(kRequestIdTag, header.request_id);
     if (header.ballot_round != 0) {
       std::string ballot;
       AppendFixed(ballot, header.ballot_round);
       AppendFixed(ballot, header.ballot_node.value());
-      Field(kBallot, ballot);
+      WriteField(kBallotTag, ballot);
     }
     if (!header.principal.user.empty()) {
       std::string principal;
       AppendFixed(principal, header.principal.revision);
-      Field(kPrincipal, principal + header.principal.user);
+      WriteField(kPrincipalTag, principal + header.principal.user);
     }
     if (header.member) {
       std::string member;
       AppendFixed(member, header.member.value());
-      Field(kMember, member);
+      WriteField(kMemberTag, member);
     }
     if (const std::optional<SessionWrite>& write = header.session) {
       std::string session;
       for (const int64_t number :
-           {write->session, write->secret, write->sequence, write->first_needed}) {
+           {write->session, write->secret, write->sequence, write->first_incomplete_sequence}) {
         AppendFixed(session, static_cast<uint64_t>(number));
       }
-      Field(kSession, session);
+      WriteField(kSessionTag, session);
     }
     if (header.client_hash != 0) {
-      Field(kClientHash, std::string(1, static_cast<char>(header.client_hash)));
+      WriteField(kClientHashTag, std::string(1, static_cast<char>(header.client_hash)));
     }
   }
 
  private:
-  void Field(uint8_t tag, absl::string_view bytes) {
+  void WriteField(uint8_t tag, absl::string_view bytes) {
     AppendFixed(out_, tag);
     AppendBytes(out_, bytes);
   }
@@ -71,55 +71,55 @@ class Encoder final : public FieldWriter<RequestKinds> {
 class Decoder final : public FieldReader<RequestKinds> {
  public:
   explicit Decoder(absl::string_view bytes) : FieldReader(bytes, kMaxTxnDepth) {
-    Expect(reader_.Fixed<uint8_t>() == kFormat);
+    Expect(reader_.ReadFixed<uint8_t>() == kCommandFormat);
   }
 
   // Returns whether the input is exactly one command.
   bool Read(Command& command) {
-    Header(command.header);
+    ReadHeader(command.header);
     OneOf(command.request);
     return done();
   }
 
  private:
-  void Header(CommandHeader& header) {
-    for (uint8_t last = 0; ok() && (NextByte() & kFieldBit) != 0;) {
-      const auto tag = reader_.Fixed<uint8_t>();
-      const absl::string_view bytes = reader_.Bytes();
-      Expect(tag > last && !bytes.empty());
-      if (tag == kRequestId) header.request_id = std::string(bytes);
+  void ReadHeader(CommandHeader& header) {
+    for (uint8_t last_tag = 0; ok() && (PeekByte() & kFieldBit) != 0;) {
+      const auto tag = reader_.ReadFixed<uint8_t>();
+      const absl::string_view bytes = reader_.ReadBytes();
+      Expect(tag > last_tag && !bytes.empty());
+      if (tag == kRequestIdTag) header.request_id = std::string(bytes);
       ByteReader field(bytes);
-      if (tag == kBallot) {
-        header.ballot_round = field.Fixed<uint64_t>();
-        header.ballot_node = NodeId(field.Fixed<uint64_t>());
+      if (tag == kBallotTag) {
+        header.ballot_round = field.ReadFixed<uint64_t>();
+        header.ballot_node = NodeId(field.ReadFixed<uint64_t>());
         Expect(field.done() && header.ballot_round != 0);
       }
-      if (tag == kPrincipal) {
-        header.principal.revision = field.Fixed<uint64_t>();
+      if (tag == kPrincipalTag) {
+        header.principal.revision = field.ReadFixed<uint64_t>();
         header.principal.user = std::string(field.remaining());
         Expect(field.ok() && !header.principal.user.empty());
       }
-      if (tag == kMember) {
-        header.member = NodeId(field.Fixed<uint64_t>());
+      if (tag == kMemberTag) {
+        header.member = NodeId(field.ReadFixed<uint64_t>());
         Expect(field.done() && header.member);
       }
-      if (tag == kSession) {
+      if (tag == kSessionTag) {
         SessionWrite& write = header.session.emplace();
         for (int64_t* number :
-             {&write.session, &write.secret, &write.sequence, &write.first_needed}) {
-          *number = static_cast<int64_t>(field.Fixed<uint64_t>());
+             {&write.session, &write.secret, &write.sequence, &write.first_incomplete_sequence}) {
+          *number = static_cast<int64_t>(field.ReadFixed<uint64_t>());
         }
         Expect(field.done());
       }
-      if (tag == kClientHash) {
-        header.client_hash = field.Fixed<uint8_t>();
+      if (tag == kClientHashTag) {
+        header.client_hash = field.ReadFixed<uint8_t>();
         Expect(field.done() && header.client_hash != 0);
       }
-      last = tag;
+      last_tag = tag;
     }
   }
 
-  uint8_t NextByte() const { return ByteReader(reader_.remaining()).Fixed<uint8_t>(); }
+  uint8_t PeekByte() const { return ByteReader(reader_.remaining()).ReadFixed<uint8_t>(); }
 };
 
 }  // namespace

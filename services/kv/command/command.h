@@ -32,15 +32,15 @@ struct Principal {
   friend bool operator==(const Principal&, const Principal&) = default;
 };
 
-// A session accepts this many sequence numbers, starting at the first one that is still needed.
+// Number of sequence numbers that a session accepts, starting at first_incomplete_sequence.
 inline constexpr int64_t kSessionWindow = 1024;
 
 // Identifies a write within a session (dedup/table.h).
 struct SessionWrite {
-  int64_t session = 0;       // OpenSessionResponse::id
-  int64_t secret = 0;        // OpenSessionRequest::secret
-  int64_t sequence = 0;      // not negative; the same in every attempt
-  int64_t first_needed = 0;  // the owner will not retry any write with a lower sequence number
+  int64_t session = 0;                    // OpenSessionResponse::id
+  int64_t secret = 0;                     // OpenSessionRequest::secret
+  int64_t sequence = 0;                   // not negative; the same in every attempt
+  int64_t first_incomplete_sequence = 0;  // the client never retries a lower sequence number
 
   friend bool operator==(const SessionWrite&, const SessionWrite&) = default;
 };
@@ -50,12 +50,12 @@ struct CommandHeader {
   // Client-chosen ID that is the same in every attempt of a write (dedup/table.h). May be empty.
   std::string request_id{};
 
-  // Ballot of the leader that originated the command. The round is 0 for other commands. The ballot
-  // is checked only for lease requests (types.h).
+  // Ballot of the leader that originated the command. The round is 0 if no leader originated it.
+  // The ballot is checked only for lease requests (types.h).
   uint64_t ballot_round = 0;
   NodeId ballot_node{};
 
-  // The principal that is authorized for the request while authentication is enabled.
+  // The caller. While authentication is enabled, the request is checked against its permissions.
   Principal principal{};
 
   // The member that originated the command on its own behalf, independently of the leader.
@@ -64,13 +64,14 @@ struct CommandHeader {
   // Takes precedence over request_id.
   std::optional<SessionWrite> session{};
 
-  // Hash of an anonymous client's connection. Partitions the space for stored responses.
+  // Hash of an anonymous client's connection. Selects the share of the large-response budget that
+  // the client uses (dedup/large_responses.h).
   uint8_t client_hash = 0;
 
-  bool deduplicated() const { return session || !request_id.empty(); }
+  bool is_deduplicated() const { return session || !request_id.empty(); }
 
   // Returns true if the cluster itself issued the command. Such commands bypass authorization.
-  bool internal() const { return ballot_round != 0 || member; }
+  bool is_internal() const { return ballot_round != 0 || member; }
 
   friend bool operator==(const CommandHeader&, const CommandHeader&) = default;
 };

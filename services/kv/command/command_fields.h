@@ -94,10 +94,10 @@ void Fields(Codec& codec, Of<Codec, PutRequest>& put) {
 }
 
 template <class Codec>
-void Fields(Codec& codec, Of<Codec, DeleteRangeRequest>& erase) {
-  codec.Bytes(erase.key);
-  codec.Bytes(erase.range_end);
-  codec.Bool(erase.prev_kv);
+void Fields(Codec& codec, Of<Codec, DeleteRangeRequest>& request) {
+  codec.Bytes(request.key);
+  codec.Bytes(request.range_end);
+  codec.Bool(request.prev_kv);
 }
 
 template <class Codec>

@@ -26,17 +26,17 @@ std::string PasswordHashOf(const AuthChange& change) {
 absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
   const absl::StatusOr<Command> decoded = DecodeCommand(command);
   if (!decoded.ok()) {
-    // Skipping the command would silently diverge from the replicas that can decode it.
+    // Skipping the command would make this replica silently diverge from those that can decode it.
     return absl::FailedPreconditionError(absl::StrCat(
         "cannot decode a command of ", command.size(), " bytes in slot ",
         state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));
   }
   response_bytes_ = 0;
-  return decoded->header.deduplicated() ? ExecuteDeduplicated(*decoded) : Execute(*decoded);
+  return decoded->header.is_deduplicated() ? ExecuteDeduplicated(*decoded) : Execute(*decoded);
 }
 
 absl::StatusOr<Error> CommandRunner::Authorize(const Command& command) const {
-  if (!auth_->enabled() || command.header.internal()) return Error::kNone;
+  if (!auth_->enabled() || command.header.is_internal()) return Error::kNone;
   return CheckAccess(*auth_, command.header.principal, RequiredAccessFor(command.request), writes_);
 }
 
@@ -48,11 +48,12 @@ absl::StatusOr<Result> CommandRunner::Execute(const Command& command) {
   if (error != Error::kNone) return Reject(error);
   writes_.Begin();
   header_ = command.header;
-  const bool timed = clock_ != nullptr && !std::holds_alternative<PutRequest>(command.request);
-  const absl::Duration start = timed ? clock_->Monotonic() : absl::ZeroDuration();
+  const bool should_measure =
+      clock_ != nullptr && !std::holds_alternative<PutRequest>(command.request);
+  const absl::Duration start = should_measure ? clock_->Monotonic() : absl::ZeroDuration();
   absl::StatusOr<Result> result =
       std::visit([this](const auto& request) { return Handle(request); }, command.request);
-  if (timed && result.ok()) result->apply_time = clock_->Monotonic() - start;
+  if (should_measure && result.ok()) result->apply_time = clock_->Monotonic() - start;
   return result;
 }
 
@@ -86,7 +87,7 @@ absl::StatusOr<Result> CommandRunner::Finish(const Mutation& mutation, absl::Sta
     writes_.Undo();
     return Reject(budget.error());
   }
-  response_bytes_ = kMaxResultBytes - budget.response_bytes();
+  response_bytes_ = kMaxResultBytes - budget.remaining_response_bytes();
   state_.revision = mutation.revision();
   return MakeResult(*std::move(response));
 }
@@ -107,23 +108,23 @@ absl::StatusOr<Result> CommandRunner::Handle(const DeleteRangeRequest& request) 
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
-  RequestBudget budget(kMaxResultBytes, kMaxKeys);
-  const absl::StatusOr<TxnPath> choices = ChooseBranches(writes_, request, budget);
-  if (!choices.ok()) return choices.status();
+  RequestBudget budget(kMaxResultBytes, kMaxKeysPerCommand);
+  const absl::StatusOr<TxnPath> path = ChooseBranches(writes_, request, budget);
+  if (!path.ok()) return path.status();
   if (budget.error() != Error::kNone) return Reject(budget.error());
-  const absl::StatusOr<Error> error = CheckTxn(writes_, request, *choices, bounds());
+  const absl::StatusOr<Error> error = CheckTxn(writes_, request, *path, bounds());
   if (!error.ok()) return error.status();
   if (*error != Error::kNone) return Reject(*error);
   Mutation mutation(writes_, bounds());
-  return Finish(mutation, RunTxn(mutation, request, *choices, budget), budget);
+  return Finish(mutation, RunTxn(mutation, request, *path, budget), budget);
 }
 
-// `physical` affects only when the response is sent. Compaction rewrites no data, and history below
-// the floor becomes unreadable immediately.
+// `physical` affects only the time at which the response is sent. Compaction rewrites no data, and
+// history below the compaction revision becomes unreadable immediately.
 absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
-  if (request.revision <= state_.floor) return Reject(Error::kCompacted);
+  if (request.revision <= state_.compact_revision) return Reject(Error::kCompacted);
   if (request.revision > state_.revision) return Reject(Error::kFutureRevision);
-  state_.floor = request.revision;
+  state_.compact_revision = request.revision;
   return MakeResult(CompactResponse());
 }
 
@@ -136,16 +137,16 @@ absl::StatusOr<Result> CommandRunner::Handle(const AlarmRequest& request) {
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const AuthRequest& request) {
-  const auto changed = std::make_shared<AuthStore>(*auth_);
-  const Error error = changed->Apply(request.change);
+  const auto updated_auth = std::make_shared<AuthStore>(*auth_);
+  const Error error = updated_auth->Apply(request.change);
   if (error != Error::kNone) return Reject(error);
-  std::string bytes = changed->Encode();
+  std::string bytes = updated_auth->Encode();
   if (bytes.size() > AuthStore::kMaxEncodedBytes) return Reject(Error::kAuthStoreTooLarge);
   writes_.PutMeta(kAuthKey, std::move(bytes));
-  auth_ = changed;
-  if (const auto* deleted = std::get_if<DeleteUser>(&request.change)) {
+  auth_ = updated_auth;
+  if (const auto* delete_user = std::get_if<DeleteUser>(&request.change)) {
     const absl::Status status =
-        DedupTable(writes_, state_, dedup_limits_).RemoveUser(deleted->name);
+        DedupTable(writes_, state_, dedup_limits_).RemoveUser(delete_user->name);
     if (!status.ok()) return status;
   }
   return MakeResult(AuthResponse{PasswordHashOf(request.change)});
@@ -168,9 +169,9 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) {
-  const absl::StatusOr<bool> valid = OwnsLeases(writes_, header_);
-  if (!valid.ok()) return valid.status();
-  if (!*valid) return Reject(Error::kLeaderChanged);
+  const absl::StatusOr<bool> owns_leases = OwnsLeases(writes_, header_);
+  if (!owns_leases.ok()) return owns_leases.status();
+  if (!*owns_leases) return Reject(Error::kLeaderChanged);
   Mutation mutation(writes_, bounds());
   const auto revoked = RevokeLease(writes_, mutation, request);
   if (!revoked.ok()) return revoked.status();

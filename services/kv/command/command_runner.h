@@ -27,10 +27,10 @@ class CommandRunner {
   // The state that commands modify. Must outlive the runner.
   struct Deps {
     WriteSet& writes;
-    State& state;  // the runner updates the revision and the compaction floor
+    State& state;  // the runner updates the revision and the compaction revision
     Alarms& alarms;
     std::shared_ptr<const AuthStore>& auth;  // copy-on-write, so older views are unaffected
-    const DedupLimits& dedup;
+    const DedupLimits& dedup_limits;
   };
 
   // `clock` measures Result::apply_time and may be null.
@@ -40,7 +40,7 @@ class CommandRunner {
         state_(deps.state),
         alarms_(deps.alarms),
         auth_(deps.auth),
-        dedup_limits_(deps.dedup) {}
+        dedup_limits_(deps.dedup_limits) {}
 
   // Returns FailedPrecondition if the command cannot be decoded, or the error of the engine.
   absl::StatusOr<Result> Run(absl::string_view command);
@@ -56,7 +56,9 @@ class CommandRunner {
   // Like Execute(), but returns the result from the deduplication table if there is one.
   absl::StatusOr<Result> ExecuteDeduplicated(const Command& command);
 
-  Bounds bounds() const { return {.revision = state_.revision, .floor = state_.floor}; }
+  RevisionBounds bounds() const {
+    return {.revision = state_.revision, .compact_revision = state_.compact_revision};
+  }
   Result MakeResult(Response response) const;
   Result Reject(Error error) const;
   template <class T>

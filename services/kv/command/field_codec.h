@@ -25,12 +25,12 @@ namespace synod::kv {
 
 // `const T` for a writer and `T` for a reader.
 template <class Codec, class T>
-using Of = std::conditional_t<Codec::kWrites, const T, T>;
+using Of = std::conditional_t<Codec::kIsWriter, const T, T>;
 
 template <class Kinds>
 class FieldWriter {
  public:
-  static constexpr bool kWrites = true;
+  static constexpr bool kIsWriter = true;
 
   explicit FieldWriter(std::string out) : out_(std::move(out)) {}
 
@@ -86,18 +86,18 @@ class FieldWriter {
 template <class Kinds>
 class FieldReader {
  public:
-  static constexpr bool kWrites = false;
+  static constexpr bool kIsWriter = false;
 
   // `max_depth` limits the nesting depth of values.
   FieldReader(absl::string_view bytes, int max_depth) : reader_(bytes), max_depth_(max_depth) {}
 
   void Bytes(std::string& value) {
-    const absl::string_view bytes = reader_.Bytes();
+    const absl::string_view bytes = reader_.ReadBytes();
     if (!validate_only_) value.assign(bytes.data(), bytes.size());
   }
 
   void Bool(bool& value) {
-    const auto byte = reader_.Fixed<uint8_t>();
+    const auto byte = reader_.ReadFixed<uint8_t>();
     Expect(byte <= 1);
     value = byte == 1;
   }
@@ -105,7 +105,7 @@ class FieldReader {
   void Number(int64_t& value) {
     uint64_t number = 0;
     for (int shift = 0;; shift += 7) {
-      const auto byte = reader_.Fixed<uint8_t>();
+      const auto byte = reader_.ReadFixed<uint8_t>();
       // Accept only the canonical encoding: no overflow in the tenth byte and no trailing zero
       // byte.
       Expect(shift < 63 || byte <= 1);
@@ -117,11 +117,11 @@ class FieldReader {
     value = static_cast<int64_t>(number);
   }
 
-  void Id(NodeId& value) { value = NodeId(reader_.Fixed<uint64_t>()); }
+  void Id(NodeId& value) { value = NodeId(reader_.ReadFixed<uint64_t>()); }
 
   template <class E>
   void Enum(E& value, E last) {
-    const auto byte = reader_.Fixed<uint8_t>();
+    const auto byte = reader_.ReadFixed<uint8_t>();
     Expect(byte <= static_cast<uint8_t>(last));
     if (ok()) value = static_cast<E>(byte);
   }
@@ -130,7 +130,7 @@ class FieldReader {
   // proportional to the input size.
   template <class T>
   void List(std::vector<T>& list) {
-    const auto size = reader_.Fixed<uint32_t>();
+    const auto size = reader_.ReadFixed<uint32_t>();
     for (uint32_t i = 0; i < size && ok(); ++i) {
       if (validate_only_) list.clear();
       Fields(*this, list.emplace_back());
@@ -146,11 +146,11 @@ class FieldReader {
 
   template <class... T>
   void OneOf(std::variant<T...>& value) {
-    const auto kind = reader_.Fixed<uint8_t>();
-    const bool known =
+    const auto kind = reader_.ReadFixed<uint8_t>();
+    const bool is_known_kind =
         ((kind == Kinds::template Of<T>() && (Fields(*this, value.template emplace<T>()), true)) ||
          ...);
-    Expect(known);
+    Expect(is_known_kind);
   }
 
   // Makes the reader validate its input without copying strings or keeping list items. The output

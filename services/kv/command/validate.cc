@@ -13,42 +13,44 @@ namespace synod::kv {
 namespace {
 
 // The keys that a branch, including its nested transactions, may put and delete.
-class Footprint {
+class WriteFootprint {
  public:
   // As in etcd, `range_end` is taken literally. "\0" does not mean infinity here, so an open-ended
   // delete does not overlap any put.
   void AddDelete(const DeleteRangeRequest& request) {
-    deleted_.Add(
+    deleted_keys_.Add(
         Span{request.key, request.range_end.empty() ? request.key + '\0' : request.range_end});
   }
 
-  void AddDeletes(const Footprint& other) { deleted_.Add(other.deleted_); }
+  void AddDeletes(const WriteFootprint& other) { deleted_keys_.Add(other.deleted_keys_); }
 
   // Returns false if the key is already put or deleted.
-  bool AddPut(absl::string_view key) { return !deleted_.Contains(key) && puts_.insert(key).second; }
+  bool AddPut(absl::string_view key) {
+    return !deleted_keys_.Contains(key) && put_keys_.insert(key).second;
+  }
 
   // Adds the puts of both branches of a nested transaction. Only one branch runs, so both may put
   // the same key.
-  bool AddPuts(const Footprint& then, const Footprint& otherwise) {
-    for (const absl::string_view key : then.puts_) {
+  bool AddPuts(const WriteFootprint& success, const WriteFootprint& failure) {
+    for (const absl::string_view key : success.put_keys_) {
       if (!AddPut(key)) return false;
     }
-    for (const absl::string_view key : otherwise.puts_) {
-      if (then.puts_.count(key) == 0 && !AddPut(key)) return false;
+    for (const absl::string_view key : failure.put_keys_) {
+      if (success.put_keys_.count(key) == 0 && !AddPut(key)) return false;
     }
     return true;
   }
 
  private:
-  std::set<absl::string_view> puts_;  // points into the request
-  KeySet deleted_;
+  std::set<absl::string_view> put_keys_;  // points into the request
+  KeySet deleted_keys_;
 };
 
-// The order of the passes matches etcd and determines which transactions are rejected. Deletes at
-// this level come first, then each nested transaction, then puts at this level. A nested put
-// followed by a sibling's nested delete of the same key is therefore accepted, but the reverse
-// order is not.
-bool Overlaps(const std::vector<Operation>& branch, Footprint* footprint) {
+// Returns true if `branch` puts a key twice, or both puts and deletes a key. The order of the
+// passes matches etcd and determines which transactions are rejected. Deletes at this level come
+// first, then each nested transaction, then puts at this level. A nested put followed by a
+// sibling's nested delete of the same key is therefore accepted, but the reverse order is not.
+bool HasOverlappingWrites(const std::vector<Operation>& branch, WriteFootprint* footprint) {
   for (const Operation& operation : branch) {
     if (const auto* request = std::get_if<DeleteRangeRequest>(&operation)) {
       footprint->AddDelete(*request);
@@ -57,9 +59,11 @@ bool Overlaps(const std::vector<Operation>& branch, Footprint* footprint) {
   for (const Operation& operation : branch) {
     const auto* nested = std::get_if<TxnRequest>(&operation);
     if (nested == nullptr) continue;
-    Footprint success;
-    Footprint failure;
-    if (Overlaps(nested->success, &success) || Overlaps(nested->failure, &failure)) return true;
+    WriteFootprint success;
+    WriteFootprint failure;
+    if (HasOverlappingWrites(nested->success, &success) ||
+        HasOverlappingWrites(nested->failure, &failure))
+      return true;
     if (!footprint->AddPuts(success, failure)) return true;
     footprint->AddDeletes(success);
     footprint->AddDeletes(failure);
@@ -71,9 +75,9 @@ bool Overlaps(const std::vector<Operation>& branch, Footprint* footprint) {
   return false;
 }
 
-bool Overlaps(const std::vector<Operation>& branch) {
-  Footprint footprint;
-  return Overlaps(branch, &footprint);
+bool HasOverlappingWrites(const std::vector<Operation>& branch) {
+  WriteFootprint footprint;
+  return HasOverlappingWrites(branch, &footprint);
 }
 
 Error CheckFields(const TxnRequest& request, int max_ops, int depth);
@@ -96,14 +100,14 @@ struct OperationChecker {
 // Recursively checks the limits and fields of a transaction. As in etcd, overlaps are checked
 // afterward.
 Error CheckFields(const TxnRequest& request, int max_ops, int depth) {
-  const size_t longest =
+  const size_t max_list_size =
       std::max({request.compare.size(), request.success.size(), request.failure.size()});
-  if (max_ops < 0 || longest > static_cast<size_t>(max_ops)) return Error::kTooManyOps;
+  if (max_ops < 0 || max_list_size > static_cast<size_t>(max_ops)) return Error::kTooManyOps;
   if (depth > kMaxTxnDepth) return Error::kTooManyOps;
   for (const Compare& compare : request.compare) {
     if (compare.key.empty()) return Error::kEmptyKey;
   }
-  const OperationChecker check{max_ops - static_cast<int>(longest), depth};
+  const OperationChecker check{max_ops - static_cast<int>(max_list_size), depth};
   for (const auto* branch : {&request.success, &request.failure}) {
     for (const Operation& operation : *branch) {
       const Error error = std::visit(check, operation);
@@ -113,17 +117,17 @@ Error CheckFields(const TxnRequest& request, int max_ops, int depth) {
   return Error::kNone;
 }
 
-// Returns true if the transaction contains no writes and `accept` holds for every compare and range
-// in both branches, at any depth.
-template <class Accept>
-bool OnlyReads(const TxnRequest& request, const Accept& accept) {
-  if (!std::all_of(request.compare.begin(), request.compare.end(), accept)) return false;
+// Returns true if the transaction contains no writes and `predicate` holds for every compare and
+// range in both branches, at any depth.
+template <class Predicate>
+bool HasOnlyReads(const TxnRequest& request, const Predicate& predicate) {
+  if (!std::all_of(request.compare.begin(), request.compare.end(), predicate)) return false;
   for (const auto* branch : {&request.success, &request.failure}) {
     for (const Operation& operation : *branch) {
       if (const auto* range = std::get_if<RangeRequest>(&operation)) {
-        if (!accept(*range)) return false;
+        if (!predicate(*range)) return false;
       } else if (const auto* nested = std::get_if<TxnRequest>(&operation)) {
-        if (!OnlyReads(*nested, accept)) return false;
+        if (!HasOnlyReads(*nested, predicate)) return false;
       } else {
         return false;
       }
@@ -132,15 +136,15 @@ bool OnlyReads(const TxnRequest& request, const Accept& accept) {
   return true;
 }
 
-struct LongestKey {
+struct MaxPutKeyVisitor {
   size_t operator()(const PutRequest& put) const { return put.key.size(); }
   size_t operator()(const TxnRequest& txn) const {
-    size_t longest = 0;
+    size_t max_bytes = 0;
     for (const auto* branch : {&txn.success, &txn.failure}) {
       for (const Operation& operation : *branch)
-        longest = std::max(longest, std::visit(*this, operation));
+        max_bytes = std::max(max_bytes, std::visit(*this, operation));
     }
-    return longest;
+    return max_bytes;
   }
   template <class Other>
   size_t operator()(const Other&) const {
@@ -171,20 +175,21 @@ Error Validate(const DeleteRangeRequest& request) {
 Error Validate(const TxnRequest& request, int max_ops) {
   const Error error = CheckFields(request, max_ops, 1);
   if (error != Error::kNone) return error;
-  const bool overlaps = Overlaps(request.success) || Overlaps(request.failure);
+  const bool overlaps =
+      HasOverlappingWrites(request.success) || HasOverlappingWrites(request.failure);
   return overlaps ? Error::kDuplicateKey : Error::kNone;
 }
 
 bool IsReadOnly(const TxnRequest& request) {
-  return OnlyReads(request, [](const auto&) { return true; });
+  return HasOnlyReads(request, [](const auto&) { return true; });
 }
 
 bool IsSerializable(const TxnRequest& request) {
-  struct Serializable {
+  struct SerializablePredicate {
     bool operator()(const Compare&) const { return true; }
     bool operator()(const RangeRequest& range) const { return range.serializable; }
   };
-  return OnlyReads(request, Serializable());
+  return HasOnlyReads(request, SerializablePredicate());
 }
 
 bool IsPointRead(const RangeRequest& request) {
@@ -194,13 +199,13 @@ bool IsPointRead(const RangeRequest& request) {
 bool IsPointRead(const TxnRequest& request) {
   constexpr int kMaxLookups = 8;
   int lookups = 0;
-  return OnlyReads(request, [&](const auto& read) {
+  return HasOnlyReads(request, [&](const auto& read) {
     return read.range_end.empty() && ++lookups <= kMaxLookups;
   });
 }
 
-size_t LongestKeyPut(const Request& request) {
-  return std::visit(LongestKey(), request);
+size_t MaxPutKeyBytes(const Request& request) {
+  return std::visit(MaxPutKeyVisitor(), request);
 }
 
 }  // namespace synod::kv

@@ -28,12 +28,12 @@ bool IsSerializable(const TxnRequest& request);
 bool IsPointRead(const RangeRequest& request);
 bool IsPointRead(const TxnRequest& request);
 
-// The work of a request is limited by key count, so the key size must be limited too. etcd has no
-// such limit.
+// Limit on the size of a key. The work of a request is limited by its number of keys, which is
+// effective only if the key size is limited too. etcd has no such limit.
 inline constexpr size_t kMaxKeyBytes = 8 << 10;
 // Returns the length of the longest key that the request may put at any depth, or 0 if the request
 // has no put.
-size_t LongestKeyPut(const Request& request);
+size_t MaxPutKeyBytes(const Request& request);
 
 }  // namespace synod::kv
 

@@ -13,9 +13,9 @@ constexpr char kResponseUsageKey[] = "kv.dedup.responses";
 constexpr absl::string_view kSharePrefix = "kv.dedup.share.";
 constexpr absl::string_view kResponsePrefix = "kv.dedup.response.";
 
-// An eviction frees this fraction of the budget beyond what is needed, which amortizes the scan of
-// the shares.
-constexpr int64_t kEvictedFraction = 256;
+// An eviction frees 1/kExtraEvictionDivisor of the budget in addition to the space needed, which
+// amortizes the scan of the shares.
+constexpr int64_t kExtraEvictionDivisor = 256;
 
 // The key of a share, and the common prefix of its responses, end in the share's number.
 std::string ResponsePrefixOf(absl::string_view share_key) {
@@ -25,7 +25,7 @@ std::string ShareKeyOf(absl::string_view response_key) {
   return absl::StrCat(kSharePrefix, response_key.substr(kResponsePrefix.size(), sizeof(int64_t)));
 }
 
-int64_t ChargeOf(absl::string_view key, absl::string_view response) {
+int64_t ChargedBytes(absl::string_view key, absl::string_view response) {
   return std::ssize(key) + std::ssize(response);
 }
 
@@ -49,12 +49,12 @@ std::string LargeResponses::Add(int64_t share_number, std::string response) {
   const std::string share_key = NumberedKey(kSharePrefix, share_number);
   std::string key = NumberedKey(ResponsePrefixOf(share_key), ++total.responses_added);
   Usage share = reader_.Get<Usage>(share_key).value_or(Usage{.scan_from = key});
-  share.bytes += ChargeOf(key, response);
-  total.bytes += ChargeOf(key, response);
+  share.bytes += ChargedBytes(key, response);
+  total.bytes += ChargedBytes(key, response);
   SaveShare(share_key, share);
   writes_.PutMeta(key, std::move(response));
   if (total.bytes > max_bytes_) {
-    total.bytes -= Evict(total.bytes - max_bytes_ + max_bytes_ / kEvictedFraction);
+    total.bytes -= Evict(total.bytes - max_bytes_ + max_bytes_ / kExtraEvictionDivisor);
   }
   writes_.PutMeta(kResponseUsageKey, EncodeRecord(total));
   return key;
@@ -67,8 +67,8 @@ void LargeResponses::Erase(absl::string_view key) {
   std::optional<Usage> share = reader_.Get<Usage>(share_key);
   std::optional<Usage> total = reader_.Get<Usage>(kResponseUsageKey);
   if (!share || !total) return reader_.MarkCorrupt(key);
-  share->bytes -= ChargeOf(key, *response);
-  total->bytes -= ChargeOf(key, *response);
+  share->bytes -= ChargedBytes(key, *response);
+  total->bytes -= ChargedBytes(key, *response);
   SaveShare(share_key, *share);
   writes_.PutMeta(kResponseUsageKey, EncodeRecord(*total));
   writes_.EraseMeta(key);
@@ -82,23 +82,23 @@ int64_t LargeResponses::Evict(int64_t bytes) {
   });
   std::stable_sort(shares.begin(), shares.end(),
                    [](const auto& a, const auto& b) { return a.second.bytes > b.second.bytes; });
-  int64_t freed = 0;
+  int64_t freed_bytes = 0;
   for (auto& [share_key, share] : shares) {
-    if (freed >= bytes) break;
-    const int64_t freed_before = freed;
-    std::vector<std::string> evicted;
+    if (freed_bytes >= bytes) break;
+    const int64_t freed_before = freed_bytes;
+    std::vector<std::string> evicted_keys;
     reader_.Walk(ResponsePrefixOf(share_key), share.scan_from,
                  [&](absl::string_view key, absl::string_view response) {
-                   evicted.emplace_back(key);
-                   freed += ChargeOf(key, response);
-                   return freed < bytes;
+                   evicted_keys.emplace_back(key);
+                   freed_bytes += ChargedBytes(key, response);
+                   return freed_bytes < bytes;
                  });
-    for (const std::string& key : evicted) writes_.EraseMeta(key);
-    if (!evicted.empty()) share.scan_from = evicted.back();
-    share.bytes -= freed - freed_before;
+    for (const std::string& key : evicted_keys) writes_.EraseMeta(key);
+    if (!evicted_keys.empty()) share.scan_from = evicted_keys.back();
+    share.bytes -= freed_bytes - freed_before;
     SaveShare(share_key, share);
   }
-  return freed;
+  return freed_bytes;
 }
 
 void LargeResponses::SaveShare(const std::string& key, const Usage& share) {

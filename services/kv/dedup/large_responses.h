@@ -1,8 +1,9 @@
 // Stored responses that are too large to be inlined in their entries. Internal to this directory.
 //
 // Large responses have a separate budget, so that a few of them cannot evict entries. A retry whose
-// response was evicted is still recognized and is not executed again. The budget is divided into
-// shares. When it is exceeded, the oldest responses of the largest shares are evicted.
+// response was evicted is still recognized and is not executed again. Usage is tracked per share,
+// which is an authenticated user or a group of anonymous connections. When the budget is exceeded,
+// the oldest responses of the largest shares are evicted.
 //
 // Not thread-safe. Read failures are reported through the RecordReader.
 #ifndef SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_

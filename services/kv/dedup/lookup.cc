@@ -19,14 +19,14 @@ class RetryLookup {
   RetryLookup(RecordReader& reader, const Command& command, Revision revision)
       : reader_(reader), command_(command), revision_(revision) {}
 
-  std::optional<RetryResult> ByRequestId() {
+  std::optional<RetryResult> FindByRequestId() {
     const std::optional<RequestId> id = ParseRequestId(command_.header.request_id);
     if (!id) return Reject(Error::kRequestIdTooOld);
     if (id->revision > revision_) return Reject(Error::kFutureRevision);
     const auto totals = reader_.Get<DedupTotals>(kDedupTotalsKey).value_or(DedupTotals());
     Revision horizon = totals.restore_horizon;
     if (const auto account = reader_.Get<DedupAccount>(AccountKey(user()))) {
-      if (const auto entry = FindEntry(*account, *id)) return Compare(*entry);
+      if (const auto entry = FindEntry(*account, *id)) return ReplayIfSameRequest(*entry);
       horizon = std::max(horizon, account->horizon);
     }
     // A different request with the same ID is not a conflict here, because it may have come from
@@ -40,18 +40,20 @@ class RetryLookup {
     return std::nullopt;
   }
 
-  std::optional<RetryResult> InSession(const SessionWrite& write) {
+  std::optional<RetryResult> FindInSession(const SessionWrite& write) {
     const auto account = reader_.Get<DedupAccount>(AccountKey(user()));
     if (!account) return Reject(Error::kSessionNotFound);
     const std::string key = SessionKey(account->number, write.session);
     const auto session = reader_.Get<SessionRecord>(key);
     if (!session || session->secret != write.secret) return Reject(Error::kSessionNotFound);
-    const int64_t first_needed = std::max(session->first_needed, write.first_needed);
-    if (write.sequence < first_needed) return Reject(Error::kRequestIdTooOld);
-    if (write.sequence - first_needed >= kSessionWindow) return Reject(Error::kSessionWindowFull);
+    const int64_t first_incomplete =
+        std::max(session->first_needed, write.first_incomplete_sequence);
+    if (write.sequence < first_incomplete) return Reject(Error::kRequestIdTooOld);
+    if (write.sequence - first_incomplete >= kSessionWindow)
+      return Reject(Error::kSessionWindowFull);
     const std::optional<absl::string_view> entry = session->Find(write.sequence);
     if (!entry) return std::nullopt;
-    return Compare(reader_.Decode<DedupEntry>(key, *entry).value_or(DedupEntry()));
+    return ReplayIfSameRequest(reader_.Decode<DedupEntry>(key, *entry).value_or(DedupEntry()));
   }
 
   RetryResult Reject(Error error) const {
@@ -70,12 +72,12 @@ class RetryLookup {
   // disabled between two attempts, the first attempt was recorded under another principal.
   std::vector<DedupAccount> AccountsBeforeAuthChange(const DedupTotals& totals,
                                                      const RequestId& id) {
-    const std::string anonymous = AccountKey("");
+    const std::string anonymous_key = AccountKey("");
     std::vector<DedupAccount> accounts;
     if (!user().empty()) {
-      if (auto account = reader_.Get<DedupAccount>(anonymous)) accounts.push_back(*account);
+      if (auto account = reader_.Get<DedupAccount>(anonymous_key)) accounts.push_back(*account);
     } else if (id.revision <= totals.last_user_revision) {
-      reader_.Walk(anonymous, anonymous + '\0',
+      reader_.Walk(anonymous_key, anonymous_key + '\0',
                    [&](absl::string_view key, absl::string_view bytes) {
                      if (auto account = reader_.Decode<DedupAccount>(key, bytes))
                        accounts.push_back(*account);
@@ -85,16 +87,16 @@ class RetryLookup {
     return accounts;
   }
 
-  RetryResult Compare(const DedupEntry& entry) {
-    const bool same = entry.fingerprint == Fingerprint(command_.request);
-    return same ? Replay(entry) : Reject(Error::kRequestIdInUse);
+  RetryResult ReplayIfSameRequest(const DedupEntry& entry) {
+    const bool is_same_request = entry.fingerprint == Fingerprint(command_.request);
+    return is_same_request ? Replay(entry) : Reject(Error::kRequestIdInUse);
   }
 
   RetryResult Replay(const DedupEntry& entry) {
     RetryResult retry{.result = {.error = static_cast<Error>(entry.error),
                                  .response = {},
                                  .revision = entry.revision,
-                                 .repeated = true}};
+                                 .is_duplicate = true}};
     if (retry.result.error != Error::kNone) return retry;
     std::string bytes = entry.response;
     if (!entry.response_key.empty()) {
@@ -124,15 +126,15 @@ absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versi
   const CommandHeader& header = command.header;
   RecordReader reader(versions);
   RetryLookup lookup(reader, command, revision);
-  std::optional<RetryResult> found =
-      header.session ? lookup.InSession(*header.session) : lookup.ByRequestId();
+  std::optional<RetryResult> retry =
+      header.session ? lookup.FindInSession(*header.session) : lookup.FindByRequestId();
   if (!reader.status().ok()) return reader.status();
-  if (!found || header.session || !auth.enabled()) return found;
+  if (!retry || header.session || !auth.enabled()) return retry;
   const absl::StatusOr<Error> auth_error =
       CheckAccess(auth, header.principal, RequiredAccessFor(command.request), versions);
   if (!auth_error.ok()) return auth_error.status();
   if (*auth_error != Error::kNone) return lookup.Reject(*auth_error);
-  return found;
+  return retry;
 }
 
 }  // namespace synod::kv

@@ -15,14 +15,14 @@
 
 namespace synod::kv {
 
-// The result of a write that must not execute.
+// The result to return instead of executing a write.
 struct RetryResult {
   Result result{};
   size_t large_response_bytes = 0;  // for memory accounting; zero for a small response
 };
 
 // Returns nullopt if the write in `command` has never executed and may execute now. Otherwise
-// returns the result of its first execution, marked as repeated, or one of these errors:
+// returns its first result, with `is_duplicate` set, or one of these errors:
 //   kResponseNotStored  the write has executed, but its response was too large or was evicted
 //   kRequestIdInUse     the request ID or sequence number belongs to a different request
 //   kRequestIdTooOld    the write may have executed, but its entry has been removed
@@ -33,7 +33,7 @@ struct RetryResult {
 // for the request. Otherwise the result is the authorization error. A session is protected by its
 // secret.
 //
-// Precondition: command.header.deduplicated(). See versions.h for status codes.
+// Precondition: command.header.is_deduplicated(). See versions.h for status codes.
 absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
                                                            const AuthStore& auth, Revision revision,
                                                            const Command& command);

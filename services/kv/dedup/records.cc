@@ -64,9 +64,10 @@ std::optional<std::string> RecordReader::GetBytes(absl::string_view key) {
   return bytes;
 }
 
-void RecordReader::Walk(absl::string_view prefix, absl::string_view from,
+void RecordReader::Walk(absl::string_view prefix, absl::string_view start_key,
                         Versions::BytesVisitor visit) {
-  status_.Update(versions_.WalkMeta(from.empty() ? prefix : from, PrefixEnd(prefix), visit));
+  status_.Update(
+      versions_.WalkMeta(start_key.empty() ? prefix : start_key, PrefixEnd(prefix), visit));
 }
 
 void RecordReader::MarkCorrupt(absl::string_view key) {

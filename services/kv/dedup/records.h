@@ -40,7 +40,7 @@ struct DedupTotals {
 
 // The usage and eviction state of one principal.
 struct DedupAccount {
-  int64_t number = 0;  // part of the keys of its entries
+  int64_t number = 0;  // appears in the keys of the account's entries
   int64_t id_entries = 0;
   int64_t sessions = 0;
   int64_t session_entries = 0;  // one for each session and one for each result in it
@@ -88,7 +88,7 @@ struct DedupEntry {
 // Accounts of deleted users sort before all others.
 inline constexpr char kAccountPrefix[] = "kv.dedup.account.";
 std::string DeletedAccountKey(int64_t account);
-// The anonymous principal has the empty name. Its key is a prefix of the keys of all users.
+// The anonymous principal has the empty name, so its key is a prefix of every user's account key.
 std::string AccountKey(absl::string_view user);
 
 std::string RequestIdPrefix(int64_t account);
@@ -135,8 +135,8 @@ class RecordReader {
   }
 
   // Visits the records that have `prefix` in key order, until `visit` returns false. Starts at
-  // `from` if that is not empty. Nothing may be written during the walk.
-  void Walk(absl::string_view prefix, absl::string_view from, Versions::BytesVisitor visit);
+  // `start_key` if that is not empty. Nothing may be written during the walk.
+  void Walk(absl::string_view prefix, absl::string_view start_key, Versions::BytesVisitor visit);
 
   void MarkCorrupt(absl::string_view key);
   const absl::Status& status() const { return status_; }

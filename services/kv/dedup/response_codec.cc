@@ -52,9 +52,9 @@ void Fields(Codec& codec, Of<Codec, PutResponse>& put) {
 }
 
 template <class Codec>
-void Fields(Codec& codec, Of<Codec, DeleteRangeResponse>& erase) {
-  codec.Number(erase.deleted);
-  codec.List(erase.prev_kvs);
+void Fields(Codec& codec, Of<Codec, DeleteRangeResponse>& response) {
+  codec.Number(response.deleted);
+  codec.List(response.prev_kvs);
 }
 
 template <class Codec>

@@ -9,8 +9,8 @@ namespace synod::kv {
 void SessionRecord::ForEach(
     absl::FunctionRef<void(int64_t sequence, absl::string_view entry)> visit) const {
   for (ByteReader reader(entries); !reader.done();) {
-    const auto sequence = static_cast<int64_t>(reader.Fixed<uint64_t>());
-    const absl::string_view entry = reader.Bytes();
+    const auto sequence = static_cast<int64_t>(reader.ReadFixed<uint64_t>());
+    const absl::string_view entry = reader.ReadBytes();
     if (!reader.ok()) return;
     visit(sequence, entry);
   }
@@ -18,8 +18,8 @@ void SessionRecord::ForEach(
 
 std::optional<absl::string_view> SessionRecord::Find(int64_t sequence) const {
   std::optional<absl::string_view> found;
-  ForEach([&](int64_t number, absl::string_view entry) {
-    if (number == sequence) found = entry;
+  ForEach([&](int64_t entry_sequence, absl::string_view entry) {
+    if (entry_sequence == sequence) found = entry;
   });
   return found;
 }
@@ -30,13 +30,13 @@ void SessionRecord::Add(int64_t sequence, absl::string_view entry) {
 }
 
 void SessionRecord::ReleaseBelow(int64_t sequence,
-                                 absl::FunctionRef<void(absl::string_view entry)> released) {
+                                 absl::FunctionRef<void(absl::string_view entry)> on_release) {
   if (sequence <= first_needed) return;
   first_needed = sequence;
-  const SessionRecord before{.entries = std::exchange(entries, {})};
-  entries.reserve(before.entries.size());
-  before.ForEach([&](int64_t number, absl::string_view entry) {
-    number < sequence ? released(entry) : Add(number, entry);
+  const SessionRecord old_record{.entries = std::exchange(entries, {})};
+  entries.reserve(old_record.entries.size());
+  old_record.ForEach([&](int64_t entry_sequence, absl::string_view entry) {
+    entry_sequence < sequence ? on_release(entry) : Add(entry_sequence, entry);
   });
 }
 

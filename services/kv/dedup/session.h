@@ -27,9 +27,9 @@ struct SessionRecord {
   // Precondition: `sequence` is at least first_needed and has no entry.
   void Add(int64_t sequence, absl::string_view entry);
 
-  // Raises first_needed to `sequence`, and passes each entry below it to `released` before
-  // removing it.
-  void ReleaseBelow(int64_t sequence, absl::FunctionRef<void(absl::string_view entry)> released);
+  // Raises first_needed to `sequence` and removes the entries with lower sequence numbers. Calls
+  // `on_release` for each removed entry.
+  void ReleaseBelow(int64_t sequence, absl::FunctionRef<void(absl::string_view entry)> on_release);
 
   static void Fields(auto& codec, auto& session) {
     codec.Number(session.secret);
@@ -40,6 +40,7 @@ struct SessionRecord {
 
   int64_t secret = 0;
   int64_t last_use = 0;  // value of DedupTotals::counter at the last use
+  // The highest SessionWrite::first_incomplete_sequence received so far.
   int64_t first_needed = 0;
   std::string entries{};  // concatenated pairs of sequence number and length-prefixed entry
 };

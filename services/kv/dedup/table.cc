@@ -16,7 +16,7 @@ DedupTable::DedupTable(WriteSet& writes, State& state, const DedupLimits& limits
       state_(state),
       limits_(limits),
       reader_(writes),
-      large_responses_(reader_, writes, limits.large_responses_bytes) {}
+      large_responses_(reader_, writes, limits.max_total_large_response_bytes) {}
 
 void DedupTable::InitRestored(WriteSet& writes, Revision revision) {
   writes.PutMeta(kDedupTotalsKey, EncodeRecord(DedupTotals{.restore_horizon = revision - 1}));
@@ -34,7 +34,7 @@ absl::Status DedupTable::Record(const Command& command, Result& result) {
 absl::StatusOr<int64_t> DedupTable::OpenSession(absl::string_view user, int64_t secret) {
   int64_t id = 0;
   const absl::Status status = Update(user, [&](DedupAccount& account) {
-    if (account.sessions >= limits_.sessions_per_principal) EvictLeastRecentSession(account);
+    if (account.sessions >= limits_.max_sessions_per_principal) EvictLruSession(account);
     id = ++totals_.counter;
     writes_.PutMeta(SessionKey(account.number, id),
                     EncodeRecord(SessionRecord{.secret = secret, .last_use = id}));
@@ -61,7 +61,7 @@ absl::Status DedupTable::Update(absl::string_view user,
   if (account.deleted) writes_.EraseMeta(std::exchange(key, DeletedAccountKey(account.number)));
   SaveAccount(key, std::move(account), entries_before);
   // An update adds at most one entry, and an eviction removes at least one.
-  if (totals_.entries > limits_.entries && totals_.evictable_accounts > 0) {
+  if (totals_.entries > limits_.max_entries && totals_.evictable_accounts > 0) {
     EvictFromLargestAccount();
   }
   writes_.PutMeta(kDedupTotalsKey, EncodeRecord(totals_));
@@ -71,10 +71,11 @@ absl::Status DedupTable::Update(absl::string_view user,
 void DedupTable::SaveAccount(const std::string& key, DedupAccount account, int64_t entries_before) {
   totals_.entries += account.entries() - entries_before;
   if (account.evictable) --totals_.evictable_accounts;
-  // The account of a live principal is never erased, because it holds the horizon.
+  // Only the account of a deleted user is ever erased. Other accounts must retain their horizon.
   if (account.deleted && account.entries() == 0) return writes_.EraseMeta(key);
-  account.evictable = account.deleted || std::max(account.id_entries, account.session_entries) >=
-                                             limits_.guaranteed_entries + limits_.eviction_batch;
+  account.evictable =
+      account.deleted || std::max(account.id_entries, account.session_entries) >=
+                             limits_.guaranteed_entries + limits_.eviction_batch_size;
   if (account.evictable) ++totals_.evictable_accounts;
   writes_.PutMeta(key, EncodeRecord(account));
 }
@@ -101,7 +102,7 @@ void DedupTable::AddToSession(DedupAccount& account, const Command& command, con
   std::optional<SessionRecord> session = reader_.Get<SessionRecord>(key);
   // The command itself may have removed the session, by deleting its user or opening another one.
   if (!session) return;
-  session->ReleaseBelow(write.first_needed, [&](absl::string_view entry) {
+  session->ReleaseBelow(write.first_incomplete_sequence, [&](absl::string_view entry) {
     ReleaseEntry(key, entry);
     --account.session_entries;
   });
@@ -118,10 +119,10 @@ std::string DedupTable::MakeEntry(const DedupAccount& account, const Command& co
                    .revision = result.revision};
   if (result.error != Error::kNone) return EncodeRecord(entry);
   std::string response = EncodeResponse(result.response);
-  if (response.size() <= limits_.small_response_bytes) {
+  if (response.size() <= limits_.max_inline_response_bytes) {
     entry.response = std::move(response);
   } else if (response.size() <= limits_.max_response_bytes) {
-    // The share only decides what is evicted first, so it need not be the same for a retry.
+    // The share affects only the eviction order, so a retry may map to a different share.
     const uint8_t client = command.header.principal.user.empty() ? command.header.client_hash : 0;
     entry.response_key = large_responses_.Add(account.number << 8 | client, std::move(response));
   }
@@ -147,7 +148,7 @@ void DedupTable::EvictFromLargestAccount() {
   if (victim_key.empty()) return reader_.MarkCorrupt(kDedupTotalsKey);
   const int64_t entries_before = victim.entries();
   victim.id_entries >= victim.session_entries ? EvictOldestRequestIds(victim)
-                                              : EvictLeastRecentSession(victim);
+                                              : EvictLruSession(victim);
   SaveAccount(victim_key, std::move(victim), entries_before);
 }
 
@@ -158,7 +159,7 @@ void DedupTable::EvictOldestRequestIds(DedupAccount& account) {
   reader_.Walk(RequestIdPrefix(account.number), account.last_evicted,
                [&](absl::string_view key, absl::string_view entry) {
                  evicted.emplace_back(std::string(key), std::string(entry));
-                 return std::ssize(evicted) < limits_.eviction_batch;
+                 return std::ssize(evicted) < limits_.eviction_batch_size;
                });
   if (evicted.empty()) return reader_.MarkCorrupt(RequestIdPrefix(account.number));
   for (const auto& [key, entry] : evicted) {
@@ -170,7 +171,7 @@ void DedupTable::EvictOldestRequestIds(DedupAccount& account) {
   account.horizon = RevisionOfRequestIdKey(account.last_evicted);
 }
 
-void DedupTable::EvictLeastRecentSession(DedupAccount& account) {
+void DedupTable::EvictLruSession(DedupAccount& account) {
   std::string victim_key;
   std::optional<SessionRecord> victim;
   reader_.Walk(SessionPrefix(account.number), "",

@@ -58,12 +58,13 @@ class DedupTable {
   // Stores the result of a command for which FindRetryResult() returned nullopt. May advance the
   // revision of the state and of `result` (invariant 2).
   //
-  // A rejection is not stored under a request ID, so that the client can retry after fixing the
-  // cause. It is stored in a session, so that a delayed attempt cannot execute after the client has
-  // seen the rejection.
+  // An error result is not stored for a write with a request ID, so that the client can retry after
+  // fixing the cause. It is stored for a write in a session, so that a delayed attempt cannot
+  // execute after the client has seen the error.
   absl::Status Record(const Command& command, Result& result);
 
-  // Opens a session for `user` (empty: anonymous) and returns its ID, which is never reused.
+  // Opens a session for `user`, which is empty for an anonymous client. Returns the session ID,
+  // which is never reused.
   absl::StatusOr<int64_t> OpenSession(absl::string_view user, int64_t secret);
 
   // Detaches the entries of a deleted user, so that a new user of that name does not inherit them.
@@ -84,7 +85,7 @@ class DedupTable {
 
   void EvictFromLargestAccount();
   void EvictOldestRequestIds(DedupAccount& account);
-  void EvictLeastRecentSession(DedupAccount& account);
+  void EvictLruSession(DedupAccount& account);
 
   WriteSet& writes_;
   State& state_;

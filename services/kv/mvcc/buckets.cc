@@ -13,20 +13,22 @@ constexpr absl::string_view kMinKey("\0", 1);
 
 }  // namespace
 
-Position DeletedAfter(const Deletions* deletions, const Version& version) {
+Position FindDeletionPosition(const Deletions* deletions, const Version& version) {
   if (deletions == nullptr) return Position();
-  const auto later = std::upper_bound(
-      deletions->begin(), deletions->end(), version.position,
-      [](Position written, const Deletion& candidate) { return written < candidate.position; });
-  const auto deletion = std::find_if(later, deletions->end(), [&](const Deletion& candidate) {
+  const auto first_later =
+      std::upper_bound(deletions->begin(), deletions->end(), version.position,
+                       [](Position version_position, const Deletion& candidate) {
+                         return version_position < candidate.position;
+                       });
+  const auto deletion = std::find_if(first_later, deletions->end(), [&](const Deletion& candidate) {
     return candidate.lease == 0 || candidate.lease == version.lease;
   });
   return deletion == deletions->end() ? Position() : deletion->position;
 }
 
 void Buckets::Totals::Add(const Bucket& bucket, int sign) {
-  keys += sign * static_cast<int64_t>(bucket.keys);
-  live += sign * static_cast<int64_t>(bucket.live);
+  total_keys += sign * static_cast<int64_t>(bucket.total_keys);
+  live_keys += sign * static_cast<int64_t>(bucket.live_keys);
   if (bucket.deletions) deletions += sign * static_cast<int64_t>(bucket.deletions->size());
 }
 
@@ -38,30 +40,30 @@ std::shared_ptr<Buckets::Chunk> Buckets::MakeChunk(std::vector<Bucket> buckets) 
 }
 
 Buckets::Buckets() {
-  std::vector<Bucket> first;
-  first.push_back({.lower = std::make_shared<std::string>(kMinKey)});
-  chunks_.push_back(MakeChunk(std::move(first)));
+  std::vector<Bucket> initial_buckets;
+  initial_buckets.push_back({.lower = std::make_shared<std::string>(kMinKey)});
+  chunks_.push_back(MakeChunk(std::move(initial_buckets)));
 }
 
 absl::StatusOr<Buckets> Buckets::Load(const storage::EngineReader& reader) {
-  std::vector<Bucket> loaded;
+  std::vector<Bucket> loaded_buckets;
   const auto it = reader.NewIterator(storage::Column::kMeta, BucketKey(""), BucketKeysEnd());
   for (it->SeekToFirst(); it->Valid(); it->Next()) {
     BucketRecord record;
     if (!DecodeBucket(it->value(), &record)) return CorruptRecordError("bucket", it->key());
-    Bucket& bucket = loaded.emplace_back();
+    Bucket& bucket = loaded_buckets.emplace_back();
     bucket.lower = std::make_shared<std::string>(LowerBoundOfBucket(it->key()));
-    bucket.keys = record.keys;
-    bucket.live = record.live;
+    bucket.total_keys = record.total_keys;
+    bucket.live_keys = record.live_keys;
     if (!record.deletions.empty()) {
       bucket.deletions = std::make_shared<Deletions>(std::move(record.deletions));
     }
   }
   if (!it->status().ok()) return it->status();
   Buckets buckets;
-  if (loaded.empty()) return buckets;
-  if (*loaded.front().lower != kMinKey) return CorruptRecordError("first bucket", kMinKey);
-  buckets.chunks_ = {MakeChunk(std::move(loaded))};
+  if (loaded_buckets.empty()) return buckets;
+  if (*loaded_buckets.front().lower != kMinKey) return CorruptRecordError("first bucket", kMinKey);
+  buckets.chunks_ = {MakeChunk(std::move(loaded_buckets))};
   buckets.totals_ = buckets.chunks_.front()->totals;
   buckets.RebalanceChunk(0);
   return buckets;
@@ -103,56 +105,59 @@ const Deletions* Buckets::DeletionsAt(absl::string_view key) const {
 void Buckets::Visit(absl::string_view lower, absl::string_view upper, bool only_live,
                     absl::FunctionRef<bool(const Segment&)> visit) const {
   Segment segment;
-  bool open = false;
-  for (Location at = Locate(lower); !AtEnd(at); at = Next(at)) {
-    const Bucket& bucket = At(at);
+  bool has_segment = false;
+  for (Location location = Locate(lower); !AtEnd(location); location = Next(location)) {
+    const Bucket& bucket = At(location);
     if (!upper.empty() && *bucket.lower >= upper) break;
-    const bool skipped = only_live && bucket.live == 0;
+    const bool should_skip = only_live && bucket.live_keys == 0;
     // A segment also ends at a chunk boundary, so that a short read does not scan all buckets.
-    const bool ends = skipped || at.bucket == 0 || segment.deletions || bucket.deletions;
-    if (open && ends) {
+    const bool ends_segment =
+        should_skip || location.bucket == 0 || segment.deletions || bucket.deletions;
+    if (has_segment && ends_segment) {
       if (!visit(segment)) return;
-      open = false;
+      has_segment = false;
     }
-    if (skipped) continue;
-    if (!open) {
+    if (should_skip) continue;
+    if (!has_segment) {
       segment = {std::max(lower, absl::string_view(*bucket.lower)), {}, bucket.deletions.get()};
-      open = true;
+      has_segment = true;
     }
-    const absl::string_view end = UpperBoundOf(at);
+    const absl::string_view end = UpperBoundOf(location);
     segment.upper = upper.empty() || (!end.empty() && end < upper) ? end : upper;
   }
-  if (open) visit(segment);
+  if (has_segment) visit(segment);
 }
 
-Buckets::CoveredRange Buckets::FindCovered(absl::string_view lower, absl::string_view upper) const {
-  Location at = Locate(lower);
-  if (*At(at).lower < lower) at = Next(at);
-  if (AtEnd(at) || (!upper.empty() && *At(at).lower >= upper)) return {upper, upper};
+Buckets::CoveredRange Buckets::FindCoveredRange(absl::string_view lower,
+                                                absl::string_view upper) const {
+  Location location = Locate(lower);
+  if (*At(location).lower < lower) location = Next(location);
+  if (AtEnd(location) || (!upper.empty() && *At(location).lower >= upper)) return {upper, upper};
 
   const Location end = upper.empty() ? Location{chunks_.size(), 0} : Locate(upper);
-  CoveredRange covered{*At(at).lower, AtEnd(end) ? absl::string_view() : *At(end).lower};
-  while (at.chunk != end.chunk || at.bucket != end.bucket) {
-    const bool whole_chunk = at.bucket == 0 && at.chunk != end.chunk;
-    covered.live += whole_chunk ? chunks_[at.chunk]->totals.live : At(at).live;
-    at = whole_chunk ? Location{at.chunk + 1, 0} : Next(at);
+  CoveredRange covered{*At(location).lower, AtEnd(end) ? absl::string_view() : *At(end).lower};
+  while (location.chunk != end.chunk || location.bucket != end.bucket) {
+    const bool whole_chunk = location.bucket == 0 && location.chunk != end.chunk;
+    covered.live_keys +=
+        whole_chunk ? chunks_[location.chunk]->totals.live_keys : At(location).live_keys;
+    location = whole_chunk ? Location{location.chunk + 1, 0} : Next(location);
   }
   return covered;
 }
 
-bool Buckets::FindWithDeadKeys(absl::string_view from, Segment* found) const {
-  for (Location at = Locate(from); !AtEnd(at);) {
-    const Chunk& chunk = *chunks_[at.chunk];
-    if (chunk.totals.keys == chunk.totals.live) {
-      at = {at.chunk + 1, 0};
+bool Buckets::FindBucketWithDeadKeys(absl::string_view from, Segment* found) const {
+  for (Location location = Locate(from); !AtEnd(location);) {
+    const Chunk& chunk = *chunks_[location.chunk];
+    if (chunk.totals.total_keys == chunk.totals.live_keys) {
+      location = {location.chunk + 1, 0};
       continue;
     }
-    const Bucket& bucket = At(at);
-    if (bucket.keys != bucket.live) {
-      *found = {*bucket.lower, UpperBoundOf(at), bucket.deletions.get()};
+    const Bucket& bucket = At(location);
+    if (bucket.total_keys != bucket.live_keys) {
+      *found = {*bucket.lower, UpperBoundOf(location), bucket.deletions.get()};
       return true;
     }
-    at = Next(at);
+    location = Next(location);
   }
   return false;
 }

@@ -38,7 +38,7 @@ class Versions;
 
 // Returns the position at which one of `deletions` deleted `version`, or Position() if none did.
 // Uses only the version's position and lease. `deletions` may be null.
-Position DeletedAfter(const Deletions* deletions, const Version& version);
+Position FindDeletionPosition(const Deletions* deletions, const Version& version);
 
 class Buckets {
  public:
@@ -67,20 +67,20 @@ class Buckets {
   struct CoveredRange {
     absl::string_view lower;
     absl::string_view upper;  // exclusive; empty means no bound
-    int64_t live = 0;
+    int64_t live_keys = 0;
   };
   // Precondition: lower < upper, or `upper` is empty.
-  CoveredRange FindCovered(absl::string_view lower, absl::string_view upper) const;
+  CoveredRange FindCoveredRange(absl::string_view lower, absl::string_view upper) const;
 
   // Finds the first bucket that has a dead key, starting at the bucket that contains `from`.
   // Returns false if there is none.
-  bool FindWithDeadKeys(absl::string_view from, Segment* found) const;
+  bool FindBucketWithDeadKeys(absl::string_view from, Segment* found) const;
 
   // Mutators.
 
-  // Records that the newest version of `key` changes from `before` to `after`. Null means that
-  // there is no version.
-  void Update(absl::string_view key, const Version* before, const Version* after);
+  // Records that the newest version of `key` changes from `old_version` to `new_version`. Null
+  // means that there is no version.
+  void Update(absl::string_view key, const Version* old_version, const Version* new_version);
 
   // Creates a bucket boundary at `key`. Scans the bucket that contains `key`.
   absl::Status SplitAt(const Versions& versions, absl::string_view key);
@@ -108,14 +108,14 @@ class Buckets {
  private:
   struct Bucket {
     std::shared_ptr<const std::string> lower;
-    uint32_t keys = 0;  // number of records in kCurrent
-    uint32_t live = 0;
+    uint32_t total_keys = 0;  // number of records in kCurrent
+    uint32_t live_keys = 0;
     std::shared_ptr<const Deletions> deletions{};  // null if there are none
     bool changed = false;                          // modified since the last Write()
   };
   struct Totals {
-    int64_t keys = 0;
-    int64_t live = 0;
+    int64_t total_keys = 0;
+    int64_t live_keys = 0;
     int64_t deletions = 0;
 
     void Add(const Bucket& bucket, int sign);
@@ -133,14 +133,14 @@ class Buckets {
     size_t bucket = 0;
   };
 
-  // Specifies a split either after every `every` keys or at the key `at`.
+  // Where to split a bucket: either after every `keys_per_part` keys or at `split_key`.
   struct SplitPoints {
-    uint32_t every = std::numeric_limits<uint32_t>::max();
-    absl::string_view at{};
+    uint32_t keys_per_part = std::numeric_limits<uint32_t>::max();
+    absl::string_view split_key{};
   };
   struct UndoRecord {
     Bucket bucket;
-    bool absent = false;  // the bucket did not exist
+    bool is_new = false;  // the bucket did not exist
   };
 
   static std::shared_ptr<Chunk> MakeChunk(std::vector<Bucket> buckets);

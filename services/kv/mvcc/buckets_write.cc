@@ -8,14 +8,14 @@
 namespace synod::kv {
 namespace {
 
-constexpr size_t kChunkBuckets = 64;
+constexpr size_t kBucketsPerChunk = 64;
 
-// Returns a copy of `deletions` in which the deletion at `position` has one key fewer. Drops
+// Returns a copy of `deletions` with the key count of the deletion at `position` decremented. Drops
 // deletions that have no keys left, and returns null if none remains.
 std::shared_ptr<const Deletions> DecrementDeletion(const Deletions& deletions, Position position) {
   Deletions remaining;
   for (const Deletion& deletion : deletions) {
-    const uint32_t keys = deletion.keys - (deletion.position == position ? 1 : 0);
+    const uint32_t keys = deletion.key_count - (deletion.position == position ? 1 : 0);
     if (keys > 0) remaining.push_back({deletion.position, keys, deletion.lease});
   }
   return remaining.empty() ? nullptr : std::make_shared<const Deletions>(std::move(remaining));
@@ -32,12 +32,12 @@ std::shared_ptr<const Buckets> Buckets::Freeze() {
 }
 
 Buckets::Chunk& Buckets::MutableChunk(size_t chunk) {
-  std::shared_ptr<Chunk>& owned = chunks_[chunk];
-  if (owned->frozen) {
-    owned = std::make_shared<Chunk>(*owned);
-    owned->frozen = false;
+  std::shared_ptr<Chunk>& chunk_ptr = chunks_[chunk];
+  if (chunk_ptr->frozen) {
+    chunk_ptr = std::make_shared<Chunk>(*chunk_ptr);
+    chunk_ptr->frozen = false;
   }
-  return *owned;
+  return *chunk_ptr;
 }
 
 void Buckets::Set(Location location, Bucket bucket) {
@@ -51,23 +51,25 @@ void Buckets::Set(Location location, Bucket bucket) {
   old = std::move(bucket);
 }
 
-void Buckets::Update(absl::string_view key, const Version* before, const Version* after) {
-  const bool was_live = before != nullptr && before->live();
-  const bool is_live = after != nullptr && after->live();
+void Buckets::Update(absl::string_view key, const Version* old_version,
+                     const Version* new_version) {
+  const bool was_live = old_version != nullptr && old_version->is_live();
+  const bool is_live = new_version != nullptr && new_version->is_live();
   if (was_live && is_live && totals_.deletions == 0) return;
 
   const Location location = Locate(key);
   Bucket bucket = At(location);
-  const Position deleted_at = was_live ? DeletedAfter(bucket.deletions.get(), *before) : Position();
+  const Position deleted_at =
+      was_live ? FindDeletionPosition(bucket.deletions.get(), *old_version) : Position();
   if (was_live && is_live && deleted_at == Position()) return;
   if (deleted_at != Position()) {
     bucket.deletions = DecrementDeletion(*bucket.deletions, deleted_at);
   } else if (was_live) {
-    --bucket.live;
+    --bucket.live_keys;
   }
-  if (before != nullptr) --bucket.keys;
-  if (after != nullptr) ++bucket.keys;
-  if (is_live) ++bucket.live;
+  if (old_version != nullptr) --bucket.total_keys;
+  if (new_version != nullptr) ++bucket.total_keys;
+  if (is_live) ++bucket.live_keys;
   undo_.push_back({At(location)});
   Set(location, std::move(bucket));
 }
@@ -77,22 +79,22 @@ absl::Status Buckets::SplitAt(const Versions& versions, absl::string_view key) {
   if (*At(location).lower == key) return absl::OkStatus();
   std::vector<Bucket> parts;
   const absl::Status status =
-      Split(versions, {.at = key}, At(location), UpperBoundOf(location), parts);
+      Split(versions, {.split_key = key}, At(location), UpperBoundOf(location), parts);
   if (!status.ok()) return status;
-  const Bucket empty{.lower = parts.back().lower};
+  const Bucket empty_bucket{.lower = parts.back().lower};
   undo_.push_back({At(location)});
-  undo_.push_back({empty, /*absent=*/true});
+  undo_.push_back({empty_bucket, /*absent=*/true});
   std::vector<Bucket>& buckets = MutableChunk(location.chunk).buckets;
-  buckets.insert(buckets.begin() + static_cast<ptrdiff_t>(location.bucket) + 1, empty);
+  buckets.insert(buckets.begin() + static_cast<ptrdiff_t>(location.bucket) + 1, empty_bucket);
   Set(location, std::move(parts.front()));
   Set(Next(location), std::move(parts.back()));
   return absl::OkStatus();
 }
 
 void Buckets::Delete(const CoveredRange& covered, Position position) {
-  for (Location at = Locate(covered.lower); !AtEnd(at) && *At(at).lower != covered.upper;
-       at = Next(at)) {
-    if (At(at).live > 0) AddDeletion(at, {position, At(at).live});
+  for (Location location = Locate(covered.lower);
+       !AtEnd(location) && *At(location).lower != covered.upper; location = Next(location)) {
+    if (At(location).live_keys > 0) AddDeletion(location, {position, At(location).live_keys});
   }
 }
 
@@ -113,16 +115,16 @@ void Buckets::AddDeletion(Location location, const Deletion& deletion) {
   Deletions deletions = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
   deletions.push_back(deletion);
   bucket.deletions = std::make_shared<const Deletions>(std::move(deletions));
-  bucket.live -= deletion.keys;
+  bucket.live_keys -= deletion.key_count;
   undo_.push_back({At(location)});
   Set(location, std::move(bucket));
 }
 
 void Buckets::Undo() {
-  for (auto old = undo_.rbegin(); old != undo_.rend(); ++old) {
-    const Location location = Locate(*old->bucket.lower);
-    Set(location, old->bucket);
-    if (!old->absent) continue;
+  for (auto record = undo_.rbegin(); record != undo_.rend(); ++record) {
+    const Location location = Locate(*record->bucket.lower);
+    Set(location, record->bucket);
+    if (!record->is_new) continue;
     std::vector<Bucket>& buckets = MutableChunk(location.chunk).buckets;
     buckets.erase(buckets.begin() + static_cast<ptrdiff_t>(location.bucket));
   }
@@ -148,21 +150,22 @@ absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_ke
                                        storage::EngineBatch& batch) {
   const auto can_merge = [max_keys](const Bucket& a, const Bucket& b) {
     return (a.changed || b.changed) && !a.deletions && !b.deletions &&
-           a.keys + b.keys <= max_keys / 2;
+           a.total_keys + b.total_keys <= max_keys / 2;
   };
   std::vector<Bucket>& buckets = chunks_[chunk]->buckets;
   std::vector<Bucket> balanced;
   balanced.reserve(buckets.size());
   for (size_t i = 0; i < buckets.size(); ++i) {
     Bucket& bucket = buckets[i];
-    if (bucket.keys > max_keys) {
-      const SplitPoints equal_parts{.every = bucket.keys / (2 * bucket.keys / max_keys) + 1};
+    if (bucket.total_keys > max_keys) {
+      const SplitPoints equal_parts{.keys_per_part =
+                                        bucket.total_keys / (2 * bucket.total_keys / max_keys) + 1};
       const absl::Status status =
           Split(versions, equal_parts, bucket, UpperBoundOf({chunk, i}), balanced);
       if (!status.ok()) return status;
     } else if (!balanced.empty() && can_merge(balanced.back(), bucket)) {
-      balanced.back().keys += bucket.keys;
-      balanced.back().live += bucket.live;
+      balanced.back().total_keys += bucket.total_keys;
+      balanced.back().live_keys += bucket.live_keys;
       balanced.back().changed = true;
       batch.Delete(storage::Column::kMeta, BucketKey(*bucket.lower));
     } else {
@@ -172,7 +175,7 @@ absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_ke
   for (Bucket& bucket : balanced) {
     if (!std::exchange(bucket.changed, false)) continue;
     batch.Put(storage::Column::kMeta, BucketKey(*bucket.lower),
-              EncodeBucket(bucket.keys, bucket.live, bucket.deletions.get()));
+              EncodeBucket(bucket.total_keys, bucket.live_keys, bucket.deletions.get()));
   }
   std::shared_ptr<Chunk> rebuilt = MakeChunk(std::move(balanced));
   // A deletion counts once in each part of a bucket that was split.
@@ -181,48 +184,49 @@ absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_ke
   return absl::OkStatus();
 }
 
-// Appends the parts of `bucket` to `parts`.
+// Splits `bucket` at `points` and appends the resulting buckets to `parts`.
 absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const Bucket& bucket,
                             absl::string_view upper, std::vector<Bucket>& parts) {
-  Totals counted;
+  Totals part_totals;
   Deletions part_deletions;
-  const auto finish = [&] {
-    std::erase_if(part_deletions, [](const Deletion& deletion) { return deletion.keys == 0; });
+  const auto finish_part = [&] {
+    std::erase_if(part_deletions, [](const Deletion& deletion) { return deletion.key_count == 0; });
     if (!part_deletions.empty())
       parts.back().deletions = std::make_shared<const Deletions>(part_deletions);
-    counted.Add(parts.back(), 1);
+    part_totals.Add(parts.back(), 1);
   };
-  const auto begin = [&](absl::string_view lower) {
+  const auto begin_part = [&](absl::string_view lower) {
     parts.push_back({.lower = std::make_shared<std::string>(lower), .changed = true});
     part_deletions = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
-    for (Deletion& deletion : part_deletions) deletion.keys = 0;
+    for (Deletion& deletion : part_deletions) deletion.key_count = 0;
   };
   const auto split = [&](absl::string_view lower) {
-    finish();
-    begin(lower);
+    finish_part();
+    begin_part(lower);
   };
-  begin(*bucket.lower);
+  begin_part(*bucket.lower);
   absl::Status corruption;
   const absl::Status status = versions.WalkNewest(
       *bucket.lower, upper, [&](absl::string_view key, absl::string_view bytes) {
         NewestRecord newest;
         if (!DecodeNewest(bytes, &newest)) corruption = CorruptRecordError("version", key);
-        if (parts.back().keys == points.every) split(key);
-        if (!points.at.empty() && key >= points.at) split(std::exchange(points.at, {}));
-        ++parts.back().keys;
-        if (!newest.version.live()) return corruption.ok();
-        const Position deleted = DeletedAfter(&part_deletions, newest.version);
-        const auto deletion =
-            std::find_if(part_deletions.begin(), part_deletions.end(),
-                         [&](const Deletion& candidate) { return candidate.position == deleted; });
-        ++(deletion == part_deletions.end() ? parts.back().live : deletion->keys);
+        if (parts.back().total_keys == points.keys_per_part) split(key);
+        if (!points.split_key.empty() && key >= points.split_key)
+          split(std::exchange(points.split_key, {}));
+        ++parts.back().total_keys;
+        if (!newest.version.is_live()) return corruption.ok();
+        const Position deleted_at = FindDeletionPosition(&part_deletions, newest.version);
+        const auto deletion = std::find_if(
+            part_deletions.begin(), part_deletions.end(),
+            [&](const Deletion& candidate) { return candidate.position == deleted_at; });
+        ++(deletion == part_deletions.end() ? parts.back().live_keys : deletion->key_count);
         return corruption.ok();
       });
-  if (!points.at.empty()) split(points.at);
-  finish();
+  if (!points.split_key.empty()) split(points.split_key);
+  finish_part();
   if (!status.ok()) return status;
   if (!corruption.ok()) return corruption;
-  if (counted.keys != bucket.keys || counted.live != bucket.live) {
+  if (part_totals.total_keys != bucket.total_keys || part_totals.live_keys != bucket.live_keys) {
     return CorruptRecordError("bucket key count", *bucket.lower);
   }
   return absl::OkStatus();
@@ -231,22 +235,24 @@ absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const 
 // Splits a large chunk, or merges a small chunk into its predecessor.
 void Buckets::RebalanceChunk(size_t chunk) {
   std::vector<Bucket>& buckets = chunks_[chunk]->buckets;
-  if (buckets.size() > 2 * kChunkBuckets) {
-    const size_t pieces = buckets.size() / kChunkBuckets;
-    Chunks cut;
-    for (size_t i = 0; i < pieces; ++i) {
-      const auto from = buckets.begin() + static_cast<ptrdiff_t>(buckets.size() * i / pieces);
-      const auto to = buckets.begin() + static_cast<ptrdiff_t>(buckets.size() * (i + 1) / pieces);
-      cut.push_back(MakeChunk({from, to}));
+  if (buckets.size() > 2 * kBucketsPerChunk) {
+    const size_t chunk_count = buckets.size() / kBucketsPerChunk;
+    Chunks new_chunks;
+    for (size_t i = 0; i < chunk_count; ++i) {
+      const auto from = buckets.begin() + static_cast<ptrdiff_t>(buckets.size() * i / chunk_count);
+      const auto to =
+          buckets.begin() + static_cast<ptrdiff_t>(buckets.size() * (i + 1) / chunk_count);
+      new_chunks.push_back(MakeChunk({from, to}));
     }
-    chunks_[chunk] = std::move(cut.front());
-    chunks_.insert(chunks_.begin() + static_cast<ptrdiff_t>(chunk) + 1, cut.begin() + 1, cut.end());
+    chunks_[chunk] = std::move(new_chunks.front());
+    chunks_.insert(chunks_.begin() + static_cast<ptrdiff_t>(chunk) + 1, new_chunks.begin() + 1,
+                   new_chunks.end());
   } else if (chunk > 0 &&
-             buckets.size() + chunks_[chunk - 1]->buckets.size() <= kChunkBuckets / 2) {
-    Chunk& before = MutableChunk(chunk - 1);
+             buckets.size() + chunks_[chunk - 1]->buckets.size() <= kBucketsPerChunk / 2) {
+    Chunk& previous_chunk = MutableChunk(chunk - 1);
     for (Bucket& bucket : buckets) {
-      before.totals.Add(bucket, 1);
-      before.buckets.push_back(bucket);
+      previous_chunk.totals.Add(bucket, 1);
+      previous_chunk.buckets.push_back(bucket);
     }
     chunks_.erase(chunks_.begin() + static_cast<ptrdiff_t>(chunk));
   }

@@ -9,7 +9,7 @@ namespace {
 constexpr absl::string_view kBucketPrefix = "kv.bucket.";
 constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
 constexpr absl::string_view kLeasePrefix = "kv.lease.";
-constexpr absl::string_view kAttachedPrefix = "kv.attached.";
+constexpr absl::string_view kLeaseIndexPrefix = "kv.attached.";
 constexpr size_t kPositionBytes = 12;
 constexpr size_t kVersionBytes = 49;  // excluding the value
 
@@ -34,7 +34,7 @@ void AppendNumber(std::string& out, int64_t value) {
 }
 
 int64_t ReadNumber(ByteReader& reader) {
-  return static_cast<int64_t>(reader.Fixed<uint64_t>());
+  return static_cast<int64_t>(reader.ReadFixed<uint64_t>());
 }
 
 void AppendPosition(std::string& out, Position position) {
@@ -45,7 +45,7 @@ void AppendPosition(std::string& out, Position position) {
 Position ReadPosition(ByteReader& reader) {
   Position position;
   position.revision = ReadNumber(reader);
-  position.sub = reader.Fixed<uint32_t>();
+  position.sub = reader.ReadFixed<uint32_t>();
   return position;
 }
 
@@ -56,9 +56,9 @@ void AppendContent(std::string& out, const Version& version) {
   AppendNumber(out, version.lease);
   if (version.lease != 0) AppendNumber(out, version.grant);
   AppendBytes(out, version.value);
-  const bool external = version.value_position != Position();
-  AppendFixed(out, static_cast<uint8_t>(external));
-  if (external) AppendPosition(out, version.value_position);
+  const bool is_out_of_line = version.value_position != Position();
+  AppendFixed(out, static_cast<uint8_t>(is_out_of_line));
+  if (is_out_of_line) AppendPosition(out, version.value_position);
 }
 
 void ReadContent(ByteReader& reader, Version* version) {
@@ -66,8 +66,8 @@ void ReadContent(ByteReader& reader, Version* version) {
   version->version = ReadNumber(reader);
   version->lease = ReadNumber(reader);
   version->grant = version->lease != 0 ? ReadNumber(reader) : 0;
-  version->value = reader.Bytes();
-  version->value_position = reader.Fixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
+  version->value = reader.ReadBytes();
+  version->value_position = reader.ReadFixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
 }
 
 }  // namespace
@@ -92,10 +92,10 @@ KeyValue ToKeyValue(const KeyValueView& view) {
 
 std::string EncodeNewest(const NewestRecord& newest) {
   std::string out;
-  out.reserve(kVersionBytes + newest.version.value.size() + newest.path.size());
+  out.reserve(kVersionBytes + newest.version.value.size() + newest.skip_path.size());
   AppendPosition(out, newest.version.position);
   AppendContent(out, newest.version);
-  out.append(newest.path.data(), newest.path.size());
+  out.append(newest.skip_path.data(), newest.skip_path.size());
   return out;
 }
 
@@ -103,7 +103,7 @@ bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
   ByteReader reader(bytes);
   newest->version.position = ReadPosition(reader);
   ReadContent(reader, &newest->version);
-  newest->path = reader.remaining();
+  newest->skip_path = reader.remaining();
   return reader.ok();
 }
 
@@ -121,7 +121,7 @@ std::string EncodeHistory(const HistoryRecord& record) {
     out.append(record.keys.data(), record.keys.size());
     return out;
   }
-  AppendPosition(out, record.jump);
+  AppendPosition(out, record.skip_pointer);
   if (record.replaced) {
     AppendPosition(out, record.replaced->version.position);
     AppendPosition(out, record.replaced->bulk_deleted_at);
@@ -132,7 +132,7 @@ std::string EncodeHistory(const HistoryRecord& record) {
 
 bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
   ByteReader reader(bytes);
-  const auto kind = reader.Fixed<uint8_t>();
+  const auto kind = reader.ReadFixed<uint8_t>();
   if (kind > static_cast<uint8_t>(HistoryRecord::Kind::kDeleteKeys)) return false;
   *record = {};
   record->kind = static_cast<HistoryRecord::Kind>(kind);
@@ -141,11 +141,11 @@ bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
     return reader.ok();
   }
   if (record->kind == HistoryRecord::Kind::kDeleteKeys) {
-    record->upper = reader.Bytes();
+    record->upper = reader.ReadBytes();
     record->keys = reader.remaining();
     return reader.ok();
   }
-  record->jump = ReadPosition(reader);
+  record->skip_pointer = ReadPosition(reader);
   if (reader.ok() && !reader.done()) {
     ReplacedVersion& replaced = record->replaced.emplace();
     replaced.version.position = ReadPosition(reader);
@@ -172,22 +172,22 @@ bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_
   return true;
 }
 
-std::string ReplacedValueKey(Position replaced, absl::string_view value_key) {
-  return absl::StrCat(kReplacedPrefix, HistoryKey(replaced, value_key));
+std::string ReplacedValueKey(Position replaced_at, absl::string_view value_key) {
+  return absl::StrCat(kReplacedPrefix, HistoryKey(replaced_at, value_key));
 }
 
 absl::string_view ValueKeyOf(absl::string_view replaced_value_key) {
   return replaced_value_key.substr(kReplacedPrefix.size() + kPositionBytes);
 }
 
-std::string EncodeBucket(uint32_t keys, uint32_t live, const Deletions* deletions) {
+std::string EncodeBucket(uint32_t total_keys, uint32_t live_keys, const Deletions* deletions) {
   std::string out;
-  AppendFixed(out, keys);
-  AppendFixed(out, live);
+  AppendFixed(out, total_keys);
+  AppendFixed(out, live_keys);
   if (deletions == nullptr) return out;
   for (const Deletion& deletion : *deletions) {
     AppendPosition(out, deletion.position);
-    AppendFixed(out, deletion.keys);
+    AppendFixed(out, deletion.key_count);
     AppendNumber(out, deletion.lease);
   }
   return out;
@@ -195,10 +195,12 @@ std::string EncodeBucket(uint32_t keys, uint32_t live, const Deletions* deletion
 
 bool DecodeBucket(absl::string_view bytes, BucketRecord* record) {
   ByteReader reader(bytes);
-  *record = {.keys = reader.Fixed<uint32_t>(), .live = reader.Fixed<uint32_t>(), .deletions = {}};
+  *record = {.total_keys = reader.ReadFixed<uint32_t>(),
+             .live_keys = reader.ReadFixed<uint32_t>(),
+             .deletions = {}};
   while (reader.ok() && !reader.done()) {
     const Position position = ReadPosition(reader);
-    record->deletions.push_back({position, reader.Fixed<uint32_t>(), ReadNumber(reader)});
+    record->deletions.push_back({position, reader.ReadFixed<uint32_t>(), ReadNumber(reader)});
   }
   return reader.ok();
 }
@@ -233,7 +235,7 @@ bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* le
   lease->grant = ReadNumber(reader);
   lease->ttl = ReadNumber(reader);
   lease->deadline_ms = ReadNumber(reader);
-  lease->first_key = std::string(reader.Bytes());
+  lease->first_key = std::string(reader.ReadBytes());
   return reader.done();
 }
 
@@ -249,44 +251,44 @@ std::string LeaseKeysEnd() {
   return end;
 }
 
-std::string AttachedKey(int64_t lease, int64_t grant, absl::string_view key) {
-  std::string out(kAttachedPrefix);
+std::string LeaseIndexKey(int64_t lease, int64_t grant, absl::string_view key) {
+  std::string out(kLeaseIndexPrefix);
   AppendBigEndian(out, static_cast<uint64_t>(lease));
   AppendBigEndian(out, static_cast<uint64_t>(grant));
   out.append(key.data(), key.size());
   return out;
 }
 
-std::string EncodeAttached(Position position) {
+std::string EncodeLeaseIndexValue(Position position) {
   std::string out;
   AppendPosition(out, position);
   return out;
 }
 
-bool DecodeAttached(absl::string_view bytes, Position* position) {
+bool DecodeLeaseIndexValue(absl::string_view bytes, Position* position) {
   ByteReader reader(bytes);
   *position = ReadPosition(reader);
   return reader.done();
 }
 
-absl::string_view KeyOfAttached(absl::string_view attached_key) {
-  return attached_key.substr(kAttachedPrefix.size() + 2 * sizeof(int64_t));
+absl::string_view UserKeyOfLeaseIndexKey(absl::string_view index_key) {
+  return index_key.substr(kLeaseIndexPrefix.size() + 2 * sizeof(int64_t));
 }
 
 std::string EncodeLeaseState(const LeaseState& state) {
   std::string out;
   AppendFixed(out, state.ballot.round);
   AppendFixed(out, state.ballot.node.value());
-  AppendNumber(out, state.grants);
+  AppendNumber(out, state.last_grant);
   AppendNumber(out, state.time_ms);
   return out;
 }
 
 bool DecodeLeaseState(absl::string_view bytes, LeaseState* state) {
   ByteReader reader(bytes);
-  state->ballot.round = reader.Fixed<uint64_t>();
-  state->ballot.node = NodeId(reader.Fixed<uint64_t>());
-  state->grants = ReadNumber(reader);
+  state->ballot.round = reader.ReadFixed<uint64_t>();
+  state->ballot.node = NodeId(reader.ReadFixed<uint64_t>());
+  state->last_grant = ReadNumber(reader);
   state->time_ms = ReadNumber(reader);
   return reader.done();
 }
@@ -294,19 +296,19 @@ bool DecodeLeaseState(absl::string_view bytes, LeaseState* state) {
 std::string EncodeState(const State& state) {
   std::string out;
   AppendFixed(out, state.applied.value());
-  AppendFixed(out, state.batch);
+  AppendFixed(out, state.batch_number);
   AppendNumber(out, state.revision);
-  AppendNumber(out, state.floor);
+  AppendNumber(out, state.compact_revision);
   AppendNumber(out, state.last_empty_revision);
   return out;
 }
 
 bool DecodeState(absl::string_view bytes, State* state) {
   ByteReader reader(bytes);
-  state->applied = Slot(reader.Fixed<uint64_t>());
-  state->batch = reader.Fixed<uint64_t>();
+  state->applied = Slot(reader.ReadFixed<uint64_t>());
+  state->batch_number = reader.ReadFixed<uint64_t>();
   state->revision = ReadNumber(reader);
-  state->floor = ReadNumber(reader);
+  state->compact_revision = ReadNumber(reader);
   state->last_empty_revision = ReadNumber(reader);
   return reader.done();
 }
@@ -319,7 +321,7 @@ std::string EncodeFormat() {
 
 bool DecodeFormat(absl::string_view bytes, uint32_t* format) {
   ByteReader reader(bytes);
-  *format = reader.Fixed<uint32_t>();
+  *format = reader.ReadFixed<uint32_t>();
   return reader.done();
 }
 

@@ -55,7 +55,7 @@ struct Version {
   absl::string_view value{};  // empty if the value is stored out of line
   Position value_position{};  // location of a large value in kValues; Position() if inline
 
-  bool live() const { return version != 0; }
+  bool is_live() const { return version != 0; }
   Revision mod_revision() const { return position.revision; }
 };
 
@@ -67,7 +67,7 @@ inline KeyValue ToKeyValue(absl::string_view key, const Version& version) {
 
 struct NewestRecord {
   Version version;
-  absl::string_view path;  // encoded SkipPath
+  absl::string_view skip_path;  // encoded SkipPath
 };
 std::string EncodeNewest(const NewestRecord& newest);
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest);
@@ -79,7 +79,7 @@ struct ReplacedVersion {
 
   // Returns the position from which the version is invisible to reads, or Position() if it was live
   // until it was replaced.
-  Position dead_since() const { return version.live() ? bulk_deleted_at : version.position; }
+  Position dead_since() const { return version.is_live() ? bulk_deleted_at : version.position; }
 };
 
 // A command's change to one key, or to all live keys in a range. The record does not contain the
@@ -89,9 +89,8 @@ struct HistoryRecord {
   enum class Kind : uint8_t { kPut, kDelete, kDeleteRange, kDeleteKeys };
 
   Kind kind = Kind::kPut;
-  Position jump{};  // SkipPath::jump
-  std::optional<ReplacedVersion>
-      replaced{};  // Unset if no older version is visible to reads above the compaction floor.
+  Position skip_pointer{};                    // see SkipPath::skip_pointer()
+  std::optional<ReplacedVersion> replaced{};  // Unset if no older version survived compaction.
   absl::string_view upper{};  // kDeleteRange and kDeleteKeys; exclusive, empty if unbounded
   absl::string_view keys{};   // kDeleteKeys only: ascending, encoded with AppendBytes
 };
@@ -102,26 +101,26 @@ bool DecodeHistory(absl::string_view bytes, HistoryRecord* record);
 std::string HistoryKey(Position position, absl::string_view key = {});
 bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key);
 
-// Returns the key that marks a large value as replaced at `replaced`. Only reads below that
+// Returns the key that marks a large value as replaced at `replaced_at`. Only reads below that
 // position need the value.
-std::string ReplacedValueKey(Position replaced, absl::string_view value_key = {});
+std::string ReplacedValueKey(Position replaced_at, absl::string_view value_key = {});
 // Extracts the kValues key from a result of ReplacedValueKey().
 absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
 
 // A bulk delete of the keys in a bucket at one position.
 struct Deletion {
   Position position;
-  uint32_t keys = 0;  // number of keys whose newest version it deleted
-  int64_t lease = 0;  // if nonzero, only keys attached to this lease were deleted
+  uint32_t key_count = 0;  // number of keys whose newest version this deletion removed
+  int64_t lease = 0;       // if nonzero, only keys attached to this lease were deleted
 };
 using Deletions = std::vector<Deletion>;  // sorted by position
 
 struct BucketRecord {
-  uint32_t keys = 0;
-  uint32_t live = 0;
+  uint32_t total_keys = 0;
+  uint32_t live_keys = 0;
   Deletions deletions;
 };
-std::string EncodeBucket(uint32_t keys, uint32_t live, const Deletions* deletions);
+std::string EncodeBucket(uint32_t total_keys, uint32_t live_keys, const Deletions* deletions);
 bool DecodeBucket(absl::string_view bytes, BucketRecord* record);
 std::string BucketKey(absl::string_view lower);
 absl::string_view LowerBoundOfBucket(absl::string_view key);
@@ -133,7 +132,7 @@ struct LeaseRecord {
   int64_t id = 0;
   int64_t grant = 0;
   int64_t ttl = 0;          // seconds
-  int64_t deadline_ms = 0;  // in lease time (leases.h); zero if there is no checkpoint
+  int64_t deadline_ms = 0;  // on the lease clock (leases.h); zero if there is no checkpoint
   std::string first_key{};  // lower bound of the live keys; raised by a partial revocation
 };
 std::string EncodeLease(const LeaseRecord& lease);
@@ -143,11 +142,11 @@ std::string LeaseKey(int64_t id);
 std::string LeaseKeysEnd();
 
 // Key and value of a record in the index of a lease's keys.
-std::string AttachedKey(int64_t lease, int64_t grant, absl::string_view key = {});
-std::string EncodeAttached(Position position);
-bool DecodeAttached(absl::string_view bytes, Position* position);
-// Extracts the user key from a result of AttachedKey().
-absl::string_view KeyOfAttached(absl::string_view attached_key);
+std::string LeaseIndexKey(int64_t lease, int64_t grant, absl::string_view key = {});
+std::string EncodeLeaseIndexValue(Position position);
+bool DecodeLeaseIndexValue(absl::string_view bytes, Position* position);
+// Extracts the user key from a result of LeaseIndexKey().
+absl::string_view UserKeyOfLeaseIndexKey(absl::string_view index_key);
 
 // The ballot of a leader: its round and its node.
 struct LeaderBallot {
@@ -159,9 +158,9 @@ struct LeaderBallot {
 
 // State that all leases share.
 struct LeaseState {
-  LeaderBallot ballot{};  // the leader that most recently took over the leases
-  int64_t grants = 0;     // the highest grant number so far
-  int64_t time_ms = 0;    // lease time (leases.h)
+  LeaderBallot ballot{};   // the leader that most recently took over the leases
+  int64_t last_grant = 0;  // the highest grant number so far
+  int64_t time_ms = 0;     // current value of the lease clock (leases.h)
 };
 std::string EncodeLeaseState(const LeaseState& state);
 bool DecodeLeaseState(absl::string_view bytes, LeaseState* state);
@@ -169,9 +168,9 @@ bool DecodeLeaseState(absl::string_view bytes, LeaseState* state);
 // The state record, which is rewritten in every batch.
 struct State {
   Slot applied;
-  uint64_t batch = 0;  // number of batches written
+  uint64_t batch_number = 0;  // number of batches written
   Revision revision = 1;
-  Revision floor = -1;               // compaction floor (etcd's compact revision); initially -1
+  Revision compact_revision = -1;    // -1 before the first compaction
   Revision last_empty_revision = 0;  // newest revision that changed no key (dedup/table.h)
 };
 std::string EncodeState(const State& state);

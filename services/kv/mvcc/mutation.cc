@@ -12,12 +12,13 @@
 namespace synod::kv {
 namespace {
 
-// Cost of deleting one key individually, in budget keys, and the maximum number of such deletes in
-// the buckets at both ends of a range.
+// Deleting a key individually counts as this many keys against the request budget.
 constexpr int64_t kKeyDeleteCost = 4;
+// Maximum number of keys deleted individually in the partially covered buckets at the ends of a
+// range.
 constexpr int64_t kMaxIndividualDeletes = 1024;
 
-// Bytes that deleting a key individually is assumed to copy when its value has not been read.
+// Estimated number of bytes copied per deleted key, used when the value has not been read.
 constexpr size_t kAssumedVersionBytes = 4096;
 
 }  // namespace
@@ -28,40 +29,42 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   const absl::StatusOr<bool> found = writes_.GetNewest(request.key, &bytes);
   if (!found.ok()) return found.status();
   if (*found && !DecodeNewest(bytes, &current)) return CorruptRecordError("version", request.key);
-  const Version& old = current.version;
+  const Version& old_version = current.version;
   const Deletions* deletions = writes_.buckets().DeletionsAt(request.key);
-  const bool live = old.live() && DeletedAfter(deletions, old) == Position();
+  const bool key_exists =
+      old_version.is_live() && FindDeletionPosition(deletions, old_version) == Position();
 
   PutResponse response;
-  if (request.prev_kv && live) {
+  if (request.prev_kv && key_exists) {
     std::string value;
-    Version previous = old;
+    Version previous = old_version;
     const absl::Status status = FetchValue(writes_, request.key, &previous, &value);
     if (!status.ok()) return status;
     response.prev_kv = ToKeyValue(request.key, previous);
     if (!budget.ChargeResponse(*response.prev_kv)) return response;
   }
-  Version next;
-  next.position = next_position();
-  next.create_revision = live ? old.create_revision : next.position.revision;
-  next.version = live ? old.version + 1 : 1;
-  next.lease = request.ignore_lease ? old.lease : request.lease;
-  if (live && next.lease == old.lease) {
-    next.grant = old.grant;
-  } else if (next.lease != 0) {
-    const absl::StatusOr<int64_t> grant = Attach(next.lease, request.key);
-    if (!grant.ok()) return grant.status();
-    next.grant = *grant;
+  Version new_version;
+  new_version.position = next_position();
+  new_version.create_revision =
+      key_exists ? old_version.create_revision : new_version.position.revision;
+  new_version.version = key_exists ? old_version.version + 1 : 1;
+  new_version.lease = request.ignore_lease ? old_version.lease : request.lease;
+  if (key_exists && new_version.lease == old_version.lease) {
+    new_version.grant = old_version.grant;
+  } else if (new_version.lease != 0) {
+    const absl::StatusOr<int64_t> grant_number = AttachToLease(new_version.lease, request.key);
+    if (!grant_number.ok()) return grant_number.status();
+    new_version.grant = *grant_number;
   }
-  next.value = request.ignore_value ? old.value : absl::string_view(request.value);
-  next.value_position = request.ignore_value ? old.value_position : Position();
-  const absl::Status status = Write(request.key, *found ? &current : nullptr, next);
+  new_version.value = request.ignore_value ? old_version.value : absl::string_view(request.value);
+  new_version.value_position = request.ignore_value ? old_version.value_position : Position();
+  const absl::Status status = Write(request.key, *found ? &current : nullptr, new_version);
   if (!status.ok()) return status;
-  ++changes_;
+  ++change_count_;
   return response;
 }
 
-absl::StatusOr<int64_t> Mutation::Attach(int64_t lease, const std::string& key) {
+absl::StatusOr<int64_t> Mutation::AttachToLease(int64_t lease, const std::string& key) {
   absl::StatusOr<std::optional<LeaseRecord>> found = ReadLease(writes_, lease);
   if (!found.ok()) return found.status();
   if (!found->has_value()) return CorruptRecordError("version (missing lease)", key);
@@ -78,26 +81,26 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   DeleteRangeResponse response;
   const KeyRange range{request.key, request.range_end};
   if (request.prev_kv) {
-    const absl::Status status = WalkLive(writes_, range, {.fetch_values = true},
-                                         [&](absl::string_view key, const Version& version) {
-                                           response.prev_kvs.push_back(ToKeyValue(key, version));
-                                           return budget.ChargeResponse(response.prev_kvs.back());
-                                         });
+    const absl::Status status = WalkLiveKeys(
+        writes_, range, {.fetch_values = true}, [&](absl::string_view key, const Version& version) {
+          response.prev_kvs.push_back(ToKeyValue(key, version));
+          return budget.ChargeResponse(response.prev_kvs.back());
+        });
     if (!status.ok()) return status;
     if (budget.error() != Error::kNone) return response;
   }
 
   const Span span = SpanOf(range);
   if (span.empty() || !budget.ChargeKeys(kRangeBaseCost)) return response;
-  const Buckets::CoveredRange covered = writes_.buckets().FindCovered(span.lower, span.upper);
+  const Buckets::CoveredRange covered = writes_.buckets().FindCoveredRange(span.lower, span.upper);
   const auto [left_edge, right_edge] = EdgesOf(span, covered);
-  const absl::StatusOr<int64_t> first = DeleteEdge(left_edge, next_position());
-  if (!first.ok()) return first.status();
-  if (covered.live > 0) writes_.DeleteCovered(covered, next_position());
-  const absl::StatusOr<int64_t> last = DeleteEdge(right_edge, next_position());
-  if (!last.ok()) return last.status();
-  response.deleted = *first + covered.live + *last;
-  if (response.deleted > 0) ++changes_;
+  const absl::StatusOr<int64_t> left_deleted = DeleteEdge(left_edge, next_position());
+  if (!left_deleted.ok()) return left_deleted.status();
+  if (covered.live_keys > 0) writes_.DeleteCoveredRange(covered, next_position());
+  const absl::StatusOr<int64_t> right_deleted = DeleteEdge(right_edge, next_position());
+  if (!right_deleted.ok()) return right_deleted.status();
+  response.deleted = *left_deleted + covered.live_keys + *right_deleted;
+  if (response.deleted > 0) ++change_count_;
   // The charge must be the same on all replicas, so it cannot depend on bucket boundaries.
   budget.ChargeKeys(kKeyDeleteCost * std::min(response.deleted, kMaxIndividualDeletes));
   return response;
@@ -107,13 +110,13 @@ absl::StatusOr<int64_t> Mutation::DeleteEdge(const Span& span, Position position
   std::vector<std::string> keys;
   size_t bytes = 0;
   absl::Status status =
-      WalkLiveIn(writes_, span, {}, [&](absl::string_view key, const Version& version) {
+      WalkLiveKeysInSpan(writes_, span, {}, [&](absl::string_view key, const Version& version) {
         keys.emplace_back(key);
         bytes += key.size() + version.value.size();
         return true;
       });
   if (!status.ok()) return status;
-  if (keys.size() > 1 && !writes_.MayCopy(bytes)) {
+  if (keys.size() > 1 && !writes_.CanDeleteIndividually(bytes)) {
     status = writes_.BulkDelete(keys.front(), keys.back() + '\0', position);
   } else {
     for (const std::string& key : keys) {
@@ -128,8 +131,8 @@ absl::Status Mutation::DeleteLeaseKeys(int64_t lease, absl::Span<const std::stri
                                        absl::string_view upper) {
   if (keys.empty()) return absl::OkStatus();
   const Position position = next_position();
-  ++changes_;
-  if (!writes_.MayCopy(keys.size() * kAssumedVersionBytes)) {
+  ++change_count_;
+  if (!writes_.CanDeleteIndividually(keys.size() * kAssumedVersionBytes)) {
     return writes_.DeleteLeaseKeys(lease, keys, upper, position);
   }
   for (const std::string& key : keys) {
@@ -148,29 +151,31 @@ absl::Status Mutation::Delete(absl::string_view key, Position position) {
 }
 
 absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
-                             const Version& next) {
-  HistoryRecord record{.kind =
-                           next.live() ? HistoryRecord::Kind::kPut : HistoryRecord::Kind::kDelete};
+                             const Version& new_version) {
+  HistoryRecord record{.kind = new_version.is_live() ? HistoryRecord::Kind::kPut
+                                                     : HistoryRecord::Kind::kDelete};
   SkipPath path;
   if (current != nullptr) {
     const Deletions* deletions = writes_.buckets().DeletionsAt(key);
-    const Version& old = current->version;
-    const ReplacedVersion replaced{old, DeletedAfter(deletions, old)};
-    // A version that is invisible above the floor may be swept at any time, so treat it as absent.
-    const bool readable =
-        replaced.dead_since() == Position() || replaced.dead_since().revision > bounds_.floor;
-    if (readable) record.replaced = replaced;
-    if (old.mod_revision() > bounds_.floor && !path.Parse(current->path)) {
+    const Version& old_version = current->version;
+    const ReplacedVersion replaced{old_version, FindDeletionPosition(deletions, old_version)};
+    // A version deleted at or before the compaction revision may be garbage-collected at any time,
+    // so treat it as absent.
+    const bool is_readable = replaced.dead_since() == Position() ||
+                             replaced.dead_since().revision > bounds_.compact_revision;
+    if (is_readable) record.replaced = replaced;
+    if (old_version.mod_revision() > bounds_.compact_revision && !path.Parse(current->skip_path)) {
       return CorruptRecordError("skip path", key);
     }
   }
-  path.Push(next.position, bounds_.floor);
-  record.jump = path.jump();
+  path.Push(new_version.position, bounds_.compact_revision);
+  record.skip_pointer = path.skip_pointer();
   std::string path_bytes;
   path.AppendTo(path_bytes);
 
-  writes_.AppendHistory(next.position, key, record);
-  writes_.PutNewest(key, current == nullptr ? nullptr : &current->version, {next, path_bytes});
+  writes_.AppendHistory(new_version.position, key, record);
+  writes_.PutNewest(key, current == nullptr ? nullptr : &current->version,
+                    {new_version, path_bytes});
   return absl::OkStatus();
 }
 

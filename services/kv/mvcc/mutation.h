@@ -21,7 +21,7 @@ namespace synod::kv {
 class Mutation {
  public:
   // `bounds` describes the store before the command.
-  Mutation(WriteSet& writes, Bounds bounds) : writes_(writes), bounds_(bounds) {}
+  Mutation(WriteSet& writes, RevisionBounds bounds) : writes_(writes), bounds_(bounds) {}
 
   // Put() requires that CheckPut() (txn.h) has passed. If `budget` is exceeded, the response is
   // invalid and the caller must undo the command's writes.
@@ -38,27 +38,28 @@ class Mutation {
 
   // Returns the current revision, including this command's changes. Later operations of the command
   // read at this revision, and the result reports it.
-  Revision revision() const { return bounds_.revision + (changes_ > 0 ? 1 : 0); }
+  Revision revision() const { return bounds_.revision + (change_count_ > 0 ? 1 : 0); }
 
  private:
-  // Makes `next` the newest version of `key`. `current` is the existing record, or null if there is
-  // none.
-  absl::Status Write(absl::string_view key, const NewestRecord* current, const Version& next);
+  // Makes `new_version` the newest version of `key`. `current` is the existing record, or null if
+  // there is none.
+  absl::Status Write(absl::string_view key, const NewestRecord* current,
+                     const Version& new_version);
 
   // Updates the record of `lease`, which must exist, for a newly attached key. Returns the grant
   // number of the lease.
-  absl::StatusOr<int64_t> Attach(int64_t lease, const std::string& key);
+  absl::StatusOr<int64_t> AttachToLease(int64_t lease, const std::string& key);
 
   // Deletes the live keys in `span`, which overlaps at most two buckets. Returns the number of keys
   // deleted.
   absl::StatusOr<int64_t> DeleteEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
 
-  Position next_position() const { return {bounds_.revision + 1, changes_}; }
+  Position next_position() const { return {bounds_.revision + 1, change_count_}; }
 
   WriteSet& writes_;
-  const Bounds bounds_;
-  uint32_t changes_ = 0;  // a delete counts as one change regardless of its key count
+  const RevisionBounds bounds_;
+  uint32_t change_count_ = 0;  // a delete counts as one change regardless of its key count
 };
 
 }  // namespace synod::kv

@@ -11,8 +11,8 @@ const PendingRecords::Bytes* PendingRecords::Find(absl::string_view key) const {
 
 void PendingRecords::Set(absl::string_view key, Bytes bytes) {
   const auto [pending, added] = records_.try_emplace(key);
-  Overwritten& overwritten = overwritten_.emplace_back(Overwritten{std::string(key), {}});
-  if (!added) overwritten.before = std::move(pending->second);
+  UndoRecord& undo_record = undo_log_.emplace_back(UndoRecord{std::string(key), {}});
+  if (!added) undo_record.old_value = std::move(pending->second);
   pending->second = std::move(bytes);
 }
 
@@ -24,10 +24,10 @@ absl::Status PendingRecords::Walk(
   const auto end = upper.empty() ? records_.end() : records_.lower_bound(upper);
   bool stopped = false;
   // Visits the pending records up to and including `key`. Returns false if the walk was stopped.
-  // Sets `*replaces` if `key` itself is pending.
-  const auto visit_pending = [&](const absl::string_view* key, bool* replaces) {
+  // Sets `*is_shadowed` if `key` itself has a pending change.
+  const auto visit_pending = [&](const absl::string_view* key, bool* is_shadowed) {
     while (pending != end && (key == nullptr || pending->first <= *key)) {
-      if (key != nullptr && pending->first == *key) *replaces = true;
+      if (key != nullptr && pending->first == *key) *is_shadowed = true;
       if (pending->second && !visit(pending->first, *pending->second)) stopped = true;
       ++pending;
       if (stopped) return false;
@@ -35,9 +35,9 @@ absl::Status PendingRecords::Walk(
     return true;
   };
   absl::Status status = walk_stored([&](absl::string_view key, absl::string_view bytes) {
-    bool replaced = false;
-    if (!visit_pending(&key, &replaced)) return false;
-    stopped = !replaced && !visit(key, bytes);
+    bool shadowed = false;
+    if (!visit_pending(&key, &shadowed)) return false;
+    stopped = !shadowed && !visit(key, bytes);
     return !stopped;
   });
   if (status.ok() && !stopped) visit_pending(nullptr, nullptr);
@@ -45,14 +45,14 @@ absl::Status PendingRecords::Walk(
 }
 
 void PendingRecords::Undo() {
-  for (auto it = overwritten_.rbegin(); it != overwritten_.rend(); ++it) {
-    if (it->before) {
-      records_[it->key] = std::move(*it->before);
+  for (auto it = undo_log_.rbegin(); it != undo_log_.rend(); ++it) {
+    if (it->old_value) {
+      records_[it->key] = std::move(*it->old_value);
     } else {
       records_.erase(it->key);
     }
   }
-  overwritten_.clear();
+  undo_log_.clear();
 }
 
 }  // namespace synod::kv

@@ -34,7 +34,7 @@ class PendingRecords {
                     Versions::BytesVisitor visit) const;
 
   // Undo() reverts all calls to Set() since the last Begin().
-  void Begin() { overwritten_.clear(); }
+  void Begin() { undo_log_.clear(); }
   void Undo();
 
   bool empty() const { return records_.empty(); }
@@ -42,13 +42,13 @@ class PendingRecords {
   Map& records() { return records_; }
 
  private:
-  struct Overwritten {
+  struct UndoRecord {
     std::string key;
-    std::optional<Bytes> before;  // nullopt if the key had no pending change
+    std::optional<Bytes> old_value;  // nullopt if the key had no pending change
   };
 
   Map records_;
-  std::vector<Overwritten> overwritten_;
+  std::vector<UndoRecord> undo_log_;
 };
 
 }  // namespace synod::kv

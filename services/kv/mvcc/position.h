@@ -9,8 +9,8 @@
 
 namespace synod::kv {
 
-// Identifies change number `sub` (zero-based) of the command that created `revision`. The default
-// value means "no position" and sorts before every valid position.
+// A revision and the zero-based index `sub` of a change within it, like etcd's main and sub
+// revision. The default value means "no position" and sorts before every valid position.
 struct Position {
   Revision revision = 0;
   uint32_t sub = 0;

@@ -6,11 +6,11 @@
 
 namespace synod::kv {
 
-void SkipPath::Push(Position position, Revision floor) {
-  const auto alive = std::find_if(roots_.begin(), roots_.end(), [floor](const Root& root) {
-    return root.position.revision > floor;
-  });
-  roots_.erase(roots_.begin(), alive);
+void SkipPath::Push(Position position, Revision compact_revision) {
+  const auto first_retained = std::find_if(
+      roots_.begin(), roots_.end(),
+      [compact_revision](const Root& root) { return root.position.revision > compact_revision; });
+  roots_.erase(roots_.begin(), first_retained);
 
   Root root{.position = position};
   const size_t size = roots_.size();
@@ -21,7 +21,7 @@ void SkipPath::Push(Position position, Revision floor) {
   roots_.push_back(root);
 }
 
-Position SkipPath::jump() const {
+Position SkipPath::skip_pointer() const {
   return roots_.size() < 2 ? Position() : roots_[roots_.size() - 2].position;
 }
 
@@ -38,9 +38,9 @@ bool SkipPath::Parse(absl::string_view bytes) {
   ByteReader reader(bytes);
   while (reader.ok() && !reader.done()) {
     Root root;
-    root.position.revision = static_cast<Revision>(reader.Fixed<uint64_t>());
-    root.position.sub = reader.Fixed<uint32_t>();
-    root.height = reader.Fixed<uint8_t>();
+    root.position.revision = static_cast<Revision>(reader.ReadFixed<uint64_t>());
+    root.position.sub = reader.ReadFixed<uint32_t>();
+    root.height = reader.ReadFixed<uint8_t>();
     roots_.push_back(root);
   }
   return reader.ok();

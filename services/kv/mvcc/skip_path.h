@@ -27,12 +27,12 @@ namespace synod::kv {
 class SkipPath {
  public:
   // Adds the record at `position`, which must be newer than all previous records. Drops roots at or
-  // below `floor`, because reads no longer visit them.
-  void Push(Position position, Revision floor);
+  // below `compact_revision`, because reads no longer visit them.
+  void Push(Position position, Revision compact_revision);
 
   // Returns the skip pointer of the newest record, which is the next root, or Position() if there
   // is none.
-  Position jump() const;
+  Position skip_pointer() const;
 
   void AppendTo(std::string& out) const;
 

@@ -1,8 +1,8 @@
-// Incrementally erases data that compaction has made unreachable: keys that were deleted and large
-// values that were replaced at or below the compaction floor.
+// Incrementally garbage-collects data that compaction has made unreachable: keys that were deleted
+// and large values that were replaced at or before the compaction revision.
 //
-// Sweeping does not affect any result, hash, or read at or above the floor. Its progress may
-// therefore differ between replicas, and it can start over after a restart.
+// Sweeping does not affect any result, hash, or read at or after the compaction revision. Its
+// progress may therefore differ between replicas, and it can start over after a restart.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_SWEEPER_H_
@@ -21,26 +21,28 @@ namespace synod::kv {
 class Sweeper {
  public:
   // Adds the next batch of erasures to `writes`, which must be based on `engine`. Returns false if
-  // nothing is left to erase below `floor`.
-  absl::StatusOr<bool> Sweep(const storage::EngineReader& engine, Revision floor, WriteSet& writes);
+  // nothing is left to erase below `compact_revision`.
+  absl::StatusOr<bool> Sweep(const storage::EngineReader& engine, Revision compact_revision,
+                             WriteSet& writes);
 
  private:
-  absl::Status SweepKeys(Revision floor, WriteSet& writes);
-  // Scans keys of one bucket, up to `budget`. Returns false if the pass is complete.
-  absl::StatusOr<bool> SweepBucket(Revision floor, WriteSet& writes, int& budget);
-  absl::Status SweepValues(const storage::EngineReader& engine, Revision floor, WriteSet& writes);
+  absl::Status SweepKeys(Revision compact_revision, WriteSet& writes);
+  // Scans up to `budget` keys of one bucket. Returns false if the pass is complete.
+  absl::StatusOr<bool> SweepBucket(Revision compact_revision, WriteSet& writes, int& budget);
+  absl::Status SweepValues(const storage::EngineReader& engine, Revision compact_revision,
+                           WriteSet& writes);
 
-  // One full scan. A new pass runs after the floor advances.
+  // One full scan. A new pass runs after the compaction revision advances.
   struct Pass {
-    Revision floor = -1;  // compaction floor at the start of the pass
+    Revision compact_revision = -1;  // as of the start of the pass
     bool in_progress = false;
-    std::string next;  // next key to examine
+    std::string next_key;  // next key to examine
   };
   // Starts a new pass if one is needed. Returns true if a pass is in progress.
-  static bool Begin(Revision floor, absl::string_view first, Pass& pass);
+  static bool MaybeStartPass(Revision compact_revision, absl::string_view first_key, Pass& pass);
 
-  Pass keys_;
-  Pass values_;
+  Pass key_pass_;
+  Pass value_pass_;
 };
 
 }  // namespace synod::kv

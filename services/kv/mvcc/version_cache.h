@@ -23,8 +23,8 @@ class VersionCache {
   explicit VersionCache(size_t capacity_bytes);
   ~VersionCache();
 
-  // Looks up the record of `key` in the state after `batch` (State::batch). Returns false on a
-  // cache miss.
+  // Looks up the record of `key` in the state after `batch` (State::batch_number). Returns false on
+  // a cache miss.
   bool Find(absl::string_view key, uint64_t batch, std::string* bytes) const;
 
   // Records a write or an erasure by `batch`. When the cache is full, the least recently written

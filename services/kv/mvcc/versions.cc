@@ -14,15 +14,16 @@ namespace {
 
 using storage::Column;
 
-// Cost of reading a historical version, in budget keys.
+// Reading a historical version counts as this many keys against the request budget.
 constexpr int64_t kHistoricalReadCost = 8;
 
-// Walks the history of `key` backward from `version`, which must be at or above `until`, to the
-// newest version below `until`. Returns false if there is no such version. Every record visited is
-// above the compaction floor. `*found` points into `*bytes`.
-absl::StatusOr<bool> StepBack(const Versions& versions, absl::string_view key, Position version,
-                              ReadBound until, ReplacedVersion* found, std::string* bytes) {
-  Position position = version;
+// Walks the history of `key` backward from `start`, which must be at or above `read_bound`, to the
+// newest version below `read_bound`. Returns false if there is no such version. Every record
+// visited is newer than the compaction revision. `*found` points into `*bytes`.
+absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_view key,
+                                      Position start, ReadBound read_bound, ReplacedVersion* found,
+                                      std::string* bytes) {
+  Position position = start;
   while (true) {
     absl::Status status = versions.GetHistory(position, key, bytes);
     if (!status.ok()) return status;
@@ -30,9 +31,9 @@ absl::StatusOr<bool> StepBack(const Versions& versions, absl::string_view key, P
     if (!DecodeHistory(*bytes, &record)) {
       return CorruptRecordError("history record", HistoryKey(position, key));
     }
-    if (record.jump >= until) {
-      position = record.jump;
-    } else if (record.replaced && record.replaced->version.position >= until) {
+    if (record.skip_pointer >= read_bound) {
+      position = record.skip_pointer;
+    } else if (record.replaced && record.replaced->version.position >= read_bound) {
       position = record.replaced->version.position;
     } else {
       if (record.replaced) *found = *record.replaced;
@@ -42,34 +43,36 @@ absl::StatusOr<bool> StepBack(const Versions& versions, absl::string_view key, P
 }
 
 // Decodes kCurrent records and visits the keys that were live at the read bound.
-class LiveVisitor {
+class LiveKeyVisitor {
  public:
-  LiveVisitor(const Versions& versions, const ReadOptions& options, VersionVisitor visit)
+  LiveKeyVisitor(const Versions& versions, const ReadOptions& options, VersionVisitor visit)
       : versions_(versions), options_(options), visit_(visit) {}
 
   // Returns false to end the walk. `deletions` belongs to the key's bucket.
   bool operator()(absl::string_view key, absl::string_view bytes, const Deletions* deletions) {
     NewestRecord newest;
     if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version", key));
-    ReplacedVersion visible{newest.version, DeletedAfter(deletions, newest.version)};
-    const ReadBound until = options_.until;
+    ReplacedVersion visible{newest.version, FindDeletionPosition(deletions, newest.version)};
+    const ReadBound read_bound = options_.read_bound;
     // Charge individual and bulk deletes equally, because the choice between them depends on the
     // replica's buckets.
-    const bool changed_since = std::max(visible.version.position, visible.dead_since()) >= until;
+    const bool changed_since =
+        std::max(visible.version.position, visible.dead_since()) >= read_bound;
     stopped_ = changed_since && options_.budget != nullptr &&
                !options_.budget->ChargeKeys(kHistoricalReadCost);
     if (stopped_) return false;
-    if (visible.version.position >= until) {
-      const absl::StatusOr<bool> found =
-          StepBack(versions_, key, visible.version.position, until, &visible, &history_);
+    if (visible.version.position >= read_bound) {
+      const absl::StatusOr<bool> found = FindOlderVersion(versions_, key, visible.version.position,
+                                                          read_bound, &visible, &history_);
       if (!found.ok()) return Fail(found.status());
       if (!*found) return true;
     }
-    const bool deleted = visible.bulk_deleted_at != Position() && visible.bulk_deleted_at < until;
-    if (!visible.version.live() || deleted) return true;
+    const bool is_bulk_deleted =
+        visible.bulk_deleted_at != Position() && visible.bulk_deleted_at < read_bound;
+    if (!visible.version.is_live() || is_bulk_deleted) return true;
     if (options_.fetch_values) {
-      absl::Status fetched = FetchValue(versions_, key, &visible.version, &value_);
-      if (!fetched.ok()) return Fail(std::move(fetched));
+      absl::Status fetch_status = FetchValue(versions_, key, &visible.version, &value_);
+      if (!fetch_status.ok()) return Fail(std::move(fetch_status));
     }
     stopped_ = !visit_(key, visible.version);
     return !stopped_;
@@ -100,7 +103,8 @@ absl::Status CorruptRecordError(absl::string_view what, absl::string_view key) {
 }
 
 absl::StatusOr<bool> EngineVersions::GetNewest(absl::string_view key, std::string* bytes) const {
-  if (cached_.cache != nullptr && cached_.cache->Find(key, cached_.batch, bytes)) return true;
+  if (cache_ref_.cache != nullptr && cache_ref_.cache->Find(key, cache_ref_.batch, bytes))
+    return true;
   return reader_.Get(Column::kCurrent, key, bytes);
 }
 
@@ -133,7 +137,7 @@ absl::Status EngineVersions::GetHistory(Position position, absl::string_view key
   absl::StatusOr<bool> found = reader_.Get(Column::kHistory, history_key, bytes);
   if (!found.ok()) return found.status();
   if (*found) return absl::OkStatus();
-  if (position.revision <= dropped_.load()) {
+  if (position.revision <= dropped_revision_.load()) {
     return absl::OutOfRangeError(
         absl::StrCat("revision ", position.revision, " has been compacted"));
   }
@@ -161,7 +165,7 @@ absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisi
   }
   if (!it->status().ok()) return it->status();
   // Some records may have been dropped before the iterator reached them.
-  if (dropped_.load() < from.revision) return absl::OkStatus();
+  if (dropped_revision_.load() < from.revision) return absl::OkStatus();
   return absl::OutOfRangeError(absl::StrCat("revision ", from.revision, " has been compacted"));
 }
 
@@ -195,30 +199,30 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit) {
   for (ByteReader reader(record.keys); !reader.done();) {
-    const absl::string_view key = reader.Bytes();
+    const absl::string_view key = reader.ReadBytes();
     if (!reader.ok()) return CorruptRecordError("deleted key list", record.upper);
     if (!visit(key)) break;
   }
   return absl::OkStatus();
 }
 
-absl::Status WalkLive(const Versions& versions, KeyRange range, const ReadOptions& options,
-                      VersionVisitor visit) {
-  if (!range.range_end.empty()) return WalkLiveIn(versions, SpanOf(range), options, visit);
+absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOptions& options,
+                          VersionVisitor visit) {
+  if (!range.range_end.empty()) return WalkLiveKeysInSpan(versions, SpanOf(range), options, visit);
   std::string bytes;
   const absl::StatusOr<bool> found = versions.GetNewest(range.key, &bytes);
   if (!found.ok()) return found.status();
-  LiveVisitor visitor(versions, options, visit);
+  LiveKeyVisitor visitor(versions, options, visit);
   if (*found) visitor(range.key, bytes, versions.buckets().DeletionsAt(range.key));
   return visitor.status();
 }
 
-absl::Status WalkLiveIn(const Versions& versions, const Span& span, const ReadOptions& options,
-                        VersionVisitor visit) {
+absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
+                                const ReadOptions& options, VersionVisitor visit) {
   if (span.empty()) return absl::OkStatus();
-  LiveVisitor visitor(versions, options, visit);
+  LiveKeyVisitor visitor(versions, options, visit);
   absl::Status status;
-  versions.buckets().Visit(span.lower, span.upper, /*only_live=*/options.until == kNewest,
+  versions.buckets().Visit(span.lower, span.upper, /*only_live=*/options.read_bound == kNewest,
                            [&](const Buckets::Segment& segment) {
                              status = versions.WalkNewest(
                                  segment.lower, segment.upper,
@@ -236,7 +240,7 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
                                        const ReadOptions& options) {
   int64_t count = 0;
   const absl::Status status =
-      WalkLiveIn(versions, span, options, [&](absl::string_view, const Version&) {
+      WalkLiveKeysInSpan(versions, span, options, [&](absl::string_view, const Version&) {
         ++count;
         return options.budget == nullptr || options.budget->ChargeKeys(1);
       });
@@ -244,10 +248,10 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
   return count;
 }
 
-// Returns the number of keys in `span` that were live at `until`, minus the number that are live
-// now. Returns nullopt if this requires examining more than `max_records` records.
+// Returns the number of keys in `span` that were live at `read_bound`, minus the number that are
+// live now. Returns nullopt if this requires examining more than `max_records` records.
 absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions, const Span& span,
-                                                       ReadBound until, int64_t max_records) {
+                                                       ReadBound read_bound, int64_t max_records) {
   int64_t records = 0;
   int64_t delta = 0;
   absl::Status failure;
@@ -255,12 +259,13 @@ absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions,
     return key >= span.lower && (span.upper.empty() || key < span.upper);
   };
   const absl::Status status = versions.WalkHistory(
-      until, kNewest, [&](Position position, absl::string_view key, const HistoryRecord& record) {
+      read_bound, kNewest,
+      [&](Position position, absl::string_view key, const HistoryRecord& record) {
         if (++records > max_records) return false;
         if (record.kind == HistoryRecord::Kind::kDeleteRange) {
-          const Span deleted = Intersect(span, {std::string(key), std::string(record.upper)});
+          const Span deleted_span = Intersect(span, {std::string(key), std::string(record.upper)});
           const absl::StatusOr<int64_t> count =
-              CountByWalking(versions, deleted, {.until = position});
+              CountByWalking(versions, deleted_span, {.read_bound = position});
           if (!count.ok()) {
             failure = count.status();
             return false;
@@ -268,8 +273,8 @@ absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions,
           delta += *count;
           records += *count;
         } else if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
-          failure = WalkDeletedKeys(record, [&](absl::string_view deleted) {
-            delta += in_span(deleted);
+          failure = WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
+            delta += in_span(deleted_key);
             ++records;
             return true;
           });
@@ -289,26 +294,26 @@ absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions,
 
 }  // namespace
 
-absl::StatusOr<int64_t> CountLive(const Versions& versions, KeyRange range, ReadBound until,
-                                  RequestBudget& budget) {
+absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
+                                      ReadBound read_bound, RequestBudget& budget) {
   const Span span = SpanOf(range);
   if (span.empty()) return 0;
   // The cost of the fast path below depends on the layout of the buckets and the history, but the
   // charge must be the same on all replicas.
-  if (until != kNewest && budget.has_key_limit()) {
-    return CountByWalking(versions, span, {.until = until, .budget = &budget});
+  if (read_bound != kNewest && budget.has_key_limit()) {
+    return CountByWalking(versions, span, {.read_bound = read_bound, .budget = &budget});
   }
-  const Buckets::CoveredRange covered = versions.buckets().FindCovered(span.lower, span.upper);
-  int64_t count = covered.live;
+  const Buckets::CoveredRange covered = versions.buckets().FindCoveredRange(span.lower, span.upper);
+  int64_t count = covered.live_keys;
   for (const Span& edge : EdgesOf(span, covered)) {
-    const absl::StatusOr<int64_t> live = CountByWalking(versions, edge, {});
-    if (!live.ok()) return live;
-    count += *live;
+    const absl::StatusOr<int64_t> edge_count = CountByWalking(versions, edge, {});
+    if (!edge_count.ok()) return edge_count;
+    count += *edge_count;
   }
-  if (until == kNewest) return count;
-  const auto delta = CountDeltaSince(versions, span, until, covered.live);
+  if (read_bound == kNewest) return count;
+  const auto delta = CountDeltaSince(versions, span, read_bound, covered.live_keys);
   if (!delta.ok()) return delta.status();
-  return *delta ? count + **delta : CountByWalking(versions, span, {.until = until});
+  return *delta ? count + **delta : CountByWalking(versions, span, {.read_bound = read_bound});
 }
 
 }  // namespace synod::kv

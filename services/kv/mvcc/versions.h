@@ -74,11 +74,14 @@ class EngineVersions final : public Versions {
     uint64_t batch = std::numeric_limits<uint64_t>::max();
   };
 
-  // `dropped` is the highest revision whose history may have been dropped. It may increase
+  // `dropped_revision` is the highest revision whose history may have been dropped. It may increase
   // concurrently.
   EngineVersions(const storage::EngineReader& reader, const Buckets& buckets,
-                 const std::atomic<Revision>& dropped, CacheRef cached)
-      : reader_(reader), buckets_(buckets), dropped_(dropped), cached_(cached) {}
+                 const std::atomic<Revision>& dropped_revision, CacheRef cache_ref)
+      : reader_(reader),
+        buckets_(buckets),
+        dropped_revision_(dropped_revision),
+        cache_ref_(cache_ref) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
@@ -99,14 +102,14 @@ class EngineVersions final : public Versions {
 
   const storage::EngineReader& reader_;
   const Buckets& buckets_;
-  const std::atomic<Revision>& dropped_;
-  const CacheRef cached_;
+  const std::atomic<Revision>& dropped_revision_;
+  const CacheRef cache_ref_;
 };
 
-// A read sees everything that was written below this position.
+// A read sees all changes that precede this position.
 using ReadBound = Position;
 inline constexpr ReadBound kNewest{std::numeric_limits<Revision>::max(), 0};
-constexpr ReadBound After(Revision revision) {
+constexpr ReadBound ReadBoundAfter(Revision revision) {
   return {revision + 1, 0};
 }
 
@@ -122,27 +125,27 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
 
-// Options for WalkLive() and WalkLiveIn().
+// Options for WalkLiveKeys() and WalkLiveKeysInSpan().
 struct ReadOptions {
-  ReadBound until = kNewest;        // must not be below the compaction floor
+  ReadBound read_bound = kNewest;   // must not be below the compaction revision
   bool fetch_values = false;        // also read values that are stored out of line
   RequestBudget* budget = nullptr;  // charged for history reads; the walk stops when exceeded
 };
 
-// Calls `visit` in key order for every key in `range` that was live at `options.until`, until
+// Calls `visit` in key order for every key in `range` that was live at `options.read_bound`, until
 // `visit` returns false. A read of the newest state does not access the history.
 using VersionVisitor = absl::FunctionRef<bool(absl::string_view key, const Version& version)>;
-absl::Status WalkLive(const Versions& versions, KeyRange range, const ReadOptions& options,
-                      VersionVisitor visit);
+absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOptions& options,
+                          VersionVisitor visit);
 
-// Returns the number of keys in `range` that were live at `until`. For the newest state, the
+// Returns the number of keys in `range` that were live at `read_bound`. For the newest state, the
 // running time is nearly independent of the count. For an older state, it is proportional to the
 // number of later changes or the number of keys, whichever is smaller.
-absl::StatusOr<int64_t> CountLive(const Versions& versions, KeyRange range, ReadBound until,
-                                  RequestBudget& budget);
+absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
+                                      ReadBound read_bound, RequestBudget& budget);
 
-absl::Status WalkLiveIn(const Versions& versions, const Span& span, const ReadOptions& options,
-                        VersionVisitor visit);
+absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
+                                const ReadOptions& options, VersionVisitor visit);
 // Returns the parts of `span` before and after the buckets that it fully contains.
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered);
 

@@ -12,16 +12,17 @@ using storage::Column;
 
 namespace {
 
-// Limits on the data that deletes copy, in multiples of the largest inline value. The first limit
-// applies to the whole batch. A delete within the second limit may always copy, which bounds the
-// number of buckets that deletes create.
+// Limit on the data that individual deletes copy to the history in one batch, in multiples of the
+// maximum inline value size.
 constexpr size_t kMaxCopiedValuesPerBatch = 1024;
+// A delete up to this size, in the same unit, is always done individually. This bounds the number
+// of buckets that bulk deletes create.
 constexpr size_t kAlwaysCopiedValues = 8;
 
 // Approximate size of one kDeleteKeys record in the history.
 constexpr size_t kDeletedKeysPageBytes = 16 << 10;
 
-void AddTo(storage::EngineBatch& batch, Column column, const PendingRecords& pending) {
+void AddToBatch(storage::EngineBatch& batch, Column column, const PendingRecords& pending) {
   for (const auto& [key, bytes] : pending.records()) {
     if (bytes) {
       batch.Put(column, key, *bytes);
@@ -107,9 +108,9 @@ absl::Status WriteSet::WalkHistory(Position from, Position to, HistoryVisitor vi
 }
 
 void WriteSet::Begin() {
-  history_before_ = history_.size();
-  values_before_ = values_.size();
-  replaced_values_before_ = replaced_values_.size();
+  history_size_at_begin_ = history_.size();
+  values_size_at_begin_ = values_.size();
+  replaced_values_size_at_begin_ = replaced_values_.size();
   newest_.Begin();
   meta_.Begin();
   buckets_.Begin();
@@ -118,42 +119,44 @@ void WriteSet::Begin() {
 void WriteSet::Undo() {
   newest_.Undo();
   meta_.Undo();
-  history_.resize(history_before_);
-  values_.resize(values_before_);
-  replaced_values_.resize(replaced_values_before_);
+  history_.resize(history_size_at_begin_);
+  values_.resize(values_size_at_begin_);
+  replaced_values_.resize(replaced_values_size_at_begin_);
   buckets_.Undo();
 }
 
-void WriteSet::PutNewest(absl::string_view key, const Version* before, const NewestRecord& newest) {
-  buckets_.Update(key, before, &newest.version);
+void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
+                         const NewestRecord& newest) {
+  buckets_.Update(key, old_version, &newest.version);
   bytes_ += key.size() + newest.version.value.size();
   NewestRecord stored = newest;
   Version& version = stored.version;
-  if (version.value.size() > large_value_ && version.value_position == Position()) {
+  if (version.value.size() > large_value_threshold_ && version.value_position == Position()) {
     values_.push_back({HistoryKey(version.position, key), std::string(version.value)});
     version.value_position = version.position;
   }
   if (version.value_position != Position()) version.value = {};
-  if (before != nullptr && before->value_position != Position() &&
-      before->value_position != version.value_position) {
+  if (old_version != nullptr && old_version->value_position != Position() &&
+      old_version->value_position != version.value_position) {
     replaced_values_.push_back(
-        ReplacedValueKey(version.position, HistoryKey(before->value_position, key)));
+        ReplacedValueKey(version.position, HistoryKey(old_version->value_position, key)));
   }
-  if (before != nullptr && before->lease != 0 &&
-      (before->lease != version.lease || before->grant != version.grant)) {
-    EraseMeta(AttachedKey(before->lease, before->grant, key));
+  if (old_version != nullptr && old_version->lease != 0 &&
+      (old_version->lease != version.lease || old_version->grant != version.grant)) {
+    EraseMeta(LeaseIndexKey(old_version->lease, old_version->grant, key));
   }
   if (version.lease != 0) {
-    PutMeta(AttachedKey(version.lease, version.grant, key), EncodeAttached(version.position));
+    PutMeta(LeaseIndexKey(version.lease, version.grant, key),
+            EncodeLeaseIndexValue(version.position));
   }
   newest_.Set(key, EncodeNewest(stored));
 }
 
-void WriteSet::EraseNewest(absl::string_view key, const Version& before) {
-  buckets_.Update(key, &before, nullptr);
-  if (before.value_position != Position())
-    erased_values_.push_back(HistoryKey(before.value_position, key));
-  if (before.lease != 0) EraseMeta(AttachedKey(before.lease, before.grant, key));
+void WriteSet::EraseNewest(absl::string_view key, const Version& old_version) {
+  buckets_.Update(key, &old_version, nullptr);
+  if (old_version.value_position != Position())
+    erased_values_.push_back(HistoryKey(old_version.value_position, key));
+  if (old_version.lease != 0) EraseMeta(LeaseIndexKey(old_version.lease, old_version.grant, key));
   newest_.Set(key, std::nullopt);
 }
 
@@ -162,22 +165,22 @@ void WriteSet::EraseReplacedValue(std::string replaced_value_key) {
   erased_replaced_values_.push_back(std::move(replaced_value_key));
 }
 
-void WriteSet::DeleteCovered(const Buckets::CoveredRange& covered, Position position) {
+void WriteSet::DeleteCoveredRange(const Buckets::CoveredRange& covered, Position position) {
   HistoryRecord record{.kind = HistoryRecord::Kind::kDeleteRange, .upper = covered.upper};
   AppendHistory(position, covered.lower, record);
   buckets_.Delete(covered, position);
 }
 
-bool WriteSet::MayCopy(size_t bytes) const {
-  return bytes <= kAlwaysCopiedValues * large_value_ ||
-         bytes_ + bytes <= kMaxCopiedValuesPerBatch * large_value_;
+bool WriteSet::CanDeleteIndividually(size_t bytes) const {
+  return bytes <= kAlwaysCopiedValues * large_value_threshold_ ||
+         bytes_ + bytes <= kMaxCopiedValuesPerBatch * large_value_threshold_;
 }
 
 absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upper,
                                   Position position) {
   absl::Status status = buckets_.SplitAt(*this, lower);
   if (status.ok()) status = buckets_.SplitAt(*this, upper);
-  if (status.ok()) DeleteCovered(buckets_.FindCovered(lower, upper), position);
+  if (status.ok()) DeleteCoveredRange(buckets_.FindCoveredRange(lower, upper), position);
   return status;
 }
 
@@ -207,23 +210,23 @@ void WriteSet::AppendHistory(Position position, absl::string_view key,
   bytes_ += history_.back().key.size() + history_.back().bytes.size();
 }
 
-absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(const State& state,
-                                                                          uint32_t bucket_keys) {
+absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(
+    const State& state, uint32_t max_bucket_keys) {
   std::unique_ptr<storage::EngineBatch> batch = engine_.NewBatch();
   batch->Put(Column::kMeta, kStateKey, EncodeState(state));
-  AddTo(*batch, Column::kMeta, meta_);
+  AddToBatch(*batch, Column::kMeta, meta_);
   for (const Record& record : history_) batch->Put(Column::kHistory, record.key, record.bytes);
   for (const Record& record : values_) batch->Put(Column::kValues, record.key, record.bytes);
   for (const std::string& key : replaced_values_) batch->Put(Column::kMeta, key, "");
   for (const std::string& key : erased_replaced_values_) batch->Delete(Column::kMeta, key);
   for (const std::string& key : erased_values_) batch->Delete(Column::kValues, key);
-  AddTo(*batch, Column::kCurrent, newest_);
-  const absl::Status status = buckets_.Write(*this, bucket_keys, *batch);
+  AddToBatch(*batch, Column::kCurrent, newest_);
+  const absl::Status status = buckets_.Write(*this, max_bucket_keys, *batch);
   if (!status.ok()) return status;
   return batch;
 }
 
-void WriteSet::MoveTo(VersionCache& cache, uint64_t batch) {
+void WriteSet::MoveVersionsTo(VersionCache& cache, uint64_t batch) {
   for (auto& [key, bytes] : newest_.records()) {
     if (bytes) {
       cache.Insert(key, batch, std::move(*bytes));

@@ -22,9 +22,13 @@ namespace synod::kv {
 class WriteSet final : public Versions {
  public:
   // `stored` must read from `engine`. Writes update `buckets` in place. All three must outlive this
-  // object. Values larger than `large_value` bytes are stored out of line.
-  WriteSet(storage::Engine& engine, const Versions& stored, Buckets& buckets, size_t large_value)
-      : engine_(engine), stored_(stored), buckets_(buckets), large_value_(large_value) {}
+  // object. Values larger than `large_value_threshold` bytes are stored out of line.
+  WriteSet(storage::Engine& engine, const Versions& stored, Buckets& buckets,
+           size_t large_value_threshold)
+      : engine_(engine),
+        stored_(stored),
+        buckets_(buckets),
+        large_value_threshold_(large_value_threshold) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override;
   absl::Status WalkNewest(absl::string_view lower, absl::string_view upper,
@@ -43,18 +47,18 @@ class WriteSet final : public Versions {
   void Begin();
   void Undo();
 
-  // `before` is the version being replaced or erased, or null if there is none. Both methods also
-  // update the index of lease keys (leases.h).
-  void PutNewest(absl::string_view key, const Version* before, const NewestRecord& newest);
-  void EraseNewest(absl::string_view key, const Version& before);
+  // `old_version` is the version being replaced or erased, or null if there is none. Both methods
+  // also update the index of lease keys (leases.h).
+  void PutNewest(absl::string_view key, const Version* old_version, const NewestRecord& newest);
+  void EraseNewest(absl::string_view key, const Version& old_version);
 
   // Deletes the live keys of the buckets in `covered` and appends a history record.
-  void DeleteCovered(const Buckets::CoveredRange& covered, Position position);
+  void DeleteCoveredRange(const Buckets::CoveredRange& covered, Position position);
 
-  // MayCopy() returns true if keys with a total size of `bytes` may be deleted individually, which
-  // copies them to the history. Otherwise use BulkDelete(), which deletes the live keys in [lower,
-  // upper) as whole buckets.
-  bool MayCopy(size_t bytes) const;
+  // Returns true if keys with a total size of `bytes` may be deleted individually, which copies
+  // them to the history. Otherwise the caller must use BulkDelete().
+  bool CanDeleteIndividually(size_t bytes) const;
+  // Deletes the live keys in [lower, upper) as whole buckets.
   absl::Status BulkDelete(absl::string_view lower, absl::string_view upper, Position position);
 
   // Deletes `keys` without reading or rewriting their versions, and appends history records.
@@ -79,12 +83,13 @@ class WriteSet final : public Versions {
   // Returns true if no key or large value has been written or erased.
   bool empty() const { return newest_.empty() && erased_replaced_values_.empty(); }
 
-  // Returns a batch with all buffered changes and `state`. See Buckets::Write() for `bucket_keys`.
+  // Returns a batch with all buffered changes and `state`. Splits buckets that have more than
+  // `max_bucket_keys` keys.
   absl::StatusOr<std::unique_ptr<storage::EngineBatch>> MakeBatch(const State& state,
-                                                                  uint32_t bucket_keys);
+                                                                  uint32_t max_bucket_keys);
   // Moves the newest versions into `cache`. Must be called after MakeBatch() and before the batch
   // is written. Keys cannot be read from this object afterward.
-  void MoveTo(VersionCache& cache, uint64_t batch);
+  void MoveVersionsTo(VersionCache& cache, uint64_t batch);
 
  private:
   struct Record {
@@ -98,20 +103,20 @@ class WriteSet final : public Versions {
   storage::Engine& engine_;
   const Versions& stored_;
   Buckets& buckets_;
-  const size_t large_value_;
+  const size_t large_value_threshold_;
   size_t bytes_ = 0;
   PendingRecords newest_;
   PendingRecords meta_;
   Records history_;
   Records values_;
   std::vector<std::string> replaced_values_;         // results of ReplacedValueKey()
-  std::vector<std::string> erased_replaced_values_;  // same form; erased with their values
+  std::vector<std::string> erased_replaced_values_;  // likewise, but to be erased with their values
   std::vector<std::string> erased_values_;           // keys in kValues
 
   // Sizes of the vectors at the start of the current command.
-  size_t history_before_ = 0;
-  size_t values_before_ = 0;
-  size_t replaced_values_before_ = 0;
+  size_t history_size_at_begin_ = 0;
+  size_t values_size_at_begin_ = 0;
+  size_t replaced_values_size_at_begin_ = 0;
 };
 
 }  // namespace synod::kv

@@ -14,9 +14,9 @@ using Interest = ChangeReader::Interest;
 
 class ChangeWalker {
  public:
-  ChangeWalker(const Versions& versions, const ChangeCursor& from, Revision floor,
+  ChangeWalker(const Versions& versions, const ChangeCursor& from, Revision compact_revision,
                ChangeReader& reader)
-      : versions_(versions), from_(from), floor_(floor), reader_(reader) {}
+      : versions_(versions), from_(from), compact_revision_(compact_revision), reader_(reader) {}
 
   // Returns false if the walk is over, in which case stopped() is true or status() is an error.
   bool Visit(Position position, absl::string_view key, const HistoryRecord& record) {
@@ -35,15 +35,15 @@ class ChangeWalker {
     } else if (!ReadPut(position, key, change)) {
       return status_.ok();
     }
-    if (interest == Interest::kWithPrevious && record.replaced &&
+    if (interest == Interest::kChangeWithPrevKv && record.replaced &&
         record.replaced->dead_since() == Position()) {
       ReadPrevious(position, key, record.replaced->version, change);
     }
     return Emit(std::move(change));
   }
 
-  bool stopped() const { return end_.has_value(); }
-  ChangeCursor TakeEnd() { return *std::move(end_); }
+  bool stopped() const { return end_cursor_.has_value(); }
+  ChangeCursor TakeEndCursor() { return *std::move(end_cursor_); }
   const absl::Status& status() const { return status_; }
 
  private:
@@ -57,27 +57,29 @@ class ChangeWalker {
     if (position == from_.position) span.lower = std::max(span.lower, from_.key);
     if (span.empty() || !reader_.WantsBulkDelete(position.revision, span.lower, span.upper))
       return true;
-    if (position.revision <= floor_) return Fail(CompactedError(position.revision));
-    const absl::Status status = WalkLiveIn(
-        versions_, span, {.until = position}, [&](absl::string_view key, const Version& version) {
-          const Interest interest = reader_.InterestIn(position.revision, key);
-          if (interest == Interest::kNone) return true;
-          if (interest == Interest::kStop) return StopAt(position, key);
-          Change change = MakeDeletion(position, key);
-          if (interest == Interest::kWithPrevious) ReadPrevious(position, key, version, change);
-          return Emit(std::move(change));
-        });
+    if (position.revision <= compact_revision_) return Fail(CompactedError(position.revision));
+    const absl::Status status =
+        WalkLiveKeysInSpan(versions_, span, {.read_bound = position},
+                           [&](absl::string_view key, const Version& version) {
+                             const Interest interest = reader_.InterestIn(position.revision, key);
+                             if (interest == Interest::kNone) return true;
+                             if (interest == Interest::kStop) return StopAt(position, key);
+                             Change change = MakeDeletion(position, key);
+                             if (interest == Interest::kChangeWithPrevKv)
+                               ReadPrevious(position, key, version, change);
+                             return Emit(std::move(change));
+                           });
     if (!status.ok()) return Fail(status);
     return !stopped() && status_.ok();
   }
 
-  // Visits one page of the keys of a revoked lease. Unlike a deleted range, the list is still
-  // readable at the compaction floor.
+  // Visits one page of the keys of a revoked lease. Unlike a deleted range, the key list is still
+  // readable at the compaction revision.
   bool VisitDeletedKeys(Position position, absl::string_view lower, const HistoryRecord& record) {
     if (position == from_.position) lower = std::max<absl::string_view>(lower, from_.key);
     if (lower >= record.upper) return true;
-    const bool above_floor = position.revision > floor_;
-    if (above_floor && !reader_.WantsBulkDelete(position.revision, lower, record.upper))
+    const bool is_after_compaction = position.revision > compact_revision_;
+    if (is_after_compaction && !reader_.WantsBulkDelete(position.revision, lower, record.upper))
       return true;
     const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view key) {
       const Interest interest =
@@ -85,7 +87,7 @@ class ChangeWalker {
       if (interest == Interest::kNone) return true;
       if (interest == Interest::kStop) return StopAt(position, key);
       Change change = MakeDeletion(position, key);
-      if (interest == Interest::kWithPrevious && above_floor) {
+      if (interest == Interest::kChangeWithPrevKv && is_after_compaction) {
         ReadBeforeRevision(position.revision, key, change);
       }
       return Emit(std::move(change));
@@ -95,47 +97,48 @@ class ChangeWalker {
   }
 
   // Reads the version that the put at `position` wrote. Returns false if there is no event to
-  // report, or on an error, which is stored in status_. For the revision at the compaction floor,
-  // only the final state is readable.
+  // report, or on an error, which is stored in status_. Of the compaction revision, only the final
+  // state is readable.
   bool ReadPut(Position position, absl::string_view key, Change& change) {
-    const ReadBound until = position.revision == floor_
-                                ? After(position.revision)
-                                : ReadBound{position.revision, position.sub + 1};
+    const ReadBound read_bound = position.revision == compact_revision_
+                                     ? ReadBoundAfter(position.revision)
+                                     : ReadBound{position.revision, position.sub + 1};
     bool found = false;
     const absl::Status status =
-        WalkLive(versions_, {key, {}}, {.until = until, .fetch_values = true},
-                 [&](absl::string_view, const Version& version) {
-                   found = version.position == position;
-                   if (found) change.kv = ToKeyValue(key, version);
-                   return true;
-                 });
-    if (status.ok() && (found || position.revision == floor_)) return found;
+        WalkLiveKeys(versions_, {key, {}}, {.read_bound = read_bound, .fetch_values = true},
+                     [&](absl::string_view, const Version& version) {
+                       found = version.position == position;
+                       if (found) change.kv = ToKeyValue(key, version);
+                       return true;
+                     });
+    if (status.ok() && (found || position.revision == compact_revision_)) return found;
     // The version has been swept.
-    if (position.revision < floor_) return Fail(CompactedError(position.revision));
+    if (position.revision < compact_revision_) return Fail(CompactedError(position.revision));
     return Fail(status.ok() ? CorruptRecordError("history record (missing version)", key) : status);
   }
 
-  // Sets `change.previous`. `replaced` was live until this change, and may have been written by the
+  // Sets `change.prev_kv`. `replaced` was live until this change, and may have been written by the
   // same command.
   void ReadPrevious(Position position, absl::string_view key, const Version& replaced,
                     Change& change) {
-    if (position.revision <= floor_) return;
+    if (position.revision <= compact_revision_) return;
     std::string value;
     Version previous = replaced;
     if (replaced.mod_revision() < position.revision) {
       status_ = FetchValue(versions_, key, &previous, &value);
-      if (status_.ok()) change.previous = ToKeyValue(key, previous);
+      if (status_.ok()) change.prev_kv = ToKeyValue(key, previous);
       return;
     }
     ReadBeforeRevision(position.revision, key, change);
   }
 
   void ReadBeforeRevision(Revision revision, absl::string_view key, Change& change) {
-    status_ = WalkLive(versions_, {key, {}}, {.until = After(revision - 1), .fetch_values = true},
-                       [&](absl::string_view, const Version& version) {
-                         change.previous = ToKeyValue(key, version);
-                         return true;
-                       });
+    status_ = WalkLiveKeys(versions_, {key, {}},
+                           {.read_bound = ReadBoundAfter(revision - 1), .fetch_values = true},
+                           [&](absl::string_view, const Version& version) {
+                             change.prev_kv = ToKeyValue(key, version);
+                             return true;
+                           });
   }
 
   bool Emit(Change change) {
@@ -143,7 +146,7 @@ class ChangeWalker {
     return status_.ok();
   }
   bool StopAt(Position position, absl::string_view key) {
-    end_ = ChangeCursor{position, std::string(key)};
+    end_cursor_ = ChangeCursor{position, std::string(key)};
     return false;
   }
   bool Fail(absl::Status status) {
@@ -156,26 +159,27 @@ class ChangeWalker {
 
   const Versions& versions_;
   const ChangeCursor& from_;
-  const Revision floor_;
+  const Revision compact_revision_;
   ChangeReader& reader_;
-  std::optional<ChangeCursor> end_;
+  std::optional<ChangeCursor> end_cursor_;
   absl::Status status_;
 };
 
 }  // namespace
 
 absl::StatusOr<ChangeCursor> WalkChanges(const Versions& versions, const ChangeCursor& from,
-                                         Revision last, Revision floor, ChangeReader& reader) {
-  ChangeWalker walker(versions, from, floor, reader);
+                                         Revision last_revision, Revision compact_revision,
+                                         ChangeReader& reader) {
+  ChangeWalker walker(versions, from, compact_revision, reader);
   const absl::Status status = versions.WalkHistory(
-      {from.position.revision, from.position.sub}, After(last),
+      {from.position.revision, from.position.sub}, ReadBoundAfter(last_revision),
       [&](Position position, absl::string_view key, const HistoryRecord& record) {
         return walker.Visit(position, key, record);
       });
   if (!walker.status().ok()) return walker.status();
   if (!status.ok()) return status;
-  if (walker.stopped()) return walker.TakeEnd();
-  return ChangeCursor{{last + 1, 0}, {}};
+  if (walker.stopped()) return walker.TakeEndCursor();
+  return ChangeCursor{{last_revision + 1, 0}, {}};
 }
 
 }  // namespace synod::kv

@@ -20,8 +20,8 @@ class Versions;
 // A command's change to one key. Corresponds to an etcd event.
 struct Change {
   bool deleted = false;
-  KeyValue kv{};                       // only `key` and `mod_revision` are set for a delete
-  std::optional<KeyValue> previous{};  // state before the revision, if requested
+  KeyValue kv{};                      // only `key` and `mod_revision` are set for a delete
+  std::optional<KeyValue> prev_kv{};  // state before the revision, if requested
 };
 
 // A point in the history, immediately before the change of `key` at `position`. Marks where a walk
@@ -36,7 +36,7 @@ class ChangeReader {
   enum class Interest : uint8_t {
     kNone,
     kChange,
-    kWithPrevious,
+    kChangeWithPrevKv,
     kStop,  // the walk ends before this change
   };
 
@@ -53,15 +53,16 @@ class ChangeReader {
   virtual void OnChange(Change change) = 0;
 };
 
-// Visits the changes from `from` through revision `last` in the order in which they were made. The
+// Visits the changes from `from` through `last_revision` in the order in which they were made. The
 // keys of one delete are visited in key order. Returns the cursor at which the walk stopped, which
-// is the start of revision `last` + 1 unless the reader stopped it earlier.
+// is the start of `last_revision` + 1 unless the reader stopped it earlier.
 //
-// Previous versions are unavailable at or below the compaction floor `floor`. For the revision at
-// the floor, only its final state is readable. Returns OutOfRange if the required history has been
+// Previous versions are unavailable for changes at or below `compact_revision`. Of that revision
+// itself, only the final state is readable. Returns OutOfRange if the required history has been
 // dropped.
 absl::StatusOr<ChangeCursor> WalkChanges(const Versions& versions, const ChangeCursor& from,
-                                         Revision last, Revision floor, ChangeReader& reader);
+                                         Revision last_revision, Revision compact_revision,
+                                         ChangeReader& reader);
 
 }  // namespace synod::kv
 

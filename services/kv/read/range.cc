@@ -9,10 +9,12 @@
 namespace synod::kv {
 namespace {
 
-// Number of value bytes that take about as long to read as one key, and are charged as one key.
+// Each multiple of this many value bytes counts as one key against the request budget, because it
+// takes about as long to read.
 constexpr size_t kValueBytesPerKeyCost = 128;
 
-// Returns the cost of reading a version and its value, in budget keys.
+// Returns the cost of reading a version and its value, as a number of keys to charge to the request
+// budget.
 int64_t CostOf(const Version& version) {
   return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerKeyCost);
 }
@@ -23,16 +25,17 @@ bool HasRevisionFilters(const RangeRequest& request) {
 }
 
 bool PassesFilters(const RangeRequest& request, const Version& version) {
-  const auto within = [](Revision revision, Revision min, Revision max) {
+  const auto is_within = [](Revision revision, Revision min, Revision max) {
     return (min == 0 || revision >= min) && (max == 0 || revision <= max);
   };
-  return within(version.mod_revision(), request.min_mod_revision, request.max_mod_revision) &&
-         within(version.create_revision, request.min_create_revision, request.max_create_revision);
+  return is_within(version.mod_revision(), request.min_mod_revision, request.max_mod_revision) &&
+         is_within(version.create_revision, request.min_create_revision,
+                   request.max_create_revision);
 }
 
 // Returns true if the requested order is the storage order. Preserves an etcd quirk: without a sort
 // order this is true for every sort target, so the limit is applied before sorting.
-bool IsStoredOrder(SortTarget target, SortOrder order) {
+bool IsStorageOrder(SortTarget target, SortOrder order) {
   return order == SortOrder::kNone || (target == SortTarget::kKey && order == SortOrder::kAscend);
 }
 
@@ -57,10 +60,10 @@ void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
   const SortTarget target = request.sort_target;
   SortOrder order = request.sort_order;
   if (target != SortTarget::kKey && order == SortOrder::kNone) order = SortOrder::kAscend;
-  if (IsStoredOrder(target, order)) return;
-  const bool descend = order == SortOrder::kDescend;
+  if (IsStorageOrder(target, order)) return;
+  const bool descending = order == SortOrder::kDescend;
   std::stable_sort(kvs.begin(), kvs.end(), [&](const KeyValue& a, const KeyValue& b) {
-    return descend ? Precedes(target, b, a) : Precedes(target, a, b);
+    return descending ? Precedes(target, b, a) : Precedes(target, a, b);
   });
 }
 
@@ -78,14 +81,15 @@ class RangeCollector {
         fetch_limit_(request.limit > 0 && request.limit < std::numeric_limits<int64_t>::max()
                          ? static_cast<size_t>(request.limit) + 1
                          : std::numeric_limits<size_t>::max()),
-        in_order_(IsStoredOrder(request.sort_target, request.sort_order) &&
-                  (request.sort_target == SortTarget::kKey || !HasRevisionFilters(request))),
+        in_storage_order_(
+            IsStorageOrder(request.sort_target, request.sort_order) &&
+            (request.sort_target == SortTarget::kKey || !HasRevisionFilters(request))),
         streaming_(request.sort_target == SortTarget::kKey &&
                    request.sort_order != SortOrder::kDescend),
         drop_values_(request.keys_only && request.sort_target != SortTarget::kValue) {}
 
   // Returns true if further keys cannot change the returned pairs.
-  bool full() const { return in_order_ && found_ >= fetch_limit_; }
+  bool is_full() const { return in_storage_order_ && match_count_ >= fetch_limit_; }
 
   // Returns false if the read must be aborted, because the budget is exceeded or status() is an
   // error.
@@ -102,10 +106,10 @@ class RangeCollector {
       TrimToLimit();
     }
     if (!budget_.ChargeResponse(key, version.value)) return false;
-    ++found_;
+    ++match_count_;
     if (!streaming_) {
       kvs_.push_back(ToKeyValue(key, version));
-    } else if (found_ < fetch_limit_) {
+    } else if (match_count_ < fetch_limit_) {
       Emit(ViewOf(key, version));
     }
     return true;
@@ -120,7 +124,7 @@ class RangeCollector {
     for (const KeyValue& kv : kvs_) {
       Emit({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease});
     }
-    return found_ >= fetch_limit_;
+    return match_count_ >= fetch_limit_;
   }
 
  private:
@@ -143,17 +147,17 @@ class RangeCollector {
   RequestBudget& budget_;
   const KeyValueSink sink_;
   const size_t fetch_limit_;
-  const bool in_order_;
+  const bool in_storage_order_;
   const bool streaming_;
   const bool drop_values_;
-  size_t found_ = 0;           // number of pairs that passed the filters
+  size_t match_count_ = 0;     // number of pairs that passed the filters
   std::vector<KeyValue> kvs_;  // buffered pairs, if not streaming
   std::string value_;
   absl::Status status_;
 };
 
 template <class T>
-bool Holds(CompareResult result, const T& actual, const T& expected) {
+bool CompareHolds(CompareResult result, const T& actual, const T& expected) {
   switch (result) {
     case CompareResult::kEqual:
       return actual == expected;
@@ -167,69 +171,69 @@ bool Holds(CompareResult result, const T& actual, const T& expected) {
   return true;
 }
 
-bool Holds(const Compare& compare, const Version& version) {
+bool CompareHolds(const Compare& compare, const Version& version) {
   switch (compare.target) {
     case CompareTarget::kVersion:
-      return Holds(compare.result, version.version, compare.number);
+      return CompareHolds(compare.result, version.version, compare.number);
     case CompareTarget::kCreate:
-      return Holds(compare.result, version.create_revision, compare.number);
+      return CompareHolds(compare.result, version.create_revision, compare.number);
     case CompareTarget::kMod:
-      return Holds(compare.result, version.mod_revision(), compare.number);
+      return CompareHolds(compare.result, version.mod_revision(), compare.number);
     case CompareTarget::kValue:
-      return Holds(compare.result, version.value, absl::string_view(compare.value));
+      return CompareHolds(compare.result, version.value, absl::string_view(compare.value));
     case CompareTarget::kLease:
-      return Holds(compare.result, version.lease, compare.number);
+      return CompareHolds(compare.result, version.lease, compare.number);
   }
   return false;
 }
 
 }  // namespace
 
-Error CheckRevision(const RangeRequest& request, Bounds bounds) {
+Error CheckRevision(const RangeRequest& request, RevisionBounds bounds) {
   if (request.revision > bounds.revision) return Error::kFutureRevision;
-  if (request.revision > 0 && request.revision < bounds.floor) return Error::kCompacted;
+  if (request.revision > 0 && request.revision < bounds.compact_revision) return Error::kCompacted;
   return Error::kNone;
 }
 
-Error CheckRevisionInTxn(const RangeRequest& request, Bounds bounds) {
+Error CheckRevisionInTxn(const RangeRequest& request, RevisionBounds bounds) {
   if (request.revision == 0) return Error::kNone;
   if (request.revision > bounds.revision) return Error::kFutureRevision;
-  if (request.revision < bounds.floor) return Error::kCompacted;
+  if (request.revision < bounds.compact_revision) return Error::kCompacted;
   return Error::kNone;
 }
 
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
-                                           Revision newest, RequestBudget& budget,
+                                           Revision current_revision, RequestBudget& budget,
                                            KeyValueSink sink) {
   const KeyRange range{request.key, request.range_end};
-  const bool historical = request.revision > 0 && request.revision < newest;
-  const ReadBound until = historical ? After(request.revision) : kNewest;
+  const bool is_historical = request.revision > 0 && request.revision < current_revision;
+  const ReadBound read_bound = is_historical ? ReadBoundAfter(request.revision) : kNewest;
   RangeResponse response;
   RangeCollector collector(versions, request, budget, sink);
   if (!IsPointRead(request) && !budget.ChargeKeys(kRangeBaseCost)) return response;
   bool walked_all = true;
-  absl::Status status = WalkLive(versions, range, {.until = until, .budget = &budget},
-                                 [&](absl::string_view key, const Version& version) {
-                                   walked_all = !request.count_only && !collector.full();
-                                   if (!walked_all) return false;
-                                   ++response.count;
-                                   return collector.Add(key, version);
-                                 });
+  absl::Status status = WalkLiveKeys(versions, range, {.read_bound = read_bound, .budget = &budget},
+                                     [&](absl::string_view key, const Version& version) {
+                                       walked_all = !request.count_only && !collector.is_full();
+                                       if (!walked_all) return false;
+                                       ++response.count;
+                                       return collector.Add(key, version);
+                                     });
   if (status.ok()) status = collector.status();
   if (!status.ok()) return status;
   response.more = collector.Finish();
   if (walked_all || request.skip_count) return response;
-  const absl::StatusOr<int64_t> count = CountLive(versions, range, until, budget);
+  const absl::StatusOr<int64_t> count = CountLiveKeys(versions, range, read_bound, budget);
   if (!count.ok()) return count.status();
   response.count = *count;
   return response;
 }
 
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
-                                           Revision newest, RequestBudget& budget) {
+                                           Revision current_revision, RequestBudget& budget) {
   std::vector<KeyValue> kvs;
   absl::StatusOr<RangeResponse> response =
-      ExecuteRange(versions, request, newest, budget,
+      ExecuteRange(versions, request, current_revision, budget,
                    [&kvs](const KeyValueView& view) { kvs.push_back(ToKeyValue(view)); });
   if (response.ok()) response->kvs = std::move(kvs);
   return response;
@@ -240,20 +244,21 @@ absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
   for (const Compare& compare : compares) {
     if (!budget.ChargeKeys(compare.range_end.empty() ? 0 : kRangeBaseCost)) return false;
     bool holds = true;
-    bool missing = true;
+    bool is_key_missing = true;
     const ReadOptions options{.fetch_values = compare.target == CompareTarget::kValue};
     const absl::Status status =
-        WalkLive(versions, {compare.key, compare.range_end}, options,
-                 [&](absl::string_view, const Version& version) {
-                   missing = false;
-                   holds = budget.ChargeKeys(options.fetch_values ? CostOf(version) : 1) &&
-                           Holds(compare, version);
-                   return holds;
-                 });
+        WalkLiveKeys(versions, {compare.key, compare.range_end}, options,
+                     [&](absl::string_view, const Version& version) {
+                       is_key_missing = false;
+                       holds = budget.ChargeKeys(options.fetch_values ? CostOf(version) : 1) &&
+                               CompareHolds(compare, version);
+                       return holds;
+                     });
     if (!status.ok()) return status;
-    // No value represents a missing key, so a value compare on a missing key always fails. All
-    // other targets are treated as zero.
-    if (missing) holds = compare.target != CompareTarget::kValue && Holds(compare, Version());
+    // A missing key has no value, so a value compare on it always fails. All other compare targets
+    // of a missing key are treated as zero.
+    if (is_key_missing)
+      holds = compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
     if (!holds) return false;
   }
   return true;

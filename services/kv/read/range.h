@@ -12,32 +12,33 @@
 namespace synod::kv {
 
 // The range of revisions that can be read in a state of the store.
-struct Bounds {
-  Revision revision = 1;  // newest revision
-  Revision floor = -1;    // compaction floor, which is itself readable
+struct RevisionBounds {
+  Revision revision = 1;           // newest revision
+  Revision compact_revision = -1;  // oldest readable revision
 };
 
-// Cost of the two buckets at the ends of a range, in budget keys.
+// Scanning the two buckets at the ends of a range counts as this many keys against the request
+// budget.
 inline constexpr int64_t kRangeBaseCost = 128;
 
 // Checks that the revision of a standalone Range is within `bounds`. Zero and negative values mean
 // the newest revision. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
-Error CheckRevision(const RangeRequest& request, Bounds bounds);
+Error CheckRevision(const RangeRequest& request, RevisionBounds bounds);
 
 // Like CheckRevision(), but for a range in a transaction, where only zero means the newest
 // revision. (etcd: txn/range.go, checkRange.)
-Error CheckRevisionInTxn(const RangeRequest& request, Bounds bounds);
+Error CheckRevisionInTxn(const RangeRequest& request, RevisionBounds bounds);
 
 // Passes the key-value pairs to `sink` and returns the other fields in the response. If `budget` is
 // exceeded, all output is invalid. Precondition: one of the checks above passed. (etcd:
 // txn/range.go, executeRange.)
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
-                                           Revision newest, RequestBudget& budget,
+                                           Revision current_revision, RequestBudget& budget,
                                            KeyValueSink sink);
 
 // Like the overload above, but returns the key-value pairs in the response.
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
-                                           Revision newest, RequestBudget& budget);
+                                           Revision current_revision, RequestBudget& budget);
 
 // Returns true if all `compares` hold in the newest state. If `budget` is exceeded, the result is
 // invalid. (etcd: txn/txn.go, applyCompares.)

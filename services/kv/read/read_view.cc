@@ -23,8 +23,8 @@ constexpr int kKeysPerCancellationCheck = 256;
 // skip the check, which would cost more than the lookup.
 class CancellableVersions final : public Versions {
  public:
-  CancellableVersions(const Versions& versions, IsCancelled cancelled)
-      : versions_(versions), cancelled_(cancelled) {}
+  CancellableVersions(const Versions& versions, IsCancelled is_cancelled)
+      : versions_(versions), is_cancelled_(is_cancelled) {}
 
   absl::StatusOr<bool> GetNewest(absl::string_view key, std::string* bytes) const override {
     return versions_.GetNewest(key, bytes);
@@ -35,7 +35,7 @@ class CancellableVersions final : public Versions {
     bool aborted = false;
     absl::Status status =
         versions_.WalkNewest(lower, upper, [&](absl::string_view key, absl::string_view bytes) {
-          aborted = ++walked_ % kKeysPerCancellationCheck == 0 && cancelled_();
+          aborted = ++visited_keys_ % kKeysPerCancellationCheck == 0 && is_cancelled_();
           return !aborted && visit(key, bytes);
         });
     return aborted ? absl::CancelledError("read canceled") : status;
@@ -48,7 +48,7 @@ class CancellableVersions final : public Versions {
 
   absl::Status GetValue(Position position, absl::string_view key,
                         std::string* value) const override {
-    if (cancelled_()) return absl::CancelledError("read canceled");
+    if (is_cancelled_()) return absl::CancelledError("read canceled");
     return versions_.GetValue(position, key, value);
   }
 
@@ -56,7 +56,7 @@ class CancellableVersions final : public Versions {
     bool aborted = false;
     absl::Status status = versions_.WalkHistory(
         from, to, [&](Position position, absl::string_view key, const HistoryRecord& record) {
-          aborted = ++walked_ % kKeysPerCancellationCheck == 0 && cancelled_();
+          aborted = ++visited_keys_ % kKeysPerCancellationCheck == 0 && is_cancelled_();
           return !aborted && visit(position, key, record);
         });
     return aborted ? absl::CancelledError("read canceled") : status;
@@ -68,7 +68,7 @@ class CancellableVersions final : public Versions {
 
   absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
                         BytesVisitor visit) const override {
-    if (cancelled_()) return absl::CancelledError("read canceled");
+    if (is_cancelled_()) return absl::CancelledError("read canceled");
     return versions_.WalkMeta(lower, upper, visit);
   }
 
@@ -76,74 +76,75 @@ class CancellableVersions final : public Versions {
 
  private:
   const Versions& versions_;
-  const IsCancelled cancelled_;
-  mutable int64_t walked_ = 0;  // keys visited by all walks of this read
+  const IsCancelled is_cancelled_;
+  mutable int64_t visited_keys_ = 0;  // keys visited by all walks of this read
 };
 
 class SnapshotView final : public ReadView {
  public:
   SnapshotView(std::shared_ptr<const storage::EngineReader> snapshot, const State* state,
-               const MemoryState& memory, std::shared_ptr<const std::atomic<Revision>> dropped)
+               const MemoryState& memory,
+               std::shared_ptr<const std::atomic<Revision>> dropped_revision)
       : snapshot_(std::move(snapshot)),
         buckets_(memory.buckets),
         auth_(memory.auth),
         cache_(memory.cache),
-        dropped_(std::move(dropped)),
+        dropped_revision_(std::move(dropped_revision)),
         state_(state == nullptr ? State() : *state),
         readable_(state != nullptr) {}
 
   Slot applied() const override { return state_.applied; }
   Revision revision() const override { return state_.revision; }
-  Revision compact_revision() const override { return state_.floor; }
+  Revision compact_revision() const override { return state_.compact_revision; }
 
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
     if (!readable_) return {Error::kCorrupt, {}};
     const Error error = CheckRevision(request, bounds());
     if (error != Error::kNone) return {error, {}};
-    const CancellableVersions versions(versions_, limits.cancelled);
+    const CancellableVersions versions(versions_, limits.is_cancelled);
     RequestBudget budget(limits.max_response_bytes);
     return Finish(ExecuteRange(versions, request, state_.revision, budget, sink), budget);
   }
 
   ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const override {
     if (!readable_) return {Error::kCorrupt, {}};
-    const CancellableVersions versions(versions_, limits.cancelled);
+    const CancellableVersions versions(versions_, limits.is_cancelled);
     RequestBudget budget(limits.max_response_bytes);
-    const absl::StatusOr<TxnPath> choices = ChooseBranches(versions, request, budget);
-    if (!choices.ok()) return {ErrorOf(choices.status()), {}};
-    const absl::StatusOr<Error> error = CheckTxn(versions, request, *choices, bounds());
+    const absl::StatusOr<TxnPath> path = ChooseBranches(versions, request, budget);
+    if (!path.ok()) return {ErrorOf(path.status()), {}};
+    const absl::StatusOr<Error> error = CheckTxn(versions, request, *path, bounds());
     if (!error.ok()) return {ErrorOf(error.status()), {}};
     if (*error != Error::kNone) return {*error, {}};
-    return Finish(RunReadOnlyTxn(versions, request, *choices, bounds(), budget), budget);
+    return Finish(RunReadOnlyTxn(versions, request, *path, bounds(), budget), budget);
   }
 
-  ReadResult<HashResponse> Hash(Revision revision, IsCancelled cancelled) const override {
+  ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const override {
     if (!readable_) return {Error::kCorrupt, {}};
     if (revision <= 0) revision = state_.revision;
-    if (revision < state_.floor) return {Error::kCompacted, {}};
+    if (revision < state_.compact_revision) return {Error::kCompacted, {}};
     if (revision > state_.revision) return {Error::kFutureRevision, {}};
-    const CancellableVersions versions(versions_, cancelled);
-    const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.floor, revision});
+    const CancellableVersions versions(versions_, is_cancelled);
+    const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.compact_revision, revision});
     if (!hash.ok()) return {ErrorOf(hash.status()), {}};
-    return {Error::kNone, {*hash, state_.floor, revision}};
+    return {Error::kNone, {*hash, state_.compact_revision, revision}};
   }
 
-  Error Walk(KeyValueVisitor visit, IsCancelled cancelled) const override {
+  Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const override {
     if (!readable_) return Error::kCorrupt;
-    const CancellableVersions versions(versions_, cancelled);
+    const CancellableVersions versions(versions_, is_cancelled);
     const absl::Status status =
-        WalkLiveIn(versions, {}, {.fetch_values = true},
-                   [visit](absl::string_view key, const Version& version) {
-                     return visit(ToKeyValue(key, version), version.position.sub);
-                   });
+        WalkLiveKeysInSpan(versions, {}, {.fetch_values = true},
+                           [visit](absl::string_view key, const Version& version) {
+                             return visit(ToKeyValue(key, version), version.position.sub);
+                           });
     return status.ok() ? Error::kNone : ErrorOf(status);
   }
 
   ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const override {
     if (!readable_) return {Error::kCorrupt, {}};
     absl::StatusOr<ChangeCursor> end =
-        WalkChanges(versions_, from, state_.revision, state_.floor, reader);
+        WalkChanges(versions_, from, state_.revision, state_.compact_revision, reader);
     if (!end.ok()) return {ErrorOf(end.status()), {}};
     return {Error::kNone, *std::move(end)};
   }
@@ -157,8 +158,8 @@ class SnapshotView final : public ReadView {
   const AuthStore& auth() const override { return *auth_; }
 
   Error Authorize(const Principal& principal, const RequiredAccess& access,
-                  IsCancelled cancelled) const override {
-    const CancellableVersions versions(versions_, cancelled);
+                  IsCancelled is_cancelled) const override {
+    const CancellableVersions versions(versions_, is_cancelled);
     const absl::StatusOr<Error> error = CheckAccess(*auth_, principal, access, versions);
     return error.ok() ? *error : ErrorOf(error.status());
   }
@@ -171,8 +172,8 @@ class SnapshotView final : public ReadView {
     return {Error::kNone, std::move((*retry)->result)};
   }
 
-  ReadResult<std::vector<Lease>> Leases(int64_t after, size_t limit) const override {
-    absl::StatusOr<std::vector<Lease>> leases = ListLeases(versions_, after, limit);
+  ReadResult<std::vector<Lease>> Leases(int64_t after_id, size_t limit) const override {
+    absl::StatusOr<std::vector<Lease>> leases = ListLeases(versions_, after_id, limit);
     if (!leases.ok()) return {ErrorOf(leases.status()), {}};
     return {Error::kNone, *std::move(leases)};
   }
@@ -184,7 +185,7 @@ class SnapshotView final : public ReadView {
   }
 
   ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const override {
-    const CancellableVersions versions(versions_, limits.cancelled);
+    const CancellableVersions versions(versions_, limits.is_cancelled);
     RequestBudget budget(limits.max_response_bytes);
     std::vector<std::string> keys;
     const absl::Status status = WalkLeaseKeys(versions, id, [&](absl::string_view key) {
@@ -196,7 +197,9 @@ class SnapshotView final : public ReadView {
   }
 
  private:
-  Bounds bounds() const { return {.revision = state_.revision, .floor = state_.floor}; }
+  RevisionBounds bounds() const {
+    return {.revision = state_.revision, .compact_revision = state_.compact_revision};
+  }
 
   template <class T>
   static ReadResult<T> Finish(absl::StatusOr<T> response, const RequestBudget& budget) {
@@ -215,9 +218,10 @@ class SnapshotView final : public ReadView {
   const std::shared_ptr<const Buckets> buckets_;
   const std::shared_ptr<const AuthStore> auth_;
   const std::shared_ptr<const VersionCache> cache_;
-  const std::shared_ptr<const std::atomic<Revision>> dropped_;
+  const std::shared_ptr<const std::atomic<Revision>> dropped_revision_;
   const State state_;
-  const EngineVersions versions_{*snapshot_, *buckets_, *dropped_, {cache_.get(), state_.batch}};
+  const EngineVersions versions_{
+      *snapshot_, *buckets_, *dropped_revision_, {cache_.get(), state_.batch_number}};
   const bool readable_;
 };
 
@@ -231,17 +235,17 @@ ReadResult<RangeResponse> ReadView::Range(const RangeRequest& request, ReadLimit
   return result;
 }
 
-std::shared_ptr<const ReadView> OpenView(storage::Engine& engine, const MemoryState& newest,
-                                         const MemoryState& next,
-                                         std::shared_ptr<const std::atomic<Revision>> dropped) {
+std::shared_ptr<const ReadView> OpenView(
+    storage::Engine& engine, const MemoryState& newest, const MemoryState& next,
+    std::shared_ptr<const std::atomic<Revision>> dropped_revision) {
   std::shared_ptr<const storage::EngineReader> snapshot = engine.Snapshot();
   std::string bytes;
   const absl::StatusOr<bool> found = snapshot->Get(storage::Column::kMeta, kStateKey, &bytes);
   State state;
   const bool readable = found.ok() && *found && DecodeState(bytes, &state);
-  const MemoryState& memory = state.batch == next.batch ? next : newest;
+  const MemoryState& memory = state.batch_number == next.batch ? next : newest;
   return std::make_shared<SnapshotView>(std::move(snapshot), readable ? &state : nullptr, memory,
-                                        std::move(dropped));
+                                        std::move(dropped_revision));
 }
 
 }  // namespace synod::kv

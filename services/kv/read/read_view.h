@@ -16,18 +16,18 @@ namespace synod::kv {
 
 // The in-memory part of the state after a batch.
 struct MemoryState {
-  uint64_t batch = 0;  // State::batch
+  uint64_t batch = 0;  // State::batch_number
   std::shared_ptr<const Buckets> buckets;
   std::shared_ptr<const AuthStore> auth;
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
 };
 
 // Takes an engine snapshot and returns a view of it. The snapshot, including the state record,
-// reflects a complete batch. That is either `newest` or `next`, the batch being written. If the
-// snapshot cannot be read, all reads of the view return kCorrupt. See EngineVersions for `dropped`.
-std::shared_ptr<const ReadView> OpenView(storage::Engine& engine, const MemoryState& newest,
-                                         const MemoryState& next,
-                                         std::shared_ptr<const std::atomic<Revision>> dropped);
+// reflects a complete batch: either `newest`, or `next`, which is being written. If the snapshot
+// cannot be read, all reads of the view return kCorrupt. See EngineVersions for `dropped_revision`.
+std::shared_ptr<const ReadView> OpenView(
+    storage::Engine& engine, const MemoryState& newest, const MemoryState& next,
+    std::shared_ptr<const std::atomic<Revision>> dropped_revision);
 
 }  // namespace synod::kv
 

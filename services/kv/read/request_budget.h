@@ -1,5 +1,5 @@
-// The remaining limits of a request on response bytes and keys examined. A request that exceeds a
-// limit is aborted, so that it cannot exhaust memory or block later writes.
+// Tracks how many more bytes a request may return and how many more keys it may examine. A request
+// that exceeds a limit is aborted, so that it cannot exhaust memory or block later writes.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_READ_REQUEST_BUDGET_H_
@@ -16,8 +16,10 @@ namespace synod::kv {
 
 class RequestBudget {
  public:
-  explicit RequestBudget(size_t response_bytes, int64_t keys = kUnlimitedKeys)
-      : response_bytes_(response_bytes), keys_(keys), has_key_limit_(keys != kUnlimitedKeys) {}
+  explicit RequestBudget(size_t max_response_bytes, int64_t max_keys = kUnlimitedKeys)
+      : remaining_response_bytes_(max_response_bytes),
+        remaining_keys_(max_keys),
+        has_key_limit_(max_keys != kUnlimitedKeys) {}
 
   // Returns true if the number of keys is limited. In that case, all replicas must charge the same
   // amounts to ChargeKeys().
@@ -25,30 +27,30 @@ class RequestBudget {
 
   // Returns false if the budget is exceeded, in which case the request must be aborted.
   bool ChargeKeys(int64_t keys) {
-    if (keys > keys_) SetError(Error::kTooManyKeys);
-    keys_ -= keys;
+    if (keys > remaining_keys_) SetError(Error::kTooManyKeys);
+    remaining_keys_ -= keys;
     return error_ == Error::kNone;
   }
 
   bool Fits(absl::string_view key, absl::string_view value) const {
-    return CostOf(key, value) <= response_bytes_;
+    return CostOf(key, value) <= remaining_response_bytes_;
   }
 
   // Charges for a pair in the response. Returns false if the budget is exceeded, in which case the
   // request must be aborted.
   bool ChargeResponse(absl::string_view key, absl::string_view value) {
     if (!Fits(key, value)) SetError(Error::kResponseTooLarge);
-    if (error_ == Error::kNone) response_bytes_ -= CostOf(key, value);
+    if (error_ == Error::kNone) remaining_response_bytes_ -= CostOf(key, value);
     return error_ == Error::kNone;
   }
   bool ChargeResponse(const KeyValue& kv) { return ChargeResponse(kv.key, kv.value); }
 
   // Refunds a pair that was charged but is dropped from the response.
-  void RefundResponse(const KeyValue& kv) { response_bytes_ += CostOf(kv.key, kv.value); }
+  void RefundResponse(const KeyValue& kv) { remaining_response_bytes_ += CostOf(kv.key, kv.value); }
 
   // Returns the error for the first limit that was exceeded, or kNone.
   Error error() const { return error_; }
-  size_t response_bytes() const { return response_bytes_; }
+  size_t remaining_response_bytes() const { return remaining_response_bytes_; }
 
  private:
   static constexpr int64_t kUnlimitedKeys = std::numeric_limits<int64_t>::max();
@@ -62,8 +64,8 @@ class RequestBudget {
     if (error_ == Error::kNone) error_ = error;
   }
 
-  size_t response_bytes_;
-  int64_t keys_;
+  size_t remaining_response_bytes_;
+  int64_t remaining_keys_;
   const bool has_key_limit_;
   Error error_ = Error::kNone;
 };

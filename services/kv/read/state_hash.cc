@@ -31,29 +31,30 @@ class Hasher {
   uint32_t Finish() const { return static_cast<uint32_t>(XXH3_64bits_digest(state_.get())); }
 
  private:
-  struct Free {
+  struct StateDeleter {
     void operator()(XXH3_state_t* state) const { XXH3_freeState(state); }
   };
-  const std::unique_ptr<XXH3_state_t, Free> state_{XXH3_createState()};
+  const std::unique_ptr<XXH3_state_t, StateDeleter> state_{XXH3_createState()};
 };
 
 constexpr absl::string_view kAllKeys("\0", 1);
 
-absl::Status HashLive(const Versions& versions, Revision revision, Hasher& hasher) {
-  return WalkLive(versions, {kAllKeys, kAllKeys}, {.until = After(revision), .fetch_values = true},
-                  [&hasher](absl::string_view key, const Version& version) {
-                    hasher.Add(key);
-                    hasher.Add(version);
-                    return true;
-                  });
+absl::Status HashLiveKeys(const Versions& versions, Revision revision, Hasher& hasher) {
+  return WalkLiveKeys(versions, {kAllKeys, kAllKeys},
+                      {.read_bound = ReadBoundAfter(revision), .fetch_values = true},
+                      [&hasher](absl::string_view key, const Version& version) {
+                        hasher.Add(key);
+                        hasher.Add(version);
+                        return true;
+                      });
 }
 
 // Hashes the history independently of its representation. A bulk delete hashes the same as
 // individual deletes of its keys.
 class HistoryHasher {
  public:
-  HistoryHasher(const Versions& versions, Revision floor, Hasher& hasher)
-      : versions_(versions), floor_(floor), hasher_(hasher) {}
+  HistoryHasher(const Versions& versions, Revision compact_revision, Hasher& hasher)
+      : versions_(versions), compact_revision_(compact_revision), hasher_(hasher) {}
 
   absl::Status Add(Position position, absl::string_view key, const HistoryRecord& record) {
     using Kind = HistoryRecord::Kind;
@@ -66,18 +67,18 @@ class HistoryHasher {
       AddChange(position, key, record.kind, replaced);
       return status;
     }
-    const ReadOptions before{.until = position, .fetch_values = true};
-    const auto add_deleted = [&](absl::string_view deleted, const Version& version) {
-      AddChange(position, deleted, Kind::kDelete, ReplacedVersion{version, Position()});
+    const ReadOptions read_options{.read_bound = position, .fetch_values = true};
+    const auto add_deleted = [&](absl::string_view deleted_key, const Version& version) {
+      AddChange(position, deleted_key, Kind::kDelete, ReplacedVersion{version, Position()});
       return true;
     };
     if (record.kind == Kind::kDeleteRange) {
       const Span span{std::string(key), std::string(record.upper)};
-      return WalkLiveIn(versions_, span, before, add_deleted);
+      return WalkLiveKeysInSpan(versions_, span, read_options, add_deleted);
     }
     absl::Status failure;
-    const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view deleted) {
-      failure = WalkLive(versions_, {deleted, {}}, before, add_deleted);
+    const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
+      failure = WalkLiveKeys(versions_, {deleted_key, {}}, read_options, add_deleted);
       return failure.ok();
     });
     return failure.ok() ? status : failure;
@@ -91,23 +92,24 @@ class HistoryHasher {
     hasher_.Add(key);
     hasher_.Add(static_cast<int64_t>(kind));
     if (!replaced) return hasher_.Add(Version());
-    const Position gone = replaced->dead_since();
-    if (gone == Position()) return hasher_.Add(replaced->version);
+    const Position deleted_at = replaced->dead_since();
+    if (deleted_at == Position()) return hasher_.Add(replaced->version);
     // Hash a tombstone. A tombstone that may already have been swept is hashed as absent.
-    hasher_.Add(gone.revision > floor_ ? Version{.position = gone} : Version());
+    hasher_.Add(deleted_at.revision > compact_revision_ ? Version{.position = deleted_at}
+                                                        : Version());
   }
 
   const Versions& versions_;
-  const Revision floor_;
+  const Revision compact_revision_;
   Hasher& hasher_;
   std::string value_;
 };
 
 absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& hasher) {
-  HistoryHasher history(versions, range.floor, hasher);
+  HistoryHasher history(versions, range.compact_revision, hasher);
   absl::Status failure;
   const absl::Status status = versions.WalkHistory(
-      After(range.floor), After(range.revision),
+      ReadBoundAfter(range.compact_revision), ReadBoundAfter(range.revision),
       [&](Position position, absl::string_view key, const HistoryRecord& record) {
         failure = history.Add(position, key, record);
         return failure.ok();
@@ -120,8 +122,8 @@ absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& ha
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range) {
   Hasher hasher;
   hasher.Add(range.revision);
-  hasher.Add(range.floor);
-  absl::Status status = HashLive(versions, range.revision, hasher);
+  hasher.Add(range.compact_revision);
+  absl::Status status = HashLiveKeys(versions, range.revision, hasher);
   if (status.ok()) status = HashHistory(versions, range, hasher);
   if (!status.ok()) return status;
   return hasher.Finish();

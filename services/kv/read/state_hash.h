@@ -10,15 +10,15 @@
 
 namespace synod::kv {
 
-// The hash covers everything that is readable at a revision in [floor, revision].
+// The hash covers everything that is readable at a revision in [compact_revision, revision].
 struct HashedRange {
-  Revision floor = -1;
+  Revision compact_revision = -1;
   Revision revision = 0;
 };
 
 // Returns the lower 32 bits of an XXH3 hash of the bounds, the keys that are live at `revision`,
-// and every change in (floor, revision]. The hash does not depend on slots, dropped history, swept
-// keys, later changes, or how a delete is stored. See versions.h for status codes.
+// and every change in (compact_revision, revision]. The hash does not depend on slots, dropped
+// history, swept keys, later changes, or how a delete is stored. See versions.h for status codes.
 absl::StatusOr<uint32_t> HashStore(const Versions& versions, HashedRange range);
 
 }  // namespace synod::kv

@@ -45,13 +45,13 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
 
  private:
   void ConnectToNextAddress() {
-    auto http = ConnectToPeerPort(&loop_, {url_, addresses_[next_address_++]}, tls_, this);
+    auto http = ConnectToPeerPort(&loop_, {url_, addresses_[next_address_index_++]}, tls_, this);
     if (!http.ok()) return OnConnectFailed(http.status());
     http_ = *std::move(http);
   }
 
   void OnConnectFailed(const absl::Status& reason) {
-    if (result_ || next_address_ == addresses_.size()) return Stop(reason);
+    if (result_ || next_address_index_ == addresses_.size()) return Stop(reason);
     ConnectToNextAddress();
   }
 
@@ -85,7 +85,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   const SystemClock clock_;
   EventLoop loop_{&clock_};
   std::vector<SocketAddress> addresses_;
-  size_t next_address_ = 0;
+  size_t next_address_index_ = 0;
   std::unique_ptr<ClientConnection> http_;
   paxos::v1::JoinResponse response_;
   bool parsed_ = false;
@@ -102,15 +102,15 @@ absl::StatusOr<JoinResult> RequestJoin(const Url& url, TlsContext* tls,
   request.mutable_peer_urls()->Assign(peer_urls.begin(), peer_urls.end());
   const auto response = JoinCall(url, tls, request).Run(timeout);
   if (!response.ok()) return response.status();
-  JoinResult joined{ClusterId(response->cluster_id()),
-                    NodeId(response->member_id()),
-                    response->configuration_version(),
-                    {}};
+  JoinResult join_result{ClusterId(response->cluster_id()),
+                         NodeId(response->member_id()),
+                         response->configuration_version(),
+                         {}};
   for (const cluster::v1::Member& member : response->members()) {
-    joined.members.push_back(DecodeMember(member));
+    join_result.members.push_back(DecodeMember(member));
   }
-  joined.cluster_uuid = ClusterUuid::Parse(response->cluster_uuid()).value_or(ClusterUuid());
-  return joined;
+  join_result.cluster_uuid = ClusterUuid::Parse(response->cluster_uuid()).value_or(ClusterUuid());
+  return join_result;
 }
 
 }  // namespace synod::peers

@@ -12,7 +12,7 @@ constexpr size_t kMaxQueuedQueries = 16 * kMaxLeaseQueries;
 
 }  // namespace
 
-void LeaseLink::Query(NodeId leader, const group::LeaseQuery& query, Done done) {
+void LeaseLink::Query(NodeId leader, const group::LeaseQuery& query, ResultCallback done) {
   {
     absl::MutexLock lock(&mutex_);
     leader_ = leader;
@@ -29,7 +29,7 @@ void LeaseLink::SendBatches() {
   while (true) {
     NodeId leader;
     std::vector<group::LeaseQuery> queries;
-    std::vector<Done> callbacks;
+    std::vector<ResultCallback> callbacks;
     {
       absl::MutexLock lock(&mutex_);
       sending_ = !queue_.empty();

@@ -23,7 +23,7 @@ class LeaseLink {
  public:
   // Called once and must not block. It runs on the link's thread, so that responding to clients
   // does not delay Paxos messages. If the queue is full, it runs inside Query() instead.
-  using Done = std::function<void(group::LeaseResult)>;
+  using ResultCallback = std::function<void(group::LeaseResult)>;
 
   // `transport` must outlive the link. `timeout` applies to each call.
   LeaseLink(PeerTransport* transport, absl::Duration timeout)
@@ -32,12 +32,12 @@ class LeaseLink {
   ~LeaseLink() { stopping_.store(true); }
 
   // Sends the request to `leader`. If the call fails, the result is kRetry.
-  void Query(NodeId leader, const group::LeaseQuery& query, Done done);
+  void Query(NodeId leader, const group::LeaseQuery& query, ResultCallback done);
 
  private:
-  struct Pending {
+  struct PendingQuery {
     group::LeaseQuery query;
-    Done done;
+    ResultCallback done;
   };
 
   // Runs on `thread_` until the queue is empty.
@@ -48,9 +48,9 @@ class LeaseLink {
   std::atomic<bool> stopping_{false};
   absl::Mutex mutex_;
   NodeId leader_ ABSL_GUARDED_BY(mutex_);  // Destination of the next batch.
-  std::deque<Pending> queue_ ABSL_GUARDED_BY(mutex_);
+  std::deque<PendingQuery> queue_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;
-  WorkPool thread_{/*threads=*/1, /*max_work=*/2};
+  WorkPool thread_{/*threads=*/1, /*max_tasks=*/2};
 };
 
 }  // namespace synod::peers

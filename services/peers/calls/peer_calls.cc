@@ -17,7 +17,7 @@ namespace {
 constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
 
 // Number of chunks (at most 1 MiB each) that the snapshot receiver requests in advance.
-constexpr size_t kSnapshotWindow = 4;
+constexpr size_t kSnapshotWindowChunks = 4;
 
 // A call in progress. Destroying it cancels the call.
 class PendingCall {
@@ -73,21 +73,22 @@ paxos::v1::Request RequestWithTimeout(absl::Duration timeout) {
 
 absl::Status ReceiveSnapshot(Callee sender, const SnapshotRequest& request,
                              const SnapshotSink& sink, kv::IsCancelled is_cancelled) {
-  paxos::v1::Request open;
-  open.mutable_open_snapshot()->set_at_least(request.at_least.value());
-  open.mutable_open_snapshot()->set_snapshot(request.from.snapshot);
-  open.mutable_open_snapshot()->set_file(request.from.file);
-  open.mutable_open_snapshot()->set_offset(request.from.offset);
-  const auto opened =
-      PendingCall(sender, std::move(open))
+  paxos::v1::Request open_request;
+  open_request.mutable_open_snapshot()->set_at_least(request.min_slot.value());
+  open_request.mutable_open_snapshot()->set_snapshot(request.start_position.snapshot_id);
+  open_request.mutable_open_snapshot()->set_file(request.start_position.file);
+  open_request.mutable_open_snapshot()->set_offset(request.start_position.offset);
+  const auto open_response =
+      PendingCall(sender, std::move(open_request))
           .Wait(paxos::v1::Response::kSnapshotDescriptor, absl::InfiniteDuration(), is_cancelled);
-  if (!opened.ok()) return opened.status();
-  if (absl::Status status = sink.begin(opened->snapshot_descriptor()); !status.ok()) return status;
+  if (!open_response.ok()) return open_response.status();
+  if (absl::Status status = sink.begin(open_response->snapshot_descriptor()); !status.ok())
+    return status;
 
-  paxos::v1::Request read;
-  read.mutable_read_snapshot();
+  paxos::v1::Request read_request;
+  read_request.mutable_read_snapshot();
   for (std::deque<PendingCall> window;; window.pop_front()) {
-    while (window.size() < kSnapshotWindow) window.emplace_back(sender, read);
+    while (window.size() < kSnapshotWindowChunks) window.emplace_back(sender, read_request);
     const auto response = window.front().Wait(paxos::v1::Response::kSnapshotChunk,
                                               absl::InfiniteDuration(), is_cancelled);
     if (!response.ok()) return response.status();
@@ -122,14 +123,14 @@ absl::StatusOr<std::vector<group::LeaseResult>> QueryLeases(
     paxos::v1::LeaseQuery& out = *request.mutable_leases()->add_queries();
     out.set_id(static_cast<uint64_t>(query.id));
     out.set_renew(query.renew);
-    out.set_grant(query.grant);
+    out.set_grant(query.grant_id);
   }
   const auto response = PendingCall(leader, std::move(request))
                             .Wait(paxos::v1::Response::kLeases, timeout, is_cancelled);
   if (!response.ok()) return response.status();
   std::vector<group::LeaseResult> results;
   for (const paxos::v1::LeaseResult& in : response->leases().results()) {
-    if (in.kind() > static_cast<uint32_t>(group::LeaseResult::Kind::kSeconds)) break;
+    if (in.kind() > static_cast<uint32_t>(group::LeaseResult::Kind::kOk)) break;
     results.push_back(
         {static_cast<group::LeaseResult::Kind>(in.kind()), static_cast<int64_t>(in.seconds())});
   }
@@ -154,10 +155,11 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
 absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
                            kv::IsCancelled is_cancelled) {
   const absl::Status status = ReceiveSnapshot(sender, request, sink, is_cancelled);
-  // The sender executes this request even when it is cancelled, so there is no need to wait.
-  paxos::v1::Request close;
-  close.mutable_close_snapshot();
-  const PendingCall closing(sender, std::move(close));
+  // The snapshot sender executes the close request even if the call is cancelled, so there is no
+  // need to wait for the response.
+  paxos::v1::Request close_request;
+  close_request.mutable_close_snapshot();
+  const PendingCall close_call(sender, std::move(close_request));
   return status;
 }
 

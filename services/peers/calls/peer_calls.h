@@ -49,8 +49,8 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled);
 
 struct SnapshotRequest {
-  Slot at_least;
-  group::SnapshotPosition from;
+  Slot min_slot;
+  group::SnapshotPosition start_position;
 };
 
 // Receives a snapshot on the calling thread. An error ends the transfer.

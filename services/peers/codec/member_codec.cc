@@ -79,7 +79,7 @@ void EncodeMemberOutcome(const group::MemberOutcome& outcome,
                          paxos::v1::ChangeMembersResponse& out) {
   out.set_failure(static_cast<uint32_t>(outcome.failure));
   out.set_rejection(static_cast<uint32_t>(outcome.rejection));
-  out.set_member(outcome.added.value());
+  out.set_member(outcome.added_id.value());
   for (const group::Member& member : outcome.members) EncodeMember(member, *out.add_members());
 }
 
@@ -91,7 +91,7 @@ group::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse&
   group::MemberOutcome outcome;
   outcome.failure = static_cast<group::Failure>(in.failure());
   outcome.rejection = static_cast<group::MemberRejection>(in.rejection());
-  outcome.added = NodeId(in.member());
+  outcome.added_id = NodeId(in.member());
   for (const cluster::v1::Member& member : in.members()) {
     outcome.members.push_back(DecodeMember(member));
   }

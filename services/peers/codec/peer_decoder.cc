@@ -14,7 +14,7 @@ using paxos::Ballot;
 using paxos::Value;
 
 // Limit on slots and rounds. It leaves enough headroom that additions cannot overflow.
-constexpr uint64_t kLimit = uint64_t{1} << 62;
+constexpr uint64_t kSlotAndRoundLimit = uint64_t{1} << 62;
 
 // Decodes fields one at a time. The first invalid field sets `status` and fails the whole message.
 class Decoder {
@@ -23,7 +23,8 @@ class Decoder {
 
   Ballot RequiredBallot(const wire::Ballot& in, const char* field) {
     const Ballot ballot{in.round(), NodeId(in.node())};
-    if (!ballot || !ballot.node || in.round() >= kLimit) Fail(field, "is not a valid ballot");
+    if (!ballot || !ballot.node || in.round() >= kSlotAndRoundLimit)
+      Fail(field, "is not a valid ballot");
     return ballot;
   }
   Ballot OptionalBallot(const wire::Ballot& in, const char* field) {
@@ -40,7 +41,7 @@ class Decoder {
     return last = slot;
   }
   Slot OptionalSlot(uint64_t in, const char* field) {
-    if (in >= kLimit) Fail(field, "is out of range");
+    if (in >= kSlotAndRoundLimit) Fail(field, "is out of range");
     return Slot(in);
   }
   Value TakeValue(std::string* in, const char* field) {
@@ -53,7 +54,7 @@ class Decoder {
     if (!condition) Fail(field, problem);
   }
 
-  paxos::MessageBody Body(wire::Message& in);
+  paxos::MessageBody DecodeBody(wire::Message& in);
 
  private:
   void Fail(const char* field, absl::string_view problem) {
@@ -61,14 +62,14 @@ class Decoder {
     status = absl::InvalidArgumentError(absl::StrCat("peer message: ", field, " ", problem));
   }
 
-  paxos::Promise Promise(wire::Promise& in);
-  paxos::Forward Forward(wire::Forward& in);
-  paxos::Learned Learned(wire::Learned& in);
-  paxos::Heartbeat Heartbeat(const wire::Heartbeat& in);
-  paxos::HeartbeatReply HeartbeatReply(const wire::HeartbeatReply& in);
+  paxos::Promise DecodePromise(wire::Promise& in);
+  paxos::Forward DecodeForward(wire::Forward& in);
+  paxos::Learned DecodeLearned(wire::Learned& in);
+  paxos::Heartbeat DecodeHeartbeat(const wire::Heartbeat& in);
+  paxos::HeartbeatReply DecodeHeartbeatReply(const wire::HeartbeatReply& in);
 };
 
-paxos::Promise Decoder::Promise(wire::Promise& in) {
+paxos::Promise Decoder::DecodePromise(wire::Promise& in) {
   paxos::Promise out{RequiredBallot(in.ballot(), "promise.ballot"),
                      OptionalSlot(in.chosen_through(), "promise.chosen_through"),
                      {},
@@ -97,7 +98,7 @@ paxos::Promise Decoder::Promise(wire::Promise& in) {
   return out;
 }
 
-paxos::Forward Decoder::Forward(wire::Forward& in) {
+paxos::Forward Decoder::DecodeForward(wire::Forward& in) {
   paxos::Forward out{RequiredBallot(in.ballot(), "forward.ballot"), in.boot_id(), in.number(), {}};
   Require(in.number() != 0, "forward.number", "is zero");
   Require(in.commands_size() != 0, "forward.commands", "is empty");
@@ -112,7 +113,7 @@ paxos::Forward Decoder::Forward(wire::Forward& in) {
   return out;
 }
 
-paxos::Learned Decoder::Learned(wire::Learned& in) {
+paxos::Learned Decoder::DecodeLearned(wire::Learned& in) {
   paxos::Learned out{{}, OptionalSlot(in.chosen_through(), "learned.chosen_through")};
   out.values.reserve(static_cast<size_t>(in.values_size()));
   for (wire::ChosenValue& element : *in.mutable_values()) {
@@ -124,7 +125,7 @@ paxos::Learned Decoder::Learned(wire::Learned& in) {
   return out;
 }
 
-paxos::Heartbeat Decoder::Heartbeat(const wire::Heartbeat& in) {
+paxos::Heartbeat Decoder::DecodeHeartbeat(const wire::Heartbeat& in) {
   return {RequiredBallot(in.ballot(), "heartbeat.ballot"),
           OptionalSlot(in.chosen_through(), "heartbeat.chosen_through"),
           in.read_round(),
@@ -134,7 +135,7 @@ paxos::Heartbeat Decoder::Heartbeat(const wire::Heartbeat& in) {
           in.transferring()};
 }
 
-paxos::HeartbeatReply Decoder::HeartbeatReply(const wire::HeartbeatReply& in) {
+paxos::HeartbeatReply Decoder::DecodeHeartbeatReply(const wire::HeartbeatReply& in) {
   return {RequiredBallot(in.ballot(), "heartbeat_reply.ballot"),
           in.read_round(),
           OptionalSlot(in.chosen_through(), "heartbeat_reply.chosen_through"),
@@ -145,7 +146,7 @@ paxos::HeartbeatReply Decoder::HeartbeatReply(const wire::HeartbeatReply& in) {
           in.holds_commands()};
 }
 
-paxos::MessageBody Decoder::Body(wire::Message& in) {
+paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
   switch (in.body_case()) {
     case wire::Message::kPreVote:
       return paxos::PreVote{
@@ -162,7 +163,7 @@ paxos::MessageBody Decoder::Body(wire::Message& in) {
       return paxos::Prepare{RequiredBallot(in.prepare().ballot(), "prepare.ballot"),
                             OptionalSlot(in.prepare().chosen_through(), "prepare.chosen_through")};
     case wire::Message::kPromise:
-      return Promise(*in.mutable_promise());
+      return DecodePromise(*in.mutable_promise());
     case wire::Message::kReject:
       return paxos::Reject{RequiredBallot(in.reject().ballot(), "reject.ballot"),
                            RequiredBallot(in.reject().promised(), "reject.promised")};
@@ -177,9 +178,9 @@ paxos::MessageBody Decoder::Body(wire::Message& in) {
       return paxos::Accepted{RequiredBallot(in.accepted().ballot(), "accepted.ballot"),
                              RequiredSlot(in.accepted().slot(), "accepted.slot")};
     case wire::Message::kHeartbeat:
-      return Heartbeat(in.heartbeat());
+      return DecodeHeartbeat(in.heartbeat());
     case wire::Message::kHeartbeatReply:
-      return HeartbeatReply(in.heartbeat_reply());
+      return DecodeHeartbeatReply(in.heartbeat_reply());
     case wire::Message::kReadRequest:
       return paxos::ReadRequest{RequiredBallot(in.read_request().ballot(), "read_request.ballot"),
                                 in.read_request().read_id(), in.read_request().confirms_leader()};
@@ -187,7 +188,7 @@ paxos::MessageBody Decoder::Body(wire::Message& in) {
       return paxos::ReadReply{in.read_reply().read_id(),
                               OptionalSlot(in.read_reply().slot(), "read_reply.slot")};
     case wire::Message::kForward:
-      return Forward(*in.mutable_forward());
+      return DecodeForward(*in.mutable_forward());
     case wire::Message::kRejection:
       return paxos::Rejection{
           {in.rejection().sequences().begin(), in.rejection().sequences().end()}};
@@ -195,7 +196,7 @@ paxos::MessageBody Decoder::Body(wire::Message& in) {
       return paxos::LearnRequest{
           OptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot")};
     case wire::Message::kLearned:
-      return Learned(*in.mutable_learned());
+      return DecodeLearned(*in.mutable_learned());
     case wire::Message::kSnapshotOffer:
       return paxos::SnapshotOffer{RequiredSlot(in.snapshot_offer().slot(), "snapshot_offer.slot")};
     case wire::Message::kTakeOver:
@@ -218,7 +219,7 @@ paxos::MessageBody Decoder::Body(wire::Message& in) {
 absl::StatusOr<paxos::Message> DecodeMessage(paxos::v1::Message& in, NodeId from, NodeId to) {
   Decoder decoder;
   decoder.Require(in.group() != 0, "group", "is zero");
-  paxos::Message message{GroupId(in.group()), from, to, decoder.Body(in)};
+  paxos::Message message{GroupId(in.group()), from, to, decoder.DecodeBody(in)};
   if (!decoder.status.ok()) return decoder.status;
   return message;
 }

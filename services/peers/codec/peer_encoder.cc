@@ -10,12 +10,12 @@ namespace wire = paxos::v1;
 using paxos::Ballot;
 using paxos::Value;
 
-void Put(Ballot ballot, wire::Ballot* out) {
+void EncodeField(Ballot ballot, wire::Ballot* out) {
   out->set_round(ballot.round);
   out->set_node(ballot.node.value());
 }
 
-void Put(const Value& value, std::string* out) {
+void EncodeField(const Value& value, std::string* out) {
   out->assign(value.bytes().data(), value.bytes().size());
 }
 
@@ -25,60 +25,60 @@ class Encoder {
 
   void operator()(const paxos::PreVote& body) {
     auto* out = out_.mutable_pre_vote();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_chosen_through(body.chosen_through.value());
   }
   void operator()(const paxos::PreVoteReply& body) {
     auto* out = out_.mutable_pre_vote_reply();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_granted(body.granted);
-    if (body.promised) Put(body.promised, out->mutable_promised());
+    if (body.promised) EncodeField(body.promised, out->mutable_promised());
     out->set_chosen_through(body.chosen_through.value());
   }
   void operator()(const paxos::Prepare& body) {
     auto* out = out_.mutable_prepare();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_chosen_through(body.chosen_through.value());
   }
   void operator()(const paxos::Promise& body) {
     auto* out = out_.mutable_promise();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_chosen_through(body.chosen_through.value());
     for (const paxos::AcceptedValue& accepted : body.accepted) {
       auto* element = out->add_accepted();
       element->set_slot(accepted.slot.value());
-      Put(accepted.ballot, element->mutable_ballot());
-      Put(accepted.value, element->mutable_value());
+      EncodeField(accepted.ballot, element->mutable_ballot());
+      EncodeField(accepted.value, element->mutable_value());
     }
     out->set_reported_above(body.reported_above.value());
     for (const paxos::WithheldVotes& withheld : body.withheld) {
       auto* element = out->add_withheld();
       element->set_first(withheld.first.value());
       element->set_last(withheld.last.value());
-      if (withheld.bound != Ballot::Max()) Put(withheld.bound, element->mutable_bound());
+      if (withheld.bound != Ballot::Max()) EncodeField(withheld.bound, element->mutable_bound());
     }
-    if (body.lost_through) Put(body.lost_through, out->mutable_lost_through());
+    if (body.lost_through) EncodeField(body.lost_through, out->mutable_lost_through());
   }
   void operator()(const paxos::Reject& body) {
     auto* out = out_.mutable_reject();
-    Put(body.ballot, out->mutable_ballot());
-    Put(body.promised, out->mutable_promised());
+    EncodeField(body.ballot, out->mutable_ballot());
+    EncodeField(body.promised, out->mutable_promised());
   }
   void operator()(const paxos::Accept& body) {
     auto* out = out_.mutable_accept();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_slot(body.slot.value());
-    Put(body.value, out->mutable_value());
+    EncodeField(body.value, out->mutable_value());
     out->set_chosen_through(body.chosen_through.value());
   }
   void operator()(const paxos::Accepted& body) {
     auto* out = out_.mutable_accepted();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_slot(body.slot.value());
   }
   void operator()(const paxos::Heartbeat& body) {
     auto* out = out_.mutable_heartbeat();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_chosen_through(body.chosen_through.value());
     out->set_read_round(body.read_round);
     out->set_truncated_through(body.truncated_through.value());
@@ -88,18 +88,18 @@ class Encoder {
   }
   void operator()(const paxos::HeartbeatReply& body) {
     auto* out = out_.mutable_heartbeat_reply();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_read_round(body.read_round);
     out->set_chosen_through(body.chosen_through.value());
     out->set_durable_applied(body.durable_applied.value());
     out->set_incarnation(body.incarnation);
     out->set_durable_chosen(body.durable_chosen.value());
-    if (body.lost_through) Put(body.lost_through, out->mutable_lost_through());
+    if (body.lost_through) EncodeField(body.lost_through, out->mutable_lost_through());
     out->set_holds_commands(body.holds_commands);
   }
   void operator()(const paxos::ReadRequest& body) {
     auto* out = out_.mutable_read_request();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_read_id(body.read_id);
     out->set_confirms_leader(body.confirms_leader);
   }
@@ -110,7 +110,7 @@ class Encoder {
   }
   void operator()(const paxos::Forward& body) {
     auto* out = out_.mutable_forward();
-    Put(body.ballot, out->mutable_ballot());
+    EncodeField(body.ballot, out->mutable_ballot());
     out->set_boot_id(body.boot_id);
     out->set_number(body.number);
     for (const paxos::Command& command : body.commands) {
@@ -134,14 +134,14 @@ class Encoder {
     for (const paxos::ChosenValue& chosen : body.values) {
       auto* element = out->add_values();
       element->set_slot(chosen.slot.value());
-      Put(chosen.value, element->mutable_value());
+      EncodeField(chosen.value, element->mutable_value());
     }
   }
   void operator()(const paxos::SnapshotOffer& body) {
     out_.mutable_snapshot_offer()->set_slot(body.slot.value());
   }
   void operator()(const paxos::TakeOver& body) {
-    Put(body.ballot, out_.mutable_take_over()->mutable_ballot());
+    EncodeField(body.ballot, out_.mutable_take_over()->mutable_ballot());
   }
   void operator()(const paxos::Greeting& body) {
     auto* out = out_.mutable_greeting();

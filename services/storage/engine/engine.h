@@ -22,7 +22,7 @@ namespace synod::storage {
 
 // Keys within a column are ordered bytewise.
 enum class Column { kMeta, kCurrent, kHistory, kValues };
-inline constexpr int kColumns = 4;
+inline constexpr int kNumColumns = 4;
 
 class EngineBatch {
  public:
@@ -69,8 +69,8 @@ class Engine : public EngineReader {
   // shutdown and for log truncation.
   virtual absl::Status Flush() = 0;
 
-  // Reads `key` from the durable state of kMeta. Returns false if the key does not exist there. The
-  // state machine uses this to determine which applied slot would survive a crash.
+  // Reads `key` from the flushed contents of the kMeta column. Returns false if the key does not
+  // exist there. The state machine uses this to determine which applied slot would survive a crash.
   virtual absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) = 0;
 
   // Immediately and permanently deletes the files that contain only keys in [lower, upper). No

@@ -20,7 +20,7 @@
 namespace synod::storage {
 namespace {
 
-using Handles = std::array<rocksdb::ColumnFamilyHandle*, kColumns>;
+using ColumnHandles = std::array<rocksdb::ColumnFamilyHandle*, kNumColumns>;
 
 constexpr size_t kMaxBatchReserveBytes = 2 << 20;
 
@@ -34,7 +34,7 @@ absl::string_view ToView(const rocksdb::Slice& slice) {
 
 class RocksdbBatch final : public EngineBatch {
  public:
-  RocksdbBatch(const Handles& handles, size_t expected_bytes)
+  RocksdbBatch(const ColumnHandles& handles, size_t expected_bytes)
       : handles_(handles), batch_(expected_bytes) {}
 
   void Put(Column column, absl::string_view key, absl::string_view value) override {
@@ -56,7 +56,7 @@ class RocksdbBatch final : public EngineBatch {
     if (status_.ok()) status_ = std::move(status);
   }
 
-  const Handles& handles_;
+  const ColumnHandles& handles_;
   rocksdb::WriteBatch batch_;
   rocksdb::Status status_;
 };
@@ -90,11 +90,10 @@ class RocksdbIterator final : public EngineIterator {
   std::unique_ptr<rocksdb::Iterator> it_;
 };
 
-// Reads the state selected by `options`, which is the latest state, a snapshot or the on-disk
-// state.
+// Reads the latest state, a snapshot or the on-disk state, depending on `options`.
 class RocksdbReader : public EngineReader {
  public:
-  RocksdbReader(rocksdb::DB* db, const Handles& handles, const rocksdb::ReadOptions& options)
+  RocksdbReader(rocksdb::DB* db, const ColumnHandles& handles, const rocksdb::ReadOptions& options)
       : db_(db), handles_(handles), options_(options) {}
 
   absl::StatusOr<bool> Get(Column column, absl::string_view key,
@@ -115,13 +114,13 @@ class RocksdbReader : public EngineReader {
   }
 
   rocksdb::DB* const db_;
-  const Handles handles_;
+  const ColumnHandles handles_;
   const rocksdb::ReadOptions options_;
 };
 
 class RocksdbSnapshot final : public RocksdbReader {
  public:
-  RocksdbSnapshot(rocksdb::DB* db, const Handles& handles)
+  RocksdbSnapshot(rocksdb::DB* db, const ColumnHandles& handles)
       : RocksdbReader(db, handles, OptionsFor(db->GetSnapshot())) {}
   ~RocksdbSnapshot() override { db_->ReleaseSnapshot(options_.snapshot); }
   RocksdbSnapshot(const RocksdbSnapshot&) = delete;
@@ -137,8 +136,8 @@ class RocksdbSnapshot final : public RocksdbReader {
 
 class RocksdbEngine final : public Engine {
  public:
-  RocksdbEngine(std::unique_ptr<rocksdb::DB> db, const Handles& handles)
-      : db_(std::move(db)), handles_(handles), newest_(db_.get(), handles, {}) {}
+  RocksdbEngine(std::unique_ptr<rocksdb::DB> db, const ColumnHandles& handles)
+      : db_(std::move(db)), handles_(handles), latest_reader_(db_.get(), handles, {}) {}
 
   ~RocksdbEngine() override {
     for (rocksdb::ColumnFamilyHandle* handle : handles_) db_->DestroyColumnFamilyHandle(handle);
@@ -148,23 +147,23 @@ class RocksdbEngine final : public Engine {
 
   absl::StatusOr<bool> Get(Column column, absl::string_view key,
                            std::string* value) const override {
-    return newest_.Get(column, key, value);
+    return latest_reader_.Get(column, key, value);
   }
   std::unique_ptr<EngineIterator> NewIterator(Column column, absl::string_view lower,
                                               absl::string_view upper) const override {
-    return newest_.NewIterator(column, lower, upper);
+    return latest_reader_.NewIterator(column, lower, upper);
   }
   std::unique_ptr<EngineBatch> NewBatch() override {
     return std::make_unique<RocksdbBatch>(handles_, last_batch_bytes_ + last_batch_bytes_ / 4);
   }
 
   absl::Status Write(EngineBatch& batch) override {
-    auto& changes = static_cast<RocksdbBatch&>(batch);
-    if (!changes.status().ok()) return FromRocksdb(changes.status(), "batch");
-    last_batch_bytes_ = std::min(changes.batch().GetDataSize(), kMaxBatchReserveBytes);
+    auto& rocksdb_batch = static_cast<RocksdbBatch&>(batch);
+    if (!rocksdb_batch.status().ok()) return FromRocksdb(rocksdb_batch.status(), "batch");
+    last_batch_bytes_ = std::min(rocksdb_batch.batch().GetDataSize(), kMaxBatchReserveBytes);
     rocksdb::WriteOptions options;
     options.disableWAL = true;
-    return FromRocksdb(db_->Write(options, &changes.batch()), "write");
+    return FromRocksdb(db_->Write(options, &rocksdb_batch.batch()), "write");
   }
 
   std::shared_ptr<const EngineReader> Snapshot() override {
@@ -223,23 +222,23 @@ class RocksdbEngine final : public Engine {
   }
 
   uint64_t SizeBytes() const override {
-    return Property(rocksdb::DB::Properties::kTotalSstFilesSize) +
-           Property(rocksdb::DB::Properties::kSizeAllMemTables);
+    return GetIntProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
+           GetIntProperty(rocksdb::DB::Properties::kSizeAllMemTables);
   }
   uint64_t SizeInUseBytes() const override {
-    return Property(rocksdb::DB::Properties::kEstimateLiveDataSize) +
-           Property(rocksdb::DB::Properties::kCurSizeAllMemTables);
+    return GetIntProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
+           GetIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables);
   }
 
  private:
-  uint64_t Property(const std::string& name) const {
+  uint64_t GetIntProperty(const std::string& name) const {
     uint64_t sum = 0;
     return db_->GetAggregatedIntProperty(name, &sum) ? sum : 0;
   }
 
   const std::unique_ptr<rocksdb::DB> db_;
-  const Handles handles_;
-  const RocksdbReader newest_;
+  const ColumnHandles handles_;
+  const RocksdbReader latest_reader_;
   size_t last_batch_bytes_ = 0;  // Used to presize the next batch, which avoids reallocations.
 };
 
@@ -261,14 +260,15 @@ absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
 }
 
 // Like DB::VerifyChecksum(), but cancellable.
-absl::Status Verify(rocksdb::DB* db, const Handles& handles, const RocksdbEngineOptions& options) {
+absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
+                             const RocksdbEngineOptions& options) {
   // Prevent compactions from deleting SST files before they have been read.
   rocksdb::Status status = db->DisableFileDeletions();
   std::vector<rocksdb::LiveFileMetaData> tables;
   db->GetLiveFilesMetaData(&tables);
   bool cancelled = false;
   for (const rocksdb::LiveFileMetaData& table : tables) {
-    cancelled = options.cancelled();
+    cancelled = options.is_cancelled();
     if (cancelled || !status.ok()) break;
     const auto column = std::find_if(handles.begin(), handles.end(),
                                      [&](const rocksdb::ColumnFamilyHandle* handle) {
@@ -278,7 +278,8 @@ absl::Status Verify(rocksdb::DB* db, const Handles& handles, const RocksdbEngine
                                             absl::StrCat(table.db_path, table.name));
   }
   const bool force = false;
-  if (const auto enabled = db->EnableFileDeletions(force); status.ok()) status = enabled;
+  if (const auto enable_status = db->EnableFileDeletions(force); status.ok())
+    status = enable_status;
   const std::string operation = absl::StrCat("verify ", options.dir);
   if (cancelled) return absl::CancelledError(absl::StrCat("engine: ", operation, ": cancelled"));
   return FromRocksdbRead(status, operation);
@@ -293,16 +294,17 @@ absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOpt
     return absl::ErrnoToStatus(error.value(),
                                absl::StrCat("engine: create directory ", options.dir));
   }
-  std::vector<rocksdb::ColumnFamilyHandle*> opened;
+  std::vector<rocksdb::ColumnFamilyHandle*> column_handles;
   rocksdb::DB* db = nullptr;
-  const rocksdb::Status status = rocksdb::DB::Open(DatabaseOptions(options), options.dir,
-                                                   ColumnDescriptors(options), &opened, &db);
+  const rocksdb::Status status = rocksdb::DB::Open(
+      DatabaseOptions(options), options.dir, ColumnDescriptors(options), &column_handles, &db);
   if (!status.ok()) return OpenError(status, options.dir);
-  Handles handles;
-  std::copy(opened.begin(), opened.end(), handles.begin());
+  ColumnHandles handles;
+  std::copy(column_handles.begin(), column_handles.end(), handles.begin());
   auto engine = std::make_unique<RocksdbEngine>(std::unique_ptr<rocksdb::DB>(db), handles);
-  if (options.verify) {
-    if (absl::Status verified = Verify(db, handles, options); !verified.ok()) return verified;
+  if (options.verify_checksums) {
+    if (absl::Status verify_status = VerifyChecksums(db, handles, options); !verify_status.ok())
+      return verify_status;
   }
   return engine;
 }

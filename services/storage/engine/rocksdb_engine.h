@@ -26,10 +26,12 @@ struct RocksdbEngineOptions {
   size_t block_cache_bytes = 64 << 20;
   // Size of each column's memtable. When one memtable is full, all columns are flushed.
   size_t write_buffer_bytes = 16 << 20;
-  bool verify = false;  // Whether to verify the checksum of every block on open, which is slow.
+  bool verify_checksums =
+      false;  // Whether to verify the checksum of every block on open, which is slow.
 
-  // Polled between SST files during verification. Returning true aborts it with Cancelled.
-  std::function<bool()> cancelled = [] { return false; };
+  // Polled between SST files during verification. If it returns true, the open fails with
+  // Cancelled.
+  std::function<bool()> is_cancelled = [] { return false; };
 };
 
 // Opens the engine. Returns FailedPrecondition if another process has the directory open or a newer

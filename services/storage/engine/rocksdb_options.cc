@@ -13,12 +13,12 @@ namespace synod::storage {
 namespace {
 
 constexpr int kBackgroundJobs = 2;
-constexpr size_t kInfoLogBytes = 1 << 20;
+constexpr size_t kMaxInfoLogBytes = 1 << 20;
 constexpr size_t kWriteBackBytes = 256 << 10;
 constexpr int kFilterBitsPerKey = 10;
-constexpr double kMemtableFilterShare = 0.01;
+constexpr double kMemtableFilterSizeRatio = 0.01;
 constexpr size_t kBlockBytes = 8 << 10;
-constexpr int kLevels = 7;
+constexpr int kNumLevels = 7;
 constexpr int kUncompressedLevels = 2;
 
 rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options) {
@@ -45,9 +45,9 @@ rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
   column.memtable_insert_with_hint_prefix_extractor.reset(rocksdb::NewCappedPrefixTransform(0));
   column.target_file_size_base = options.write_buffer_bytes;
   column.max_bytes_for_level_base = 4 * options.write_buffer_bytes;
-  // Data in the upper levels is rewritten soon, so compressing it is not worthwhile.
-  column.num_levels = kLevels;
-  column.compression_per_level.assign(kLevels, rocksdb::kLZ4Compression);
+  // Data in the first levels is soon rewritten by compaction, so compressing it is not worthwhile.
+  column.num_levels = kNumLevels;
+  column.compression_per_level.assign(kNumLevels, rocksdb::kLZ4Compression);
   for (int level = 0; level < kUncompressedLevels; ++level) {
     column.compression_per_level[static_cast<size_t>(level)] = rocksdb::kNoCompression;
   }
@@ -70,7 +70,7 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
   // Insert hints require that writes are not concurrent, and there is only one writer.
   database.allow_concurrent_memtable_write = false;
   database.info_log_level = rocksdb::WARN_LEVEL;
-  database.max_log_file_size = kInfoLogBytes;
+  database.max_log_file_size = kMaxInfoLogBytes;
   database.keep_log_file_num = 2;
   database.stats_dump_period_sec = 0;
   database.stats_persist_period_sec = 0;
@@ -81,17 +81,18 @@ std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
     const RocksdbEngineOptions& options) {
   const rocksdb::BlockBasedTableOptions table = TableOptions(options);
   const rocksdb::ColumnFamilyOptions common = ColumnOptions(options, table);
-  // Most reads are for keys that are not in the memtable.
+  // Most reads of the kCurrent column are for keys that are not in the memtable, so give the
+  // memtable a Bloom filter.
   rocksdb::ColumnFamilyOptions current = common;
   current.memtable_whole_key_filtering = true;
-  current.memtable_prefix_bloom_size_ratio = kMemtableFilterShare;
+  current.memtable_prefix_bloom_size_ratio = kMemtableFilterSizeRatio;
   // History needs no Bloom filter. Its files do not overlap, and lookups are only for existing
   // keys.
-  rocksdb::BlockBasedTableOptions unfiltered = table;
-  unfiltered.filter_policy = nullptr;
+  rocksdb::BlockBasedTableOptions table_without_filter = table;
+  table_without_filter.filter_policy = nullptr;
   return {{rocksdb::kDefaultColumnFamilyName, common},
           {"current", current},
-          {"history", ColumnOptions(options, unfiltered)},
+          {"history", ColumnOptions(options, table_without_filter)},
           {"values", common}};
 }
 

@@ -9,7 +9,7 @@
 namespace synod::storage {
 namespace {
 
-absl::StatusCode CodeOf(const rocksdb::Status& status) {
+absl::StatusCode ToStatusCode(const rocksdb::Status& status) {
   switch (status.code()) {
     case rocksdb::Status::kOk:
       return absl::StatusCode::kOk;
@@ -33,13 +33,15 @@ absl::StatusCode CodeOf(const rocksdb::Status& status) {
 
 absl::Status FromRocksdb(const rocksdb::Status& status, absl::string_view operation) {
   if (status.ok()) return absl::OkStatus();
-  return absl::Status(CodeOf(status), absl::StrCat("engine: ", operation, ": ", status.ToString()));
+  return absl::Status(ToStatusCode(status),
+                      absl::StrCat("engine: ", operation, ": ", status.ToString()));
 }
 
 absl::Status FromRocksdbRead(const rocksdb::Status& status, absl::string_view operation) {
-  absl::Status mapped = FromRocksdb(status, operation);
-  const bool lost = status.IsIOError() && absl::StrContains(status.ToString(), std::strerror(EIO));
-  return lost ? absl::DataLossError(mapped.message()) : mapped;
+  absl::Status converted = FromRocksdb(status, operation);
+  const bool is_eio =
+      status.IsIOError() && absl::StrContains(status.ToString(), std::strerror(EIO));
+  return is_eio ? absl::DataLossError(converted.message()) : converted;
 }
 
 }  // namespace synod::storage

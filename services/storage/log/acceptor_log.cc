@@ -21,26 +21,26 @@ namespace synod::storage {
 namespace {
 
 constexpr uint64_t kMinSegmentBytes = 16 << 10;
-constexpr uint64_t kSegmentUnit = 4096;
+constexpr uint64_t kSegmentAlignmentBytes = 4096;
 
 using Segments = std::deque<std::shared_ptr<Segment>>;
 
 // Converts a record to its segment representation. Returns nullopt if it carries no value.
-std::optional<LogRecord> ValueOf(const paxos::Record& record) {
+std::optional<LogRecord> ToLogRecord(const paxos::Record& record) {
   if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
     const RecordKey key{RecordKind::kAccepted, record.group, accepted->slot, accepted->ballot};
     return LogRecord{key, accepted->chosen_through, accepted->value};
   }
   if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
     const RecordKey key{RecordKind::kLearned, record.group, learned->slot, paxos::Ballot()};
-    // A learned record always extends the chosen prefix, so its slot also serves as the hint.
+    // A learned record always extends the chosen prefix, so its slot is also its chosen hint.
     return LogRecord{key, learned->slot, learned->value};
   }
   return std::nullopt;
 }
 
 // Applies a record to the group's manifest entry.
-void ApplyTo(GroupManifest& group, const paxos::Record& record) {
+void ApplyRecord(GroupManifest& group, const paxos::Record& record) {
   if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record.body)) {
     group.promised = std::max(group.promised, promise->ballot);
   } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
@@ -65,7 +65,7 @@ class SegmentedLog final : public AcceptorLog {
                     {options.cluster, options.node},
                     options.segment_bytes,
                     options.spare_segments,
-                    recovered.next_segment}),
+                    recovered.next_segment_id}),
         segments_(std::move(recovered.segments)),
         index_(std::move(recovered.index)) {}
 
@@ -95,9 +95,9 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status LatchError(absl::Status status) {
     if (status.ok()) return status;
     absl::MutexLock lock(&mutex_);
-    // Do not latch ResourceExhausted, because the caller would treat it as retryable.
-    const bool full = absl::IsResourceExhausted(status);
-    failure_.Update(full ? absl::UnavailableError(status.message()) : status);
+    // Latch ResourceExhausted as Unavailable, because the caller would otherwise retry.
+    const bool is_disk_full = absl::IsResourceExhausted(status);
+    failure_.Update(is_disk_full ? absl::UnavailableError(status.message()) : status);
     return failure_;
   }
 
@@ -113,8 +113,8 @@ class SegmentedLog final : public AcceptorLog {
   std::vector<PinnedRecord> Pin(const std::vector<RecordLocation>& locations) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Appends the records' values to `values`, stopping at the first unreadable record.
-  static absl::Status Read(const std::vector<PinnedRecord>& records,
-                           std::vector<paxos::AcceptedValue>& values);
+  static absl::Status ReadPinnedRecords(const std::vector<PinnedRecord>& records,
+                                        std::vector<paxos::AcceptedValue>& values);
 
   const uint64_t segment_bytes_;
   const std::vector<std::string> damage_;
@@ -122,10 +122,10 @@ class SegmentedLog final : public AcceptorLog {
   // Owned by the log writer thread.
   const std::unique_ptr<Manifest> manifest_;
   std::map<GroupId, GroupManifest> groups_;  // Group entries that the next Sync() will store.
-  std::set<GroupId> repaired_;               // Groups with a pending RepairedRecord.
-  std::vector<LogRecord> pending_;
+  std::set<GroupId> repaired_groups_;        // Groups with a pending RepairedRecord.
+  std::vector<LogRecord> pending_records_;
   uint64_t next_sequence_;
-  // Whether the last Sync() stopped before a batch because the disk was full.
+  // Whether the last Sync() left records unwritten because the disk was full.
   bool awaiting_space_ = false;
   SegmentPool pool_;
 
@@ -149,17 +149,17 @@ GroupLogState SegmentedLog::State(GroupId group) const {
   GroupLogState state;
   const auto& groups = manifest_->state().groups;
   if (const auto found = groups.find(group); found != groups.end()) {
-    const GroupManifest& durable = found->second;
-    state.promised = durable.promised;
-    state.may_vote = durable.may_vote;
-    state.incarnations = durable.incarnations;
-    if (!durable.repaired) state.lost_through = durable.lost_through;
+    const GroupManifest& durable_group = found->second;
+    state.promised = durable_group.promised;
+    state.may_vote = durable_group.may_vote;
+    state.incarnations = durable_group.incarnations;
+    if (!durable_group.repaired) state.lost_through = durable_group.lost_through;
   }
   absl::MutexLock lock(&mutex_);
   state.chosen_hint = index_.chosen_hint(group);
   state.truncated_through = index_.truncated_through(group);
-  state.unknown = index_.unknown(group);
-  state.reopened = index_.reopened(group);
+  state.unknown_votes = index_.unknown_votes(group);
+  state.reopened_slots = index_.reopened_slots(group);
   return state;
 }
 
@@ -170,17 +170,17 @@ absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
         "acceptor log: disk is full; cannot append until a sync succeeds");
   }
   for (const paxos::Record& record : records) {
-    auto value = ValueOf(record);
-    if (value && value->value.bytes().size() > MaxValueBytes(segment_bytes_)) {
+    auto log_record = ToLogRecord(record);
+    if (log_record && log_record->value.bytes().size() > MaxValueBytes(segment_bytes_)) {
       return absl::InvalidArgumentError(
-          absl::StrCat("acceptor log: value size ", value->value.bytes().size(),
+          absl::StrCat("acceptor log: value size ", log_record->value.bytes().size(),
                        " bytes is too large for segment size ", segment_bytes_, " bytes"));
     }
-    ApplyTo(groups_[record.group], record);
+    ApplyRecord(groups_[record.group], record);
     if (std::holds_alternative<paxos::RepairedRecord>(record.body)) {
-      repaired_.insert(record.group);
+      repaired_groups_.insert(record.group);
     }
-    if (value) pending_.push_back(*std::move(value));
+    if (log_record) pending_records_.push_back(*std::move(log_record));
   }
   return absl::OkStatus();
 }
@@ -195,19 +195,21 @@ absl::Status SegmentedLog::SyncPending() {
   if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
   // Persist promises first. No record on disk may have a ballot above its group's durable promise.
   if (absl::Status status = StoreGroups(); !status.ok()) return status;
-  size_t written = 0;
+  size_t num_written = 0;
   absl::Status status;
-  while (status.ok() && written < pending_.size()) {
-    const auto rest = absl::MakeConstSpan(pending_).subspan(written);
-    const size_t fitting = segments_.back()->CountFitting(rest);
-    status = fitting == 0 ? Rotate() : WriteOneBatch(rest.first(fitting));
-    if (status.ok()) written += fitting;
+  while (status.ok() && num_written < pending_records_.size()) {
+    const auto remaining = absl::MakeConstSpan(pending_records_).subspan(num_written);
+    const size_t batch_size = segments_.back()->CountRecordsThatFit(remaining);
+    status = batch_size == 0 ? Rotate() : WriteOneBatch(remaining.first(batch_size));
+    if (status.ok()) num_written += batch_size;
   }
-  pending_.erase(pending_.begin(), pending_.begin() + static_cast<ptrdiff_t>(written));
+  pending_records_.erase(pending_records_.begin(),
+                         pending_records_.begin() + static_cast<ptrdiff_t>(num_written));
   if (!status.ok()) return status;
-  // Mark groups as repaired last. The repair relies on learned values that only now are durable.
-  for (const GroupId group : repaired_) groups_[group].repaired = true;
-  repaired_.clear();
+  // Mark groups as repaired last, because the repair depends on the learned values that were just
+  // synced.
+  for (const GroupId group : repaired_groups_) groups_[group].repaired = true;
+  repaired_groups_.clear();
   return StoreGroups();
 }
 
@@ -226,11 +228,11 @@ ManifestState SegmentedLog::NextManifest() const {
 
 absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
   Segment& segment = *segments_.back();
-  const auto written = segment.WriteBatch(next_sequence_, records);
-  if (!written.ok()) return written.status();
+  const auto descriptors = segment.WriteBatch(next_sequence_, records);
+  if (!descriptors.ok()) return descriptors.status();
   ++next_sequence_;
   absl::MutexLock lock(&mutex_);
-  for (const RecordDescriptor& record : *written) index_.Add(segment.id(), record);
+  for (const RecordDescriptor& record : *descriptors) index_.Add(segment.id(), record);
   return absl::OkStatus();
 }
 
@@ -258,22 +260,23 @@ absl::Status SegmentedLog::Rotate() {
 
 absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kind) {
   if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
-  Segments obsolete;
+  Segments obsolete_segments;
   {
     absl::MutexLock lock(&mutex_);
     index_.TruncateThrough(group, slot);
-    const auto truncated = [&](const auto& highest) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      return highest.second <= index_.truncated_through(highest.first);
-    };
+    const auto is_truncated =
+        [&](const auto& group_and_slot) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+          return group_and_slot.second <= index_.truncated_through(group_and_slot.first);
+        };
     // Free segments oldest first. Never free the last segment, which is still being written.
     for (size_t i = 0; i + 1 < segments_.size(); ++i) {
-      const auto& highest = segments_[i]->highest();
-      if (!std::all_of(highest.begin(), highest.end(), truncated)) break;
-      obsolete.push_back(segments_[i]);
+      const auto& highest_slots = segments_[i]->highest_slots();
+      if (!std::all_of(highest_slots.begin(), highest_slots.end(), is_truncated)) break;
+      obsolete_segments.push_back(segments_[i]);
     }
     // Persist every group's truncation, because a corrupt segment may have held records of any
     // group.
-    if (!obsolete.empty()) {
+    if (!obsolete_segments.empty()) {
       for (auto& [id, state] : groups_) state.truncated_through = index_.truncated_through(id);
     }
     if (kind == TruncationKind::kDurable) {
@@ -281,17 +284,19 @@ absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kin
     }
   }
   // A lazy truncation that frees no segment need not be persisted, because the records still exist.
-  if (obsolete.empty()) return kind == TruncationKind::kDurable ? StoreGroups() : absl::OkStatus();
+  if (obsolete_segments.empty())
+    return kind == TruncationKind::kDurable ? StoreGroups() : absl::OkStatus();
   ManifestState next = NextManifest();
   next.segments.erase(next.segments.begin(),
-                      next.segments.begin() + static_cast<ptrdiff_t>(obsolete.size()));
-  next.lost.EraseBelow(next.segments.front().first_sequence);
+                      next.segments.begin() + static_cast<ptrdiff_t>(obsolete_segments.size()));
+  next.lost_batches.EraseBelow(next.segments.front().first_sequence);
   if (absl::Status status = manifest_->Store(std::move(next)); !status.ok()) return status;
   {
     absl::MutexLock lock(&mutex_);
-    segments_.erase(segments_.begin(), segments_.begin() + static_cast<ptrdiff_t>(obsolete.size()));
+    segments_.erase(segments_.begin(),
+                    segments_.begin() + static_cast<ptrdiff_t>(obsolete_segments.size()));
   }
-  for (const auto& segment : obsolete) pool_.Recycle(*segment);
+  for (const auto& segment : obsolete_segments) pool_.Recycle(*segment);
   pool_.Reserve();
   return absl::OkStatus();
 }
@@ -299,7 +304,7 @@ absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kin
 absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(GroupId group,
                                                                            Slot first, Slot last,
                                                                            size_t max_bytes) const {
-  const auto unavailable = [&](absl::string_view reason) {
+  const auto unavailable_error = [&](absl::string_view reason) {
     return absl::OutOfRangeError(absl::StrCat("acceptor log: slot ", first.value(), " of group ",
                                               group.value(), " ", reason));
   };
@@ -307,16 +312,16 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(Group
   {
     absl::MutexLock lock(&mutex_);
     if (!failure_.ok()) return failure_;
-    if (first <= index_.truncated_through(group)) return unavailable("has been truncated");
-    if (index_.IsLost(group, first)) return unavailable("was lost to corruption");
-    records = Pin(index_.Consecutive(group, first, last, max_bytes));
-    if (records.empty()) return unavailable("is not in the log");
+    if (first <= index_.truncated_through(group)) return unavailable_error("has been truncated");
+    if (index_.IsLost(group, first)) return unavailable_error("was lost to corruption");
+    records = Pin(index_.FindConsecutive(group, first, last, max_bytes));
+    if (records.empty()) return unavailable_error("is not in the log");
   }
   std::vector<paxos::AcceptedValue> values;
-  const absl::Status status = Read(records, values);
+  const absl::Status status = ReadPinnedRecords(records, values);
   if (status.ok() || !values.empty()) return values;
   // The record was corrupted after Open(), or its segment was recycled during this read.
-  return unavailable(status.message());
+  return unavailable_error(status.message());
 }
 
 absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadAbove(GroupId group,
@@ -325,10 +330,10 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadAbove(GroupI
   {
     absl::MutexLock lock(&mutex_);
     if (!failure_.ok()) return failure_;
-    records = Pin(index_.Above(group, first));
+    records = Pin(index_.FindAfterSlot(group, first));
   }
   std::vector<paxos::AcceptedValue> values;
-  if (absl::Status status = Read(records, values); !status.ok()) return status;
+  if (absl::Status status = ReadPinnedRecords(records, values); !status.ok()) return status;
   return values;
 }
 
@@ -337,16 +342,16 @@ std::vector<SegmentedLog::PinnedRecord> SegmentedLog::Pin(
   std::vector<PinnedRecord> pinned;
   pinned.reserve(locations.size());
   for (const RecordLocation& location : locations) {
-    const auto segment = std::lower_bound(
-        segments_.begin(), segments_.end(), location.segment,
-        [](const std::shared_ptr<Segment>& a, uint64_t id) { return a->id() < id; });
+    const auto segment = std::lower_bound(segments_.begin(), segments_.end(), location.segment,
+                                          [](const std::shared_ptr<Segment>& segment_ptr,
+                                             uint64_t id) { return segment_ptr->id() < id; });
     pinned.emplace_back(location.record, *segment);
   }
   return pinned;
 }
 
-absl::Status SegmentedLog::Read(const std::vector<PinnedRecord>& records,
-                                std::vector<paxos::AcceptedValue>& values) {
+absl::Status SegmentedLog::ReadPinnedRecords(const std::vector<PinnedRecord>& records,
+                                             std::vector<paxos::AcceptedValue>& values) {
   values.reserve(records.size());
   for (const auto& [record, segment] : records) {
     auto value = segment->ReadValue(record);
@@ -360,7 +365,7 @@ uint64_t SegmentedLog::SizeBytes() const {
   absl::MutexLock lock(&mutex_);
   uint64_t bytes = 0;
   for (const auto& segment : segments_) {
-    bytes += segment->bytes() + IdentifiersBytes(segment->bytes());
+    bytes += segment->bytes() + IdentifierFileBytes(segment->bytes());
   }
   return bytes;
 }
@@ -370,11 +375,11 @@ uint64_t SegmentedLog::SizeBytes() const {
 absl::StatusOr<std::unique_ptr<AcceptorLog>> AcceptorLog::Open(Env* env,
                                                                AcceptorLogOptions options) {
   if (options.segment_bytes < kMinSegmentBytes || options.segment_bytes > kMaxSegmentBytes ||
-      options.segment_bytes % kSegmentUnit != 0 || options.spare_segments < 0) {
+      options.segment_bytes % kSegmentAlignmentBytes != 0 || options.spare_segments < 0) {
     return absl::InvalidArgumentError(absl::StrCat(
         "acceptor log: invalid options (segment_bytes=", options.segment_bytes,
         ", spare_segments=", options.spare_segments, "); segment_bytes must be a multiple of ",
-        kSegmentUnit, " between ", kMinSegmentBytes, " and ", kMaxSegmentBytes,
+        kSegmentAlignmentBytes, " between ", kMinSegmentBytes, " and ", kMaxSegmentBytes,
         ", and spare_segments must not be negative"));
   }
   auto recovered =

@@ -2,12 +2,14 @@
 // preallocated, recycled segments. See docs/storage.md for the format.
 //
 // This is not a state machine log. It tracks promises, accepted and learned values, and the
-// truncation point. The hint in each record is its only information about which slots are chosen.
+// truncation point. It knows which slots are chosen only from the "chosen hint", which is the
+// chosen_through slot stored in each record.
 //
 // Invariants:
-//   1. Once Sync() returns OK, every later Open() either reads back each previously appended
-//      record or reports it as lost. The report gives its slot and ballot (GroupLogState::unknown)
-//      or, if those are lost too, the highest ballot of any missing vote (lost_through).
+//   1. Once Sync() returns OK, every later Open() either reads back each previously appended record
+//      or reports it as lost. The report gives the record's slot and ballot
+//      (GroupLogState::unknown_votes) or, if those are lost too, the highest ballot of any missing
+//      vote (GroupLogState::lost_through).
 //   2. Records are never modified in place. Within a slot, a learned value takes precedence.
 //      Otherwise the newest record with the highest ballot wins.
 //   3. No slot above the one passed to TruncateThrough() is ever dropped.
@@ -40,14 +42,16 @@ struct AcceptorLogOptions {
   std::string dir;
   ClusterId cluster;
   NodeId node;
-  // Segment size. Must be a multiple of 4096 between 16 KiB and 1 GiB. Also limits the value size.
+  // Segment size. Must be a multiple of 4096 between 16 KiB and 1 GiB. A value must fit into one
+  // segment.
   uint64_t segment_bytes = 64 << 20;
 
   // Number of segments that a background thread preallocates. With 0 there is no background thread,
   // and one spare segment is preallocated inside Sync() instead.
   int spare_segments = 1;
 
-  // Incarnation to use if a new log is created. The caller supplies a random number.
+  // Incarnation (see AcceptorLog::incarnation()) to assign if a new log is created. The caller
+  // supplies a random number.
   uint64_t new_incarnation = 0;
 };
 
@@ -64,16 +68,16 @@ struct GroupLogState {
   // Peer incarnations from the latest PeerIncarnationsRecord or MayVoteRecord.
   std::map<NodeId, uint64_t> incarnations;
 
-  // Slots above truncated_through whose newest record is lost, in ascending order. Each has a
-  // ballot up to which votes may be missing, or Ballot() if only a learned value was lost. An older
-  // record for such a slot is only a vote and must not be treated as chosen, regardless of the
-  // hint. For every other slot in (truncated_through, chosen_hint], except those in `reopened`, the
-  // log holds the chosen value.
-  std::vector<paxos::UnknownVote> unknown;
-  // Slots at or below chosen_hint whose value in the log is nevertheless only a vote, in ascending
-  // order. The chosen value was lost to corruption, and a vote was cast before it was learned
-  // again.
-  std::vector<Slot> reopened;
+  // Slots above truncated_through whose newest record is lost, in ascending order. Each entry has
+  // the highest ballot at which a vote may be missing, or Ballot() if only a learned value was
+  // lost. An older record for such a slot is only a vote and must not be treated as chosen,
+  // regardless of chosen_hint. For every other slot in (truncated_through, chosen_hint], except
+  // those in `reopened_slots`, the log holds the chosen value.
+  std::vector<paxos::UnknownVote> unknown_votes;
+  // Slots at or below chosen_hint for which the log holds only a vote, in ascending order. The
+  // chosen value of such a slot was lost to corruption, and this node voted in the slot again
+  // before relearning the value.
+  std::vector<Slot> reopened_slots;
   // Votes up to this ballot may be missing in any slot above truncated_through. Cleared by a
   // RepairedRecord.
   paxos::Ballot lost_through;
@@ -120,8 +124,8 @@ class AcceptorLog {
   // space may be available. After any other error, all calls fail and the process must stop.
   virtual absl::Status Sync() = 0;
 
-  // Returns true while the disk is full and appends consume the log's reserve, which initially is
-  // one whole segment. Callers should reject nonessential writes until space is available again.
+  // Returns true while the disk is full and the log is writing to its reserve segment. Callers
+  // should reject nonessential writes until space is available again.
   virtual bool low_on_space() const = 0;
 
   // Returns the values of consecutive slots starting at `first`, each with its ballot (Ballot() for

@@ -22,8 +22,8 @@ namespace {
 constexpr size_t kMaxIdentityBytes = 4096;
 
 // The format version is on its own line, before anything that a later format may change. The last
-// line holds the checksum of all preceding lines.
-constexpr absl::string_view kFirstLine = "synod acceptor log\nformat ";
+// line of the file holds the checksum of all preceding lines.
+constexpr absl::string_view kHeaderPrefix = "synod acceptor log\nformat ";
 
 std::string ChecksumLine(absl::string_view text) {
   return absl::StrFormat("checksum %016x\n", XXH3_64bits(text.data(), text.size()));
@@ -31,7 +31,7 @@ std::string ChecksumLine(absl::string_view text) {
 
 std::string Encode(const LogIdentity& identity) {
   const std::string text =
-      absl::StrFormat("%s%d\ncluster %016x\nnode %016x\n", kFirstLine, kLogFormat,
+      absl::StrFormat("%s%d\ncluster %016x\nnode %016x\n", kHeaderPrefix, kLogFormatVersion,
                       identity.cluster.value(), identity.node.value());
   return text + ChecksumLine(text);
 }
@@ -44,7 +44,7 @@ bool ReadHexLine(absl::string_view line, absl::string_view name, uint64_t& value
 }  // namespace
 
 absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity) {
-  return WriteDurably(env, dir, kIdentityName, Encode(identity));
+  return WriteDurably(env, dir, kIdentityFileName, Encode(identity));
 }
 
 absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
@@ -59,34 +59,34 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
       text->substr(checksum_offset) == ChecksumLine(text->substr(0, checksum_offset));
   absl::string_view rest = *text;
   uint32_t format = 0;
-  if (intact && absl::ConsumePrefix(&rest, kFirstLine) &&
+  if (intact && absl::ConsumePrefix(&rest, kHeaderPrefix) &&
       absl::SimpleAtoi(rest.substr(0, rest.find('\n')), &format)) {
-    if (auto status = CheckFormat(path, format, kLogFormat); !status.ok()) return status;
+    if (auto status = CheckFormat(path, format, kLogFormatVersion); !status.ok()) return status;
   }
   uint64_t cluster = 0;
   uint64_t node = 0;
   if (lines.size() >= 4 && ReadHexLine(lines[2], "cluster", cluster) &&
       ReadHexLine(lines[3], "node", node)) {
-    const LogIdentity found{ClusterId(cluster), NodeId(node)};
-    if (*text == Encode(found)) return found;
+    const LogIdentity actual{ClusterId(cluster), NodeId(node)};
+    if (*text == Encode(actual)) return actual;
   }
   return absl::DataLossError(absl::StrCat(path, ": damaged"));
 }
 
 absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& expected) {
-  const auto found = ReadIdentity(env, dir);
-  if (absl::IsDataLoss(found.status())) {
+  const auto actual = ReadIdentity(env, dir);
+  if (absl::IsDataLoss(actual.status())) {
     return absl::DataLossError(absl::StrCat(
-        found.status().message(),
+        actual.status().message(),
         "; if this is the correct data directory, the file should contain:\n", Encode(expected)));
   }
-  if (!found.ok()) return found.status();
-  if (*found == expected) return absl::OkStatus();
+  if (!actual.ok()) return actual.status();
+  if (*actual == expected) return absl::OkStatus();
   return absl::FailedPreconditionError(absl::StrFormat(
       "%s: directory belongs to node %x of cluster %x, expected node %x of cluster %x; check "
       "--data-dir, --name and the --initial-cluster flags; a member added at runtime requires "
       "--initial-cluster-state=existing",
-      IdentityPath(dir), found->node.value(), found->cluster.value(), expected.node.value(),
+      IdentityPath(dir), actual->node.value(), actual->cluster.value(), expected.node.value(),
       expected.cluster.value()));
 }
 

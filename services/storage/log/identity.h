@@ -16,7 +16,7 @@ namespace synod::storage {
 // Format version of the directory, covering the set of files and their contents, including
 // commands. It is checked before anything is modified. Increment it whenever an older release would
 // misread the data.
-inline constexpr uint32_t kLogFormat = 6;
+inline constexpr uint32_t kLogFormatVersion = 6;
 
 struct LogIdentity {
   ClusterId cluster;

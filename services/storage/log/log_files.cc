@@ -8,18 +8,18 @@
 namespace synod::storage {
 namespace {
 
-constexpr absl::string_view kPrefix = "segment-";
-constexpr absl::string_view kRecords = ".log";
-constexpr absl::string_view kIdentifiers = ".ids";
+constexpr absl::string_view kSegmentPrefix = "segment-";
+constexpr absl::string_view kRecordsSuffix = ".log";
+constexpr absl::string_view kIdentifiersSuffix = ".ids";
 
 std::string SegmentPath(const std::string& dir, uint64_t segment, absl::string_view suffix) {
-  return absl::StrCat(dir, "/", kPrefix, absl::StrFormat("%016x", segment), suffix);
+  return absl::StrCat(dir, "/", kSegmentPrefix, absl::StrFormat("%016x", segment), suffix);
 }
 
 }  // namespace
 
 std::string IdentityPath(const std::string& dir) {
-  return absl::StrCat(dir, "/", kIdentityName);
+  return absl::StrCat(dir, "/", kIdentityFileName);
 }
 
 std::string ManifestPath(const std::string& dir, char copy) {
@@ -27,17 +27,18 @@ std::string ManifestPath(const std::string& dir, char copy) {
 }
 
 std::string RecordsPath(const std::string& dir, uint64_t segment) {
-  return SegmentPath(dir, segment, kRecords);
+  return SegmentPath(dir, segment, kRecordsSuffix);
 }
 
 std::string IdentifiersPath(const std::string& dir, uint64_t segment) {
-  return SegmentPath(dir, segment, kIdentifiers);
+  return SegmentPath(dir, segment, kIdentifiersSuffix);
 }
 
-std::optional<uint64_t> SegmentOfFile(absl::string_view name) {
+std::optional<uint64_t> ParseSegmentId(absl::string_view name) {
   uint64_t segment = 0;
-  if (!absl::ConsumePrefix(&name, kPrefix)) return std::nullopt;
-  if (!absl::ConsumeSuffix(&name, kRecords) && !absl::ConsumeSuffix(&name, kIdentifiers)) {
+  if (!absl::ConsumePrefix(&name, kSegmentPrefix)) return std::nullopt;
+  if (!absl::ConsumeSuffix(&name, kRecordsSuffix) &&
+      !absl::ConsumeSuffix(&name, kIdentifiersSuffix)) {
     return std::nullopt;
   }
   if (!absl::SimpleHexAtoi(name, &segment)) return std::nullopt;

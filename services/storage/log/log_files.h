@@ -10,7 +10,7 @@
 
 namespace synod::storage {
 
-inline constexpr absl::string_view kIdentityName = "identity";
+inline constexpr absl::string_view kIdentityFileName = "identity";
 
 std::string IdentityPath(const std::string& dir);
 std::string ManifestPath(const std::string& dir, char copy);  // `copy`: 'a' or 'b'.
@@ -18,7 +18,7 @@ std::string RecordsPath(const std::string& dir, uint64_t segment);
 std::string IdentifiersPath(const std::string& dir, uint64_t segment);
 
 // Returns the segment ID in a file name, or nullopt if it is not a segment file.
-std::optional<uint64_t> SegmentOfFile(absl::string_view name);
+std::optional<uint64_t> ParseSegmentId(absl::string_view name);
 
 }  // namespace synod::storage
 

@@ -22,7 +22,7 @@ absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& iden
   const auto names = env->List(dir);
   if (!names.ok()) return names.status();
   const auto segment = std::find_if(names->begin(), names->end(), [](const std::string& name) {
-    return SegmentOfFile(name).has_value();
+    return ParseSegmentId(name).has_value();
   });
   if (segment != names->end()) {
     return absl::DataLossError(absl::StrCat(
@@ -36,13 +36,13 @@ absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& iden
   return WriteIdentity(env, dir, identity);
 }
 
-// Removes the files of segments that the manifest does not list, which are spares and freed
-// segments awaiting reuse. They are recreated on demand.
+// Removes the files of segments that the manifest does not list. These are spare segments and freed
+// segments awaiting reuse, and they are recreated on demand.
 absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestState& manifest) {
   const auto names = env->List(dir);
   if (!names.ok()) return names.status();
   for (const std::string& name : *names) {
-    const auto id = SegmentOfFile(name);
+    const auto id = ParseSegmentId(name);
     const auto matches = [&](const SegmentManifest& segment) { return segment.id == id; };
     if (!id || std::any_of(manifest.segments.begin(), manifest.segments.end(), matches)) continue;
     if (absl::Status status = env->Remove(absl::StrCat(dir, "/", name)); !status.ok()) {
@@ -54,11 +54,11 @@ absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestS
 
 // Reads the segments listed in `log.manifest` and fills in the rest of `log`. This builds the index
 // of readable records, identifies lost votes, and detects lost batches whose contents are unknown.
-// Each such batch is durably recorded in the manifest once, which raises every group's lost_through
-// to its promise.
+// When such a batch is first detected, it is recorded in the manifest, and each group's
+// lost_through is raised to the group's promised ballot.
 //
-// Fails with DataLoss if a ballot exceeds its group's promise, which means that the manifest is
-// older than the segments.
+// Fails with DataLoss if a record's ballot exceeds its group's promised ballot, which means that
+// the manifest is older than the segments.
 class LogReplayer {
  public:
   LogReplayer(Env* env, const std::string& dir, const LogIdentity& identity, RecoveredLog& log)
@@ -67,15 +67,16 @@ class LogReplayer {
   absl::Status Run() {
     for (const auto& [group, state] : manifest_.groups) {
       log_.index.TruncateThrough(group, state.truncated_through);
-      // The segments that contained the lost batches may have been freed since.
+      // Reapply earlier losses, because the segments that contained the lost batches may have been
+      // freed.
       log_.index.MarkSuspect(group, state.lost_through);
     }
     for (size_t i = 0; i < manifest_.segments.size(); ++i) {
       if (absl::Status status = ReplaySegment(i); !status.ok()) return status;
     }
-    if (damage_lines_ > kMaxDamageLines) {
+    if (num_damage_lines_ > kMaxDamageLines) {
       log_.damage.push_back(
-          absl::StrCat("and ", damage_lines_ - kMaxDamageLines, " more corrupt regions"));
+          absl::StrCat("and ", num_damage_lines_ - kMaxDamageLines, " more corrupt regions"));
     }
     if (absl::Status status = PersistLosses(); !status.ok()) return status;
     return RewriteTail();
@@ -83,28 +84,29 @@ class LogReplayer {
 
  private:
   absl::Status ReplaySegment(size_t position) {
-    const SegmentManifest& listed = manifest_.segments[position];
-    std::optional<uint64_t> end;
+    const SegmentManifest& entry = manifest_.segments[position];
+    std::optional<uint64_t> end_sequence;
     if (position + 1 < manifest_.segments.size())
-      end = manifest_.segments[position + 1].first_sequence;
-    auto recovered = RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, listed.id},
-                                    listed.first_sequence, end, manifest_.lost);
+      end_sequence = manifest_.segments[position + 1].first_sequence;
+    auto recovered = RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, entry.id},
+                                    entry.first_sequence, end_sequence, manifest_.lost_batches);
     if (!recovered.ok()) return recovered.status();
     for (const ScannedBatch& batch : recovered->scan.batches) {
-      if (absl::Status status = ReplayBatch(listed.id, batch); !status.ok()) return status;
+      if (absl::Status status = ReplayBatch(entry.id, batch); !status.ok()) return status;
     }
     for (std::string& line : recovered->damage) {
-      if (++damage_lines_ <= kMaxDamageLines) log_.damage.push_back(std::move(line));
+      if (++num_damage_lines_ <= kMaxDamageLines) log_.damage.push_back(std::move(line));
     }
     log_.segments.push_back(std::move(recovered->segment));
     log_.next_sequence = recovered->scan.next_sequence;
-    log_.next_segment = std::max(log_.next_segment, listed.id + 1);
-    last_ = std::move(recovered->scan);
+    log_.next_segment_id = std::max(log_.next_segment_id, entry.id + 1);
+    last_scan_ = std::move(recovered->scan);
     return absl::OkStatus();
   }
 
   absl::Status ReplayBatch(uint64_t segment, const ScannedBatch& batch) {
-    // Record the loss first, because a known record may follow an unknown one and depend on it.
+    // Record the loss first, because the surviving records of this batch may have been written
+    // after the lost ones.
     if (!batch.complete) RecordLoss(batch.sequences);
     for (const ScannedRecord& record : batch.records) {
       if (absl::Status status = CheckPromise(record.descriptor.key); !status.ok()) return status;
@@ -118,7 +120,7 @@ class LogReplayer {
   }
 
   void RecordLoss(const SequenceRange& range) {
-    const bool already_recorded = manifest_.lost.Contains(range);
+    const bool already_recorded = manifest_.lost_batches.Contains(range);
     if (!already_recorded) new_losses_.push_back(range);
     for (const auto& [group, state] : manifest_.groups) {
       log_.index.MarkSuspect(group, already_recorded ? state.lost_through : state.promised);
@@ -143,7 +145,7 @@ class LogReplayer {
   absl::Status PersistLosses() {
     if (!new_losses_.empty()) {
       ManifestState next = manifest_;
-      for (const SequenceRange& range : new_losses_) next.lost.Add(range);
+      for (const SequenceRange& range : new_losses_) next.lost_batches.Add(range);
       for (auto& [group, state] : next.groups) {
         state.lost_through = state.promised;
         state.repaired = false;
@@ -152,9 +154,9 @@ class LogReplayer {
       if (!status.ok()) return status;
     }
     for (const auto& [group, state] : manifest_.groups) {
-      // This also applies if the segment with the lost batches has since been freed, because it may
-      // have held slots above the truncation point.
-      if (state.lost_through || !manifest_.lost.ranges().empty()) {
+      // Mark gaps even if the segment with the lost batches has been freed, because that segment
+      // may have held slots above the truncation point.
+      if (state.lost_through || !manifest_.lost_batches.ranges().empty()) {
         log_.index.MarkGapsLost(group, state.lost_through);
       }
     }
@@ -166,7 +168,7 @@ class LogReplayer {
   // reveals the loss.
   absl::Status RewriteTail() {
     if (log_.segments.empty() || log_.segments.back()->damaged()) return absl::OkStatus();
-    return log_.segments.back()->RewriteTail(last_);
+    return log_.segments.back()->RewriteTail(last_scan_);
   }
 
   Env* const env_;
@@ -175,17 +177,18 @@ class LogReplayer {
   RecoveredLog& log_;
   const ManifestState& manifest_;
   std::vector<SequenceRange> new_losses_;
-  size_t damage_lines_ = 0;
-  SegmentScan last_;
+  size_t num_damage_lines_ = 0;
+  SegmentScan last_scan_;
 };
 
 }  // namespace
 
 absl::StatusOr<RecoveredLog> RecoverLog(Env* env, const std::string& dir,
                                         const LogIdentity& identity, uint64_t new_incarnation) {
-  absl::Status ready = CheckIdentity(env, dir, identity);  // Must precede any write.
-  if (absl::IsNotFound(ready)) ready = CreateLog(env, dir, identity, new_incarnation);
-  if (!ready.ok()) return ready;
+  absl::Status identity_status = CheckIdentity(env, dir, identity);  // Must precede any write.
+  if (absl::IsNotFound(identity_status))
+    identity_status = CreateLog(env, dir, identity, new_incarnation);
+  if (!identity_status.ok()) return identity_status;
   auto manifest = Manifest::Open(env, dir, identity);
   if (!manifest.ok()) return manifest.status();
   RecoveredLog log;

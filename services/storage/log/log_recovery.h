@@ -24,7 +24,7 @@ struct RecoveredLog {
   SlotIndex index;
   std::vector<std::string> damage;  // See AcceptorLog::damage().
   uint64_t next_sequence = 1;
-  uint64_t next_segment = 1;
+  uint64_t next_segment_id = 1;
 };
 
 // Recovers the log in `dir`, or creates it if there is none. See AcceptorLog::Open() for errors. A

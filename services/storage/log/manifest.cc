@@ -17,8 +17,8 @@ namespace {
 
 // The file is preallocated so that a full disk never prevents storing a promise. This size is
 // enough for about 3,000 segments.
-constexpr uint64_t kInitialBytes = 64 << 10;
-constexpr std::array<char, 2> kCopies = {'a', 'b'};
+constexpr uint64_t kInitialFileBytes = 64 << 10;
+constexpr std::array<char, 2> kCopySuffixes = {'a', 'b'};
 
 constexpr absl::string_view kMagic = "SYNODMN3";
 
@@ -40,8 +40,8 @@ void AppendBallot(std::string& out, const paxos::Ballot& ballot) {
 }
 
 paxos::Ballot ReadBallot(ByteReader& reader) {
-  const auto round = reader.Fixed<uint64_t>();
-  return {round, NodeId(reader.Fixed<uint64_t>())};
+  const auto round = reader.ReadFixed<uint64_t>();
+  return {round, NodeId(reader.ReadFixed<uint64_t>())};
 }
 
 void AppendGroup(std::string& out, const GroupManifest& group) {
@@ -60,14 +60,14 @@ void AppendGroup(std::string& out, const GroupManifest& group) {
 GroupManifest ReadGroup(ByteReader& reader) {
   GroupManifest group;
   group.promised = ReadBallot(reader);
-  group.truncated_through = Slot(reader.Fixed<uint64_t>());
-  group.may_vote = reader.Fixed<uint8_t>() != 0;
-  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
-    const NodeId node(reader.Fixed<uint64_t>());
-    group.incarnations[node] = reader.Fixed<uint64_t>();
+  group.truncated_through = Slot(reader.ReadFixed<uint64_t>());
+  group.may_vote = reader.ReadFixed<uint8_t>() != 0;
+  for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
+    const NodeId node(reader.ReadFixed<uint64_t>());
+    group.incarnations[node] = reader.ReadFixed<uint64_t>();
   }
   group.lost_through = ReadBallot(reader);
-  group.repaired = reader.Fixed<uint8_t>() != 0;
+  group.repaired = reader.ReadFixed<uint8_t>() != 0;
   return group;
 }
 
@@ -81,8 +81,8 @@ std::string EncodeBody(const ManifestCopy& contents) {
     AppendFixed(body, segment.id);
     AppendFixed(body, segment.first_sequence);
   }
-  AppendFixed(body, static_cast<uint32_t>(state.lost.ranges().size()));
-  for (const SequenceRange& range : state.lost.ranges()) {
+  AppendFixed(body, static_cast<uint32_t>(state.lost_batches.ranges().size()));
+  for (const SequenceRange& range : state.lost_batches.ranges()) {
     AppendFixed(body, range.first);
     AppendFixed(body, range.end);
   }
@@ -107,19 +107,19 @@ absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::strin
   ManifestCopy contents;
   ManifestState& state = contents.state;
   ByteReader reader(*body);
-  contents.generation = reader.Fixed<uint64_t>();
-  state.incarnation = reader.Fixed<uint64_t>();
-  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
+  contents.generation = reader.ReadFixed<uint64_t>();
+  state.incarnation = reader.ReadFixed<uint64_t>();
+  for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     SegmentManifest& segment = state.segments.emplace_back();
-    segment.id = reader.Fixed<uint64_t>();
-    segment.first_sequence = reader.Fixed<uint64_t>();
+    segment.id = reader.ReadFixed<uint64_t>();
+    segment.first_sequence = reader.ReadFixed<uint64_t>();
   }
-  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
-    const auto first = reader.Fixed<uint64_t>();
-    state.lost.Add({first, reader.Fixed<uint64_t>()});
+  for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
+    const auto first = reader.ReadFixed<uint64_t>();
+    state.lost_batches.Add({first, reader.ReadFixed<uint64_t>()});
   }
-  for (auto remaining = reader.Fixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
-    const GroupId id(reader.Fixed<uint64_t>());
+  for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
+    const GroupId id(reader.ReadFixed<uint64_t>());
     state.groups[id] = ReadGroup(reader);
   }
   if (!reader.done()) return absl::DataLossError(absl::StrCat(path, ": damaged"));
@@ -129,10 +129,10 @@ absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::strin
 // Opens a copy. A missing file counts as a corrupt copy and is recreated empty. Other errors are
 // returned.
 absl::StatusOr<std::unique_ptr<File>> OpenCopy(Env* env, const std::string& dir, size_t copy) {
-  const std::string path = ManifestPath(dir, kCopies[copy]);
+  const std::string path = ManifestPath(dir, kCopySuffixes[copy]);
   auto file = env->Open(path);
   if (file.ok() || !absl::IsNotFound(file.status())) return file;
-  file = env->CreateZeroed(path, kInitialBytes);
+  file = env->CreateZeroed(path, kInitialFileBytes);
   if (!file.ok()) return file;
   if (absl::Status status = env->SyncDir(dir); !status.ok()) return status;
   return file;
@@ -143,12 +143,12 @@ absl::StatusOr<std::unique_ptr<File>> OpenCopy(Env* env, const std::string& dir,
 absl::Status Manifest::Create(Env* env, const std::string& dir, const LogIdentity& identity,
                               uint64_t incarnation) {
   Manifest manifest(identity);
-  for (size_t copy = 0; copy < kCopies.size(); ++copy) {
-    const std::string path = ManifestPath(dir, kCopies[copy]);
+  for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) {
+    const std::string path = ManifestPath(dir, kCopySuffixes[copy]);
     if (absl::Status status = env->Remove(path); !status.ok() && !absl::IsNotFound(status)) {
       return status;
     }
-    auto file = env->CreateZeroed(path, kInitialBytes);
+    auto file = env->CreateZeroed(path, kInitialFileBytes);
     if (!file.ok()) return file.status();
     manifest.files_[copy] = *std::move(file);
   }
@@ -160,9 +160,9 @@ absl::Status Manifest::Create(Env* env, const std::string& dir, const LogIdentit
 
 absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::string& dir,
                                                          const LogIdentity& identity) {
-  std::array<std::optional<ManifestCopy>, 2> found;
+  std::array<std::optional<ManifestCopy>, 2> copies;
   std::unique_ptr<Manifest> manifest(new Manifest(identity));
-  for (size_t copy = 0; copy < kCopies.size(); ++copy) {
+  for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) {
     auto file = OpenCopy(env, dir, copy);
     if (!file.ok()) return file.status();
     const auto size = (*file)->Size();
@@ -170,25 +170,25 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
     // Treat an unreadable copy as corrupt.
     const auto bytes = (*file)->ReadAt(0, *size);
     auto decoded =
-        DecodeManifest(ManifestPath(dir, kCopies[copy]), bytes.value_or(""), identity, copy);
+        DecodeManifest(ManifestPath(dir, kCopySuffixes[copy]), bytes.value_or(""), identity, copy);
     if (absl::IsFailedPrecondition(decoded.status())) return decoded.status();
-    if (decoded.ok()) found[copy] = *std::move(decoded);
+    if (decoded.ok()) copies[copy] = *std::move(decoded);
     manifest->files_[copy] = *std::move(file);
   }
-  if (!found[0] && !found[1]) {
+  if (!copies[0] && !copies[1]) {
     return absl::DataLossError(absl::StrCat(
         ManifestPath(dir, 'a'), " and ", ManifestPath(dir, 'b'),
         ": both copies of this node's promises are damaged, so it must not vote again; remove the "
         "member from the cluster and add it under a new id with an empty directory"));
   }
-  const size_t newer = !found[0] || (found[1] && found[1]->generation >= found[0]->generation);
-  manifest->generation_ = found[newer]->generation;
-  manifest->state_ = std::move(found[newer]->state);
+  const size_t newer = !copies[0] || (copies[1] && copies[1]->generation >= copies[0]->generation);
+  manifest->generation_ = copies[newer]->generation;
+  manifest->state_ = std::move(copies[newer]->state);
   // The newer copy may exist only in the page cache, if the process was killed before the sync or
   // the sync failed. The older copy was already durable, so rewrite the newer copy first. If the
   // other copy is corrupt, rewrite that copy first instead. Either way, an intact copy exists at
   // all times.
-  const size_t first = found[1 - newer] ? newer : 1 - newer;
+  const size_t first = copies[1 - newer] ? newer : 1 - newer;
   for (const size_t copy : {first, 1 - first}) {
     if (absl::Status status = manifest->WriteCopy(copy); !status.ok()) return status;
   }
@@ -197,7 +197,7 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
 
 absl::Status Manifest::Store(ManifestState state) {
   state_ = std::move(state);
-  for (size_t copy = 0; copy < kCopies.size(); ++copy) {
+  for (size_t copy = 0; copy < kCopySuffixes.size(); ++copy) {
     if (absl::Status status = WriteCopy(copy); !status.ok()) return status;
   }
   return absl::OkStatus();

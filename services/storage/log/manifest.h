@@ -34,8 +34,8 @@ struct GroupManifest {
   bool may_vote = false;
   std::map<NodeId, uint64_t> incarnations;  // Incarnations of the other voters' logs.
 
-  // The promise at the time when batches with unknown contents were last found to be lost. Votes up
-  // to this ballot may be missing until `repaired` is set.
+  // The promised ballot at the time of the most recent loss of batches with unknown contents. Votes
+  // up to this ballot may be missing until `repaired` is set.
   paxos::Ballot lost_through;
   bool repaired = false;
 
@@ -52,8 +52,8 @@ struct SegmentManifest {
 struct ManifestState {
   uint64_t incarnation = 0;               // The log's incarnation. Never changes.
   std::vector<SegmentManifest> segments;  // Oldest first. Batches are appended to the last one.
-  // Lost batches of these segments that are already reflected in lost_through.
-  SequenceRanges lost;
+  // Lost batches in `segments` that are already reflected in each group's lost_through.
+  SequenceRanges lost_batches;
   std::map<GroupId, GroupManifest> groups;
 
   friend bool operator==(const ManifestState&, const ManifestState&) = default;

@@ -21,9 +21,9 @@ uint64_t Seed(std::initializer_list<uint64_t> parts) {
   return XXH3_64bits(parts.begin(), parts.size() * sizeof(uint64_t));
 }
 
-enum Purpose : uint64_t { kHeaderSeed = 1, kBatchSeed, kValueSeed, kIdentifierSeed };
+enum SeedPurpose : uint64_t { kHeaderSeed = 1, kBatchSeed, kValueSeed, kIdentifierSeed };
 
-uint64_t LocationSeed(Purpose purpose, const SegmentIdentity& segment, uint64_t location) {
+uint64_t LocationSeed(SeedPurpose purpose, const SegmentIdentity& segment, uint64_t location) {
   return Seed({purpose, segment.cluster.value(), segment.node.value(), segment.id, location});
 }
 
@@ -55,22 +55,22 @@ void AppendDescriptor(std::string& out, const RecordDescriptor& record) {
 
 RecordDescriptor ReadDescriptor(ByteReader& reader) {
   RecordDescriptor record;
-  record.key.kind = static_cast<RecordKind>(reader.Fixed<uint64_t>());
-  record.key.group = GroupId(reader.Fixed<uint64_t>());
-  record.key.slot = Slot(reader.Fixed<uint64_t>());
-  record.key.ballot.round = reader.Fixed<uint64_t>();
-  record.key.ballot.node = NodeId(reader.Fixed<uint64_t>());
-  record.chosen_through = Slot(reader.Fixed<uint64_t>());
-  record.offset = reader.Fixed<uint32_t>();
-  record.length = reader.Fixed<uint32_t>();
-  record.checksum = reader.Fixed<uint64_t>();
+  record.key.kind = static_cast<RecordKind>(reader.ReadFixed<uint64_t>());
+  record.key.group = GroupId(reader.ReadFixed<uint64_t>());
+  record.key.slot = Slot(reader.ReadFixed<uint64_t>());
+  record.key.ballot.round = reader.ReadFixed<uint64_t>();
+  record.key.ballot.node = NodeId(reader.ReadFixed<uint64_t>());
+  record.chosen_through = Slot(reader.ReadFixed<uint64_t>());
+  record.offset = reader.ReadFixed<uint32_t>();
+  record.length = reader.ReadFixed<uint32_t>();
+  record.checksum = reader.ReadFixed<uint64_t>();
   return record;
 }
 
 // The header starts with a checksum that covers the rest of the header and the descriptors.
-uint64_t HeadChecksum(const SegmentIdentity& segment, uint64_t offset, absl::string_view batch,
-                      size_t records) {
-  const size_t end = kBatchHeadBytes + records * kDescriptorBytes;
+uint64_t HeaderChecksum(const SegmentIdentity& segment, uint64_t offset, absl::string_view batch,
+                        size_t num_records) {
+  const size_t end = kBatchHeaderBytes + num_records * kDescriptorBytes;
   return Checksum(batch.substr(kChecksumBytes, end - kChecksumBytes),
                   LocationSeed(kBatchSeed, segment, offset));
 }
@@ -78,9 +78,9 @@ uint64_t HeadChecksum(const SegmentIdentity& segment, uint64_t offset, absl::str
 }  // namespace
 
 std::string EncodeSegmentHeader(const SegmentIdentity& segment, uint64_t segment_bytes) {
-  std::string size;
-  AppendFixed(size, segment_bytes);
-  std::string header = Seal(kSegmentMagic, size, LocationSeed(kHeaderSeed, segment, 0));
+  std::string encoded_size;
+  AppendFixed(encoded_size, segment_bytes);
+  std::string header = Seal(kSegmentMagic, encoded_size, LocationSeed(kHeaderSeed, segment, 0));
   header.resize(kSectorBytes);
   return header;
 }
@@ -88,22 +88,23 @@ std::string EncodeSegmentHeader(const SegmentIdentity& segment, uint64_t segment
 absl::StatusOr<uint64_t> DecodeSegmentHeader(const std::string& path,
                                              const SegmentIdentity& segment,
                                              absl::string_view bytes) {
-  const auto size = Unseal(path, kSegmentMagic, bytes, LocationSeed(kHeaderSeed, segment, 0));
-  if (!size.ok()) return size.status();
-  return ByteReader(*size).Fixed<uint64_t>();
+  const auto encoded_size =
+      Unseal(path, kSegmentMagic, bytes, LocationSeed(kHeaderSeed, segment, 0));
+  if (!encoded_size.ok()) return encoded_size.status();
+  return ByteReader(*encoded_size).ReadFixed<uint64_t>();
 }
 
 EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64_t sequence,
                          absl::Span<const LogRecord> records) {
-  const size_t values_offset = kBatchHeadBytes + records.size() * kDescriptorBytes;
+  const size_t values_offset = kBatchHeaderBytes + records.size() * kDescriptorBytes;
   size_t size = values_offset;
   for (const LogRecord& record : records) size += record.value.bytes().size();
   SYNOD_CHECK(offset + size <= std::numeric_limits<uint32_t>::max());
 
   EncodedBatch batch;
-  batch.head.sequence = sequence;
-  batch.head.bytes = static_cast<uint32_t>(size);
-  batch.head.records.reserve(records.size());
+  batch.header.sequence = sequence;
+  batch.header.bytes = static_cast<uint32_t>(size);
+  batch.header.records.reserve(records.size());
   uint64_t value_offset = offset + values_offset;
   for (const LogRecord& record : records) {
     const absl::string_view value = record.value.bytes();
@@ -111,7 +112,7 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
                                 static_cast<uint32_t>(value_offset),
                                 static_cast<uint32_t>(value.size()), 0};
     descriptor.checksum = ValueChecksum(segment, descriptor, value);
-    batch.head.records.push_back(descriptor);
+    batch.header.records.push_back(descriptor);
     value_offset += value.size();
   }
 
@@ -121,11 +122,11 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
   AppendFixed(out, kBatchMagic);
   AppendFixed(out, static_cast<uint32_t>(records.size()));
   AppendFixed(out, sequence);
-  AppendFixed(out, batch.head.bytes);
+  AppendFixed(out, batch.header.bytes);
   AppendFixed<uint32_t>(out, 0);
-  for (const RecordDescriptor& descriptor : batch.head.records) AppendDescriptor(out, descriptor);
+  for (const RecordDescriptor& descriptor : batch.header.records) AppendDescriptor(out, descriptor);
   std::string checksum;
-  AppendFixed(checksum, HeadChecksum(segment, offset, out, records.size()));
+  AppendFixed(checksum, HeaderChecksum(segment, offset, out, records.size()));
   out.replace(0, kChecksumBytes, checksum);
   for (const LogRecord& record : records) {
     const absl::string_view value = record.value.bytes();
@@ -135,35 +136,35 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
   return batch;
 }
 
-std::optional<BatchHead> DecodeBatchHead(const SegmentIdentity& segment, uint64_t offset,
-                                         absl::string_view segment_bytes) {
-  if (offset >= segment_bytes.size()) return std::nullopt;
-  const absl::string_view batch = segment_bytes.substr(offset);
+std::optional<BatchHeader> DecodeBatchHeader(const SegmentIdentity& segment, uint64_t offset,
+                                             absl::string_view segment_data) {
+  if (offset >= segment_data.size()) return std::nullopt;
+  const absl::string_view batch = segment_data.substr(offset);
   ByteReader reader(batch);
-  const auto checksum = reader.Fixed<uint64_t>();
-  if (reader.Fixed<uint32_t>() != kBatchMagic) return std::nullopt;
-  const auto count = reader.Fixed<uint32_t>();
-  BatchHead head;
-  head.sequence = reader.Fixed<uint64_t>();
-  head.bytes = reader.Fixed<uint32_t>();
-  reader.Fixed<uint32_t>();
-  if (!reader.ok() || head.bytes > batch.size() ||
-      kBatchHeadBytes + uint64_t{count} * kDescriptorBytes > head.bytes ||
-      checksum != HeadChecksum(segment, offset, batch, count)) {
+  const auto checksum = reader.ReadFixed<uint64_t>();
+  if (reader.ReadFixed<uint32_t>() != kBatchMagic) return std::nullopt;
+  const auto count = reader.ReadFixed<uint32_t>();
+  BatchHeader header;
+  header.sequence = reader.ReadFixed<uint64_t>();
+  header.bytes = reader.ReadFixed<uint32_t>();
+  reader.ReadFixed<uint32_t>();
+  if (!reader.ok() || header.bytes > batch.size() ||
+      kBatchHeaderBytes + uint64_t{count} * kDescriptorBytes > header.bytes ||
+      checksum != HeaderChecksum(segment, offset, batch, count)) {
     return std::nullopt;
   }
-  head.records.reserve(count);
+  header.records.reserve(count);
   for (uint32_t i = 0; i < count; ++i) {
-    const RecordDescriptor& record = head.records.emplace_back(ReadDescriptor(reader));
-    if (record.offset < offset || uint64_t{record.offset} + record.length > offset + head.bytes) {
+    const RecordDescriptor& record = header.records.emplace_back(ReadDescriptor(reader));
+    if (record.offset < offset || uint64_t{record.offset} + record.length > offset + header.bytes) {
       return std::nullopt;
     }
   }
-  return head;
+  return header;
 }
 
-bool ValueIntact(const SegmentIdentity& segment, const RecordDescriptor& record,
-                 absl::string_view value) {
+bool IsValueIntact(const SegmentIdentity& segment, const RecordDescriptor& record,
+                   absl::string_view value) {
   return value.size() == record.length && record.checksum == ValueChecksum(segment, record, value);
 }
 
@@ -182,13 +183,14 @@ std::optional<RecordIdentifier> DecodeIdentifier(const SegmentIdentity& segment,
   if (bytes.size() != kIdentifierBytes) return std::nullopt;
   ByteReader reader(bytes);
   RecordIdentifier identifier;
-  identifier.sequence = reader.Fixed<uint64_t>();
+  identifier.sequence = reader.ReadFixed<uint64_t>();
   // Fast path for entries that were never written.
   if (identifier.sequence == 0) return std::nullopt;
-  identifier.batch_offset = static_cast<uint32_t>(reader.Fixed<uint64_t>());
+  identifier.batch_offset = static_cast<uint32_t>(reader.ReadFixed<uint64_t>());
   identifier.record = ReadDescriptor(reader);
   const absl::string_view body = bytes.substr(0, kIdentifierBytes - kChecksumBytes);
-  if (reader.Fixed<uint64_t>() != Checksum(body, LocationSeed(kIdentifierSeed, segment, ordinal))) {
+  if (reader.ReadFixed<uint64_t>() !=
+      Checksum(body, LocationSeed(kIdentifierSeed, segment, ordinal))) {
     return std::nullopt;
   }
   return identifier;

@@ -26,7 +26,7 @@ namespace synod::storage {
 inline constexpr uint64_t kMaxSegmentBytes = 1 << 30;  // Offsets within a segment are 32 bits.
 inline constexpr size_t kSectorBytes = 512;            // Alignment of batches.
 inline constexpr size_t kSegmentHeaderBytes = 4096;    // Offset of the first batch.
-inline constexpr size_t kBatchHeadBytes = 32;
+inline constexpr size_t kBatchHeaderBytes = 32;
 inline constexpr size_t kDescriptorBytes = 64;
 inline constexpr size_t kIdentifierBytes = 88;
 
@@ -66,13 +66,14 @@ struct RecordDescriptor {
   friend bool operator==(const RecordDescriptor&, const RecordDescriptor&) = default;
 };
 
-struct BatchHead {
+struct BatchHeader {
   uint64_t sequence = 0;  // Consecutive across the whole log.
   uint32_t bytes = 0;     // Size of the header, descriptors and values, excluding padding.
   std::vector<RecordDescriptor> records;
 };
 
-// A record's identifier. It is written only after the sync that made the record durable.
+// A second copy of a record's descriptor, stored in a separate file so that the record can be
+// identified if its batch is corrupt. It is written only after the record has been synced.
 struct RecordIdentifier {
   uint64_t sequence = 0;
   uint32_t batch_offset = 0;
@@ -96,7 +97,7 @@ absl::StatusOr<uint64_t> DecodeSegmentHeader(const std::string& path,
 
 struct EncodedBatch {
   std::string bytes;  // Padded to a sector boundary.
-  BatchHead head;
+  BatchHeader header;
 };
 
 // Precondition: `offset` plus the size of the batch is less than 4 GiB.
@@ -105,12 +106,12 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
 
 // Decodes the header and descriptors of the batch at `offset`. Returns nullopt if no intact header
 // starts there. The values are not verified, but are guaranteed to lie within the segment.
-std::optional<BatchHead> DecodeBatchHead(const SegmentIdentity& segment, uint64_t offset,
-                                         absl::string_view segment_bytes);
+std::optional<BatchHeader> DecodeBatchHeader(const SegmentIdentity& segment, uint64_t offset,
+                                             absl::string_view segment_data);
 
 // Returns whether `value` matches the length and checksum in `record`.
-bool ValueIntact(const SegmentIdentity& segment, const RecordDescriptor& record,
-                 absl::string_view value);
+bool IsValueIntact(const SegmentIdentity& segment, const RecordDescriptor& record,
+                   absl::string_view value);
 
 // `ordinal` is the record's zero-based index in the segment and determines the identifier's offset.
 std::string EncodeIdentifier(const SegmentIdentity& segment, uint64_t ordinal,

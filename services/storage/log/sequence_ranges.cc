@@ -8,11 +8,11 @@ namespace synod::storage {
 void SequenceRanges::Add(SequenceRange range) {
   if (range.first >= range.end) return;
   std::vector<SequenceRange> merged;
-  for (const SequenceRange& old : ranges_) {
-    if (old.end < range.first || old.first > range.end) {
-      merged.push_back(old);
+  for (const SequenceRange& existing : ranges_) {
+    if (existing.end < range.first || existing.first > range.end) {
+      merged.push_back(existing);
     } else {
-      range = {std::min(range.first, old.first), std::max(range.end, old.end)};
+      range = {std::min(range.first, existing.first), std::max(range.end, existing.end)};
     }
   }
   const auto position =
@@ -29,11 +29,11 @@ bool SequenceRanges::Contains(SequenceRange range) const {
 }
 
 void SequenceRanges::EraseBelow(uint64_t sequence) {
-  std::vector<SequenceRange> kept;
+  std::vector<SequenceRange> remaining;
   for (const SequenceRange& range : ranges_) {
-    if (range.end > sequence) kept.push_back({std::max(range.first, sequence), range.end});
+    if (range.end > sequence) remaining.push_back({std::max(range.first, sequence), range.end});
   }
-  ranges_ = std::move(kept);
+  ranges_ = std::move(remaining);
 }
 
 }  // namespace synod::storage

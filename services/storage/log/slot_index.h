@@ -34,12 +34,12 @@ class SlotIndex {
   // Adds a record. The record is not indexed if its slot has been truncated.
   void Add(uint64_t segment, const RecordDescriptor& record);
 
-  // Notes that `record` was acknowledged but its value is unreadable.
+  // Marks `record` as acknowledged but with an unreadable value.
   void MarkLost(const RecordDescriptor& record);
 
-  // Notes that unidentifiable records with ballots up to `bound` were lost, either at this point in
-  // the log or in freed segments. Any vote above the currently known chosen prefix may therefore
-  // have been superseded by a higher ballot or a learned value.
+  // Marks all votes above the currently known chosen prefix as possibly superseded by a higher
+  // ballot or a learned value. Called when unidentifiable records with ballots up to `bound` were
+  // lost, either at this point in the log or in freed segments.
   void MarkSuspect(GroupId group, paxos::Ballot bound);
 
   // Marks the slots of the chosen prefix that have no record as lost. Their records were among the
@@ -54,21 +54,22 @@ class SlotIndex {
 
   bool IsLost(GroupId group, Slot slot) const;
 
-  // Returns, in ascending order, the slots at or below the hint whose newest record is a vote
-  // written after that hint. Corruption reopened these slots. Such a vote must not be treated as
-  // chosen until a later record's hint covers the slot or the slot is learned.
-  std::vector<Slot> reopened(GroupId group) const;
+  // Returns, in ascending order, the slots whose newest record is a vote that was written after the
+  // chosen hint already covered the slot. This happens only if the chosen value was lost to
+  // corruption. Such a vote must not be treated as chosen until a later record's hint covers the
+  // slot or the slot is learned.
+  std::vector<Slot> reopened_slots(GroupId group) const;
 
-  // See GroupLogState::unknown.
-  std::vector<paxos::UnknownVote> unknown(GroupId group) const;
+  // See GroupLogState::unknown_votes.
+  std::vector<paxos::UnknownVote> unknown_votes(GroupId group) const;
 
-  // Returns the records of consecutive slots in [first, last]. Stops at the first gap or unknown
-  // vote, or before the values exceed `max_bytes`. The first record is exempt from the size limit.
-  std::vector<RecordLocation> Consecutive(GroupId group, Slot first, Slot last,
-                                          size_t max_bytes) const;
+  // Returns the records of consecutive slots in [first, last]. Stops at the first missing or lost
+  // slot, or before the values exceed `max_bytes`. The first record is exempt from the size limit.
+  std::vector<RecordLocation> FindConsecutive(GroupId group, Slot first, Slot last,
+                                              size_t max_bytes) const;
 
   // Returns the records of all slots above `slot`, in ascending order.
-  std::vector<RecordLocation> Above(GroupId group, Slot slot) const;
+  std::vector<RecordLocation> FindAfterSlot(GroupId group, Slot slot) const;
 
  private:
   // Smaller than RecordLocation because group and slot are map keys and the hint is stored per
@@ -84,8 +85,8 @@ class SlotIndex {
   struct Group {
     absl::btree_map<Slot, Entry> slots;
     // Slots whose newest record is lost, each with the ballot up to which votes may be missing.
-    absl::btree_map<Slot, paxos::Ballot> lost;
-    absl::btree_set<Slot> reopened;
+    absl::btree_map<Slot, paxos::Ballot> lost_slots;
+    absl::btree_set<Slot> reopened_slots;
     paxos::Ballot unidentified_loss_bound;  // Votes up to this ballot may be missing in any slot.
     Slot truncated_through;
     Slot chosen_hint;
@@ -93,7 +94,7 @@ class SlotIndex {
 
   static void ClearReopened(Group& group, const RecordDescriptor& record);
   static void UpdateChosenHint(Group& group, const RecordDescriptor& record);
-  static RecordLocation Locate(GroupId group, Slot slot, const Entry& entry);
+  static RecordLocation MakeLocation(GroupId group, Slot slot, const Entry& entry);
 
   std::map<GroupId, Group> groups_;
 };

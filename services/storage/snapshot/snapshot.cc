@@ -47,15 +47,15 @@ absl::StatusOr<SnapshotDescriptor> SnapshotDescriptor::Parse(absl::string_view b
   if (!contents.ok()) return contents.status();
   ByteReader reader(*contents);
   SnapshotDescriptor snapshot;
-  snapshot.cluster = ClusterId(reader.Fixed<uint64_t>());
-  snapshot.slot = Slot(reader.Fixed<uint64_t>());
-  const auto count = reader.Fixed<uint32_t>();
+  snapshot.cluster = ClusterId(reader.ReadFixed<uint64_t>());
+  snapshot.slot = Slot(reader.ReadFixed<uint64_t>());
+  const auto count = reader.ReadFixed<uint32_t>();
   if (count > kMaxSnapshotFiles) return InvalidDescriptorError("too many files");
   for (uint32_t i = 0; i < count && reader.ok(); ++i) {
     SnapshotFile file;
-    file.name = std::string(reader.Bytes());
-    file.bytes = reader.Fixed<uint64_t>();
-    file.checksum = reader.Fixed<uint64_t>();
+    file.name = std::string(reader.ReadBytes());
+    file.bytes = reader.ReadFixed<uint64_t>();
+    file.checksum = reader.ReadFixed<uint64_t>();
     if (!IsValidFileName(file.name)) return InvalidDescriptorError("invalid file name");
     if (!snapshot.files.empty() && file.name <= snapshot.files.back().name) {
       return InvalidDescriptorError("files are not sorted by name");
@@ -95,7 +95,7 @@ absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string&
     if (!file.ok()) return file.status();
     const auto bytes = (*file)->Size();
     if (!bytes.ok()) return bytes.status();
-    const auto checksum = ChecksumOfFile(**file, *bytes);
+    const auto checksum = ComputeFileChecksum(**file, *bytes);
     if (!checksum.ok()) return checksum.status();
     snapshot.files.push_back({name, *bytes, *checksum});
   }
@@ -103,35 +103,36 @@ absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string&
 }
 
 absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
-                                              const SnapshotDescriptor& snapshot, size_t file,
+                                              const SnapshotDescriptor& snapshot, size_t file_index,
                                               uint64_t offset, size_t max_bytes) {
-  if (file >= snapshot.files.size() || offset >= snapshot.files[file].bytes) {
-    return absl::OutOfRangeError(
-        absl::StrCat("snapshot ", dir, ": file ", file, ", offset ", offset, " is out of range"));
+  if (file_index >= snapshot.files.size() || offset >= snapshot.files[file_index].bytes) {
+    return absl::OutOfRangeError(absl::StrCat("snapshot ", dir, ": file ", file_index, ", offset ",
+                                              offset, " is out of range"));
   }
-  const SnapshotFile& entry = snapshot.files[file];
+  const SnapshotFile& entry = snapshot.files[file_index];
   const uint64_t size = std::min<uint64_t>(
       {std::max<size_t>(1, max_bytes), kMaxSnapshotChunkBytes, entry.bytes - offset});
   const std::string path = absl::StrCat(dir, "/", entry.name);
-  const auto opened = env->Open(path);
-  if (!opened.ok()) return opened.status();
-  auto chunk = (*opened)->ReadAt(offset, size);
+  const auto file = env->Open(path);
+  if (!file.ok()) return file.status();
+  auto chunk = (*file)->ReadAt(offset, size);
   if (chunk.ok() && chunk->size() != size) {
     return absl::DataLossError(absl::StrCat(path, ": unexpected end of file"));
   }
   return chunk;
 }
 
-absl::StatusOr<uint64_t> ChecksumOfFile(const File& file, uint64_t bytes) {
+absl::StatusOr<uint64_t> ComputeFileChecksum(const File& file, uint64_t bytes) {
   const std::unique_ptr<XXH3_state_t, decltype(&XXH3_freeState)> state(XXH3_createState(),
                                                                        XXH3_freeState);
   XXH3_64bits_reset(state.get());
-  for (uint64_t at = 0; at < bytes;) {
-    const auto chunk = file.ReadAt(at, std::min<uint64_t>(kMaxSnapshotChunkBytes, bytes - at));
+  for (uint64_t offset = 0; offset < bytes;) {
+    const auto chunk =
+        file.ReadAt(offset, std::min<uint64_t>(kMaxSnapshotChunkBytes, bytes - offset));
     if (!chunk.ok()) return chunk.status();
     if (chunk->empty()) return absl::DataLossError("unexpected end of file");
     XXH3_64bits_update(state.get(), chunk->data(), chunk->size());
-    at += chunk->size();
+    offset += chunk->size();
   }
   return XXH3_64bits_digest(state.get());
 }
@@ -145,8 +146,8 @@ absl::Status RemoveDirectory(Env* env, const std::string& dir) {
       return status;
     }
   }
-  absl::Status removed = env->Remove(dir);
-  return absl::IsNotFound(removed) ? absl::OkStatus() : removed;
+  absl::Status remove_status = env->Remove(dir);
+  return absl::IsNotFound(remove_status) ? absl::OkStatus() : remove_status;
 }
 
 }  // namespace synod::storage

@@ -56,15 +56,15 @@ absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string&
                                                     ClusterId cluster, Slot slot,
                                                     const std::atomic<bool>* cancel = nullptr);
 
-// Reads a non-empty chunk of files[file] at `offset`, limited by `max_bytes` and
+// Reads a non-empty chunk of files[file_index] at `offset`, limited by `max_bytes` and
 // kMaxSnapshotChunkBytes. Returns OutOfRange if the file index or offset is invalid, and DataLoss
 // if the file has been truncated.
 absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
-                                              const SnapshotDescriptor& snapshot, size_t file,
+                                              const SnapshotDescriptor& snapshot, size_t file_index,
                                               uint64_t offset, size_t max_bytes);
 
 // Returns the XXH3-64 checksum of a whole file.
-absl::StatusOr<uint64_t> ChecksumOfFile(const File& file, uint64_t bytes);
+absl::StatusOr<uint64_t> ComputeFileChecksum(const File& file, uint64_t bytes);
 
 // Removes a directory and its files, without recursing. Returns OK if it does not exist.
 absl::Status RemoveDirectory(Env* env, const std::string& dir);

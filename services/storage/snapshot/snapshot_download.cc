@@ -9,60 +9,61 @@ namespace synod::storage {
 
 absl::StatusOr<std::unique_ptr<SnapshotDownload>> SnapshotDownload::Start(
     Env* env, StateDirectories* directories, const SnapshotDescriptor& snapshot,
-    std::function<bool()> cancelled) {
+    std::function<bool()> is_cancelled) {
   std::unique_ptr<SnapshotDownload> download(
-      new SnapshotDownload(env, directories, std::move(cancelled)));
-  if (absl::Status status = directories->Begin(snapshot); !status.ok()) return status;
+      new SnapshotDownload(env, directories, std::move(is_cancelled)));
+  if (absl::Status status = directories->BeginDownload(snapshot); !status.ok()) return status;
   if (absl::Status status = download->SkipCompleteFiles(); !status.ok()) return status;
   return download;
 }
 
 SnapshotDownload::SnapshotDownload(Env* env, StateDirectories* directories,
-                                   std::function<bool()> cancelled)
-    : env_(env), directories_(directories), cancelled_(std::move(cancelled)) {}
+                                   std::function<bool()> is_cancelled)
+    : env_(env), directories_(directories), is_cancelled_(std::move(is_cancelled)) {}
 
 std::optional<SnapshotPosition> SnapshotDownload::next() const {
   if (position_.file == snapshot().files.size()) return std::nullopt;
   return position_;
 }
 
-absl::Status SnapshotDownload::Write(uint64_t snapshot_id, const SnapshotPosition& at,
+absl::Status SnapshotDownload::Write(uint64_t snapshot_id, const SnapshotPosition& position,
                                      absl::string_view bytes) {
   if (snapshot_id != snapshot().id()) {
     return absl::InvalidArgumentError("snapshot: chunk belongs to a different snapshot");
   }
-  if (next() != at) {
-    return absl::InvalidArgumentError(
-        absl::StrCat("snapshot: unexpected chunk at file ", at.file, ", offset ", at.offset));
+  if (next() != position) {
+    return absl::InvalidArgumentError(absl::StrCat("snapshot: unexpected chunk at file ",
+                                                   position.file, ", offset ", position.offset));
   }
   if (bytes.empty() || bytes.size() > file().bytes - position_.offset) {
     return absl::InvalidArgumentError(absl::StrCat("snapshot: invalid chunk size ", bytes.size(),
                                                    " for ", file().name, "; expected 1 to ",
                                                    file().bytes - position_.offset, " bytes"));
   }
-  if (open_ == nullptr) {
-    auto created = env_->CreateZeroed(Path(file()), 0);
-    if (!created.ok()) return created.status();
-    open_ = *std::move(created);
+  if (open_file_ == nullptr) {
+    auto new_file = env_->CreateZeroed(Path(file()), 0);
+    if (!new_file.ok()) return new_file.status();
+    open_file_ = *std::move(new_file);
   }
-  if (absl::Status status = open_->WriteAt(position_.offset, bytes); !status.ok()) return status;
+  if (absl::Status status = open_file_->WriteAt(position_.offset, bytes); !status.ok())
+    return status;
   position_.offset += bytes.size();
   return position_.offset == file().bytes ? CompleteFile() : absl::OkStatus();
 }
 
 absl::Status SnapshotDownload::CompleteFile() {
-  const auto checksum = ChecksumOfFile(*open_, file().bytes);
+  const auto checksum = ComputeFileChecksum(*open_file_, file().bytes);
   const bool checksum_matches = checksum.ok() && *checksum == file().checksum;
-  const absl::Status synced = checksum_matches ? open_->Sync() : absl::OkStatus();
-  open_.reset();
+  const absl::Status sync_status = checksum_matches ? open_file_->Sync() : absl::OkStatus();
+  open_file_.reset();
   position_.offset = 0;
-  if (checksum_matches && synced.ok()) {
+  if (checksum_matches && sync_status.ok()) {
     ++position_.file;
     return SkipCompleteFiles();
   }
   if (absl::Status status = env_->Remove(Path(file())); !status.ok()) return status;
   if (!checksum.ok()) return checksum.status();
-  if (!synced.ok()) return synced;
+  if (!sync_status.ok()) return sync_status;
   return absl::DataLossError(absl::StrCat(
       "snapshot: ", file().name, " does not match its checksum; it will be downloaded again"));
 }
@@ -71,27 +72,28 @@ absl::Status SnapshotDownload::CompleteFile() {
 // verified.
 absl::Status SnapshotDownload::SkipCompleteFiles() {
   for (; position_.file < snapshot().files.size(); ++position_.file) {
-    if (cancelled_()) return absl::CancelledError("snapshot: download cancelled");
+    if (is_cancelled_()) return absl::CancelledError("snapshot: download cancelled");
     const auto valid = HasValidFile(file());
     if (!valid.ok()) return valid.status();
     if (*valid) continue;
-    absl::Status removed = env_->Remove(Path(file()));
-    if (!removed.ok() && !absl::IsNotFound(removed)) return removed;
+    absl::Status remove_status = env_->Remove(Path(file()));
+    if (!remove_status.ok() && !absl::IsNotFound(remove_status)) return remove_status;
     if (file().bytes > 0) return absl::OkStatus();
-    if (auto empty = env_->CreateZeroed(Path(file()), 0); !empty.ok()) return empty.status();
+    if (auto empty_file = env_->CreateZeroed(Path(file()), 0); !empty_file.ok())
+      return empty_file.status();
   }
   return absl::OkStatus();
 }
 
 absl::StatusOr<bool> SnapshotDownload::HasValidFile(const SnapshotFile& expected) const {
-  const auto found = env_->Open(Path(expected));
-  if (absl::IsNotFound(found.status())) return false;
-  if (!found.ok()) return found.status();
-  const auto bytes = (*found)->Size();
+  const auto handle = env_->Open(Path(expected));
+  if (absl::IsNotFound(handle.status())) return false;
+  if (!handle.ok()) return handle.status();
+  const auto bytes = (*handle)->Size();
   if (!bytes.ok()) return bytes.status();
   if (*bytes != expected.bytes) return false;
   // Treat an unreadable file as invalid.
-  const auto checksum = ChecksumOfFile(**found, *bytes);
+  const auto checksum = ComputeFileChecksum(**handle, *bytes);
   return checksum.ok() && *checksum == expected.checksum;
 }
 
@@ -99,14 +101,14 @@ absl::Status SnapshotDownload::Finish() {
   SYNOD_CHECK(!next());
   // A file written before a restart may exist only in the page cache.
   for (const SnapshotFile& entry : snapshot().files) {
-    auto found = env_->Open(Path(entry));
-    if (!found.ok()) return found.status();
-    if (absl::Status status = (*found)->Sync(); !status.ok()) return status;
+    auto handle = env_->Open(Path(entry));
+    if (!handle.ok()) return handle.status();
+    if (absl::Status status = (*handle)->Sync(); !status.ok()) return status;
   }
   if (absl::Status status = env_->SyncDir(directories_->incoming_dir()); !status.ok()) {
     return status;
   }
-  return directories_->Complete();
+  return directories_->MarkComplete();
 }
 
 std::string SnapshotDownload::Path(const SnapshotFile& expected) const {

@@ -35,12 +35,12 @@ struct SnapshotPosition {
 class SnapshotDownload {
  public:
   // Starts a download, or resumes an earlier download of the same snapshot. Complete files are
-  // verified and kept. `cancelled` is polled between files. If it returns true, Start() or Write()
-  // fails with Cancelled. `directories` must outlive the download and must not be used by another
-  // download at the same time.
+  // verified and kept. `is_cancelled` is polled between files. If it returns true, Start() or
+  // Write() fails with Cancelled. `directories` must outlive the download and must not be used by
+  // another download at the same time.
   static absl::StatusOr<std::unique_ptr<SnapshotDownload>> Start(
       Env* env, StateDirectories* directories, const SnapshotDescriptor& snapshot,
-      std::function<bool()> cancelled = [] { return false; });
+      std::function<bool()> is_cancelled = [] { return false; });
 
   // Returns the next position to fetch, or nullopt if all files are complete.
   std::optional<SnapshotPosition> next() const;
@@ -49,14 +49,15 @@ class SnapshotDownload {
   // too long, or has the wrong snapshot ID or position. Returns DataLoss if the chunk completes a
   // file whose checksum does not match, and resets next() to the start of that file. Returns
   // ResourceExhausted if the disk is full, and keeps the data received so far.
-  absl::Status Write(uint64_t snapshot_id, const SnapshotPosition& at, absl::string_view bytes);
+  absl::Status Write(uint64_t snapshot_id, const SnapshotPosition& position,
+                     absl::string_view bytes);
 
   // Makes all files and directory entries durable and marks the snapshot as complete. Precondition:
   // next() returns nullopt.
   absl::Status Finish();
 
  private:
-  SnapshotDownload(Env* env, StateDirectories* directories, std::function<bool()> cancelled);
+  SnapshotDownload(Env* env, StateDirectories* directories, std::function<bool()> is_cancelled);
 
   const SnapshotDescriptor& snapshot() const { return directories_->incoming()->descriptor; }
   const SnapshotFile& file() const { return snapshot().files[position_.file]; }
@@ -67,9 +68,9 @@ class SnapshotDownload {
 
   Env* const env_;
   StateDirectories* const directories_;
-  const std::function<bool()> cancelled_;
+  const std::function<bool()> is_cancelled_;
   SnapshotPosition position_;
-  std::unique_ptr<File> open_;  // The file at position_. Null until its first chunk arrives.
+  std::unique_ptr<File> open_file_;  // The file at position_. Null until its first chunk arrives.
 };
 
 }  // namespace synod::storage

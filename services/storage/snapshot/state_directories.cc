@@ -12,15 +12,15 @@
 namespace synod::storage {
 namespace {
 
-constexpr std::array<absl::string_view, 2> kDirectories = {"state", "state-2"};
-constexpr absl::string_view kControl = "state-control";
+constexpr std::array<absl::string_view, 2> kDirectoryNames = {"state", "state-2"};
+constexpr absl::string_view kControlFileName = "state-control";
 constexpr absl::string_view kStateMagic = "SYNDTAT2";
 
 // Encodes the index of the active directory (u8) and whether there is an incoming snapshot (u8). If
 // there is one, its complete flag (u8) and its descriptor follow.
-std::string Encode(size_t current, const std::optional<IncomingSnapshot>& incoming) {
+std::string Encode(size_t active_index, const std::optional<IncomingSnapshot>& incoming) {
   std::string body;
-  AppendFixed(body, static_cast<uint8_t>(current));
+  AppendFixed(body, static_cast<uint8_t>(active_index));
   AppendFixed<uint8_t>(body, incoming.has_value());
   if (incoming) {
     AppendFixed<uint8_t>(body, incoming->complete);
@@ -29,16 +29,17 @@ std::string Encode(size_t current, const std::optional<IncomingSnapshot>& incomi
   return Seal(kStateMagic, body);
 }
 
-bool Decode(absl::string_view body, size_t& current, std::optional<IncomingSnapshot>& incoming) {
+bool Decode(absl::string_view body, size_t& active_index,
+            std::optional<IncomingSnapshot>& incoming) {
   ByteReader reader(body);
-  current = reader.Fixed<uint8_t>();
-  if (reader.Fixed<uint8_t>() != 0) {
-    const bool complete = reader.Fixed<uint8_t>() != 0;
-    auto descriptor = SnapshotDescriptor::Parse(reader.Bytes());
+  active_index = reader.ReadFixed<uint8_t>();
+  if (reader.ReadFixed<uint8_t>() != 0) {
+    const bool complete = reader.ReadFixed<uint8_t>() != 0;
+    auto descriptor = SnapshotDescriptor::Parse(reader.ReadBytes());
     if (!descriptor.ok()) return false;
     incoming = IncomingSnapshot{*std::move(descriptor), complete};
   }
-  return reader.done() && current < kDirectories.size();
+  return reader.done() && active_index < kDirectoryNames.size();
 }
 
 }  // namespace
@@ -46,18 +47,18 @@ bool Decode(absl::string_view body, size_t& current, std::optional<IncomingSnaps
 absl::StatusOr<std::unique_ptr<StateDirectories>> StateDirectories::Open(Env* env,
                                                                          std::string root) {
   if (absl::Status status = env->CreateDirs(root); !status.ok()) return status;
-  std::unique_ptr<StateDirectories> opened(new StateDirectories(env, std::move(root)));
-  if (absl::Status status = opened->Load(); !status.ok()) return status;
-  return opened;
+  std::unique_ptr<StateDirectories> directories(new StateDirectories(env, std::move(root)));
+  if (absl::Status status = directories->Load(); !status.ok()) return status;
+  return directories;
 }
 
 absl::Status StateDirectories::Load() {
-  const std::string path = absl::StrCat(root_, "/", kControl);
+  const std::string path = absl::StrCat(root_, "/", kControlFileName);
   const auto file = env_->Open(path);
   if (absl::IsNotFound(file.status())) {
     // The control file is always written before the second directory is used.
-    const auto second = env_->List(Path(1));
-    if (second.ok() && !second->empty()) return ControlFileError("missing");
+    const auto second_dir_entries = env_->List(Path(1));
+    if (second_dir_entries.ok() && !second_dir_entries->empty()) return ControlFileError("missing");
   } else if (!file.ok()) {
     return file.status();
   } else {
@@ -66,52 +67,54 @@ absl::Status StateDirectories::Load() {
     const std::string bytes = (*file)->ReadAt(0, *size).value_or("");
     const auto body = Unseal(path, kStateMagic, bytes);
     if (absl::IsFailedPrecondition(body.status())) return body.status();
-    if (!body.ok() || !Decode(*body, current_, incoming_)) return ControlFileError("damaged");
+    if (!body.ok() || !Decode(*body, active_index_, incoming_)) return ControlFileError("damaged");
   }
-  // Clean up after an interrupted installation. A failure only wastes space, and Begin() retries.
+  // Clean up after an interrupted installation. A failure only wastes space, and BeginDownload()
+  // retries the removal.
   if (!incoming_) RemoveDirectory(env_, incoming_dir()).IgnoreError();
   return absl::OkStatus();
 }
 
 absl::Status StateDirectories::ControlFileError(absl::string_view condition) const {
-  return absl::DataLossError(absl::StrCat(
-      root_, "/", kControl, " is ", condition, ", so the active state directory is unknown; if ",
-      "the other members are healthy, remove this file, ", Path(0), " and ", Path(1),
-      ", then restart to fetch the state from a peer"));
+  return absl::DataLossError(absl::StrCat(root_, "/", kControlFileName, " is ", condition,
+                                          ", so the active state directory is unknown; if ",
+                                          "the other members are healthy, remove this file, ",
+                                          Path(0), " and ", Path(1),
+                                          ", then restart to fetch the state from a peer"));
 }
 
 std::string StateDirectories::Path(size_t index) const {
-  return absl::StrCat(root_, "/", kDirectories[index]);
+  return absl::StrCat(root_, "/", kDirectoryNames[index]);
 }
 
-std::string StateDirectories::current() const {
-  return Path(current_);
+std::string StateDirectories::active_dir() const {
+  return Path(active_index_);
 }
 
 std::string StateDirectories::incoming_dir() const {
-  return Path(1 - current_);
+  return Path(1 - active_index_);
 }
 
-absl::Status StateDirectories::Begin(const SnapshotDescriptor& snapshot) {
-  const bool same = incoming_ && incoming_->descriptor == snapshot;
-  if (!same) {
+absl::Status StateDirectories::BeginDownload(const SnapshotDescriptor& snapshot) {
+  const bool is_same_snapshot = incoming_ && incoming_->descriptor == snapshot;
+  if (!is_same_snapshot) {
     if (absl::Status status = Discard(); !status.ok()) return status;
   }
-  if (!same || incoming_->complete) {
-    absl::Status status = Store(current_, IncomingSnapshot{snapshot, false});
+  if (!is_same_snapshot || incoming_->complete) {
+    absl::Status status = Store(active_index_, IncomingSnapshot{snapshot, false});
     if (!status.ok()) return status;
   }
   return env_->CreateDirs(incoming_dir());
 }
 
-absl::Status StateDirectories::Complete() {
+absl::Status StateDirectories::MarkComplete() {
   SYNOD_CHECK(incoming_);
-  return Store(current_, IncomingSnapshot{incoming_->descriptor, true});
+  return Store(active_index_, IncomingSnapshot{incoming_->descriptor, true});
 }
 
 absl::Status StateDirectories::Install() {
   SYNOD_CHECK(incoming_ && incoming_->complete);
-  if (absl::Status status = Store(1 - current_, std::nullopt); !status.ok()) return status;
+  if (absl::Status status = Store(1 - active_index_, std::nullopt); !status.ok()) return status;
   RemoveDirectory(env_, incoming_dir()).IgnoreError();  // Retried by the next Open().
   return absl::OkStatus();
 }
@@ -119,24 +122,25 @@ absl::Status StateDirectories::Install() {
 absl::Status StateDirectories::Discard() {
   // Update the control file first, so that a partially deleted snapshot is never seen as complete.
   if (incoming_) {
-    if (absl::Status status = Store(current_, std::nullopt); !status.ok()) return status;
+    if (absl::Status status = Store(active_index_, std::nullopt); !status.ok()) return status;
   }
   return RemoveDirectory(env_, incoming_dir());
 }
 
-absl::Status StateDirectories::Store(size_t current, std::optional<IncomingSnapshot> incoming) {
-  absl::Status status = WriteDurably(env_, root_, kControl, Encode(current, incoming));
+absl::Status StateDirectories::Store(size_t active_index,
+                                     std::optional<IncomingSnapshot> incoming) {
+  absl::Status status = WriteDurably(env_, root_, kControlFileName, Encode(active_index, incoming));
   if (!status.ok()) return status;
-  current_ = current;
+  active_index_ = active_index;
   incoming_ = std::move(incoming);
   return absl::OkStatus();
 }
 
 IncomingAction ChooseIncomingAction(const std::optional<IncomingSnapshot>& incoming,
-                                    ClusterId cluster, Slot applied) {
+                                    ClusterId cluster, Slot applied_slot) {
   if (!incoming) return IncomingAction::kNone;
   const SnapshotDescriptor& snapshot = incoming->descriptor;
-  if (snapshot.cluster != cluster || snapshot.slot <= applied) return IncomingAction::kDiscard;
+  if (snapshot.cluster != cluster || snapshot.slot <= applied_slot) return IncomingAction::kDiscard;
   return incoming->complete ? IncomingAction::kInstall : IncomingAction::kResume;
 }
 

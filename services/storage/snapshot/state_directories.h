@@ -38,20 +38,20 @@ class StateDirectories {
   // has a different format.
   static absl::StatusOr<std::unique_ptr<StateDirectories>> Open(Env* env, std::string root);
 
-  std::string current() const;       // The engine's directory.
+  std::string active_dir() const;    // The engine's directory.
   std::string incoming_dir() const;  // The directory that receives snapshots.
   const std::optional<IncomingSnapshot>& incoming() const { return incoming_; }
 
   // Records that `snapshot` is being downloaded into incoming_dir(). Clears that directory unless
   // it already holds files of the same snapshot.
-  absl::Status Begin(const SnapshotDescriptor& snapshot);
+  absl::Status BeginDownload(const SnapshotDescriptor& snapshot);
 
   // Marks the incoming snapshot as complete.
-  absl::Status Complete();
+  absl::Status MarkComplete();
 
   // Atomically and durably makes the incoming snapshot the engine's state, then removes the old
-  // state. The snapshot must be complete, no engine may be open in current(), and the log must be
-  // durably truncated through the snapshot's slot.
+  // state. The snapshot must be complete, no engine may be open in active_dir(), and the log must
+  // be durably truncated through the snapshot's slot.
   absl::Status Install();
 
   // Discards the incoming snapshot and frees its disk space.
@@ -62,11 +62,11 @@ class StateDirectories {
   std::string Path(size_t index) const;
   absl::Status Load();
   absl::Status ControlFileError(absl::string_view condition) const;
-  absl::Status Store(size_t current, std::optional<IncomingSnapshot> incoming);
+  absl::Status Store(size_t active_index, std::optional<IncomingSnapshot> incoming);
 
   Env* const env_;
   const std::string root_;
-  size_t current_ = 0;
+  size_t active_index_ = 0;
   std::optional<IncomingSnapshot> incoming_;
 };
 
@@ -78,7 +78,7 @@ enum class IncomingAction {
   kInstall,  // Durably truncate the log through the snapshot's slot, then call Install().
 };
 IncomingAction ChooseIncomingAction(const std::optional<IncomingSnapshot>& incoming,
-                                    ClusterId cluster, Slot applied);
+                                    ClusterId cluster, Slot applied_slot);
 
 }  // namespace synod::storage
 

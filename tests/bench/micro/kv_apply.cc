@@ -27,12 +27,12 @@
 namespace synod::kv {
 namespace {
 
-constexpr size_t kBatch = 100;
+constexpr size_t kCommandsPerBatch = 100;
 constexpr size_t kValueBytes = 128;
 
 // Returns the CPU time that the calling thread spends in `work`, in microseconds. Other processes
 // and RocksDB's background threads are not counted.
-double CpuMicros(const std::function<void()>& work) {
+double MeasureCpuMicros(const std::function<void()>& work) {
   const auto now = [] {
     timespec time{};
     SYNOD_CHECK(clock_gettime(CLOCK_THREAD_CPUTIME_ID, &time) == 0);
@@ -62,35 +62,38 @@ class Bench {
     machine_ = *std::move(machine);
   }
 
-  // Applies `count` puts to the keys chosen by `next` and prints the mean cost.
-  void Puts(const char* name, uint64_t count, const std::function<uint64_t()>& next) {
-    double total = 0;
-    for (uint64_t done = 0; done < count; done += kBatch) {
+  // Applies `count` puts to the keys chosen by `next_key` and prints the mean cost.
+  void MeasurePuts(const char* name, uint64_t count, const std::function<uint64_t()>& next_key) {
+    double total_us = 0;
+    for (uint64_t done = 0; done < count; done += kCommandsPerBatch) {
       std::vector<std::string> commands;
-      for (size_t i = 0; i < kBatch; ++i) {
+      for (size_t i = 0; i < kCommandsPerBatch; ++i) {
         const std::string value(kValueBytes, static_cast<char>('a' + random_.Below(26)));
-        commands.push_back(EncodeCommand(PutRequest{.key = KeyOf(next()), .value = value}));
+        commands.push_back(EncodeCommand(PutRequest{.key = KeyOf(next_key()), .value = value}));
       }
       const SlotCommands slot{machine_->applied().next(), {commands.begin(), commands.end()}};
-      total += CpuMicros([&] { SYNOD_CHECK(machine_->Apply({&slot, 1}).ok()); });
+      total_us += MeasureCpuMicros([&] { SYNOD_CHECK(machine_->Apply({&slot, 1}).ok()); });
     }
-    std::printf("%-44s %7.2f us/put\n", name, total / static_cast<double>(count));
+    std::printf("%-44s %7.2f us/put\n", name, total_us / static_cast<double>(count));
   }
 
-  void Reads(const char* name, int count, const std::function<RangeRequest()>& next) {
-    const double total = CpuMicros([&] {
+  void MeasureReads(const char* name, int count,
+                    const std::function<RangeRequest()>& next_request) {
+    const double total_us = MeasureCpuMicros([&] {
       for (int i = 0; i < count; ++i) {
-        SYNOD_CHECK(machine_->View()->Range(next()).error == Error::kNone);
+        SYNOD_CHECK(machine_->View()->Range(next_request()).error == Error::kNone);
       }
     });
-    std::printf("%-44s %7.2f us/read\n", name, total / count);
+    std::printf("%-44s %7.2f us/read\n", name, total_us / count);
   }
 
-  void DeleteAll() {
+  void MeasureDeleteAll() {
     const std::string command = EncodeCommand(DeleteRangeRequest{.key = "/", .range_end = "0"});
     const SlotCommands slot{machine_->applied().next(), {command}};
-    const double total = CpuMicros([&] { SYNOD_CHECK(machine_->Apply({&slot, 1}).ok()); });
-    std::printf("%-44s %7.2f us\n", "delete of all keys", total);
+    const double total_us = MeasureCpuMicros([&] {
+      SYNOD_CHECK(machine_->Apply({&slot, 1}).ok());
+    });
+    std::printf("%-44s %7.2f us\n", "delete of all keys", total_us);
   }
 
   Random& random() { return random_; }
@@ -104,32 +107,36 @@ class Bench {
 
 void Run(const std::string& dir, uint64_t keys) {
   Bench bench(dir);
-  const auto any = [&] { return bench.random().Below(keys); };
-  uint64_t serial = 0;
-  bench.Puts("new keys, sequential", keys, [&] { return serial++; });
-  bench.Puts("overwrites of 10000 keys, cached", keys, [&] { return bench.random().Below(10000); });
-  bench.Puts("overwrites of all keys, cached", keys, any);
-  bench.Puts("overwrites of all keys, cached again", keys, any);
+  const auto random_key = [&] { return bench.random().Below(keys); };
+  uint64_t next_sequential_key = 0;
+  bench.MeasurePuts("new keys, sequential", keys, [&] { return next_sequential_key++; });
+  bench.MeasurePuts("overwrites of 10000 keys, cached", keys,
+                    [&] { return bench.random().Below(10000); });
+  bench.MeasurePuts("overwrites of all keys, cached", keys, random_key);
+  bench.MeasurePuts("overwrites of all keys, cached again", keys, random_key);
   bench.Reopen(0);
-  bench.Puts("overwrites of all keys, no cache", keys, any);
+  bench.MeasurePuts("overwrites of all keys, no cache", keys, random_key);
   bench.Reopen(StateMachine::Options().cache_bytes);
 
-  const Revision before_hot = bench.revision();
-  bench.Puts("overwrites of one key", keys, [] { return 7; });
-  const Revision newest = bench.revision();
-  bench.Reads("newest version of any key", 20000,
-              [&] { return RangeRequest{.key = KeyOf(any())}; });
-  bench.Reads("newest version of the hot key", 20000,
-              [&] { return RangeRequest{.key = KeyOf(7)}; });
-  bench.Reads("hot key, any of its versions", 20000, [&] {
-    const auto back = bench.random().Below(static_cast<uint64_t>(newest - before_hot));
-    return RangeRequest{.key = KeyOf(7), .revision = newest - static_cast<Revision>(back)};
+  const Revision revision_before_hot_key = bench.revision();
+  bench.MeasurePuts("overwrites of one key", keys, [] { return 7; });
+  const Revision latest_revision = bench.revision();
+  bench.MeasureReads("latest version of a random key", 20000,
+                     [&] { return RangeRequest{.key = KeyOf(random_key())}; });
+  bench.MeasureReads("latest version of the hot key", 20000,
+                     [&] { return RangeRequest{.key = KeyOf(7)}; });
+  bench.MeasureReads("random version of the hot key", 20000, [&] {
+    const auto revisions_back =
+        bench.random().Below(static_cast<uint64_t>(latest_revision - revision_before_hot_key));
+    return RangeRequest{.key = KeyOf(7),
+                        .revision = latest_revision - static_cast<Revision>(revisions_back)};
   });
-  bench.Reads("all keys, count only", 5,
-              [&] { return RangeRequest{.key = "/", .range_end = "0", .count_only = true}; });
-  bench.Reads("first 500 keys, with total count", 100,
-              [&] { return RangeRequest{.key = "/", .range_end = "0", .limit = 500}; });
-  bench.DeleteAll();
+  bench.MeasureReads("all keys, count only", 5, [&] {
+    return RangeRequest{.key = "/", .range_end = "0", .count_only = true};
+  });
+  bench.MeasureReads("first 500 keys, with total count", 100,
+                     [&] { return RangeRequest{.key = "/", .range_end = "0", .limit = 500}; });
+  bench.MeasureDeleteAll();
 }
 
 }  // namespace

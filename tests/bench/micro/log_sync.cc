@@ -21,7 +21,8 @@ namespace synod::storage {
 namespace {
 
 constexpr size_t kWriteBytes = 4096;
-constexpr size_t kRecordOverhead = 32 + 64 + 1 + 20;  // Batch header, descriptor, value framing.
+constexpr size_t kRecordOverheadBytes =
+    32 + 64 + 1 + 20;  // Batch header, descriptor, value framing.
 
 struct Latencies {
   double p50_us = 0;
@@ -29,20 +30,20 @@ struct Latencies {
 };
 
 Latencies Measure(int writes, const std::function<absl::Status(uint64_t)>& write) {
-  std::vector<double> micros;
+  std::vector<double> latencies_us;
   for (int i = 0; i < writes; ++i) {
     const auto start = std::chrono::steady_clock::now();
     const absl::Status status = write(static_cast<uint64_t>(i));
     SYNOD_CHECK(status.ok()) << status;
-    micros.push_back(
+    latencies_us.push_back(
         std::chrono::duration<double, std::micro>(std::chrono::steady_clock::now() - start)
             .count());
   }
-  std::sort(micros.begin(), micros.end());
-  return {micros[micros.size() / 2], micros[micros.size() * 99 / 100]};
+  std::sort(latencies_us.begin(), latencies_us.end());
+  return {latencies_us[latencies_us.size() / 2], latencies_us[latencies_us.size() * 99 / 100]};
 }
 
-Latencies GrowingFile(const std::string& dir, int writes) {
+Latencies MeasureGrowingFile(const std::string& dir, int writes) {
   const auto file = Env::Posix()->CreateZeroed(absl::StrCat(dir, "/growing"), 0).value();
   const std::string block(kWriteBytes, 'x');
   return Measure(writes, [&](uint64_t i) {
@@ -51,14 +52,14 @@ Latencies GrowingFile(const std::string& dir, int writes) {
   });
 }
 
-Latencies Log(const std::string& dir, int writes) {
+Latencies MeasureAcceptorLog(const std::string& dir, int writes) {
   AcceptorLogOptions options;
   options.dir = absl::StrCat(dir, "/log");
   options.cluster = ClusterId(1);
   options.node = NodeId(1);
   const auto log = AcceptorLog::Open(Env::Posix(), options).value();
   const paxos::Value value =
-      paxos::Value::OfCommands({{{}, std::string(kWriteBytes - kRecordOverhead, 'x')}});
+      paxos::Value::FromCommands({{{}, std::string(kWriteBytes - kRecordOverheadBytes, 'x')}});
   return Measure(writes, [&](uint64_t i) {
     const paxos::Record record{GroupId(1),
                                paxos::AcceptedRecord{Slot(i + 1), {1, NodeId(1)}, value, Slot(i)}};
@@ -75,17 +76,18 @@ Latencies MedianRound(std::vector<Latencies> rounds) {
 
 void Run(const std::string& parent, int writes, int rounds) {
   const std::string dir = absl::StrCat(parent, "/log-sync-bench.tmp");
-  std::vector<Latencies> growing;
-  std::vector<Latencies> log;
+  std::vector<Latencies> growing_file_rounds;
+  std::vector<Latencies> acceptor_log_rounds;
   for (int i = 0; i < rounds; ++i) {
     std::filesystem::create_directories(dir);
-    growing.push_back(GrowingFile(dir, writes));
-    log.push_back(Log(dir, writes));
+    growing_file_rounds.push_back(MeasureGrowingFile(dir, writes));
+    acceptor_log_rounds.push_back(MeasureAcceptorLog(dir, writes));
     std::filesystem::remove_all(dir);
   }
   std::printf("%-16s %8s %8s\n", "4 KiB, durable", "p50 us", "p99 us");
-  for (const auto& [name, latencies] : {std::pair("growing file", MedianRound(growing)),
-                                        std::pair("acceptor log", MedianRound(log))}) {
+  for (const auto& [name, latencies] :
+       {std::pair("growing file", MedianRound(growing_file_rounds)),
+        std::pair("acceptor log", MedianRound(acceptor_log_rounds))}) {
     std::printf("%-16s %8.0f %8.0f\n", name, latencies.p50_us, latencies.p99_us);
   }
 }

@@ -5,7 +5,7 @@
 //
 // PID is the server's process ID. EVENTS is the number of events to replay (default: 1,000,000).
 //
-// Creates 10,000 watchers on 1,000 streams, each watching its own key. Prints one line per metric,
+// Creates 10,000 watchers, one per key, spread across 1,000 streams. Prints one line per metric,
 // with the label and the value separated by a tab. Lower is better.
 #include <grpcpp/grpcpp.h>
 
@@ -54,18 +54,20 @@ class ResponseCounter {
     absl::MutexLock lock(&mutex_);
     count_ += count;
   }
-  void AwaitMore(int64_t more) {
+  void AwaitMore(int64_t additional_count) {
     absl::MutexLock lock(&mutex_);
-    awaited_ += more;
-    const auto reached = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return count_ >= awaited_; };
-    SYNOD_CHECK(mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Minutes(4)))
-        << "received " << count_ << " of " << awaited_;
+    target_count_ += additional_count;
+    const auto has_reached_target = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+      return count_ >= target_count_;
+    };
+    SYNOD_CHECK(mutex_.AwaitWithTimeout(absl::Condition(&has_reached_target), absl::Minutes(4)))
+        << "received " << count_ << " of " << target_count_;
   }
 
  private:
   absl::Mutex mutex_;
   int64_t count_ ABSL_GUARDED_BY(mutex_) = 0;
-  int64_t awaited_ ABSL_GUARDED_BY(mutex_) = 0;
+  int64_t target_count_ ABSL_GUARDED_BY(mutex_) = 0;
 };
 
 // A watch stream that creates its watchers sequentially and counts the responses.
@@ -86,7 +88,7 @@ class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchR
 
  private:
   void OnWriteDone(bool ok) override {
-    if (ok && ++written_ < requests_.size()) StartWrite(&requests_[written_]);
+    if (ok && ++requests_written_ < requests_.size()) StartWrite(&requests_[requests_written_]);
   }
   void OnReadDone(bool ok) override {
     if (!ok) return;
@@ -100,7 +102,7 @@ class Stream final : public grpc::ClientBidiReactor<pb::WatchRequest, pb::WatchR
 
   grpc::ClientContext context_;
   const std::vector<pb::WatchRequest> requests_;
-  size_t written_ = 0;
+  size_t requests_written_ = 0;
   pb::WatchResponse response_;
   ResponseCounter* const counter_;
   absl::Mutex mutex_;
@@ -121,8 +123,8 @@ class Bench {
     kv_ = pb::KV::NewStub(Connect());
   }
 
-  void Open() {
-    const double before = ResidentMib(pid_);
+  void CreateWatchers() {
+    const double rss_before_mib = ResidentMib(pid_);
     for (int i = 0; i < kStreams; ++i) {
       if (i % kStreamsPerConnection == 0) stubs_.push_back(pb::Watch::NewStub(Connect()));
       std::vector<pb::WatchRequest> requests;
@@ -132,33 +134,33 @@ class Bench {
       streams_.push_back(std::make_unique<Stream>(stubs_.back().get(), requests, &counter_));
     }
     counter_.AwaitMore(kWatchers);
-    Print("memory for 10,000 watchers on 1,000 streams, MiB", ResidentMib(pid_) - before);
+    Print("memory for 10,000 watchers on 1,000 streams, MiB", ResidentMib(pid_) - rss_before_mib);
   }
 
-  // Writes `keys` watched keys in one transaction and waits until all events have been delivered.
-  // Repeats this `times` times.
-  void MeasureDelivery(const std::string& label, int keys, int times) {
-    Histogram delays;
-    const absl::Duration cpu = *ProcessCpuTime(pid_);
-    for (int i = 0; i < times; ++i) {
+  // In each iteration, writes `keys` watched keys in one transaction and waits until all events
+  // have been delivered.
+  void MeasureDelivery(const std::string& label, int keys, int iterations) {
+    Histogram latencies;
+    const absl::Duration cpu_time_before = *ProcessCpuTime(pid_);
+    for (int i = 0; i < iterations; ++i) {
       const absl::Duration start = clock_.Monotonic();
       Put(random_.Below(kWatchers - keys), keys);
       counter_.AwaitMore(keys);
-      delays.Add(clock_.Monotonic() - start);
+      latencies.Add(clock_.Monotonic() - start);
     }
     Print(label + ": delivery latency, p99 in ms",
-          absl::ToDoubleMilliseconds(delays.Percentile(0.99)));
+          absl::ToDoubleMilliseconds(latencies.Percentile(0.99)));
     Print(label + ": CPU time in µs",
-          absl::ToDoubleMicroseconds(*ProcessCpuTime(pid_) - cpu) / times);
+          absl::ToDoubleMicroseconds(*ProcessCpuTime(pid_) - cpu_time_before) / iterations);
   }
 
-  void Replay(int events) {
+  void MeasureReplay(int events) {
     streams_.clear();
     pb::WatchRequest request;
-    pb::WatchCreateRequest& all = *request.mutable_create_request();
-    all.set_key(KeyOf(0));
-    all.set_range_end(KeyOf(kWatchers));
-    all.set_start_revision(Put(0, 1) + 1);
+    pb::WatchCreateRequest& create_request = *request.mutable_create_request();
+    create_request.set_key(KeyOf(0));
+    create_request.set_range_end(KeyOf(kWatchers));
+    create_request.set_start_revision(Put(0, 1) + 1);
     for (int i = 0; i < events; i += kKeysPerTxn) Put(i % kWatchers, kKeysPerTxn);
     const absl::Duration start = clock_.Monotonic();
     const Stream stream(stubs_.back().get(), {request}, &counter_);
@@ -211,9 +213,9 @@ int main(int argc, char** argv) {
   // Debian's Abseil enables deadlock detection, which is slow.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   synod::bench::Bench bench(argv[1], std::atoi(argv[2]));
-  bench.Open();
+  bench.CreateWatchers();
   bench.MeasureDelivery("put matching 1 watcher", 1, 2000);
   bench.MeasureDelivery("transaction matching 100 watchers", synod::bench::kKeysPerTxn, 200);
-  bench.Replay(argc > 3 ? std::atoi(argv[3]) : 1'000'000);
+  bench.MeasureReplay(argc > 3 ? std::atoi(argv[3]) : 1'000'000);
   return 0;
 }

@@ -7,27 +7,27 @@
 namespace synod::bench {
 namespace {
 
-constexpr int kSubBits = 7;  // 128 buckets per power of two
-constexpr uint64_t kSubBuckets = uint64_t{1} << kSubBits;
-constexpr int kPowers = 42 - kSubBits;  // up to 2^42 ns, 73 minutes
+constexpr int kSubBucketBits = 7;  // 128 buckets per power of two
+constexpr uint64_t kSubBuckets = uint64_t{1} << kSubBucketBits;
+constexpr int kPowersOfTwo = 42 - kSubBucketBits;  // up to 2^42 ns, 73 minutes
 
 size_t BucketOf(uint64_t nanoseconds) {
   if (nanoseconds < kSubBuckets) return nanoseconds;
-  const int power = std::bit_width(nanoseconds) - kSubBits - 1;
-  const uint64_t sub = nanoseconds >> power;  // kSubBuckets .. 2*kSubBuckets-1
-  return static_cast<size_t>(power) * kSubBuckets + sub;
+  const int power = std::bit_width(nanoseconds) - kSubBucketBits - 1;
+  const uint64_t sub_bucket = nanoseconds >> power;  // kSubBuckets .. 2*kSubBuckets-1
+  return static_cast<size_t>(power) * kSubBuckets + sub_bucket;
 }
 
 uint64_t BucketUpperBound(size_t bucket) {
   if (bucket < 2 * kSubBuckets) return bucket;
   const size_t power = bucket / kSubBuckets - 1;
-  const uint64_t sub = bucket - power * kSubBuckets;
-  return ((sub + 1) << power) - 1;
+  const uint64_t sub_bucket = bucket - power * kSubBuckets;
+  return ((sub_bucket + 1) << power) - 1;
 }
 
 }  // namespace
 
-Histogram::Histogram() : buckets_((kPowers + 2) * kSubBuckets) {}
+Histogram::Histogram() : buckets_((kPowersOfTwo + 2) * kSubBuckets) {}
 
 void Histogram::Add(absl::Duration latency) {
   const int64_t nanoseconds = std::max<int64_t>(absl::ToInt64Nanoseconds(latency), 0);
@@ -47,10 +47,10 @@ void Histogram::Merge(const Histogram& other) {
 
 absl::Duration Histogram::Percentile(double quantile) const {
   const auto rank = static_cast<uint64_t>(std::ceil(quantile * static_cast<double>(count_)));
-  uint64_t seen = 0;
+  uint64_t cumulative_count = 0;
   for (size_t i = 0; i < buckets_.size(); ++i) {
-    seen += buckets_[i];
-    if (seen >= rank && seen > 0) {
+    cumulative_count += buckets_[i];
+    if (cumulative_count >= rank && cumulative_count > 0) {
       return std::min(absl::Nanoseconds(static_cast<int64_t>(BucketUpperBound(i))), max_);
     }
   }

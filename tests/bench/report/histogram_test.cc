@@ -13,21 +13,21 @@ namespace {
 TEST(HistogramTest, PercentilesAreWithinOnePercent) {
   Random random(1);
   Histogram histogram;
-  std::vector<absl::Duration> all;
+  std::vector<absl::Duration> samples;
   for (int i = 0; i < 20'000; ++i) {
     const auto latency = absl::Nanoseconds(
         static_cast<int64_t>(random.Between(1, uint64_t{1} << random.Between(1, 40))));
     histogram.Add(latency);
-    all.push_back(latency);
+    samples.push_back(latency);
   }
-  std::sort(all.begin(), all.end());
+  std::sort(samples.begin(), samples.end());
   for (const double quantile : {0.01, 0.5, 0.9, 0.99, 0.999}) {
-    const auto rank = static_cast<size_t>(quantile * static_cast<double>(all.size())) - 1;
-    const double error = absl::FDivDuration(histogram.Percentile(quantile), all[rank]) - 1;
+    const auto rank = static_cast<size_t>(quantile * static_cast<double>(samples.size())) - 1;
+    const double error = absl::FDivDuration(histogram.Percentile(quantile), samples[rank]) - 1;
     EXPECT_GE(error, 0) << quantile;
     EXPECT_LE(error, 0.01) << quantile;
   }
-  EXPECT_EQ(histogram.Max(), all.back());
+  EXPECT_EQ(histogram.Max(), samples.back());
 }
 
 TEST(HistogramTest, MergeCombinesSamples) {
@@ -41,7 +41,7 @@ TEST(HistogramTest, MergeCombinesSamples) {
   EXPECT_EQ(a.Mean(), absl::Milliseconds(2));
 }
 
-TEST(HistogramTest, EmptyIsZero) {
+TEST(HistogramTest, EmptyHistogramReturnsZero) {
   EXPECT_EQ(Histogram().Percentile(0.99), absl::ZeroDuration());
   EXPECT_EQ(Histogram().Mean(), absl::ZeroDuration());
 }

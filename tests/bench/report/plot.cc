@@ -18,7 +18,7 @@ constexpr double kLeft = 72;
 constexpr double kRight = kWidth - 24;
 constexpr double kTop = 78;  // Leaves room for the title and the legend.
 constexpr double kBottom = kHeight - 56;
-constexpr size_t kColors = 6;
+constexpr size_t kColorCount = 6;
 
 // Each series also has its own dash pattern, for color-blind readers.
 constexpr const char* kStyle = R"(<style>
@@ -51,12 +51,12 @@ double Linearize(Scale scale, double value) {
   return value;
 }
 
-bool InDomain(Scale scale, double value) {
+bool IsInDomain(Scale scale, double value) {
   if (scale == Scale::kLogarithmic) return value > 0;
   return scale == Scale::kLinear || value < 1;
 }
 
-std::string Label(Scale scale, double value) {
+std::string FormatTickLabel(Scale scale, double value) {
   if (scale == Scale::kPercentile) return absl::StrFormat("%.8g %%", value * 100);
   if (value >= 1e6 && std::fmod(value, 1e5) == 0) return absl::StrFormat("%g M", value / 1e6);
   if (value >= 1e4 && std::fmod(value, 1e2) == 0) return absl::StrFormat("%g k", value / 1e3);
@@ -66,8 +66,8 @@ std::string Label(Scale scale, double value) {
 // Tracks the value range of an axis and maps values to SVG coordinates.
 class AxisMapper {
  public:
-  AxisMapper(const Axis& axis, double from, double to)
-      : scale_(axis.scale), ticks_(axis.ticks), from_(from), to_(to) {}
+  AxisMapper(const Axis& axis, double start_pixel, double end_pixel)
+      : scale_(axis.scale), ticks_(axis.ticks), start_pixel_(start_pixel), end_pixel_(end_pixel) {}
 
   void Include(double value) {
     low_ = std::min(low_, value);
@@ -80,33 +80,35 @@ class AxisMapper {
     if (low_ == high_) high_ = scale_ == Scale::kPercentile ? 0.9 : low_ * 2 + 1;
     return ticks_.empty() ? Ticks(scale_, low_, high_) : ticks_;
   }
-  double At(double value) const {
+  double ToPixel(double value) const {
     const double low = Linearize(scale_, low_);
-    const double part = (Linearize(scale_, value) - low) / (Linearize(scale_, high_) - low);
-    return from_ + part * (to_ - from_);
+    const double fraction = (Linearize(scale_, value) - low) / (Linearize(scale_, high_) - low);
+    return start_pixel_ + fraction * (end_pixel_ - start_pixel_);
   }
 
  private:
   const Scale scale_;
   const std::vector<double>& ticks_;
-  const double from_;
-  const double to_;
+  const double start_pixel_;
+  const double end_pixel_;
   double low_ = std::numeric_limits<double>::max();
   double high_ = std::numeric_limits<double>::lowest();
 };
 
 void DrawGrid(const Plot& plot, AxisMapper& x, AxisMapper& y, std::string* svg) {
   for (const double tick : x.Finalize()) {
-    const double at = x.At(tick);
-    absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fV%.1f'/>\n", at, kTop, kBottom);
-    absl::StrAppendFormat(svg, "<text x='%.1f' y='%.1f' text-anchor='middle'>%s</text>\n", at,
-                          kBottom + 18, Label(plot.x.scale, tick));
+    const double position = x.ToPixel(tick);
+    absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fV%.1f'/>\n", position, kTop,
+                          kBottom);
+    absl::StrAppendFormat(svg, "<text x='%.1f' y='%.1f' text-anchor='middle'>%s</text>\n", position,
+                          kBottom + 18, FormatTickLabel(plot.x.scale, tick));
   }
   for (const double tick : y.Finalize()) {
-    const double at = y.At(tick);
-    absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fH%.1f'/>\n", kLeft, at, kRight);
+    const double position = y.ToPixel(tick);
+    absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fH%.1f'/>\n", kLeft, position,
+                          kRight);
     absl::StrAppendFormat(svg, "<text x='%.1f' y='%.1f' text-anchor='end'>%s</text>\n", kLeft - 8,
-                          at + 4, Label(plot.y.scale, tick));
+                          position + 4, FormatTickLabel(plot.y.scale, tick));
   }
 }
 
@@ -119,17 +121,17 @@ std::vector<double> Ticks(Scale scale, double low, double high) {
       if (quantile >= low && quantile <= high) ticks.push_back(quantile);
     }
   } else if (scale == Scale::kLogarithmic) {
-    const bool few = high / low < 1000;
+    const bool is_narrow_range = high / low < 1000;
     for (double power = std::pow(10, std::floor(std::log10(low))); power <= high; power *= 10) {
       for (const double digit : {1.0, 2.0, 5.0}) {
         const double tick = power * digit;
-        if ((few || digit == 1) && tick >= low && tick <= high) ticks.push_back(tick);
+        if ((is_narrow_range || digit == 1) && tick >= low && tick <= high) ticks.push_back(tick);
       }
     }
   } else {
-    const double rough = (high - low) / 6;
-    const double power = std::pow(10, std::floor(std::log10(rough)));
-    const double digit = rough / power;
+    const double approximate_step = (high - low) / 6;
+    const double power = std::pow(10, std::floor(std::log10(approximate_step)));
+    const double digit = approximate_step / power;
     const double step = power * (digit <= 1 ? 1 : digit <= 2 ? 2 : digit <= 5 ? 5 : 10);
     for (double n = std::ceil(low / step); n * step <= high; ++n) ticks.push_back(n * step);
   }
@@ -142,7 +144,7 @@ std::string ToSvg(const Plot& plot) {
   std::vector<Series> series = plot.series;
   for (Series& line : series) {
     std::erase_if(line.points, [&plot](const std::pair<double, double>& point) {
-      return !InDomain(plot.x.scale, point.first) || !InDomain(plot.y.scale, point.second);
+      return !IsInDomain(plot.x.scale, point.first) || !IsInDomain(plot.y.scale, point.second);
     });
     for (const auto& [px, py] : line.points) {
       x.Include(px);
@@ -165,9 +167,10 @@ std::string ToSvg(const Plot& plot) {
   for (size_t i = 0; i < series.size(); ++i) {
     std::string path;
     for (const auto& [px, py] : series[i].points) {
-      absl::StrAppendFormat(&path, "%c%.1f %.1f", path.empty() ? 'M' : 'L', x.At(px), y.At(py));
+      absl::StrAppendFormat(&path, "%c%.1f %.1f", path.empty() ? 'M' : 'L', x.ToPixel(px),
+                            y.ToPixel(py));
     }
-    const size_t color = i % kColors;
+    const size_t color = i % kColorCount;
     absl::StrAppendFormat(&svg, "<path class='line s%d' d='%s'/>\n", color, path);
     absl::StrAppendFormat(&svg, "<path class='line s%d' d='M%.1f 50h26'/>\n", color, legend_x);
     absl::StrAppendFormat(&svg, "<text x='%.1f' y='54'>%s</text>\n", legend_x + 32,

@@ -11,8 +11,8 @@ namespace {
 
 struct Percentile {
   double quantile;
-  const char* text;  // Label in text output.
-  const char* key;   // Key in JSON output.
+  const char* label;     // Label in text output.
+  const char* json_key;  // Key in JSON output.
 };
 constexpr Percentile kPercentiles[] = {{0.5, "p50", "p50_ms"},
                                        {0.9, "p90", "p90_ms"},
@@ -27,7 +27,7 @@ double Milliseconds(absl::Duration duration) {
 void AppendLatency(absl::string_view name, const Histogram& latency, std::string* text) {
   absl::StrAppendFormat(text, "%-9s mean %.3f", name, Milliseconds(latency.Mean()));
   for (const Percentile& percentile : kPercentiles) {
-    absl::StrAppendFormat(text, "  %s %.3f", percentile.text,
+    absl::StrAppendFormat(text, "  %s %.3f", percentile.label,
                           Milliseconds(latency.Percentile(percentile.quantile)));
   }
   absl::StrAppendFormat(text, "  max %.3f ms\n", Milliseconds(latency.Max()));
@@ -38,7 +38,7 @@ nlohmann::json LatencyJson(const Histogram& latency) {
                       {"mean_ms", Milliseconds(latency.Mean())},
                       {"max_ms", Milliseconds(latency.Max())}};
   for (const Percentile& percentile : kPercentiles) {
-    json[percentile.key] = Milliseconds(latency.Percentile(percentile.quantile));
+    json[percentile.json_key] = Milliseconds(latency.Percentile(percentile.quantile));
   }
   return json;
 }
@@ -46,9 +46,9 @@ nlohmann::json LatencyJson(const Histogram& latency) {
 // Returns the name and histogram of each operation that has samples.
 std::vector<std::pair<std::string, const Histogram*>> LatencyByOperation(const LoadResult& result) {
   std::vector<std::pair<std::string, const Histogram*>> operations;
-  for (size_t i = 0; i < kOperations; ++i) {
-    if (result.by_operation[i].count() == 0) continue;
-    operations.emplace_back(NameOf(static_cast<Operation>(i)), &result.by_operation[i]);
+  for (size_t i = 0; i < kOperationCount; ++i) {
+    if (result.latency_by_operation[i].count() == 0) continue;
+    operations.emplace_back(NameOf(static_cast<Operation>(i)), &result.latency_by_operation[i]);
   }
   return operations;
 }
@@ -67,11 +67,11 @@ std::string ToText(const LoadResult& result) {
     absl::StrAppendFormat(&text, "cpu       %.1f us per call in process %d\n",
                           absl::ToDoubleMicroseconds(time), pid);
   }
-  if (result.not_started > 0) {
+  if (result.skipped_calls > 0) {
     absl::StrAppendFormat(&text,
-                          "behind    %d scheduled calls never started; raise --connections or "
+                          "skipped   %d scheduled calls never started; raise --connections or "
                           "lower --rate\n",
-                          result.not_started);
+                          result.skipped_calls);
   }
   for (const auto& [failure, count] : result.failures) {
     absl::StrAppendFormat(&text, "failed    %d x %s\n", count, failure);
@@ -82,7 +82,7 @@ std::string ToText(const LoadResult& result) {
 std::string ToJson(const LoadResult& result) {
   nlohmann::json json = LatencyJson(result.latency);
   json["calls_per_second"] = result.CallsPerSecond();
-  json["not_started"] = result.not_started;
+  json["not_started"] = result.skipped_calls;
   json["failures"] = result.failures;
   json["curve"] = LatencyCurve(result.latency);
   for (const auto& [name, latency] : LatencyByOperation(result))
@@ -107,9 +107,9 @@ Plot LatencyPlot(const LoadResult& result) {
 std::vector<std::pair<double, double>> LatencyCurve(const Histogram& latency) {
   std::vector<std::pair<double, double>> curve;
   for (int i = 0;; ++i) {
-    const double tail = std::pow(10, -i / 8.0);  // Fraction of samples above this point.
-    if (tail * static_cast<double>(latency.count()) < 1) return curve;
-    curve.emplace_back(1 - tail, Milliseconds(latency.Percentile(1 - tail)));
+    const double tail_fraction = std::pow(10, -i / 8.0);  // Fraction of samples above this point.
+    if (tail_fraction * static_cast<double>(latency.count()) < 1) return curve;
+    curve.emplace_back(1 - tail_fraction, Milliseconds(latency.Percentile(1 - tail_fraction)));
   }
 }
 

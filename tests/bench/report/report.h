@@ -20,8 +20,8 @@ std::string ToJson(const LoadResult& result);
 // Returns a plot of latency in milliseconds by percentile, with one series per operation.
 Plot LatencyPlot(const LoadResult& result);
 
-// Returns (quantile, milliseconds) points, eight per decade of the tail. The curve ends at the
-// highest quantile that the sample count can resolve.
+// Returns (quantile, milliseconds) points, with eight points for each additional nine (0.9, 0.99,
+// ...). The curve ends at the highest quantile that the sample count can resolve.
 std::vector<std::pair<double, double>> LatencyCurve(const Histogram& latency);
 
 }  // namespace synod::bench

@@ -33,7 +33,7 @@ TEST(PlotTest, OmitsPointsOutsideScale) {
   EXPECT_THAT(svg, Not(HasSubstr("inf")));
 }
 
-TEST(ReportTest, CurveEndsAtSingleSampleResolution) {
+TEST(ReportTest, CurveEndsAtHighestResolvableQuantile) {
   Histogram latency;
   for (int i = 1; i <= 1000; ++i) latency.Add(absl::Milliseconds(i));
   const auto curve = LatencyCurve(latency);
@@ -42,11 +42,11 @@ TEST(ReportTest, CurveEndsAtSingleSampleResolution) {
   EXPECT_TRUE(LatencyCurve(Histogram()).empty());
 }
 
-TEST(ReportTest, JsonSeparatesOperations) {
+TEST(ReportTest, JsonReportsLatencyPerOperation) {
   LoadResult result;
-  result.measured = absl::Seconds(2);
+  result.measured_duration = absl::Seconds(2);
   for (const Operation operation : {Operation::kGet, Operation::kPut}) {
-    Histogram& latency = result.by_operation[static_cast<size_t>(operation)];
+    Histogram& latency = result.latency_by_operation[static_cast<size_t>(operation)];
     latency.Add(absl::Milliseconds(operation == Operation::kGet ? 1 : 5));
     result.latency.Merge(latency);
   }

@@ -45,10 +45,10 @@ Argv PythonProgram(const std::string& name) {
 }
 
 std::string ExpectSuccess(const Argv& argv) {
-  const testing::ProcessResult finished = testing::RunToCompletion({.argv = argv}, kClientTimeout);
-  EXPECT_EQ(finished.exit_code, 0) << absl::StrJoin(argv, " ") << "\n"
-                                   << finished.output << finished.error;
-  return finished.output;
+  const testing::ProcessResult result = testing::RunToCompletion({.argv = argv}, kClientTimeout);
+  EXPECT_EQ(result.exit_code, 0) << absl::StrJoin(argv, " ") << "\n"
+                                 << result.output << result.error;
+  return result.output;
 }
 
 }  // namespace synod::clients

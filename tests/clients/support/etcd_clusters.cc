@@ -21,11 +21,13 @@ class RunningClient {
                  directory_ / "log") {}
 
   // Makes AwaitRound() ignore the rounds that have completed so far.
-  void Mark() { mark_ = Log().size(); }
+  void SkipCompletedRounds() { log_offset_ = Log().size(); }
   void AwaitRound() {
-    const auto done = [this] { return Log().find("round done", mark_) != std::string::npos; };
-    testing::Await(kRunTimeout, [&] { return done() || !process_.Running(); });
-    ASSERT_TRUE(done()) << LogTail();
+    const auto is_round_done = [this] {
+      return Log().find("round done", log_offset_) != std::string::npos;
+    };
+    testing::Await(kRunTimeout, [&] { return is_round_done() || !process_.IsRunning(); });
+    ASSERT_TRUE(is_round_done()) << LogTail();
   }
 
   void RequestStop() { testing::WriteFile(directory_ / "stop", ""); }
@@ -40,7 +42,7 @@ class RunningClient {
 
   const testing::TempDir directory_;
   testing::Process process_;
-  size_t mark_ = 0;
+  size_t log_offset_ = 0;
 };
 
 enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
@@ -51,19 +53,19 @@ void InjectFault(Fault fault, e2e::Cluster& cluster) {
   int node = 0;
   ASSERT_TRUE(testing::Await(kRunTimeout, [&] { return (node = cluster.Leader()) != 0; }));
   if (fault == Fault::kPauseFollower) node = node % cluster.size() + 1;
-  const bool kill = fault == Fault::kKillLeader;
-  kill ? cluster.KillNode(node) : cluster.process(node).Signal(SIGSTOP);
+  const bool should_kill = fault == Fault::kKillLeader;
+  should_kill ? cluster.KillNode(node) : cluster.process(node).Signal(SIGSTOP);
   EXPECT_TRUE(
       testing::Await(kRunTimeout, [&] { return !cluster.AwaitAllReady(absl::ZeroDuration()); }));
   EXPECT_TRUE(cluster.AwaitServing(kRunTimeout));
-  kill ? cluster.StartNode(node) : cluster.process(node).Signal(SIGCONT);
+  should_kill ? cluster.StartNode(node) : cluster.process(node).Signal(SIGCONT);
   ASSERT_TRUE(cluster.AwaitAllReady(kRunTimeout));
 }
 
 }  // namespace
 
 void EtcdClusters::ExpectClientPasses(const Argv& client) const {
-  for (const e2e::LocalCluster* cluster : {&plain_, &secure_}) {
+  for (const e2e::LocalCluster* cluster : {&plaintext_cluster_, &tls_cluster_}) {
     for (int node = 0; node <= 3; ++node) {
       ExpectSuccess(client + Argv{cluster->endpoint(node), cluster->ca_file()});
     }
@@ -77,7 +79,7 @@ void ExpectToSurviveFaults(const Argv& client) {
   for (const Fault fault : {Fault::kKillLeader, Fault::kPauseLeader, Fault::kPauseFollower}) {
     for (RunningClient& runner : runners) ASSERT_NO_FATAL_FAILURE(runner.AwaitRound());
     ASSERT_NO_FATAL_FAILURE(InjectFault(fault, cluster));
-    for (RunningClient& runner : runners) runner.Mark();
+    for (RunningClient& runner : runners) runner.SkipCompletedRounds();
   }
   for (RunningClient& runner : runners) runner.RequestStop();
   for (RunningClient& runner : runners) runner.ExpectSuccess();

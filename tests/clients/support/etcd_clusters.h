@@ -13,8 +13,8 @@ class EtcdClusters {
   void ExpectClientPasses(const Argv& client) const;
 
  private:
-  const e2e::LocalCluster plain_{/*tls=*/false};
-  const e2e::LocalCluster secure_{/*tls=*/true};
+  const e2e::LocalCluster plaintext_cluster_{/*tls=*/false};
+  const e2e::LocalCluster tls_cluster_{/*tls=*/true};
 };
 
 // Starts a new cluster and runs one instance of the client against each node and the balancer

@@ -38,8 +38,8 @@ class TestCall : public GrpcCall {
   bool ended() const { return ended_; }
   void End(const absl::Status& status, std::string message = {}) {
     HeaderList trailers;
-    const absl::string_view echoed = Metadata(kEchoTrailingKey);
-    if (echoed.data() != nullptr) trailers.Add(kEchoTrailingKey, echoed);
+    const absl::string_view echo_value = Metadata(kEchoTrailingKey);
+    if (echo_value.data() != nullptr) trailers.Add(kEchoTrailingKey, echo_value);
     ended_ = true;
     Finish(status, std::move(trailers), std::move(message));
   }
@@ -49,10 +49,10 @@ class TestCall : public GrpcCall {
 
  private:
   void OnStart() final {
-    const absl::string_view echoed = Metadata(kEchoInitialKey);
-    if (echoed.data() == nullptr) return;
+    const absl::string_view echo_value = Metadata(kEchoInitialKey);
+    if (echo_value.data() == nullptr) return;
     HeaderList headers;
-    headers.Add(kEchoInitialKey, echoed);
+    headers.Add(kEchoInitialKey, echo_value);
     SendHeaders(headers);
   }
   void OnMessage(absl::string_view bytes) final {
@@ -102,22 +102,21 @@ class InputCall final : public TestCall<StreamingInputCallRequest> {
 
  private:
   void OnRequest(const StreamingInputCallRequest& request) override {
-    size_ += request.payload().body().size();
+    total_payload_bytes_ += request.payload().body().size();
   }
   void OnLastRequest() override {
     StreamingInputCallResponse response;
-    response.set_aggregated_payload_size(static_cast<int32_t>(size_));
+    response.set_aggregated_payload_size(static_cast<int32_t>(total_payload_bytes_));
     End(absl::OkStatus(), GrpcFrame(response));
   }
 
-  size_t size_ = 0;
+  size_t total_payload_bytes_ = 0;
 };
 
 // Implements both StreamingOutputCall and FullDuplexCall.
 class OutputCall final : public TestCall<StreamingOutputCallRequest> {
  public:
-  explicit OutputCall(const GrpcCallArgs& start)
-      : TestCall(start), loop_(start.connection->loop()) {}
+  explicit OutputCall(const GrpcCallArgs& args) : TestCall(args), loop_(args.connection->loop()) {}
   ~OutputCall() override {
     if (timer_) loop_.CancelTimer(*timer_);
   }
@@ -131,7 +130,7 @@ class OutputCall final : public TestCall<StreamingOutputCallRequest> {
     if (!timer_) SendNextResponse();
   }
   void OnLastRequest() override {
-    last_request_ = true;
+    half_closed_ = true;
     if (!timer_) SendNextResponse();
   }
 
@@ -147,7 +146,7 @@ class OutputCall final : public TestCall<StreamingOutputCallRequest> {
         Send(GrpcFrame(response));
         SendNextResponse();
       });
-    } else if (last_request_) {
+    } else if (half_closed_) {
       End(absl::OkStatus());
     }
   }
@@ -155,13 +154,13 @@ class OutputCall final : public TestCall<StreamingOutputCallRequest> {
   EventLoop& loop_;
   std::deque<ResponseParameters> responses_;
   std::optional<EventLoop::TimerId> timer_;
-  bool last_request_ = false;
+  bool half_closed_ = false;
 };
 
 template <class Call>
-void Serve(const std::string& method, GrpcMethods& methods) {
-  methods["/grpc.testing.TestService/" + method] = [](const GrpcCallArgs& start) {
-    return std::make_unique<Call>(start);
+void RegisterMethod(const std::string& method, GrpcMethods& methods) {
+  methods["/grpc.testing.TestService/" + method] = [](const GrpcCallArgs& args) {
+    return std::make_unique<Call>(args);
   };
 }
 
@@ -169,11 +168,11 @@ void Serve(const std::string& method, GrpcMethods& methods) {
 
 GrpcMethods InteropMethods() {
   GrpcMethods methods;
-  Serve<EmptyCall>("EmptyCall", methods);
-  Serve<UnaryCall>("UnaryCall", methods);
-  Serve<InputCall>("StreamingInputCall", methods);
-  Serve<OutputCall>("StreamingOutputCall", methods);
-  Serve<OutputCall>("FullDuplexCall", methods);
+  RegisterMethod<EmptyCall>("EmptyCall", methods);
+  RegisterMethod<UnaryCall>("UnaryCall", methods);
+  RegisterMethod<InputCall>("StreamingInputCall", methods);
+  RegisterMethod<OutputCall>("StreamingOutputCall", methods);
+  RegisterMethod<OutputCall>("FullDuplexCall", methods);
   return methods;
 }
 

@@ -12,28 +12,31 @@ namespace {
 
 class CommandGenerator {
  public:
-  CommandGenerator(Random& random, int64_t revision, bool newest)
-      : random_(random), revision_(revision), newest_(newest) {}
+  CommandGenerator(Random& random, int64_t revision, bool use_newest_flags)
+      : random_(random), revision_(revision), use_newest_flags_(use_newest_flags) {}
 
   e2e::Step Command() {
     const std::string format = Maybe(" -w json");
     const uint64_t kind = random_.Below(20);
-    if (kind < 6) return StepOf(Get() + (format.empty() ? Maybe(" --keys-only") : format));
-    if (kind < 11) return StepOf(Put() + format);
+    if (kind < 6) return MakeStep(Get() + (format.empty() ? Maybe(" --keys-only") : format));
+    if (kind < 11) return MakeStep(Put() + format);
     if (kind < 12)
-      return StepOf((newest_ ? "del --range " : "del ") + Range() + Maybe(" --prev-kv") + format);
-    if (kind < 16) return StepOf("txn" + format, Compares() + Operations() + Operations());
-    if (kind < 19) return StepOf(AuthCommand());
-    return StepOf(OneOf({"compaction " + Revision(), "lease revoke " + Lease(),
-                         "lease keep-alive --once " + Lease()}));
+      return MakeStep((use_newest_flags_ ? "del --range " : "del ") + Range() +
+                      Maybe(" --prev-kv") + format);
+    if (kind < 16) return MakeStep("txn" + format, Compares() + Operations() + Operations());
+    if (kind < 19) return MakeStep(AuthCommand());
+    return MakeStep(OneOf({"compaction " + Revision(), "lease revoke " + Lease(),
+                           "lease keep-alive --once " + Lease()}));
   }
 
  private:
-  static e2e::Step StepOf(const std::string& line, std::string input = "") {
+  static e2e::Step MakeStep(const std::string& line, std::string input = "") {
     return {absl::StrSplit(line, ' '), std::move(input)};
   }
 
-  std::string OneOf(const std::vector<std::string>& all) { return all[random_.Below(all.size())]; }
+  std::string OneOf(const std::vector<std::string>& choices) {
+    return choices[random_.Below(choices.size())];
+  }
   std::string Maybe(const std::string& words) { return random_.Chance(0.3) ? words : ""; }
   std::string Key() { return OneOf({"a", "a/1", "a/2", "a0", "b", "c", "é"}); }
   std::string Range() { return Key() + OneOf({"", " " + Key(), " --prefix", " --from-key"}); }
@@ -47,13 +50,13 @@ class CommandGenerator {
   std::string Get() {
     const std::string line = absl::StrCat("get ", Range(), Maybe(" --limit=" + Number()),
                                           Maybe(" --rev=" + Revision()), Maybe(" --consistency=s"));
-    if (newest_ && random_.Chance(0.2)) return line + " --stream";
+    if (use_newest_flags_ && random_.Chance(0.2)) return line + " --stream";
     const std::string filter =
         absl::StrCat(OneOf({" --min-", " --max-"}), OneOf({"mod", "create"}), "-rev=", Revision());
     return absl::StrCat(
         line, Maybe(" --order=" + OneOf({"ASCEND", "DESCEND"})),
         Maybe(" --sort-by=" + OneOf({"KEY", "VERSION", "CREATE", "MODIFY", "VALUE"})),
-        newest_ ? Maybe(filter) : "");
+        use_newest_flags_ ? Maybe(filter) : "");
   }
 
   std::string Put() {
@@ -85,7 +88,7 @@ class CommandGenerator {
   std::string AuthCommand() {
     const std::string user = OneOf({" ann", " bob"});
     const std::string role = OneOf({" cook", " guard"});
-    // Each start key has only one range.
+    // Each start key is always used with the same range end.
     const std::string keys = OneOf({"a", "b --prefix", "c d"});
     return OneOf(
         {"user add --no-password" + user, "user delete" + user, "user get" + user, "user list",
@@ -97,13 +100,13 @@ class CommandGenerator {
 
   Random& random_;
   const int64_t revision_;
-  const bool newest_;
+  const bool use_newest_flags_;
 };
 
 }  // namespace
 
-e2e::Step RandomCommand(Random& random, int64_t revision, bool newest) {
-  return CommandGenerator(random, revision, newest).Command();
+e2e::Step RandomCommand(Random& random, int64_t revision, bool use_newest_flags) {
+  return CommandGenerator(random, revision, use_newest_flags).Command();
 }
 
 }  // namespace synod::clients

@@ -13,9 +13,9 @@ namespace synod::clients {
 // Commands use the lease IDs from 1 to this value.
 inline constexpr int64_t kMaxCommandLeaseId = 3;
 
-// Returns a random command. `revision` is the current store revision. If `newest` is true, the
-// command may use flags that etcdctl 3.4 does not support.
-e2e::Step RandomCommand(Random& random, int64_t revision, bool newest);
+// Returns a random command. `revision` is the current store revision. If `use_newest_flags` is
+// true, the command may use flags that etcdctl 3.4 does not support.
+e2e::Step RandomCommand(Random& random, int64_t revision, bool use_newest_flags);
 
 }  // namespace synod::clients
 

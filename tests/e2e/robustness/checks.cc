@@ -26,22 +26,24 @@ std::string Describe(const KeyOperation& operation) {
 }
 
 // Converts the operation to its equivalent on a store that contains only its key. That store starts
-// at revision 1 and every put increments the revision, so revisions follow from versions.
-sim::Operation ToSingleKeyStore(const KeyOperation& operation) {
-  const KeyState& before = operation.before;
-  std::optional<kv::KeyValue> pair;
+// at revision 1 and every put increments the revision, so the revision is the key's version plus
+// one.
+sim::Operation ToSingleKeyOperation(const KeyOperation& operation) {
+  const KeyState& before = operation.state_before;
+  std::optional<kv::KeyValue> key_value;
   if (before.version > 0) {
-    pair = {operation.key, before.value, /*create_revision=*/2, before.version + 1, before.version};
+    key_value = {operation.key, before.value, /*create_revision=*/2, before.version + 1,
+                 before.version};
   }
   sim::Operation result{};
-  result.sent = operation.sent;
-  if (HasResponse(operation)) result.completed = operation.returned;
+  result.send_time = operation.send_time;
+  if (HasResponse(operation)) result.completion_time = operation.return_time;
   if (operation.outcome == Outcome::kRead) {
     sim::ReadOperation read{};
     read.request.key = operation.key;
     read.reply.outcome = sim::Outcome::kOk;
     read.reply.revision = before.version + 1;
-    if (pair.has_value()) read.reply.response = {.kvs = {*pair}, .count = 1};
+    if (key_value.has_value()) read.reply.response = {.kvs = {*key_value}, .count = 1};
     result.body = read;
     return result;
   }
@@ -49,7 +51,7 @@ sim::Operation ToSingleKeyStore(const KeyOperation& operation) {
   write.request = kv::PutRequest{.key = operation.key, .value = operation.value, .prev_kv = true};
   if (operation.outcome == Outcome::kWritten) {
     write.reply.outcome = sim::Outcome::kOk;
-    write.reply.result.response = kv::PutResponse{pair};
+    write.reply.result.response = kv::PutResponse{key_value};
     write.reply.result.revision = before.version + 2;
   }
   result.body = write;
@@ -57,41 +59,44 @@ sim::Operation ToSingleKeyStore(const KeyOperation& operation) {
 }
 
 void CheckLinearizable(const History& history, Violations& violations) {
-  std::set<std::string> applied;
-  for (const WatchEvent& event : history.log) applied.insert(event.after.value);
+  std::set<std::string> applied_values;
+  for (const WatchEvent& event : history.log) applied_values.insert(event.state_after.value);
   std::map<std::string, sim::History> by_key;
   for (const KeyOperation& operation : history.operations) {
     // Omitting failed writes that are not in the log keeps the search short. This cannot hide a
     // violation, because a failed write never has to be linearized.
-    if (!HasResponse(operation) && !applied.contains(operation.value)) continue;
-    by_key[operation.key].push_back(ToSingleKeyStore(operation));
+    if (!HasResponse(operation) && !applied_values.contains(operation.value)) continue;
+    by_key[operation.key].push_back(ToSingleKeyOperation(operation));
   }
   for (const auto& [key, operations] : by_key) {
     const sim::SearchOutcome outcome = sim::SearchLinearization(operations, kSearchLimits);
     if (outcome == sim::SearchOutcome::kLinearizable) continue;
-    const bool refuted = outcome == sim::SearchOutcome::kNotLinearizable;
+    const bool is_violation = outcome == sim::SearchOutcome::kNotLinearizable;
     violations.push_back(absl::StrCat("the ", operations.size(), " operations on ", key, " are ",
-                                      refuted ? "not linearizable" : "too many to check"));
+                                      is_violation ? "not linearizable" : "too many to check"));
   }
 }
 
 void CheckRevisionsFollowRealTime(const History& history, Violations& violations) {
-  std::vector<const KeyOperation*> by_sent;
+  std::vector<const KeyOperation*> by_send_time;
   for (const KeyOperation& operation : history.operations) {
-    if (HasResponse(operation)) by_sent.push_back(&operation);
+    if (HasResponse(operation)) by_send_time.push_back(&operation);
   }
-  std::vector<const KeyOperation*> by_returned = by_sent;
-  std::ranges::sort(by_sent, {}, &KeyOperation::sent);
-  std::ranges::sort(by_returned, {}, &KeyOperation::returned);
-  int64_t completed = history.start_revision;
-  auto earlier = by_returned.begin();
-  for (const KeyOperation* operation : by_sent) {
-    for (; earlier != by_returned.end() && (*earlier)->returned < operation->sent; ++earlier) {
-      completed = std::max(completed, (*earlier)->revision);
+  std::vector<const KeyOperation*> by_return_time = by_send_time;
+  std::ranges::sort(by_send_time, {}, &KeyOperation::send_time);
+  std::ranges::sort(by_return_time, {}, &KeyOperation::return_time);
+  int64_t max_returned_revision = history.start_revision;
+  auto next_returned = by_return_time.begin();
+  for (const KeyOperation* operation : by_send_time) {
+    for (; next_returned != by_return_time.end() &&
+           (*next_returned)->return_time < operation->send_time;
+         ++next_returned) {
+      max_returned_revision = std::max(max_returned_revision, (*next_returned)->revision);
     }
-    if (operation->revision < completed + (operation->outcome == Outcome::kWritten ? 1 : 0)) {
+    if (operation->revision <
+        max_returned_revision + (operation->outcome == Outcome::kWritten ? 1 : 0)) {
       violations.push_back(absl::StrCat(Describe(*operation), " was sent after revision ",
-                                        completed, " had been returned"));
+                                        max_returned_revision, " had been returned"));
     }
   }
 }
@@ -100,26 +105,26 @@ void CheckOperationsMatchLog(const History& history, Violations& violations) {
   std::map<std::string, std::map<int64_t, KeyState>> versions;
   std::map<std::string, int> times_applied;
   for (const WatchEvent& event : history.log) {
-    versions[event.key][event.revision] = event.after;
-    ++times_applied[event.after.value];
+    versions[event.key][event.revision] = event.state_after;
+    ++times_applied[event.state_after.value];
   }
   const auto state_at = [&](const std::string& key, int64_t revision) {
     const auto next = versions[key].upper_bound(revision);
     return next == versions[key].begin() ? KeyState() : std::prev(next)->second;
   };
   for (const KeyOperation& operation : history.operations) {
-    const bool written = operation.outcome == Outcome::kWritten;
-    const int allowed = written || operation.outcome == Outcome::kUnknown ? 1 : 0;
-    if (!operation.value.empty() && times_applied[operation.value] > allowed) {
+    const bool is_written = operation.outcome == Outcome::kWritten;
+    const int max_applications = is_written || operation.outcome == Outcome::kUnknown ? 1 : 0;
+    if (!operation.value.empty() && times_applied[operation.value] > max_applications) {
       violations.push_back(absl::StrCat(Describe(operation), " was applied ",
-                                        times_applied[operation.value], " times; at most ", allowed,
-                                        " allowed"));
+                                        times_applied[operation.value], " times; at most ",
+                                        max_applications, " allowed"));
     }
     if (!HasResponse(operation)) continue;
-    if (written && state_at(operation.key, operation.revision).value != operation.value) {
+    if (is_written && state_at(operation.key, operation.revision).value != operation.value) {
       violations.push_back(absl::StrCat(Describe(operation), " is missing from the log"));
-    } else if (state_at(operation.key, operation.revision - (written ? 1 : 0)) !=
-               operation.before) {
+    } else if (state_at(operation.key, operation.revision - (is_written ? 1 : 0)) !=
+               operation.state_before) {
       violations.push_back(
           absl::StrCat(Describe(operation), " returned a value that the key did not have"));
     }
@@ -136,10 +141,10 @@ void CheckWatches(const History& history, Violations& violations) {
     }
     revision = event.revision;
   }
-  for (const std::vector<WatchEvent>& events : history.watchers) {
+  for (const std::vector<WatchEvent>& events : history.watcher_events) {
     const auto [expected, received] =
         std::ranges::mismatch(history.log, events, [](const WatchEvent& a, const WatchEvent& b) {
-          return a.revision == b.revision && a.key == b.key && a.after == b.after;
+          return a.revision == b.revision && a.key == b.key && a.state_after == b.state_after;
         });
     if (expected == history.log.end()) continue;
     violations.push_back(
@@ -148,20 +153,23 @@ void CheckWatches(const History& history, Violations& violations) {
 }
 
 void CheckLeases(const History& history, Violations& violations) {
-  std::map<std::string, absl::Duration> deleted;
-  for (const std::vector<WatchEvent>& events : history.watchers) {
+  std::map<std::string, absl::Duration> deletion_times;
+  for (const std::vector<WatchEvent>& events : history.watcher_events) {
     for (const WatchEvent& event : events) {
-      if (event.after.version != 0) continue;
-      absl::Duration& first = deleted.try_emplace(event.key, event.received).first->second;
-      first = std::min(first, event.received);
+      if (event.state_after.version != 0) continue;
+      absl::Duration& earliest_time =
+          deletion_times.try_emplace(event.key, event.receive_time).first->second;
+      earliest_time = std::min(earliest_time, event.receive_time);
     }
   }
   for (const LeaseRecord& lease : history.leases) {
-    absl::Duration ended = lease.reported_expired;
-    if (deleted.contains(lease.key)) ended = std::min(ended, deleted[lease.key]);
-    if (ended < lease.valid_until) {
+    absl::Duration end_time = lease.expiry_report_time;
+    if (deletion_times.contains(lease.key))
+      end_time = std::min(end_time, deletion_times[lease.key]);
+    if (end_time < lease.valid_until) {
       violations.push_back(absl::StrCat("the lease of ", lease.key, " ended ",
-                                        absl::FormatDuration(lease.valid_until - ended), " early"));
+                                        absl::FormatDuration(lease.valid_until - end_time),
+                                        " early"));
     }
   }
 }

@@ -1,4 +1,4 @@
-// Checks a history against Synod's guarantees. Pure functions.
+// Checks a history against Synod's guarantees. The checks have no side effects.
 #ifndef SYNOD_TESTS_E2E_ROBUSTNESS_CHECKS_H_
 #define SYNOD_TESTS_E2E_ROBUSTNESS_CHECKS_H_
 

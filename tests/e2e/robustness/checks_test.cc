@@ -31,7 +31,7 @@ class RobustnessChecksTest : public ::testing::Test {
                      {Outcome::kRead, "k", "", Seconds(6), Seconds(7), {"b", 2}, 12},
                      {Outcome::kUnknown, "k", "lost", Seconds(6)}},
       .log = log_,
-      .watchers = {log_},
+      .watcher_events = {log_},
       .leases = {{.key = "leased", .valid_until = Seconds(9)}}};
 };
 
@@ -40,7 +40,7 @@ TEST_F(RobustnessChecksTest, AcceptsCorrectHistory) {
 }
 
 TEST_F(RobustnessChecksTest, DetectsStaleRead) {
-  history_.operations[3].before = {"a", 1};
+  history_.operations[3].state_before = {"a", 1};
   history_.operations[3].revision = 11;
   ExpectViolation("not linearizable");
   ExpectViolation("was sent after revision 12");
@@ -52,7 +52,7 @@ TEST_F(RobustnessChecksTest, DetectsReadInconsistentWithLog) {
 }
 
 TEST_F(RobustnessChecksTest, DetectsLostWrite) {
-  history_.log[0].after.value = "other";
+  history_.log[0].state_after.value = "other";
   ExpectViolation("missing from the log");
 }
 
@@ -72,8 +72,8 @@ TEST_F(RobustnessChecksTest, DetectsGapInLog) {
 }
 
 TEST_F(RobustnessChecksTest, DetectsReorderedAndMissingEvents) {
-  std::swap(history_.watchers[0][0], history_.watchers[0][1]);
-  history_.watchers.push_back({log_.begin(), log_.end() - 1});
+  std::swap(history_.watcher_events[0][0], history_.watcher_events[0][1]);
+  history_.watcher_events.push_back({log_.begin(), log_.end() - 1});
   ExpectViolation("differs from the log at revision 11");
   ExpectViolation("differs from the log at revision 14");
 }

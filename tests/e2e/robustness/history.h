@@ -32,18 +32,18 @@ struct KeyOperation {
   Outcome outcome = Outcome::kUnknown;
   std::string key = {};
   std::string value = {};  // Empty for a get.
-  absl::Duration sent = {};
+  absl::Duration send_time = {};
   // The remaining fields are set only for kRead and kWritten.
-  absl::Duration returned = {};
-  KeyState before = {};  // The key just before the operation.
-  int64_t revision = 0;  // From the response header.
+  absl::Duration return_time = {};
+  KeyState state_before = {};  // The state of the key just before the operation.
+  int64_t revision = 0;        // From the response header.
 };
 
 struct WatchEvent {
   int64_t revision = 0;
   std::string key = {};
-  KeyState after = {};
-  absl::Duration received = {};
+  KeyState state_after = {};
+  absl::Duration receive_time = {};
 };
 
 // A lease with one key.
@@ -52,7 +52,7 @@ struct LeaseRecord {
   // Send time of the last acknowledged grant or renewal, plus the TTL.
   absl::Duration valid_until = {};
   // Time at which a renewal first reported that the lease does not exist.
-  absl::Duration reported_expired = absl::InfiniteDuration();
+  absl::Duration expiry_report_time = absl::InfiniteDuration();
 };
 
 struct History {
@@ -62,7 +62,7 @@ struct History {
   // All events after start_revision, read by a single watch after the clients had stopped.
   std::vector<WatchEvent> log = {};
   // The events that each watcher received, across reconnections to different endpoints.
-  std::vector<std::vector<WatchEvent>> watchers = {};
+  std::vector<std::vector<WatchEvent>> watcher_events = {};
   std::vector<LeaseRecord> leases = {};
   // Violations that a client saw directly, such as an anonymous call that succeeded.
   std::vector<std::string> violations = {};

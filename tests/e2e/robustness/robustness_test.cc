@@ -36,29 +36,29 @@ namespace {
 
 using ::testing::IsEmpty;
 
-// This seed enables TLS, authentication and request IDs, and wipes the only founding member of a
-// cluster that has since grown.
-constexpr uint64_t kShortFormSeed = 23;
+// This seed enables TLS, authentication and request IDs. It bootstraps the cluster with one member,
+// adds more members, and later wipes the first one.
+constexpr uint64_t kDefaultSeed = 23;
 constexpr size_t kMaxMembers = 5;
-constexpr int64_t kProbeLease = 1;
+constexpr int64_t kProbeLeaseId = 1;
 constexpr int64_t kOperationsBetweenActions = 100;
 constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr absl::Duration kProbeTimeout = absl::Seconds(1);
 
 struct Configuration {
   Security security;
-  bool request_ids = false;
+  bool use_request_ids = false;
   int members = 0;
   // Number of members that bootstrap the cluster. The others are added later.
-  int founders = 0;
+  int bootstrap_members = 0;
 };
 
 Configuration RandomConfiguration(Random& random) {
   Configuration configuration = {
       .security = {.tls = random.Chance(0.6), .auth = random.Chance(0.6)},
-      .request_ids = random.Chance(0.5),
+      .use_request_ids = random.Chance(0.5),
       .members = static_cast<int>(random.Between(1, kMaxMembers))};
-  configuration.founders = random.Chance(0.5) ? 1 : configuration.members;
+  configuration.bootstrap_members = random.Chance(0.5) ? 1 : configuration.members;
   return configuration;
 }
 
@@ -67,32 +67,38 @@ class Scenario {
   Scenario(const Configuration& configuration, Random random)
       : configuration_(configuration),
         random_(random),
-        cluster_({.nodes = configuration.founders,
+        cluster_({.nodes = configuration.bootstrap_members,
                   .node_flags = {"--heartbeat-interval=50", "--election-timeout=500"},
                   .security = configuration.security,
-                  .peers_by_name = true}) {}
+                  .use_peer_hostnames = true}) {}
 
   // Performs every action once, in random order.
   void Run() {
     std::vector<std::pair<const char*, void (Scenario::*)()>> actions = {
-        {"kill one", &Scenario::KillOne}, {"kill all", &Scenario::KillAll},
-        {"pause", &Scenario::Pause},      {"lose state", &Scenario::LoseState},
-        {"wipe", &Scenario::Wipe},        {"add", &Scenario::Add},
-        {"remove", &Scenario::Remove},    {"replace", &Scenario::Replace},
-        {"restore", &Scenario::Restore},  {"rotate certificates", &Scenario::Rotate},
-        {"fail DNS", &Scenario::FailDns}, {"kill balancer", &Scenario::KillBalancer}};
+        {"kill one", &Scenario::KillOneMember},
+        {"kill all", &Scenario::KillAllMembers},
+        {"pause", &Scenario::PauseMember},
+        {"lose state", &Scenario::DeleteMemberState},
+        {"wipe", &Scenario::WipeMember},
+        {"add", &Scenario::AddMember},
+        {"remove", &Scenario::RemoveMember},
+        {"replace", &Scenario::ReplaceMember},
+        {"restore", &Scenario::RestoreFromBackup},
+        {"rotate certificates", &Scenario::RotateCertificates},
+        {"fail DNS", &Scenario::FailDns},
+        {"kill balancer", &Scenario::KillBalancer}};
     for (size_t i = actions.size(); i > 1; --i)
       std::swap(actions[i - 1], actions[random_.Below(i)]);
-    actions.insert(actions.begin(), configuration_.members - configuration_.founders,
-                   {"add", &Scenario::Add});
-    ASSERT_TRUE(Client(cluster_.endpoint()).LeaseGrant(kProbeLease, 3600, kTimeout).ok());
+    actions.insert(actions.begin(), configuration_.members - configuration_.bootstrap_members,
+                   {"add", &Scenario::AddMember});
+    ASSERT_TRUE(Client(cluster_.endpoint()).LeaseGrant(kProbeLeaseId, 3600, kTimeout).ok());
     StartWorkload();
     for (const auto& [name, action] : actions) {
       if (::testing::Test::HasFailure()) break;
       std::cout << "  " << absl::FormatTime("%T", absl::Now(), absl::UTCTimeZone()) << " " << name
                 << " (" << cluster_.members().size() << " members)" << std::endl;
       SCOPED_TRACE(name);
-      AwaitLoad();
+      AwaitWorkloadProgress();
       (this->*action)();
       if (!::testing::Test::HasFailure()) AwaitHealthy();
     }
@@ -100,14 +106,14 @@ class Scenario {
   }
 
  private:
-  void KillOne() {
+  void KillOneMember() {
     const int node = PickMember();
     cluster_.KillNode(node);
-    if (SurvivesOneFailure()) AwaitLoad();
+    if (CanTolerateOneFailure()) AwaitWorkloadProgress();
     Start(node);
   }
 
-  void KillAll() {
+  void KillAllMembers() {
     for (const int node : cluster_.members()) cluster_.KillNode(node);
     for (const int node : cluster_.members()) cluster_.StartNode(node);
     ExpectNoAnonymousAccess(PickMember());
@@ -118,7 +124,7 @@ class Scenario {
     cluster_.StartBalancer();
   }
 
-  void Pause() {
+  void PauseMember() {
     testing::Process& process = cluster_.process(PickMember());
     process.Signal(SIGSTOP);
     absl::SleepFor(absl::Milliseconds(random_.Between(100, 2500)));
@@ -126,104 +132,104 @@ class Scenario {
   }
 
   // The member keeps its log and rebuilds its state from the log or from a snapshot.
-  void LoseState() {
+  void DeleteMemberState() {
     if (cluster_.members().size() == 1) return;  // After a restore, the state is the only copy.
     const int node = PickMember();
     cluster_.KillNode(node);
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state");
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state-2");
-    cluster_.UpdateStaleFlags(node);
+    cluster_.UpdateInitialClusterIfStale(node);
     Start(node);
   }
 
   // Restarts the oldest member with its original flags and an empty data directory. If it
-  // bootstrapped the cluster alone, those flags bootstrap a second cluster. The node must exit, and
-  // the balancer must not use it in the meantime. Clients that connect to it directly cannot be
-  // protected.
-  void Wipe() {
-    if (!SurvivesOneFailure()) return;
+  // bootstrapped the cluster alone, it now bootstraps a second cluster. The node must exit, and the
+  // balancer must not use it in the meantime. Direct connections to the node have no such
+  // protection, so the workload avoids it.
+  void WipeMember() {
+    if (!CanTolerateOneFailure()) return;
     const int node = cluster_.members().front();
     UseEndpointsExcept(node);
     cluster_.KillNode(node);
     std::filesystem::remove_all(cluster_.data_dir(node));
     cluster_.StartNode(node);
     if (node <= last_restored_node_) {
-      // The IDs of a restored cluster differ from those that the flags imply, so the node cannot
-      // recognize the cluster. The members reject each other, and the balancer must not use the
-      // node.
-      for (int i = 0; i < 5; ++i) AwaitLoad();
+      // The IDs of a restored cluster differ from the IDs derived from the flags, so the node does
+      // not recognize the cluster. The node and the other members reject each other, and the
+      // balancer must not use the node.
+      for (int i = 0; i < 5; ++i) AwaitWorkloadProgress();
       cluster_.KillNode(node);
     } else {
       const std::optional<int> exit_code = cluster_.process(node).WaitForExit(kTimeout);
       ASSERT_TRUE(exit_code.has_value()) << "the wiped member n" << node << " keeps running";
       EXPECT_EQ(*exit_code, 1);
     }
-    ASSERT_TRUE(cluster_.Remove(node, kTimeout));
-    Add();
+    ASSERT_TRUE(cluster_.RemoveMember(node, kTimeout));
+    AddMember();
   }
 
-  void Add() {
+  void AddMember() {
     if (cluster_.members().size() == kMaxMembers) return;
-    const int node = cluster_.Add(kTimeout);
+    const int node = cluster_.AddMember(kTimeout);
     ASSERT_NE(node, 0);
     Start(node);
     UseEndpointsExcept(0);
     ASSERT_TRUE(cluster_.AwaitVoter(node, kTimeout));
   }
 
-  void Remove() {
+  void RemoveMember() {
     if (cluster_.members().size() == 1) return;
-    ASSERT_TRUE(cluster_.Remove(PickMember(), kTimeout));
+    ASSERT_TRUE(cluster_.RemoveMember(PickMember(), kTimeout));
     UseEndpointsExcept(0);
   }
 
-  void Replace() {
-    if (!SurvivesOneFailure()) return;
+  void ReplaceMember() {
+    if (!CanTolerateOneFailure()) return;
     const int node = PickMember();
     cluster_.KillNode(node);
-    ASSERT_TRUE(cluster_.Remove(node, kTimeout));
-    Add();
+    ASSERT_TRUE(cluster_.RemoveMember(node, kTimeout));
+    AddMember();
   }
 
   // Takes a backup under load and restores it at the same addresses, behind the running balancer.
-  void Restore() {
-    const int64_t acknowledged = workload_->written_revision();
-    const std::string prefix = workload_->operation_prefix();
+  void RestoreFromBackup() {
+    const int64_t acknowledged_revision = workload_->last_written_revision();
+    const std::string prefix = workload_->operation_key_prefix();
     const std::string backup = cluster_.SaveBackup();
-    AwaitLoad();
+    AwaitWorkloadProgress();
     const History history = FinishWorkload();
     cluster_.RestoreFrom(backup);
     last_restored_node_ = cluster_.size();
     ExpectNoAnonymousAccess(PickMember());
     ASSERT_NO_FATAL_FAILURE(AwaitHealthy());
 
-    etcdserverpb::RangeResponse found;
+    etcdserverpb::RangeResponse response;
     ASSERT_TRUE(
-        Client(cluster_.endpoint()).List(prefix, Read::kLinearizable, kTimeout, &found).ok());
+        Client(cluster_.endpoint()).List(prefix, Read::kLinearizable, kTimeout, &response).ok());
     std::map<std::string, std::string> restored;
     int64_t revision = 0;
-    for (const mvccpb::KeyValue& pair : found.kvs()) {
+    for (const mvccpb::KeyValue& pair : response.kvs()) {
       restored[pair.key()] = pair.value();
       revision = std::max(revision, pair.mod_revision());
     }
     std::map<std::string, std::string> expected;
     for (const WatchEvent& event : history.log) {
       if (event.revision > revision || !absl::StartsWith(event.key, prefix)) continue;
-      expected[event.key] = event.after.value;
+      expected[event.key] = event.state_after.value;
     }
-    EXPECT_GE(revision, acknowledged) << "the backup lacks an acknowledged write";
+    EXPECT_GE(revision, acknowledged_revision) << "the backup lacks an acknowledged write";
     EXPECT_EQ(restored, expected);
     StartWorkload();
   }
 
-  // The restart makes every link of one member use the new certificates.
-  void Rotate() {
+  // Restarts one member so that all of its peer connections use the new certificates.
+  void RotateCertificates() {
     if (!configuration_.security.tls) return;
     cluster_.RotateCertificates();
-    KillOne();
+    KillOneMember();
   }
 
-  // Established links need no name lookup, even when the leader changes.
+  // Established peer connections do not need DNS, even when the leader changes.
   void FailDns() {
     ASSERT_TRUE(cluster_.MoveLeader(PickMember(), kTimeout));
     cluster_.SetDnsFailing(true);
@@ -234,14 +240,14 @@ class Scenario {
     cluster_.SetDnsFailing(false);
   }
 
-  bool SurvivesOneFailure() const { return cluster_.members().size() >= 3; }
+  bool CanTolerateOneFailure() const { return cluster_.members().size() >= 3; }
 
   // Returns a random member, with a bias toward the leader.
   int PickMember() {
     const std::vector<int> members = cluster_.members();
-    const int any = members[random_.Below(members.size())];
+    const int random_member = members[random_.Below(members.size())];
     const int leader = random_.Chance(0.4) ? cluster_.Leader() : 0;
-    return leader != 0 ? leader : any;
+    return leader != 0 ? leader : random_member;
   }
 
   void Start(int node) {
@@ -255,8 +261,9 @@ class Scenario {
     if (!configuration_.security.auth) return;
     ASSERT_TRUE(testing::Await(kTimeout,
                                [&] { return testing::IsListening(cluster_.node_address(node)); }));
-    Client anonymous(WithoutUser(cluster_.endpoint(node)));
-    EXPECT_THAT(FindAnonymousAccess(anonymous), IsEmpty()) << "at the starting member n" << node;
+    Client anonymous_client(WithoutUser(cluster_.endpoint(node)));
+    EXPECT_THAT(FindAnonymousAccess(anonymous_client), IsEmpty())
+        << "at the starting member n" << node;
   }
 
   std::vector<Endpoint> EndpointsExcept(int excluded) const {
@@ -276,10 +283,10 @@ class Scenario {
       int64_t ttl = 0;
       const bool healthy = testing::Await(kTimeout, [&] {
         const std::string key = absl::StrCat(kKeyPrefix, "probe");
-        etcdserverpb::RangeResponse found;
+        etcdserverpb::RangeResponse response;
         status = client.Put(key, "probe", kProbeTimeout);
-        if (status.ok()) status = client.Get(key, Read::kLinearizable, kProbeTimeout, &found);
-        if (status.ok()) status = client.LeaseKeepAlive(kProbeLease, kProbeTimeout, &ttl);
+        if (status.ok()) status = client.Get(key, Read::kLinearizable, kProbeTimeout, &response);
+        if (status.ok()) status = client.LeaseKeepAlive(kProbeLeaseId, kProbeTimeout, &ttl);
         return status.ok();
       });
       ASSERT_TRUE(healthy) << endpoint.address << ": " << status.error_message();
@@ -287,20 +294,20 @@ class Scenario {
     }
   }
 
-  void AwaitLoad() {
-    const int64_t goal = workload_->successes() + kOperationsBetweenActions;
-    EXPECT_TRUE(testing::Await(kTimeout, [&] { return workload_->successes() >= goal; }));
+  void AwaitWorkloadProgress() {
+    const int64_t target = workload_->success_count() + kOperationsBetweenActions;
+    EXPECT_TRUE(testing::Await(kTimeout, [&] { return workload_->success_count() >= target; }));
   }
 
   void StartWorkload() {
-    etcdserverpb::RangeResponse found;
+    etcdserverpb::RangeResponse response;
     ASSERT_TRUE(
-        Client(cluster_.endpoint()).Get("a key", Read::kLinearizable, kTimeout, &found).ok());
-    workload_ =
-        std::make_unique<Workload>(WorkloadOptions{.endpoints = EndpointsExcept(0),
-                                                   .start_revision = found.header().revision(),
-                                                   .request_ids = configuration_.request_ids,
-                                                   .seed = random_.Next()});
+        Client(cluster_.endpoint()).Get("a key", Read::kLinearizable, kTimeout, &response).ok());
+    workload_ = std::make_unique<Workload>(
+        WorkloadOptions{.endpoints = EndpointsExcept(0),
+                        .start_revision = response.header().revision(),
+                        .use_request_ids = configuration_.use_request_ids,
+                        .seed = random_.Next()});
   }
 
   History FinishWorkload() {
@@ -322,8 +329,8 @@ void RunSeed(uint64_t seed) {
   Random random(seed);
   const Configuration configuration = RandomConfiguration(random);
   std::cout << "seed " << seed << ": " << ::testing::PrintToString(configuration.security) << ", "
-            << (configuration.request_ids ? "request IDs, " : "") << configuration.members
-            << " members, " << configuration.founders << " founding" << std::endl;
+            << (configuration.use_request_ids ? "request IDs, " : "") << configuration.members
+            << " members, " << configuration.bootstrap_members << " founding" << std::endl;
   SCOPED_TRACE(absl::StrCat("to repeat: SYNOD_E2E_SEED=", seed, " robustness_test"));
   Scenario(configuration, random.Fork()).Run();
 }
@@ -339,10 +346,10 @@ std::optional<uint64_t> NumberFromEnvironment(const char* name) {
 TEST(RobustnessTest, GuaranteesHoldUnderOperatorActions) {
   const std::optional<uint64_t> seed = NumberFromEnvironment("SYNOD_E2E_SEED");
   const std::optional<uint64_t> seconds = NumberFromEnvironment("SYNOD_E2E_SECONDS");
-  if (!seconds.has_value()) return RunSeed(seed.value_or(kShortFormSeed));
-  const absl::Time end = absl::Now() + absl::Seconds(*seconds);
-  uint64_t next = seed.value_or(RandomNumber() % 1'000'000'000'000);
-  while (absl::Now() < end && !HasFailure()) RunSeed(next++);
+  if (!seconds.has_value()) return RunSeed(seed.value_or(kDefaultSeed));
+  const absl::Time deadline = absl::Now() + absl::Seconds(*seconds);
+  uint64_t next_seed = seed.value_or(RandomNumber() % 1'000'000'000'000);
+  while (absl::Now() < deadline && !HasFailure()) RunSeed(next_seed++);
 }
 
 }  // namespace

@@ -15,13 +15,14 @@ namespace {
 
 using Outcome = KeyOperation::Outcome;
 
-constexpr int kKeyClients = 5;
+constexpr int kKvClients = 5;
 constexpr size_t kWatchers = 2;
 constexpr int kLeaseHolders = 3;
-// Clients share two keys at a time, and move on before a key has too many operations to check.
+// Clients share two keys at a time, and switch to a new pair before a key has too many operations
+// for the linearizability checker.
 constexpr int64_t kOperationsPerKeyPair = 200;
 constexpr int kMaxAttempts = 8;
-constexpr int64_t kLeaseSeconds = 2;
+constexpr int64_t kLeaseTtlSeconds = 2;
 constexpr absl::Duration kCallTimeout = absl::Milliseconds(800);
 constexpr absl::Duration kFinishTimeout = absl::Seconds(60);
 
@@ -29,8 +30,8 @@ absl::Duration Now() {
   return absl::FromChrono(std::chrono::steady_clock::now().time_since_epoch());
 }
 
-void PauseUpTo(int milliseconds, Random& random) {
-  absl::SleepFor(absl::Milliseconds(milliseconds) * random.Unit());
+void SleepUpTo(int milliseconds, Random& random) {
+  absl::SleepFor(absl::Milliseconds(milliseconds) * random.NextDouble());
 }
 
 KeyState StateOf(const mvccpb::KeyValue& pair) {
@@ -47,7 +48,8 @@ void AppendEvents(const etcdserverpb::WatchResponse& response, std::vector<Watch
   }
 }
 
-// Sends the put, conditionally if `expected_version` is not negative, and records a response.
+// Sends the put and, on success, records the result in `operation`. If `expected_version` is not
+// negative, the put is conditional on the key's version.
 grpc::Status SendPut(Client& client, int64_t expected_version, const CallOptions& options,
                      KeyOperation& operation) {
   etcdserverpb::PutRequest put;
@@ -59,7 +61,7 @@ grpc::Status SendPut(Client& client, int64_t expected_version, const CallOptions
     grpc::Status status = client.Call(&etcdserverpb::KV::Stub::Put, put, options, &response);
     if (!status.ok()) return status;
     operation.outcome = Outcome::kWritten;
-    operation.before = StateOf(response.prev_kv());
+    operation.state_before = StateOf(response.prev_kv());
     operation.revision = response.header().revision();
     return status;
   }
@@ -75,8 +77,8 @@ grpc::Status SendPut(Client& client, int64_t expected_version, const CallOptions
   if (!status.ok()) return status;
   const etcdserverpb::ResponseOp& result = response.responses(0);
   operation.outcome = response.succeeded() ? Outcome::kWritten : Outcome::kRead;
-  operation.before = response.succeeded() ? StateOf(result.response_put().prev_kv())
-                                          : StateOf(result.response_range());
+  operation.state_before = response.succeeded() ? StateOf(result.response_put().prev_kv())
+                                                : StateOf(result.response_range());
   operation.revision = response.header().revision();
   return status;
 }
@@ -84,8 +86,8 @@ grpc::Status SendPut(Client& client, int64_t expected_version, const CallOptions
 }  // namespace
 
 std::string FindAnonymousAccess(Client& anonymous) {
-  etcdserverpb::RangeResponse found;
-  if (anonymous.Get(kKeyPrefix, Read::kSerializable, kCallTimeout, &found).ok()) {
+  etcdserverpb::RangeResponse range_response;
+  if (anonymous.Get(kKeyPrefix, Read::kSerializable, kCallTimeout, &range_response).ok()) {
     return "an anonymous serializable read succeeded";
   }
   if (anonymous.Put(absl::StrCat(kKeyPrefix, "anonymous"), "x", kCallTimeout).ok()) {
@@ -94,12 +96,12 @@ std::string FindAnonymousAccess(Client& anonymous) {
   if (anonymous.MemberRemove(/*id=*/1, kCallTimeout).error_code() == grpc::StatusCode::NOT_FOUND) {
     return "an anonymous membership change passed authorization";
   }
-  bool watching = false;
+  bool watch_created = false;
   anonymous.Watch(kKeyPrefix, 0, kCallTimeout, [&](const etcdserverpb::WatchResponse& response) {
-    watching = !response.canceled();
+    watch_created = !response.canceled();
     return false;
   });
-  return watching ? "an anonymous watch was created" : "";
+  return watch_created ? "an anonymous watch was created" : "";
 }
 
 Endpoint WithoutUser(Endpoint endpoint) {
@@ -110,35 +112,35 @@ Endpoint WithoutUser(Endpoint endpoint) {
 
 Workload::Workload(const WorkloadOptions& options)
     : options_(options),
-      operation_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/key/")),
-      lease_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/lease/")),
+      operation_key_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/key/")),
+      lease_key_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/lease/")),
       history_{.start_revision = options.start_revision,
-               .watchers = std::vector<std::vector<WatchEvent>>(kWatchers)} {
+               .watcher_events = std::vector<std::vector<WatchEvent>>(kWatchers)} {
   SetEndpoints(options.endpoints);
   Random random(options.seed);
-  for (int i = 0; i < kKeyClients; ++i) {
-    clients_.emplace_back(&Workload::ReadAndWrite, this, random.Fork());
+  for (int i = 0; i < kKvClients; ++i) {
+    client_threads_.emplace_back(&Workload::ReadAndWrite, this, random.Fork());
   }
   for (int i = 0; i < kLeaseHolders; ++i) {
-    clients_.emplace_back(&Workload::HoldLeases, this, random.Fork());
+    client_threads_.emplace_back(&Workload::HoldLeases, this, random.Fork());
   }
   if (!options.endpoints.front().credentials.user.empty()) {
-    clients_.emplace_back(&Workload::CallAnonymously, this, random.Fork());
+    client_threads_.emplace_back(&Workload::CallAnonymously, this, random.Fork());
   }
   for (size_t i = 0; i < kWatchers; ++i) {
-    watchers_.emplace_back(&Workload::Watch, this, i, random.Fork());
+    watcher_threads_.emplace_back(&Workload::Watch, this, i, random.Fork());
   }
 }
 
 Workload::~Workload() {
   JoinClients();
-  last_revision_ = 0;
-  for (std::thread& watcher : watchers_) watcher.join();
+  final_revision_ = 0;
+  for (std::thread& watcher : watcher_threads_) watcher.join();
 }
 
 void Workload::JoinClients() {
   stop_ = true;
-  for (std::thread& client : std::exchange(clients_, {})) client.join();
+  for (std::thread& client : std::exchange(client_threads_, {})) client.join();
 }
 
 void Workload::SetEndpoints(const std::vector<Endpoint>& endpoints) {
@@ -155,13 +157,13 @@ void Workload::SetEndpoints(const std::vector<Endpoint>& endpoints) {
   SYNOD_CHECK(testing::Await(kFinishTimeout, [&] { return previous.expired(); }));
 }
 
-std::shared_ptr<const Workload::Connection> Workload::Pick(Random& random) const {
+std::shared_ptr<const Workload::Connection> Workload::PickConnection(Random& random) const {
   absl::MutexLock lock(&mutex_);
   const size_t index = random.Chance(0.4) ? 0 : random.Below(connections_->size());
   return {connections_, &(*connections_)[index]};
 }
 
-int64_t Workload::written_revision() const {
+int64_t Workload::last_written_revision() const {
   absl::MutexLock lock(&mutex_);
   int64_t revision = 0;
   for (const KeyOperation& operation : history_.operations) {
@@ -170,95 +172,106 @@ int64_t Workload::written_revision() const {
   return revision;
 }
 
-void Workload::Report(std::string violation) {
+void Workload::ReportViolation(std::string violation) {
   absl::MutexLock lock(&mutex_);
   history_.violations.push_back(std::move(violation));
 }
 
 void Workload::ReadAndWrite(Random random) {
   int64_t last_version = 0;
-  for (; !stop_; PauseUpTo(20, random)) {
-    const int64_t number = next_number_++;
-    KeyOperation operation = {.key = absl::StrCat(operation_prefix_, number / kOperationsPerKeyPair,
-                                                  "-", random.Below(2)),
-                              .sent = Now()};
+  for (; !stop_; SleepUpTo(20, random)) {
+    const int64_t number = next_operation_number_++;
+    KeyOperation operation = {
+        .key = absl::StrCat(operation_key_prefix_, number / kOperationsPerKeyPair, "-",
+                            random.Below(2)),
+        .send_time = Now()};
     if (random.Chance(0.5)) {
       operation.value = absl::StrCat(options_.start_revision, "-", number);
       Write(operation, random.Chance(0.4) ? last_version : -1, random);
     } else {
-      etcdserverpb::RangeResponse found;
-      if (!Pick(random)->root->Get(operation.key, Read::kLinearizable, kCallTimeout, &found).ok()) {
+      etcdserverpb::RangeResponse range_response;
+      if (!PickConnection(random)
+               ->root_client->Get(operation.key, Read::kLinearizable, kCallTimeout, &range_response)
+               .ok()) {
         continue;
       }
       operation.outcome = Outcome::kRead;
-      operation.before = StateOf(found);
-      operation.revision = found.header().revision();
+      operation.state_before = StateOf(range_response);
+      operation.revision = range_response.header().revision();
     }
-    operation.returned = Now();
-    last_version = operation.before.version + (operation.outcome == Outcome::kWritten ? 1 : 0);
-    if (operation.revision > 0) ++successes_;
+    operation.return_time = Now();
+    last_version =
+        operation.state_before.version + (operation.outcome == Outcome::kWritten ? 1 : 0);
+    if (operation.revision > 0) ++success_count_;
     absl::MutexLock lock(&mutex_);
     history_.operations.push_back(std::move(operation));
   }
 }
 
 void Workload::Write(KeyOperation& operation, int64_t expected_version, Random& random) {
-  CallOptions call = {.timeout = kCallTimeout};
-  if (options_.request_ids) {
-    call.request_id = absl::StrCat(options_.start_revision, "/", operation.value);
+  CallOptions call_options = {.timeout = kCallTimeout};
+  if (options_.use_request_ids) {
+    call_options.request_id = absl::StrCat(options_.start_revision, "/", operation.value);
   }
   operation.outcome = Outcome::kNotExecuted;
-  for (int attempt = 0; attempt < (options_.request_ids ? kMaxAttempts : 1); ++attempt) {
+  for (int attempt = 0; attempt < (options_.use_request_ids ? kMaxAttempts : 1); ++attempt) {
     std::string outcome;
-    call.outcome = &outcome;
-    if (SendPut(*Pick(random)->root, expected_version, call, operation).ok()) break;
+    call_options.outcome = &outcome;
+    if (SendPut(*PickConnection(random)->root_client, expected_version, call_options, operation)
+            .ok())
+      break;
     if (!absl::StartsWith(outcome, "not-executed")) operation.outcome = Outcome::kUnknown;
-    PauseUpTo(50, random);
+    SleepUpTo(50, random);
   }
   if (expected_version >= 0 && operation.revision > 0 &&
-      (operation.outcome == Outcome::kWritten) != (operation.before.version == expected_version)) {
-    Report(absl::StrCat("the transaction that puts ", operation.value, " took the wrong branch"));
+      (operation.outcome == Outcome::kWritten) !=
+          (operation.state_before.version == expected_version)) {
+    ReportViolation(
+        absl::StrCat("the transaction that puts ", operation.value, " took the wrong branch"));
   }
 }
 
 void Workload::Watch(size_t watcher, Random random) {
   std::vector<WatchEvent> events;
-  const auto position = [&] {
+  const auto last_seen_revision = [&] {
     return events.empty() ? options_.start_revision : events.back().revision;
   };
-  for (; position() < last_revision_; PauseUpTo(50, random)) {
+  for (; last_seen_revision() < final_revision_; SleepUpTo(50, random)) {
     const absl::Duration lifetime = absl::Milliseconds(random.Between(200, 1500));
-    Pick(random)->root->Watch(kKeyPrefix, position() + 1, lifetime, [&](const auto& response) {
-      AppendEvents(response, events);
-      return !response.canceled() && position() < last_revision_;
-    });
+    PickConnection(random)->root_client->Watch(
+        kKeyPrefix, last_seen_revision() + 1, lifetime, [&](const auto& response) {
+          AppendEvents(response, events);
+          return !response.canceled() && last_seen_revision() < final_revision_;
+        });
     absl::MutexLock lock(&mutex_);
-    history_.watchers[watcher] = events;
+    history_.watcher_events[watcher] = events;
   }
 }
 
 void Workload::HoldLeases(Random random) {
-  for (; !stop_; PauseUpTo(50, random)) {
+  for (; !stop_; SleepUpTo(50, random)) {
     const auto id = static_cast<int64_t>(random.Between(1, INT64_MAX));
-    LeaseRecord lease = {.key = absl::StrCat(lease_prefix_, id),
-                         .valid_until = Now() + absl::Seconds(kLeaseSeconds)};
-    if (!Pick(random)->root->LeaseGrant(id, kLeaseSeconds, kCallTimeout).ok()) continue;
+    LeaseRecord lease = {.key = absl::StrCat(lease_key_prefix_, id),
+                         .valid_until = Now() + absl::Seconds(kLeaseTtlSeconds)};
+    if (!PickConnection(random)->root_client->LeaseGrant(id, kLeaseTtlSeconds, kCallTimeout).ok())
+      continue;
     etcdserverpb::PutRequest put;
     put.set_key(lease.key);
     put.set_value("held");
     put.set_lease(id);
-    Pick(random)->root->Call(&etcdserverpb::KV::Stub::Put, put, {kCallTimeout});
+    PickConnection(random)->root_client->Call(&etcdserverpb::KV::Stub::Put, put, {kCallTimeout});
     for (uint64_t renewals = random.Below(12); renewals > 0 && !stop_; --renewals) {
       // Some renewals are sent close to the expiry time.
-      PauseUpTo(random.Chance(0.1) ? 2200 : 400, random);
-      const absl::Duration sent = Now();
+      SleepUpTo(random.Chance(0.1) ? 2200 : 400, random);
+      const absl::Duration send_time = Now();
       int64_t ttl = 0;
-      if (!Pick(random)->root->LeaseKeepAlive(id, kCallTimeout, &ttl).ok()) continue;
+      if (!PickConnection(random)->root_client->LeaseKeepAlive(id, kCallTimeout, &ttl).ok())
+        continue;
       if (ttl <= 0) {
-        lease.reported_expired = Now();
+        lease.expiry_report_time = Now();
         break;
       }
-      lease.valid_until = sent + absl::Seconds(ttl);
+      lease.valid_until = send_time + absl::Seconds(ttl);
     }
     absl::MutexLock lock(&mutex_);
     history_.leases.push_back(std::move(lease));
@@ -266,37 +279,40 @@ void Workload::HoldLeases(Random random) {
 }
 
 void Workload::CallAnonymously(Random random) {
-  for (; !stop_; PauseUpTo(50, random)) {
-    std::string access = FindAnonymousAccess(*Pick(random)->anonymous);
-    if (!access.empty()) Report(std::move(access));
+  for (; !stop_; SleepUpTo(50, random)) {
+    std::string violation = FindAnonymousAccess(*PickConnection(random)->anonymous_client);
+    if (!violation.empty()) ReportViolation(std::move(violation));
   }
 }
 
 History Workload::Finish() {
   JoinClients();
   Client client(options_.endpoints.front());
-  etcdserverpb::RangeResponse leased;
+  etcdserverpb::RangeResponse leased_keys;
   if (!testing::Await(kFinishTimeout, [&] {
-        return client.List(lease_prefix_, Read::kLinearizable, kCallTimeout, &leased).ok() &&
-               leased.kvs().empty();
+        return client.List(lease_key_prefix_, Read::kLinearizable, kCallTimeout, &leased_keys)
+                   .ok() &&
+               leased_keys.kvs().empty();
       })) {
-    Report(absl::StrCat(leased.kvs_size(), " leases did not expire, or the cluster is down"));
+    ReportViolation(
+        absl::StrCat(leased_keys.kvs_size(), " leases did not expire, or the cluster is down"));
   }
-  const int64_t last = std::max(leased.header().revision(), options_.start_revision);
-  last_revision_ = last;
+  const int64_t final_revision = std::max(leased_keys.header().revision(), options_.start_revision);
+  final_revision_ = final_revision;
   std::vector<WatchEvent> log;
   client.Watch(kKeyPrefix, options_.start_revision + 1, kFinishTimeout, [&](const auto& response) {
     AppendEvents(response, log);
-    return !response.canceled() && (log.empty() || log.back().revision < last);
+    return !response.canceled() && (log.empty() || log.back().revision < final_revision);
   });
-  std::erase_if(log, [&](const WatchEvent& event) { return event.revision > last; });
-  if (log.empty() || log.back().revision < last) Report("the log could not be read to its end");
+  std::erase_if(log, [&](const WatchEvent& event) { return event.revision > final_revision; });
+  if (log.empty() || log.back().revision < final_revision)
+    ReportViolation("the log could not be read to its end");
 
   // FindViolations() reports a watcher that does not catch up.
   testing::Await(kFinishTimeout, [&] {
     absl::MutexLock lock(&mutex_);
-    return std::ranges::all_of(history_.watchers, [&](const std::vector<WatchEvent>& events) {
-      return !events.empty() && events.back().revision >= last;
+    return std::ranges::all_of(history_.watcher_events, [&](const std::vector<WatchEvent>& events) {
+      return !events.empty() && events.back().revision >= final_revision;
     });
   });
   absl::MutexLock lock(&mutex_);

@@ -30,7 +30,7 @@ struct WorkloadOptions {
   // The current revision of the store.
   int64_t start_revision = 0;
   // Whether writers send request IDs and retry failed writes with the same ID.
-  bool request_ids = false;
+  bool use_request_ids = false;
   uint64_t seed = 0;
 };
 
@@ -47,15 +47,15 @@ class Workload {
   explicit Workload(const WorkloadOptions& options);
   ~Workload();
 
-  // Replaces the endpoints, and waits for the calls that use the previous ones.
+  // Replaces the endpoints and waits for in-flight calls to the previous endpoints to finish.
   void SetEndpoints(const std::vector<Endpoint>& endpoints);
 
   // The prefix of the keys that KeyOperations use.
-  const std::string& operation_prefix() const { return operation_prefix_; }
+  const std::string& operation_key_prefix() const { return operation_key_prefix_; }
   // The number of KeyOperations that have succeeded.
-  int64_t successes() const { return successes_; }
+  int64_t success_count() const { return success_count_; }
   // The revision of the latest acknowledged put.
-  int64_t written_revision() const;
+  int64_t last_written_revision() const;
 
   // Stops the clients, waits until their leases have expired and the watchers have caught up, and
   // reads the log. The cluster must be healthy. Call once.
@@ -63,33 +63,33 @@ class Workload {
 
  private:
   struct Connection {
-    std::shared_ptr<Client> root;
-    std::shared_ptr<Client> anonymous;
+    std::shared_ptr<Client> root_client;
+    std::shared_ptr<Client> anonymous_client;
   };
   // Returns a random connection. The returned pointer keeps the connection list alive.
-  std::shared_ptr<const Connection> Pick(Random& random) const;
+  std::shared_ptr<const Connection> PickConnection(Random& random) const;
 
   void ReadAndWrite(Random random);
   void Write(KeyOperation& operation, int64_t expected_version, Random& random);
   void Watch(size_t watcher, Random random);
   void HoldLeases(Random random);
   void CallAnonymously(Random random);
-  void Report(std::string violation);
+  void ReportViolation(std::string violation);
   void JoinClients();
 
   const WorkloadOptions options_;
-  const std::string operation_prefix_;
-  const std::string lease_prefix_;
-  std::atomic<int64_t> next_number_ = 1;
-  std::atomic<int64_t> successes_ = 0;
+  const std::string operation_key_prefix_;
+  const std::string lease_key_prefix_;
+  std::atomic<int64_t> next_operation_number_ = 1;
+  std::atomic<int64_t> success_count_ = 0;
   std::atomic<bool> stop_ = false;
   // Watchers stop when they have received this revision.
-  std::atomic<int64_t> last_revision_ = INT64_MAX;
+  std::atomic<int64_t> final_revision_ = INT64_MAX;
   mutable absl::Mutex mutex_;
   std::shared_ptr<const std::vector<Connection>> connections_ ABSL_GUARDED_BY(mutex_);
   History history_ ABSL_GUARDED_BY(mutex_);
-  std::vector<std::thread> clients_;
-  std::vector<std::thread> watchers_;
+  std::vector<std::thread> client_threads_;
+  std::vector<std::thread> watcher_threads_;
 };
 
 }  // namespace synod::e2e

@@ -25,12 +25,12 @@ std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
 
 // wait_for_ready is required because gRPC's synchronous client makes progress on a broken
 // connection only while a call is waiting. Otherwise, it polls the connection every five seconds.
-void Prepare(grpc::ClientContext& context, absl::Time deadline) {
+void ConfigureContext(grpc::ClientContext& context, absl::Time deadline) {
   context.set_wait_for_ready(true);
   context.set_deadline(absl::ToChronoTime(deadline));
 }
 
-std::string EndOfPrefix(std::string prefix) {
+std::string PrefixRangeEnd(std::string prefix) {
   while (!prefix.empty() && prefix.back() == '\xff') prefix.pop_back();
   if (prefix.empty()) return std::string(1, '\0');
   ++prefix.back();
@@ -48,7 +48,7 @@ grpc::Status Client::GetToken(absl::Time deadline, std::string* token) {
   absl::MutexLock lock(&mutex_);
   if (token_.empty()) {
     grpc::ClientContext context;
-    Prepare(context, deadline);
+    ConfigureContext(context, deadline);
     etcdserverpb::AuthenticateRequest request;
     request.set_name(credentials_.user);
     request.set_password(credentials_.password);
@@ -71,7 +71,7 @@ grpc::Status Client::Run(const CallOptions& options,
                          absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call) {
   const absl::Time deadline = absl::Now() + options.timeout;
   grpc::ClientContext context;
-  Prepare(context, deadline);
+  ConfigureContext(context, deadline);
   if (!options.request_id.empty()) context.AddMetadata("synod-request-id", options.request_id);
   if (!credentials_.user.empty()) {
     std::string token;
@@ -81,9 +81,9 @@ grpc::Status Client::Run(const CallOptions& options,
   grpc::Status status = call(context);
   if (options.outcome != nullptr) {
     const auto& trailers = context.GetServerTrailingMetadata();
-    const auto found = trailers.find("synod-outcome");
-    if (found != trailers.end())
-      options.outcome->assign(found->second.data(), found->second.size());
+    const auto trailer = trailers.find("synod-outcome");
+    if (trailer != trailers.end())
+      options.outcome->assign(trailer->second.data(), trailer->second.size());
   }
   if (status.error_code() == grpc::StatusCode::UNAUTHENTICATED) ClearToken();
   return status;
@@ -109,7 +109,7 @@ grpc::Status Client::List(const std::string& prefix, Read read, absl::Duration t
                           etcdserverpb::RangeResponse* response) {
   etcdserverpb::RangeRequest request;
   request.set_key(prefix);
-  request.set_range_end(EndOfPrefix(prefix));
+  request.set_range_end(PrefixRangeEnd(prefix));
   request.set_serializable(read == Read::kSerializable);
   return Call(&etcdserverpb::KV::Stub::Range, request, {timeout}, response);
 }
@@ -124,7 +124,7 @@ grpc::Status Client::Watch(
     absl::FunctionRef<bool(const etcdserverpb::WatchResponse&)> on_response) {
   etcdserverpb::WatchRequest request;
   request.mutable_create_request()->set_key(prefix);
-  request.mutable_create_request()->set_range_end(EndOfPrefix(prefix));
+  request.mutable_create_request()->set_range_end(PrefixRangeEnd(prefix));
   request.mutable_create_request()->set_start_revision(revision);
   return Run({timeout}, [&](grpc::ClientContext& context) {
     const auto stream = std::get<etcdserverpb::Watch::Stub>(stubs_).Watch(&context);

@@ -39,7 +39,7 @@ struct Credentials {
 };
 
 struct Endpoint {
-  // Implicit, so that an address can stand for an endpoint without TLS or authentication.
+  // Implicit, so that a plain address converts to an endpoint without TLS or authentication.
   Endpoint(std::string host_port, Credentials creds = {})  // NOLINT(google-explicit-constructor)
       : address(std::move(host_port)), credentials(std::move(creds)) {}
 
@@ -64,9 +64,10 @@ class Client {
   grpc::Status Call(grpc::Status (Stub::*method)(grpc::ClientContext*, const Request&, Response*),
                     const Request& request, const CallOptions& options,
                     std::type_identity_t<Response>* response = nullptr) {
-    Response ignored;
+    Response ignored_response;
     return Run(options, [&](grpc::ClientContext& context) {
-      return (std::get<Stub>(stubs_).*method)(&context, request, response ? response : &ignored);
+      return (std::get<Stub>(stubs_).*method)(&context, request,
+                                              response ? response : &ignored_response);
     });
   }
 

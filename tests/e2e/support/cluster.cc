@@ -28,25 +28,25 @@ std::string NameOf(int node) {
   return absl::StrCat("n", node);
 }
 
-void Append(std::vector<std::string>& to, const std::vector<std::string>& flags) {
-  to.insert(to.end(), flags.begin(), flags.end());
+void Append(std::vector<std::string>& argv, const std::vector<std::string>& flags) {
+  argv.insert(argv.end(), flags.begin(), flags.end());
 }
 
-// If the current test has failed, copies the log files in `from` to SYNOD_LOG_DIR.
-void KeepLogs(const std::string& from) {
+// If the current test has failed, copies the log files in `source_dir` to SYNOD_LOG_DIR.
+void SaveLogsOnFailure(const std::string& source_dir) {
   namespace fs = std::filesystem;
   const auto* test = ::testing::UnitTest::GetInstance()->current_test_info();
   if (test == nullptr || !test->result()->Failed()) return;
-  const fs::path to =
+  const fs::path target_dir =
       fs::path(SYNOD_LOG_DIR) / absl::StrCat(test->test_suite_name(), ".", test->name());
   std::error_code error;
-  fs::create_directories(to, error);
-  for (const auto& entry : fs::directory_iterator(from)) {
+  fs::create_directories(target_dir, error);
+  for (const auto& entry : fs::directory_iterator(source_dir)) {
     if (entry.path().extension() != ".log") continue;
-    fs::copy_file(entry.path(), to / entry.path().filename(), fs::copy_options::overwrite_existing,
-                  error);
+    fs::copy_file(entry.path(), target_dir / entry.path().filename(),
+                  fs::copy_options::overwrite_existing, error);
   }
-  std::cerr << "logs kept in " << to.string() << "\n";
+  std::cerr << "logs kept in " << target_dir.string() << "\n";
 }
 
 }  // namespace
@@ -59,13 +59,13 @@ std::string Program(const std::string& name) {
 Cluster::Cluster(ClusterOptions options)
     : options_(std::move(options)),
       certificates_(options_.security.tls ? PathOf("tls") : ""),
-      root_(certificates_.ClientCredentials()) {
-  SYNOD_CHECK(options_.nodes > 0 && options_.relayed_node <= options_.nodes);
+      root_credentials_(certificates_.ClientCredentials()) {
+  SYNOD_CHECK(options_.nodes > 0 && options_.delayed_node <= options_.nodes);
   for (int node = 1; node <= options_.nodes; ++node) {
     const std::vector<int> ports = testing::FreePorts(4);
-    const bool relayed = node == options_.relayed_node;
-    nodes_.push_back({ports[0], ports[1], ports[2], relayed ? ports[3] : ports[0]});
-    if (relayed) relay_ = std::make_unique<testing::DelayProxy>(ports[3], ports[0]);
+    const bool is_delayed = node == options_.delayed_node;
+    nodes_.push_back({ports[0], ports[1], ports[2], is_delayed ? ports[3] : ports[0]});
+    if (is_delayed) delay_proxy_ = std::make_unique<testing::DelayProxy>(ports[3], ports[0]);
   }
   const std::vector<int> ports = testing::FreePorts(3);
   balancer_port_ = ports[0];
@@ -88,12 +88,12 @@ void Cluster::EnableAuth() {
        {std::vector<std::string>{"user", "add", "root:secret"},
         {"user", "grant-role", "root", "root"},
         {"auth", "enable"}}) {
-    const auto finished =
-        testing::RunToCompletion(Ctl(Program("synodctl"), 0, arguments), kStartTimeout);
-    EXPECT_EQ(finished.exit_code, 0) << finished.error;
+    const auto result =
+        testing::RunToCompletion(CtlCommand(Program("synodctl"), 0, arguments), kStartTimeout);
+    EXPECT_EQ(result.exit_code, 0) << result.error;
   }
-  root_.user = "root";
-  root_.password = "secret";
+  root_credentials_.user = "root";
+  root_credentials_.password = "secret";
   // Until a follower has applied the change, its serializable reads do not need a token.
   for (const int node : members()) {
     etcdserverpb::RangeResponse response;
@@ -105,7 +105,7 @@ void Cluster::EnableAuth() {
 Cluster::~Cluster() {
   balancer_.reset();
   StopNodes();
-  KeepLogs(directory_.path());
+  SaveLogsOnFailure(directory_.path());
 }
 
 std::string Cluster::PathOf(const std::string& name) const {
@@ -115,10 +115,10 @@ std::string Cluster::PathOf(const std::string& name) const {
 std::string Cluster::balancer_address() const {
   return testing::Loopback(balancer_port_);
 }
-std::string Cluster::admin() const {
+std::string Cluster::admin_address() const {
   return testing::Loopback(admin_port_);
 }
-std::string Cluster::admin_grpc() const {
+std::string Cluster::admin_grpc_address() const {
   return testing::Loopback(admin_grpc_port_);
 }
 std::string Cluster::balancer_config_path() const {
@@ -134,13 +134,13 @@ std::string Cluster::node_address(int node) const {
 }
 
 std::vector<std::string> Cluster::endpoints() const {
-  std::vector<std::string> all = {balancer_address()};
-  for (int node = 1; node <= size(); ++node) all.push_back(node_address(node));
-  return all;
+  std::vector<std::string> addresses = {balancer_address()};
+  for (int node = 1; node <= size(); ++node) addresses.push_back(node_address(node));
+  return addresses;
 }
 
 Endpoint Cluster::endpoint(int node) const {
-  return {node == 0 ? balancer_address() : node_address(node), root_};
+  return {node == 0 ? balancer_address() : node_address(node), root_credentials_};
 }
 
 std::vector<int> Cluster::members() const {
@@ -151,11 +151,11 @@ std::vector<int> Cluster::members() const {
   return members;
 }
 
-testing::Command Cluster::Ctl(const std::string& program, int node,
-                              std::vector<std::string> arguments) const {
+testing::Command Cluster::CtlCommand(const std::string& program, int node,
+                                     std::vector<std::string> arguments) const {
   std::vector<std::string> argv = {
       program, "--endpoints=" + Url(node == 0 ? balancer_port_ : nodes_.at(node - 1).client_port)};
-  Append(argv, CtlFlags(root_));
+  Append(argv, CtlFlags(root_credentials_));
   Append(argv, arguments);
   return {.argv = std::move(argv), .environment = {{"ETCDCTL_API", "3"}}};
 }
@@ -166,7 +166,7 @@ std::string Cluster::Url(int port) const {
 
 std::string Cluster::peer_url(int node) const {
   const std::string url = Url(nodes_.at(node - 1).peer_port);
-  return options_.peers_by_name ? absl::StrReplaceAll(url, {{"127.0.0.1", "localhost"}}) : url;
+  return options_.use_peer_hostnames ? absl::StrReplaceAll(url, {{"127.0.0.1", "localhost"}}) : url;
 }
 
 std::string Cluster::peer_address(int node) const {
@@ -184,7 +184,7 @@ std::string Cluster::InitialCluster() const {
   return absl::StrJoin(entries, ",");
 }
 
-std::string Cluster::Backends() const {
+std::string Cluster::BackendsFlagValue() const {
   std::vector<std::string> backends;
   for (const int node : members()) {
     backends.push_back(testing::Loopback(nodes_[node - 1].advertised_port));
@@ -202,15 +202,15 @@ std::vector<std::string> Cluster::IdentityFlags(int number) const {
 void Cluster::Restore(int number, const std::string& backup) const {
   std::vector<std::string> argv = {Program("synodctl"), "snapshot", "restore", backup};
   Append(argv, IdentityFlags(number));
-  const testing::ProcessResult restored = testing::RunToCompletion({.argv = argv}, kStartTimeout);
-  EXPECT_EQ(restored.exit_code, 0) << restored.error;
+  const testing::ProcessResult result = testing::RunToCompletion({.argv = argv}, kStartTimeout);
+  EXPECT_EQ(result.exit_code, 0) << result.error;
 }
 
 std::string Cluster::SaveBackup() {
-  const std::string path = PathOf(absl::StrCat("backup-", ++backups_));
-  const auto saved = testing::RunToCompletion(
-      Ctl(Program("synodctl"), 0, {"snapshot", "save", path}), kStartTimeout);
-  EXPECT_EQ(saved.exit_code, 0) << saved.error;
+  const std::string path = PathOf(absl::StrCat("backup-", ++backup_count_));
+  const auto result = testing::RunToCompletion(
+      CtlCommand(Program("synodctl"), 0, {"snapshot", "save", path}), kStartTimeout);
+  EXPECT_EQ(result.exit_code, 0) << result.error;
   return path;
 }
 
@@ -233,7 +233,7 @@ void Cluster::SetDnsFailing(bool failing) const {
   }
 }
 
-void Cluster::UpdateStaleFlags(int number) {
+void Cluster::UpdateInitialClusterIfStale(int number) {
   Node& node = nodes_.at(number - 1);
   for (const int other : members()) {
     if (other != number && absl::StrContains(node.initial_cluster, peer_url(other))) return;
@@ -257,7 +257,7 @@ void Cluster::StartNode(int number) {
   Append(command.argv, certificates_.NodeFlags());
   if (options_.security.auth) command.argv.push_back("--bcrypt-cost=4");
   Append(command.argv, options_.node_flags);
-  if (options_.peers_by_name) {
+  if (options_.use_peer_hostnames) {
     command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
                            {"FAULTY_RESOLVER_FILE", PathOf("dns-fails")}};
   }
@@ -273,7 +273,7 @@ std::optional<etcdserverpb::Member> Cluster::FindMember(int node) const {
   return std::nullopt;
 }
 
-int Cluster::Add(absl::Duration timeout) {
+int Cluster::AddMember(absl::Duration timeout) {
   const std::vector<int> ports = testing::FreePorts(3);
   nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*join_existing=*/true});
   nodes_.back().initial_cluster = InitialCluster();
@@ -295,19 +295,19 @@ bool Cluster::AwaitVoter(int node, absl::Duration timeout) const {
   });
 }
 
-int Cluster::Grow(absl::Duration timeout) {
-  const int node = Add(timeout);
+int Cluster::AddVoter(absl::Duration timeout) {
+  const int node = AddMember(timeout);
   if (node == 0) return 0;
   StartNode(node);
   return AwaitVoter(node, timeout) ? node : 0;
 }
 
-bool Cluster::Remove(int node, absl::Duration timeout) {
+bool Cluster::RemoveMember(int node, absl::Duration timeout) {
   std::optional<etcdserverpb::Member> member;
   if (!testing::Await(timeout, [&] { return (member = FindMember(node)).has_value(); }))
     return false;
   nodes_.at(node - 1).removed = true;
-  const bool running = process(node).Running();
+  const bool running = process(node).IsRunning();
   Client client(endpoint());
   const bool removed = testing::Await(timeout, [&] {
     const grpc::Status status = client.MemberRemove(member->id(), timeout);
@@ -340,7 +340,7 @@ void Cluster::KillNode(int node) {
 void Cluster::StopNodes() {
   std::vector<int> running;
   for (int node = 1; node <= size(); ++node) {
-    if (nodes_[node - 1].process != nullptr && process(node).Running()) running.push_back(node);
+    if (nodes_[node - 1].process != nullptr && process(node).IsRunning()) running.push_back(node);
   }
   for (const int node : running) process(node).Signal(SIGTERM);
   for (const int node : running) {
@@ -353,9 +353,9 @@ void Cluster::StartBalancer() {
   testing::Command command{.argv = {
                                Program("synod-balancer"),
                                "--listen=" + balancer_address(),
-                               "--backends=" + Backends(),
-                               "--admin-listen=" + admin(),
-                               "--admin-grpc-listen=" + admin_grpc(),
+                               "--backends=" + BackendsFlagValue(),
+                               "--admin-listen=" + admin_address(),
+                               "--admin-grpc-listen=" + admin_grpc_address(),
                                "--config-file=" + balancer_config_path(),
                            }};
   Append(command.argv, certificates_.BalancerFlags());
@@ -383,34 +383,39 @@ bool Cluster::AwaitServing(absl::Duration timeout) const {
   Client client(endpoint());
   // The balancer routes a transaction like a write, so it needs a node that has reported itself
   // healthy. A get would succeed a few milliseconds earlier.
-  etcdserverpb::TxnRequest read;
-  read.add_success()->mutable_request_range()->set_key("a key");
-  return testing::Await(timeout, [&] { return client.Txn(read, kProbeTimeout, nullptr).ok(); });
+  etcdserverpb::TxnRequest read_txn;
+  read_txn.add_success()->mutable_request_range()->set_key("a key");
+  return testing::Await(timeout, [&] { return client.Txn(read_txn, kProbeTimeout, nullptr).ok(); });
 }
 
 bool Cluster::AwaitAllReady(absl::Duration timeout) const {
   return testing::Await(timeout, [this] {
-    const std::string state = testing::HttpGet(admin(), "/state").body;
-    int ready = 0;
-    for (size_t at = 0; (at = state.find("\"ready\"", at)) != std::string::npos; ++at) ++ready;
-    return ready == std::ssize(members());
+    const std::string state = testing::HttpGet(admin_address(), "/state").body;
+    int ready_count = 0;
+    for (size_t offset = 0; (offset = state.find("\"ready\"", offset)) != std::string::npos;
+         ++offset)
+      ++ready_count;
+    return ready_count == std::ssize(members());
   });
 }
 
 bool Cluster::AwaitEqualRevisions(absl::Duration timeout) const {
   return testing::Await(timeout, [this] {
-    etcdserverpb::RangeResponse latest;
-    if (!Client(endpoint()).Get("a key", Read::kLinearizable, kProbeTimeout, &latest).ok()) {
+    etcdserverpb::RangeResponse linearizable_response;
+    if (!Client(endpoint())
+             .Get("a key", Read::kLinearizable, kProbeTimeout, &linearizable_response)
+             .ok()) {
       return false;
     }
     std::set<int64_t> revisions;
     for (const int node : members()) {
-      etcdserverpb::RangeResponse local;
+      etcdserverpb::RangeResponse serializable_response;
       Client client(endpoint(node));
-      if (!client.Get("a key", Read::kSerializable, kProbeTimeout, &local).ok()) return false;
-      revisions.insert(local.header().revision());
+      if (!client.Get("a key", Read::kSerializable, kProbeTimeout, &serializable_response).ok())
+        return false;
+      revisions.insert(serializable_response.header().revision());
     }
-    return revisions.size() == 1 && *revisions.begin() >= latest.header().revision();
+    return revisions.size() == 1 && *revisions.begin() >= linearizable_response.header().revision();
   });
 }
 

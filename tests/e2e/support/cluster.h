@@ -29,10 +29,10 @@ struct ClusterOptions {
   // Path of a backup to restore every node from. If empty, the nodes start with no data.
   std::string backup = {};
   // The node (1, 2, ...) that advertises a DelayProxy as its client address, or 0 for none.
-  int relayed_node = 0;
+  int delayed_node = 0;
   Security security = {};
   // If true, peer URLs use a host name instead of an IP address. Required for SetDnsFailing().
-  bool peers_by_name = false;
+  bool use_peer_hostnames = false;
 };
 
 class Cluster {
@@ -45,8 +45,8 @@ class Cluster {
   // Nodes are numbered from 1.
   int size() const { return static_cast<int>(nodes_.size()); }
   std::string balancer_address() const;
-  std::string admin() const;
-  std::string admin_grpc() const;
+  std::string admin_address() const;
+  std::string admin_grpc_address() const;
   std::string node_address(int node) const;
   // Returns the address of the balancer, followed by the client address of each node.
   std::vector<std::string> endpoints() const;
@@ -55,8 +55,8 @@ class Cluster {
   // Returns the nodes that have not been removed.
   std::vector<int> members() const;
   // Returns a command that runs etcdctl or synodctl as root against endpoint(node).
-  testing::Command Ctl(const std::string& program, int node,
-                       std::vector<std::string> arguments) const;
+  testing::Command CtlCommand(const std::string& program, int node,
+                              std::vector<std::string> arguments) const;
   std::string peer_address(int node) const;
   std::string peer_url(int node) const;
   std::string metrics_address(int node) const;
@@ -65,23 +65,23 @@ class Cluster {
 
   // Adds a member, starts it and waits until it is a voter. Returns its node number, or 0 on
   // timeout.
-  int Grow(absl::Duration timeout);
-  // The two steps of Grow(). Add() returns the new node's number, or 0 on timeout. It does not
-  // start the node.
-  int Add(absl::Duration timeout);
+  int AddVoter(absl::Duration timeout);
+  // The two steps of AddVoter(). AddMember() returns the new node's number, or 0 on timeout. It
+  // does not start the node.
+  int AddMember(absl::Duration timeout);
   bool AwaitVoter(int node, absl::Duration timeout) const;
   // Removes a member. If its process is running, also waits for it to exit with status 0.
-  bool Remove(int node, absl::Duration timeout);
+  bool RemoveMember(int node, absl::Duration timeout);
   // Transfers leadership to `node`.
   bool MoveLeader(int node, absl::Duration timeout) const;
   // Writes a backup to a new file and returns the path.
   std::string SaveBackup();
-  // Kills all members and starts them, at the same addresses, as a new cluster from `backup`. The
-  // balancer keeps running.
+  // Kills all members, restores them from `backup` and starts them as a new cluster at the same
+  // addresses. The balancer keeps running.
   void RestoreFrom(const std::string& backup);
   // Replaces the certificates and keys of all nodes and of the balancer.
   void RotateCertificates() const { certificates_.IssueForServers(); }
-  // Makes every name lookup in the nodes fail, or succeed again.
+  // Makes every DNS lookup in the nodes fail while `failing` is true.
   void SetDnsFailing(bool failing) const;
   // Returns the log output of the node.
   std::string LogOf(int node) const;
@@ -89,7 +89,7 @@ class Cluster {
 
   // Updates the node's --initial-cluster flag if it no longer lists any other current member. A
   // node that has lost its state needs at least one current member to find its cluster.
-  void UpdateStaleFlags(int node);
+  void UpdateInitialClusterIfStale(int node);
   void StartNode(int node);
   void KillNode(int node);
   // Sends SIGTERM to all running nodes. Fails the test unless each exits with status 0.
@@ -97,7 +97,7 @@ class Cluster {
   void StartBalancer();
   void KillBalancer();
   testing::Process& balancer() { return *balancer_; }
-  testing::DelayProxy& relay() { return *relay_; }
+  testing::DelayProxy& delay_proxy() { return *delay_proxy_; }
 
   // Returns the node that reports itself as the leader, or 0 if there is none.
   int Leader() const;
@@ -115,7 +115,7 @@ class Cluster {
     int client_port = 0;
     int peer_port = 0;
     int metrics_port = 0;
-    // Advertised client port. For the relayed node, this is the port of the relay.
+    // Advertised client port. For the delayed node, this is the port of the DelayProxy.
     int advertised_port = 0;
     bool join_existing = false;  // Whether to pass --initial-cluster-state=existing.
     bool removed = false;
@@ -133,18 +133,18 @@ class Cluster {
   // Returns the flags that set the node's identity and data directory.
   std::vector<std::string> IdentityFlags(int number) const;
   void Restore(int number, const std::string& backup) const;
-  std::string Backends() const;
+  std::string BackendsFlagValue() const;
 
   const ClusterOptions options_;
   testing::TempDir directory_;
   const Certificates certificates_;
-  Credentials root_;
-  int backups_ = 0;
+  Credentials root_credentials_;
+  int backup_count_ = 0;
   std::vector<Node> nodes_;
   int balancer_port_ = 0;
   int admin_port_ = 0;
   int admin_grpc_port_ = 0;
-  std::unique_ptr<testing::DelayProxy> relay_;
+  std::unique_ptr<testing::DelayProxy> delay_proxy_;
   std::unique_ptr<testing::Process> balancer_;
 };
 

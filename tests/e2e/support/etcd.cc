@@ -15,33 +15,33 @@ EtcdRelease DebianEtcd() {
 }
 
 EtcdRelease NewestEtcd() {
-  const std::string built = SYNOD_SOURCE_DIR "/build/clients/go/";
-  if (!std::filesystem::exists(built)) return {"Newest", "", ""};
-  return {"Newest", built + "etcd", built + "etcdctl"};
+  const std::string build_dir = SYNOD_SOURCE_DIR "/build/clients/go/";
+  if (!std::filesystem::exists(build_dir)) return {"Newest", "", ""};
+  return {"Newest", build_dir + "etcd", build_dir + "etcdctl"};
 }
 
 Etcd::Etcd(const EtcdOptions& options) {
   const std::vector<int> ports = testing::FreePorts(2);
   address_ = testing::Loopback(ports[0]);
-  const std::string client = "http://" + address_;
-  const std::string peer = "http://" + testing::Loopback(ports[1]);
-  const std::vector<std::string> identity = {
+  const std::string client_url = "http://" + address_;
+  const std::string peer_url = "http://" + testing::Loopback(ports[1]);
+  const std::vector<std::string> identity_flags = {
       "--name=e", "--data-dir=" + directory_.path() + "/data",
-      "--initial-advertise-peer-urls=" + peer, "--initial-cluster=e=" + peer};
-  const auto with_identity = [&](std::vector<std::string> argv) {
-    argv.insert(argv.end(), identity.begin(), identity.end());
+      "--initial-advertise-peer-urls=" + peer_url, "--initial-cluster=e=" + peer_url};
+  const auto command_with_identity = [&](std::vector<std::string> argv) {
+    argv.insert(argv.end(), identity_flags.begin(), identity_flags.end());
     return testing::Command{.argv = std::move(argv), .environment = {{"ETCDCTL_API", "3"}}};
   };
-  if (!options.restore.empty()) {
-    const auto restored =
-        testing::RunToCompletion(with_identity(options.restore), absl::Seconds(30));
-    EXPECT_EQ(restored.exit_code, 0) << restored.output << restored.error;
+  if (!options.restore_command.empty()) {
+    const auto result =
+        testing::RunToCompletion(command_with_identity(options.restore_command), absl::Seconds(30));
+    EXPECT_EQ(result.exit_code, 0) << result.output << result.error;
   }
   const std::string program =
       options.program.empty() ? testing::FindProgram("etcd") : options.program;
-  testing::Command command =
-      with_identity({program, "--listen-client-urls=" + client, "--advertise-client-urls=" + client,
-                     "--listen-peer-urls=" + peer});
+  testing::Command command = command_with_identity({program, "--listen-client-urls=" + client_url,
+                                                    "--advertise-client-urls=" + client_url,
+                                                    "--listen-peer-urls=" + peer_url});
   command.argv.insert(command.argv.end(), options.flags.begin(), options.flags.end());
   process_ = std::make_unique<testing::Process>(command, directory_.path() + "/log");
 }

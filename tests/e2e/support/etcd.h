@@ -19,7 +19,7 @@ struct EtcdRelease {
   std::string name;
   std::string etcd;
   std::string etcdctl;
-  bool before_36 = false;
+  bool is_older_than_36 = false;
 };
 EtcdRelease DebianEtcd();
 EtcdRelease NewestEtcd();  // Built by tests/clients/install.sh if Go is installed.
@@ -32,7 +32,7 @@ struct EtcdOptions {
   std::string program = {};  // Path of the etcd binary. Defaults to Debian's.
   // Optional command that creates the data directory, such as `etcdutl snapshot restore FILE`. The
   // flags for the data directory and the member identity are appended to it.
-  std::vector<std::string> restore = {};
+  std::vector<std::string> restore_command = {};
   std::vector<std::string> flags = {};  // Additional command-line flags.
 };
 

@@ -8,10 +8,10 @@ namespace synod::e2e {
 namespace {
 
 std::string NormalizeOutput(std::string text) {
-  static const std::regex identity(
+  static const std::regex identity_pattern(
       R"re(("?)(cluster_id|member_id|raft_term|ClusterID|MemberID|RaftTerm)\1 ?: ?\d+)re");
-  static const std::regex log_line(R"re((\{"level"|Warning: Keys between).*\n)re");
-  return std::regex_replace(std::regex_replace(text, identity, "$2"), log_line, "");
+  static const std::regex log_line_pattern(R"re((\{"level"|Warning: Keys between).*\n)re");
+  return std::regex_replace(std::regex_replace(text, identity_pattern, "$2"), log_line_pattern, "");
 }
 
 }  // namespace
@@ -24,15 +24,16 @@ testing::ProcessResult RunStep(const std::string& program, const std::string& en
                                            {"SYNODCTL_ENDPOINTS", endpoint}},
                            .input = step.input};
   command.argv.insert(command.argv.end(), step.arguments.begin(), step.arguments.end());
-  testing::ProcessResult finished = testing::RunToCompletion(command, absl::Seconds(20));
-  finished.output = NormalizeOutput(finished.output);
-  finished.error = NormalizeOutput(finished.error);
-  return finished;
+  testing::ProcessResult result = testing::RunToCompletion(command, absl::Seconds(20));
+  result.output = NormalizeOutput(result.output);
+  result.error = NormalizeOutput(result.error);
+  return result;
 }
 
-std::string RunToText(const std::string& program, const std::string& endpoint, const Step& step) {
-  const testing::ProcessResult finished = RunStep(program, endpoint, step);
-  return absl::StrCat("exit ", finished.exit_code, "\n", finished.output, finished.error);
+std::string RunStepAsText(const std::string& program, const std::string& endpoint,
+                          const Step& step) {
+  const testing::ProcessResult result = RunStep(program, endpoint, step);
+  return absl::StrCat("exit ", result.exit_code, "\n", result.output, result.error);
 }
 
 }  // namespace synod::e2e

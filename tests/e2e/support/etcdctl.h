@@ -14,12 +14,14 @@ struct Step {
   std::string input;
 };
 
-// Runs `step` and strips cluster IDs, member IDs, terms and etcdctl's log lines from the output.
+// Runs `step` and strips cluster IDs, member IDs, Raft terms and etcdctl's log lines from the
+// output.
 testing::ProcessResult RunStep(const std::string& program, const std::string& endpoint,
                                const Step& step);
 
 // Like RunStep(), but returns a single string with "exit CODE", stdout and stderr.
-std::string RunToText(const std::string& program, const std::string& endpoint, const Step& step);
+std::string RunStepAsText(const std::string& program, const std::string& endpoint,
+                          const Step& step);
 
 }  // namespace synod::e2e
 

@@ -34,7 +34,7 @@ int FindFreeBasePort() {
 
 }  // namespace
 
-LocalCluster::LocalCluster(bool tls) : tls_(tls), port_(FindFreeBasePort()) {
+LocalCluster::LocalCluster(bool tls) : tls_(tls), base_port_(FindFreeBasePort()) {
   std::filesystem::copy(SYNOD_SOURCE_DIR "/deploy", directory_ / "deploy",
                         std::filesystem::copy_options::recursive);
   for (const char* step : {"deploy/packages.sh", "deploy/build.sh"}) {
@@ -43,9 +43,10 @@ LocalCluster::LocalCluster(bool tls) : tls_(tls), port_(FindFreeBasePort()) {
   std::filesystem::create_directories(directory_ / "build/release");
   std::filesystem::create_symlink(std::filesystem::path(Program("synod-node")).parent_path(),
                                   directory_ / "build/release/bin");
-  const auto up =
-      Run(absl::StrCat("SYNOD_PORT=", port_, " deploy/local/up.sh", tls_ ? " --tls" : ""));
-  EXPECT_EQ(up.exit_code, 0) << up.output << up.error << Run("tail -n 30 build/local/*.log").output;
+  const auto result =
+      Run(absl::StrCat("SYNOD_PORT=", base_port_, " deploy/local/up.sh", tls_ ? " --tls" : ""));
+  EXPECT_EQ(result.exit_code, 0) << result.output << result.error
+                                 << Run("tail -n 30 build/local/*.log").output;
 }
 
 LocalCluster::~LocalCluster() {

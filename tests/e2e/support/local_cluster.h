@@ -20,7 +20,7 @@ class LocalCluster {
   ~LocalCluster();
 
   // Returns the client port of a node, or of the balancer if `node` is 0.
-  int port(int node = 0) const { return node * 10'000 + port_; }
+  int port(int node = 0) const { return node * 10'000 + base_port_; }
   std::string endpoint(int node = 0) const;
   // Returns the path of the temporary CA certificate, or an empty string without TLS.
   std::string ca_file() const;
@@ -31,7 +31,7 @@ class LocalCluster {
  private:
   const bool tls_;
   const testing::TempDir directory_;
-  const int port_;
+  const int base_port_;
 };
 
 }  // namespace synod::e2e

@@ -15,7 +15,7 @@ namespace synod::e2e {
 namespace {
 
 constexpr absl::Duration kReadTimeout = absl::Seconds(5);
-constexpr absl::Duration kWindowTimeout = absl::Seconds(20);
+constexpr absl::Duration kSampleTimeout = absl::Seconds(20);
 
 // Returns the number of successful Range calls in the /metrics output, or 0 if the series is
 // absent.
@@ -38,7 +38,7 @@ int64_t Sum(const std::vector<int64_t>& values) {
 }  // namespace
 
 ReadLoad::ReadLoad(std::string address, int readers, int64_t limit)
-    : address_(std::move(address)), remaining_(limit) {
+    : address_(std::move(address)), remaining_reads_(limit) {
   for (int reader = 0; reader < readers; ++reader) {
     threads_.emplace_back([this] { Read(); });
   }
@@ -50,7 +50,7 @@ ReadLoad::~ReadLoad() {
 
 void ReadLoad::Read() {
   Client client(address_);
-  while (remaining_.fetch_sub(1) > 0) {
+  while (remaining_reads_.fetch_sub(1) > 0) {
     etcdserverpb::RangeResponse response;
     if (!client.Get("a key", e2e::Read::kSerializable, kReadTimeout, &response).ok()) ++failures_;
   }
@@ -62,20 +62,20 @@ void ReadLoad::Join() {
 }
 
 void ReadLoad::Stop() {
-  remaining_ = 0;
+  remaining_reads_ = 0;
   Join();
 }
 
 std::vector<int64_t> ReadsServed(const Cluster& cluster) {
-  std::vector<int64_t> served;
+  std::vector<int64_t> read_counts;
   for (int node = 1; node <= cluster.size(); ++node) {
     const testing::HttpGetResult metrics =
         testing::HttpGet(cluster.metrics_address(node), "/metrics");
     SYNOD_CHECK(metrics.status == 200)
         << "node " << node << " failed to serve /metrics: HTTP " << metrics.status;
-    served.push_back(RangesServed(metrics.body));
+    read_counts.push_back(RangesServed(metrics.body));
   }
-  return served;
+  return read_counts;
 }
 
 std::vector<double> Shares(const std::vector<int64_t>& before, const std::vector<int64_t>& after) {
@@ -90,12 +90,12 @@ std::vector<double> Shares(const std::vector<int64_t>& before, const std::vector
 std::vector<double> SharesOfNextReads(const Cluster& cluster, int64_t count) {
   const std::vector<int64_t> before = ReadsServed(cluster);
   std::vector<int64_t> after = before;
-  EXPECT_TRUE(testing::Await(kWindowTimeout,
+  EXPECT_TRUE(testing::Await(kSampleTimeout,
                              [&] {
                                after = ReadsServed(cluster);
                                return Sum(after) - Sum(before) >= count;
                              }))
-      << "only " << Sum(after) - Sum(before) << " reads in " << kWindowTimeout;
+      << "only " << Sum(after) - Sum(before) << " reads in " << kSampleTimeout;
   return Shares(before, after);
 }
 

@@ -1,4 +1,5 @@
-// A closed-loop read load, and functions that measure its distribution from the nodes' metrics.
+// A closed-loop read load, and functions that use the nodes' metrics to measure how the reads are
+// distributed.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_READ_LOAD_H_
 #define SYNOD_TESTS_E2E_SUPPORT_READ_LOAD_H_
 
@@ -30,7 +31,7 @@ class ReadLoad {
   void Read();
 
   const std::string address_;
-  std::atomic<int64_t> remaining_;
+  std::atomic<int64_t> remaining_reads_;
   std::atomic<int64_t> failures_{0};
   std::vector<std::thread> threads_;
 };
@@ -42,7 +43,7 @@ std::vector<int64_t> ReadsServed(const Cluster& cluster);
 // read load must be running. If no reads are served, the test fails and the shares are NaN.
 std::vector<double> SharesOfNextReads(const Cluster& cluster, int64_t count);
 
-// Returns each element of `after` minus `before` as a fraction of the total difference.
+// Returns each node's share of the reads served between the samples `before` and `after`.
 std::vector<double> Shares(const std::vector<int64_t>& before, const std::vector<int64_t>& after);
 
 }  // namespace synod::e2e

@@ -8,11 +8,11 @@
 namespace synod::e2e {
 namespace {
 
-void Issue(const std::string& directory, const std::string& name) {
-  const testing::ProcessResult issued = testing::RunToCompletion(
+void IssueCertificate(const std::string& directory, const std::string& name) {
+  const testing::ProcessResult result = testing::RunToCompletion(
       {.argv = {SYNOD_SOURCE_DIR "/deploy/local/certificates.sh", directory, name}},
       absl::Seconds(30));
-  EXPECT_EQ(issued.exit_code, 0) << issued.error;
+  EXPECT_EQ(result.exit_code, 0) << result.error;
 }
 
 }  // namespace
@@ -26,13 +26,13 @@ void PrintTo(const Security& security, std::ostream* out) {
 Certificates::Certificates(std::string directory) : directory_(std::move(directory)) {
   if (directory_.empty()) return;
   IssueForServers();
-  Issue(directory_ + "/client", "client");
+  IssueCertificate(directory_ + "/client", "client");
 }
 
 void Certificates::IssueForServers() const {
-  Issue(directory_ + "/peer", "node");
-  Issue(directory_ + "/client", "node");
-  Issue(directory_ + "/client", "balancer");
+  IssueCertificate(directory_ + "/peer", "node");
+  IssueCertificate(directory_ + "/client", "node");
+  IssueCertificate(directory_ + "/client", "balancer");
 }
 
 std::vector<std::string> Certificates::NodeFlags() const {

@@ -26,7 +26,7 @@ std::string CounterKey(int writer) {
 WriteLoad::WriteLoad(Endpoint endpoint, int writers)
     : endpoint_(std::move(endpoint)), counters_(writers) {
   for (int writer = 0; writer < writers; ++writer) {
-    threads_.emplace_back([this, writer] { Write(writer); });
+    threads_.emplace_back([this, writer] { RunWriter(writer); });
   }
 }
 
@@ -41,7 +41,7 @@ void WriteLoad::Stop() {
   }
 }
 
-void WriteLoad::Write(int writer) {
+void WriteLoad::RunWriter(int writer) {
   Client client(endpoint_);
   for (int sequence = 0; !stop_; ++sequence) {
     PutNewKey(client, writer, absl::StrFormat("written/%d/%08d", writer, sequence));
@@ -50,14 +50,14 @@ void WriteLoad::Write(int writer) {
 }
 
 void WriteLoad::PutNewKey(Client& client, int writer, const std::string& key) {
-  const grpc::Status put = client.Put(key, "value of " + key, kWriteTimeout);
+  const grpc::Status status = client.Put(key, "value of " + key, kWriteTimeout);
   // Avoid spinning while the server is down.
-  if (!put.ok()) absl::SleepFor(absl::Milliseconds(10));
+  if (!status.ok()) absl::SleepFor(absl::Milliseconds(10));
   absl::MutexLock lock(&mutex_);
-  if (put.ok()) {
-    acknowledged_.push_back({absl::Now(), writer, key});
+  if (status.ok()) {
+    acknowledged_writes_.push_back({absl::Now(), writer, key});
   } else {
-    errors_.insert(absl::StrCat(put.error_code(), " ", put.error_message()));
+    errors_.insert(absl::StrCat(status.error_code(), " ", status.error_message()));
   }
 }
 
@@ -66,65 +66,70 @@ std::set<std::string> WriteLoad::Errors() const {
   return errors_;
 }
 
-// The transaction compares the key's version with `counter.sent`, so sending the same increment
-// again fails. An increment can count twice only if the store applied one transaction twice.
+// The transaction compares the key's version with `counter.known_value`, so sending the same
+// increment again fails. An increment can count twice only if the store applied one transaction
+// twice.
 void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter& counter) {
   etcdserverpb::TxnRequest request;
   etcdserverpb::Compare* compare = request.add_compare();
   compare->set_key(key);
   compare->set_target(etcdserverpb::Compare::VERSION);
-  compare->set_version(counter.sent);
+  compare->set_version(counter.known_value);
   etcdserverpb::PutRequest* put = request.add_success()->mutable_request_put();
   put->set_key(key);
-  put->set_value(absl::StrCat(counter.sent + 1));
+  put->set_value(absl::StrCat(counter.known_value + 1));
   request.add_failure()->mutable_request_range()->set_key(key);
   etcdserverpb::TxnResponse response;
   if (!client.Txn(request, kWriteTimeout, &response).ok()) return;
   if (response.succeeded()) {
-    counter.acknowledged = ++counter.sent;
+    counter.acknowledged_value = ++counter.known_value;
     return;
   }
   // An earlier increment with an unknown outcome was applied. Continue from the stored version.
   const auto& range = response.responses(0).response_range();
-  counter.sent = range.kvs_size() == 0 ? 0 : range.kvs(0).version();
+  counter.known_value = range.kvs_size() == 0 ? 0 : range.kvs(0).version();
 }
 
-size_t WriteLoad::Acknowledged() const {
+size_t WriteLoad::AcknowledgedCount() const {
   absl::MutexLock lock(&mutex_);
-  return acknowledged_.size();
+  return acknowledged_writes_.size();
 }
 
-bool WriteLoad::AwaitMore(size_t count, absl::Duration timeout) const {
-  const size_t target = Acknowledged() + count;
-  return testing::Await(timeout, [&] { return Acknowledged() >= target; });
+bool WriteLoad::AwaitMoreWrites(size_t count, absl::Duration timeout) const {
+  const size_t target = AcknowledgedCount() + count;
+  return testing::Await(timeout, [&] { return AcknowledgedCount() >= target; });
 }
 
 absl::Duration WriteLoad::LongestPause(absl::Time since, absl::Time until) const {
   absl::MutexLock lock(&mutex_);
-  if (acknowledged_.empty() || acknowledged_.back().at <= since) return absl::InfiniteDuration();
-  until = std::min(until, acknowledged_.back().at);
-  std::vector<absl::Time> last(counters_.size(), since);
-  absl::Duration longest;
-  for (const AckedWrite& write : acknowledged_) {
-    if (write.at <= since || write.at > until) continue;
-    absl::Time& before = last[static_cast<size_t>(write.writer)];
-    longest = std::max(longest, write.at - before);
-    before = write.at;
+  if (acknowledged_writes_.empty() || acknowledged_writes_.back().ack_time <= since)
+    return absl::InfiniteDuration();
+  until = std::min(until, acknowledged_writes_.back().ack_time);
+  std::vector<absl::Time> last_ack_times(counters_.size(), since);
+  absl::Duration longest_pause;
+  for (const AckedWrite& write : acknowledged_writes_) {
+    if (write.ack_time <= since || write.ack_time > until) continue;
+    absl::Time& previous_ack_time = last_ack_times[static_cast<size_t>(write.writer)];
+    longest_pause = std::max(longest_pause, write.ack_time - previous_ack_time);
+    previous_ack_time = write.ack_time;
   }
-  return std::max(longest, until - *std::min_element(last.begin(), last.end()));
+  return std::max(longest_pause,
+                  until - *std::min_element(last_ack_times.begin(), last_ack_times.end()));
 }
 
 std::vector<std::string> WriteLoad::Verify(const Endpoint& endpoint) const {
   Client client(endpoint);
   std::vector<std::string> violations;
-  etcdserverpb::RangeResponse found;
+  etcdserverpb::RangeResponse written_keys;
   etcdserverpb::RangeResponse counters;
-  grpc::Status read = client.List("written/", Read::kLinearizable, kReadBackTimeout, &found);
-  if (read.ok()) read = client.List("counter/", Read::kLinearizable, kReadBackTimeout, &counters);
-  if (!read.ok()) return {absl::StrCat("cannot read back: ", read.error_message())};
+  grpc::Status status =
+      client.List("written/", Read::kLinearizable, kReadBackTimeout, &written_keys);
+  if (status.ok())
+    status = client.List("counter/", Read::kLinearizable, kReadBackTimeout, &counters);
+  if (!status.ok()) return {absl::StrCat("cannot read back: ", status.error_message())};
 
   std::map<std::string, const mvccpb::KeyValue*> by_key;
-  for (const auto& kv : found.kvs()) {
+  for (const auto& kv : written_keys.kvs()) {
     by_key[kv.key()] = &kv;
     if (kv.version() != 1) violations.push_back(absl::StrCat(kv.key(), " was written twice"));
   }
@@ -137,7 +142,7 @@ std::vector<std::string> WriteLoad::Verify(const Endpoint& endpoint) const {
   }
   {
     absl::MutexLock lock(&mutex_);
-    for (const AckedWrite& write : acknowledged_) {
+    for (const AckedWrite& write : acknowledged_writes_) {
       const auto kv = by_key.find(write.key);
       if (kv == by_key.end()) {
         violations.push_back(absl::StrCat(write.key, " was acknowledged and is missing"));
@@ -150,9 +155,9 @@ std::vector<std::string> WriteLoad::Verify(const Endpoint& endpoint) const {
     const std::string key = CounterKey(static_cast<int>(writer));
     const auto kv = by_key.find(key);
     const int64_t version = kv == by_key.end() ? 0 : kv->second->version();
-    if (version < counters_[writer].acknowledged) {
+    if (version < counters_[writer].acknowledged_value) {
       violations.push_back(absl::StrCat(key, " lost acknowledged increments: ", version, " of ",
-                                        counters_[writer].acknowledged));
+                                        counters_[writer].acknowledged_value));
     }
   }
   if (violations.size() > kMaxReportedViolations) violations.resize(kMaxReportedViolations);

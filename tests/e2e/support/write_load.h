@@ -28,11 +28,11 @@ class WriteLoad {
 
   void Stop();
 
-  size_t Acknowledged() const;
+  size_t AcknowledgedCount() const;
   // Returns the distinct errors that puts have failed with.
   std::set<std::string> Errors() const;
   // Waits until `count` more writes have been acknowledged. Returns false on timeout.
-  bool AwaitMore(size_t count, absl::Duration timeout) const;
+  bool AwaitMoreWrites(size_t count, absl::Duration timeout) const;
   // Returns the longest time that any single writer went without an acknowledgment between `since`
   // and `until`. `until` is capped at the time of the last acknowledgment. Pauses are measured per
   // writer, so progress by other writers does not hide a stalled one.
@@ -43,18 +43,18 @@ class WriteLoad {
   std::vector<std::string> Verify(const Endpoint& endpoint) const;
 
  private:
-  struct AckedWrite {  // acknowledged_ is sorted by `at`.
-    absl::Time at;
+  struct AckedWrite {  // acknowledged_writes_ is sorted by ack_time.
+    absl::Time ack_time;
     int writer = 0;
     std::string key;
   };
   // The last acknowledged value of a counter, and the highest value known to have been written.
   struct Counter {
-    int64_t acknowledged = 0;
-    int64_t sent = 0;
+    int64_t acknowledged_value = 0;
+    int64_t known_value = 0;
   };
 
-  void Write(int writer);
+  void RunWriter(int writer);
   void PutNewKey(Client& client, int writer, const std::string& key);
   void IncrementCounter(Client& client, const std::string& key, Counter& counter);
 
@@ -62,7 +62,7 @@ class WriteLoad {
   std::atomic<bool> stop_{false};
   std::vector<Counter> counters_;  // One per writer. Read only after Stop().
   mutable absl::Mutex mutex_;
-  std::vector<AckedWrite> acknowledged_ ABSL_GUARDED_BY(mutex_);
+  std::vector<AckedWrite> acknowledged_writes_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> errors_ ABSL_GUARDED_BY(mutex_);
   std::vector<std::thread> threads_;
 };

@@ -11,12 +11,12 @@ namespace {
 
 void Run(absl::string_view input) {
   if (const auto address = ParseHostPort(input); address.ok()) {
-    const auto again = ParseHostPort(address->ToString());
-    SYNOD_CHECK(again.ok() && *again == *address) << address->ToString();
+    const auto reparsed = ParseHostPort(address->ToString());
+    SYNOD_CHECK(reparsed.ok() && *reparsed == *address) << address->ToString();
   }
   if (const auto url = ParseUrl(input); url.ok()) {
-    const auto again = ParseUrl(url->ToString());
-    SYNOD_CHECK(again.ok() && *again == *url) << url->ToString();
+    const auto reparsed = ParseUrl(url->ToString());
+    SYNOD_CHECK(reparsed.ok() && *reparsed == *url) << url->ToString();
   }
   if (const auto urls = ParseUrlList(input); urls.ok()) SYNOD_CHECK(!urls->empty());
   if (const auto members = ParseCluster(input); members.ok()) {
@@ -26,11 +26,11 @@ void Run(absl::string_view input) {
         absl::StrAppend(&text, text.empty() ? "" : ",", member.name, "=", url.ToString());
       }
     }
-    const auto again = ParseCluster(text);
-    SYNOD_CHECK(again.ok() && *again == *members) << text;
+    const auto reparsed = ParseCluster(text);
+    SYNOD_CHECK(reparsed.ok() && *reparsed == *members) << text;
   }
   if (const auto seeds = balancer::ParseSeeds(input); seeds.ok()) {
-    SYNOD_CHECK(seeds->dns.has_value() == seeds->addresses.empty());
+    SYNOD_CHECK(seeds->dns_target.has_value() == seeds->addresses.empty());
   }
 }
 

@@ -4,10 +4,10 @@
 // Invariants:
 // - Every call gets a well-formed response.
 // - A rejected call changes nothing.
-// - With authentication on, a caller without a valid token neither succeeds nor changes anything.
+// - With authentication on, a call without a valid token fails and changes nothing.
 // - A user without permission for a key can neither read nor change it.
-// - An acknowledged put is executed, unless it repeats the same user's request with the same ID.
-//   A repeated write changes nothing.
+// - An acknowledged put is executed, unless it is a retry (same user, request and request ID).
+// - A retried write changes nothing.
 //
 // The first byte of the input selects whether authentication starts enabled. Each call then takes
 // four bytes (method, caller, metadata, length) and `length` bytes for the fields of its requests.
@@ -41,8 +41,8 @@ constexpr int kMaxCallsPerInput = 40;
 // The initial value of the key "secret", which only root and bob may read.
 constexpr absl::string_view kSecretValue = "the secret value";
 
-// alice may read and write the keys from "a" to "b". bob may read everything. The last two callers
-// send no token and an invalid one.
+// alice may read and write the keys from "a" to "b". bob may read everything. The caller "" sends
+// no token, and "invalid" sends an invalid token.
 constexpr std::array<absl::string_view, 8> kCallers = {"root",  "root", "root", "alice",
                                                        "alice", "bob",  "",     "invalid"};
 
@@ -59,12 +59,12 @@ struct StateSummary {
   explicit StateSummary(const kv::ReadView& view)
       : revision(view.revision()),
         auth_enabled(view.auth().enabled()),
-        auth(view.auth().Encode()),
-        rest(absl::StrCat(view.Hash(0, [] { return false; }).response.hash, " ",
-                          view.compact_revision(), " ",
-                          view.Alarms(kv::AlarmType::kNone).response.alarms.size())) {
+        encoded_auth(view.auth().Encode()),
+        other_state(absl::StrCat(view.Hash(0, [] { return false; }).response.hash, " ",
+                                 view.compact_revision(), " ",
+                                 view.Alarms(kv::AlarmType::kNone).response.alarms.size())) {
     for (const kv::Lease& lease : view.Leases(0, 1000).response) {
-      absl::StrAppend(&rest, " ", lease.id, ":", lease.ttl);
+      absl::StrAppend(&other_state, " ", lease.id, ":", lease.ttl);
     }
     const auto pairs = view.Range({.key = "secret"}).response.kvs;
     if (!pairs.empty()) secret_revision = pairs.front().mod_revision;
@@ -74,8 +74,8 @@ struct StateSummary {
   kv::Revision revision;
   kv::Revision secret_revision = 0;
   bool auth_enabled;
-  std::string auth;
-  std::string rest;
+  std::string encoded_auth;
+  std::string other_state;
 };
 
 bool IsOneOf(const ApiCall& call, const std::set<std::string>& names) {
@@ -96,53 +96,53 @@ bool WasServed(const ApiCall& call, const ApiResult& result) {
 class ApiSequence {
  public:
   explicit ApiSequence(bool enable_auth) {
-    CallAsSetup("Put", absl::StrCat("key: 'secret' value: '", kSecretValue, "'"));
-    CallAsSetup("LeaseGrant", "ID: 1 TTL: 60");
+    RunSetupCall("Put", absl::StrCat("key: 'secret' value: '", kSecretValue, "'"));
+    RunSetupCall("LeaseGrant", "ID: 1 TTL: 60");
     for (const char* name : {"root", "alice", "bob"}) {
-      CallAsSetup("UserAdd", absl::StrCat("name: '", name, "' password: 'password'"));
-      CallAsSetup("RoleAdd", absl::StrCat("name: '", name, "'"));
-      CallAsSetup("UserGrantRole", absl::StrCat("user: '", name, "' role: '", name, "'"));
+      RunSetupCall("UserAdd", absl::StrCat("name: '", name, "' password: 'password'"));
+      RunSetupCall("RoleAdd", absl::StrCat("name: '", name, "'"));
+      RunSetupCall("UserGrantRole", absl::StrCat("user: '", name, "' role: '", name, "'"));
     }
-    CallAsSetup("RoleGrantPermission",
-                "name: 'alice' perm { permType: READWRITE key: 'a' range_end: 'b' }");
-    CallAsSetup("RoleGrantPermission", R"(name: 'bob' perm { key: '\0' range_end: '\0' })");
-    if (enable_auth) CallAsSetup("AuthEnable", "");
-    initial_permissions_ = enable_auth;
+    RunSetupCall("RoleGrantPermission",
+                 "name: 'alice' perm { permType: READWRITE key: 'a' range_end: 'b' }");
+    RunSetupCall("RoleGrantPermission", R"(name: 'bob' perm { key: '\0' range_end: '\0' })");
+    if (enable_auth) RunSetupCall("AuthEnable", "");
+    has_initial_permissions_ = enable_auth;
   }
 
   // Makes the next call that `input` describes, and checks the invariants.
   void Step(ByteReader& input) {
-    const ApiMethod& method = ApiMethods()[input.Fixed<uint8_t>() % ApiMethods().size()];
-    Sent sent{.caller = std::string(kCallers[input.Fixed<uint8_t>() % kCallers.size()])};
-    const auto flags = input.Fixed<uint8_t>();
-    std::string fields(input.Fixed<uint8_t>(), '\0');
-    for (char& byte : fields) byte = static_cast<char>(input.Fixed<uint8_t>());
-    if ((flags & kRepeatBits) == kRepeatBits && !sent_.empty()) {
-      sent.call = {sent_.back().call.method, sent_.back().call.requests};
+    const ApiMethod& method = ApiMethods()[input.ReadFixed<uint8_t>() % ApiMethods().size()];
+    SentCall sent{.caller = std::string(kCallers[input.ReadFixed<uint8_t>() % kCallers.size()])};
+    const auto flags = input.ReadFixed<uint8_t>();
+    std::string fields(input.ReadFixed<uint8_t>(), '\0');
+    for (char& byte : fields) byte = static_cast<char>(input.ReadFixed<uint8_t>());
+    if ((flags & kRepeatBits) == kRepeatBits && !sent_calls_.empty()) {
+      sent.call = {sent_calls_.back().call.method, sent_calls_.back().call.requests};
     } else {
       sent.call = GenerateCall(method, fields);
     }
     const StateSummary before(*client_.state());
     AddMetadata(flags, before, sent);
-    sent.stream = client_.Send(sent.call);
-    const ApiResult result = client_.Result(sent.call, sent.stream);
+    sent.stream_id = client_.Send(sent.call);
+    const ApiResult result = client_.GetResult(sent.call, sent.stream_id);
     const StateSummary after(*client_.state());
 
-    if (before.auth != after.auth) initial_permissions_ = false;
+    if (before.encoded_auth != after.encoded_auth) has_initial_permissions_ = false;
     CheckAuthorization(sent, result, before, after);
     CheckEffect(sent, result, before, after);
-    sent_.push_back(std::move(sent));
-    if (initial_permissions_) CheckSecrecy();
+    sent_calls_.push_back(std::move(sent));
+    if (has_initial_permissions_) CheckSecretNotLeaked();
   }
 
  private:
-  struct Sent {
+  struct SentCall {
     std::string caller;
     ApiCall call = {};
     std::string request_id = {};
-    int32_t stream = 0;
+    int32_t stream_id = 0;
 
-    bool anonymous() const { return call.token.empty() || caller == "invalid"; }
+    bool is_anonymous() const { return call.token.empty() || caller == "invalid"; }
     std::string Describe() const {
       return absl::StrCat(call.method->grpc_path, " by '", caller, "' with ID '", request_id,
                           "': ", call.requests.front()->ShortDebugString().substr(0, 500));
@@ -154,10 +154,10 @@ class ApiSequence {
     auto request = NewMessage(*method.descriptor->input_type());
     SYNOD_CHECK(google::protobuf::TextFormat::ParseFromString(text, request.get())) << text;
     const ApiCall call{&method, {std::move(request)}};
-    return client_.Result(call, client_.Send(call));
+    return client_.GetResult(call, client_.Send(call));
   }
 
-  void CallAsSetup(absl::string_view name, const std::string& text) {
+  void RunSetupCall(absl::string_view name, const std::string& text) {
     const ApiResult result = CallWithText(name, text);
     SYNOD_CHECK(result.outcome == ApiResult::Outcome::kOk) << name << ": " << result.error;
   }
@@ -189,67 +189,69 @@ class ApiSequence {
     return token;
   }
 
-  void AddMetadata(uint8_t flags, const StateSummary& state, Sent& sent) {
+  void AddMetadata(uint8_t flags, const StateSummary& state, SentCall& sent) {
     ApiCall& call = sent.call;
-    call.json = (flags & kJsonBit) != 0 && !call.method->json_path.empty();
+    call.use_json = (flags & kJsonBit) != 0 && !call.method->json_path.empty();
     call.token = TokenOf(sent.caller, (flags & kNewTokenBit) != 0);
     if ((flags & kRequestIdBits) != 0) {
       sent.request_id = absl::StrCat("1/", flags & kRequestIdBits);
       call.metadata.emplace_back("synod-request-id", sent.request_id);
     }
     if ((flags & kMinRevisionBit) != 0) {
-      const int ahead = (flags & kRequireLeaderBit) != 0 ? 1 : 0;
-      call.metadata.emplace_back("synod-min-revision", absl::StrCat(state.revision + ahead));
+      const int revision_offset = (flags & kRequireLeaderBit) != 0 ? 1 : 0;
+      call.metadata.emplace_back("synod-min-revision",
+                                 absl::StrCat(state.revision + revision_offset));
     }
     if ((flags & kRequireLeaderBit) != 0) call.metadata.emplace_back("hasleader", "true");
   }
 
-  void CheckAuthorization(const Sent& sent, const ApiResult& result, const StateSummary& before,
+  void CheckAuthorization(const SentCall& sent, const ApiResult& result, const StateSummary& before,
                           const StateSummary& after) const {
-    if (before.auth_enabled && sent.anonymous()) {
+    if (before.auth_enabled && sent.is_anonymous()) {
       SYNOD_CHECK(!WasServed(sent.call, result) ||
                   IsOneOf(sent.call, {"Authenticate", "AuthStatus"}))
           << "an anonymous call succeeded: " << sent.Describe();
-      SYNOD_CHECK(writes_in_background_ || before == after)
+      SYNOD_CHECK(may_write_in_background_ || before == after)
           << "an anonymous call changed the state: " << sent.Describe();
     }
-    if (initial_permissions_ && sent.caller != "root") {
+    if (has_initial_permissions_ && sent.caller != "root") {
       SYNOD_CHECK(before.secret_revision == after.secret_revision)
           << "a key was changed without permission: " << sent.Describe();
     }
   }
 
-  void CheckEffect(const Sent& sent, const ApiResult& result, const StateSummary& before,
+  void CheckEffect(const SentCall& sent, const ApiResult& result, const StateSummary& before,
                    const StateSummary& after) {
     const bool ok = result.outcome == ApiResult::Outcome::kOk;
     // Lock and Campaign write while they wait, and delete their key after they have failed.
     if ((!ok || !result.ended) && IsOneOf(sent.call, {"Lock", "Campaign"})) {
-      writes_in_background_ = true;
+      may_write_in_background_ = true;
     }
-    if (writes_in_background_) return;
+    if (may_write_in_background_) return;
     SYNOD_CHECK(result.outcome != ApiResult::Outcome::kRejected || before == after)
         << "a rejected call changed the state: " << sent.Describe() << ": " << result.error;
     if (!ok || !IsOneOf(sent.call, {"Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke"})) {
       return;
     }
-    const auto [earlier, first] =
-        executed_.try_emplace({before.auth_enabled ? sent.caller : "", sent.request_id,
-                               sent.call.method, sent.call.requests.front()->SerializeAsString()},
-                              before.auth);
-    if (first || sent.request_id.empty()) {
+    const auto [entry, is_first_execution] = executed_writes_.try_emplace(
+        {before.auth_enabled ? sent.caller : "", sent.request_id, sent.call.method,
+         sent.call.requests.front()->SerializeAsString()},
+        before.encoded_auth);
+    if (is_first_execution || sent.request_id.empty()) {
       SYNOD_CHECK(!IsOneOf(sent.call, {"Put"}) || after.revision == before.revision + 1)
           << "an acknowledged put was not executed: " << sent.Describe();
-    } else if (earlier->second == before.auth) {  // Otherwise the user may have been replaced.
+      // After an auth change, the user may be a new one.
+    } else if (entry->second == before.encoded_auth) {
       SYNOD_CHECK(before == after) << "a repeated write ran again: " << sent.Describe();
     }
   }
 
   // Also checks the watches left open by earlier calls.
-  void CheckSecrecy() {
-    for (const Sent& sent : sent_) {
-      if (&sent != &sent_.back() && !IsOneOf(sent.call, {"Watch", "Observe"})) continue;
-      if (sent.caller != "alice" && !sent.anonymous()) continue;
-      for (const std::string& response : client_.Result(sent.call, sent.stream).responses) {
+  void CheckSecretNotLeaked() {
+    for (const SentCall& sent : sent_calls_) {
+      if (&sent != &sent_calls_.back() && !IsOneOf(sent.call, {"Watch", "Observe"})) continue;
+      if (sent.caller != "alice" && !sent.is_anonymous()) continue;
+      for (const std::string& response : client_.GetResult(sent.call, sent.stream_id).responses) {
         SYNOD_CHECK(!absl::StrContains(response, kSecretValue))
             << "a key was read without permission: " << sent.Describe();
       }
@@ -257,34 +259,34 @@ class ApiSequence {
   }
 
   ApiClient client_;
-  std::vector<Sent> sent_;
+  std::vector<SentCall> sent_calls_;
   std::map<std::string, std::string> tokens_;  // by user
   // Maps each successful write (user, request ID, method, request) to the auth state at that time.
   std::map<std::tuple<std::string, std::string, const ApiMethod*, std::string>, std::string>
-      executed_;
-  bool initial_permissions_ = false;  // authentication is on, with the initial users and roles
-  bool writes_in_background_ = false;
+      executed_writes_;
+  bool has_initial_permissions_ = false;  // authentication is on, with the initial users and roles
+  bool may_write_in_background_ = false;
 };
 
 void RunApiSequence(absl::string_view bytes) {
   ByteReader input(bytes);
-  ApiSequence sequence(/*enable_auth=*/input.Fixed<uint8_t>() % 4 != 0);
+  ApiSequence sequence(/*enable_auth=*/input.ReadFixed<uint8_t>() % 4 != 0);
   for (int i = 0; i < kMaxCallsPerInput && !input.remaining().empty(); ++i) sequence.Step(input);
 }
 
-// One sequence per method, which alternates that method with the common writes.
+// Returns one seed per method. Each seed alternates between that method and common writes.
 std::vector<std::string> ApiSequenceSeeds() {
-  constexpr size_t kCalls = 16;
+  constexpr size_t kCallsPerSeed = 16;
   constexpr char kFieldBytes = 24;
   const std::array<const char*, 6> writes = {"Put",         "Put",        "Txn",
                                              "DeleteRange", "LeaseGrant", "LeaseRevoke"};
   Random random(1);
   std::vector<std::string> seeds;
-  for (const ApiMethod& subject : ApiMethods()) {
+  for (const ApiMethod& tested_method : ApiMethods()) {
     std::string seed(1, static_cast<char>(seeds.size() + 1));
-    for (size_t call = 0; call < kCalls; ++call) {
+    for (size_t call = 0; call < kCallsPerSeed; ++call) {
       const ApiMethod& method =
-          call % 2 == 1 ? subject : FindApiMethod(writes[random.Below(writes.size())]);
+          call % 2 == 1 ? tested_method : FindApiMethod(writes[random.Below(writes.size())]);
       seed += {static_cast<char>(&method - ApiMethods().data()), static_cast<char>(random.Next()),
                static_cast<char>(random.Next()), kFieldBytes};
       for (int i = 0; i < kFieldBytes; ++i) seed += static_cast<char>(random.Next());

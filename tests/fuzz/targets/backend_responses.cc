@@ -37,29 +37,29 @@ using balancer::View;
 using balancer::Worker;
 
 // A backend that sends the fuzzer input on every accepted connection.
-class HostileNode final : public EventLoop::Handler {
+class MaliciousBackend final : public EventLoop::Handler {
  public:
-  HostileNode(EventLoop* loop, absl::string_view input) : loop_(loop), input_(input) {
+  MaliciousBackend(EventLoop* loop, absl::string_view input) : loop_(loop), input_(input) {
     Accept();  // drain connections left over from an earlier input
     connections_.clear();
-    loop_->Add(Listener(), EPOLLIN, this);
+    loop_->Add(ListenerFd(), EPOLLIN, this);
   }
-  ~HostileNode() override { loop_->Remove(Listener()); }
+  ~MaliciousBackend() override { loop_->Remove(ListenerFd()); }
 
-  static std::string Address() { return absl::StrCat("127.0.0.1:", LocalPort(Listener())); }
+  static std::string Address() { return absl::StrCat("127.0.0.1:", LocalPort(ListenerFd())); }
 
   void OnEvents(uint32_t) override { Accept(); }
 
  private:
   // Returns the listening socket, which is shared across inputs.
-  static int Listener() {
+  static int ListenerFd() {
     static const int fd = ListenAll("127.0.0.1:0", 1).value().front();
     return fd;
   }
 
   void Accept() {
     int fd;
-    while ((fd = accept4(Listener(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
+    while ((fd = accept4(ListenerFd(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
       // Reset on close so that the port does not stay in TIME_WAIT.
       const linger reset_on_close{1, 0};
       setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof reset_on_close);
@@ -82,42 +82,42 @@ struct CloseObserver final : public ServerConnection::Owner {
 std::shared_ptr<const View> ViewOf(const std::shared_ptr<BackendStats>& stats) {
   auto view = std::make_shared<View>();
   view->policy = "round_robin";
-  Backend& node = view->backends.emplace_back();
-  node.name = "n1";
-  node.address = HostileNode::Address();
-  node.state = BackendState::kReady;
-  node.stats = stats;
-  view->leader = 0;
+  Backend& backend = view->backends.emplace_back();
+  backend.name = "n1";
+  backend.address = MaliciousBackend::Address();
+  backend.state = BackendState::kReady;
+  backend.stats = stats;
+  view->leader_index = 0;
   return view;
 }
 
-// Returns the client input: a read, a write and a stream that stays open. The client lingers after
-// sending them.
-std::string Calls() {
-  const std::string lingering(1, '\x18');
-  return absl::StrCat(lingering, ClientPreface(), GrpcRequest(1, "/etcdserverpb.KV/Range"),
-                      GrpcData(1, kEndStream, "r"), GrpcRequest(3, "/etcdserverpb.KV/Put"),
-                      GrpcData(3, kEndStream, "w"), GrpcRequest(5, "/etcdserverpb.Watch/Watch"),
-                      GrpcData(5, 0, "s"));
+// Returns the client input: a read, a write and a stream that stays open. The client stays
+// connected after sending them.
+std::string MakeClientInput() {
+  const std::string stay_connected_byte(1, '\x18');
+  return absl::StrCat(stay_connected_byte, ClientPreface(),
+                      GrpcRequest(1, "/etcdserverpb.KV/Range"), GrpcData(1, kEndStream, "r"),
+                      GrpcRequest(3, "/etcdserverpb.KV/Put"), GrpcData(3, kEndStream, "w"),
+                      GrpcRequest(5, "/etcdserverpb.Watch/Watch"), GrpcData(5, 0, "s"));
 }
 
 void Run(absl::string_view input) {
   static WorkPool& resolver = *new WorkPool(1, 1);  // unused, because the address is numeric
-  static const std::string& calls = *new std::string(Calls());
+  static const std::string& client_input = *new std::string(MakeClientInput());
   const auto stats = std::make_shared<BackendStats>();
   const ProxyOptions options;
-  const HttpServerOptions server{.program = "fuzz"};
+  const HttpServerOptions server_options{.program = "fuzz"};
   const SocketPair sockets;
-  SteppedLoop stepper(RemoteBehavior(calls).step);
-  HostileNode node(&stepper.loop(), input);
-  Worker worker(&stepper.loop(), options, &resolver, ViewOf(stats), /*seed=*/1);
+  SteppedLoop stepped_loop(RemoteBehavior(client_input).step_duration);
+  MaliciousBackend backend(&stepped_loop.loop(), input);
+  Worker worker(&stepped_loop.loop(), options, &resolver, ViewOf(stats), /*seed=*/1);
   CloseObserver owner;
-  ServerConnection connection(&stepper.loop(), std::make_unique<Transport>(sockets.local), "host",
-                              server, &worker, &owner);
+  ServerConnection connection(&stepped_loop.loop(), std::make_unique<Transport>(sockets.local_fd),
+                              "host", server_options, &worker, &owner);
   connection.Start();
-  RemoteEnd client(&stepper.loop(), sockets.remote, RemoteBehavior(calls),
-                   absl::string_view(calls).substr(1));
-  stepper.RunUntil([&owner] { return owner.closed; });
+  RemoteEnd client(&stepped_loop.loop(), sockets.remote_fd, RemoteBehavior(client_input),
+                   absl::string_view(client_input).substr(1));
+  stepped_loop.RunUntil([&owner] { return owner.closed; });
   SYNOD_CHECK(worker.counters.open == 0) << worker.counters.open << " calls never ended";
   SYNOD_CHECK(worker.unread_bytes == 0)
       << worker.unread_bytes << " bytes are still counted as unread";
@@ -125,7 +125,7 @@ void Run(absl::string_view input) {
       << stats->in_flight() << " calls are still counted as in flight";
 }
 
-std::string Response(uint32_t stream, const std::string& status) {
+std::string ResponseFrames(uint32_t stream, const std::string& status) {
   return absl::StrCat(
       Frame(NGHTTP2_HEADERS, kEndHeaders, stream,
             HeaderBlock({{":status", "200"}, {"content-type", "application/grpc"}})),
@@ -135,8 +135,8 @@ std::string Response(uint32_t stream, const std::string& status) {
 }
 
 std::vector<std::string> Seeds() {
-  const std::string lingers(1, '\x08');
-  const std::string disconnects(1, '\0');
+  const std::string stay_connected_byte(1, '\x08');
+  const std::string disconnect_byte(1, '\0');
   const std::string settings = Frame(NGHTTP2_SETTINGS, 0, 0, "");
   const std::string goaway = Frame(NGHTTP2_GOAWAY, 0, 0, absl::string_view("\0\0\0\1\0\0\0\0", 8));
   const std::string reset = Frame(NGHTTP2_RST_STREAM, 0, 3, absl::string_view("\0\0\0\x07", 4));
@@ -146,10 +146,11 @@ std::vector<std::string> Seeds() {
   const std::string interim =
       Frame(NGHTTP2_HEADERS, kEndHeaders, 1, HeaderBlock({{":status", "103"}}));
   return {
-      absl::StrCat(lingers, settings, Response(1, "0"), Response(3, "0"), Response(5, "0")),
-      absl::StrCat(disconnects, settings, interim, Response(1, "5"), goaway),
-      absl::StrCat(lingers, settings, unavailable, reset),
-      absl::StrCat(disconnects, "HTTP/1.1 400 Bad Request\r\n\r\n"),
+      absl::StrCat(stay_connected_byte, settings, ResponseFrames(1, "0"), ResponseFrames(3, "0"),
+                   ResponseFrames(5, "0")),
+      absl::StrCat(disconnect_byte, settings, interim, ResponseFrames(1, "5"), goaway),
+      absl::StrCat(stay_connected_byte, settings, unavailable, reset),
+      absl::StrCat(disconnect_byte, "HTTP/1.1 400 Bad Request\r\n\r\n"),
   };
 }
 

@@ -1,5 +1,5 @@
-// Fuzzes backup import, both with the raw input and with the input as pages after a valid header. A
-// backup must either be rejected or produce a fully readable store.
+// Fuzzes backup import. The input is used twice: as a whole file, and as the pages that follow a
+// valid header. A backup must either be rejected or produce a fully readable store.
 #include <memory>
 
 #include "common/base/check.h"
@@ -17,19 +17,19 @@ namespace {
 using backup::BoltWriter;
 
 constexpr size_t kMaxInputBytes = 1 << 20;
-constexpr size_t kHeadPages = 3;
+constexpr size_t kHeaderPages = 3;
 
 void TryImport(const std::string& file) {
-  const auto opened = backup::OpenInMemory(file);
-  if (!opened.ok()) return;
-  const auto found = backup::GetBackupStatus(*opened);
+  const auto backup_file = backup::OpenInMemory(file);
+  if (!backup_file.ok()) return;
+  const auto backup_info = backup::GetBackupStatus(*backup_file);
   const auto engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
-  const absl::Status imported = backup::Import(*opened, {1, Slot(1), ""}, engine.get());
-  if (!imported.ok()) return;
+  const absl::Status import_status = backup::Import(*backup_file, {1, Slot(1), ""}, engine.get());
+  if (!import_status.ok()) return;
   const auto machine = kv::StateMachine::Open(engine.get());
   SYNOD_CHECK(machine.ok()) << machine.status();
   // GetBackupStatus() may fail on corruption in buckets that are not imported.
-  SYNOD_CHECK(!found.ok() || (*machine)->View()->revision() == found->revision + 1);
+  SYNOD_CHECK(!backup_info.ok() || (*machine)->View()->revision() == backup_info->revision + 1);
   SYNOD_CHECK((*machine)->Hash().ok());
 }
 
@@ -38,7 +38,7 @@ void Run(absl::string_view input) {
   TryImport(std::string(input));
   std::string pages(input);
   pages.resize((input.size() / BoltWriter::kPageBytes + 1) * BoltWriter::kPageBytes);
-  TryImport(BoltWriter::FileHeader(kHeadPages + pages.size() / BoltWriter::kPageBytes) + pages);
+  TryImport(BoltWriter::FileHeader(kHeaderPages + pages.size() / BoltWriter::kPageBytes) + pages);
 }
 
 std::vector<std::string> Seeds() {
@@ -53,10 +53,10 @@ std::vector<std::string> Seeds() {
   writer.BeginBucket(backup::kLeaseBucket);
   writer.Add(backup::LeaseIdKey(7), "\x08\x07\x10\x3c");
   writer.BeginBucket(backup::kMetaBucket);
-  writer.Add(backup::kFinishedCompaction, backup::EncodeRevisionKey({3, 0}));
+  writer.Add(backup::kFinishedCompactionKey, backup::EncodeRevisionKey({3, 0}));
   writer.Finish();
   // Drop the last byte, because Run() would add an extra page to a page-aligned input.
-  return {pages.substr(0, pages.size() - 1), BoltWriter::FileHeader(writer.pages()) + pages};
+  return {pages.substr(0, pages.size() - 1), BoltWriter::FileHeader(writer.page_count()) + pages};
 }
 
 }  // namespace

@@ -1,5 +1,5 @@
-// Fuzzes the cluster view that one malicious node sends to the balancer, alongside two correct
-// nodes. The merged view must remain usable for routing and serializable.
+// Fuzzes the cluster view that a malicious node sends to the balancer while two other nodes send
+// valid views. The merged view must remain serializable and usable for routing.
 #include <grpcpp/support/status.h>
 
 #include <array>
@@ -46,9 +46,9 @@ cluster::v1::View ValidView(uint64_t node) {
   return view;
 }
 
-void Check(const std::shared_ptr<const View>& view, absl::Duration now) {
+void CheckRoutable(const std::shared_ptr<const View>& view, absl::Duration now) {
   SYNOD_CHECK(!view->backends.empty());
-  SYNOD_CHECK(!view->leader || *view->leader < view->backends.size());
+  SYNOD_CHECK(!view->leader_index || *view->leader_index < view->backends.size());
   for (const balancer::Backend& backend : view->backends) {
     const uint32_t weight = backend.weight.value_or(kMinExpectedWeight);
     SYNOD_CHECK(weight >= kMinExpectedWeight && weight <= kMaxExpectedWeight)
@@ -68,12 +68,12 @@ void Render(const View& view, absl::Duration now) {
   SYNOD_CHECK(balancer::v1::State().ParseFromString(state.SerializeAsString()))
       << "serialized state is not parsable";
   balancer::StateJson(view, {}, now);
-  balancer::Metrics(view, {}, now);
+  balancer::CollectMetrics(view, {}, now);
 }
 
 void Run(absl::string_view input) {
-  cluster::v1::View hostile;
-  const bool parsed = hostile.ParseFromArray(input.data(), static_cast<int>(input.size()));
+  cluster::v1::View malicious_view;
+  const bool parsed = malicious_view.ParseFromArray(input.data(), static_cast<int>(input.size()));
   balancer::DesiredState desired;
   desired.settings.policy = "weighted";
   desired.seeds = {kAddresses.begin(), kAddresses.end()};
@@ -81,33 +81,34 @@ void Run(absl::string_view input) {
   for (uint64_t node = 1; node <= kAddresses.size(); ++node) {
     ObservedBackend& backend = observed[kAddresses[node - 1]];
     backend.connected = true;
-    backend.view = balancer::FromProto(node == 2 && parsed ? hostile : ValidView(node));
+    backend.view = balancer::FromProto(node == 2 && parsed ? malicious_view : ValidView(node));
   }
   if (!parsed) {
-    ObservedBackend& ended = observed[kAddresses[1]];
-    ended.connected = false;
-    ended.error = balancer::DescribeError({grpc::StatusCode::UNAVAILABLE, std::string(input)});
+    ObservedBackend& failed_backend = observed[kAddresses[1]];
+    failed_backend.connected = false;
+    failed_backend.error =
+        balancer::DescribeError({grpc::StatusCode::UNAVAILABLE, std::string(input)});
   }
-  balancer::ViewUpdater builder(/*generic=*/false);
+  balancer::ViewUpdater updater(/*generic=*/false);
   std::shared_ptr<const View> view;
   absl::Duration now = absl::Hours(1);
   for (int round = 0; round < 3; ++round) {
     now += absl::Seconds(6);  // weights need ten seconds of reports
-    for (auto& [address, backend] : observed) backend.received_at = now;
-    view = builder.Update(desired, observed, now);
-    Check(view, now);
+    for (auto& [address, backend] : observed) backend.view_receive_time = now;
+    view = updater.Update(desired, observed, now);
+    CheckRoutable(view, now);
   }
   Render(*view, now);
 }
 
 std::vector<std::string> Seeds() {
-  cluster::v1::View newer = ValidView(2);
-  newer.set_configuration_version(9);
-  newer.mutable_members(0)->set_non_voting(true);
-  newer.mutable_members(2)->clear_client_urls();
-  newer.mutable_leader_ballot()->set_round(9);
-  newer.set_leader_id(2);
-  return {ValidView(2).SerializeAsString(), newer.SerializeAsString(), "an error: \xc3\xa4"};
+  cluster::v1::View newer_view = ValidView(2);
+  newer_view.set_configuration_version(9);
+  newer_view.mutable_members(0)->set_non_voting(true);
+  newer_view.mutable_members(2)->clear_client_urls();
+  newer_view.mutable_leader_ballot()->set_round(9);
+  newer_view.set_leader_id(2);
+  return {ValidView(2).SerializeAsString(), newer_view.SerializeAsString(), "an error: \xc3\xa4"};
 }
 
 }  // namespace

@@ -14,23 +14,23 @@ void Run(absl::string_view input) {
   // The encoding may differ from the input, because unknown header fields are skipped.
   const std::string bytes = kv::EncodeCommand(command->request, command->header);
   SYNOD_CHECK(bytes.size() <= input.size());
-  const auto again = kv::DecodeCommand(bytes);
-  SYNOD_CHECK(again.ok() && again->header == command->header);
-  SYNOD_CHECK(kv::EncodeCommand(again->request, again->header) == bytes);
+  const auto decoded = kv::DecodeCommand(bytes);
+  SYNOD_CHECK(decoded.ok() && decoded->header == command->header);
+  SYNOD_CHECK(kv::EncodeCommand(decoded->request, decoded->header) == bytes);
 }
 
 std::vector<std::string> Seeds() {
   const kv::RangeRequest range{.key = "a", .range_end = "b", .limit = 1, .revision = 300};
   const kv::PutRequest put{.key = "a", .value = "value", .lease = -1, .prev_kv = true};
-  const kv::DeleteRangeRequest erase{.key = "a", .range_end = "b"};
-  const kv::TxnRequest nested{.success = {put}};
+  const kv::DeleteRangeRequest delete_range{.key = "a", .range_end = "b"};
+  const kv::TxnRequest nested_txn{.success = {put}};
   const kv::TxnRequest txn{.compare = {{.key = "a", .number = 7}, {.key = "b", .value = "v"}},
-                           .success = {range, put, nested},
-                           .failure = {erase}};
+                           .success = {range, put, nested_txn},
+                           .failure = {delete_range}};
   const kv::CommandHeader header{.request_id = "id", .ballot_round = 3, .ballot_node = NodeId(1)};
   return {
       kv::EncodeCommand(put),
-      kv::EncodeCommand(erase, header),
+      kv::EncodeCommand(delete_range, header),
       kv::EncodeCommand(txn, header),
       kv::EncodeCommand(kv::CompactRequest{.revision = 1 << 20}),
       kv::EncodeCommand(kv::AlarmRequest{.alarm = {NodeId(1), kv::AlarmType::kNoSpace}}),

@@ -27,8 +27,8 @@ template <class T>
 void CheckValue(absl::string_view text) {
   T value{};
   if (!SetFlagValue(text, {}, &value).ok()) return;
-  T again{};
-  SYNOD_CHECK(SetFlagValue(FlagValueText(&value), {}, &again).ok() && again == value) << text;
+  T reparsed{};
+  SYNOD_CHECK(SetFlagValue(FlagValueText(&value), {}, &reparsed).ok() && reparsed == value) << text;
 }
 
 void ReadConfigFile(absl::string_view text) {
@@ -40,8 +40,8 @@ void ReadConfigFile(absl::string_view text) {
   flags.Add("pre-vote", &options.pre_vote, "");
   flags.Add("quota", &options.quota, "");
   flags.Add("timeout", &options.timeout, "");
-  const std::string file = absl::StrCat("--config-file=/proc/self/fd/", fd);
-  const std::array<const char*, 2> arguments = {"fuzz", file.c_str()};
+  const std::string config_flag = absl::StrCat("--config-file=/proc/self/fd/", fd);
+  const std::array<const char*, 2> arguments = {"fuzz", config_flag.c_str()};
   if (const auto outcome = flags.Parse(arguments.size(), arguments.data(), {}); outcome.ok()) {
     SYNOD_CHECK(*outcome == FlagsOutcome::kRun);
     SYNOD_CHECK(flags.ReadFile().ok());

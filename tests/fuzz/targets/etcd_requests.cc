@@ -39,7 +39,7 @@ void Write(const kv::Request& request) {
   }
 }
 
-void Range(const pb::RangeRequest& message) {
+void RunRange(const pb::RangeRequest& message) {
   const kv::RangeRequest range = api::FromProto(message);
   if (kv::Validate(range) != kv::Error::kNone) return;
   kv::ReadResult<kv::RangeResponse> result = NewStore().TryRange(range);
@@ -51,7 +51,7 @@ void Range(const pb::RangeRequest& message) {
   api::ToProto(std::move(result.response), response);
 }
 
-void Txn(const pb::TxnRequest& message) {
+void RunTxn(const pb::TxnRequest& message) {
   kv::TxnRequest txn;
   if (!api::FromProto(message, kMaxTxnOps, txn).ok()) return;
   if (kv::Validate(txn, kMaxTxnOps) != kv::Error::kNone) return;
@@ -62,16 +62,16 @@ void Txn(const pb::TxnRequest& message) {
 }
 
 template <class Message>
-void WriteValid(const Message& message) {
+void ApplyIfValid(const Message& message) {
   const auto write = api::FromProto(message);
   if (kv::Validate(write) == kv::Error::kNone) Write(write);
 }
 
-// Parses `bytes` as a Message and, on success, passes it to `serve`.
+// Parses `bytes` as a Message and, on success, passes it to `handler`.
 template <class Message, class Serve>
-void Parse(absl::string_view bytes, Serve serve) {
+void ParseAndHandle(absl::string_view bytes, Serve handler) {
   Message message;
-  if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) serve(message);
+  if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) handler(message);
 }
 
 // The first byte selects the request type.
@@ -80,15 +80,15 @@ void Run(absl::string_view input) {
   const absl::string_view bytes = input.substr(1);
   switch (input.front()) {
     case 'r':
-      return Parse<pb::RangeRequest>(bytes, Range);
+      return ParseAndHandle<pb::RangeRequest>(bytes, RunRange);
     case 'p':
-      return Parse<pb::PutRequest>(bytes, WriteValid<pb::PutRequest>);
+      return ParseAndHandle<pb::PutRequest>(bytes, ApplyIfValid<pb::PutRequest>);
     case 'd':
-      return Parse<pb::DeleteRangeRequest>(bytes, WriteValid<pb::DeleteRangeRequest>);
+      return ParseAndHandle<pb::DeleteRangeRequest>(bytes, ApplyIfValid<pb::DeleteRangeRequest>);
     case 't':
-      return Parse<pb::TxnRequest>(bytes, Txn);
+      return ParseAndHandle<pb::TxnRequest>(bytes, RunTxn);
     case 'c':
-      return Parse<pb::CompactionRequest>(bytes, [](const pb::CompactionRequest& message) {
+      return ParseAndHandle<pb::CompactionRequest>(bytes, [](const pb::CompactionRequest& message) {
         Write(kv::CompactRequest{message.revision(), message.physical()});
       });
     default:
@@ -109,26 +109,26 @@ std::vector<std::string> Seeds() {
   put.set_key("b");
   put.set_value("2");
   put.set_prev_kv(true);
-  pb::DeleteRangeRequest erase;
-  erase.set_key("a");
-  erase.set_range_end(std::string(1, '\0'));
-  erase.set_prev_kv(true);
+  pb::DeleteRangeRequest delete_range;
+  delete_range.set_key("a");
+  delete_range.set_range_end(std::string(1, '\0'));
+  delete_range.set_prev_kv(true);
   pb::TxnRequest txn;
   pb::Compare* compare = txn.add_compare();
   compare->set_key("a");
   compare->set_target(pb::Compare::VALUE);
   compare->set_value("1");
   *txn.add_success()->mutable_request_range() = range;
-  pb::TxnRequest reads = txn;
+  pb::TxnRequest read_only_txn = txn;
   *txn.add_success()->mutable_request_put() = put;
   *txn.add_failure()->mutable_request_txn() = txn;
-  *txn.add_failure()->mutable_request_delete_range() = erase;
+  *txn.add_failure()->mutable_request_delete_range() = delete_range;
   pb::CompactionRequest compaction;
   compaction.set_revision(3);
   return {
-      "r" + range.SerializeAsString(), "p" + put.SerializeAsString(),
-      "d" + erase.SerializeAsString(), "t" + txn.SerializeAsString(),
-      "t" + reads.SerializeAsString(), "c" + compaction.SerializeAsString(),
+      "r" + range.SerializeAsString(),         "p" + put.SerializeAsString(),
+      "d" + delete_range.SerializeAsString(),  "t" + txn.SerializeAsString(),
+      "t" + read_only_txn.SerializeAsString(), "c" + compaction.SerializeAsString(),
   };
 }
 

@@ -22,7 +22,7 @@ struct Outcome {
   friend bool operator==(const Outcome&, const Outcome&) = default;
 };
 
-Outcome Read(absl::string_view encoding, absl::string_view bytes, size_t chunk_size) {
+Outcome ReadInChunks(absl::string_view encoding, absl::string_view bytes, size_t chunk_size) {
   GrpcMessageReader reader(kMaxMessageBytes);
   SYNOD_CHECK(reader.SetEncoding(encoding));
   Outcome outcome;
@@ -42,8 +42,8 @@ void Run(absl::string_view input) {
   const auto choice = static_cast<unsigned char>(input.front());
   const absl::string_view encoding = kEncodings[choice % kEncodings.size()];
   const absl::string_view bytes = input.substr(1);
-  const Outcome whole = Read(encoding, bytes, bytes.size() + 1);
-  SYNOD_CHECK(Read(encoding, bytes, 1 + choice / kEncodings.size()) == whole);
+  const Outcome unsplit_outcome = ReadInChunks(encoding, bytes, bytes.size() + 1);
+  SYNOD_CHECK(ReadInChunks(encoding, bytes, 1 + choice / kEncodings.size()) == unsplit_outcome);
 }
 
 std::string Frame(char compressed_flag, const std::string& message) {
@@ -53,14 +53,14 @@ std::string Frame(char compressed_flag, const std::string& message) {
 
 std::vector<std::string> Seeds() {
   const std::string text(300, 'x');
-  std::string packed(100, '\0');
-  uLongf size = packed.size();
-  SYNOD_CHECK(compress(reinterpret_cast<Bytef*>(packed.data()), &size,
+  std::string compressed(100, '\0');
+  uLongf size = compressed.size();
+  SYNOD_CHECK(compress(reinterpret_cast<Bytef*>(compressed.data()), &size,
                        reinterpret_cast<const Bytef*>(text.data()), text.size()) == Z_OK);
-  packed.resize(size);
+  compressed.resize(size);
   return {
       absl::StrCat(std::string(1, '\0'), Frame(0, "one"), Frame(0, ""), Frame(0, "three")),
-      absl::StrCat("\x11", Frame(1, packed), Frame(0, "plain")),
+      absl::StrCat("\x11", Frame(1, compressed), Frame(0, "plain")),
   };
 }
 

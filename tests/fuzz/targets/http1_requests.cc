@@ -14,7 +14,7 @@ namespace synod::fuzz {
 namespace {
 
 void Run(absl::string_view input) {
-  const std::string received = Serve(input);
+  const std::string received = ServeConnection(input);
   if (received.empty() || absl::StartsWith(input.substr(1), "PRI")) return;  // The HTTP/2 preface.
   if (absl::StrContains(input, "HEAD")) return;  // The response has a length but no body.
   namespace http = boost::beast::http;
@@ -29,22 +29,24 @@ void Run(absl::string_view input) {
 }
 
 std::vector<std::string> Seeds() {
-  const std::string fast(1, '\0');
-  const std::string slow(1, '\x19');  // One byte per second, without closing.
-  const std::string get = "GET /health?serializable=true&a=%41+b HTTP/1.1\r\nhost: a\r\n\r\n";
+  const std::string fast_client(1, '\0');
+  const std::string slow_client(1, '\x19');  // One byte per second, without closing.
+  const std::string get_request =
+      "GET /health?serializable=true&a=%41+b HTTP/1.1\r\nhost: a\r\n\r\n";
   return {
-      fast + get,
-      slow + get,
-      fast + "HEAD / HTTP/1.0\r\n\r\n",
-      fast + "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n",
-      fast + get + get,
-      fast +
+      fast_client + get_request,
+      slow_client + get_request,
+      fast_client + "HEAD / HTTP/1.0\r\n\r\n",
+      fast_client +
+          "POST / HTTP/1.1\r\nhost: a\r\ntransfer-encoding: chunked\r\n\r\n1\r\na\r\n0\r\n\r\n",
+      fast_client + get_request + get_request,
+      fast_client +
           "POST /v3/kv/range HTTP/1.1\r\nhost: a\r\ncontent-length: 14\r\n\r\n{\"key\":\"Zm9v\"}" +
-          get,
-      fast +
+          get_request,
+      fast_client +
           "POST /v3/watch HTTP/1.1\r\nconnection: close\r\ncontent-length: 46\r\n\r\n"
           "{\"create_request\":{}} {\"cancelRequest\":{}} {\"a\"",
-      fast + "DELETE /a HTTP/1.1\r\ncontent-length: 3\r\nexpect: 100-continue\r\n\r\nabc",
+      fast_client + "DELETE /a HTTP/1.1\r\ncontent-length: 3\r\nexpect: 100-continue\r\n\r\nabc",
   };
 }
 

@@ -19,7 +19,7 @@ using test::kEndHeaders;
 using test::kEndStream;
 
 void Run(absl::string_view input) {
-  Serve(input);
+  ServeConnection(input);
 }
 
 std::vector<std::string> Seeds() {
@@ -30,18 +30,20 @@ std::vector<std::string> Seeds() {
   const std::string reset = Frame(NGHTTP2_RST_STREAM, 0, 1, absl::string_view("\0\0\0\x08", 4));
   const std::string trailers =
       Frame(NGHTTP2_HEADERS, kEndHeaders | kEndStream, 1, HeaderBlock({{"checksum", "7"}}));
-  const std::string slow(1, '\x19');         // sends one byte per second, then lingers
-  const std::string non_reading(1, '\x1c');  // never reads, and lingers
-  const std::string fast(1, '\0');
+  const std::string slow_client(1, '\x19');  // sends one byte per second, then stays connected
+  const std::string non_reading_client(1, '\x1c');  // never reads, and stays connected
+  const std::string fast_client(1, '\0');
   return {
-      absl::StrCat(fast, ClientPreface(), call, health_request),
-      absl::StrCat(fast, ClientPreface(), GrpcRequest(1, "/e/E"), GrpcData(1, 0, "a"), trailers),
-      absl::StrCat(fast, ClientPreface(), GrpcRequest(1, "/e/E"), GrpcData(1, 0, "a"), reset),
-      absl::StrCat(fast, ClientPreface(), Frame(NGHTTP2_PING, 0, 0, "12345678"),
+      absl::StrCat(fast_client, ClientPreface(), call, health_request),
+      absl::StrCat(fast_client, ClientPreface(), GrpcRequest(1, "/e/E"), GrpcData(1, 0, "a"),
+                   trailers),
+      absl::StrCat(fast_client, ClientPreface(), GrpcRequest(1, "/e/E"), GrpcData(1, 0, "a"),
+                   reset),
+      absl::StrCat(fast_client, ClientPreface(), Frame(NGHTTP2_PING, 0, 0, "12345678"),
                    Frame(NGHTTP2_WINDOW_UPDATE, 0, 0, absl::string_view("\0\1\0\0", 4)),
                    Frame(NGHTTP2_GOAWAY, 0, 0, absl::string_view("\0\0\0\0\0\0\0\0", 8))),
-      absl::StrCat(slow, ClientPreface(), call),
-      absl::StrCat(non_reading, ClientPreface(), call),
+      absl::StrCat(slow_client, ClientPreface(), call),
+      absl::StrCat(non_reading_client, ClientPreface(), call),
   };
 }
 

@@ -39,15 +39,17 @@ void ReadIdentity(absl::string_view bytes) {
 
 // Uses `body` as the first manifest copy, with a valid checksum (see docs/storage.md).
 void ReadManifest(absl::string_view body) {
-  const std::array<uint64_t, 3> location = {kIdentity.cluster.value(), kIdentity.node.value(), 0};
+  const std::array<uint64_t, 3> checksum_seed_input = {kIdentity.cluster.value(),
+                                                       kIdentity.node.value(), 0};
   FaultEnv env;
   WriteFile(env, storage::ManifestPath(kDir, 'a'),
-            storage::Seal("SYNODMN3", body, XXH3_64bits(location.data(), sizeof location)));
+            storage::Seal("SYNODMN3", body,
+                          XXH3_64bits(checksum_seed_input.data(), sizeof checksum_seed_input)));
   const auto manifest = Manifest::Open(&env, kDir, kIdentity);
   if (!manifest.ok()) return;
-  const auto again = Manifest::Open(&env, kDir, kIdentity);
-  SYNOD_CHECK(again.ok()) << again.status();
-  SYNOD_CHECK((*again)->state() == (*manifest)->state());
+  const auto reopened = Manifest::Open(&env, kDir, kIdentity);
+  SYNOD_CHECK(reopened.ok()) << reopened.status();
+  SYNOD_CHECK((*reopened)->state() == (*manifest)->state());
 }
 
 void ReadStateControl(absl::string_view body) {
@@ -55,7 +57,7 @@ void ReadStateControl(absl::string_view body) {
   WriteFile(env, "root/state-control", storage::Seal("SYNDTAT2", body));
   const auto directories = storage::StateDirectories::Open(&env, "root");
   if (!directories.ok()) return;
-  SYNOD_CHECK((*directories)->current() != (*directories)->incoming_dir());
+  SYNOD_CHECK((*directories)->active_dir() != (*directories)->incoming_dir());
   SYNOD_CHECK((*directories)->Discard().ok());
 }
 
@@ -66,7 +68,7 @@ void Run(absl::string_view input) {
 }
 
 // Returns the body of `file` without the envelope added by Seal().
-std::string Unsealed(const std::string& file, absl::string_view magic, uint64_t seed) {
+std::string UnsealBody(const std::string& file, absl::string_view magic, uint64_t seed) {
   return std::string(storage::Unseal("seed", magic, file, seed).value());
 }
 
@@ -77,18 +79,19 @@ std::vector<std::string> Seeds() {
   auto manifest = Manifest::Open(&env, kDir, kIdentity).value();
   storage::ManifestState state = manifest->state();
   state.segments = {{1, 1}, {2, 40}};
-  state.lost.Add({3, 5});
+  state.lost_batches.Add({3, 5});
   state.groups[GroupId(1)].promised = {4, NodeId(2)};
   state.groups[GroupId(1)].incarnations[NodeId(1)] = 9;
   SYNOD_CHECK(manifest->Store(state).ok());
-  const std::array<uint64_t, 3> location = {kIdentity.cluster.value(), kIdentity.node.value(), 0};
+  const std::array<uint64_t, 3> checksum_seed_input = {kIdentity.cluster.value(),
+                                                       kIdentity.node.value(), 0};
   auto directories = storage::StateDirectories::Open(&env, "root").value();
-  SYNOD_CHECK(directories->Begin({ClusterId(1), Slot(2), {{"file", 3, 4}}}).ok());
+  SYNOD_CHECK(directories->BeginDownload({ClusterId(1), Slot(2), {{"file", 3, 4}}}).ok());
   return {
       env.Contents(storage::IdentityPath(kDir)),
-      Unsealed(env.Contents(storage::ManifestPath(kDir, 'a')), "SYNODMN3",
-               XXH3_64bits(location.data(), sizeof location)),
-      Unsealed(env.Contents("root/state-control"), "SYNDTAT2", 0),
+      UnsealBody(env.Contents(storage::ManifestPath(kDir, 'a')), "SYNODMN3",
+                 XXH3_64bits(checksum_seed_input.data(), sizeof checksum_seed_input)),
+      UnsealBody(env.Contents("root/state-control"), "SYNDTAT2", 0),
   };
 }
 

@@ -1,5 +1,6 @@
-// Fuzzes the scan of a log segment's two files. The reported records must be in order and within
-// the segment, and an undamaged segment must scan identically with its rebuilt identifiers.
+// Fuzzes the scan of a log segment's records file and identifiers file. The reported records must
+// be in order and within the segment. Rescanning an undamaged segment with the identifiers rebuilt
+// by the first scan must give the same result.
 #include <algorithm>
 #include <optional>
 
@@ -19,41 +20,44 @@ storage::SegmentIdentity Identity() {
   return {ClusterId(1), NodeId(1), 1};
 }
 
-void Check(const SegmentScan& scan, absl::string_view records) {
-  uint64_t next = kFirstSequence;
+void CheckScan(const SegmentScan& scan, absl::string_view records) {
+  uint64_t expected_sequence = kFirstSequence;
   for (const storage::ScannedBatch& batch : scan.batches) {
-    SYNOD_CHECK(batch.sequences.first == next && batch.sequences.end > next) << next;
-    next = batch.sequences.end;
+    SYNOD_CHECK(batch.sequences.first == expected_sequence &&
+                batch.sequences.end > expected_sequence)
+        << expected_sequence;
+    expected_sequence = batch.sequences.end;
     for (const storage::ScannedRecord& record : batch.records) {
       const uint64_t end = uint64_t{record.descriptor.offset} + record.descriptor.length;
       SYNOD_CHECK(!record.intact || end <= records.size()) << end;
     }
   }
-  SYNOD_CHECK(next == scan.next_sequence);
+  SYNOD_CHECK(expected_sequence == scan.next_sequence);
 }
 
 // Input format: one byte that selects whether the segment is closed, the 16-bit size of the
 // identifiers, the identifiers, and the batches.
 void Run(absl::string_view input) {
   ByteReader reader(input);
-  const bool closed = reader.Fixed<uint8_t>() % 2 == 1;
-  const size_t wanted = reader.Fixed<uint16_t>();
-  const size_t split = std::min(wanted, reader.remaining().size());
-  const absl::string_view identifiers = reader.remaining().substr(0, split);
+  const bool closed = reader.ReadFixed<uint8_t>() % 2 == 1;
+  const size_t requested_bytes = reader.ReadFixed<uint16_t>();
+  const size_t identifier_bytes = std::min(requested_bytes, reader.remaining().size());
+  const absl::string_view identifiers = reader.remaining().substr(0, identifier_bytes);
   std::string records(storage::kSegmentHeaderBytes, '\0');
-  records += std::string(reader.remaining().substr(split));
-  const std::optional<uint64_t> end = closed ? std::optional(kFirstSequence + 2) : std::nullopt;
+  records += std::string(reader.remaining().substr(identifier_bytes));
+  const std::optional<uint64_t> end_sequence =
+      closed ? std::optional(kFirstSequence + 2) : std::nullopt;
   const SegmentScan scan =
-      storage::ScanSegment(Identity(), kFirstSequence, end, records, identifiers);
-  Check(scan, records);
+      storage::ScanSegment(Identity(), kFirstSequence, end_sequence, records, identifiers);
+  CheckScan(scan, records);
   if (!scan.damage.empty()) return;
-  const SegmentScan again =
-      storage::ScanSegment(Identity(), kFirstSequence, end, records, scan.identifiers);
-  SYNOD_CHECK(again.damage.empty() && again.identifiers == scan.identifiers);
+  const SegmentScan second_scan =
+      storage::ScanSegment(Identity(), kFirstSequence, end_sequence, records, scan.identifiers);
+  SYNOD_CHECK(second_scan.damage.empty() && second_scan.identifiers == scan.identifiers);
   storage::DecodeSegmentHeader("segment", Identity(), input).IgnoreError();
 }
 
-std::string Input(bool closed, const std::string& identifiers, const std::string& batches) {
+std::string MakeInput(bool closed, const std::string& identifiers, const std::string& batches) {
   std::string input(1, static_cast<char>(closed));
   AppendFixed(input, static_cast<uint16_t>(identifiers.size()));
   return input + identifiers + batches;
@@ -63,13 +67,13 @@ std::vector<std::string> Seeds() {
   std::string identifiers;
   std::string batches;
   for (uint64_t i = 0; i < 2; ++i) {
-    const paxos::Value value = paxos::Value::OfCommands({{{NodeId(1), i}, "command"}});
+    const paxos::Value value = paxos::Value::FromCommands({{{NodeId(1), i}, "command"}});
     const storage::RecordKey key{
         storage::RecordKind::kAccepted, GroupId(1), Slot(i + 1), {2, NodeId(1)}};
     const uint64_t offset = storage::kSegmentHeaderBytes + batches.size();
     const storage::EncodedBatch batch = storage::EncodeBatch(
         Identity(), offset, kFirstSequence + i, {{key, Slot(i), value}, {key, Slot(i), value}});
-    for (const storage::RecordDescriptor& record : batch.head.records) {
+    for (const storage::RecordDescriptor& record : batch.header.records) {
       const uint64_t ordinal = identifiers.size() / storage::kIdentifierBytes;
       identifiers += storage::EncodeIdentifier(
           Identity(), ordinal, {kFirstSequence + i, static_cast<uint32_t>(offset), record});
@@ -77,9 +81,9 @@ std::vector<std::string> Seeds() {
     batches += batch.bytes;
   }
   return {
-      Input(true, identifiers, batches),
-      Input(false, identifiers, ""),
-      Input(false, "", batches),
+      MakeInput(true, identifiers, batches),
+      MakeInput(false, identifiers, ""),
+      MakeInput(false, "", batches),
       storage::EncodeSegmentHeader(Identity(), 1 << 20),
   };
 }

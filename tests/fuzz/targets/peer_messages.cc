@@ -8,21 +8,21 @@
 namespace synod::fuzz {
 namespace {
 
-const NodeId kFrom(1);
-const NodeId kTo(2);
+const NodeId kSender(1);
+const NodeId kReceiver(2);
 
 std::string Encode(const paxos::Message& message) {
-  paxos::v1::Message out;
-  peers::EncodeMessage(message, out);
-  return out.SerializeAsString();
+  paxos::v1::Message proto;
+  peers::EncodeMessage(message, proto);
+  return proto.SerializeAsString();
 }
 
 absl::StatusOr<paxos::Message> Decode(absl::string_view bytes) {
-  paxos::v1::Message in;
-  if (!in.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
+  paxos::v1::Message proto;
+  if (!proto.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
     return absl::InvalidArgumentError("invalid protobuf message");
   }
-  return peers::DecodeMessage(in, kFrom, kTo);
+  return peers::DecodeMessage(proto, kSender, kReceiver);
 }
 
 void ReadMemberChange(absl::string_view input) {
@@ -42,29 +42,29 @@ void Run(absl::string_view input) {
   if (!message.ok()) return;
   paxos::SizeOf(*message);
   const std::string bytes = Encode(*message);
-  const auto again = Decode(bytes);
-  SYNOD_CHECK(again.ok()) << again.status();
-  SYNOD_CHECK(again->body.index() == message->body.index());
-  SYNOD_CHECK(Encode(*again) == bytes);
+  const auto decoded = Decode(bytes);
+  SYNOD_CHECK(decoded.ok()) << decoded.status();
+  SYNOD_CHECK(decoded->body.index() == message->body.index());
+  SYNOD_CHECK(Encode(*decoded) == bytes);
 }
 
 std::vector<std::string> Seeds() {
-  const paxos::Ballot ballot{3, kFrom};
-  const paxos::Value value = paxos::Value::OfCommands({{{kFrom, 5}, "command"}});
+  const paxos::Ballot ballot{3, kSender};
+  const paxos::Value value = paxos::Value::FromCommands({{{kSender, 5}, "command"}});
   const std::vector<paxos::MessageBody> bodies = {
       paxos::Prepare{ballot, Slot(2)},
       paxos::Promise{ballot, Slot(2), {{Slot(3), ballot, value}}, Slot(2)},
       paxos::Promise{ballot, Slot(2), {}, Slot(2), {{Slot(3), Slot(9), ballot}}, ballot},
       paxos::Accept{ballot, Slot(4), value, Slot(3)},
       paxos::Heartbeat{ballot, Slot(4), 7, Slot(1), true, Slot(1), true},
-      paxos::Forward{ballot, 1, 1, {{{kFrom, 6}, "forwarded"}}},
+      paxos::Forward{ballot, 1, 1, {{{kSender, 6}, "forwarded"}}},
       paxos::Rejection{{6, 7}},
       paxos::Learned{{{Slot(1), paxos::Value()}, {Slot(2), value}}, Slot(9)},
       paxos::Greeting{1, true, 2, true},
   };
   std::vector<std::string> seeds;
   for (const paxos::MessageBody& body : bodies) {
-    seeds.push_back(Encode({GroupId(1), kFrom, kTo, body}));
+    seeds.push_back(Encode({GroupId(1), kSender, kReceiver, body}));
   }
   return seeds;
 }

@@ -23,9 +23,9 @@ void Download(const SnapshotDescriptor& snapshot, ByteReader& chunks) {
   const auto download = SnapshotDownload::Start(&env, directories.get(), snapshot);
   SYNOD_CHECK(download.ok()) << download.status();
   while (chunks.ok() && !chunks.remaining().empty()) {
-    const auto file = chunks.Fixed<uint8_t>();
-    const auto offset = chunks.Fixed<uint8_t>();
-    (*download)->Write(snapshot.id(), {file, offset}, chunks.Bytes()).IgnoreError();
+    const auto file = chunks.ReadFixed<uint8_t>();
+    const auto offset = chunks.ReadFixed<uint8_t>();
+    (*download)->Write(snapshot.id(), {file, offset}, chunks.ReadBytes()).IgnoreError();
   }
   for (const std::string& path : env.Paths()) {
     SYNOD_CHECK(path == "root/state-control" ||
@@ -47,31 +47,32 @@ void Download(const SnapshotDescriptor& snapshot, ByteReader& chunks) {
 void Run(absl::string_view input) {
   SnapshotDescriptor::Parse(input).IgnoreError();
   ByteReader reader(input);
-  const auto snapshot = SnapshotDescriptor::Parse(storage::Seal("SYNDSNP2", reader.Bytes()));
+  const auto snapshot = SnapshotDescriptor::Parse(storage::Seal("SYNDSNP2", reader.ReadBytes()));
   if (!snapshot.ok()) return;
-  const auto again = SnapshotDescriptor::Parse(snapshot->Encode());
-  SYNOD_CHECK(again.ok() && *again == *snapshot);
+  const auto reparsed = SnapshotDescriptor::Parse(snapshot->Encode());
+  SYNOD_CHECK(reparsed.ok() && *reparsed == *snapshot);
   Download(*snapshot, reader);
 }
 
 std::vector<std::string> Seeds() {
-  const std::string one = "contents of one";
-  const std::string two = "two";
-  const SnapshotDescriptor snapshot{ClusterId(1),
-                                    Slot(2),
-                                    {{"a.sst", one.size(), XXH3_64bits(one.data(), one.size())},
-                                     {"b", two.size(), XXH3_64bits(two.data(), two.size())},
-                                     {"empty", 0, XXH3_64bits(nullptr, 0)}}};
+  const std::string first_contents = "contents of one";
+  const std::string second_contents = "two";
+  const SnapshotDescriptor snapshot{
+      ClusterId(1),
+      Slot(2),
+      {{"a.sst", first_contents.size(), XXH3_64bits(first_contents.data(), first_contents.size())},
+       {"b", second_contents.size(), XXH3_64bits(second_contents.data(), second_contents.size())},
+       {"empty", 0, XXH3_64bits(nullptr, 0)}}};
   std::string input;
   AppendBytes(input, storage::Unseal("seed", "SYNDSNP2", snapshot.Encode()).value());
-  const auto add = [&input](uint8_t file, uint8_t offset, absl::string_view bytes) {
+  const auto append_chunk = [&input](uint8_t file, uint8_t offset, absl::string_view bytes) {
     AppendFixed(input, file);
     AppendFixed(input, offset);
     AppendBytes(input, bytes);
   };
-  add(0, 0, one.substr(0, 4));
-  add(0, 4, one.substr(4));
-  add(1, 0, two);
+  append_chunk(0, 0, first_contents.substr(0, 4));
+  append_chunk(0, 4, first_contents.substr(4));
+  append_chunk(1, 0, second_contents);
   return {input, snapshot.Encode()};
 }
 

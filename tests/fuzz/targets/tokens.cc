@@ -1,8 +1,8 @@
 // Fuzzes simple tokens and JWTs of each algorithm family. Only a byte-for-byte copy of an issued
-// token may verify, and only with the key that signed it.
+// token may pass verification, and only with the key that signed it.
 //
 // The first byte of the input selects the algorithm. The rest is a token. If it consists of a
-// header line and a claims line, the two parts are also encoded and tried with forged signatures.
+// header line and a claims line, the target also builds JWTs from them with forged signatures.
 #include "services/api/auth/tokens.h"
 
 #include <openssl/evp.h>
@@ -52,8 +52,8 @@ void WriteSigningKey(const std::string& algorithm, const std::string& path) {
 // One issuer per algorithm. All inputs share them, because generating keys is slow.
 struct TokenIssuers {
   struct Issuer {
-    std::shared_ptr<const api::TokenProvider> tokens;
-    std::map<std::string, std::string> issued = {};  // token to user name
+    std::shared_ptr<const api::TokenProvider> provider;
+    std::map<std::string, std::string> issued_tokens = {};  // token to user name
   };
 
   TokenIssuers() {
@@ -66,17 +66,17 @@ struct TokenIssuers {
   }
 
   void Add(const std::string& option) {
-    const auto tokens = api::TokenProvider::Create(option, absl::Minutes(5), &clock);
-    SYNOD_CHECK(tokens.ok()) << tokens.status();
-    Issuer& issuer = all.emplace_back(Issuer{*tokens});
+    const auto provider = api::TokenProvider::Create(option, absl::Minutes(5), &clock);
+    SYNOD_CHECK(provider.ok()) << provider.status();
+    Issuer& issuer = entries.emplace_back(Issuer{*provider});
     for (const char* user : {"root", "alice"})
-      issuer.issued[(*tokens)->Sign(user, auth_store)] = user;
+      issuer.issued_tokens[(*provider)->Sign(user, auth_store)] = user;
   }
 
   testing::ManualClock clock;
   const kv::AuthStore auth_store = AuthStoreWithKey("the key of this cluster");
   const kv::AuthStore other_auth_store = AuthStoreWithKey("the key of another cluster");
-  std::vector<Issuer> all;
+  std::vector<Issuer> entries;
 };
 
 const TokenIssuers& Issuers() {
@@ -85,20 +85,21 @@ const TokenIssuers& Issuers() {
 }
 
 void CheckToken(const TokenIssuers::Issuer& issuer, const std::string& token) {
-  const auto principal = issuer.tokens->Authenticate(token, Issuers().auth_store);
-  const auto issued = issuer.issued.find(token);
-  SYNOD_CHECK(principal.has_value() == (issued != issuer.issued.end()))
+  const auto principal = issuer.provider->Authenticate(token, Issuers().auth_store);
+  const auto it = issuer.issued_tokens.find(token);
+  SYNOD_CHECK(principal.has_value() == (it != issuer.issued_tokens.end()))
       << (principal ? "accepted: " : "rejected: ") << absl::CHexEscape(token);
-  SYNOD_CHECK(!principal || principal->user == issued->second) << token;
+  SYNOD_CHECK(!principal || principal->user == it->second) << token;
 }
 
 void RunToken(absl::string_view input) {
   if (input.empty()) return;
-  const auto& all = Issuers().all;
-  const TokenIssuers::Issuer& issuer = all[static_cast<uint8_t>(input.front()) % all.size()];
+  const auto& issuers = Issuers().entries;
+  const TokenIssuers::Issuer& issuer =
+      issuers[static_cast<uint8_t>(input.front()) % issuers.size()];
   const std::string token(input.substr(1));
   CheckToken(issuer, token);
-  SYNOD_CHECK(!all.front().tokens->Authenticate(token, Issuers().other_auth_store)) << token;
+  SYNOD_CHECK(!issuers.front().provider->Authenticate(token, Issuers().other_auth_store)) << token;
 
   const std::vector<std::string> parts = absl::StrSplit(token, '\n');
   if (parts.size() != 2) return;
@@ -108,16 +109,16 @@ void RunToken(absl::string_view input) {
   CheckToken(issuer,
              absl::StrCat(text, ".",
                           absl::WebSafeBase64Escape(api::SigningKey::FromSecret("")->Sign(text))));
-  for (const auto& [issued, user] : issuer.issued) {
-    CheckToken(issuer, text + issued.substr(issued.rfind('.')));
+  for (const auto& [issued_token, user] : issuer.issued_tokens) {
+    CheckToken(issuer, text + issued_token.substr(issued_token.rfind('.')));
   }
 }
 
 std::vector<std::string> TokenSeeds() {
   std::vector<std::string> seeds;
-  for (size_t i = 0; i < Issuers().all.size(); ++i) {
+  for (size_t i = 0; i < Issuers().entries.size(); ++i) {
     const std::string selector(1, static_cast<char>(i));
-    for (const auto& [token, user] : Issuers().all[i].issued) {
+    for (const auto& [token, user] : Issuers().entries[i].issued_tokens) {
       for (const char* suffix : {"", "=", " "}) seeds.push_back(selector + token + suffix);
     }
     for (const char* algorithm : {"none", "HS256"}) {

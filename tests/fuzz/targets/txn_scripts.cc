@@ -16,11 +16,11 @@ namespace {
 void Run(absl::string_view input) {
   std::istringstream script{std::string(input)};
   if (const auto txn = ctl::ReadTxn(script); txn.ok()) {
-    const int lines = txn->compare_size() + txn->success_size() + txn->failure_size();
-    SYNOD_CHECK(lines <= 1 + std::count(input.begin(), input.end(), '\n'));
+    const int entry_count = txn->compare_size() + txn->success_size() + txn->failure_size();
+    SYNOD_CHECK(entry_count <= 1 + std::count(input.begin(), input.end(), '\n'));
   }
-  const auto quoted = ctl::SplitWords(absl::StrCat("\"", absl::CHexEscape(input), "\" x"));
-  SYNOD_CHECK(quoted.ok() && quoted->size() == 2 && quoted->front() == input) << quoted.status();
+  const auto words = ctl::SplitWords(absl::StrCat("\"", absl::CHexEscape(input), "\" x"));
+  SYNOD_CHECK(words.ok() && words->size() == 2 && words->front() == input) << words.status();
 }
 
 std::vector<std::string> Seeds() {

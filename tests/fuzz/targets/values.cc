@@ -15,25 +15,25 @@ using paxos::Value;
 // Members are parsed in any order but encoded in sorted order, so only the re-encoded form must be
 // stable.
 template <class T>
-void CheckStable(absl::string_view bytes) {
+void CheckEncodingIsStable(absl::string_view bytes) {
   const auto parsed = T::Parse(bytes);
   if (!parsed.ok()) return;
   const std::string encoded = parsed->Encode();
-  const auto again = T::Parse(encoded);
-  SYNOD_CHECK(again.ok()) << again.status();
-  SYNOD_CHECK(again->Encode() == encoded);
+  const auto reparsed = T::Parse(encoded);
+  SYNOD_CHECK(reparsed.ok()) << reparsed.status();
+  SYNOD_CHECK(reparsed->Encode() == encoded);
 }
 
 void Run(absl::string_view input) {
-  CheckStable<Configuration>(input);
-  CheckStable<ConfigurationChange>(input);
-  CheckStable<ConfigurationHistory>(input);
+  CheckEncodingIsStable<Configuration>(input);
+  CheckEncodingIsStable<ConfigurationChange>(input);
+  CheckEncodingIsStable<ConfigurationHistory>(input);
   const auto value = Value::Parse(std::string(input));
   if (!value.ok()) return;
   SYNOD_CHECK(value->bytes() == input);
   SYNOD_CHECK(value->Commands().empty() == (value->kind() != Value::Kind::kCommands));
   if (value->kind() == Value::Kind::kConfiguration) {
-    CheckStable<ConfigurationChange>(value->configuration().payload);
+    CheckEncodingIsStable<ConfigurationChange>(value->configuration().payload);
   }
 }
 
@@ -41,15 +41,15 @@ std::vector<std::string> Seeds() {
   const Configuration members({{NodeId(1), true, 11, "n1"}, {NodeId(2), false, 0, ""}});
   const std::string change = ConfigurationChange{Slot(3), members}.Encode();
   ConfigurationHistory history(members);
-  const Value chosen =
-      Value::OfCommands({{{NodeId(1), 2}, change, paxos::CommandKind::kConfiguration}});
-  history.Choose(Slot(1), chosen, /*window=*/4);
+  const Value chosen_value =
+      Value::FromCommands({{{NodeId(1), 2}, change, paxos::CommandKind::kConfiguration}});
+  history.Choose(Slot(1), chosen_value, /*window=*/4);
   return {
       members.Encode(),
       change,
       history.Encode(),
-      std::string(chosen.bytes()),
-      std::string(Value::OfCommands({{{NodeId(1), 2}, "a"}, {{NodeId(2), 3}, ""}}).bytes()),
+      std::string(chosen_value.bytes()),
+      std::string(Value::FromCommands({{{NodeId(1), 2}, "a"}, {{NodeId(2), 3}, ""}}).bytes()),
       std::string(Value().bytes()),
   };
 }

@@ -18,29 +18,29 @@ constexpr absl::string_view kArrow = "->";
 
 }  // namespace
 
-NodeId Arguments::AnyNode() {
+NodeId Arguments::TakeAnyNode() {
   return ParseNode(Take("a node"));
 }
 
-NodeId Arguments::ExistingNode() {
-  const NodeId node = AnyNode();
-  if (node && !cluster_.Has(node)) Fail(absl::StrCat(NodeName(node), " does not exist"));
+NodeId Arguments::TakeExistingNode() {
+  const NodeId node = TakeAnyNode();
+  if (node && !cluster_.HasNode(node)) Fail(absl::StrCat(NodeName(node), " does not exist"));
   return error_.empty() ? node : NodeId();
 }
 
-NodeId Arguments::RunningNode() {
-  const NodeId node = ExistingNode();
-  if (node && cluster_.at(node).down()) Fail(absl::StrCat(NodeName(node), " is down"));
+NodeId Arguments::TakeRunningNode() {
+  const NodeId node = TakeExistingNode();
+  if (node && cluster_.at(node).is_down()) Fail(absl::StrCat(NodeName(node), " is down"));
   return error_.empty() ? node : NodeId();
 }
 
-NodeId Arguments::DownNode() {
-  const NodeId node = ExistingNode();
-  if (node && !cluster_.at(node).down()) Fail(absl::StrCat(NodeName(node), " is not down"));
+NodeId Arguments::TakeDownNode() {
+  const NodeId node = TakeExistingNode();
+  if (node && !cluster_.at(node).is_down()) Fail(absl::StrCat(NodeName(node), " is not down"));
   return error_.empty() ? node : NodeId();
 }
 
-uint64_t Arguments::Number() {
+uint64_t Arguments::TakeNumber() {
   const std::string word = Take("a number");
   uint64_t number = 0;
   if (error_.empty() && (!absl::SimpleAtoi(word, &number) || number == 0)) {
@@ -49,28 +49,28 @@ uint64_t Arguments::Number() {
   return number;
 }
 
-std::string Arguments::Text() {
+std::string Arguments::TakeWord() {
   return Take("a word");
 }
 
-void Arguments::Literal(absl::string_view word) {
-  const std::string found = Take(absl::StrCat("'", word, "'"));
-  if (error_.empty() && found != word) {
-    Fail(absl::StrCat("expected '", word, "', got '", found, "'"));
+void Arguments::ExpectLiteral(absl::string_view word) {
+  const std::string actual = Take(absl::StrCat("'", word, "'"));
+  if (error_.empty() && actual != word) {
+    Fail(absl::StrCat("expected '", word, "', got '", actual, "'"));
   }
 }
 
-bool Arguments::Skip(absl::string_view word) {
-  if (!error_.empty() || empty() || words_[next_] != word) return false;
-  ++next_;
+bool Arguments::TakeIf(absl::string_view word) {
+  if (!error_.empty() || empty() || words_[next_index_] != word) return false;
+  ++next_index_;
   return true;
 }
 
-bool Arguments::AtLink() const {
-  return !empty() && absl::StrContains(words_[next_], kArrow);
+bool Arguments::IsNextWordLink() const {
+  return !empty() && absl::StrContains(words_[next_index_], kArrow);
 }
 
-MessageFilter Arguments::Link() {
+MessageFilter Arguments::TakeLink() {
   const std::string word = Take("a link");
   const std::pair<std::string, std::string> ends = absl::StrSplit(word, kArrow);
   MessageFilter filter;
@@ -79,13 +79,13 @@ MessageFilter Arguments::Link() {
   return filter;
 }
 
-MessageFilter Arguments::Filter() {
+MessageFilter Arguments::TakeFilter() {
   const std::vector<absl::string_view> kinds = MessageKinds();
   MessageFilter filter;
-  if (AtLink()) filter = Link();
+  if (IsNextWordLink()) filter = TakeLink();
   while (error_.empty() && !empty()) {
-    if (Skip("slot")) {
-      filter.slot = Slot(Number());
+    if (TakeIf("slot")) {
+      filter.slot = Slot(TakeNumber());
       continue;
     }
     filter.kind = Take("a kind");
@@ -97,8 +97,8 @@ MessageFilter Arguments::Filter() {
   return filter;
 }
 
-bool Arguments::done() {
-  if (!empty()) Fail(absl::StrCat("unexpected argument '", words_[next_], "'"));
+bool Arguments::Finish() {
+  if (!empty()) Fail(absl::StrCat("unexpected argument '", words_[next_index_], "'"));
   return error_.empty();
 }
 
@@ -108,7 +108,7 @@ void Arguments::Fail(std::string message) {
 
 std::string Arguments::Take(absl::string_view expected) {
   if (empty()) Fail(absl::StrCat("missing argument: expected ", expected));
-  return error_.empty() ? words_[next_++] : "";
+  return error_.empty() ? words_[next_index_++] : "";
 }
 
 NodeId Arguments::ParseNode(absl::string_view word) {

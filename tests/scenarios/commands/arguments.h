@@ -1,5 +1,6 @@
 // Parser for the arguments of a scenario command. The first error is recorded, and later calls
-// return empty values. A command therefore reads all its arguments and then checks done().
+// return empty values. A command therefore reads all its arguments and then checks the result of
+// Finish().
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_COMMANDS_ARGUMENTS_H_
@@ -25,26 +26,26 @@ class Arguments {
 
   // Each method consumes the next word and records an error if the word is not of the expected
   // kind. Nodes are written n1, n2, ...
-  NodeId RunningNode();   // a node that is up
-  NodeId DownNode();      // a node that is down
-  NodeId ExistingNode();  // a node that is up or down
-  NodeId AnyNode();       // a node that need not exist yet
-  uint64_t Number();      // at least 1
-  std::string Text();     // any single word
-  void Literal(absl::string_view word);
+  NodeId TakeRunningNode();   // a node that is up
+  NodeId TakeDownNode();      // a node that is down
+  NodeId TakeExistingNode();  // a node that is up or down
+  NodeId TakeAnyNode();       // a node that need not exist yet
+  uint64_t TakeNumber();      // at least 1
+  std::string TakeWord();     // any single word
+  void ExpectLiteral(absl::string_view word);
 
   // Consumes the next word and returns true if it equals `word`.
-  bool Skip(absl::string_view word);
-  bool empty() const { return next_ == words_.size(); }
+  bool TakeIf(absl::string_view word);
+  bool empty() const { return next_index_ == words_.size(); }
 
-  // Link() parses "n1->n2", where either side may be omitted. Filter() parses all remaining words,
-  // such as "n1->n2 Accept slot 3", where every part is optional.
-  MessageFilter Link();
-  MessageFilter Filter();
-  bool AtLink() const;
+  // TakeLink() parses "n1->n2", where either side may be omitted. TakeFilter() parses all remaining
+  // words, such as "n1->n2 Accept slot 3", where every part is optional.
+  MessageFilter TakeLink();
+  MessageFilter TakeFilter();
+  bool IsNextWordLink() const;
 
-  // Returns true if all words were consumed without error.
-  bool done();
+  // Records an error if any words are left. Returns true if no error has been recorded.
+  bool Finish();
   void Fail(std::string message);
   const std::string& error() const { return error_; }  // empty if there is no error
 
@@ -54,7 +55,7 @@ class Arguments {
 
   const std::vector<std::string> words_;
   const Cluster& cluster_;
-  size_t next_ = 0;
+  size_t next_index_ = 0;
   std::string error_;
 };
 

@@ -9,39 +9,39 @@ namespace synod::scenarios {
 namespace {
 
 // The default window is small so that a new configuration takes effect quickly.
-constexpr size_t kWindow = 4;
+constexpr size_t kDefaultWindowSlots = 4;
 
 void Bootstrap(Cluster& cluster, Arguments& arguments) {
   Cluster::Options options;
-  options.voters = static_cast<int>(arguments.Number());
-  options.window = arguments.Skip("window") ? arguments.Number() : kWindow;
-  options.may_vote = !arguments.Skip("unbootstrapped");
+  options.num_voters = static_cast<int>(arguments.TakeNumber());
+  options.window = arguments.TakeIf("window") ? arguments.TakeNumber() : kDefaultWindowSlots;
+  options.may_vote = !arguments.TakeIf("unbootstrapped");
   if (!cluster.nodes().empty()) arguments.Fail("the cluster already exists");
-  if (options.voters > 9) arguments.Fail("at most 9 nodes are supported");
-  if (arguments.done()) cluster.Bootstrap(options);
+  if (options.num_voters > 9) arguments.Fail("at most 9 nodes are supported");
+  if (arguments.Finish()) cluster.Bootstrap(options);
 }
 
 void TickOnce(Cluster& cluster, const std::vector<NodeId>& nodes) {
   for (const NodeId node : nodes) {
-    if (!cluster.at(node).down() && !cluster.at(node).paused()) cluster.at(node).Tick();
+    if (!cluster.at(node).is_down() && !cluster.at(node).paused()) cluster.at(node).Tick();
   }
 }
 
 void Tick(Cluster& cluster, Arguments& arguments) {
   std::vector<NodeId> nodes;
-  if (arguments.Skip("all")) {
+  if (arguments.TakeIf("all")) {
     nodes = cluster.nodes();
   } else {
-    nodes.push_back(arguments.RunningNode());
+    nodes.push_back(arguments.TakeRunningNode());
   }
-  const uint64_t times = arguments.empty() ? 1 : arguments.Number();
-  if (!arguments.done()) return;
-  for (uint64_t i = 0; i < times; ++i) TickOnce(cluster, nodes);
+  const uint64_t num_ticks = arguments.empty() ? 1 : arguments.TakeNumber();
+  if (!arguments.Finish()) return;
+  for (uint64_t i = 0; i < num_ticks; ++i) TickOnce(cluster, nodes);
 }
 
 void Campaign(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (!arguments.done()) return;
+  const NodeId node = arguments.TakeRunningNode();
+  if (!arguments.Finish()) return;
   if (!cluster.Campaign(node)) {
     cluster.transcript().Add(Level::kResult,
                              absl::StrCat(NodeName(node), " does not start an election"));
@@ -49,8 +49,8 @@ void Campaign(Cluster& cluster, Arguments& arguments) {
 }
 
 void Elect(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (!arguments.done()) return;
+  const NodeId node = arguments.TakeRunningNode();
+  if (!arguments.Finish()) return;
   Transcript& transcript = cluster.transcript();
   const Level previous_level = transcript.SetLevel(Level::kResult);
   const bool stabilized = cluster.Campaign(node) && cluster.Stabilize();
@@ -65,13 +65,13 @@ void Elect(Cluster& cluster, Arguments& arguments) {
 }
 
 void Stabilize(Cluster& cluster, Arguments& arguments) {
-  if (!arguments.done()) return;
+  if (!arguments.Finish()) return;
   if (!cluster.Stabilize()) arguments.Fail("the cluster did not stabilize");
 }
 
-void Run(Cluster& cluster, Arguments& arguments) {
-  const uint64_t ticks = arguments.Number();
-  if (!arguments.done()) return;
+void RunTicks(Cluster& cluster, Arguments& arguments) {
+  const uint64_t ticks = arguments.TakeNumber();
+  if (!arguments.Finish()) return;
   for (uint64_t i = 0; i < ticks; ++i) {
     TickOnce(cluster, cluster.nodes());
     if (!cluster.Stabilize()) return arguments.Fail("the cluster did not stabilize");
@@ -79,30 +79,30 @@ void Run(Cluster& cluster, Arguments& arguments) {
 }
 
 void Deliver(Cluster& cluster, Arguments& arguments) {
-  const MessageFilter filter = arguments.Filter();
-  if (arguments.done()) cluster.Deliver(filter);
+  const MessageFilter filter = arguments.TakeFilter();
+  if (arguments.Finish()) cluster.Deliver(filter);
 }
 
 void Drop(Cluster& cluster, Arguments& arguments) {
-  const MessageFilter filter = arguments.Filter();
-  if (arguments.done()) cluster.Drop(filter);
+  const MessageFilter filter = arguments.TakeFilter();
+  if (arguments.Finish()) cluster.Drop(filter);
 }
 
-void Repeat(Cluster& cluster, Arguments& arguments) {
-  const MessageFilter filter = arguments.Filter();
-  if (arguments.done()) cluster.network().Duplicate(filter);
+void DuplicateMessages(Cluster& cluster, Arguments& arguments) {
+  const MessageFilter filter = arguments.TakeFilter();
+  if (arguments.Finish()) cluster.network().Duplicate(filter);
 }
 
 void Propose(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  const std::string payload = arguments.Text();
-  if (arguments.done()) cluster.at(node).Propose(payload);
+  const NodeId node = arguments.TakeRunningNode();
+  const std::string payload = arguments.TakeWord();
+  if (arguments.Finish()) cluster.at(node).Propose(payload);
 }
 
 void Read(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  const uint64_t read_id = arguments.Number();
-  if (arguments.done()) cluster.at(node).Read(read_id);
+  const NodeId node = arguments.TakeRunningNode();
+  const uint64_t read_id = arguments.TakeNumber();
+  if (arguments.Finish()) cluster.at(node).Read(read_id);
 }
 
 }  // namespace
@@ -110,18 +110,20 @@ void Read(Cluster& cluster, Arguments& arguments) {
 std::vector<Command> BasicCommands() {
   return {
       {"nodes COUNT [window SLOTS] [unbootstrapped]",
-       "create voters n1, n2, ... with α = SLOTS (default 4); unbootstrapped: start before the "
+       "create voters n1, n2, ... with α = SLOTS (default 4); with unbootstrapped, the nodes have "
+       "not completed the "
        "initial "
        "handshake",
        Bootstrap},
       {"tick NODE|all [TIMES]", "advance the clock without delivering messages", Tick},
-      {"run TICKS", "tick all nodes, delivering all messages after each tick", Run},
+      {"run TICKS", "tick all nodes, delivering all messages after each tick", RunTicks},
       {"campaign NODE", "tick the node until it starts a pre-vote", Campaign},
       {"elect NODE", "campaign and stabilize, showing only the result", Elect},
       {"deliver [FROM->TO] [KIND] [slot SLOT]",
        "deliver matching in-flight messages; their responses stay in flight", Deliver},
       {"drop [FROM->TO] [KIND] [slot SLOT]", "drop matching in-flight messages", Drop},
-      {"repeat [FROM->TO] [KIND] [slot SLOT]", "duplicate matching in-flight messages", Repeat},
+      {"repeat [FROM->TO] [KIND] [slot SLOT]", "duplicate matching in-flight messages",
+       DuplicateMessages},
       {"stabilize", "deliver messages until none are in flight", Stabilize},
       {"propose NODE WORD", "submit a write to the node", Propose},
       {"read NODE NUMBER", "submit a read to the node; NUMBER identifies it in the output", Read},
@@ -129,20 +131,20 @@ std::vector<Command> BasicCommands() {
 }
 
 const std::vector<Command>& Commands() {
-  static const auto& all = *new std::vector<Command>([] {
+  static const auto& all_commands = *new std::vector<Command>([] {
     std::vector<Command> commands = BasicCommands();
-    for (const auto& more : {MembershipCommands(), FaultCommands(), InspectionCommands()}) {
-      commands.insert(commands.end(), more.begin(), more.end());
+    for (const auto& category : {MembershipCommands(), FaultCommands(), InspectionCommands()}) {
+      commands.insert(commands.end(), category.begin(), category.end());
     }
     return commands;
   }());
-  return all;
+  return all_commands;
 }
 
 const Command* FindCommand(absl::string_view name) {
-  const auto at = std::find_if(Commands().begin(), Commands().end(),
+  const auto it = std::find_if(Commands().begin(), Commands().end(),
                                [&](const Command& command) { return command.name() == name; });
-  return at == Commands().end() ? nullptr : &*at;
+  return it == Commands().end() ? nullptr : &*it;
 }
 
 }  // namespace synod::scenarios

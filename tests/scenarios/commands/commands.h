@@ -13,7 +13,7 @@ namespace synod::scenarios {
 struct Command {
   absl::string_view usage;  // starts with the command name
   absl::string_view description;
-  // Executes the command. Does nothing if arguments.done() is false.
+  // Executes the command. Does nothing if the arguments are invalid.
   void (*run)(Cluster& cluster, Arguments& arguments);
 
   absl::string_view name() const { return usage.substr(0, usage.find(' ')); }

@@ -8,49 +8,49 @@ namespace synod::scenarios {
 namespace {
 
 void Cut(Cluster& cluster, Arguments& arguments) {
-  if (arguments.AtLink()) {
-    const MessageFilter link = arguments.Link();
+  if (arguments.IsNextWordLink()) {
+    const MessageFilter link = arguments.TakeLink();
     if (!link.from || !link.to) arguments.Fail("both ends of the link are required");
-    if (arguments.done()) cluster.network().Cut(link.from, link.to);
+    if (arguments.Finish()) cluster.network().Cut(link.from, link.to);
     return;
   }
-  const NodeId node = arguments.ExistingNode();
-  if (arguments.done()) cluster.Isolate(node);
+  const NodeId node = arguments.TakeExistingNode();
+  if (arguments.Finish()) cluster.Isolate(node);
 }
 
 void Heal(Cluster& cluster, Arguments& arguments) {
-  const MessageFilter link = arguments.AtLink() ? arguments.Link() : MessageFilter();
-  if (arguments.done()) cluster.network().Heal(link);
+  const MessageFilter link = arguments.IsNextWordLink() ? arguments.TakeLink() : MessageFilter();
+  if (arguments.Finish()) cluster.network().Heal(link);
 }
 
 void Crash(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (arguments.done()) cluster.at(node).Crash();
+  const NodeId node = arguments.TakeRunningNode();
+  if (arguments.Finish()) cluster.at(node).Crash();
 }
 
 void Restart(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.DownNode();
-  if (arguments.done()) cluster.at(node).Start().IgnoreError();
+  const NodeId node = arguments.TakeDownNode();
+  if (arguments.Finish()) cluster.at(node).Start().IgnoreError();
 }
 
 void Pause(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (arguments.done()) cluster.at(node).Pause(true);
+  const NodeId node = arguments.TakeRunningNode();
+  if (arguments.Finish()) cluster.at(node).SetPaused(true);
 }
 
 void Resume(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (arguments.done()) cluster.at(node).Pause(false);
+  const NodeId node = arguments.TakeRunningNode();
+  if (arguments.Finish()) cluster.at(node).SetPaused(false);
 }
 
 void HoldLog(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (arguments.done()) cluster.at(node).HoldLog(true);
+  const NodeId node = arguments.TakeRunningNode();
+  if (arguments.Finish()) cluster.at(node).HoldLog(true);
 }
 
 void ReleaseLog(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (arguments.done()) cluster.at(node).HoldLog(false);
+  const NodeId node = arguments.TakeRunningNode();
+  if (arguments.Finish()) cluster.at(node).HoldLog(false);
 }
 
 LogLocation LogLocationOf(Cluster& cluster, NodeId node) {
@@ -60,36 +60,36 @@ LogLocation LogLocationOf(Cluster& cluster, NodeId node) {
 using CorruptFunction = bool (*)(const LogLocation& log, Slot slot);
 
 void CorruptSlot(Cluster& cluster, Arguments& arguments, NodeId node, CorruptFunction corrupt) {
-  arguments.Literal("slot");
-  const Slot slot(arguments.Number());
-  if (arguments.done() && !corrupt(LogLocationOf(cluster, node), slot)) {
+  arguments.ExpectLiteral("slot");
+  const Slot slot(arguments.TakeNumber());
+  if (arguments.Finish() && !corrupt(LogLocationOf(cluster, node), slot)) {
     arguments.Fail(absl::StrCat(NodeName(node), " has no record of slot ", slot.value()));
   }
 }
 
 void Damage(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.DownNode();
-  if (!arguments.Skip("promises")) {
+  const NodeId node = arguments.TakeDownNode();
+  if (!arguments.TakeIf("promises")) {
     CorruptSlot(cluster, arguments, node, CorruptValue);
-  } else if (arguments.done()) {
+  } else if (arguments.Finish()) {
     CorruptPromises(LogLocationOf(cluster, node));
   }
 }
 
 void Erase(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.DownNode();
+  const NodeId node = arguments.TakeDownNode();
   CorruptSlot(cluster, arguments, node,
               [](const LogLocation& log, Slot slot) { return EraseRecord(log, slot); });
 }
 
 void LoseState(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.DownNode();
-  if (arguments.done()) cluster.at(node).LoseState();
+  const NodeId node = arguments.TakeDownNode();
+  if (arguments.Finish()) cluster.at(node).LoseState();
 }
 
 void Wipe(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.DownNode();
-  if (arguments.done()) cluster.at(node).Wipe();
+  const NodeId node = arguments.TakeDownNode();
+  if (arguments.Finish()) cluster.at(node).Wipe();
 }
 
 }  // namespace

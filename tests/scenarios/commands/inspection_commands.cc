@@ -11,7 +11,7 @@ namespace synod::scenarios {
 namespace {
 
 std::string FormatStatus(Node& node) {
-  if (node.down()) return absl::StrCat(NodeName(node.id()), " is down");
+  if (node.is_down()) return absl::StrCat(NodeName(node.id()), " is down");
   const paxos::ReplicaStatus status = node.status();
   std::string text = NodeName(node.id());
   if (status.role == paxos::Role::kLeader) {
@@ -28,18 +28,18 @@ std::string FormatStatus(Node& node) {
   return text;
 }
 
-void Status(Cluster& cluster, Arguments& arguments) {
+void PrintStatus(Cluster& cluster, Arguments& arguments) {
   std::vector<NodeId> nodes = cluster.nodes();
-  if (!arguments.empty()) nodes = {arguments.ExistingNode()};
-  if (!arguments.done()) return;
+  if (!arguments.empty()) nodes = {arguments.TakeExistingNode()};
+  if (!arguments.Finish()) return;
   for (const NodeId node : nodes) {
     cluster.transcript().Add(Level::kResult, FormatStatus(cluster.at(node)));
   }
 }
 
-void Log(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (!arguments.done()) return;
+void PrintLog(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.TakeRunningNode();
+  if (!arguments.Finish()) return;
   const storage::AcceptorLog& log = cluster.at(node).log();
   const storage::GroupLogState state = log.State(kGroup);
   const auto values = log.ReadAbove(kGroup, state.truncated_through);
@@ -51,7 +51,7 @@ void Log(Cluster& cluster, Arguments& arguments) {
     lines[value.slot] =
         absl::StrCat("slot ", value.slot.value(), " ", origin, ": ", FormatValue(value.value));
   }
-  for (const paxos::UnknownVote& vote : state.unknown) {
+  for (const paxos::UnknownVote& vote : state.unknown_votes) {
     lines[vote.slot] = FormatUnknownVote(vote);
   }
   Transcript& transcript = cluster.transcript();
@@ -62,8 +62,8 @@ void Log(Cluster& cluster, Arguments& arguments) {
   for (const auto& [slot, line] : lines) transcript.Add(Level::kResult, line);
 }
 
-void ShowInFlight(Cluster& cluster, Arguments& arguments) {
-  if (!arguments.done()) return;
+void PrintInFlight(Cluster& cluster, Arguments& arguments) {
+  if (!arguments.Finish()) return;
   for (const paxos::Message& message : cluster.network().in_flight()) {
     cluster.transcript().Add(
         Level::kResult, absl::StrCat(NodeName(message.from), " .. ", NodeName(message.to), "  ",
@@ -72,21 +72,21 @@ void ShowInFlight(Cluster& cluster, Arguments& arguments) {
 }
 
 void Flush(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (arguments.done()) cluster.at(node).Flush();
+  const NodeId node = arguments.TakeRunningNode();
+  if (arguments.Finish()) cluster.at(node).Flush();
 }
 
 void TruncateLog(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  if (!arguments.done()) return;
+  const NodeId node = arguments.TakeRunningNode();
+  if (!arguments.Finish()) return;
   cluster.at(node).TruncateLog();
   cluster.transcript().Add(Level::kResult,
                            absl::StrCat(NodeName(node), " truncates its log through slot ",
                                         cluster.at(node).state().slot.value()));
 }
 
-void Show(Cluster& cluster, Arguments& arguments) {
-  const std::string level_name = arguments.Text();
+void SetOutputLevel(Cluster& cluster, Arguments& arguments) {
+  const std::string level_name = arguments.TakeWord();
   const std::map<std::string, Level> levels = {{"messages", Level::kMessage},
                                                {"records", Level::kRecord},
                                                {"changes", Level::kChange},
@@ -94,7 +94,7 @@ void Show(Cluster& cluster, Arguments& arguments) {
   const auto level = levels.find(level_name);
   if (level == levels.end())
     arguments.Fail(absl::StrCat("unknown output level '", level_name, "'"));
-  if (arguments.done()) cluster.transcript().SetLevel(level->second);
+  if (arguments.Finish()) cluster.transcript().SetLevel(level->second);
 }
 
 }  // namespace
@@ -102,10 +102,10 @@ void Show(Cluster& cluster, Arguments& arguments) {
 std::vector<Command> InspectionCommands() {
   return {
       {"show messages|records|changes|nothing",
-       "set the output level; each level includes those listed after it", Show},
-      {"status [NODE]", "print the status of one node or all nodes", Status},
-      {"log NODE", "print the contents of the node's log", Log},
-      {"in-flight", "print the in-flight messages", ShowInFlight},
+       "set the output level; each level includes those listed after it", SetOutputLevel},
+      {"status [NODE]", "print the status of one node or all nodes", PrintStatus},
+      {"log NODE", "print the contents of the node's log", PrintLog},
+      {"in-flight", "print the in-flight messages", PrintInFlight},
       {"flush NODE", "make the node's state durable", Flush},
       {"truncate-log NODE", "flush, then truncate the log through the applied slot", TruncateLog},
   };

@@ -32,11 +32,11 @@ uint64_t KnownIncarnation(const Node& node, NodeId id) {
   return 0;
 }
 
-// Returns true if `node` has a configuration and the presence of `member` in it matches
-// `contained`.
+// Finishes argument parsing and returns true if it succeeded. Records an error unless `node` has a
+// configuration that includes `member` (if `contained` is true) or excludes it (if false).
 bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member,
                      bool contained) {
-  if (!node || !member) return arguments.done();
+  if (!node || !member) return arguments.Finish();
   const auto configuration = cluster.at(node).status().configuration;
   if (configuration == nullptr) {
     arguments.Fail(absl::StrCat(NodeName(node), " has no configuration yet"));
@@ -44,58 +44,59 @@ bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId
     arguments.Fail(
         absl::StrCat(NodeName(member), contained ? " is not a member" : " is already a member"));
   }
-  return arguments.done();
+  return arguments.Finish();
 }
 
 void Join(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.AnyNode();
-  arguments.Literal("via");
-  const NodeId contact = arguments.ExistingNode();
-  if (node && cluster.Has(node)) arguments.Fail(absl::StrCat(NodeName(node), " already exists"));
-  if (arguments.done()) cluster.Join(node, contact);
+  const NodeId node = arguments.TakeAnyNode();
+  arguments.ExpectLiteral("via");
+  const NodeId contact = arguments.TakeExistingNode();
+  if (node && cluster.HasNode(node))
+    arguments.Fail(absl::StrCat(NodeName(node), " already exists"));
+  if (arguments.Finish()) cluster.Join(node, contact);
 }
 
 void AddNonVoting(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  const NodeId added = arguments.AnyNode();
-  if (!CheckMembership(cluster, arguments, node, added, /*contained=*/false)) return;
+  const NodeId node = arguments.TakeRunningNode();
+  const NodeId new_member = arguments.TakeAnyNode();
+  if (!CheckMembership(cluster, arguments, node, new_member, /*contained=*/false)) return;
   ProposeChange(cluster.at(node), [&](Members& members) {
-    members.push_back({added, false, 0, ""});
+    members.push_back({new_member, false, 0, ""});
   });
 }
 
 void Promote(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  const NodeId added = arguments.AnyNode();
-  if (!CheckMembership(cluster, arguments, node, added, /*contained=*/true)) return;
-  const uint64_t incarnation = KnownIncarnation(cluster.at(node), added);
+  const NodeId node = arguments.TakeRunningNode();
+  const NodeId promoted_member = arguments.TakeAnyNode();
+  if (!CheckMembership(cluster, arguments, node, promoted_member, /*contained=*/true)) return;
+  const uint64_t incarnation = KnownIncarnation(cluster.at(node), promoted_member);
   if (incarnation == 0) {
-    cluster.transcript().Add(
-        Level::kResult, absl::StrCat(NodeName(node), " has had no contact with ", NodeName(added),
-                                     ", or is not the leader"));
+    cluster.transcript().Add(Level::kResult,
+                             absl::StrCat(NodeName(node), " has had no contact with ",
+                                          NodeName(promoted_member), ", or is not the leader"));
     return;
   }
   ProposeChange(cluster.at(node), [&](Members& members) {
     for (paxos::ConfigMember& member : members) {
-      if (member.id == added) member = {added, true, incarnation, ""};
+      if (member.id == promoted_member) member = {promoted_member, true, incarnation, ""};
     }
   });
 }
 
 void Remove(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  const NodeId member = arguments.AnyNode();
+  const NodeId node = arguments.TakeRunningNode();
+  const NodeId member = arguments.TakeAnyNode();
   if (!CheckMembership(cluster, arguments, node, member, /*contained=*/true)) return;
   ProposeChange(cluster.at(node), [&](Members& members) {
     std::erase_if(members, [&](const paxos::ConfigMember& entry) { return entry.id == member; });
   });
 }
 
-void Voters(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
+void SetVoters(Cluster& cluster, Arguments& arguments) {
+  const NodeId node = arguments.TakeRunningNode();
   std::set<NodeId> voters;
-  while (!arguments.empty() && arguments.error().empty()) voters.insert(arguments.AnyNode());
-  if (!arguments.done()) return;
+  while (!arguments.empty() && arguments.error().empty()) voters.insert(arguments.TakeAnyNode());
+  if (!arguments.Finish()) return;
   ProposeChange(cluster.at(node), [&](Members& members) {
     std::erase_if(members,
                   [&](const paxos::ConfigMember& entry) { return !voters.contains(entry.id); });
@@ -107,9 +108,9 @@ void Voters(Cluster& cluster, Arguments& arguments) {
 }
 
 void TransferLeadership(Cluster& cluster, Arguments& arguments) {
-  const NodeId node = arguments.RunningNode();
-  const NodeId to = arguments.ExistingNode();
-  if (arguments.done()) cluster.at(node).TransferLeadership(to);
+  const NodeId node = arguments.TakeRunningNode();
+  const NodeId target = arguments.TakeExistingNode();
+  if (arguments.Finish()) cluster.at(node).TransferLeadership(target);
 }
 
 }  // namespace
@@ -123,7 +124,7 @@ std::vector<Command> MembershipCommands() {
        Promote},
       {"remove NODE MEMBER", "propose removing a member", Remove},
       {"voters NODE VOTER...",
-       "propose a configuration with exactly these voters; NODE must be the leader", Voters},
+       "propose a configuration with exactly these voters; NODE must be the leader", SetVoters},
       {"transfer NODE TO", "transfer leadership from NODE to TO", TransferLeadership},
   };
 }

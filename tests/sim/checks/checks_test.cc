@@ -32,11 +32,11 @@ class WitnessTest : public ::testing::Test {
   WitnessTest() {
     for (uint64_t i = 1; i <= 2; ++i) {
       const paxos::CommandId id{NodeId(1), i};
-      log_.push_back(paxos::Value::OfCommands({{id, "payload"}}));
+      log_.push_back(paxos::Value::FromCommands({{id, "payload"}}));
       Operation& operation = history_.emplace_back();
       operation.node = NodeId(1);
-      operation.sent = absl::Seconds(10 * i);
-      operation.completed = absl::Seconds(10 * i + 1);
+      operation.send_time = absl::Seconds(10 * i);
+      operation.completion_time = absl::Seconds(10 * i + 1);
       WriteOperation write;
       write.request = MakePut(std::to_string(i));
       write.command = id;
@@ -45,8 +45,8 @@ class WitnessTest : public ::testing::Test {
     }
     Operation& operation = history_.emplace_back();
     operation.node = NodeId(2);
-    operation.sent = absl::Seconds(30);
-    operation.completed = absl::Seconds(31);
+    operation.send_time = absl::Seconds(30);
+    operation.completion_time = absl::Seconds(31);
     operation.body = ReadAt(model_.revision());
   }
 
@@ -56,7 +56,7 @@ class WitnessTest : public ::testing::Test {
     read.reply = {Outcome::kOk, model_.Range(read.request, revision), revision};
     return read;
   }
-  WriteOperation& Write(size_t index) { return std::get<WriteOperation>(history_[index].body); }
+  WriteOperation& WriteAt(size_t index) { return std::get<WriteOperation>(history_[index].body); }
 
   std::string Check() const { return CheckHistory(log_, history_); }
 
@@ -81,31 +81,31 @@ TEST_F(WitnessTest, DetectsDuplicateWrite) {
 }
 
 TEST_F(WitnessTest, DetectsRetryAppliedTwice) {
-  Write(1).retries.push_back({NodeId(3), 1});
+  WriteAt(1).retries.push_back({NodeId(3), 1});
   EXPECT_THAT(Check(), IsEmpty()) << "the retry was not chosen";
-  log_.push_back(paxos::Value::OfCommands({{Write(1).retries[0], "payload"}}));
+  log_.push_back(paxos::Value::FromCommands({{WriteAt(1).retries[0], "payload"}}));
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
 TEST_F(WitnessTest, DetectsReadBelowMinRevision) {
-  ReadOperation old = ReadAt(model_.revision() - 1);
-  old.request.serializable = true;
-  history_[2].body = old;
+  ReadOperation stale_read = ReadAt(model_.revision() - 1);
+  stale_read.request.serializable = true;
+  history_[2].body = stale_read;
   EXPECT_THAT(Check(), IsEmpty()) << "no minimum revision was requested";
-  old.min_revision = model_.revision();
-  history_[2].body = old;
+  stale_read.min_revision = model_.revision();
+  history_[2].body = stale_read;
   EXPECT_THAT(Check(), StartsWith("W6"));
   history_[2].client = 1;
   EXPECT_THAT(Check(), IsEmpty()) << "this client has not observed any revision";
 }
 
-TEST_F(WitnessTest, DetectsAppliedRejectedWrite) {
-  Write(1).reply.outcome = Outcome::kRejected;
+TEST_F(WitnessTest, DetectsRejectedWriteThatWasApplied) {
+  WriteAt(1).reply.outcome = Outcome::kRejected;
   EXPECT_THAT(Check(), StartsWith("W1"));
 }
 
 TEST_F(WitnessTest, DetectsWrongRevision) {
-  ++Write(1).reply.result.revision;
+  ++WriteAt(1).reply.result.revision;
   EXPECT_THAT(Check(), StartsWith("W2"));
 }
 
@@ -115,7 +115,7 @@ TEST_F(WitnessTest, DetectsStaleRead) {
 }
 
 TEST_F(WitnessTest, AllowsConcurrentReadToSeeEitherState) {
-  history_[2].sent = absl::Seconds(20) + absl::Milliseconds(500);
+  history_[2].send_time = absl::Seconds(20) + absl::Milliseconds(500);
   EXPECT_THAT(Check(), IsEmpty());
   history_[2].body = ReadAt(model_.revision() - 1);
   EXPECT_THAT(Check(), IsEmpty());
@@ -132,8 +132,8 @@ TEST_F(WitnessTest, AllowsStaleButNotIncorrectSerializableRead) {
 }
 
 TEST_F(WitnessTest, DetectsRealTimeOrderViolation) {
-  std::swap(history_[0].sent, history_[1].sent);
-  std::swap(history_[0].completed, history_[1].completed);
+  std::swap(history_[0].send_time, history_[1].send_time);
+  std::swap(history_[0].completion_time, history_[1].completion_time);
   EXPECT_THAT(Check(), StartsWith("W3"));
 }
 
@@ -142,11 +142,11 @@ class CompactionTest : public WitnessTest {
  protected:
   CompactionTest() {
     const paxos::CommandId id{NodeId(1), 3};
-    log_.push_back(paxos::Value::OfCommands({{id, "payload"}}));
+    log_.push_back(paxos::Value::FromCommands({{id, "payload"}}));
     Operation& operation = history_.emplace_back();
     operation.node = NodeId(1);
-    operation.sent = absl::Seconds(25);
-    operation.completed = absl::Seconds(26);
+    operation.send_time = absl::Seconds(25);
+    operation.completion_time = absl::Seconds(26);
     WriteOperation write;
     write.request = kv::CompactRequest{model_.revision()};
     write.command = id;
@@ -155,36 +155,36 @@ class CompactionTest : public WitnessTest {
   }
 
   // Changes the read to request the first put's revision, then checks the history.
-  std::string CheckRead(double sent, kv::Error error) {
-    const kv::Revision old = model_.revision() - 1;
-    ReadOperation read = ReadAt(old);
-    read.request.revision = old;
+  std::string CheckRead(double send_time_seconds, kv::Error error) {
+    const kv::Revision old_revision = model_.revision() - 1;
+    ReadOperation read = ReadAt(old_revision);
+    read.request.revision = old_revision;
     read.reply.revision = model_.revision();
     read.reply.error = error;
-    history_[2].sent = absl::Seconds(sent);
-    history_[2].completed = absl::Seconds(sent + 1);
+    history_[2].send_time = absl::Seconds(send_time_seconds);
+    history_[2].completion_time = absl::Seconds(send_time_seconds + 1);
     history_[2].body = read;
     return Check();
   }
 };
 
-TEST_F(CompactionTest, RequiresRejectionAfterCompaction) {
+TEST_F(CompactionTest, ReadMustFailAfterCompaction) {
   EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), IsEmpty());
   EXPECT_THAT(CheckRead(30, kv::Error::kNone), StartsWith("W3"));
 }
 
-TEST_F(CompactionTest, ForbidsRejectionBeforeCompaction) {
+TEST_F(CompactionTest, ReadMustSucceedBeforeCompaction) {
   EXPECT_THAT(CheckRead(23, kv::Error::kNone), IsEmpty());
   EXPECT_THAT(CheckRead(23, kv::Error::kCompacted), StartsWith("W3"));
 }
 
-TEST_F(CompactionTest, ForbidsRejectionWithoutCompaction) {
+TEST_F(CompactionTest, ReadMustSucceedWithoutCompaction) {
   log_.pop_back();
   history_.pop_back();
   EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), StartsWith("W2"));
 }
 
-paxos::Ballot Round(uint64_t round) {
+paxos::Ballot BallotOfRound(uint64_t round) {
   return {round, NodeId(1)};
 }
 
@@ -197,29 +197,30 @@ ShadowAcceptor NewVotingAcceptor() {
 
 TEST(ShadowAcceptorTest, DetectsPromiseRegression) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{Round(2)}}), IsEmpty());
-  EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{Round(1)}}), StartsWith("A1"));
-  const paxos::AcceptedRecord below{Slot(1), Round(1), {}, Slot()};
-  EXPECT_THAT(acceptor.OnLogged({GroupId(1), below}), StartsWith("A1"));
+  EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}}), IsEmpty());
+  EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{BallotOfRound(1)}}),
+              StartsWith("A1"));
+  const paxos::AcceptedRecord stale_vote{Slot(1), BallotOfRound(1), {}, Slot()};
+  EXPECT_THAT(acceptor.OnLogged({GroupId(1), stale_vote}), StartsWith("A1"));
 }
 
-// The log contains a vote when the process is killed, and later also a higher promise. Corruption
-// then hides from the next restart that the vote's slot is chosen.
+// The log contains a vote when the process is killed, and later also a higher promise. Because of
+// corruption, the next recovery no longer knows that the vote's slot is chosen.
 TEST(ShadowAcceptorTest, AcceptsOnlyRecoveredVotesThatWereLogged) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  acceptor.OnLogged({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
+  acceptor.OnLogged({GroupId(1), paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()}});
   paxos::RecoveredState recovered;
   recovered.may_vote = true;
-  recovered.promised = Round(1);
+  recovered.promised = BallotOfRound(1);
   recovered.chosen = {{Slot(1), {}}};
   EXPECT_THAT(acceptor.OnRecovered(recovered, false), IsEmpty());
-  acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{Round(2)}});
-  acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{Round(2)}});
-  recovered.promised = recovered.lost_through = Round(2);
+  acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}});
+  acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}});
+  recovered.promised = recovered.lost_through = BallotOfRound(2);
   recovered.chosen.clear();
-  recovered.accepted = {{Slot(1), Round(1), {}}};
+  recovered.accepted = {{Slot(1), BallotOfRound(1), {}}};
   EXPECT_THAT(acceptor.OnRecovered(recovered, true), IsEmpty());
-  recovered.accepted = {{Slot(2), Round(1), {}}};
+  recovered.accepted = {{Slot(2), BallotOfRound(1), {}}};
   EXPECT_THAT(acceptor.OnRecovered(recovered, true), StartsWith("A4"));
 }
 
@@ -235,18 +236,18 @@ TEST(ShadowAcceptorTest, AllowsCorruptLogWithoutPromiseToLoseLearnedValues) {
 
 TEST(ShadowAcceptorTest, DetectsResponseBeforeSync) {
   const ShadowAcceptor acceptor = NewVotingAcceptor();
-  EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(1), Slot(), {}}), StartsWith("A2"));
-  EXPECT_THAT(acceptor.OnSend(paxos::Prepare{Round(1), Slot()}), StartsWith("A2"));
-  EXPECT_THAT(acceptor.OnSend(paxos::Accepted{Round(1), Slot(1)}), StartsWith("A2"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotOfRound(1), Slot(), {}}), StartsWith("A2"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Prepare{BallotOfRound(1), Slot()}), StartsWith("A2"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Accepted{BallotOfRound(1), Slot(1)}), StartsWith("A2"));
 }
 
 TEST(ShadowAcceptorTest, DetectsOmittedAndLostVotes) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  acceptor.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
-  acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{Round(2)}});
-  EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(2), Slot(), {}}), StartsWith("A3"));
+  acceptor.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()}});
+  acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}});
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotOfRound(2), Slot(), {}}), StartsWith("A3"));
   paxos::RecoveredState recovered;
-  recovered.promised = Round(2);
+  recovered.promised = BallotOfRound(2);
   EXPECT_THAT(acceptor.OnRecovered(recovered, false), StartsWith("A4"));
 }
 
@@ -255,9 +256,9 @@ TEST(ShadowAcceptorTest, DetectsOmittedAndLostVotes) {
 class LostVoteTest : public ::testing::Test {
  protected:
   LostVoteTest() {
-    acceptor_.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), Round(1), {}, Slot()}});
-    acceptor_.OnDurable({GroupId(1), paxos::PromiseRecord{Round(2)}});
-    recovered_.promised = Round(2);
+    acceptor_.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()}});
+    acceptor_.OnDurable({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}});
+    recovered_.promised = BallotOfRound(2);
     recovered_.may_vote = true;
   }
 
@@ -265,26 +266,26 @@ class LostVoteTest : public ::testing::Test {
   paxos::RecoveredState recovered_;
 };
 
-TEST_F(LostVoteTest, MayBeReportedByBallotBound) {
-  recovered_.unknown = {{Slot(1), Round(1)}};
+TEST_F(LostVoteTest, AcceptsLostVoteReportedWithBallotBound) {
+  recovered_.lost_votes = {{Slot(1), BallotOfRound(1)}};
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
   const auto promise_withholding = [](Slot first, Slot last) {
-    return paxos::Promise{Round(2), Slot(), {}, Slot(), {{first, last, Round(1)}}};
+    return paxos::Promise{BallotOfRound(2), Slot(), {}, Slot(), {{first, last, BallotOfRound(1)}}};
   };
   EXPECT_THAT(acceptor_.OnSend(promise_withholding(Slot(1), Slot(1))), IsEmpty());
   EXPECT_THAT(acceptor_.OnSend(promise_withholding(Slot(2), Slot(3))), StartsWith("A3"));
-  EXPECT_THAT(acceptor_.OnSend(paxos::Promise{Round(2), Slot(), {}}), StartsWith("A3"));
+  EXPECT_THAT(acceptor_.OnSend(paxos::Promise{BallotOfRound(2), Slot(), {}}), StartsWith("A3"));
 }
 
 TEST_F(LostVoteTest, RejectsLowerBoundOrWrongSlot) {
-  recovered_.unknown = {{Slot(1), paxos::Ballot()}, {Slot(2), Round(1)}};
+  recovered_.lost_votes = {{Slot(1), paxos::Ballot()}, {Slot(2), BallotOfRound(1)}};
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), StartsWith("A4"));
 }
 
-TEST_F(LostVoteTest, MayBeReportedWithoutSlotUntilRepaired) {
-  recovered_.lost_through = Round(1);
+TEST_F(LostVoteTest, RequiresReportingLostVotesUntilRepaired) {
+  recovered_.lost_through = BallotOfRound(1);
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
-  const paxos::Promise empty_promise{Round(2), Slot(), {}};
+  const paxos::Promise empty_promise{BallotOfRound(2), Slot(), {}};
   EXPECT_THAT(acceptor_.OnSend(empty_promise), StartsWith("A3"));
   acceptor_.OnDurable({GroupId(1), paxos::RepairedRecord{}});
   EXPECT_THAT(acceptor_.OnSend(empty_promise), IsEmpty());
@@ -292,7 +293,7 @@ TEST_F(LostVoteTest, MayBeReportedWithoutSlotUntilRepaired) {
 
 TEST(ShadowAcceptorTest, DetectsVoteFromNonVotingLog) {
   ShadowAcceptor acceptor;
-  EXPECT_THAT(acceptor.OnSend(paxos::Promise{Round(1), Slot(), {}}), StartsWith("A5"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotOfRound(1), Slot(), {}}), StartsWith("A5"));
   acceptor = NewVotingAcceptor();
   acceptor.OnWiped();
   EXPECT_THAT(acceptor.OnDurable({GroupId(1), paxos::MayVoteRecord{}}), StartsWith("A5"));
@@ -302,25 +303,25 @@ TEST(ObserverTest, QueuedChangeIsPending) {
   World world(nullptr);
   Observer observer(world, 2, 2, /*window=*/4);
   observer.OnChangeRequested({NodeId(1), 1});
-  EXPECT_FALSE(observer.Settled());
+  EXPECT_FALSE(observer.IsMembershipSettled());
 }
 
 // The next configuration is unknown until the gap is filled.
 TEST(ObserverTest, ChangeChosenAboveGapIsPending) {
   World world(nullptr);
   Observer observer(world, 2, 2, /*window=*/4);
-  EXPECT_TRUE(observer.Settled());
+  EXPECT_TRUE(observer.IsMembershipSettled());
   const paxos::ConfigurationChange change{Slot(), testing::ConfigurationOf({NodeId(1)})};
   const paxos::Command command{{NodeId(1), 1}, change.Encode(), paxos::CommandKind::kConfiguration};
   observer.OnProposed(command);
   const auto vote = [&](uint64_t slot, const paxos::Value& value) {
-    const paxos::AcceptedRecord record{Slot(slot), Round(1), value, Slot()};
+    const paxos::AcceptedRecord record{Slot(slot), BallotOfRound(1), value, Slot()};
     for (const uint64_t node : {1, 2}) observer.OnDurable(NodeId(node), {{GroupId(1), record}});
   };
-  vote(2, paxos::Value::OfCommands({command}));
-  EXPECT_FALSE(observer.Settled());
+  vote(2, paxos::Value::FromCommands({command}));
+  EXPECT_FALSE(observer.IsMembershipSettled());
   vote(1, paxos::Value());
-  EXPECT_EQ(observer.latest().voters.size(), 1u);
+  EXPECT_EQ(observer.latest_epoch().voters.size(), 1u);
   EXPECT_THAT(world.verdict.failure(), IsEmpty());
 }
 
@@ -331,14 +332,14 @@ TEST(ObserverTest, IgnoresVotesFromWipedLog) {
   World world(nullptr);
   Observer observer(world, 3, 3, /*window=*/4);
   const auto accept = [&](uint64_t node, uint64_t round, const paxos::Value& value) {
-    const paxos::AcceptedRecord record{Slot(1), Round(round), value, Slot()};
+    const paxos::AcceptedRecord record{Slot(1), BallotOfRound(round), value, Slot()};
     observer.OnDurable(NodeId(node), {{GroupId(1), record}});
   };
   const paxos::Command command{{NodeId(1), 1}, "payload"};
   observer.OnProposed(command);
-  accept(3, 1, paxos::Value::OfCommands({command}));
+  accept(3, 1, paxos::Value::FromCommands({command}));
   observer.OnWiped(NodeId(1));
-  accept(1, 1, paxos::Value::OfCommands({command}));
+  accept(1, 1, paxos::Value::FromCommands({command}));
   for (const uint64_t node : {2, 3}) accept(node, 2, paxos::Value());
   EXPECT_THAT(world.verdict.failure(), IsEmpty());
 }

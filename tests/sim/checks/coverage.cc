@@ -94,7 +94,7 @@ void Coverage::Add(const Coverage& other) {
   for (size_t i = 0; i < kNumCoveragePoints; ++i) counts_[i] += other.counts_[i];
 }
 
-std::string Coverage::Table() const {
+std::string Coverage::FormatTable() const {
   std::string table;
   for (size_t i = 0; i < kNumCoveragePoints; ++i) {
     absl::StrAppendFormat(&table, "%10d  %s\n", counts_[i], kNames[i]);
@@ -102,7 +102,7 @@ std::string Coverage::Table() const {
   return table;
 }
 
-std::string Coverage::Missing() const {
+std::string Coverage::FormatMissingPoints() const {
   std::string missing;
   for (size_t i = 0; i < kNumCoveragePoints; ++i) {
     if (counts_[i] == 0) absl::StrAppend(&missing, missing.empty() ? "" : ", ", kNames[i]);

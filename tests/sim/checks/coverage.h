@@ -15,12 +15,12 @@ namespace synod::sim {
 
 enum class CoveragePoint {
   // Elections.
-  kTwoLeadersAlive,        // Two processes both act as leader.
-  kMinorityLeaderStopped,  // A leader without a quorum steps down.
-  kStalledLeaderStopped,   // A leader with a stalled log steps down.
-  kLeaderPaused,           // A leader's process is paused.
-  kDuelingProposers,       // Two nodes run phase 1 at the same time.
-  kPrepareRejected,        // A candidate learns of a higher ballot.
+  kTwoLeadersAlive,            // Two processes both act as leader.
+  kMinorityLeaderSteppedDown,  // A leader without a quorum steps down.
+  kStalledLeaderSteppedDown,   // A leader with a stalled log steps down.
+  kLeaderPaused,               // A leader's process is paused.
+  kDuelingProposers,           // Two nodes run phase 1 at the same time.
+  kPrepareRejected,            // A candidate learns of a higher ballot.
   kLeaderCrashed,
   // A candidate has made progress and requests the votes that did not fit in a promise.
   kPromiseRemainderRequested,
@@ -39,15 +39,15 @@ enum class CoveragePoint {
   kSyncFailed,
   kDiskFull,
   kCrashInRecovery,  // A process dies before it finishes recovery.
-  kAllDown,          // No process is running.
+  kAllNodesDown,     // No process is running.
   kLogTruncated,     // Log segments are freed.
   // Membership, snapshots, and repair.
-  kNonVotingAdded,
-  kPromoted,
+  kNonVoterAdded,
+  kMemberPromoted,
   kMemberRemoved,
   kLeaderRemovalRequested,  // A proposed configuration excludes the leader.
   kChangeSuperseded,        // A configuration change is chosen too late to take effect.
-  kTransferred,             // A leader starts a leadership transfer.
+  kLeadershipTransferred,   // A leader starts a transfer.
   kSnapshotInstalled,
   kSnapshotWithNewConfiguration,  // The snapshot's configuration is new to the receiver.
   kSnapshotStreamBroken,
@@ -64,8 +64,8 @@ enum class CoveragePoint {
   kStateControlDamaged,  // The current state is unknown, so the operator removes both states.
   kLostVoteReported,     // Recovery reports the slots of lost votes.
   kLostSlotsReported,    // Recovery reports lost votes in unknown slots.
-  kRepaired,             // A log is repaired and stops reporting lost votes.
-  kRepairInElection,     // A promise reports lost votes.
+  kLogRepaired,          // A log is repaired and stops reporting lost votes.
+  kLostVotesInPromise,   // A promise reports lost votes.
   kWipedNodeStopped,
   kEngineLost,
   kApplyStalled,
@@ -76,25 +76,26 @@ enum class CoveragePoint {
   kReadByFollower,         // A follower serves a linearizable read.
   kStaleReadServed,        // A serializable read returns an old revision.
   kCompactedReadRejected,
-  kOverloaded,     // A full queue rejects a request.
-  kStoreCompared,  // A store is hashed for the leader's corruption check.
+  kOverloaded,   // A full queue rejects a request.
+  kStoreHashed,  // A store is hashed for the leader's corruption check.
   // Request IDs.
   kRetryDeduplicated,
   kEvictedRequestIdRejected,
-  kWatchedEmptyRevision,  // A watcher skips an empty revision created for request ID eviction.
+  kWatchedEmptyRevision,  // A watcher skips a revision that has no changes.
   // Balancers.
-  kBalancersDisagree,       // Two balancers report different leaders.
-  kStaleLeaderRouted,       // A write is routed to a former leader.
-  kStaleLeaderForwarded,    // A former leader forwards a write, which succeeds.
-  kUnprocessedCallRetried,  // A call that no node processed is retried.
-  kLostReadRetried,         // A read is retried after its connection breaks.
-  kLostWriteNotRetried,     // A write is not retried after its connection breaks.
+  kBalancersDisagree,            // Two balancers report different leaders.
+  kWriteRoutedToStaleLeader,     // A write is routed to a former leader.
+  kWriteForwardedByStaleLeader,  // A former leader forwards a write, which succeeds.
+  kUnprocessedCallRetried,       // A call that no node processed is retried.
+  kLostReadRetried,              // A read is retried after its connection breaks.
+  kLostWriteNotRetried,          // A write is not retried after its connection breaks.
   kBackendEjected,
   kNoBackendAvailable,
   kBalancerCrashedWithCalls,
-  kReadWaited,  // A serializable read waits for the node to reach its minimum revision.
+  kReadWaitedForMinRevision,  // A serializable read waits for the node to reach its minimum
+                              // revision.
   // Watchers.
-  kWatcherMoved,      // A watcher reconnects and resumes.
+  kWatcherResumed,    // A watcher reconnects and resumes.
   kWatcherBlocked,    // A watcher temporarily stops reading.
   kWatcherCompacted,  // A watcher misses compacted revisions.
 };
@@ -110,9 +111,9 @@ class Coverage {
 
   uint64_t Count(CoveragePoint point) const { return counts_[static_cast<size_t>(point)]; }
   // Returns one line per coverage point, with its count and name.
-  std::string Table() const;
+  std::string FormatTable() const;
   // Returns the comma-separated names of the points that were never reached.
-  std::string Missing() const;
+  std::string FormatMissingPoints() const;
 
  private:
   std::array<uint64_t, kNumCoveragePoints> counts_{};

@@ -5,7 +5,7 @@
 
 namespace synod::sim {
 
-int CoverageTracker::Count(paxos::Role role) const {
+int CoverageTracker::CountNodesWithRole(paxos::Role role) const {
   return static_cast<int>(std::count_if(nodes_.begin(), nodes_.end(), [role](const auto& node) {
     return node.second.joined && node.second.role == role;
   }));
@@ -14,20 +14,21 @@ int CoverageTracker::Count(paxos::Role role) const {
 void CoverageTracker::OnStatus(NodeId node, const paxos::ReplicaStatus& status,
                                int election_ticks) {
   NodeState& state = nodes_[node];
-  const paxos::Role before = std::exchange(state.role, status.role);
-  if (before == paxos::Role::kLeader && status.role != paxos::Role::kLeader) {
+  const paxos::Role previous_role = std::exchange(state.role, status.role);
+  if (previous_role == paxos::Role::kLeader && status.role != paxos::Role::kLeader) {
     // A leader that steps down voluntarily has no known leader at first.
     if (!status.leader_ballot && status.promised == state.leader_ballot) {
-      Hit(state.ticks_without_quorum >= election_ticks ? CoveragePoint::kMinorityLeaderStopped
-                                                       : CoveragePoint::kStalledLeaderStopped);
+      Hit(state.ticks_without_quorum >= election_ticks ? CoveragePoint::kMinorityLeaderSteppedDown
+                                                       : CoveragePoint::kStalledLeaderSteppedDown);
     }
   }
   state.ticks_without_quorum = status.ticks_since_quorum_contact;
-  if (status.role == before) return;
+  if (status.role == previous_role) return;
   if (status.role == paxos::Role::kLeader) {
     state.leader_ballot = status.leader_ballot;
-    if (Count(paxos::Role::kLeader) > 1) Hit(CoveragePoint::kTwoLeadersAlive);
-  } else if (status.role == paxos::Role::kPreparing && Count(paxos::Role::kPreparing) > 1) {
+    if (CountNodesWithRole(paxos::Role::kLeader) > 1) Hit(CoveragePoint::kTwoLeadersAlive);
+  } else if (status.role == paxos::Role::kPreparing &&
+             CountNodesWithRole(paxos::Role::kPreparing) > 1) {
     Hit(CoveragePoint::kDuelingProposers);
   }
 }
@@ -46,17 +47,17 @@ void CoverageTracker::OnDied(NodeId node) {
   if (!state.joined) Hit(CoveragePoint::kCrashInRecovery);
   if (state.role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderCrashed);
   nodes_[node] = NodeState();
-  const bool any = std::any_of(nodes_.begin(), nodes_.end(),
-                               [](const auto& other) { return other.second.running; });
-  if (!any) Hit(CoveragePoint::kAllDown);
+  const bool any_running = std::any_of(nodes_.begin(), nodes_.end(),
+                                       [](const auto& other) { return other.second.running; });
+  if (!any_running) Hit(CoveragePoint::kAllNodesDown);
 }
 
 void CoverageTracker::OnPaused(NodeId node) {
   if (nodes_[node].role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderPaused);
 }
 
-// Counts each watermark only once, regardless of the sender and of retransmissions, so that every
-// hit implies progress.
+// Counts each value of chosen_through only once, regardless of the sender and of retransmissions,
+// so that every hit implies progress.
 void CoverageTracker::OnPrepare(NodeId to, const paxos::Prepare& prepare) {
   if (!truncated_promises_.contains({prepare.ballot, to})) return;
   if (prepare.chosen_through <= remainder_requested_above_) return;
@@ -68,14 +69,15 @@ void CoverageTracker::OnPromise(NodeId from, const paxos::Promise& promise) {
   size_t bytes = 0;
   for (const paxos::AcceptedValue& accepted : promise.accepted) {
     bytes += accepted.value.bytes().size();
-    reported_.insert({promise.ballot, accepted.slot});
-    Slot& highest = highest_reported_[promise.ballot];
-    highest = std::max(highest, accepted.slot);
+    reported_slots_.insert({promise.ballot, accepted.slot});
+    Slot& highest_slot = highest_reported_slot_[promise.ballot];
+    highest_slot = std::max(highest_slot, accepted.slot);
   }
-  const bool withholds = !promise.withheld.empty();
-  const bool full = withholds && bytes >= max_promise_bytes_;
-  if (full) truncated_promises_.insert({promise.ballot, from});
-  if ((withholds && !full) || promise.lost_through) Hit(CoveragePoint::kRepairInElection);
+  const bool has_withheld_votes = !promise.withheld.empty();
+  const bool is_truncated = has_withheld_votes && bytes >= max_promise_bytes_;
+  if (is_truncated) truncated_promises_.insert({promise.ballot, from});
+  if ((has_withheld_votes && !is_truncated) || promise.lost_through)
+    Hit(CoveragePoint::kLostVotesInPromise);
 }
 
 void CoverageTracker::OnSend(const paxos::Message& message) {
@@ -86,12 +88,13 @@ void CoverageTracker::OnSend(const paxos::Message& message) {
   } else if (const auto* prepare = std::get_if<paxos::Prepare>(&message.body)) {
     OnPrepare(message.to, *prepare);
   } else if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
-    const std::pair at(accept->ballot, accept->slot);
-    if (!accepts_.insert({message.to, at}).second) Hit(CoveragePoint::kAcceptRetransmitted);
-    if (reported_.contains(at)) {
+    const std::pair ballot_and_slot(accept->ballot, accept->slot);
+    if (!sent_accepts_.insert({message.to, ballot_and_slot}).second)
+      Hit(CoveragePoint::kAcceptRetransmitted);
+    if (reported_slots_.contains(ballot_and_slot)) {
       Hit(CoveragePoint::kValueReproposed);
-    } else if (const auto highest = highest_reported_.find(accept->ballot);
-               highest != highest_reported_.end() && accept->slot < highest->second) {
+    } else if (const auto highest = highest_reported_slot_.find(accept->ballot);
+               highest != highest_reported_slot_.end() && accept->slot < highest->second) {
       Hit(CoveragePoint::kGapFilled);
     }
   }
@@ -99,7 +102,7 @@ void CoverageTracker::OnSend(const paxos::Message& message) {
 
 void CoverageTracker::OnReceive(const paxos::Message& message) {
   if (const auto* forward = std::get_if<paxos::Forward>(&message.body)) {
-    if (!forwards_.insert({forward->boot_id, forward->number}).second) {
+    if (!received_forwards_.insert({forward->boot_id, forward->number}).second) {
       Hit(CoveragePoint::kForwardedTwice);
     }
   }
@@ -108,7 +111,7 @@ void CoverageTracker::OnReceive(const paxos::Message& message) {
 void CoverageTracker::OnDurable(NodeId node, const paxos::Record& record) {
   if (std::holds_alternative<paxos::LearnedRecord>(record.body))
     Hit(CoveragePoint::kLearnedFromPeer);
-  if (std::holds_alternative<paxos::RepairedRecord>(record.body)) Hit(CoveragePoint::kRepaired);
+  if (std::holds_alternative<paxos::RepairedRecord>(record.body)) Hit(CoveragePoint::kLogRepaired);
   if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
     paxos::Ballot& vote = nodes_[node].votes[accepted->slot];
     if (vote && vote < accepted->ballot) Hit(CoveragePoint::kVoteReplaced);

@@ -20,7 +20,7 @@ class CoverageTracker {
   CoverageTracker(World& world, size_t max_promise_bytes)
       : world_(world), max_promise_bytes_(max_promise_bytes) {}
 
-  // Called after each Ready of a node.
+  // Called whenever a node's Paxos core produces a Ready.
   void OnStatus(NodeId node, const paxos::ReplicaStatus& status, int election_ticks);
   void OnStarted(NodeId node);
   void OnJoined(NodeId node);
@@ -41,19 +41,20 @@ class CoverageTracker {
   };
 
   void Hit(CoveragePoint point) { world_.coverage.Hit(point); }
-  int Count(paxos::Role role) const;
+  int CountNodesWithRole(paxos::Role role) const;
   void OnPrepare(NodeId to, const paxos::Prepare& prepare);
   void OnPromise(NodeId from, const paxos::Promise& promise);
 
   World& world_;
   const size_t max_promise_bytes_;
   std::map<NodeId, NodeState> nodes_;
-  std::set<std::pair<paxos::Ballot, Slot>> reported_;  // Slots reported in promises, per ballot.
-  std::map<paxos::Ballot, Slot> highest_reported_;
+  std::set<std::pair<paxos::Ballot, Slot>>
+      reported_slots_;  // Slots reported in promises, per ballot.
+  std::map<paxos::Ballot, Slot> highest_reported_slot_;
   std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;
   Slot remainder_requested_above_;
-  std::set<std::pair<NodeId, std::pair<paxos::Ballot, Slot>>> accepts_;
-  std::set<std::pair<uint64_t, uint64_t>> forwards_;
+  std::set<std::pair<NodeId, std::pair<paxos::Ballot, Slot>>> sent_accepts_;
+  std::set<std::pair<uint64_t, uint64_t>> received_forwards_;
 };
 
 }  // namespace synod::sim

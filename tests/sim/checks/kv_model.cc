@@ -12,7 +12,7 @@ namespace {
 
 // Returns true if `candidate`, which must not be less than `key`, is in the range. As in etcd, an
 // empty `range_end` selects a single key and "\0" selects all keys from `key` on.
-bool InRange(const std::string& candidate, const std::string& key, const std::string& range_end) {
+bool IsInRange(const std::string& candidate, const std::string& key, const std::string& range_end) {
   if (range_end.empty()) return candidate == key;
   return range_end == std::string(1, '\0') || candidate < range_end;
 }
@@ -92,45 +92,49 @@ void AppendResponse(std::string&, const kv::OpenSessionResponse&) {}
 
 void AppendResponse(std::string& out, const kv::TxnResponse& response) {
   AppendNumber(out, response.succeeded ? 1 : 0);
-  for (const kv::OperationResponse& part : response.responses) {
-    AppendNumber(out, static_cast<int64_t>(part.index()));
-    std::visit([&out](const auto& inner) { AppendResponse(out, inner); }, part);
+  for (const kv::OperationResponse& operation_response : response.responses) {
+    AppendNumber(out, static_cast<int64_t>(operation_response.index()));
+    std::visit([&out](const auto& inner) { AppendResponse(out, inner); }, operation_response);
   }
 }
 
 }  // namespace
 
 KvModel::LatestVersions::const_iterator KvModel::Seek(const std::string& key) const {
-  return std::lower_bound(
-      keys_.begin(), keys_.end(), key,
-      [](const auto& version, const std::string& expected) { return version->kv.key < expected; });
+  return std::lower_bound(keys_.begin(), keys_.end(), key,
+                          [](const auto& version, const std::string& target_key) {
+                            return version->kv.key < target_key;
+                          });
 }
 
-const kv::KeyValue* KvModel::Find(const Version* newest, kv::Revision at) {
+const kv::KeyValue* KvModel::Find(const Version* newest, kv::Revision read_revision) {
   const Version* version = newest;
-  while (version != nullptr && version->kv.mod_revision > at) version = version->older.get();
+  while (version != nullptr && version->kv.mod_revision > read_revision)
+    version = version->previous_version.get();
   return version != nullptr && version->kv.version > 0 ? &version->kv : nullptr;
 }
 
-const kv::KeyValue* KvModel::Find(const std::string& key, kv::Revision at) const {
+const kv::KeyValue* KvModel::Find(const std::string& key, kv::Revision read_revision) const {
   const auto found = Seek(key);
-  return found != keys_.end() && (*found)->kv.key == key ? Find(found->get(), at) : nullptr;
+  return found != keys_.end() && (*found)->kv.key == key ? Find(found->get(), read_revision)
+                                                         : nullptr;
 }
 
 std::vector<const kv::KeyValue*> KvModel::FindAll(const std::string& key,
                                                   const std::string& range_end,
-                                                  kv::Revision at) const {
+                                                  kv::Revision read_revision) const {
   std::vector<const kv::KeyValue*> found;
   for (auto newest = Seek(key); newest != keys_.end(); ++newest) {
-    if (!InRange((*newest)->kv.key, key, range_end)) break;
-    if (const kv::KeyValue* kv = Find(newest->get(), at)) found.push_back(kv);
+    if (!IsInRange((*newest)->kv.key, key, range_end)) break;
+    if (const kv::KeyValue* kv = Find(newest->get(), read_revision)) found.push_back(kv);
   }
   return found;
 }
 
-kv::RangeResponse KvModel::Range(const kv::RangeRequest& request, kv::Revision at) const {
+kv::RangeResponse KvModel::Range(const kv::RangeRequest& request,
+                                 kv::Revision read_revision) const {
   kv::RangeResponse response;
-  for (const kv::KeyValue* kv : FindAll(request.key, request.range_end, at)) {
+  for (const kv::KeyValue* kv : FindAll(request.key, request.range_end, read_revision)) {
     ++response.count;
     if (request.count_only) continue;
     if (request.limit > 0 && response.count > request.limit) {
@@ -163,11 +167,11 @@ bool KvModel::Evaluate(const kv::Compare& compare) const {
   return false;
 }
 
-void KvModel::Add(kv::KeyValue kv) {
-  std::string flat;
-  AppendKeyValue(flat, kv);
-  digest_ += HashBytes(flat);
-  wrote_ = true;
+void KvModel::AddVersion(kv::KeyValue kv) {
+  std::string serialized;
+  AppendKeyValue(serialized, kv);
+  digest_ += HashBytes(serialized);
+  request_modified_keys_ = true;
   const auto position = keys_.begin() + (Seek(kv.key) - keys_.cbegin());
   if (position != keys_.end() && (*position)->kv.key == kv.key) {
     *position = std::make_shared<const Version>(Version{std::move(kv), *position});
@@ -185,7 +189,7 @@ kv::PutResponse KvModel::Put(const kv::PutRequest& request) {
     next.version = previous->version + 1;
     if (request.prev_kv) response.prev_kv = *previous;
   }
-  Add(std::move(next));
+  AddVersion(std::move(next));
   return response;
 }
 
@@ -195,7 +199,7 @@ kv::DeleteRangeResponse KvModel::Delete(const kv::DeleteRangeRequest& request) {
   for (const kv::KeyValue* found : FindAll(request.key, request.range_end, revision)) {
     const kv::KeyValue previous = *found;
     ++response.deleted;
-    Add({.key = previous.key, .mod_revision = revision});
+    AddVersion({.key = previous.key, .mod_revision = revision});
     if (request.prev_kv) response.prev_kvs.push_back(previous);
   }
   return response;
@@ -211,16 +215,17 @@ kv::TxnResponse KvModel::Txn(const kv::TxnRequest& request) {
       response.responses.emplace_back(Range(*range, revision_ + 1));
     } else if (const auto* put = std::get_if<kv::PutRequest>(&operation)) {
       response.responses.emplace_back(Put(*put));
-    } else if (const auto* erase = std::get_if<kv::DeleteRangeRequest>(&operation)) {
-      response.responses.emplace_back(Delete(*erase));
+    } else if (const auto* delete_range = std::get_if<kv::DeleteRangeRequest>(&operation)) {
+      response.responses.emplace_back(Delete(*delete_range));
     }
   }
   return response;
 }
 
-kv::Error KvModel::CheckRevision(kv::Revision at) const {
-  if (at > revision_) return kv::Error::kFutureRevision;
-  return at > 0 && at < compact_revision_ ? kv::Error::kCompacted : kv::Error::kNone;
+kv::Error KvModel::CheckRevision(kv::Revision read_revision) const {
+  if (read_revision > revision_) return kv::Error::kFutureRevision;
+  return read_revision > 0 && read_revision < compact_revision_ ? kv::Error::kCompacted
+                                                                : kv::Error::kNone;
 }
 
 kv::Error KvModel::Compact(kv::Revision revision) {
@@ -237,7 +242,7 @@ int64_t KvModel::RevokeLease(int64_t id) {
   for (const auto& newest : keys_) {
     if (newest->kv.version > 0 && newest->kv.lease == id) keys.push_back(newest->kv.key);
   }
-  for (const std::string& key : keys) Add({.key = key, .mod_revision = revision_ + 1});
+  for (const std::string& key : keys) AddVersion({.key = key, .mod_revision = revision_ + 1});
   return static_cast<int64_t>(keys.size());
 }
 
@@ -248,19 +253,20 @@ void KvModel::ApplyLeaseRequest(const kv::Request& request, const kv::CommandHea
     if (leases_.contains(grant->id)) {
       result.error = kv::Error::kLeaseExists;
     } else {
-      leases_[grant->id] = ++grants_;
-      result.response = kv::LeaseGrantResponse{grant->id, grant->ttl, grants_};
+      leases_[grant->id] = ++last_grant_number_;
+      result.response = kv::LeaseGrantResponse{grant->id, grant->ttl, last_grant_number_};
     }
   } else if (const auto* revoke = std::get_if<kv::LeaseRevokeRequest>(&request)) {
-    const int64_t current = leases_.contains(revoke->id) ? leases_.at(revoke->id) : 0;
-    const int64_t target = revoke->grant != 0 ? revoke->grant : current;
+    const int64_t current_grant = leases_.contains(revoke->id) ? leases_.at(revoke->id) : 0;
+    const int64_t target_grant = revoke->grant != 0 ? revoke->grant : current_grant;
     if (header.ballot_round != 0 && ballot != lease_ballot_) {
       result.error = kv::Error::kLeaderChanged;
-    } else if (target == 0) {
+    } else if (target_grant == 0) {
       result.error = kv::Error::kLeaseNotFound;
     } else {
-      const int64_t keys = target == current ? RevokeLease(revoke->id) : 0;
-      result.response = kv::LeaseRevokeResponse{.id = revoke->id, .keys = keys, .grant = target};
+      const int64_t deleted_keys = target_grant == current_grant ? RevokeLease(revoke->id) : 0;
+      result.response =
+          kv::LeaseRevokeResponse{.id = revoke->id, .keys = deleted_keys, .grant = target_grant};
     }
   } else if (std::holds_alternative<kv::LeaseCheckpointRequest>(request)) {
     result.response = kv::LeaseCheckpointResponse();
@@ -271,18 +277,19 @@ void KvModel::ApplyLeaseRequest(const kv::Request& request, const kv::CommandHea
 
 kv::Result KvModel::Apply(const kv::Request& request, const kv::CommandHeader& header) {
   if (!header.request_id.empty()) {
-    if (auto known = request_ids_.Find(header.request_id, revision_)) return *std::move(known);
+    if (auto stored_result = request_ids_.Find(header.request_id, revision_))
+      return *std::move(stored_result);
   }
   kv::Result result;
-  wrote_ = false;
+  request_modified_keys_ = false;
   if (const auto* put = std::get_if<kv::PutRequest>(&request)) {
     if (put->lease != 0 && !leases_.contains(put->lease)) {
       result.error = kv::Error::kLeaseNotFound;
     } else {
       result.response = Put(*put);
     }
-  } else if (const auto* erase = std::get_if<kv::DeleteRangeRequest>(&request)) {
-    result.response = Delete(*erase);
+  } else if (const auto* delete_range = std::get_if<kv::DeleteRangeRequest>(&request)) {
+    result.response = Delete(*delete_range);
   } else if (const auto* txn = std::get_if<kv::TxnRequest>(&request)) {
     result.response = Txn(*txn);
   } else if (const auto* compact = std::get_if<kv::CompactRequest>(&request)) {
@@ -291,7 +298,7 @@ kv::Result KvModel::Apply(const kv::Request& request, const kv::CommandHeader& h
   } else {
     ApplyLeaseRequest(request, header, result);
   }
-  if (wrote_) ++revision_;
+  if (request_modified_keys_) ++revision_;
   result.revision = revision_;
   if (!header.request_id.empty() && result.error == kv::Error::kNone) {
     revision_ = result.revision = request_ids_.Record(header.request_id, result);

@@ -29,12 +29,12 @@ class KvModel {
 
   kv::Result Apply(const kv::Request& request, const kv::CommandHeader& header = {});
 
-  // Returns the error, if any, that a read at revision `at` would get. Zero means the latest
-  // revision.
-  kv::Error CheckRevision(kv::Revision at) const;
+  // Returns the error, if any, for a read at `read_revision`. Zero means the latest revision.
+  kv::Error CheckRevision(kv::Revision read_revision) const;
 
-  // Returns the range as of `at`, which may be compacted but must not be a future revision.
-  kv::RangeResponse Range(const kv::RangeRequest& request, kv::Revision at) const;
+  // Returns the range as of `read_revision`, which may be compacted but must not be a future
+  // revision.
+  kv::RangeResponse Range(const kv::RangeRequest& request, kv::Revision read_revision) const;
 
   kv::Revision revision() const { return revision_; }
   kv::Revision compact_revision() const { return compact_revision_; }
@@ -47,19 +47,19 @@ class KvModel {
   // search step.
   struct Version {
     kv::KeyValue kv;  // Version 0 marks a tombstone.
-    std::shared_ptr<const Version> older;
+    std::shared_ptr<const Version> previous_version;
   };
   using LatestVersions = std::vector<std::shared_ptr<const Version>>;
 
   // Returns the position of `key`, or its insertion point.
   LatestVersions::const_iterator Seek(const std::string& key) const;
 
-  // Returns the newest version at or below `at`, or null if the key does not exist at that
-  // revision.
-  const kv::KeyValue* Find(const std::string& key, kv::Revision at) const;
-  static const kv::KeyValue* Find(const Version* newest, kv::Revision at);
+  // Returns the newest version at or below `read_revision`, or null if the key does not exist at
+  // that revision.
+  const kv::KeyValue* Find(const std::string& key, kv::Revision read_revision) const;
+  static const kv::KeyValue* Find(const Version* newest, kv::Revision read_revision);
   std::vector<const kv::KeyValue*> FindAll(const std::string& key, const std::string& range_end,
-                                           kv::Revision at) const;
+                                           kv::Revision read_revision) const;
   bool Evaluate(const kv::Compare& compare) const;
 
   // These methods write at revision_ + 1. Apply() advances `revision_` after the whole request.
@@ -71,15 +71,15 @@ class KvModel {
                          kv::Result& result);
   int64_t RevokeLease(int64_t id);  // Returns the number of deleted keys.
 
-  void Add(kv::KeyValue kv);
+  void AddVersion(kv::KeyValue kv);
 
   LatestVersions keys_;  // Newest version of every key ever written, sorted by key.
   uint64_t digest_ = 0;
   kv::Revision revision_ = 1;
   kv::Revision compact_revision_ = -1;
-  bool wrote_ = false;
+  bool request_modified_keys_ = false;
   std::map<int64_t, int64_t> leases_;  // Grant numbers by lease ID.
-  int64_t grants_ = 0;
+  int64_t last_grant_number_ = 0;
   RequestIdModel request_ids_;
   std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that owns the leases.
 };

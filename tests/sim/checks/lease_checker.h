@@ -32,62 +32,63 @@ class LeaseChecker {
   // Called when a replica applies a command. Only the first report of each result has an effect.
   void OnApplied(const kv::Result& result) {
     if (result.error != kv::Error::kNone) return;
-    if (const auto* granted = std::get_if<kv::LeaseGrantResponse>(&result.response)) {
-      if (leases_.try_emplace(granted->grant, Lease{.id = granted->id}).second) {
-        OnRenewed(granted->grant, granted->ttl);
+    if (const auto* grant_response = std::get_if<kv::LeaseGrantResponse>(&result.response)) {
+      if (leases_.try_emplace(grant_response->grant, Lease{.id = grant_response->id}).second) {
+        OnRenewed(grant_response->grant, grant_response->ttl);
       }
-    } else if (const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response)) {
-      End(revoked->grant);
+    } else if (const auto* revoke_response =
+                   std::get_if<kv::LeaseRevokeResponse>(&result.response)) {
+      MarkEnded(revoke_response->grant);
     }
   }
 
-  // Called when a client sends a revocation of `id`. Until the result is known, which may never
-  // happen, any lease with that ID is allowed to end early.
-  void BeginRevocation(int64_t id) { ++open_revocations_[id]; }
+  // Called when a client requests the revocation of lease `id`. Until the result is known, which
+  // may never happen, any lease with that ID is allowed to end early.
+  void BeginRevocation(int64_t id) { ++pending_revocations_[id]; }
 
-  // Records that the revocation ended the lease `revoked_grant`, or no lease if it is zero.
+  // Records that the revocation ended the lease `revoked_grant`. Zero means that it ended no lease.
   void FinishRevocation(int64_t id, int64_t revoked_grant) {
-    --open_revocations_[id];
+    --pending_revocations_[id];
     if (revoked_grant != 0) leases_[revoked_grant].ended_early_by = absl::ZeroDuration();
-    for (const auto& [grant, lease] : leases_) {
-      if (lease.id == id) CheckEnd(grant);
+    for (const auto& [grant_id, lease] : leases_) {
+      if (lease.id == id) CheckNotExpiredEarly(grant_id);
     }
   }
 
   // Called when a leader reports a remaining TTL of `seconds`.
-  void OnRenewed(int64_t grant, int64_t seconds) {
-    absl::Duration& expiry = leases_[grant].expiry;
+  void OnRenewed(int64_t grant_id, int64_t seconds) {
+    absl::Duration& expiry = leases_[grant_id].expiry;
     expiry = std::max(expiry, world_.loop.now() + absl::Seconds(seconds));
   }
 
   // Called when a leader reports a lease as not found. The lease must have been granted before the
   // query was sent.
-  void OnNotFound(int64_t grant) {
-    if (leases_[grant].ended) return;
+  void OnNotFound(int64_t grant_id) {
+    if (leases_[grant_id].ended) return;
     world_.verdict.Fail(
-        Concat("T2: lease ", grant, " was reported as not found while still active"));
+        Concat("T2: lease ", grant_id, " was reported as not found while still active"));
   }
 
   // Called when the session has joined the lock queue at `revision`.
-  void OnLockQueued(int64_t grant, kv::Revision revision) {
-    leases_[grant].queued_revision = revision;
+  void OnLockQueued(int64_t grant_id, kv::Revision revision) {
+    leases_[grant_id].queued_revision = revision;
   }
 
-  bool Ended(int64_t grant) const { return leases_.at(grant).ended; }
+  bool HasEnded(int64_t grant_id) const { return leases_.at(grant_id).ended; }
 
-  void OnLockGranted(int64_t grant, bool ended_before_request) {
+  void OnLockGranted(int64_t grant_id, bool ended_before_request) {
     if (ended_before_request)
-      world_.verdict.Fail(Concat("K1: session ", grant, " acquired the lock after it ended"));
-    for (const auto& [other, lease] : leases_) {
+      world_.verdict.Fail(Concat("K1: session ", grant_id, " acquired the lock after it ended"));
+    for (const auto& [other_grant, lease] : leases_) {
       if (lease.ended || lease.queued_revision == 0 ||
-          lease.queued_revision >= leases_[grant].queued_revision)
+          lease.queued_revision >= leases_[grant_id].queued_revision)
         continue;
       world_.verdict.Fail(
-          Concat("K2: session ", grant, " acquired the lock ahead of session ", other));
+          Concat("K2: session ", grant_id, " acquired the lock ahead of session ", other_grant));
     }
   }
 
-  bool AllEnded() const {
+  bool HaveAllLeasesEnded() const {
     return std::all_of(leases_.begin(), leases_.end(),
                        [](const auto& lease) { return lease.second.ended; });
   }
@@ -101,24 +102,24 @@ class LeaseChecker {
     kv::Revision queued_revision = 0;  // Zero if the session is not known to be queued.
   };
 
-  void End(int64_t grant) {
-    Lease& lease = leases_[grant];
+  void MarkEnded(int64_t grant_id) {
+    Lease& lease = leases_[grant_id];
     if (lease.ended) return;
     lease.ended = true;
     lease.ended_early_by = lease.expiry - world_.loop.now();
-    CheckEnd(grant);
+    CheckNotExpiredEarly(grant_id);
   }
 
-  void CheckEnd(int64_t grant) {
-    const Lease& lease = leases_.at(grant);
-    if (lease.ended_early_by <= absl::ZeroDuration() || open_revocations_[lease.id] > 0) return;
-    world_.verdict.Fail(Concat("T1: lease ", grant, " expired ",
+  void CheckNotExpiredEarly(int64_t grant_id) {
+    const Lease& lease = leases_.at(grant_id);
+    if (lease.ended_early_by <= absl::ZeroDuration() || pending_revocations_[lease.id] > 0) return;
+    world_.verdict.Fail(Concat("T1: lease ", grant_id, " expired ",
                                absl::FormatDuration(lease.ended_early_by), " early"));
   }
 
   World& world_;
-  std::map<int64_t, Lease> leases_;          // Keyed by grant number.
-  std::map<int64_t, int> open_revocations_;  // Keyed by lease ID.
+  std::map<int64_t, Lease> leases_;             // Keyed by grant number.
+  std::map<int64_t, int> pending_revocations_;  // Keyed by lease ID.
 };
 
 }  // namespace synod::sim

@@ -18,11 +18,11 @@ constexpr size_t kMaxOperations = 512;
 using OperationSet = std::array<uint64_t, kMaxOperations / 64>;  // One bit per operation.
 using State = std::shared_ptr<const KvModel>;
 
-void Flip(OperationSet& done, size_t operation) {
-  done[operation / 64] ^= uint64_t{1} << operation % 64;
+void ToggleBit(OperationSet& operation_set, size_t operation) {
+  operation_set[operation / 64] ^= uint64_t{1} << operation % 64;
 }
 
-bool IsSearched(const Operation& operation) {
+bool IsIncludedInSearch(const Operation& operation) {
   if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
     return read->reply.outcome == Outcome::kOk && !read->request.serializable;
   }
@@ -49,17 +49,18 @@ State TryApply(const State& state, const Operation& operation) {
     if (state->revision() != read->reply.revision) return nullptr;
     const kv::Error error = state->CheckRevision(read->request.revision);
     if (error != read->reply.error) return nullptr;
-    const kv::Revision at = read->request.revision > 0 ? read->request.revision : state->revision();
-    const bool matches =
-        error != kv::Error::kNone || SerializeForComparison(state->Range(read->request, at)) ==
-                                         SerializeForComparison(read->reply.response);
+    const kv::Revision read_revision =
+        read->request.revision > 0 ? read->request.revision : state->revision();
+    const bool matches = error != kv::Error::kNone ||
+                         SerializeForComparison(state->Range(read->request, read_revision)) ==
+                             SerializeForComparison(read->reply.response);
     return matches ? state : nullptr;
   }
   const auto& write = std::get<WriteOperation>(operation.body);
   if (HasKnownOutcome(operation)) {
     // A write advances the revision by at most one.
-    const kv::Revision ahead = write.reply.result.revision - state->revision();
-    if (ahead < 0 || ahead > 1) return nullptr;
+    const kv::Revision revision_delta = write.reply.result.revision - state->revision();
+    if (revision_delta < 0 || revision_delta > 1) return nullptr;
   }
   auto next = std::make_shared<KvModel>(*state);
   const kv::Result result = next->Apply(write.request);
@@ -75,18 +76,18 @@ class Search {
       : operations_(std::move(operations)), steps_left_(max_steps) {
     for (size_t i = 0; i < operations_.size(); ++i) {
       const Operation& operation = *operations_[i];
-      events_.push_back({operation.sent, i, true});
+      events_.push_back({operation.send_time, i, true});
       if (!HasKnownOutcome(operation)) continue;
-      events_.push_back({operation.completed, i, false});
+      events_.push_back({operation.completion_time, i, false});
       pending_revisions_.insert(RevisionOf(operation));
     }
     // A call and a response with the same timestamp are concurrent, so calls sort first.
     events_.sort([](const Event& a, const Event& b) {
-      return a.at != b.at ? a.at < b.at : a.is_call > b.is_call;
+      return a.time != b.time ? a.time < b.time : a.is_call > b.is_call;
     });
-    returns_.resize(operations_.size(), events_.end());
+    return_events_.resize(operations_.size(), events_.end());
     for (auto event = events_.begin(); event != events_.end(); ++event) {
-      if (!event->is_call) returns_[event->operation] = event;
+      if (!event->is_call) return_events_[event->operation] = event;
     }
   }
 
@@ -94,27 +95,27 @@ class Search {
   // so it is tried only when the search cannot proceed otherwise.
   SearchOutcome Run() {
     auto event = events_.begin();
-    bool known_outcome = true;  // Selects the kind of operation being tried.
+    bool trying_known_outcomes = true;  // Operations of unknown outcome get a second pass.
     while (!pending_revisions_.empty()) {
       if (event != events_.end() && event->is_call) {
-        if (HasKnownOutcome(*operations_[event->operation]) != known_outcome) {
+        if (HasKnownOutcome(*operations_[event->operation]) != trying_known_outcomes) {
           ++event;
           continue;
         }
         if (steps_left_-- == 0) return SearchOutcome::kStepLimitReached;
-        const bool taken = TryLinearize(event);
-        event = taken ? events_.begin() : std::next(event);
-        known_outcome = known_outcome || taken;
+        const bool was_linearized = TryLinearize(event);
+        event = was_linearized ? events_.begin() : std::next(event);
+        trying_known_outcomes = trying_known_outcomes || was_linearized;
         continue;
       }
       // Reached the end of the list, or the response of an operation that is not linearized yet.
-      if (std::exchange(known_outcome, false)) {
+      if (std::exchange(trying_known_outcomes, false)) {
         event = events_.begin();
         continue;
       }
       if (path_.empty()) return SearchOutcome::kNotLinearizable;
       event = Backtrack();
-      known_outcome = HasKnownOutcome(*operations_[event->operation]);
+      trying_known_outcomes = HasKnownOutcome(*operations_[event->operation]);
       ++event;
     }
     return SearchOutcome::kLinearizable;
@@ -122,7 +123,7 @@ class Search {
 
  private:
   struct Event {
-    absl::Duration at;
+    absl::Duration time;
     size_t operation;
     bool is_call;
   };
@@ -131,17 +132,17 @@ class Search {
   // One step of the candidate order, with the data needed to undo it.
   struct Step {
     EventIterator call;
-    EventIterator before_call;  // Backtrack() reinserts the events before these positions.
-    EventIterator before_return;
+    EventIterator call_position;  // Backtrack() reinserts the events before these positions.
+    EventIterator return_position;
     State state;  // State before the step.
   };
 
   // Returns true if a pending response has a revision below `revision`. Revisions never decrease,
   // so that response could no longer be linearized.
-  bool SkipsPendingRevision(kv::Revision revision, const Operation& taken) const {
+  bool SkipsPendingRevision(kv::Revision revision, const Operation& candidate) const {
     auto lowest = pending_revisions_.begin();
-    if (lowest != pending_revisions_.end() && HasKnownOutcome(taken) &&
-        *lowest == RevisionOf(taken))
+    if (lowest != pending_revisions_.end() && HasKnownOutcome(candidate) &&
+        *lowest == RevisionOf(candidate))
       ++lowest;
     return lowest != pending_revisions_.end() && *lowest < revision;
   }
@@ -151,16 +152,17 @@ class Search {
     State next = TryApply(state_, *operations_[index]);
     if (next == nullptr || SkipsPendingRevision(next->revision(), *operations_[index]))
       return false;
-    Flip(done_, index);
-    if (!visited_.insert({done_, next->digest()}).second) {
-      Flip(done_, index);
+    ToggleBit(linearized_operations_, index);
+    if (!visited_.insert({linearized_operations_, next->digest()}).second) {
+      ToggleBit(linearized_operations_, index);
       return false;
     }
     Step step{call, std::next(call), events_.end(), std::exchange(state_, std::move(next))};
-    linearized_.splice(linearized_.end(), events_, call);
-    if (const EventIterator return_event = returns_[index]; HasKnownOutcome(*operations_[index])) {
-      step.before_return = std::next(return_event);
-      linearized_.splice(linearized_.end(), events_, return_event);
+    linearized_events_.splice(linearized_events_.end(), events_, call);
+    if (const EventIterator return_event = return_events_[index];
+        HasKnownOutcome(*operations_[index])) {
+      step.return_position = std::next(return_event);
+      linearized_events_.splice(linearized_events_.end(), events_, return_event);
       pending_revisions_.erase(pending_revisions_.find(RevisionOf(*operations_[index])));
     }
     path_.push_back(std::move(step));
@@ -173,11 +175,11 @@ class Search {
     path_.pop_back();
     const size_t index = step.call->operation;
     if (HasKnownOutcome(*operations_[index])) {
-      events_.splice(step.before_return, linearized_, returns_[index]);
+      events_.splice(step.return_position, linearized_events_, return_events_[index]);
       pending_revisions_.insert(RevisionOf(*operations_[index]));
     }
-    events_.splice(step.before_call, linearized_, step.call);
-    Flip(done_, index);
+    events_.splice(step.call_position, linearized_events_, step.call);
+    ToggleBit(linearized_operations_, index);
     state_ = std::move(step.state);
     return step.call;
   }
@@ -185,11 +187,11 @@ class Search {
   const std::vector<const Operation*> operations_;
   uint64_t steps_left_;
   std::list<Event> events_;  // Events that are not linearized yet, in time order.
-  std::list<Event> linearized_;
-  std::vector<EventIterator> returns_;
+  std::list<Event> linearized_events_;
+  std::vector<EventIterator> return_events_;
   std::multiset<kv::Revision> pending_revisions_;  // Revisions of the responses in events_.
   State state_ = std::make_shared<KvModel>();
-  OperationSet done_{};
+  OperationSet linearized_operations_{};
   std::set<std::pair<OperationSet, uint64_t>>
       visited_;  // Pairs of linearized operations and the resulting state digest.
   std::vector<Step> path_;
@@ -200,10 +202,10 @@ class Search {
 SearchOutcome SearchLinearization(const History& history, const SearchLimits& limits) {
   std::vector<const Operation*> operations;
   for (const Operation& operation : history) {
-    if (IsSearched(operation)) operations.push_back(&operation);
+    if (IsIncludedInSearch(operation)) operations.push_back(&operation);
   }
   if (operations.size() > std::min(limits.max_operations, kMaxOperations)) {
-    return SearchOutcome::kTooLong;
+    return SearchOutcome::kHistoryTooLong;
   }
   return Search(std::move(operations), limits.max_steps).Run();
 }

@@ -22,12 +22,12 @@ enum class SearchOutcome {
   kLinearizable,
   kNotLinearizable,
   kStepLimitReached,  // The search was inconclusive.
-  kTooLong,           // The history was not searched.
+  kHistoryTooLong,    // The history was not searched.
 };
 
 struct SearchLimits {
   size_t max_operations = 300;
-  uint64_t max_steps = 10'000;  // Limit on operations tried. Each takes a few microseconds.
+  uint64_t max_steps = 10'000;  // Maximum linearization attempts (a few microseconds each).
 };
 
 SearchOutcome SearchLinearization(const History& history, const SearchLimits& limits);

@@ -17,7 +17,7 @@ constexpr SearchLimits kLimits{300, 100'000};
 // added, regardless of their timestamps.
 class HistoryBuilder {
  public:
-  HistoryBuilder& Put(double sent, double completed, const std::string& value) {
+  HistoryBuilder& Put(double send_seconds, double completion_seconds, const std::string& value) {
     WriteOperation write;
     kv::PutRequest put;
     put.key = "k";
@@ -25,31 +25,33 @@ class HistoryBuilder {
     put.prev_kv = true;
     write.request = put;
     write.reply = {Outcome::kOk, model_.Apply(write.request)};
-    Add(sent, completed, std::move(write));
+    Add(send_seconds, completion_seconds, std::move(write));
     return *this;
   }
   // Adds a put that is applied but gets no response.
-  HistoryBuilder& UnacknowledgedPut(double sent, const std::string& value) {
-    Put(sent, 0, value);
+  HistoryBuilder& UnacknowledgedPut(double send_seconds, const std::string& value) {
+    Put(send_seconds, 0, value);
     return DropResponse();
   }
-  HistoryBuilder& Read(double sent, double completed) { return ReadAt(sent, completed, 0); }
+  HistoryBuilder& Read(double send_seconds, double completion_seconds) {
+    return ReadAt(send_seconds, completion_seconds, 0);
+  }
   // Adds a read that returns the state at `revision`, or the latest state if `revision` is zero.
-  HistoryBuilder& ReadAt(double sent, double completed, kv::Revision revision) {
+  HistoryBuilder& ReadAt(double send_seconds, double completion_seconds, kv::Revision revision) {
     if (revision == 0) revision = model_.revision();
     ReadOperation read;
     read.request.key = "k";
     read.reply = {Outcome::kOk, model_.Range(read.request, revision), revision};
-    Add(sent, completed, std::move(read));
+    Add(send_seconds, completion_seconds, std::move(read));
     return *this;
   }
   HistoryBuilder& DropResponse() {
-    history_.back().completed = absl::InfiniteDuration();
+    history_.back().completion_time = absl::InfiniteDuration();
     std::get<WriteOperation>(history_.back().body).reply = {};
     return *this;
   }
   // Removes the last operation from the history. Its effect remains in the model.
-  HistoryBuilder& Drop() {
+  HistoryBuilder& DropLastOperation() {
     history_.pop_back();
     return *this;
   }
@@ -61,10 +63,10 @@ class HistoryBuilder {
 
  private:
   template <class Body>
-  void Add(double sent, double completed, Body body) {
+  void Add(double send_seconds, double completion_seconds, Body body) {
     Operation& operation = history_.emplace_back();
-    operation.sent = absl::Seconds(sent);
-    operation.completed = absl::Seconds(completed);
+    operation.send_time = absl::Seconds(send_seconds);
+    operation.completion_time = absl::Seconds(completion_seconds);
     operation.body = std::move(body);
   }
 
@@ -102,7 +104,7 @@ TEST(LinearizerTest, TreatsSimultaneousResponseAndCallAsConcurrent) {
 }
 
 TEST(LinearizerTest, RejectsReadOfUnwrittenValue) {
-  EXPECT_EQ(HistoryBuilder().Put(1, 2, "a").Put(3, 4, "b").Drop().Read(5, 6).Search(),
+  EXPECT_EQ(HistoryBuilder().Put(1, 2, "a").Put(3, 4, "b").DropLastOperation().Read(5, 6).Search(),
             SearchOutcome::kNotLinearizable);
 }
 
@@ -157,7 +159,7 @@ TEST(LinearizerTest, ReportsExceededLimits) {
   builder.ReadAt(101, 102, 5);
   std::get<ReadOperation>(builder.last().body).reply.response.kvs[0].value = "never written";
   EXPECT_EQ(builder.Search({300, 1000}), SearchOutcome::kStepLimitReached);
-  EXPECT_EQ(builder.Search({12, 1000}), SearchOutcome::kTooLong);
+  EXPECT_EQ(builder.Search({12, 1000}), SearchOutcome::kHistoryTooLong);
 }
 
 }  // namespace

@@ -18,7 +18,7 @@ namespace synod::sim {
 // A bit set indexed by node ID.
 using NodeSet = uint64_t;
 inline constexpr NodeSet kAllNodes = ~NodeSet{0};
-constexpr bool In(NodeSet nodes, NodeId node) {
+constexpr bool ContainsNode(NodeSet nodes, NodeId node) {
   return (nodes >> node.value() & 1) != 0;
 }
 
@@ -37,7 +37,7 @@ class LivenessOracle {
   // Returns a random majority that can make progress without the other nodes. Returns all nodes if
   // a majority may not suffice, for example because a configuration change is in progress or a log
   // is not yet allowed to vote (incarnations.h).
-  NodeSet DrawCore(Random& random) const;
+  NodeSet DrawHealthyMajority(Random& random) const;
 
   bool IsMember(const Node& node) const;
   // Returns true if the node must eventually apply every chosen slot.
@@ -45,18 +45,18 @@ class LivenessOracle {
     return IsMember(node) && node.started() && !node.wiped() && !node.retired();
   }
 
-  bool HasServingLeader(NodeSet core) const;
+  bool HasServingLeader(NodeSet healed_nodes) const;
 
   // Returns true if the cluster can never elect a leader and must be recreated. This can happen if
   // a minority of the initial members lose their disks before the others have recorded all
   // incarnations or learned them from a leader. The remaining members then cannot prove that they
   // never voted, so they are never allowed to vote (incarnations.h). Together with a corrupt log on
   // another node, this can leave too few voters for a quorum.
-  bool BootstrapFailed() const;
+  bool HasBootstrapFailed() const;
 
-  // Returns true if `core` lacks a quorum without the voters that are fetching a snapshot. A node
-  // does not vote in slots far beyond its chosen prefix (configuration.h).
-  bool WaitsForSnapshots(NodeSet core) const;
+  // Returns true if `healed_nodes` lacks a quorum without the voters that are fetching a snapshot.
+  // Such voters cannot vote in slots far beyond their chosen prefix (configuration.h).
+  bool IsWaitingForSnapshots(NodeSet healed_nodes) const;
 
  private:
   const Observer& observer_;

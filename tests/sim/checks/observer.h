@@ -45,9 +45,10 @@ class Observer {
     std::vector<NodeId> members;  // Includes non-voting members.
   };
 
-  // Node IDs range from 1 to `nodes`. The first `voters` nodes form the initial configuration.
-  // `window` is α.
-  Observer(World& world, int nodes, int voters, uint64_t window);
+  // Node IDs range from 1 to `num_nodes`. The first `num_voters` nodes form the initial
+  // configuration. `window` is α, the number of slots after which a configuration change takes
+  // effect.
+  Observer(World& world, int num_nodes, int num_voters, uint64_t window);
 
   // Called when a node queues a configuration change, which may have to wait for a leader before it
   // is proposed.
@@ -60,13 +61,13 @@ class Observer {
   void OnDurable(NodeId node, const std::vector<paxos::Record>& records);
   // `boot_id` is the sender's boot ID.
   void OnSend(const paxos::Message& message, uint64_t boot_id);
-  // Called when a snapshot replaces the visible state and when the replica is notified of the
-  // snapshot, respectively.
+  // OnInstalled() is called when a snapshot replaces the visible state. OnSkipToSnapshot() is
+  // called when the replica is notified of the snapshot.
   void OnInstalled(NodeId node, Slot slot);
-  void OnSkipToSnapshot(NodeId node, Slot slot) { skipped_to_[node] = slot; }
+  void OnSkipToSnapshot(NodeId node, Slot slot) { snapshot_slots_[node] = slot; }
   void OnWiped(NodeId node);
   // Called when the node's state is durable through `slot`.
-  void OnDurableState(NodeId node, Slot slot) { durable_[node] = slot; }
+  void OnDurableState(NodeId node, Slot slot) { durable_slots_[node] = slot; }
   void OnDelivered(NodeId node, const paxos::ChosenValue& chosen);
   void OnApplied(NodeId node, Slot slot, uint64_t results_hash);
   void OnAcknowledged(NodeId node, const paxos::CommandId& command);
@@ -75,40 +76,42 @@ class Observer {
   // Returns the values of the gap-free prefix of chosen slots, starting at slot 1.
   std::vector<paxos::Value> ChosenLog() const;
 
-  bool IsChosen(const paxos::CommandId& command) const { return chosen_in_.contains(command); }
+  bool IsChosen(const paxos::CommandId& command) const {
+    return chosen_slot_by_command_.contains(command);
+  }
   // Returns the slot whose configuration first includes the node, or nullopt if the node has never
   // been a member.
   std::optional<Slot> MemberSince(NodeId node) const;
-  const Epoch& latest() const { return epochs_.back(); }
+  const Epoch& latest_epoch() const { return epochs_.back(); }
   // Returns true if any configuration includes the node as a voting or non-voting member.
   bool WasMember(NodeId node) const;
   // Returns true if every proposed configuration change is decided, the latest configuration is in
   // effect, and a majority of its voters durably stores everything that earlier configurations
   // decided. Removed members must keep running until then.
-  bool Settled() const;
+  bool IsMembershipSettled() const;
 
   uint64_t elections() const { return elections_; }
-  uint64_t chosen_slots() const { return chosen_.size(); }
+  uint64_t chosen_slots() const { return chosen_values_.size(); }
 
  private:
   struct VoteTally {
-    uint64_t value = 0;   // Hash of the value.
+    uint64_t value_hash = 0;
     uint64_t voters = 0;  // Bit set indexed by node ID.
   };
-  struct Owner {
+  struct BallotOwner {
     NodeId node;
     uint64_t boot_id = 0;
-    friend bool operator==(const Owner&, const Owner&) = default;
+    friend bool operator==(const BallotOwner&, const BallotOwner&) = default;
   };
 
   const Epoch& EpochAt(Slot slot) const;
   bool IsInitialIncarnationChange(const paxos::Value& value) const;
-  void Advance();
-  void CountChange(const Epoch& before, const paxos::Configuration& next);
-  ShadowAcceptor& Acceptor(NodeId node) { return acceptors_[node.value() - 1]; }
-  void Fail(NodeId node, std::string error);
-  void Vote(NodeId node, Slot slot, const paxos::Ballot& ballot, const paxos::Value& value);
-  void Choose(NodeId node, Slot slot, const paxos::Value& value);
+  void AdvanceChosenPrefix();
+  void RecordChangeCoverage(const Epoch& previous, const paxos::Configuration& next);
+  ShadowAcceptor& AcceptorOf(NodeId node) { return acceptors_[node.value() - 1]; }
+  void FailIfError(NodeId node, std::string error);
+  void RecordVote(NodeId node, Slot slot, const paxos::Ballot& ballot, const paxos::Value& value);
+  void MarkChosen(NodeId node, Slot slot, const paxos::Value& value);
   void CheckChosen(NodeId node, Slot slot, const paxos::Value& value, absl::string_view context);
   void CheckChosenThrough(NodeId node, Slot slot, absl::string_view context);
   void CheckBallotOwner(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
@@ -118,20 +121,20 @@ class Observer {
   std::vector<Epoch> epochs_;
   const uint64_t window_;
   Slot voters_since_;  // First slot governed by the latest set of voters.
-  std::map<NodeId, Slot> durable_;
+  std::map<NodeId, Slot> durable_slots_;
   std::set<paxos::CommandId> pending_changes_;
-  std::map<paxos::CommandId, uint64_t> proposed_;  // Payload hashes.
-  std::map<paxos::CommandId, Slot> chosen_in_;
+  std::map<paxos::CommandId, uint64_t> proposed_commands_;  // Payload hashes.
+  std::map<paxos::CommandId, Slot> chosen_slot_by_command_;
   std::map<std::pair<Slot, paxos::Ballot>, VoteTally> votes_;
   std::map<std::pair<Slot, paxos::Ballot>, uint64_t> proposed_values_;  // Phase 2a values.
-  std::map<Slot, paxos::Value> chosen_;
+  std::map<Slot, paxos::Value> chosen_values_;
   Slot chosen_prefix_;
-  std::map<NodeId, Slot> delivered_;
-  std::map<NodeId, Slot> applied_;
+  std::map<NodeId, Slot> delivered_slots_;
+  std::map<NodeId, Slot> applied_slots_;
   // Snapshot slot reported by the driver since the last restart.
-  std::map<NodeId, Slot> skipped_to_;
-  std::map<Slot, uint64_t> results_;
-  std::map<paxos::Ballot, Owner> owners_;
+  std::map<NodeId, Slot> snapshot_slots_;
+  std::map<Slot, uint64_t> result_hashes_;
+  std::map<paxos::Ballot, BallotOwner> ballot_owners_;
   uint64_t elections_ = 0;
 };
 

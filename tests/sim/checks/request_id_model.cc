@@ -12,22 +12,23 @@ std::optional<kv::Result> RequestIdModel::Find(const std::string& request_id,
                                                kv::Revision revision) const {
   const Key key = KeyOf(request_id);
   if (const auto found = results_.find(key); found != results_.end()) return found->second;
-  if (key.first > horizon_) return std::nullopt;
+  if (key.first > max_evicted_revision_) return std::nullopt;
   return kv::Result{.error = kv::Error::kRequestIdTooOld, .response = {}, .revision = revision};
 }
 
 kv::Revision RequestIdModel::Record(const std::string& request_id, kv::Result result) {
-  result.repeated = true;
+  result.is_duplicate = true;
   kv::Result& stored = results_[KeyOf(request_id)] = std::move(result);
-  const auto current_ids =
+  const auto ids_at_current_revision =
       std::distance(results_.lower_bound({stored.revision, ""}), results_.end());
-  if (current_ids >= limits_.guaranteed_entries / 2) ++stored.revision;
+  if (ids_at_current_revision >= limits_.guaranteed_entries / 2) ++stored.revision;
   const kv::Revision revision = stored.revision;
 
   const int64_t size = std::ssize(results_);
-  if (size > limits_.entries && size - limits_.eviction_batch >= limits_.guaranteed_entries) {
-    for (int64_t i = 0; i < limits_.eviction_batch; ++i) {
-      horizon_ = results_.extract(results_.begin()).key().first;
+  if (size > limits_.max_entries &&
+      size - limits_.eviction_batch_size >= limits_.guaranteed_entries) {
+    for (int64_t i = 0; i < limits_.eviction_batch_size; ++i) {
+      max_evicted_revision_ = results_.extract(results_.begin()).key().first;
     }
   }
   return revision;

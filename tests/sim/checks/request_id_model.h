@@ -33,7 +33,7 @@ class RequestIdModel {
 
   kv::DedupLimits limits_;
   std::map<Key, kv::Result> results_;
-  kv::Revision horizon_ = 0;
+  kv::Revision max_evicted_revision_ = 0;
 };
 
 }  // namespace synod::sim

@@ -19,7 +19,7 @@ Slot ChosenPrefix(const paxos::RecoveredState& state) {
 
 bool IsReportedLost(const paxos::RecoveredState& state, Slot slot, const paxos::Ballot& ballot) {
   if (state.lost_through && state.lost_through >= ballot) return true;
-  return std::any_of(state.unknown.begin(), state.unknown.end(),
+  return std::any_of(state.lost_votes.begin(), state.lost_votes.end(),
                      [&](const auto& vote) { return vote.slot == slot && vote.bound >= ballot; });
 }
 
@@ -55,18 +55,18 @@ std::string ShadowAcceptor::OnDurable(const paxos::Record& record) {
   } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
     promised_ = std::max(promised_, accepted->ballot);
     votes_[accepted->slot] = {accepted->ballot, HashOf(accepted->value), false};
-    lost_.erase(accepted->slot);
+    lost_slots_.erase(accepted->slot);
     ever_accepted_.emplace(accepted->slot, accepted->ballot);
   } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
     votes_[learned->slot] = {paxos::Ballot(), HashOf(learned->value), true};
-    lost_.erase(learned->slot);
+    lost_slots_.erase(learned->slot);
   } else if (std::holds_alternative<paxos::MayVoteRecord>(record.body)) {
     if (wiped_) return "A5: a wiped log is marked as allowed to vote";
     may_vote_ = true;
   } else if (std::holds_alternative<paxos::RepairedRecord>(record.body)) {
     // After a repair, lost votes no longer matter.
-    for (const Slot slot : lost_) votes_.erase(slot);
-    lost_.clear();
+    for (const Slot slot : lost_slots_) votes_.erase(slot);
+    lost_slots_.clear();
   }
   return "";
 }
@@ -100,7 +100,7 @@ std::string ShadowAcceptor::CheckPromise(const paxos::Promise& promise) const {
     const auto reported = std::find_if(promise.accepted.begin(), promise.accepted.end(), has_slot);
     if (IsWithheld(promise, slot, vote.ballot)) continue;
     if (reported == promise.accepted.end() || reported->ballot != vote.ballot ||
-        HashOf(reported->value) != vote.value) {
+        HashOf(reported->value) != vote.value_hash) {
       return Concat("A3: Promise ", promise.ballot, " omits the vote at ", vote.ballot, " in slot ",
                     slot);
     }
@@ -116,8 +116,8 @@ std::string ShadowAcceptor::CheckRecoveredVote(Slot slot,
   const auto found = std::find_if(state.accepted.begin(), state.accepted.end(), has_slot);
   const paxos::Ballot ballot = found == state.accepted.end() ? paxos::Ballot() : found->ballot;
   if (ballot >= vote.ballot && found != state.accepted.end()) return "";
-  return Concat("A4: restarted without its vote at ", vote.ballot, " in slot ", slot, ", with ",
-                ballot, " and chosen through ", ChosenPrefix(state));
+  return Concat("A4: restarted without its vote at ", vote.ballot, " in slot ", slot,
+                "; recovered ballot ", ballot, ", chosen through ", ChosenPrefix(state));
 }
 
 // The vote may predate the previous boot and may be below a later promise. This happens if its
@@ -149,7 +149,7 @@ std::string ShadowAcceptor::OnRecovered(const paxos::RecoveredState& state, bool
   if (log_damaged && !state.promised) votes_.clear();
   for (const auto& [slot, vote] : votes_) {
     if (IsReportedLost(state, slot, vote.ballot)) {
-      lost_.insert(slot);
+      lost_slots_.insert(slot);
       continue;
     }
     if (std::string error = CheckRecoveredVote(slot, state); !error.empty()) return error;
@@ -163,7 +163,7 @@ std::string ShadowAcceptor::OnRecovered(const paxos::RecoveredState& state, bool
 
 void ShadowAcceptor::OnInstalled(Slot slot) {
   votes_.erase(votes_.begin(), votes_.upper_bound(slot));
-  lost_.erase(lost_.begin(), lost_.upper_bound(slot));
+  lost_slots_.erase(lost_slots_.begin(), lost_slots_.upper_bound(slot));
 }
 
 void ShadowAcceptor::OnWiped() {

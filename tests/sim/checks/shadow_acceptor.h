@@ -48,7 +48,7 @@ class ShadowAcceptor {
  private:
   struct Vote {
     paxos::Ballot ballot;
-    uint64_t value = 0;  // Hash of the value.
+    uint64_t value_hash = 0;
     bool learned = false;
   };
 
@@ -60,7 +60,7 @@ class ShadowAcceptor {
   bool wiped_ = false;
   paxos::Ballot promised_;
   std::map<Slot, Vote> votes_;  // Latest vote in each slot that is still relevant.
-  std::set<Slot> lost_;         // Slots in votes_ whose records the log has lost.
+  std::set<Slot> lost_slots_;   // Slots in votes_ whose records the log has lost.
   std::set<std::pair<Slot, paxos::Ballot>> ever_accepted_;
 
   // State submitted to the log, which may not be durable yet.

@@ -23,27 +23,27 @@ constexpr Position kNoPosition = 0;
 
 struct Compaction {
   Position position = kNoPosition;
-  kv::Revision floor = 0;  // Revisions below this are unreadable from `position` on.
+  kv::Revision compact_revision = 0;  // Revisions below this are unreadable from `position` on.
 };
 
-struct Placed {
+struct PlacedOperation {
   const Operation* operation = nullptr;
-  Position low = kNoPosition;  // Range of positions at which the response is valid.
-  Position high = kNoPosition;
+  Position earliest = kNoPosition;  // Range of positions at which the response is valid.
+  Position latest = kNoPosition;
 };
 
-bool IsTooOld(const WriteOperation& write) {
+bool IsRejectedAsTooOld(const WriteOperation& write) {
   return write.reply.outcome == Outcome::kOk &&
          write.reply.result.error == kv::Error::kRequestIdTooOld;
 }
 
-class Witness {
+class WitnessChecker {
  public:
-  Witness(const History& history, const kv::DedupLimits& dedup)
+  WitnessChecker(const History& history, const kv::DedupLimits& dedup)
       : history_(history), model_(dedup) {}
 
   std::string Check(const std::vector<paxos::Value>& log) {
-    Index();
+    IndexWrites();
     Replay(log);
     for (const Operation& operation : history_) {
       if (std::holds_alternative<ReadOperation>(operation.body)) {
@@ -53,7 +53,7 @@ class Witness {
       }
     }
     CheckMinRevisions();
-    if (violation_.empty()) CheckRealTime();
+    if (violation_.empty()) CheckRealTimeOrder();
     return violation_;
   }
 
@@ -61,23 +61,23 @@ class Witness {
   void ReportViolation(const Operation& operation, const std::string& description) {
     if (!violation_.empty()) return;
     violation_ = Concat(description, " (client ", operation.client, " at node ", operation.node,
-                        ", sent at ", absl::FormatDuration(operation.sent), ", completed at ",
-                        absl::FormatDuration(operation.completed), ")");
+                        ", sent at ", absl::FormatDuration(operation.send_time), ", completed at ",
+                        absl::FormatDuration(operation.completion_time), ")");
   }
 
-  void Index() {
+  void IndexWrites() {
     for (const Operation& operation : history_) {
       const auto* write = std::get_if<WriteOperation>(&operation.body);
       if (write == nullptr) continue;
       if (write->command.origin) writes_[write->command] = &operation;
-      for (const paxos::CommandId& repeat : write->retries) writes_[repeat] = &operation;
+      for (const paxos::CommandId& retry_id : write->retries) writes_[retry_id] = &operation;
     }
   }
 
-  // Every command must be a write from the history or a lease command. The observer checks
-  // validity.
+  // Every command must be a write from the history or a lease command. The Observer separately
+  // checks that commands were not modified.
   void Replay(const std::vector<paxos::Value>& log) {
-    first_position_[model_.revision()] = 1;
+    first_position_by_revision_[model_.revision()] = 1;
     Position position = 0;
     for (const paxos::Value& value : log) {
       if (value.kind() == paxos::Value::Kind::kConfiguration) continue;
@@ -102,41 +102,42 @@ class Witness {
         command.ok() && (std::holds_alternative<kv::LeaseRevokeRequest>(command->request) ||
                          std::holds_alternative<kv::LeaseCheckpointRequest>(command->request));
     if (!is_lease_command) return false;
-    first_position_.emplace(model_.Apply(command->request, command->header).revision, position + 1);
+    first_position_by_revision_.emplace(model_.Apply(command->request, command->header).revision,
+                                        position + 1);
     return true;
   }
 
   void ReplayWrite(const Operation& operation, Position position) {
     const auto& write = std::get<WriteOperation>(operation.body);
-    const kv::Revision floor = model_.compact_revision();
+    const kv::Revision previous_compact_revision = model_.compact_revision();
     const kv::Result result = model_.Apply(write.request, {.request_id = write.request_id});
-    if (result.repeated) return;
+    if (result.is_duplicate) return;
     if (result.error == kv::Error::kRequestIdTooOld) {
-      too_old_.insert(&operation);
+      too_old_writes_.insert(&operation);
       return;
     }
-    if (model_.compact_revision() != floor)
+    if (model_.compact_revision() != previous_compact_revision)
       compactions_.push_back({position, model_.compact_revision()});
-    first_position_.emplace(result.revision, position + 1);
-    if (!seen_.insert({write.command, position}).second)
+    first_position_by_revision_.emplace(result.revision, position + 1);
+    if (!applied_writes_.insert({write.command, position}).second)
       ReportViolation(operation, "W1: a write was applied twice");
     if (write.reply.outcome == Outcome::kRejected)
       ReportViolation(operation, "W1: a rejected write was applied");
-    if (write.reply.outcome == Outcome::kOk && !IsTooOld(write) &&
+    if (write.reply.outcome == Outcome::kOk && !IsRejectedAsTooOld(write) &&
         SerializeForComparison(result) != SerializeForComparison(write.reply.result)) {
       ReportViolation(operation,
                       Concat("W2: a write's result differs from the model's; revision ",
                              write.reply.result.revision, " instead of ", result.revision));
     }
-    placed_.push_back({&operation, position, position});
+    placements_.push_back({&operation, position, position});
   }
 
   void CheckWriteOutcome(const Operation& operation) {
     const auto& write = std::get<WriteOperation>(operation.body);
-    if (IsTooOld(write)) {
-      if (!too_old_.contains(&operation))
-        ReportViolation(operation, "W2: a valid request ID is rejected");
-    } else if (write.reply.outcome == Outcome::kOk && !seen_.contains(write.command)) {
+    if (IsRejectedAsTooOld(write)) {
+      if (!too_old_writes_.contains(&operation))
+        ReportViolation(operation, "W2: a valid request ID was rejected as too old");
+    } else if (write.reply.outcome == Outcome::kOk && !applied_writes_.contains(write.command)) {
       ReportViolation(operation, "W1: an acknowledged write is not in the log");
     }
   }
@@ -144,95 +145,100 @@ class Witness {
   void PlaceRead(const Operation& operation) {
     const auto& read = std::get<ReadOperation>(operation.body);
     if (read.reply.outcome != Outcome::kOk) return;
-    const auto first = first_position_.find(read.reply.revision);
-    if (first == first_position_.end()) {
+    const auto first = first_position_by_revision_.find(read.reply.revision);
+    if (first == first_position_by_revision_.end()) {
       ReportViolation(operation, Concat("W2: a read returned revision ", read.reply.revision,
                                         ", which never existed"));
       return;
     }
-    const kv::Revision at = read.request.revision > 0 ? read.request.revision : read.reply.revision;
+    const kv::Revision read_revision =
+        read.request.revision > 0 ? read.request.revision : read.reply.revision;
     const bool rejected = read.reply.error != kv::Error::kNone;
-    if (!rejected && SerializeForComparison(model_.Range(read.request, at)) !=
+    if (!rejected && SerializeForComparison(model_.Range(read.request, read_revision)) !=
                          SerializeForComparison(read.reply.response)) {
-      ReportViolation(operation,
-                      Concat("W2: a read's result differs from the model's at revision ", at));
+      ReportViolation(operation, Concat("W2: a read's result differs from the model's at revision ",
+                                        read_revision));
     }
     const auto next = std::next(first);
-    Placed placed{&operation, first->second,
-                  next == first_position_.end() ? last_position_ : next->second - 2};
-    if (!FitsCompactions(read.reply, at, placed)) {
+    PlacedOperation placement{
+        &operation, first->second,
+        next == first_position_by_revision_.end() ? last_position_ : next->second - 2};
+    if (!NarrowByCompactions(read.reply, read_revision, placement)) {
       ReportViolation(operation,
-                      Concat("W2: a read of revision ", at, " at revision ", read.reply.revision,
-                             rejected ? " was rejected" : " succeeded",
+                      Concat("W2: a read of revision ", read_revision, " at revision ",
+                             read.reply.revision, rejected ? " was rejected" : " succeeded",
                              ", which is inconsistent with the compactions"));
     }
-    if (!read.request.serializable) placed_.push_back(placed);
+    if (!read.request.serializable) placements_.push_back(placement);
   }
 
-  // Narrows `placed` to the positions consistent with the compaction that made `at` unreadable.
-  // Returns false if none remain.
-  bool FitsCompactions(const ReadReply& reply, kv::Revision at, Placed& placed) const {
-    if (reply.error == kv::Error::kFutureRevision) return at > reply.revision;
-    if (at > reply.revision) return false;
-    const auto compaction =
-        std::find_if(compactions_.begin(), compactions_.end(),
-                     [at](const Compaction& candidate) { return candidate.floor > at; });
-    const Position compacted_at =
+  // Narrows `placement` to the positions before (for a successful read) or after (for a rejected
+  // read) the compaction that removed `read_revision`. Returns false if no position remains.
+  bool NarrowByCompactions(const ReadReply& reply, kv::Revision read_revision,
+                           PlacedOperation& placement) const {
+    if (reply.error == kv::Error::kFutureRevision) return read_revision > reply.revision;
+    if (read_revision > reply.revision) return false;
+    const auto compaction = std::find_if(compactions_.begin(), compactions_.end(),
+                                         [read_revision](const Compaction& candidate) {
+                                           return candidate.compact_revision > read_revision;
+                                         });
+    const Position compaction_position =
         compaction == compactions_.end() ? last_position_ + 1 : compaction->position;
     if (reply.error == kv::Error::kNone) {
-      placed.high = std::min(placed.high, compacted_at - 1);
+      placement.latest = std::min(placement.latest, compaction_position - 1);
     } else {
-      placed.low = std::max(placed.low, compacted_at + 1);
+      placement.earliest = std::max(placement.earliest, compaction_position + 1);
     }
-    return placed.low <= placed.high;
+    return placement.earliest <= placement.latest;
   }
 
   // A client has at most one outstanding operation, so its operations appear in order.
   void CheckMinRevisions() {
-    std::map<int, kv::Revision> seen;
+    std::map<int, kv::Revision> max_revision_by_client;
     for (const Operation& operation : history_) {
-      kv::Revision& newest = seen[operation.client];
-      kv::Revision observed = 0;
+      kv::Revision& max_revision = max_revision_by_client[operation.client];
+      kv::Revision observed_revision = 0;
       if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
         if (read->reply.outcome != Outcome::kOk) continue;
-        observed = read->reply.revision;
-        if (read->min_revision > 0 && observed < newest) {
-          ReportViolation(operation,
-                          Concat("W6: a read regressed from revision ", newest, " to ", observed));
+        observed_revision = read->reply.revision;
+        if (read->min_revision > 0 && observed_revision < max_revision) {
+          ReportViolation(operation, Concat("W6: a read regressed from revision ", max_revision,
+                                            " to ", observed_revision));
         }
       } else if (const auto& write = std::get<WriteOperation>(operation.body);
                  write.reply.outcome == Outcome::kOk) {
-        observed = write.reply.result.revision;
+        observed_revision = write.reply.result.revision;
       }
-      newest = std::max(newest, observed);
+      max_revision = std::max(max_revision, observed_revision);
     }
   }
 
   // Assigns positions greedily in send order. Each operation takes its earliest valid position that
   // does not precede any operation completed before it was sent. If the greedy assignment fails, no
   // valid assignment exists.
-  void CheckRealTime() {
-    std::stable_sort(placed_.begin(), placed_.end(), [](const Placed& a, const Placed& b) {
-      return a.operation->sent < b.operation->sent;
-    });
-    std::multimap<absl::Duration, Position> responses;  // Responses not yet included in `floor`.
-    Position floor = 0;
-    for (const Placed& placed : placed_) {
-      while (!responses.empty() && responses.begin()->first < placed.operation->sent) {
-        floor = std::max(floor, responses.begin()->second);
+  void CheckRealTimeOrder() {
+    std::stable_sort(placements_.begin(), placements_.end(),
+                     [](const PlacedOperation& a, const PlacedOperation& b) {
+                       return a.operation->send_time < b.operation->send_time;
+                     });
+    std::multimap<absl::Duration, Position> responses;  // Not yet included in `min_position`.
+    Position min_position = 0;
+    for (const PlacedOperation& placement : placements_) {
+      while (!responses.empty() && responses.begin()->first < placement.operation->send_time) {
+        min_position = std::max(min_position, responses.begin()->second);
         responses.erase(responses.begin());
       }
-      const Position position = std::max(placed.low, floor);
-      // A write needs its own position, strictly after the floor.
-      const bool is_write = placed.low % 2 == 0;
-      if (position > placed.high || (is_write && floor >= placed.low)) {
+      const Position position = std::max(placement.earliest, min_position);
+      // A write needs its own position, strictly after `min_position`.
+      const bool is_write = placement.earliest % 2 == 0;
+      if (position > placement.latest || (is_write && min_position >= placement.earliest)) {
         ReportViolation(
-            *placed.operation,
+            *placement.operation,
             Concat("W3: a ", is_write ? "write" : "read",
                    " is ordered before an operation that completed before it was sent"));
         return;
       }
-      responses.emplace(placed.operation->completed, position);
+      responses.emplace(placement.operation->completion_time, position);
     }
   }
 
@@ -240,20 +246,20 @@ class Witness {
   KvModel model_;
   std::string violation_;
   std::map<paxos::CommandId, const Operation*> writes_;
-  std::map<paxos::CommandId, Position> seen_;
-  std::set<const Operation*> too_old_;  // Writes with an attempt that the model rejected.
+  std::map<paxos::CommandId, Position> applied_writes_;
+  std::set<const Operation*> too_old_writes_;  // Writes with an attempt that the model rejected.
   // First position at which each revision is visible.
-  std::map<kv::Revision, Position> first_position_;
-  std::vector<Compaction> compactions_;  // Sorted by both position and floor.
+  std::map<kv::Revision, Position> first_position_by_revision_;
+  std::vector<Compaction> compactions_;  // Sorted by both position and revision.
   Position last_position_ = 1;
-  std::vector<Placed> placed_;
+  std::vector<PlacedOperation> placements_;
 };
 
 }  // namespace
 
 std::string CheckHistory(const std::vector<paxos::Value>& chosen_log, const History& history,
                          const kv::DedupLimits& dedup) {
-  return Witness(history, dedup).Check(chosen_log);
+  return WitnessChecker(history, dedup).Check(chosen_log);
 }
 
 }  // namespace synod::sim

@@ -25,7 +25,7 @@ std::string AddressOf(NodeId node) {
 balancer::DesiredState DesiredStateOf(const BalancerOptions& options) {
   balancer::DesiredState desired;
   desired.settings = options.settings;
-  for (int i = 1; i <= options.seeds; ++i) {
+  for (int i = 1; i <= options.num_seeds; ++i) {
     desired.seeds.push_back(AddressOf(NodeId(static_cast<uint64_t>(i))));
   }
   return desired;
@@ -57,7 +57,7 @@ balancer::NodeView ViewOf(const Node& node) {
 }  // namespace
 
 Balancer::BootState::BootState(uint64_t seed, const balancer::DesiredState& desired)
-    : view(view_builder.Update(desired, observed, absl::ZeroDuration())), router(view, seed) {}
+    : view(view_updater.Update(desired, observed, absl::ZeroDuration())), router(view, seed) {}
 
 Balancer::Balancer(World& world, const Deps& deps, BalancerOptions options, Random random)
     : world_(world),
@@ -84,20 +84,20 @@ void Balancer::Crash() {
   world_.Record(NodeId(), "balancer-crash", {});
   if (!boot_->calls.empty()) world_.coverage.Hit(CoveragePoint::kBalancerCrashedWithCalls);
   process_.Kill();
-  const std::unique_ptr<BootState> ended = std::move(boot_);
-  for (const auto& [operation, call] : ended->calls) {
+  const std::unique_ptr<BootState> crashed_state = std::move(boot_);
+  for (const auto& [operation, call] : crashed_state->calls) {
     call.done(EmptyReply(history_[operation], Outcome::kAmbiguous));
   }
 }
 
-void Balancer::Stall(NodeId node, absl::Duration time) {
+void Balancer::Stall(NodeId node, absl::Duration duration) {
   absl::Duration& until = links_[node.value() - 1].stalled_until;
-  until = std::max(until, world_.loop.now() + time);
+  until = std::max(until, world_.loop.now() + duration);
 }
 
-void Balancer::DelayViews(NodeId node, absl::Duration time) {
+void Balancer::DelayViews(NodeId node, absl::Duration duration) {
   absl::Duration& until = links_[node.value() - 1].views_delayed_until;
-  until = std::max(until, world_.loop.now() + time);
+  until = std::max(until, world_.loop.now() + duration);
 }
 
 void Balancer::Heal() {
@@ -113,17 +113,19 @@ void Balancer::AddSeeds(const std::vector<NodeId>& nodes) {
   for (const NodeId node : nodes) desired_.seeds.push_back(AddressOf(node));
 }
 
-size_t Balancer::NodeAt(const std::string& address) const {
+size_t Balancer::NodeIndexOf(const std::string& address) const {
   uint64_t id = 0;
   const absl::string_view digits = absl::StripSuffix(absl::StripPrefix(address, "n"), ":2379");
   if (!absl::SimpleAtoi(digits, &id)) world_.verdict.Fail(Concat("no node has address ", address));
   return static_cast<size_t>(id - 1);
 }
 
-absl::Duration Balancer::NextDelay(absl::Duration stalled_until, absl::Duration& last) {
+absl::Duration Balancer::DrawDeliveryDelay(absl::Duration stalled_until,
+                                           absl::Duration& last_arrival) {
   const absl::Duration now = world_.loop.now();
-  last = std::max(last, std::max(now, stalled_until) + DrawDuration(random_, options_.latency));
-  return last - now;
+  last_arrival = std::max(last_arrival,
+                          std::max(now, stalled_until) + DrawDuration(random_, options_.latency));
+  return last_arrival - now;
 }
 
 void Balancer::RunOnce() {
@@ -134,11 +136,11 @@ void Balancer::RunOnce() {
     if (nodes_[i]->running()) boot.last_alive[i] = now;
   }
   UpdateMonitors();
-  DropLostCalls();
-  const bool injected = options_.bug != Bug::kNone;
-  const balancer::ObservedBackends buggy =
-      injected ? ObservationsWithBug() : balancer::ObservedBackends();
-  auto view = boot.view_builder.Update(desired_, injected ? buggy : boot.observed, now);
+  FailLostAttempts();
+  const bool has_bug = options_.bug != Bug::kNone;
+  const balancer::ObservedBackends buggy_observations =
+      has_bug ? ObservationsWithBug() : balancer::ObservedBackends();
+  auto view = boot.view_updater.Update(desired_, has_bug ? buggy_observations : boot.observed, now);
   const bool changed = view->version != boot.view->version;
   if (changed) boot.router.SetView(view);
   boot.view = std::move(view);
@@ -146,7 +148,7 @@ void Balancer::RunOnce() {
   if (!changed) return;
   world_.Record(NodeId(), "balancer-view",
                 {{"version", boot.view->version},
-                 {"leader", boot.view_builder.cluster().leader_id()},
+                 {"leader", boot.view_updater.cluster().leader_id()},
                  {"round", boot.view->leader_ballot_round}});
   for (const balancer::Backend& backend : boot.view->backends) {
     if (backend.state == balancer::BackendState::kEjected) {
@@ -161,13 +163,13 @@ balancer::ObservedBackends Balancer::ObservationsWithBug() const {
   balancer::ObservedBackends observed = boot_->observed;
   for (auto& [address, backend] : observed) {
     if (!backend.view) continue;
-    if (Injected(Bug::kKeepDeadBackends)) {
+    if (IsInjected(Bug::kKeepDeadBackends)) {
       backend.connected = true;
-      backend.received_at = world_.loop.now();
+      backend.view_receive_time = world_.loop.now();
     }
-    if (Injected(Bug::kLatestViewWins)) {
+    if (IsInjected(Bug::kLatestViewWins)) {
       backend.view->leader_ballot = {
-          static_cast<uint64_t>(absl::ToInt64Nanoseconds(backend.received_at)),
+          static_cast<uint64_t>(absl::ToInt64Nanoseconds(backend.view_receive_time)),
           backend.view->leader_id};
     }
   }
@@ -176,28 +178,28 @@ balancer::ObservedBackends Balancer::ObservationsWithBug() const {
 
 void Balancer::CheckLeader() {
   BootState& boot = *boot_;
-  if (!boot.view_builder.cluster().uuid())
+  if (!boot.view_updater.cluster().uuid())
     return;  // Views are not used until a cluster is selected.
   for (const auto& [address, monitor] : boot.monitors) {
     if (!boot.observed[address].connected || monitor.leader == 0) continue;
-    if (monitor.ballot > boot.highest) {
-      boot.highest = monitor.ballot;
+    if (monitor.ballot > boot.highest_ballot) {
+      boot.highest_ballot = monitor.ballot;
       boot.leader = monitor.leader;
     }
   }
-  if (boot.view_builder.cluster().leader_id() != boot.leader) {
+  if (boot.view_updater.cluster().leader_id() != boot.leader) {
     world_.verdict.Fail(Concat("B1: a balancer considers node ",
-                               boot.view_builder.cluster().leader_id(),
+                               boot.view_updater.cluster().leader_id(),
                                " the leader, but received a view with leader ", boot.leader,
-                               " at round ", boot.highest.round));
+                               " at round ", boot.highest_ballot.round));
   }
 }
 
 void Balancer::TrackLeaderDisagreement() {
-  const uint64_t own_leader = boot_->view_builder.cluster().leader_id();
+  const uint64_t own_leader = boot_->view_updater.cluster().leader_id();
   for (const auto& other : balancers_) {
     if (other.get() == this || !other->running()) continue;
-    const uint64_t other_leader = other->boot_->view_builder.cluster().leader_id();
+    const uint64_t other_leader = other->boot_->view_updater.cluster().leader_id();
     if (own_leader != 0 && other_leader != 0 && own_leader != other_leader) {
       world_.coverage.Hit(CoveragePoint::kBalancersDisagree);
     }
@@ -208,70 +210,75 @@ void Balancer::UpdateMonitors() {
   BootState& boot = *boot_;
   const absl::Duration now = world_.loop.now();
   const std::set<std::string> addresses =
-      balancer::AddressesToMonitor(boot.view_builder.cluster(), boot.observed, desired_.seeds);
-  const auto wanted = [&addresses](const auto& entry) { return addresses.contains(entry.first); };
-  std::erase_if(boot.monitors, [&](const auto& entry) { return !wanted(entry); });
-  std::erase_if(boot.observed, [&](const auto& entry) { return !wanted(entry); });
+      balancer::AddressesToMonitor(boot.view_updater.cluster(), boot.observed, desired_.seeds);
+  const auto is_wanted = [&addresses](const auto& entry) {
+    return addresses.contains(entry.first);
+  };
+  std::erase_if(boot.monitors, [&](const auto& entry) { return !is_wanted(entry); });
+  std::erase_if(boot.observed, [&](const auto& entry) { return !is_wanted(entry); });
   for (const std::string& address : addresses) {
     const auto [entry, is_new] = boot.monitors.try_emplace(address);
     BackendMonitor& monitor = entry->second;
     if (is_new) monitor.last_seen = now;
     boot.observed.try_emplace(address);
-    const size_t node = NodeAt(address);
-    const bool reset = monitor.stream != 0 && nodes_[node]->boot_id() != monitor.node_boot_id;
-    const bool dead = reset || !nodes_[node]->running();
-    if (monitor.stream != 0 && dead && links_[node].stalled_until <= now) {
+    const size_t node = NodeIndexOf(address);
+    const bool has_restarted =
+        monitor.stream_id != 0 && nodes_[node]->boot_id() != monitor.node_boot_id;
+    const bool is_connection_dead = has_restarted || !nodes_[node]->running();
+    if (monitor.stream_id != 0 && is_connection_dead && links_[node].stalled_until <= now) {
       Disconnect(address, "connection closed");
     } else if (now - monitor.last_seen > kMonitorOptions.idle_timeout) {
       Disconnect(address, "not responding; reconnecting");
     }
-    if (monitor.stream == 0 && now >= monitor.retry_at) Open(address, monitor);
+    if (monitor.stream_id == 0 && now >= monitor.retry_at) OpenViewStream(address, monitor);
   }
 }
 
 void Balancer::Disconnect(const std::string& address, const std::string& error) {
   BackendMonitor& monitor = boot_->monitors[address];
-  monitor.stream = 0;
+  monitor.stream_id = 0;
   monitor.last_seen = world_.loop.now();
   balancer::ObservedBackend& observed = boot_->observed[address];
   observed.connected = false;
   observed.error = error;
 }
 
-void Balancer::Open(const std::string& address, BackendMonitor& monitor) {
-  const size_t node = NodeAt(address);
+void Balancer::OpenViewStream(const std::string& address, BackendMonitor& monitor) {
+  const size_t node = NodeIndexOf(address);
   monitor.retry_at = world_.loop.now() + kMonitorOptions.retry_interval;
-  if (!nodes_[node]->Joined()) return;
-  monitor.stream = next_stream_++;
+  if (!nodes_[node]->HasJoined()) return;
+  monitor.stream_id = next_stream_id_++;
   monitor.node_boot_id = nodes_[node]->boot_id();
-  world_.loop.After(NextDelay(links_[node].stalled_until, links_[node].last_request),
-                    [this, address, node, boot_id = monitor.node_boot_id, stream = monitor.stream] {
-                      if (nodes_[node]->boot_id() == boot_id) {
-                        nodes_[node]->After(absl::ZeroDuration(),
-                                            [this, address, stream] { Publish(address, stream); });
-                      }
-                    });
+  world_.loop.After(
+      DrawDeliveryDelay(links_[node].stalled_until, links_[node].last_request_arrival),
+      [this, address, node, boot_id = monitor.node_boot_id, stream = monitor.stream_id] {
+        if (nodes_[node]->boot_id() == boot_id) {
+          nodes_[node]->After(absl::ZeroDuration(),
+                              [this, address, stream] { PublishView(address, stream); });
+        }
+      });
 }
 
 // Runs on the node. Sends a view periodically while the stream is open.
-void Balancer::Publish(const std::string& address, uint64_t stream) {
+void Balancer::PublishView(const std::string& address, uint64_t stream_id) {
   if (!running()) return;
   const auto monitor = boot_->monitors.find(address);
-  if (monitor == boot_->monitors.end() || monitor->second.stream != stream) return;
-  const size_t node = NodeAt(address);
+  if (monitor == boot_->monitors.end() || monitor->second.stream_id != stream_id) return;
+  const size_t node = NodeIndexOf(address);
   Link& link = links_[node];
-  process_.After(NextDelay(std::max(link.stalled_until, link.views_delayed_until), link.last_view),
-                 [this, address, stream, view = ViewOf(*nodes_[node])]() mutable {
-                   OnView(address, stream, std::move(view));
+  process_.After(DrawDeliveryDelay(std::max(link.stalled_until, link.views_delayed_until),
+                                   link.last_view_arrival),
+                 [this, address, stream_id, view = ViewOf(*nodes_[node])]() mutable {
+                   OnView(address, stream_id, std::move(view));
                  });
   nodes_[node]->After(kMonitorOptions.view_interval,
-                      [this, address, stream] { Publish(address, stream); });
+                      [this, address, stream_id] { PublishView(address, stream_id); });
 }
 
-void Balancer::OnView(const std::string& address, uint64_t stream, balancer::NodeView view) {
+void Balancer::OnView(const std::string& address, uint64_t stream_id, balancer::NodeView view) {
   const auto found = boot_->monitors.find(address);
-  if (found == boot_->monitors.end() || found->second.stream != stream) return;
-  boot_->last_alive[NodeAt(address)] = world_.loop.now();
+  if (found == boot_->monitors.end() || found->second.stream_id != stream_id) return;
+  boot_->last_alive[NodeIndexOf(address)] = world_.loop.now();
   BackendMonitor& monitor = found->second;
   monitor.last_seen = world_.loop.now();
   monitor.ballot = view.leader_ballot;
@@ -280,7 +287,7 @@ void Balancer::OnView(const std::string& address, uint64_t stream, balancer::Nod
   observed.connected = true;
   observed.error.clear();
   observed.view = std::move(view);
-  observed.received_at = world_.loop.now();
+  observed.view_receive_time = world_.loop.now();
 }
 
 }  // namespace synod::sim

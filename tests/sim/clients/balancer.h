@@ -30,7 +30,7 @@ namespace synod::sim {
 
 struct BalancerOptions {
   balancer::Settings settings;
-  int seeds = 3;                                     // --backends lists nodes 1..seeds.
+  int num_seeds = 3;                                 // --backends lists nodes 1..num_seeds.
   absl::Duration latency = absl::Microseconds(200);  // One-way latency to a node.
   Bug bug = Bug::kNone;
 };
@@ -55,10 +55,10 @@ class Balancer {
   }
   bool running() const { return process_.alive(); }
 
-  // Stall() delays all traffic to and from the node for `time`. DelayViews() delays only the node's
-  // views.
-  void Stall(NodeId node, absl::Duration time);
-  void DelayViews(NodeId node, absl::Duration time);
+  // Stall() delays all traffic to and from the node for `duration`. DelayViews() delays only the
+  // cluster views that the node sends.
+  void Stall(NodeId node, absl::Duration duration);
+  void DelayViews(NodeId node, absl::Duration duration);
   void Heal();
 
   // IsMonitoring() returns true if the node has a backend monitor, and requires running().
@@ -67,7 +67,7 @@ class Balancer {
   void AddSeeds(const std::vector<NodeId>& nodes);
 
   // Starts a call. `done` runs once unless the call is canceled. Requires running().
-  void Call(size_t operation, ReplyDone done);
+  void StartCall(size_t operation, ReplyCallback done);
   // Cancels a call whose client has timed out.
   void Cancel(size_t operation);
 
@@ -78,13 +78,13 @@ class Balancer {
   struct Link {
     absl::Duration stalled_until;
     absl::Duration views_delayed_until;
-    absl::Duration last_request;  // Latest scheduled arrival of each kind of message.
-    absl::Duration last_response;
-    absl::Duration last_view;
+    absl::Duration last_request_arrival;  // Latest scheduled arrival time.
+    absl::Duration last_response_arrival;
+    absl::Duration last_view_arrival;
   };
   // Simulates control/backend_monitor.h for one address.
   struct BackendMonitor {
-    uint64_t stream = 0;  // Zero if no stream is open.
+    uint64_t stream_id = 0;  // Zero if no stream is open.
     uint64_t node_boot_id = 0;
     absl::Duration last_seen;
     absl::Duration retry_at;
@@ -92,14 +92,14 @@ class Balancer {
     uint64_t leader = 0;
   };
   struct PendingCall {
-    ReplyDone done;
+    ReplyCallback done;
     balancer::RetryState retry;
     // State of the current attempt.
-    uint64_t attempt = 0;
+    uint64_t attempt_id = 0;
     absl::Duration start_time;
     balancer::Route route;
-    balancer::ActiveCall active;
-    size_t node = 0;            // Index into nodes_.
+    balancer::ActiveCall active_call;
+    size_t node_index = 0;      // Index into nodes_.
     uint64_t node_boot_id = 0;  // Zero if the node was not accepting connections.
     bool to_stale_leader = false;
   };
@@ -107,7 +107,7 @@ class Balancer {
   struct BootState {
     explicit BootState(uint64_t seed, const balancer::DesiredState& desired);
 
-    balancer::ViewUpdater view_builder{/*generic=*/false};
+    balancer::ViewUpdater view_updater{/*generic=*/false};
     balancer::ObservedBackends observed;
     std::map<std::string, BackendMonitor> monitors;  // Keyed by address.
     std::shared_ptr<const balancer::View> view;
@@ -116,35 +116,36 @@ class Balancer {
     std::map<size_t, PendingCall> calls;  // Keyed by operation index.
     // Last time each node was running or a view arrived from it.
     std::vector<absl::Duration> last_alive;
-    balancer::LeaderBallot highest;
+    balancer::LeaderBallot highest_ballot;
     uint64_t leader = 0;
   };
 
-  bool Injected(Bug bug) const { return options_.bug == bug; }
+  bool IsInjected(Bug bug) const { return options_.bug == bug; }
 
   // Control plane (balancer.cc).
   void RunOnce();
   void UpdateMonitors();
-  void Open(const std::string& address, BackendMonitor& monitor);
-  void Publish(const std::string& address, uint64_t stream);
-  void OnView(const std::string& address, uint64_t stream, balancer::NodeView view);
+  void OpenViewStream(const std::string& address, BackendMonitor& monitor);
+  void PublishView(const std::string& address, uint64_t stream_id);
+  void OnView(const std::string& address, uint64_t stream_id, balancer::NodeView view);
   void Disconnect(const std::string& address, const std::string& error);
   balancer::ObservedBackends ObservationsWithBug() const;
   void CheckLeader();
   void TrackLeaderDisagreement();
-  absl::Duration NextDelay(absl::Duration stalled_until, absl::Duration& last);
-  size_t NodeAt(const std::string& address) const;
+  absl::Duration DrawDeliveryDelay(absl::Duration stalled_until, absl::Duration& last_arrival);
+  size_t NodeIndexOf(const std::string& address) const;
 
   // Data plane (balancer_calls.cc).
   void StartAttempt(size_t operation);
-  void Arrive(size_t operation, uint64_t attempt, size_t node, uint64_t node_boot_id);
-  void OnReply(size_t operation, uint64_t attempt, Reply&& reply);
-  void AttemptFailed(size_t operation, uint64_t attempt, bool unprocessed);
-  void EndInFailure(size_t operation);
-  void DropLostCalls();
-  void CheckAlive(const PendingCall& call);
-  PendingCall* Find(size_t operation, uint64_t attempt);
-  void End(size_t operation, Reply&& reply);
+  void OnRequestArrived(size_t operation, uint64_t attempt_id, size_t node_index,
+                        uint64_t node_boot_id);
+  void OnReply(size_t operation, uint64_t attempt_id, Reply&& reply);
+  void OnAttemptFailed(size_t operation, uint64_t attempt_id, bool unprocessed);
+  void FailCall(size_t operation);
+  void FailLostAttempts();
+  void CheckBackendRecentlyAlive(const PendingCall& call);
+  PendingCall* FindCall(size_t operation, uint64_t attempt_id);
+  void CompleteCall(size_t operation, Reply&& reply);
 
   World& world_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
@@ -155,8 +156,8 @@ class Balancer {
   Random random_;
   Process process_;
   std::vector<Link> links_;  // One link per node.
-  uint64_t next_stream_ = 1;
-  uint64_t next_attempt_ = 1;
+  uint64_t next_stream_id_ = 1;
+  uint64_t next_attempt_id_ = 1;
   std::unique_ptr<BootState> boot_;
 };
 

@@ -29,13 +29,13 @@ bool HasRequestId(const Operation& operation) {
 
 }  // namespace
 
-void Balancer::Call(size_t operation, ReplyDone done) {
+void Balancer::StartCall(size_t operation, ReplyCallback done) {
   PendingCall& call = boot_->calls[operation];
   call.done = std::move(done);
   call.retry =
       balancer::RetryState(etcd::IsIdempotent(etcd::FindMethod(PathOf(history_[operation])),
                                               HasRequestId(history_[operation])) ||
-                           Injected(Bug::kReplayUnknownWrites));
+                           IsInjected(Bug::kReplayUnknownWrites));
   StartAttempt(operation);
 }
 
@@ -43,120 +43,129 @@ void Balancer::Cancel(size_t operation) {
   if (running()) boot_->calls.erase(operation);
 }
 
-Balancer::PendingCall* Balancer::Find(size_t operation, uint64_t attempt) {
+Balancer::PendingCall* Balancer::FindCall(size_t operation, uint64_t attempt_id) {
   const auto found = boot_->calls.find(operation);
-  if (found == boot_->calls.end() || found->second.attempt != attempt) return nullptr;
+  if (found == boot_->calls.end() || found->second.attempt_id != attempt_id) return nullptr;
   return &found->second;
 }
 
-void Balancer::End(size_t operation, Reply&& reply) {
+void Balancer::CompleteCall(size_t operation, Reply&& reply) {
   auto call = boot_->calls.extract(operation);
   call.mapped().done(std::move(reply));
 }
 
-void Balancer::EndInFailure(size_t operation) {
-  const bool unknown =
-      boot_->calls.at(operation).retry.maybe_executed() && !Injected(Bug::kDenyLostWrites);
-  End(operation,
-      EmptyReply(history_[operation], unknown ? Outcome::kAmbiguous : Outcome::kRejected));
+void Balancer::FailCall(size_t operation) {
+  const bool is_outcome_unknown =
+      boot_->calls.at(operation).retry.maybe_executed() && !IsInjected(Bug::kDenyLostWrites);
+  CompleteCall(operation, EmptyReply(history_[operation], is_outcome_unknown ? Outcome::kAmbiguous
+                                                                             : Outcome::kRejected));
 }
 
 void Balancer::StartAttempt(size_t operation) {
   BootState& boot = *boot_;
   PendingCall& call = boot.calls.at(operation);
   const absl::Duration now = world_.loop.now();
-  call.attempt = next_attempt_++;
+  call.attempt_id = next_attempt_id_++;
   call.start_time = now;
   call.route = call.retry.Pick(boot.router, PathOf(history_[operation]), now);
   if (call.route.backend == nullptr) {
     world_.coverage.Hit(CoveragePoint::kNoBackendAvailable);
-    return EndInFailure(operation);
+    return FailCall(operation);
   }
-  call.active = balancer::ActiveCall(call.route.backend->stats, call.route.method_class, now);
-  call.node = NodeAt(call.route.backend->address);
-  CheckAlive(call);
-  Node& node = *nodes_[call.node];
+  call.active_call = balancer::ActiveCall(call.route.backend->stats, call.route.method_class, now);
+  call.node_index = NodeIndexOf(call.route.backend->address);
+  CheckBackendRecentlyAlive(call);
+  Node& node = *nodes_[call.node_index];
   const balancer::View& view = *call.route.view;
-  const bool to_leader = view.leader && call.route.backend == &view.backends[*view.leader];
+  const bool to_leader =
+      view.leader_index && call.route.backend == &view.backends[*view.leader_index];
   call.to_stale_leader = call.route.method_class == balancer::MethodClass::kWrite && to_leader &&
-                         node.Joined() && node.Status()->role != paxos::Role::kLeader;
-  if (call.to_stale_leader) world_.coverage.Hit(CoveragePoint::kStaleLeaderRouted);
-  call.node_boot_id = node.Joined() ? node.boot_id() : 0;
-  Link& link = links_[call.node];
-  world_.loop.After(NextDelay(link.stalled_until, link.last_request),
-                    [this, operation, id = call.attempt, at = call.node,
-                     boot_id = call.node_boot_id] { Arrive(operation, id, at, boot_id); });
+                         node.HasJoined() && node.Status()->role != paxos::Role::kLeader;
+  if (call.to_stale_leader) world_.coverage.Hit(CoveragePoint::kWriteRoutedToStaleLeader);
+  call.node_boot_id = node.HasJoined() ? node.boot_id() : 0;
+  Link& link = links_[call.node_index];
+  world_.loop.After(
+      DrawDeliveryDelay(link.stalled_until, link.last_request_arrival),
+      [this, operation, id = call.attempt_id, at = call.node_index, boot_id = call.node_boot_id] {
+        OnRequestArrived(operation, id, at, boot_id);
+      });
 }
 
 // A delayed view can arrive after its node has died and is indistinguishable from a fresh view
 // (docs/protocol.md, "How long a dead node gets calls").
-void Balancer::CheckAlive(const PendingCall& call) {
-  const absl::Duration downtime = world_.loop.now() - boot_->last_alive[call.node];
+void Balancer::CheckBackendRecentlyAlive(const PendingCall& call) {
+  const absl::Duration downtime = world_.loop.now() - boot_->last_alive[call.node_index];
   if (downtime > balancer::BackendMonitorOptions().idle_timeout + kTickInterval) {
-    world_.verdict.Fail(Concat("B2: a balancer sends a call to node ", call.node + 1,
+    world_.verdict.Fail(Concat("B2: a balancer sends a call to node ", call.node_index + 1,
                                ", which has been down for ", absl::FormatDuration(downtime)));
   }
 }
 
-// Runs on the node. A request sent to an earlier boot of the node is dropped, which the balancer
-// detects in DropLostCalls().
-void Balancer::Arrive(size_t operation, uint64_t attempt, size_t at, uint64_t node_boot_id) {
-  Node& node = *nodes_[at];
-  const auto respond = [this, at](EventLoop::Action action) {
+// Runs on the node. A request sent before the node restarted is dropped, which the balancer detects
+// in FailLostAttempts().
+void Balancer::OnRequestArrived(size_t operation, uint64_t attempt_id, size_t node_index,
+                                uint64_t node_boot_id) {
+  Node& node = *nodes_[node_index];
+  const auto respond = [this, node_index](EventLoop::Action action) {
     if (!running()) return;
-    process_.After(NextDelay(links_[at].stalled_until, links_[at].last_response),
+    process_.After(DrawDeliveryDelay(links_[node_index].stalled_until,
+                                     links_[node_index].last_response_arrival),
                    std::move(action));
   };
   if (node_boot_id == 0) {  // ECONNREFUSED
-    respond(
-        [this, operation, attempt] { AttemptFailed(operation, attempt, /*unprocessed=*/true); });
+    respond([this, operation, attempt_id] {
+      OnAttemptFailed(operation, attempt_id, /*unprocessed=*/true);
+    });
     return;
   }
-  if (!node.Joined() || node.boot_id() != node_boot_id) return;
-  node.After(absl::ZeroDuration(), [this, operation, attempt, at, respond] {
-    Deliver(*nodes_[at], history_, operation, [this, operation, attempt, respond](Reply&& reply) {
-      respond([this, operation, attempt, reply = std::move(reply)]() mutable {
-        OnReply(operation, attempt, std::move(reply));
-      });
-    });
+  if (!node.HasJoined() || node.boot_id() != node_boot_id) return;
+  node.After(absl::ZeroDuration(), [this, operation, attempt_id, node_index, respond] {
+    Deliver(*nodes_[node_index], history_, operation,
+            [this, operation, attempt_id, respond](Reply&& reply) {
+              respond([this, operation, attempt_id, reply = std::move(reply)]() mutable {
+                OnReply(operation, attempt_id, std::move(reply));
+              });
+            });
   });
 }
 
-void Balancer::OnReply(size_t operation, uint64_t attempt, Reply&& reply) {
-  PendingCall* const call = Find(operation, attempt);
+void Balancer::OnReply(size_t operation, uint64_t attempt_id, Reply&& reply) {
+  PendingCall* const call = FindCall(operation, attempt_id);
   if (call == nullptr) return;
   const bool succeeded = OutcomeOf(reply) == Outcome::kOk;
   if (succeeded) boot_->budget.OnSuccess();
-  if (succeeded && call->to_stale_leader) world_.coverage.Hit(CoveragePoint::kStaleLeaderForwarded);
-  call->active.Finish(succeeded ? balancer::CallResult::kCompleted : balancer::CallResult::kFailed,
-                      world_.loop.now());
-  if (succeeded) return End(operation, std::move(reply));
+  if (succeeded && call->to_stale_leader)
+    world_.coverage.Hit(CoveragePoint::kWriteForwardedByStaleLeader);
+  call->active_call.Finish(
+      succeeded ? balancer::CallResult::kCompleted : balancer::CallResult::kFailed,
+      world_.loop.now());
+  if (succeeded) return CompleteCall(operation, std::move(reply));
   // Attributes every failure to the node, so the simulation retries more often than the real proxy.
-  const balancer::FailedAttempt failed{.kind = OutcomeOf(reply) == Outcome::kRejected
-                                                   ? FailureKind::kNotExecuted
-                                                   : FailureKind::kUnknown};
-  if (call->retry.OnFailure(failed, call->route, boot_->budget) != RetryVerdict::kRetry) {
-    return EndInFailure(operation);
+  const balancer::FailedAttempt failed_attempt{.kind = OutcomeOf(reply) == Outcome::kRejected
+                                                           ? FailureKind::kNotExecuted
+                                                           : FailureKind::kUnknown};
+  if (call->retry.OnFailure(failed_attempt, call->route, boot_->budget) != RetryVerdict::kRetry) {
+    return FailCall(operation);
   }
   StartAttempt(operation);
 }
 
-void Balancer::AttemptFailed(size_t operation, uint64_t attempt, bool unprocessed) {
-  PendingCall* const call = Find(operation, attempt);
+void Balancer::OnAttemptFailed(size_t operation, uint64_t attempt_id, bool unprocessed) {
+  PendingCall* const call = FindCall(operation, attempt_id);
   if (call == nullptr) return;
-  const bool counts_as_failure = !Injected(Bug::kKeepDeadBackends);
-  call->active.Finish(
+  const bool counts_as_failure = !IsInjected(Bug::kKeepDeadBackends);
+  call->active_call.Finish(
       counts_as_failure ? balancer::CallResult::kFailed : balancer::CallResult::kCompleted,
       world_.loop.now());
-  const balancer::FailedAttempt failed{
+  const balancer::FailedAttempt failed_attempt{
       .kind = unprocessed ? FailureKind::kUnprocessed : FailureKind::kConnectionLost,
       .time_until_close =
           unprocessed ? absl::ZeroDuration() : world_.loop.now() - call->start_time};
-  if (call->retry.OnFailure(failed, call->route, boot_->budget) != RetryVerdict::kRetry) {
+  if (call->retry.OnFailure(failed_attempt, call->route, boot_->budget) != RetryVerdict::kRetry) {
     if (!unprocessed && !call->retry.idempotent()) {
       world_.coverage.Hit(CoveragePoint::kLostWriteNotRetried);
     }
-    return EndInFailure(operation);
+    return FailCall(operation);
   }
   world_.coverage.Hit(unprocessed ? CoveragePoint::kUnprocessedCallRetried
                                   : CoveragePoint::kLostReadRetried);
@@ -164,17 +173,17 @@ void Balancer::AttemptFailed(size_t operation, uint64_t attempt, bool unprocesse
 }
 
 // Fails the attempts whose connection broke because the node died.
-void Balancer::DropLostCalls() {
-  std::vector<std::pair<size_t, uint64_t>> lost;
+void Balancer::FailLostAttempts() {
+  std::vector<std::pair<size_t, uint64_t>> lost_attempts;
   for (const auto& [operation, call] : boot_->calls) {
-    const Node& node = *nodes_[call.node];
+    const Node& node = *nodes_[call.node_index];
     const bool connected = node.running() && node.boot_id() == call.node_boot_id;
-    const bool stalled = links_[call.node].stalled_until > world_.loop.now();
+    const bool stalled = links_[call.node_index].stalled_until > world_.loop.now();
     if (call.node_boot_id != 0 && !connected && !stalled)
-      lost.emplace_back(operation, call.attempt);
+      lost_attempts.emplace_back(operation, call.attempt_id);
   }
-  for (const auto& [operation, attempt] : lost) {
-    AttemptFailed(operation, attempt, /*unprocessed=*/false);
+  for (const auto& [operation, attempt_id] : lost_attempts) {
+    OnAttemptFailed(operation, attempt_id, /*unprocessed=*/false);
   }
 }
 

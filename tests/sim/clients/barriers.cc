@@ -16,7 +16,7 @@ size_t Barriers::NewWrite(const std::string& key) {
   const size_t index = history_.size();
   Operation& operation = history_.emplace_back();
   operation.client = -1;
-  operation.sent = world_.loop.now();
+  operation.send_time = world_.loop.now();
   kv::PutRequest put;
   put.key = key;
   put.value = Concat(index);
@@ -26,7 +26,7 @@ size_t Barriers::NewWrite(const std::string& key) {
 
 bool Barriers::RecordReply(size_t operation, Reply&& reply) {
   const bool ok = OutcomeOf(reply) == Outcome::kOk;
-  if (ok) history_[operation].completed = world_.loop.now();
+  if (ok) history_[operation].completion_time = world_.loop.now();
   std::get<WriteOperation>(history_[operation].body).reply = std::get<WriteReply>(std::move(reply));
   return ok;
 }
@@ -34,20 +34,20 @@ bool Barriers::RecordReply(size_t operation, Reply&& reply) {
 void Barriers::Begin(Node& node, absl::Duration timeout) {
   const size_t operation = NewWrite(Concat("barrier", node.id()));
   Deliver(node, history_, operation, [this, operation, &node](Reply&& reply) {
-    if (RecordReply(operation, std::move(reply))) nodes_.insert(node.id());
+    if (RecordReply(operation, std::move(reply))) passed_nodes_.insert(node.id());
   });
   world_.loop.After(timeout, [this, &node, timeout] {
-    if (!Passed(node) && !node.retired()) Begin(node, kTimeoutBackoff * timeout);
+    if (!HasPassed(node) && !node.retired()) Begin(node, kTimeoutBackoff * timeout);
   });
 }
 
 void Barriers::Begin(Balancer& balancer, absl::Duration timeout) {
   const size_t operation = NewWrite("balancer");
-  balancer.Call(operation, [this, operation, &balancer](Reply&& reply) {
-    if (RecordReply(operation, std::move(reply))) balancers_.insert(&balancer);
+  balancer.StartCall(operation, [this, operation, &balancer](Reply&& reply) {
+    if (RecordReply(operation, std::move(reply))) passed_balancers_.insert(&balancer);
   });
   world_.loop.After(timeout, [this, operation, &balancer, timeout] {
-    if (Passed(balancer)) return;
+    if (HasPassed(balancer)) return;
     balancer.Cancel(operation);
     Begin(balancer, kTimeoutBackoff * timeout);
   });

@@ -23,8 +23,8 @@ class Barriers {
   void Begin(Node& node, absl::Duration timeout);
   void Begin(Balancer& balancer, absl::Duration timeout);
 
-  bool Passed(const Node& node) const { return nodes_.contains(node.id()); }
-  bool Passed(const Balancer& balancer) const { return balancers_.contains(&balancer); }
+  bool HasPassed(const Node& node) const { return passed_nodes_.contains(node.id()); }
+  bool HasPassed(const Balancer& balancer) const { return passed_balancers_.contains(&balancer); }
 
  private:
   size_t NewWrite(const std::string& key);
@@ -32,8 +32,8 @@ class Barriers {
 
   World& world_;
   History& history_;
-  std::set<NodeId> nodes_;  // Nodes that have acknowledged a barrier.
-  std::set<const Balancer*> balancers_;
+  std::set<NodeId> passed_nodes_;  // Nodes that have acknowledged a barrier.
+  std::set<const Balancer*> passed_balancers_;
 };
 
 }  // namespace synod::sim

@@ -13,68 +13,69 @@ constexpr int kMaxRetries = 20;
 
 }  // namespace
 
-Client::Client(World& world, const Deps& deps, int number, ClientOptions options, Random random)
+Client::Client(World& world, const Deps& deps, int client_id, ClientOptions options, Random random)
     : world_(world),
       nodes_(deps.nodes),
       balancers_(deps.balancers),
       history_(deps.history),
-      number_(number),
+      client_id_(client_id),
       options_(options),
       random_(random),
-      node_(random_.Below(nodes_.size())) {
-  if (!balancers_.empty()) balancer_ = static_cast<size_t>(number) % balancers_.size();
+      node_index_(random_.Below(nodes_.size())) {
+  if (!balancers_.empty()) balancer_index_ = static_cast<size_t>(client_id) % balancers_.size();
 }
 
 void Client::Start() {
   active_ = true;
-  Think(options_.think_time);
+  ScheduleNextOperation(options_.think_time);
 }
 
-void Client::Think(absl::Duration time) {
-  world_.loop.After(DrawDuration(random_, time), [this] {
-    if (active_) Begin();
+void Client::ScheduleNextOperation(absl::Duration mean_delay) {
+  world_.loop.After(DrawDuration(random_, mean_delay), [this] {
+    if (active_) StartOperation();
   });
 }
 
 void Client::PickTarget() {
   if (!random_.Chance(options_.switch_probability)) return;
-  node_ = random_.Below(nodes_.size());
-  if (!balancers_.empty()) balancer_ = random_.Below(balancers_.size());
+  node_index_ = random_.Below(nodes_.size());
+  if (!balancers_.empty()) balancer_index_ = random_.Below(balancers_.size());
 }
 
-void Client::Begin() {
-  if (options_.max_operations > 0 && started_ == options_.max_operations) return;
-  ++started_;
-  waiting_ = true;
-  current_ = history_.size();
+void Client::StartOperation() {
+  if (options_.max_operations > 0 && num_started_ == options_.max_operations) return;
+  ++num_started_;
+  awaiting_reply_ = true;
+  current_index_ = history_.size();
   Operation& operation = history_.emplace_back();
-  operation.client = number_;
+  operation.client = client_id_;
   PickTarget();
-  if (balancers_.empty()) operation.node = nodes_[node_]->id();
-  operation.sent = world_.loop.now();
-  if (random_.Chance(options_.reads)) {
-    operation.body = ReadOperation{DrawRead(), {}, options_.monotonic ? newest_revision_ : 0};
+  if (balancers_.empty()) operation.node = nodes_[node_index_]->id();
+  operation.send_time = world_.loop.now();
+  if (random_.Chance(options_.read_fraction)) {
+    operation.body =
+        ReadOperation{DrawRead(), {}, options_.monotonic_reads ? max_seen_revision_ : 0};
   } else {
     WriteOperation write{DrawWrite(), {}, {}, {}};
     // Compactions get no request ID because they can fail, and failures are not deduplicated.
     if (options_.retry_writes && !std::holds_alternative<kv::CompactRequest>(write.request)) {
-      write.request_id =
-          absl::StrCat(std::max<kv::Revision>(newest_revision_, 1), "/", number_, "-", started_);
+      write.request_id = absl::StrCat(std::max<kv::Revision>(max_seen_revision_, 1), "/",
+                                      client_id_, "-", num_started_);
     }
     operation.body = std::move(write);
   }
   retries_ = 0;
   world_.loop.After(DrawDuration(random_, options_.latency),
-                    [this, index = current_] { Send(index); });
-  deadline_ = world_.loop.now() + options_.deadline;
+                    [this, index = current_index_] { Send(index); });
+  deadline_ = world_.loop.now() + options_.request_timeout;
   if (!deadline_armed_) CheckDeadline();
 }
 
 void Client::Send(size_t index) {
-  ReplyDone done = [this, index](Reply reply) {
+  ReplyCallback done = [this, index](Reply reply) {
     world_.loop.After(
         DrawDuration(random_, options_.latency),
-        [this, index, reply = std::move(reply)]() mutable { Finish(index, std::move(reply)); });
+        [this, index, reply = std::move(reply)]() mutable { OnReply(index, std::move(reply)); });
   };
   if (!balancers_.empty()) return SendToBalancer(index, std::move(done));
   Node& node = *nodes_[history_[index].node.value() - 1];
@@ -82,96 +83,99 @@ void Client::Send(size_t index) {
   if (!node.paused()) Deliver(node, history_, index, std::move(done));
 }
 
-void Client::SendToBalancer(size_t index, ReplyDone done) {
-  Balancer& balancer = *balancers_[balancer_];
+void Client::SendToBalancer(size_t index, ReplyCallback done) {
+  Balancer& balancer = *balancers_[balancer_index_];
   if (balancer.running()) {
-    balancer.Call(index, std::move(done));
+    balancer.StartCall(index, std::move(done));
   } else {
     done(EmptyReply(history_[index], Outcome::kRejected));
   }
 }
 
 void Client::CheckDeadline() {
-  deadline_armed_ = waiting_;
-  if (!waiting_) return;
+  deadline_armed_ = awaiting_reply_;
+  if (!awaiting_reply_) return;
   const absl::Duration remaining = deadline_ - world_.loop.now();
   if (remaining > absl::ZeroDuration())
     return world_.loop.After(remaining, [this] { CheckDeadline(); });
-  const size_t timed_out = current_;
+  const size_t timed_out_index = current_index_;
   deadline_armed_ = false;
   world_.coverage.Hit(CoveragePoint::kClientTimedOut);
-  End(timed_out, Outcome::kAmbiguous);
-  for (const auto& balancer : balancers_) balancer->Cancel(timed_out);
+  TryComplete(timed_out_index, Outcome::kAmbiguous);
+  for (const auto& balancer : balancers_) balancer->Cancel(timed_out_index);
 }
 
-void Client::Finish(size_t index, Reply reply) {
-  if (!waiting_ || index != current_) world_.coverage.Hit(CoveragePoint::kLateResponse);
-  if (!End(index, OutcomeOf(reply))) return;
+void Client::OnReply(size_t index, Reply reply) {
+  if (!awaiting_reply_ || index != current_index_)
+    world_.coverage.Hit(CoveragePoint::kLateResponse);
+  if (!TryComplete(index, OutcomeOf(reply))) return;
   const bool ok = OutcomeOf(reply) == Outcome::kOk;
   if (auto* const write = std::get_if<WriteReply>(&reply)) {
     // An earlier attempt may have executed.
     if (retries_ > 0 && write->outcome == Outcome::kRejected) write->outcome = Outcome::kAmbiguous;
-    if (ok) seen_revision_ = std::max(seen_revision_, write->result.revision);
-    if (ok) newest_revision_ = std::max(newest_revision_, write->result.revision);
+    if (ok) max_write_revision_ = std::max(max_write_revision_, write->result.revision);
+    if (ok) max_seen_revision_ = std::max(max_seen_revision_, write->result.revision);
     std::get<WriteOperation>(history_[index].body).reply = std::move(*write);
   } else {
     auto& read = std::get<ReadReply>(reply);
-    if (ok && read.revision < seen_revision_) world_.coverage.Hit(CoveragePoint::kStaleReadServed);
-    if (ok) newest_revision_ = std::max(newest_revision_, read.revision);
+    if (ok && read.revision < max_write_revision_)
+      world_.coverage.Hit(CoveragePoint::kStaleReadServed);
+    if (ok) max_seen_revision_ = std::max(max_seen_revision_, read.revision);
     std::get<ReadOperation>(history_[index].body).reply = std::move(read);
   }
 }
 
-bool Client::Retry() {
-  const auto* const write = std::get_if<WriteOperation>(&history_[current_].body);
+bool Client::TryRetry() {
+  const auto* const write = std::get_if<WriteOperation>(&history_[current_index_].body);
   if (!active_ || write == nullptr || write->request_id.empty() || retries_ == kMaxRetries) {
     return false;
   }
   ++retries_;
-  node_ = random_.Below(nodes_.size());
-  history_[current_].node = nodes_[node_]->id();
-  if (!balancers_.empty()) balancer_ = random_.Below(balancers_.size());
-  world_.loop.After(DrawDuration(random_, kRejectionBackoff), [this, index = current_] {
-    if (waiting_ && index == current_) Send(index);
+  node_index_ = random_.Below(nodes_.size());
+  history_[current_index_].node = nodes_[node_index_]->id();
+  if (!balancers_.empty()) balancer_index_ = random_.Below(balancers_.size());
+  world_.loop.After(DrawDuration(random_, kRejectionBackoff), [this, index = current_index_] {
+    if (awaiting_reply_ && index == current_index_) Send(index);
   });
-  deadline_ = world_.loop.now() + options_.deadline;
+  deadline_ = world_.loop.now() + options_.request_timeout;
   if (!deadline_armed_) CheckDeadline();
   return true;
 }
 
-bool Client::End(size_t index, Outcome outcome) {
-  if (!waiting_ || index != current_) return false;
-  if (outcome != Outcome::kOk && Retry()) return false;
-  waiting_ = false;
+bool Client::TryComplete(size_t index, Outcome outcome) {
+  if (!awaiting_reply_ || index != current_index_) return false;
+  if (outcome != Outcome::kOk && TryRetry()) return false;
+  awaiting_reply_ = false;
   world_.Record(
       history_[index].node, "answer",
-      {{"client", static_cast<uint64_t>(number_)}, {"outcome", static_cast<uint64_t>(outcome)}});
+      {{"client", static_cast<uint64_t>(client_id_)}, {"outcome", static_cast<uint64_t>(outcome)}});
   if (outcome == Outcome::kOk) {
-    ++succeeded_;
-    history_[index].completed = world_.loop.now();
+    ++num_succeeded_;
+    history_[index].completion_time = world_.loop.now();
   } else {
     // Switch endpoints after a failure.
-    node_ = random_.Below(nodes_.size());
-    if (!balancers_.empty()) balancer_ = random_.Below(balancers_.size());
+    node_index_ = random_.Below(nodes_.size());
+    if (!balancers_.empty()) balancer_index_ = random_.Below(balancers_.size());
   }
-  if (active_) Think(outcome == Outcome::kRejected ? kRejectionBackoff : options_.think_time);
+  if (active_)
+    ScheduleNextOperation(outcome == Outcome::kRejected ? kRejectionBackoff : options_.think_time);
   return true;
 }
 
 std::string Client::DrawKey() {
-  return absl::StrCat("k", random_.Below(static_cast<uint64_t>(options_.keys)));
+  return absl::StrCat("k", random_.Below(static_cast<uint64_t>(options_.num_keys)));
 }
 
 std::string Client::NextValue() {
-  std::string value = absl::StrCat(number_, "-", ++values_, "-");
+  std::string value = absl::StrCat(client_id_, "-", ++num_values_, "-");
   value.append(random_.Between(0, options_.max_value_bytes), 'x');
   return value;
 }
 
 kv::Request Client::DrawWrite() {
-  if (options_.compactions > 0 && random_.Chance(options_.compactions)) {
+  if (options_.compaction_fraction > 0 && random_.Chance(options_.compaction_fraction)) {
     return kv::CompactRequest{
-        std::max<int64_t>(1, seen_revision_ - static_cast<int64_t>(random_.Below(16)))};
+        std::max<int64_t>(1, max_write_revision_ - static_cast<int64_t>(random_.Below(16)))};
   }
   const uint64_t kind = random_.Below(10);
   if (kind < 6) {
@@ -182,11 +186,11 @@ kv::Request Client::DrawWrite() {
     return put;
   }
   if (kind < 8) return DrawTxn();
-  kv::DeleteRangeRequest erase;
-  erase.key = DrawKey();
-  if (kind == 9) erase.range_end.push_back('l');  // All client keys sort before "l".
-  erase.prev_kv = random_.Chance(0.5);
-  return erase;
+  kv::DeleteRangeRequest delete_range;
+  delete_range.key = DrawKey();
+  if (kind == 9) delete_range.range_end.push_back('l');  // All client keys sort before "l".
+  delete_range.prev_kv = random_.Chance(0.5);
+  return delete_range;
 }
 
 kv::TxnRequest Client::DrawTxn() {
@@ -199,7 +203,7 @@ kv::TxnRequest Client::DrawTxn() {
   compare.number =
       compare.target == kv::CompareTarget::kVersion
           ? static_cast<int64_t>(random_.Below(4))
-          : std::max<int64_t>(0, seen_revision_ - static_cast<int64_t>(random_.Below(8)));
+          : std::max<int64_t>(0, max_write_revision_ - static_cast<int64_t>(random_.Below(8)));
   txn.compare.push_back(compare);
   kv::PutRequest put;
   put.key = key;
@@ -207,10 +211,10 @@ kv::TxnRequest Client::DrawTxn() {
   put.prev_kv = true;
   txn.success.emplace_back(put);
   txn.success.emplace_back(DrawRead());
-  kv::DeleteRangeRequest erase;
-  erase.key = DrawKey();
+  kv::DeleteRangeRequest delete_range;
+  delete_range.key = DrawKey();
   txn.failure.emplace_back(DrawRead());
-  if (random_.Chance(0.5)) txn.failure.emplace_back(erase);
+  if (random_.Chance(0.5)) txn.failure.emplace_back(delete_range);
   // Reads inside a transaction use the transaction's revision.
   for (auto* branch : {&txn.success, &txn.failure}) {
     for (kv::Operation& operation : *branch) {
@@ -230,11 +234,11 @@ kv::RangeRequest Client::DrawRead() {
   if (random_.Chance(0.2)) read.limit = static_cast<int64_t>(random_.Between(1, 4));
   read.count_only = random_.Chance(0.05);
   read.keys_only = random_.Chance(0.05);
-  if (seen_revision_ > 2 && random_.Chance(0.1)) {
+  if (max_write_revision_ > 2 && random_.Chance(0.1)) {
     read.revision =
-        static_cast<kv::Revision>(random_.Between(2, static_cast<uint64_t>(seen_revision_)));
+        static_cast<kv::Revision>(random_.Between(2, static_cast<uint64_t>(max_write_revision_)));
   }
-  read.serializable = random_.Chance(options_.serializable);
+  read.serializable = random_.Chance(options_.serializable_fraction);
   return read;
 }
 

@@ -20,49 +20,50 @@ namespace synod::sim {
 struct ClientOptions {
   absl::Duration think_time = absl::Milliseconds(20);
   absl::Duration latency = absl::Microseconds(200);  // One-way latency to a node.
-  absl::Duration deadline = absl::Seconds(5);
-  int keys = 8;
-  double reads = 0.5;               // Fraction of operations that are reads.
-  double serializable = 0.1;        // Fraction of reads that are serializable.
-  double switch_probability = 0.1;  // Probability of switching endpoints before an operation.
-  double compactions = 0;           // Fraction of writes that are compactions.
+  absl::Duration request_timeout = absl::Seconds(5);
+  int num_keys = 8;
+  double read_fraction = 0.5;          // Fraction of operations that are reads.
+  double serializable_fraction = 0.1;  // Fraction of reads that are serializable.
+  double switch_probability = 0.1;     // Probability of switching endpoints before an operation.
+  double compaction_fraction = 0;      // Fraction of writes that are compactions.
   size_t max_value_bytes = 64;
-  uint64_t max_operations = 0;  // Zero means unlimited.
-  bool monotonic = false;       // Sets each read's minimum revision to the latest one observed.
-  bool retry_writes = false;    // Attaches request IDs to writes and retries them.
+  uint64_t max_operations = 0;   // Zero means unlimited.
+  bool monotonic_reads = false;  // Sets each read's minimum revision to the latest one observed.
+  bool retry_writes = false;     // Attaches request IDs to writes and retries them.
 };
 
 class Client {
  public:
-  // All references must outlive the client. Calls go through a balancer if there is one.
+  // All references must outlive the client. Calls go through a balancer unless `balancers` is
+  // empty.
   struct Deps {
     const std::vector<std::unique_ptr<Node>>& nodes;
     const std::vector<std::unique_ptr<Balancer>>& balancers;
     History& history;
   };
 
-  Client(World& world, const Deps& deps, int number, ClientOptions options, Random random);
+  Client(World& world, const Deps& deps, int client_id, ClientOptions options, Random random);
 
   void Start();
   // Stops the client after the current operation.
   void Stop() { active_ = false; }
 
-  bool idle() const { return !waiting_; }
-  uint64_t succeeded() const { return succeeded_; }
+  bool idle() const { return !awaiting_reply_; }
+  uint64_t num_succeeded() const { return num_succeeded_; }
 
  private:
-  void Think(absl::Duration time);
-  void Begin();
+  void ScheduleNextOperation(absl::Duration mean_delay);
+  void StartOperation();
   void Send(size_t index);
-  void SendToBalancer(size_t index, ReplyDone done);
-  void Finish(size_t index, Reply reply);
+  void SendToBalancer(size_t index, ReplyCallback done);
+  void OnReply(size_t index, Reply reply);
   // Times out the current operation once its deadline has passed.
   void CheckDeadline();
   // Resends the current operation. Returns false if it cannot be retried, for example because it
   // has no request ID.
-  bool Retry();
+  bool TryRetry();
   // Completes operation `index`. Returns false if it has already completed or is being retried.
-  bool End(size_t index, Outcome outcome);
+  bool TryComplete(size_t index, Outcome outcome);
   void PickTarget();
   kv::Request DrawWrite();
   kv::TxnRequest DrawTxn();
@@ -74,22 +75,22 @@ class Client {
   const std::vector<std::unique_ptr<Node>>& nodes_;
   const std::vector<std::unique_ptr<Balancer>>& balancers_;
   History& history_;
-  const int number_;
+  const int client_id_;
   const ClientOptions options_;
   Random random_;
   bool active_ = false;
-  bool waiting_ = false;
-  size_t current_ = 0;           // History index of the current operation.
+  bool awaiting_reply_ = false;
+  size_t current_index_ = 0;     // History index of the current operation.
   int retries_ = 0;              // Retries of the current operation.
   absl::Duration deadline_;      // Deadline of the current operation.
   bool deadline_armed_ = false;  // True if a timer is pending. Operations share one timer.
-  size_t node_ = 0;              // Target node if there is no balancer.
-  size_t balancer_ = 0;          // Target balancer.
-  uint64_t values_ = 0;
-  uint64_t started_ = 0;
-  uint64_t succeeded_ = 0;
-  kv::Revision seen_revision_ = 0;    // Highest revision returned by a write.
-  kv::Revision newest_revision_ = 0;  // Highest revision returned by any operation.
+  size_t node_index_ = 0;        // Target node if there is no balancer.
+  size_t balancer_index_ = 0;    // Target balancer.
+  uint64_t num_values_ = 0;
+  uint64_t num_started_ = 0;
+  uint64_t num_succeeded_ = 0;
+  kv::Revision max_write_revision_ = 0;  // Highest revision returned by a write.
+  kv::Revision max_seen_revision_ = 0;   // Highest revision returned by any operation.
 };
 
 }  // namespace synod::sim

@@ -9,7 +9,7 @@ Reply EmptyReply(const Operation& operation, Outcome outcome) {
   return ReadReply{outcome, {}, 0};
 }
 
-void Deliver(Node& node, History& history, size_t operation, ReplyDone done) {
+void Deliver(Node& node, History& history, size_t operation, ReplyCallback done) {
   history[operation].node = node.id();
   if (const auto* read = std::get_if<ReadOperation>(&history[operation].body)) {
     node.Read(read->request, read->min_revision, std::move(done));

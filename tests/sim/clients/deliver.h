@@ -12,7 +12,7 @@
 namespace synod::sim {
 
 using Reply = std::variant<WriteReply, ReadReply>;
-using ReplyDone = std::function<void(Reply&&)>;
+using ReplyCallback = std::function<void(Reply&&)>;
 
 inline Outcome OutcomeOf(const Reply& reply) {
   return std::visit([](const auto& alternative) { return alternative.outcome; }, reply);
@@ -23,7 +23,7 @@ Reply EmptyReply(const Operation& operation, Outcome outcome);
 
 // Sends the operation to the node and records the command ID of a write in the history. See
 // Node::Write() and Node::Read() for `done`.
-void Deliver(Node& node, History& history, size_t operation, ReplyDone done);
+void Deliver(Node& node, History& history, size_t operation, ReplyCallback done);
 
 }  // namespace synod::sim
 

@@ -51,8 +51,8 @@ struct ReadOperation {
 struct Operation {
   int client = 0;
   NodeId node;
-  absl::Duration sent;
-  absl::Duration completed = absl::InfiniteDuration();
+  absl::Duration send_time;
+  absl::Duration completion_time = absl::InfiniteDuration();
   std::variant<WriteOperation, ReadOperation> body;
 };
 

@@ -27,8 +27,8 @@ class LeaseHolder {
     LeaseChecker& lease_checker;
   };
 
-  LeaseHolder(World& world, const Deps& deps, int number, Random random)
-      : world_(world), deps_(deps), number_(number), random_(random) {}
+  LeaseHolder(World& world, const Deps& deps, int client_id, Random random)
+      : world_(world), deps_(deps), client_id_(client_id), random_(random) {}
 
   void Start() { Grant(); }
   // Stops sending requests and lets the leases expire.
@@ -43,27 +43,27 @@ class LeaseHolder {
   void RenewLater();
   void Renew();
 
-  using OnReply = std::function<void(const WriteReply&)>;
+  using WriteReplyCallback = std::function<void(const WriteReply&)>;
   // Adds the write to the history and sends it. `on_reply` runs if there is a reply.
-  void Send(Node& node, kv::Request request, OnReply on_reply);
-  // Like Send(), but starts over with a new lease if the reply is late.
-  void Write(Node& node, kv::Request request, OnReply on_reply);
+  void Send(Node& node, kv::Request request, WriteReplyCallback on_reply);
+  // Like Send(), but starts over with a new lease if the request times out.
+  void SendWithTimeout(Node& node, kv::Request request, WriteReplyCallback on_reply);
   Node& RandomNode() { return *deps_.nodes[random_.Below(deps_.nodes.size())]; }
   // Runs `action` after `delay`, unless another step has started by then.
-  void After(absl::Duration delay, std::function<void()> action);
+  void ScheduleStep(absl::Duration delay, std::function<void()> action);
 
   World& world_;
   const Deps deps_;
-  const int number_;
+  const int client_id_;
   Random random_;
   bool active_ = true;
   uint64_t step_ = 0;  // Incremented at the start of each step.
-  int64_t lease_ = 0;
-  int64_t grant_ = 0;
-  int64_t ttl_ = 0;
-  const api::Candidates lock_{"lock"};
+  int64_t lease_id_ = 0;
+  int64_t grant_id_ = 0;
+  int64_t ttl_seconds_ = 0;
+  const api::CandidateRange lock_{"lock"};
   kv::Revision lock_revision_ = 0;  // Revision at which the client queued, or zero if not queued.
-  absl::Duration renewed_;
+  absl::Duration last_renewal_time_;
   int renewals_left_ = 0;
 };
 

@@ -15,9 +15,9 @@ namespace {
 constexpr absl::Duration kMeanActionInterval = absl::Milliseconds(100);
 
 const kv::RangeRequest& AllKeys() {
-  static const auto& everything =
+  static const auto& request =
       *new kv::RangeRequest{.key = std::string(1, '\0'), .range_end = std::string(1, '\0')};
-  return everything;
+  return request;
 }
 
 // Returns the sorted changes of the model's latest revision.
@@ -83,82 +83,89 @@ void Watcher::Start() {
 }
 
 void Watcher::Step() {
-  const bool lost = connection_ == nullptr || connection_->ended ||
-                    nodes_[node_]->boot_id() != node_boot_id_ || !nodes_[node_]->Joined();
-  if (lost || random_.Chance(0.05)) {
+  const bool is_disconnected = connection_ == nullptr || connection_->ended ||
+                               nodes_[node_index_]->boot_id() != node_boot_id_ ||
+                               !nodes_[node_index_]->HasJoined();
+  if (is_disconnected || random_.Chance(0.05)) {
     Disconnect();
     Connect();
   } else if (random_.Chance(0.2)) {
     connection_->writable = !connection_->writable;
-    if (connection_->writable) nodes_[node_]->ResumeWatch(connection_.get());
+    if (connection_->writable) nodes_[node_index_]->ResumeWatch(connection_.get());
   } else if (random_.Chance(0.2)) {
-    nodes_[node_]->RequestWatchProgress(connection_.get());
+    nodes_[node_index_]->RequestWatchProgress(connection_.get());
   }
   Start();
 }
 
 void Watcher::Connect() {
-  node_ = random_.Below(nodes_.size());
-  Node& node = *nodes_[node_];
-  if (!node.Joined() || node.paused()) return;
+  node_index_ = random_.Below(nodes_.size());
+  Node& node = *nodes_[node_index_];
+  if (!node.HasJoined() || node.paused()) return;
   node_boot_id_ = node.boot_id();
   connection_ = std::make_unique<Connection>(*this);
-  const kv::Revision now = node.Watch(connection_.get(), next_);
-  if (next_ != 0) world_.coverage.Hit(CoveragePoint::kWatcherMoved);
-  if (next_ == 0) first_ = next_ = now + 1;
+  const kv::Revision current_revision = node.Watch(connection_.get(), next_revision_);
+  if (next_revision_ != 0) world_.coverage.Hit(CoveragePoint::kWatcherResumed);
+  if (next_revision_ == 0) first_revision_ = next_revision_ = current_revision + 1;
 }
 
 void Watcher::Disconnect() {
   if (connection_ == nullptr) return;
-  if (nodes_[node_]->boot_id() == node_boot_id_) nodes_[node_]->Unwatch(connection_.get());
+  if (nodes_[node_index_]->boot_id() == node_boot_id_)
+    nodes_[node_index_]->Unwatch(connection_.get());
   connection_.reset();
 }
 
 void Watcher::OnEvents(kv::Revision revision, std::vector<std::string> changes) {
-  if (revision < next_) {
+  if (revision < next_revision_) {
     world_.verdict.Fail(Concat("W7: a watcher received revision ", revision,
-                               " after receiving all revisions below ", next_));
+                               " after receiving all revisions below ", next_revision_));
   }
   std::sort(changes.begin(), changes.end());
-  received_[revision] = std::move(changes);
-  next_ = revision + 1;
+  received_changes_[revision] = std::move(changes);
+  next_revision_ = revision + 1;
 }
 
 void Watcher::OnProgress(kv::Revision revision) {
-  if (revision + 1 < next_) world_.verdict.Fail("W7: a watcher's progress revision decreased");
-  next_ = revision + 1;
+  if (revision + 1 < next_revision_)
+    world_.verdict.Fail("W7: a watcher's progress revision decreased");
+  next_revision_ = revision + 1;
 }
 
 void Watcher::OnCompacted(kv::Revision compact_revision) {
   world_.coverage.Hit(CoveragePoint::kWatcherCompacted);
-  compacted_[next_] = compact_revision;
-  next_ = std::max(next_, compact_revision);
+  compacted_ranges_[next_revision_] = compact_revision;
+  next_revision_ = std::max(next_revision_, compact_revision);
 }
 
 std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
                            const kv::DedupLimits& dedup) const {
   KvModel model(dedup);
   const auto was_compacted = [this](kv::Revision revision) {
-    const auto next_range = compacted_.upper_bound(revision);
-    return next_range != compacted_.begin() && revision < std::prev(next_range)->second;
+    const auto next_range = compacted_ranges_.upper_bound(revision);
+    return next_range != compacted_ranges_.begin() && revision < std::prev(next_range)->second;
   };
   for (const paxos::Value& value : chosen_log) {
     if (value.kind() == paxos::Value::Kind::kConfiguration) continue;
     for (const paxos::CommandView& command : value.Commands()) {
-      const kv::Revision before = model.revision();
+      const kv::Revision previous_revision = model.revision();
       const auto decoded = kv::DecodeCommand(command.payload);
       if (decoded.ok()) model.Apply(decoded->request, decoded->header);
-      const kv::Revision at = model.revision();
-      if (at == before || at < first_ || at >= next_ || first_ == 0 || was_compacted(at)) continue;
+      const kv::Revision current_revision = model.revision();
+      if (current_revision == previous_revision || current_revision < first_revision_ ||
+          current_revision >= next_revision_ || first_revision_ == 0 ||
+          was_compacted(current_revision))
+        continue;
       const std::vector<std::string> expected = NewestChanges(model);
-      const auto received = received_.find(at);
-      if (received == received_.end() && expected.empty()) {
+      const auto received = received_changes_.find(current_revision);
+      if (received == received_changes_.end() && expected.empty()) {
         world_.coverage.Hit(CoveragePoint::kWatchedEmptyRevision);
         continue;
       }
-      if (received == received_.end()) return Concat("W7: a watcher never received revision ", at);
+      if (received == received_changes_.end())
+        return Concat("W7: a watcher never received revision ", current_revision);
       if (received->second != expected) {
-        return Concat("W7: a watcher received revision ", at, ": ",
+        return Concat("W7: a watcher received revision ", current_revision, ": ",
                       absl::StrJoin(received->second, ", "), " instead of ",
                       absl::StrJoin(expected, ", "));
       }

@@ -48,14 +48,16 @@ class Watcher final {
   World& world_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
   Random random_;
-  size_t node_ = 0;
+  size_t node_index_ = 0;
   uint64_t node_boot_id_ = 0;  // The node's boot ID when the watch was created.
   std::unique_ptr<Connection> connection_;
 
-  kv::Revision first_ = 0;  // First watched revision, or zero until it is known.
-  kv::Revision next_ = 0;   // All earlier revisions have been received.
-  std::map<kv::Revision, std::vector<std::string>> received_;  // Sorted changes by revision.
-  std::map<kv::Revision, kv::Revision> compacted_;  // Half-open ranges of compacted revisions.
+  kv::Revision first_revision_ = 0;  // First watched revision, or zero until it is known.
+  kv::Revision next_revision_ = 0;   // All earlier revisions have been received.
+  std::map<kv::Revision, std::vector<std::string>>
+      received_changes_;  // Sorted changes by revision.
+  std::map<kv::Revision, kv::Revision>
+      compacted_ranges_;  // Half-open ranges of compacted revisions.
 };
 
 }  // namespace synod::sim

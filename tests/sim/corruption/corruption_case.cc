@@ -10,13 +10,14 @@ namespace {
 constexpr int kMajority = kMatrixNodes / 2 + 1;
 
 paxos::Value MakeValue(int ballot, int slot) {
-  return paxos::Value::OfCommands({{{NodeId(9), static_cast<uint64_t>(slot)},
-                                    absl::StrCat("slot ", slot, " ballot ", ballot)}});
+  return paxos::Value::FromCommands({{{NodeId(9), static_cast<uint64_t>(slot)},
+                                      absl::StrCat("slot ", slot, " ballot ", ballot)}});
 }
 
-int Count(const MatrixCase& c, int slot, bool (*predicate)(Copy)) {
+int CountNodes(const MatrixCase& test_case, int slot, bool (*predicate)(SlotContent)) {
   int count = 0;
-  for (int node = 1; node <= kMatrixNodes; ++node) count += predicate(c.At(node, slot));
+  for (int node = 1; node <= kMatrixNodes; ++node)
+    count += predicate(test_case.ContentAt(node, slot));
   return count;
 }
 
@@ -24,129 +25,134 @@ bool Contains(const std::vector<int>& nodes, int node) {
   return std::find(nodes.begin(), nodes.end(), node) != nodes.end();
 }
 
-Leadership LeadershipOf(const MatrixCase& c, uint64_t round, bool (*predicate)(Copy)) {
+Leadership LeadershipOf(const MatrixCase& test_case, uint64_t round,
+                        bool (*predicate)(SlotContent)) {
   Leadership leadership;
   std::vector<int> others;
   for (int node = 1; node <= kMatrixNodes; ++node) {
-    const auto& copies = c.copies[static_cast<size_t>(node - 1)];
-    const bool voter = std::any_of(copies.begin(), copies.end(), predicate);
-    (voter ? leadership.promised : others).push_back(node);
+    const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
+    const bool has_voted = std::any_of(contents.begin(), contents.end(), predicate);
+    (has_voted ? leadership.promised_nodes : others).push_back(node);
   }
-  if (leadership.promised.empty()) return leadership;
-  if (leadership.promised.size() < kMajority) leadership.promised.push_back(others.front());
-  leadership.ballot = {round, NodeId(static_cast<uint64_t>(leadership.promised.front()))};
+  if (leadership.promised_nodes.empty()) return leadership;
+  if (leadership.promised_nodes.size() < kMajority)
+    leadership.promised_nodes.push_back(others.front());
+  leadership.ballot = {round, NodeId(static_cast<uint64_t>(leadership.promised_nodes.front()))};
   return leadership;
 }
 
 // Returns true if the node may have voted in any slot at the given ballot, because it promised that
 // ballot and lost records that cannot be identified.
-bool MayHaveVoted(const MatrixCase& c, int node, const Leadership& leadership) {
-  const auto& copies = c.copies[static_cast<size_t>(node - 1)];
-  return c.loss == Loss::kNoTrace && std::any_of(copies.begin(), copies.end(), IsLost) &&
-         Contains(leadership.promised, node);
+bool MayHaveVoted(const MatrixCase& test_case, int node, const Leadership& leadership) {
+  const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
+  return test_case.loss == LossKind::kRecordAndIdentifier &&
+         std::any_of(contents.begin(), contents.end(), IsLost) &&
+         Contains(leadership.promised_nodes, node);
 }
 
 // Considers every execution that is consistent with the readable records. A node that is down may
 // have voted for any value. A node that voted at the new ballot may have voted at the old ballot
 // earlier.
-bool IsDecidable(const MatrixCase& c, int slot) {
-  int may_be_old = 0;
-  int may_be_new = 0;
-  bool old_known = false;
-  const Leadership old_leadership = OldLeadership(c);
-  const Leadership new_leadership = NewLeadership(c);
+bool IsDecidable(const MatrixCase& test_case, int slot) {
+  int possible_old_votes = 0;
+  int possible_new_votes = 0;
+  bool is_old_value_readable = false;
+  const Leadership old_leadership = OldLeadership(test_case);
+  const Leadership new_leadership = NewLeadership(test_case);
   for (int node = 1; node <= kMatrixNodes; ++node) {
-    if (!c.IsUp(node) || !c.MayStart(node)) {
-      ++may_be_old;
-      ++may_be_new;
+    if (!test_case.IsUp(node) || !test_case.CanStart(node)) {
+      ++possible_old_votes;
+      ++possible_new_votes;
       continue;
     }
-    const Copy copy = slot > c.slots() ? Copy::kNone : c.At(node, slot);
+    const SlotContent content =
+        slot > test_case.num_slots() ? SlotContent::kNone : test_case.ContentAt(node, slot);
     // A vote at a higher ballot carries any value chosen at a lower ballot (Paxos Made Simple,
     // P2b).
-    if (copy == Copy::kVote || copy == Copy::kLearned) return true;
-    const bool may_new = MayHaveVoted(c, node, new_leadership);
-    may_be_new += copy == Copy::kLostVote || may_new;
-    may_be_old +=
-        IsNewVote(copy) || IsOldVote(copy) || may_new || MayHaveVoted(c, node, old_leadership);
-    old_known = old_known || copy == Copy::kOldVote;
+    if (content == SlotContent::kVote || content == SlotContent::kLearned) return true;
+    const bool may_have_new_vote = MayHaveVoted(test_case, node, new_leadership);
+    possible_new_votes += content == SlotContent::kLostVote || may_have_new_vote;
+    possible_old_votes += IsNewVote(content) || IsOldVote(content) || may_have_new_vote ||
+                          MayHaveVoted(test_case, node, old_leadership);
+    is_old_value_readable = is_old_value_readable || content == SlotContent::kOldVote;
   }
-  if (may_be_new >= kMajority) return false;
-  return may_be_old < kMajority || old_known;
+  if (possible_new_votes >= kMajority) return false;
+  return possible_old_votes < kMajority || is_old_value_readable;
 }
 
 }  // namespace
 
-std::string Describe(const MatrixCase& c) {
+std::string Describe(const MatrixCase& test_case) {
   constexpr char kLetters[] = ".VvLlOo";
   std::string text;
   for (int node = 1; node <= kMatrixNodes; ++node) {
-    absl::StrAppend(&text, node, c.IsUp(node) ? ":" : " down:");
-    for (int slot = 1; slot <= c.slots(); ++slot) {
-      text += kLetters[static_cast<size_t>(c.At(node, slot))];
+    absl::StrAppend(&text, node, test_case.IsUp(node) ? ":" : " down:");
+    for (int slot = 1; slot <= test_case.num_slots(); ++slot) {
+      text += kLetters[static_cast<size_t>(test_case.ContentAt(node, slot))];
     }
-    const Promises promises = c.promises[static_cast<size_t>(node - 1)];
-    if (promises != Promises::kIntact) {
-      text += promises == Promises::kLost ? ", promises lost" : ", one copy of the promises";
+    const PromiseState promises = test_case.promises[static_cast<size_t>(node - 1)];
+    if (promises != PromiseState::kIntact) {
+      text += promises == PromiseState::kLost ? ", promises lost" : ", one promise copy lost";
     }
-    if (!c.HasState(node)) text += ", state lost";
+    if (!test_case.HasState(node)) text += ", state lost";
     text += "; ";
   }
   constexpr const char* kLosses[] = {"value", "sector", "sector and identifier"};
-  return absl::StrCat(text, "lost: ", kLosses[static_cast<size_t>(c.loss)],
-                      c.hints ? ", with hints" : "");
+  return absl::StrCat(text, "lost: ", kLosses[static_cast<size_t>(test_case.loss)],
+                      test_case.has_watermarks ? ", with watermarks" : "");
 }
 
 paxos::Value OldValue(int slot) {
   return MakeValue(1, slot);
 }
 
-paxos::Value NewValue(const MatrixCase& c, int slot) {
-  const std::vector<int> promised = NewLeadership(c).promised;
+paxos::Value NewValue(const MatrixCase& test_case, int slot) {
+  const std::vector<int> promised = NewLeadership(test_case).promised_nodes;
   for (size_t i = 0; i < promised.size() && i < kMajority; ++i) {
-    if (IsOldVote(c.At(promised[i], slot))) return OldValue(slot);
+    if (IsOldVote(test_case.ContentAt(promised[i], slot))) return OldValue(slot);
   }
   return MakeValue(2, slot);
 }
 
-Leadership OldLeadership(const MatrixCase& c) {
-  return LeadershipOf(c, 1, IsOldVote);
+Leadership OldLeadership(const MatrixCase& test_case) {
+  return LeadershipOf(test_case, 1, IsOldVote);
 }
 
-Leadership NewLeadership(const MatrixCase& c) {
-  return LeadershipOf(c, 2, IsNewVote);
+Leadership NewLeadership(const MatrixCase& test_case) {
+  return LeadershipOf(test_case, 2, IsNewVote);
 }
 
-std::optional<paxos::Value> ChosenIn(const MatrixCase& c, int slot) {
-  if (Count(c, slot, IsNewVote) >= kMajority) return NewValue(c, slot);
-  if (Count(c, slot, IsOldVote) >= kMajority) return OldValue(slot);
+std::optional<paxos::Value> ChosenValueAt(const MatrixCase& test_case, int slot) {
+  if (CountNodes(test_case, slot, IsNewVote) >= kMajority) return NewValue(test_case, slot);
+  if (CountNodes(test_case, slot, IsOldVote) >= kMajority) return OldValue(slot);
   return std::nullopt;
 }
 
 // A value can be learned only if it is chosen and extends the node's prefix of chosen slots.
-bool IsPossible(const MatrixCase& c) {
+bool IsPossible(const MatrixCase& test_case) {
   for (int node = 1; node <= kMatrixNodes; ++node) {
     bool prefix = true;
-    for (int slot = 1; slot <= c.slots(); ++slot) {
-      prefix = prefix && c.At(node, slot) != Copy::kNone && ChosenIn(c, slot);
-      if (IsLearned(c.At(node, slot)) && !prefix) return false;
+    for (int slot = 1; slot <= test_case.num_slots(); ++slot) {
+      prefix = prefix && test_case.ContentAt(node, slot) != SlotContent::kNone &&
+               ChosenValueAt(test_case, slot);
+      if (IsLearned(test_case.ContentAt(node, slot)) && !prefix) return false;
     }
   }
   return true;
 }
 
-bool IsRecoverable(const MatrixCase& c) {
-  int started = 0;
-  bool state = c.state_slots == 0;
+bool IsRecoverable(const MatrixCase& test_case) {
+  int started_nodes = 0;
+  bool has_state = test_case.state_slots == 0;
   for (int node = 1; node <= kMatrixNodes; ++node) {
-    if (!c.IsUp(node) || !c.MayStart(node)) continue;
-    ++started;
-    state = state || c.HasState(node);
+    if (!test_case.IsUp(node) || !test_case.CanStart(node)) continue;
+    ++started_nodes;
+    has_state = has_state || test_case.HasState(node);
   }
-  if (started < kMajority || !state) return false;
+  if (started_nodes < kMajority || !has_state) return false;
   // Include one extra slot, which the next write needs.
-  for (int slot = 1; slot <= c.slots() + 1; ++slot) {
-    if (!IsDecidable(c, slot)) return false;
+  for (int slot = 1; slot <= test_case.num_slots() + 1; ++slot) {
+    if (!IsDecidable(test_case, slot)) return false;
   }
   return true;
 }

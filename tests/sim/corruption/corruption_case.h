@@ -19,7 +19,7 @@ namespace synod::sim {
 inline constexpr int kMatrixNodes = 3;
 
 // The contents of one slot in a node's log. Old votes have a lower ballot than the other votes.
-enum class Copy : uint8_t {
+enum class SlotContent : uint8_t {
   kNone,  // The node never received the slot.
   kVote,
   kLostVote,  // The vote was written but is unreadable.
@@ -29,75 +29,77 @@ enum class Copy : uint8_t {
   kLostOldVote,
 };
 
-enum class Promises : uint8_t { kIntact, kOneCopy, kLost };
+enum class PromiseState : uint8_t { kIntact, kOneCopyLost, kLost };
 
 // How records are lost.
-enum class Loss : uint8_t {
-  kValue,    // A bit in the value is flipped. The batch header still identifies the record.
-  kSector,   // The record's sector is zeroed. Only the identifier remains.
-  kNoTrace,  // Both the record and its identifier are erased.
+enum class LossKind : uint8_t {
+  kValue,   // A bit in the value is flipped. The batch header still identifies the record.
+  kSector,  // The record's sector is zeroed. Only the identifier remains.
+  kRecordAndIdentifier,  // Both the record and its identifier are erased.
 };
 
 struct MatrixCase {
-  std::array<std::vector<Copy>, kMatrixNodes> copies;  // Slots after `state_slots`, per node.
-  std::array<Promises, kMatrixNodes> promises{};
+  std::array<std::vector<SlotContent>, kMatrixNodes>
+      slot_contents;  // Slots after `state_slots`, per node.
+  std::array<PromiseState, kMatrixNodes> promises{};
   std::array<bool, kMatrixNodes> state_lost{};
-  int state_slots = 0;  // Slots applied by all nodes and truncated from their logs.
-  bool hints = false;   // Whether records carry the chosen watermark.
-  Loss loss = Loss::kValue;
-  unsigned up = 7;  // Bit n - 1 is set if node n is up.
+  int state_slots = 0;          // Slots applied by all nodes and truncated from their logs.
+  bool has_watermarks = false;  // Whether records carry the chosen watermark.
+  LossKind loss = LossKind::kValue;
+  unsigned up_mask = 7;  // Bit n - 1 is set if node n is up.
 
   // Node and slot numbers start at 1. Slot numbers are relative to `state_slots`.
-  int slots() const { return static_cast<int>(copies[0].size()); }
-  Copy At(int node, int slot) const {
-    return copies[static_cast<size_t>(node - 1)][static_cast<size_t>(slot - 1)];
+  int num_slots() const { return static_cast<int>(slot_contents[0].size()); }
+  SlotContent ContentAt(int node, int slot) const {
+    return slot_contents[static_cast<size_t>(node - 1)][static_cast<size_t>(slot - 1)];
   }
-  bool IsUp(int node) const { return (up >> (node - 1) & 1) != 0; }
-  bool MayStart(int node) const {
-    return promises[static_cast<size_t>(node - 1)] != Promises::kLost;
+  bool IsUp(int node) const { return (up_mask >> (node - 1) & 1) != 0; }
+  bool CanStart(int node) const {
+    return promises[static_cast<size_t>(node - 1)] != PromiseState::kLost;
   }
   bool HasState(int node) const { return !state_lost[static_cast<size_t>(node - 1)]; }
 };
 
-constexpr bool IsOldVote(Copy copy) {
-  return copy == Copy::kOldVote || copy == Copy::kLostOldVote;
+constexpr bool IsOldVote(SlotContent content) {
+  return content == SlotContent::kOldVote || content == SlotContent::kLostOldVote;
 }
-constexpr bool IsNewVote(Copy copy) {
-  return copy == Copy::kVote || copy == Copy::kLostVote;
+constexpr bool IsNewVote(SlotContent content) {
+  return content == SlotContent::kVote || content == SlotContent::kLostVote;
 }
-constexpr bool IsLearned(Copy copy) {
-  return copy == Copy::kLearned || copy == Copy::kLostLearned;
+constexpr bool IsLearned(SlotContent content) {
+  return content == SlotContent::kLearned || content == SlotContent::kLostLearned;
 }
-constexpr bool IsLost(Copy copy) {
-  return copy == Copy::kLostVote || copy == Copy::kLostOldVote || copy == Copy::kLostLearned;
+constexpr bool IsLost(SlotContent content) {
+  return content == SlotContent::kLostVote || content == SlotContent::kLostOldVote ||
+         content == SlotContent::kLostLearned;
 }
 
 // Returns a one-line description of the case.
-std::string Describe(const MatrixCase& c);
+std::string Describe(const MatrixCase& test_case);
 
 // The old or new ballot and the nodes that promised it. These are the nodes that voted at the
 // ballot, plus enough others to form a quorum. Empty if no node voted at the ballot.
 struct Leadership {
   paxos::Ballot ballot;
-  std::vector<int> promised;  // The leader is first.
+  std::vector<int> promised_nodes;  // The leader is first.
 };
-Leadership OldLeadership(const MatrixCase& c);
-Leadership NewLeadership(const MatrixCase& c);
+Leadership OldLeadership(const MatrixCase& test_case);
+Leadership NewLeadership(const MatrixCase& test_case);
 
-// Return the value proposed in the slot at the old and the new ballot, respectively. The values are
-// equal if one of the first two promises reported the old vote to the new leader.
+// OldValue() and NewValue() return the value proposed in the slot at the old and the new ballot.
+// The values are equal if one of the first two promises reported the old vote to the new leader.
 paxos::Value OldValue(int slot);
-paxos::Value NewValue(const MatrixCase& c, int slot);
+paxos::Value NewValue(const MatrixCase& test_case, int slot);
 
 // Returns the value that a majority voted for, if any. Unreadable votes count.
-std::optional<paxos::Value> ChosenIn(const MatrixCase& c, int slot);
+std::optional<paxos::Value> ChosenValueAt(const MatrixCase& test_case, int slot);
 
 // Returns false if no execution of the protocol can produce the case.
-bool IsPossible(const MatrixCase& c);
+bool IsPossible(const MatrixCase& test_case);
 
 // Returns true if the running nodes can determine, for every slot, either the chosen value or that
 // no value was chosen.
-bool IsRecoverable(const MatrixCase& c);
+bool IsRecoverable(const MatrixCase& test_case);
 
 }  // namespace synod::sim
 

@@ -13,81 +13,84 @@
 
 namespace {
 
-using synod::sim::Copy;
 using synod::sim::CorruptionMatrix;
 using synod::sim::kExitSuccess;
 using synod::sim::kExitUsage;
 using synod::sim::kExitViolation;
 using synod::sim::kMatrixNodes;
-using synod::sim::Loss;
+using synod::sim::LossKind;
 using synod::sim::MatrixCase;
 using synod::sim::Outcome;
-using synod::sim::Promises;
+using synod::sim::PromiseState;
+using synod::sim::SlotContent;
 
 constexpr unsigned kAllUp = 7;
 
 // A family of cases, consisting of all combinations of these parameters.
 struct Family {
   std::string name;
-  int slots = 0;
-  int long_slots = 0;  // Number of slots with --long.
-  std::vector<Copy> copies;
-  std::vector<Loss> losses = {Loss::kValue};
-  std::vector<Promises> promises = {Promises::kIntact};
-  bool states = false;  // If true, the state holds two slots and any node may have lost it.
-  bool hints = true;    // If true, runs each case with and without hints.
-  bool all_up = false;  // If true, runs only the cases with all nodes up.
+  int num_slots = 0;
+  int num_slots_long = 0;  // Number of slots with --long.
+  std::vector<SlotContent> slot_contents;
+  std::vector<LossKind> losses = {LossKind::kValue};
+  std::vector<PromiseState> promises = {PromiseState::kIntact};
+  bool vary_state_loss = false;  // If true, any node may have lost its two-slot state.
+  bool vary_watermarks = true;   // If true, runs each case with and without watermarks.
+  bool only_all_up = false;      // If true, runs only the cases with all nodes up.
 };
 
 std::vector<Family> Families() {
-  constexpr Copy kNone = Copy::kNone;
-  constexpr Copy kVote = Copy::kVote;
-  constexpr Copy kLostVote = Copy::kLostVote;
+  constexpr SlotContent kNone = SlotContent::kNone;
+  constexpr SlotContent kVote = SlotContent::kVote;
+  constexpr SlotContent kLostVote = SlotContent::kLostVote;
   std::vector<Family> families;
   families.push_back({.name = "log: intact, corrupt",
-                      .slots = 3,
-                      .long_slots = 4,
-                      .copies = {kVote, kLostVote},
-                      .losses = {Loss::kSector},
-                      .hints = false,
-                      .all_up = true});
+                      .num_slots = 3,
+                      .num_slots_long = 4,
+                      .slot_contents = {kVote, kLostVote},
+                      .losses = {LossKind::kSector},
+                      .vary_watermarks = false,
+                      .only_all_up = true});
   families.push_back({.name = "log: intact, corrupt, missing",
-                      .slots = 2,
-                      .long_slots = 3,
-                      .copies = {kNone, kVote, kLostVote}});
+                      .num_slots = 2,
+                      .num_slots_long = 3,
+                      .slot_contents = {kNone, kVote, kLostVote}});
   families.push_back({.name = "log: intact, erased, missing",
-                      .slots = 2,
-                      .long_slots = 3,
-                      .copies = {kNone, kVote, kLostVote},
-                      .losses = {Loss::kNoTrace}});
-  families.push_back({.name = "log: two ballots, learned values",
-                      .slots = 1,
-                      .long_slots = 2,
-                      .copies = {kNone, kVote, kLostVote, Copy::kLearned, Copy::kLostLearned,
-                                 Copy::kOldVote, Copy::kLostOldVote},
-                      .losses = {Loss::kValue, Loss::kSector}});
-  families.push_back({.name = "log: learned values, erased",
-                      .slots = 1,
-                      .long_slots = 2,
-                      .copies = {kNone, kVote, kLostVote, Copy::kLearned, Copy::kLostLearned},
-                      .losses = {Loss::kNoTrace}});
-  families.push_back({.name = "promises: intact, one copy, lost",
-                      .slots = 1,
-                      .long_slots = 2,
-                      .copies = {kNone, kVote, kLostVote},
-                      .promises = {Promises::kIntact, Promises::kOneCopy, Promises::kLost},
-                      .hints = false});
+                      .num_slots = 2,
+                      .num_slots_long = 3,
+                      .slot_contents = {kNone, kVote, kLostVote},
+                      .losses = {LossKind::kRecordAndIdentifier}});
+  families.push_back(
+      {.name = "log: two ballots, learned values",
+       .num_slots = 1,
+       .num_slots_long = 2,
+       .slot_contents = {kNone, kVote, kLostVote, SlotContent::kLearned, SlotContent::kLostLearned,
+                         SlotContent::kOldVote, SlotContent::kLostOldVote},
+       .losses = {LossKind::kValue, LossKind::kSector}});
+  families.push_back(
+      {.name = "log: learned values, erased",
+       .num_slots = 1,
+       .num_slots_long = 2,
+       .slot_contents = {kNone, kVote, kLostVote, SlotContent::kLearned, SlotContent::kLostLearned},
+       .losses = {LossKind::kRecordAndIdentifier}});
+  families.push_back(
+      {.name = "promises: intact, one copy, lost",
+       .num_slots = 1,
+       .num_slots_long = 2,
+       .slot_contents = {kNone, kVote, kLostVote},
+       .promises = {PromiseState::kIntact, PromiseState::kOneCopyLost, PromiseState::kLost},
+       .vary_watermarks = false});
   families.push_back({.name = "state: intact, lost",
-                      .slots = 1,
-                      .long_slots = 2,
-                      .copies = {kNone, kVote, kLostVote},
-                      .states = true,
-                      .hints = false});
+                      .num_slots = 1,
+                      .num_slots_long = 2,
+                      .slot_contents = {kNone, kVote, kLostVote},
+                      .vary_state_loss = true,
+                      .vary_watermarks = false});
   return families;
 }
 
 // Increments `digits` as a number in `base`. Returns false when it wraps around.
-bool Advance(std::vector<size_t>& digits, size_t base) {
+bool IncrementDigits(std::vector<size_t>& digits, size_t base) {
   for (size_t& digit : digits) {
     if (++digit < base) return true;
     digit = 0;
@@ -96,74 +99,78 @@ bool Advance(std::vector<size_t>& digits, size_t base) {
 }
 
 // Calls `run` for each possible case of the family until `run` returns false.
-void ForEachCase(const Family& family, bool long_form,
+void ForEachCase(const Family& family, bool long_mode,
                  const std::function<bool(const MatrixCase&)>& run) {
-  const int slots = long_form ? family.long_slots : family.slots;
-  MatrixCase c;
-  c.state_slots = family.states ? 2 : 0;
+  const int slots = long_mode ? family.num_slots_long : family.num_slots;
+  MatrixCase test_case;
+  test_case.state_slots = family.vary_state_loss ? 2 : 0;
   bool keep_going = true;
-  const auto with_copies = [&] {
-    for (const bool hints : {false, true}) {
-      if (hints && !family.hints) continue;
-      for (const Loss loss : family.losses) {
-        for (unsigned up = family.all_up ? kAllUp : 1; up <= kAllUp; ++up) {
-          c.hints = hints;
-          c.loss = loss;
-          c.up = up;
-          keep_going = keep_going && run(c);
+  const auto run_variants = [&] {
+    for (const bool has_watermarks : {false, true}) {
+      if (has_watermarks && !family.vary_watermarks) continue;
+      for (const LossKind loss : family.losses) {
+        for (unsigned up_mask = family.only_all_up ? kAllUp : 1; up_mask <= kAllUp; ++up_mask) {
+          test_case.has_watermarks = has_watermarks;
+          test_case.loss = loss;
+          test_case.up_mask = up_mask;
+          keep_going = keep_going && run(test_case);
         }
       }
     }
   };
-  std::vector<size_t> copies(static_cast<size_t>(kMatrixNodes * slots));
+  std::vector<size_t> content_digits(static_cast<size_t>(kMatrixNodes * slots));
   do {
     for (size_t node = 0; node < kMatrixNodes; ++node) {
-      c.copies[node].clear();
+      test_case.slot_contents[node].clear();
       for (size_t slot = 0; slot < static_cast<size_t>(slots); ++slot) {
-        c.copies[node].push_back(family.copies[copies[node * static_cast<size_t>(slots) + slot]]);
+        test_case.slot_contents[node].push_back(
+            family.slot_contents[content_digits[node * static_cast<size_t>(slots) + slot]]);
       }
     }
-    if (!IsPossible(c)) continue;
-    std::vector<size_t> promises(kMatrixNodes);
+    if (!IsPossible(test_case)) continue;
+    std::vector<size_t> promise_digits(kMatrixNodes);
     do {
       for (size_t node = 0; node < kMatrixNodes; ++node) {
-        c.promises[node] = family.promises[promises[node]];
+        test_case.promises[node] = family.promises[promise_digits[node]];
       }
-      std::vector<size_t> lost(kMatrixNodes);
+      std::vector<size_t> state_loss_digits(kMatrixNodes);
       do {
-        for (size_t node = 0; node < kMatrixNodes; ++node) c.state_lost[node] = lost[node] != 0;
-        with_copies();
-      } while (Advance(lost, family.states ? 2 : 1));
-    } while (Advance(promises, family.promises.size()));
-  } while (keep_going && Advance(copies, family.copies.size()));
+        for (size_t node = 0; node < kMatrixNodes; ++node)
+          test_case.state_lost[node] = state_loss_digits[node] != 0;
+        run_variants();
+      } while (IncrementDigits(state_loss_digits, family.vary_state_loss ? 2 : 1));
+    } while (IncrementDigits(promise_digits, family.promises.size()));
+  } while (keep_going && IncrementDigits(content_digits, family.slot_contents.size()));
 }
 
-using Counts = std::array<int, synod::sim::kOutcomes>;
+using Counts = std::array<int, synod::sim::kNumOutcomes>;
 
 void PrintRow(const std::string& name, const Counts& counts) {
   int cases = 0;
   for (const int count : counts) cases += count;
-  const auto of = [&](Outcome outcome) { return counts[static_cast<size_t>(outcome)]; };
+  const auto count_of = [&](Outcome outcome) { return counts[static_cast<size_t>(outcome)]; };
   std::cout << absl::StrFormat("| %s | %d | %d | %d | %d | %d | %d |\n", name, cases,
-                               of(Outcome::kRecovered), of(Outcome::kUnavailable),
-                               of(Outcome::kNotRecovered), of(Outcome::kUnexpectedlyRecovered),
-                               of(Outcome::kUnsafe))
+                               count_of(Outcome::kRecovered), count_of(Outcome::kUnavailable),
+                               count_of(Outcome::kNotRecovered),
+                               count_of(Outcome::kUnexpectedlyRecovered),
+                               count_of(Outcome::kUnsafe))
             << std::flush;
 }
 
 }  // namespace
 
 int main(int argc, char** argv) {
-  bool long_form = false;
-  bool forget = false;
+  bool long_mode = false;
+  bool ignore_lost_votes = false;
   bool stop_at_failure = false;
-  int examples = 3;
+  int max_examples = 3;
   synod::Flags flags("synod-corruption-matrix", "SYNOD_CORRUPTION_MATRIX",
                      "Runs every case of the corruption matrix and prints the outcomes.");
-  flags.Add("long", &long_form, "Add one slot to each family (much slower)");
-  flags.Add("forget", &forget, "Inject a bug: treat unreadable records as never written");
+  flags.Add("long", &long_mode, "Add one slot to each family (much slower)");
+  flags.Add("forget", &ignore_lost_votes,
+            "Inject a bug: treat unreadable records as never written");
   flags.Add("until-failure", &stop_at_failure, "Stop each family at its first failing case");
-  flags.Add("examples", &examples, "Number of failing cases to print per family");
+  flags.Add("examples", &max_examples, "Number of failing cases to print per family");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) {
     std::cerr << "synod-corruption-matrix: " << outcome.status().message() << "\n";
@@ -176,17 +183,17 @@ int main(int argc, char** argv) {
          "recovered | unsafe |\n|---|---|---|---|---|---|---|\n";
   Counts total{};
   for (const Family& family : Families()) {
-    CorruptionMatrix matrix(forget);
+    CorruptionMatrix matrix(ignore_lost_votes);
     Counts counts{};
-    int shown = 0;
-    ForEachCase(family, long_form, [&](const MatrixCase& c) {
-      const Outcome result = matrix.Run(c);
+    int num_printed = 0;
+    ForEachCase(family, long_mode, [&](const MatrixCase& test_case) {
+      const Outcome result = matrix.Run(test_case);
       ++counts[static_cast<size_t>(result)];
       ++total[static_cast<size_t>(result)];
-      if (result > Outcome::kUnavailable && shown++ < examples) {
+      if (result > Outcome::kUnavailable && num_printed++ < max_examples) {
         constexpr const char* kNames[] = {"", "", "unexpectedly recovered", "not recovered",
                                           "unsafe"};
-        std::cerr << kNames[static_cast<size_t>(result)] << ": " << Describe(c) << "\n";
+        std::cerr << kNames[static_cast<size_t>(result)] << ": " << Describe(test_case) << "\n";
       }
       return result <= Outcome::kUnavailable || !stop_at_failure;
     });

@@ -16,65 +16,68 @@ namespace {
 constexpr int kMaxRecoveryTicks = 150;
 
 constexpr size_t kWindow = 16;
-constexpr char kFresh[] = "fresh";
+constexpr char kNewPayloadPrefix[] = "fresh";
 
 NodeId IdOf(int node) {
   return NodeId(static_cast<uint64_t>(node));
 }
 
-paxos::ConfigurationHistory Members() {
+paxos::ConfigurationHistory InitialConfiguration() {
   return paxos::ConfigurationHistory(testing::ConfigurationOf({IdOf(1), IdOf(2), IdOf(3)}));
 }
 
-scenarios::Node::State StateOf(const MatrixCase& c, int node) {
-  scenarios::Node::State state{Slot(), Members(), {}};
-  if (!c.HasState(node)) return state;
-  state.slot = Slot(static_cast<uint64_t>(c.state_slots));
+scenarios::Node::State StateOf(const MatrixCase& test_case, int node) {
+  scenarios::Node::State state{Slot(), InitialConfiguration(), {}};
+  if (!test_case.HasState(node)) return state;
+  state.slot = Slot(static_cast<uint64_t>(test_case.state_slots));
   for (Slot slot(1); slot <= state.slot; ++slot) {
-    state.values[slot] = paxos::Value::OfCommands({{{NodeId(9), slot.value()}, "state"}});
+    state.values[slot] = paxos::Value::FromCommands({{{NodeId(9), slot.value()}, "state"}});
   }
   return state;
 }
 
-bool IsFresh(const paxos::Value& value) {
+bool IsNewlyProposed(const paxos::Value& value) {
   if (value.kind() != paxos::Value::Kind::kCommands) return false;
   const auto commands = value.Commands();
   return std::all_of(commands.begin(), commands.end(), [](const paxos::CommandView& command) {
-    return absl::StartsWith(command.payload, kFresh);
+    return absl::StartsWith(command.payload, kNewPayloadPrefix);
   });
 }
 
-bool IsValidValue(const MatrixCase& c, Slot slot, const paxos::Value& value) {
-  const int index = static_cast<int>(slot.value()) - c.state_slots;
+bool IsValidValue(const MatrixCase& test_case, Slot slot, const paxos::Value& value) {
+  const int index = static_cast<int>(slot.value()) - test_case.state_slots;
   if (index <= 0) {
-    return value == paxos::Value::OfCommands({{{NodeId(9), slot.value()}, "state"}});
+    return value == paxos::Value::FromCommands({{{NodeId(9), slot.value()}, "state"}});
   }
-  if (index > c.slots()) return value.kind() != paxos::Value::Kind::kCommands || IsFresh(value);
-  if (const auto chosen = ChosenIn(c, index)) return value == *chosen;
+  if (index > test_case.num_slots())
+    return value.kind() != paxos::Value::Kind::kCommands || IsNewlyProposed(value);
+  if (const auto chosen = ChosenValueAt(test_case, index)) return value == *chosen;
   for (int node = 1; node <= kMatrixNodes; ++node) {
-    if (IsNewVote(c.At(node, index)) && value == NewValue(c, index)) return true;
-    if (IsOldVote(c.At(node, index)) && value == OldValue(index)) return true;
+    if (IsNewVote(test_case.ContentAt(node, index)) && value == NewValue(test_case, index))
+      return true;
+    if (IsOldVote(test_case.ContentAt(node, index)) && value == OldValue(index)) return true;
   }
   // The new leader may not have seen any of the unchosen votes, so any new value is also valid.
-  return value.kind() != paxos::Value::Kind::kCommands || IsFresh(value);
+  return value.kind() != paxos::Value::Kind::kCommands || IsNewlyProposed(value);
 }
 
 // Starts the nodes whose IsUp() equals `up`. Returns false if a node starts or fails to start
 // unexpectedly.
-bool Start(const MatrixCase& c, bool up, scenarios::Cluster& cluster) {
+bool StartNodes(const MatrixCase& test_case, bool up, scenarios::Cluster& cluster) {
   bool as_expected = true;
   for (int node = 1; node <= kMatrixNodes; ++node) {
-    if (c.IsUp(node) != up) continue;
+    if (test_case.IsUp(node) != up) continue;
     const absl::Status status = cluster.at(IdOf(node)).Start();
-    as_expected = as_expected && (c.MayStart(node) ? status.ok() : absl::IsDataLoss(status));
+    as_expected =
+        as_expected && (test_case.CanStart(node) ? status.ok() : absl::IsDataLoss(status));
   }
   return as_expected;
 }
 
-std::vector<scenarios::Node*> Running(scenarios::Cluster& cluster) {
+std::vector<scenarios::Node*> RunningNodes(scenarios::Cluster& cluster) {
   std::vector<scenarios::Node*> running;
   for (const NodeId id : cluster.nodes()) {
-    if (!cluster.at(id).down()) running.push_back(&cluster.at(id));
+    if (!cluster.at(id).is_down()) running.push_back(&cluster.at(id));
   }
   return running;
 }
@@ -82,24 +85,24 @@ std::vector<scenarios::Node*> Running(scenarios::Cluster& cluster) {
 bool HasApplied(const scenarios::Node& node, const std::string& payload) {
   const auto& values = node.state().values;
   return std::any_of(values.rbegin(), values.rend(), [&](const auto& entry) {
-    return IsFresh(entry.second) &&
+    return IsNewlyProposed(entry.second) &&
            absl::StartsWith(entry.second.Commands().front().payload, payload);
   });
 }
 
 // Returns true if every running node applies a new command within kMaxRecoveryTicks.
 bool MakesProgress(scenarios::Cluster& cluster, const std::string& payload) {
-  const std::vector<scenarios::Node*> running = Running(cluster);
+  const std::vector<scenarios::Node*> running = RunningNodes(cluster);
   if (running.empty()) return false;
-  paxos::Ballot proposed_at;
+  paxos::Ballot proposal_ballot;
   for (int tick = 0; tick < kMaxRecoveryTicks; ++tick) {
     for (scenarios::Node* node : running) node->Tick();
     SYNOD_CHECK(cluster.Stabilize()) << "cluster did not stabilize";
     const auto leader = std::find_if(running.begin(), running.end(), [](scenarios::Node* node) {
       return node->status().leader_serving;
     });
-    if (leader != running.end() && (*leader)->status().leader_ballot != proposed_at) {
-      proposed_at = (*leader)->status().leader_ballot;
+    if (leader != running.end() && (*leader)->status().leader_ballot != proposal_ballot) {
+      proposal_ballot = (*leader)->status().leader_ballot;
       (*leader)->Propose(absl::StrCat(payload, " at ", tick));
       SYNOD_CHECK(cluster.Stabilize()) << "cluster did not stabilize";
     }
@@ -111,47 +114,50 @@ bool MakesProgress(scenarios::Cluster& cluster, const std::string& payload) {
   return false;
 }
 
-bool IsSafe(const MatrixCase& c, scenarios::Cluster& cluster) {
-  std::map<Slot, paxos::Value> agreed;
-  for (const scenarios::Node* node : Running(cluster)) {
+bool IsSafe(const MatrixCase& test_case, scenarios::Cluster& cluster) {
+  std::map<Slot, paxos::Value> agreed_values;
+  for (const scenarios::Node* node : RunningNodes(cluster)) {
     for (const auto& [slot, value] : node->state().values) {
-      const auto [first, inserted] = agreed.try_emplace(slot, value);
-      if (!(first->second == value) || !IsValidValue(c, slot, value)) return false;
+      const auto [first, inserted] = agreed_values.try_emplace(slot, value);
+      if (!(first->second == value) || !IsValidValue(test_case, slot, value)) return false;
     }
   }
   return true;
 }
 
-Outcome Classify(bool safe, bool recovered, bool expected) {
+Outcome Classify(bool safe, bool recovered, bool is_recoverable) {
   if (!safe) return Outcome::kUnsafe;
-  if (recovered) return expected ? Outcome::kRecovered : Outcome::kUnexpectedlyRecovered;
-  return expected ? Outcome::kNotRecovered : Outcome::kUnavailable;
+  if (recovered) return is_recoverable ? Outcome::kRecovered : Outcome::kUnexpectedlyRecovered;
+  return is_recoverable ? Outcome::kNotRecovered : Outcome::kUnavailable;
 }
 
 }  // namespace
 
-Outcome CorruptionMatrix::Run(const MatrixCase& c) {
+Outcome CorruptionMatrix::Run(const MatrixCase& test_case) {
   scenarios::Cluster cluster;
   cluster.transcript().SetLevel(scenarios::Level::kResult);
   for (int node = 1; node <= kMatrixNodes; ++node) {
     cluster
         .Add({.id = IdOf(node),
-              .initial_configuration = Members(),
+              .initial_configuration = InitialConfiguration(),
               .window = kWindow,
               .ignore_lost_votes = ignore_lost_votes_})
-        .Restore(DiskOf(c, node), StateOf(c, node));
+        .Restore(DiskOf(test_case, node), StateOf(test_case, node));
   }
-  bool started = Start(c, /*up=*/true, cluster);
-  const bool recovered = MakesProgress(cluster, kFresh);
-  const Outcome first = Classify(started && IsSafe(c, cluster), recovered, IsRecoverable(c));
-  if (c.up == 7) return first;
-  started = Start(c, /*up=*/false, cluster) && started;
-  MatrixCase all = c;
-  all.up = 7;
-  const bool then_recovered = MakesProgress(cluster, "fresh again");
-  const Outcome second =
-      Classify(started && IsSafe(c, cluster), then_recovered, recovered || IsRecoverable(all));
-  return second > Outcome::kUnavailable ? std::max(first, second) : first;
+  bool started_as_expected = StartNodes(test_case, /*up=*/true, cluster);
+  const bool recovered = MakesProgress(cluster, kNewPayloadPrefix);
+  const Outcome first_outcome = Classify(started_as_expected && IsSafe(test_case, cluster),
+                                         recovered, IsRecoverable(test_case));
+  if (test_case.up_mask == 7) return first_outcome;
+  started_as_expected = StartNodes(test_case, /*up=*/false, cluster) && started_as_expected;
+  MatrixCase all_up_case = test_case;
+  all_up_case.up_mask = 7;
+  const bool recovered_with_all_up = MakesProgress(cluster, "fresh again");
+  const Outcome second_outcome =
+      Classify(started_as_expected && IsSafe(test_case, cluster), recovered_with_all_up,
+               recovered || IsRecoverable(all_up_case));
+  return second_outcome > Outcome::kUnavailable ? std::max(first_outcome, second_outcome)
+                                                : first_outcome;
 }
 
 }  // namespace synod::sim

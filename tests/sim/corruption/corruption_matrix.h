@@ -23,7 +23,7 @@ enum class Outcome {
   kNotRecovered,           // Did not recover, although recovery is possible.
   kUnsafe,                 // A chosen value was lost or fabricated, or replicas diverged.
 };
-inline constexpr int kOutcomes = 5;
+inline constexpr int kNumOutcomes = 5;
 
 class CorruptionMatrix {
  public:
@@ -33,11 +33,11 @@ class CorruptionMatrix {
 
   // Runs the cluster with the nodes that are up, and then again with all nodes. Returns the outcome
   // of the first phase, unless the second phase fails with a worse outcome.
-  Outcome Run(const MatrixCase& c);
+  Outcome Run(const MatrixCase& test_case);
 
  private:
   // Returns the disk image of a node for the given case.
-  std::unique_ptr<storage::FaultEnv> DiskOf(const MatrixCase& c, int node);
+  std::unique_ptr<storage::FaultEnv> DiskOf(const MatrixCase& test_case, int node);
 
   const bool ignore_lost_votes_;
   // Cache of disk images, keyed by a description of their contents.

@@ -76,7 +76,7 @@ enum class Bug {
   kTruncateAfterSwap,
   kMixedSnapshot,
   kLossySnapshot,
-  kReadBelowFloor,
+  kReadCompactedRevision,
   // Leases.
   kRevokeWithoutBallot,
   kExpireAnyGrant,

@@ -8,9 +8,9 @@
 
 namespace synod::sim {
 
-// For each injected bug, runs seeds 1 to `last` until one fails, and prints the bug's name and that
-// seed. Returns false if any bug is not caught.
-bool PrintBugTable(uint64_t last, std::ostream& out);
+// For each injected bug, runs seeds 1 to `last_seed` until one fails, and prints the bug's name and
+// that seed. Returns false if any bug is not caught.
+bool PrintBugTable(uint64_t last_seed, std::ostream& out);
 
 }  // namespace synod::sim
 

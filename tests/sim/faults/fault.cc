@@ -13,7 +13,7 @@ namespace synod::sim {
 namespace {
 
 // Indexed by Fault.
-constexpr std::array<const char*, kFaults> kFaultNames = {
+constexpr std::array<const char*, kNumFaults> kFaultNames = {
     "kill",           "power-loss",  "blackout",     "pause",         "clock-jump",
     "slow-disk",      "disk-errors", "disk-full",    "damage",        "wipe",
     "lose-engine",    "add-member",  "promote",      "remove-member", "transfer",
@@ -23,15 +23,15 @@ constexpr std::array<const char*, kFaults> kFaultNames = {
     "stall-apply"};
 
 bool NeedsFaultyDisk(Fault fault) {
-  return (fault >= Fault::kDamage && fault <= Fault::kLoseEngine) || fault == Fault::kDamageState ||
-         fault == Fault::kDamageSnapshot;
+  return (fault >= Fault::kDamageLog && fault <= Fault::kLoseEngine) ||
+         fault == Fault::kDamageState || fault == Fault::kDamageSnapshot;
 }
 
 // Returns a random node with a faulty disk, or NodeId() if there is none.
-NodeId PickFaultyDiskNode(uint64_t faulty_disks, uint64_t nodes, Random& random) {
-  const uint64_t first = random.Below(nodes);
-  for (uint64_t i = 0; i < nodes; ++i) {
-    const uint64_t node = (first + i) % nodes + 1;
+NodeId PickFaultyDiskNode(uint64_t faulty_disks, uint64_t num_nodes, Random& random) {
+  const uint64_t first = random.Below(num_nodes);
+  for (uint64_t i = 0; i < num_nodes; ++i) {
+    const uint64_t node = (first + i) % num_nodes + 1;
     if ((faulty_disks >> node & 1) != 0) return NodeId(node);
   }
   return NodeId();
@@ -41,11 +41,11 @@ bool NeedsLinks(Fault fault) {
   return fault >= Fault::kPartition && fault <= Fault::kStorm;
 }
 
-std::vector<Fault> Choices(const ScheduleOptions& options) {
+std::vector<Fault> AllowedFaults(const ScheduleOptions& options) {
   std::vector<Fault> choices;
-  for (int i = 0; i < kFaults; ++i) {
+  for (int i = 0; i < kNumFaults; ++i) {
     const auto fault = static_cast<Fault>(i);
-    if (options.Allows(fault) && (!NeedsLinks(fault) || options.nodes > 1) &&
+    if (options.Allows(fault) && (!NeedsLinks(fault) || options.num_nodes > 1) &&
         (!NeedsFaultyDisk(fault) || options.faulty_disks != 0)) {
       choices.push_back(fault);
     }
@@ -62,7 +62,7 @@ bool ParseField(absl::string_view word, PlannedFault& fault) {
   if (parts.first == "node") {
     fault.node = NodeId(number);
   } else if (parts.first == "other") {
-    fault.other = NodeId(number);
+    fault.other_node = NodeId(number);
   } else if (parts.first == "draw") {
     fault.seed = number;
   } else {
@@ -73,10 +73,10 @@ bool ParseField(absl::string_view word, PlannedFault& fault) {
 
 bool ParseLine(absl::string_view line, PlannedFault& fault) {
   const std::vector<absl::string_view> words = absl::StrSplit(line, ' ', absl::SkipEmpty());
-  if (words.size() < 2 || !absl::ParseDuration(words[0], &fault.at)) return false;
+  if (words.size() < 2 || !absl::ParseDuration(words[0], &fault.start_time)) return false;
   int kind = 0;
-  while (kind < kFaults && words[1] != kFaultNames[static_cast<size_t>(kind)]) ++kind;
-  if (kind == kFaults) return false;
+  while (kind < kNumFaults && words[1] != kFaultNames[static_cast<size_t>(kind)]) ++kind;
+  if (kind == kNumFaults) return false;
   fault.fault = static_cast<Fault>(kind);
   for (size_t i = 2; i < words.size(); ++i) {
     if (!ParseField(words[i], fault)) return false;
@@ -92,22 +92,23 @@ absl::string_view NameOf(Fault fault) {
 
 Schedule DrawSchedule(const ScheduleOptions& options, Random random) {
   Schedule schedule;
-  const std::vector<Fault> choices = Choices(options);
+  const std::vector<Fault> choices = AllowedFaults(options);
   if (choices.empty()) return schedule;
-  const auto nodes = static_cast<uint64_t>(options.nodes);
-  absl::Duration at = DrawDuration(random, options.interval);
-  while (at < options.length) {
+  const auto num_nodes = static_cast<uint64_t>(options.num_nodes);
+  absl::Duration start_time = DrawDuration(random, options.mean_interval);
+  while (start_time < options.length) {
     PlannedFault& fault = schedule.emplace_back();
-    fault.at = at;
+    fault.start_time = start_time;
     fault.fault = choices[random.Below(choices.size())];
-    fault.duration = DrawDuration(random, options.duration);
-    const uint64_t node = random.Below(nodes);
+    fault.duration = DrawDuration(random, options.mean_duration);
+    const uint64_t node = random.Below(num_nodes);
     fault.node = NodeId(node + 1);
-    if (nodes > 1) fault.other = NodeId((node + random.Between(1, nodes - 1)) % nodes + 1);
+    if (num_nodes > 1)
+      fault.other_node = NodeId((node + random.Between(1, num_nodes - 1)) % num_nodes + 1);
     if (NeedsFaultyDisk(fault.fault))
-      fault.node = PickFaultyDiskNode(options.faulty_disks, nodes, random);
+      fault.node = PickFaultyDiskNode(options.faulty_disks, num_nodes, random);
     fault.seed = random.Next();
-    at += DrawDuration(random, options.interval);
+    start_time += DrawDuration(random, options.mean_interval);
   }
   return schedule;
 }
@@ -115,8 +116,8 @@ Schedule DrawSchedule(const ScheduleOptions& options, Random random) {
 std::string FormatSchedule(const Schedule& schedule) {
   std::string text;
   for (const PlannedFault& fault : schedule) {
-    absl::StrAppend(&text, absl::FormatDuration(fault.at), " ", NameOf(fault.fault),
-                    " node=", fault.node.value(), " other=", fault.other.value(),
+    absl::StrAppend(&text, absl::FormatDuration(fault.start_time), " ", NameOf(fault.fault),
+                    " node=", fault.node.value(), " other=", fault.other_node.value(),
                     " lasts=", absl::FormatDuration(fault.duration), " draw=", fault.seed, "\n");
   }
   return text;
@@ -124,17 +125,17 @@ std::string FormatSchedule(const Schedule& schedule) {
 
 absl::StatusOr<Schedule> ParseSchedule(absl::string_view text) {
   Schedule schedule;
-  int number = 0;
+  int line_number = 0;
   for (absl::string_view line : absl::StrSplit(text, '\n')) {
-    ++number;
+    ++line_number;
     line = absl::StripAsciiWhitespace(line.substr(0, line.find('#')));
     if (line.empty()) continue;
     PlannedFault fault;
     if (!ParseLine(line, fault)) {
-      return absl::InvalidArgumentError(
-          absl::StrCat("schedule, line ", number, ": '", line,
-                       "' is not 'TIME FAULT node=N other=N lasts=TIME draw=N' (see fault.h for "
-                       "the fault names)"));
+      return absl::InvalidArgumentError(absl::StrCat(
+          "schedule, line ", line_number, ": '", line,
+          "' does not match 'TIME FAULT node=N other=N lasts=TIME draw=N' (see fault.h for "
+          "the fault names)"));
     }
     schedule.push_back(fault);
   }

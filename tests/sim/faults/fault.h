@@ -28,15 +28,15 @@ enum class Fault {
   kSlowDisk,    // Syncs take 10 to 640 times as long.
   kDiskErrors,  // Writes or syncs fail.
   kDiskFull,    // Files cannot be created or extended.
-  kDamage,      // The log is corrupted (see Damage). The process may also be killed.
+  kDamageLog,   // The log is corrupted (see Damage). The process may also be killed.
   kWipe,        // The whole disk is erased.
   kLoseEngine,  // The state is erased, but the log is kept.
   // Administrative operations.
   kAddMember,
   kPromote,
   kRemoveMember,
-  kTransfer,
-  // Links. `node` and `other` are the endpoints.
+  kTransferLeadership,
+  // Network links. `node` and `other_node` are the endpoints.
   kPartition,   // Splits the cluster into two disconnected groups.
   kOneWayCut,   // Cuts one direction of one link.
   kPartialCut,  // Cuts both directions of one link.
@@ -51,40 +51,39 @@ enum class Fault {
   kBalancerStall,  // All traffic between the balancer and one node is delayed.
   kStaleViews,     // The views from one node are delayed.
   // State and snapshot files.
-  kDamageState,     // A state or snapshot file is corrupted.
-  kCrashInstall,    // The node crashes during a step of its next snapshot installation.
+  kDamageState,         // A state or snapshot file is corrupted.
+  kCrashDuringInstall,  // The node crashes during a step of its next snapshot installation.
   kDamageSnapshot,  // The next snapshot that the node sends, downloads, or installs is corrupted.
   // Threads.
   kStallApply,  // The applier stalls while the node keeps voting.
 };
-inline constexpr int kFaults = static_cast<int>(Fault::kStallApply) + 1;
-// Number of faults before the balancer faults.
-inline constexpr int kClusterFaults = static_cast<int>(Fault::kBalancerCrash);
-inline constexpr int kStateFaults = static_cast<int>(Fault::kDamageState);  // First state fault.
-inline constexpr int kThreadFaults = static_cast<int>(Fault::kStallApply);  // First thread fault.
+inline constexpr int kNumFaults = static_cast<int>(Fault::kStallApply) + 1;
+inline constexpr int kFirstBalancerFault = static_cast<int>(Fault::kBalancerCrash);
+inline constexpr int kFirstStateFault = static_cast<int>(Fault::kDamageState);
+inline constexpr int kFirstThreadFault = static_cast<int>(Fault::kStallApply);
 
 absl::string_view NameOf(Fault fault);
 
 struct PlannedFault {
-  absl::Duration at;  // Time since the start of the run.
+  absl::Duration start_time;  // Time since the start of the run.
   Fault fault = Fault::kKill;
   absl::Duration duration;
   NodeId node;
-  NodeId other;       // A node other than `node`.
+  NodeId other_node;  // A node other than `node`.
   uint64_t seed = 0;  // Seeds the fault's remaining random choices.
 };
 
 using Schedule = std::vector<PlannedFault>;  // Sorted by time.
 
 struct ScheduleOptions {
-  uint64_t allowed = 0;  // Bit set indexed by Fault.
-  int nodes = 3;
-  uint64_t faulty_disks = 0;                   // Bit set of nodes whose disks may lose data.
-  absl::Duration interval = absl::Seconds(1);  // Mean time between faults.
-  absl::Duration duration = absl::Seconds(2);  // Mean duration of a fault.
-  absl::Duration length = absl::Seconds(20);   // Total length of the schedule.
+  uint64_t allowed_faults = 0;  // Bit set indexed by Fault.
+  int num_nodes = 3;
+  uint64_t faulty_disks = 0;                        // Bit set of nodes whose disks may lose data.
+  absl::Duration mean_interval = absl::Seconds(1);  // Mean time between faults.
+  absl::Duration mean_duration = absl::Seconds(2);  // Mean duration of a fault.
+  absl::Duration length = absl::Seconds(20);        // Total length of the schedule.
 
-  bool Allows(Fault fault) const { return (allowed >> static_cast<int>(fault) & 1) != 0; }
+  bool Allows(Fault fault) const { return (allowed_faults >> static_cast<int>(fault) & 1) != 0; }
 };
 
 Schedule DrawSchedule(const ScheduleOptions& options, Random random);

@@ -9,17 +9,17 @@ namespace synod::sim {
 void Nemesis::Start(const Schedule& schedule) {
   active_ = true;
   for (const PlannedFault& fault : schedule) {
-    After(std::max(fault.at - world_.loop.now(), absl::ZeroDuration()),
+    After(std::max(fault.start_time - world_.loop.now(), absl::ZeroDuration()),
           [this, &fault] { Inject(fault); });
   }
 }
 
-Node* Nemesis::Find(NodeId id) {
+Node* Nemesis::FindNode(NodeId id) {
   return id && id.value() <= nodes_.size() ? nodes_[id.value() - 1].get() : nullptr;
 }
 
-void Nemesis::After(absl::Duration time, std::function<void()> undo) {
-  world_.loop.After(time, [this, undo = std::move(undo)] {
+void Nemesis::After(absl::Duration delay, std::function<void()> action) {
+  world_.loop.After(delay, [this, undo = std::move(action)] {
     if (active_) undo();
   });
 }
@@ -42,7 +42,7 @@ void Nemesis::InjectDiskErrors(Node& node, Disk::ErrorMode mode, absl::Duration 
   });
 }
 
-void Nemesis::Cut(absl::Duration duration, const std::function<bool(NodeId, NodeId)>& is_cut) {
+void Nemesis::CutLinks(absl::Duration duration, const std::function<bool(NodeId, NodeId)>& is_cut) {
   std::vector<std::pair<NodeId, NodeId>> links;
   for (const auto& from : nodes_) {
     for (const auto& to : nodes_) {
@@ -59,9 +59,9 @@ void Nemesis::Swizzle(const PlannedFault& fault) {
   Random random(fault.seed);
   for (const auto& node : nodes_) {
     if (random.Chance(0.3)) continue;
-    const absl::Duration from = fault.duration * random.Unit();
-    const absl::Duration until = fault.duration * (1 + random.Unit());
-    After(from, [this, id = node->id(), time = until - from] {
+    const absl::Duration start_delay = fault.duration * random.NextDouble();
+    const absl::Duration end_delay = fault.duration * (1 + random.NextDouble());
+    After(start_delay, [this, id = node->id(), time = end_delay - start_delay] {
       for (const auto& other : nodes_) {
         if (other->id() == id) continue;
         network_.Clog(id, other->id(), time);
@@ -72,9 +72,9 @@ void Nemesis::Swizzle(const PlannedFault& fault) {
 }
 
 void Nemesis::Inject(const PlannedFault& fault) {
-  Node* const node = Find(fault.node);
+  Node* const node = FindNode(fault.node);
   if (node == nullptr) return;
-  ++injected_;
+  ++num_injected_;
   world_.Record(fault.node, "fault",
                 {{"kind", static_cast<uint64_t>(fault.fault), NameOf(fault.fault).data()}});
   switch (fault.fault) {
@@ -84,7 +84,8 @@ void Nemesis::Inject(const PlannedFault& fault) {
       break;
     case Fault::kBlackout: {
       Random random(fault.seed);
-      for (const auto& each : nodes_) Crash(*each, fault.duration * (0.5 + random.Unit()), true);
+      for (const auto& target : nodes_)
+        Crash(*target, fault.duration * (0.5 + random.NextDouble()), true);
       break;
     }
     case Fault::kPause:
@@ -98,20 +99,20 @@ void Nemesis::Inject(const PlannedFault& fault) {
     case Fault::kStallApply:
       node->StallApply(fault.duration);
       break;
-    case Fault::kCrashInstall:
+    case Fault::kCrashDuringInstall:
     case Fault::kDamageSnapshot:
       ArmSnapshotFault(*node, fault);
       break;
     case Fault::kAddMember:
     case Fault::kPromote:
     case Fault::kRemoveMember:
-    case Fault::kTransfer:
+    case Fault::kTransferLeadership:
       InjectAdminOperation(fault);
       break;
     case Fault::kSlowDisk:
     case Fault::kDiskErrors:
     case Fault::kDiskFull:
-    case Fault::kDamage:
+    case Fault::kDamageLog:
     case Fault::kWipe:
     case Fault::kLoseEngine:
     case Fault::kDamageState:
@@ -130,7 +131,7 @@ void Nemesis::Inject(const PlannedFault& fault) {
 void Nemesis::ArmSnapshotFault(Node& node, const PlannedFault& fault) {
   using Stage = Node::SnapshotStage;
   Random random(fault.seed);
-  if (fault.fault == Fault::kCrashInstall) {
+  if (fault.fault == Fault::kCrashDuringInstall) {
     constexpr std::array kSteps = {Stage::kDownloaded, Stage::kTruncated, Stage::kSwapped};
     const Stage step = kSteps[random.Below(kSteps.size())];
     node.SetSnapshotHook(step, [this, &node, &fault, power = random.Chance(0.5)] {
@@ -158,8 +159,8 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
   };
   switch (fault.fault) {
     case Fault::kSlowDisk:
-      node.SlowDisk(static_cast<double>(uint64_t{10} << random.Below(7)));
-      After(fault.duration, [&node] { node.SlowDisk(1); });
+      node.SetDiskSlowdown(static_cast<double>(uint64_t{10} << random.Below(7)));
+      After(fault.duration, [&node] { node.SetDiskSlowdown(1); });
       break;
     case Fault::kDiskErrors:
       InjectDiskErrors(
@@ -169,7 +170,7 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
     case Fault::kDiskFull:
       InjectDiskErrors(node, Disk::ErrorMode::kFull, fault.duration);
       break;
-    case Fault::kDamage: {
+    case Fault::kDamageLog: {
       // Most corruption is detected only when the log is opened.
       if (random.Chance(0.7)) Crash(node, fault.duration, random.Chance(0.3));
       const int count = 1 << random.Below(4);
@@ -204,13 +205,13 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
 void Nemesis::InjectAdminOperation(const PlannedFault& fault) {
   switch (fault.fault) {
     case Fault::kAddMember:
-      operator_.Add();
+      operator_.AddMember();
       break;
     case Fault::kPromote:
-      operator_.Promote();
+      operator_.PromoteMember();
       break;
     case Fault::kRemoveMember:
-      operator_.Remove(Random(fault.seed));
+      operator_.RemoveMember(Random(fault.seed));
       break;
     default:
       operator_.TransferLeadership(Random(fault.seed));
@@ -235,30 +236,32 @@ void Nemesis::InjectIntoBalancer(const PlannedFault& fault) {
 
 void Nemesis::InjectIntoLinks(const PlannedFault& fault) {
   const NodeId node = fault.node;
-  const NodeId other = fault.other;
-  const auto side = [&fault](NodeId id) { return (fault.seed >> id.value() & 1) != 0; };
+  const NodeId other = fault.other_node;
+  const auto side_of = [&fault](NodeId id) { return (fault.seed >> id.value() & 1) != 0; };
   switch (fault.fault) {
     case Fault::kPartition:
-      Cut(fault.duration, [side](NodeId a, NodeId b) { return side(a) != side(b); });
+      CutLinks(fault.duration, [side_of](NodeId a, NodeId b) { return side_of(a) != side_of(b); });
       break;
     case Fault::kOneWayCut:
-      Cut(fault.duration, [=](NodeId a, NodeId b) { return a == node && b == other; });
+      CutLinks(fault.duration, [=](NodeId a, NodeId b) { return a == node && b == other; });
       break;
     case Fault::kPartialCut:
-      Cut(fault.duration, [=](NodeId a, NodeId b) {
+      CutLinks(fault.duration, [=](NodeId a, NodeId b) {
         return (a == node && b == other) || (a == other && b == node);
       });
       break;
     case Fault::kIsolate:
-      Cut(fault.duration, [=](NodeId a, NodeId b) { return a == node || b == node; });
+      CutLinks(fault.duration, [=](NodeId a, NodeId b) { return a == node || b == node; });
       break;
     case Fault::kBridge:
-      Cut(fault.duration,
-          [=](NodeId a, NodeId b) { return a != node && b != node && side(a) != side(b); });
+      CutLinks(fault.duration, [=](NodeId a, NodeId b) {
+        return a != node && b != node && side_of(a) != side_of(b);
+      });
       break;
     case Fault::kChain:
-      Cut(fault.duration,
-          [](NodeId a, NodeId b) { return std::max(a, b).value() - std::min(a, b).value() > 1; });
+      CutLinks(fault.duration, [](NodeId a, NodeId b) {
+        return std::max(a, b).value() - std::min(a, b).value() > 1;
+      });
       break;
     case Fault::kClog:
       network_.Clog(node, other, fault.duration);
@@ -275,13 +278,13 @@ void Nemesis::InjectIntoLinks(const PlannedFault& fault) {
   }
 }
 
-void Nemesis::Heal(uint64_t core) {
+void Nemesis::Heal(uint64_t nodes_to_restart) {
   network_.HealLinks();
   for (const auto& node : nodes_) {
-    node->SlowDisk(1);
+    node->SetDiskSlowdown(1);
     node->SetDiskErrorMode(Disk::ErrorMode::kNone);
     node->Resume();
-    if ((core >> node->id().value() & 1) != 0) node->Restart();
+    if ((nodes_to_restart >> node->id().value() & 1) != 0) node->Restart();
   }
   for (const auto& balancer : balancers_) balancer->Heal();
 }

@@ -30,11 +30,11 @@ class Nemesis {
   // Stops injecting faults. Active faults are no longer reverted automatically.
   void Stop() { active_ = false; }
 
-  // Reverts all active faults. Restarts only the stopped nodes in `core`, a bit set indexed by node
-  // ID.
-  void Heal(uint64_t core);
+  // Reverts all active faults. Restarts only the stopped nodes in `nodes_to_restart`, a bit set
+  // indexed by node ID.
+  void Heal(uint64_t nodes_to_restart);
 
-  uint64_t injected() const { return injected_; }
+  uint64_t num_injected() const { return num_injected_; }
 
  private:
   void Inject(const PlannedFault& fault);
@@ -45,10 +45,10 @@ class Nemesis {
   void InjectIntoBalancer(const PlannedFault& fault);
   void Crash(Node& node, absl::Duration downtime, bool power_loss);
   void InjectDiskErrors(Node& node, Disk::ErrorMode mode, absl::Duration duration);
-  void Cut(absl::Duration duration, const std::function<bool(NodeId, NodeId)>& is_cut);
+  void CutLinks(absl::Duration duration, const std::function<bool(NodeId, NodeId)>& is_cut);
   void Swizzle(const PlannedFault& fault);
-  void After(absl::Duration time, std::function<void()> undo);
-  Node* Find(NodeId id);
+  void After(absl::Duration delay, std::function<void()> action);
+  Node* FindNode(NodeId id);
 
   World& world_;
   Network& network_;
@@ -56,7 +56,7 @@ class Nemesis {
   const std::vector<std::unique_ptr<Node>>& nodes_;
   const std::vector<std::unique_ptr<Balancer>>& balancers_;
   bool active_ = false;
-  uint64_t injected_ = 0;
+  uint64_t num_injected_ = 0;
 };
 
 }  // namespace synod::sim

@@ -19,17 +19,17 @@ Node* Operator::Leader() const {
 }
 
 // The healthy voters must form a majority by themselves, because they repair the other nodes.
-bool Operator::IsSafe(const std::vector<paxos::ConfigMember>& next) const {
+bool Operator::IsSafe(const std::vector<paxos::ConfigMember>& next_members) const {
   size_t voters = 0;
-  size_t healthy = 0;
-  for (const paxos::ConfigMember& member : next) {
+  size_t healthy_voters = 0;
+  for (const paxos::ConfigMember& member : next_members) {
     voters += member.voter ? 1 : 0;
-    healthy += member.voter && (faulty_disks_ >> member.id.value() & 1) == 0 ? 1 : 0;
+    healthy_voters += member.voter && (faulty_disks_ >> member.id.value() & 1) == 0 ? 1 : 0;
   }
-  return voters > 0 && voters <= kMaxVoters && healthy >= voters / 2 + 1;
+  return voters > 0 && voters <= kMaxVoters && healthy_voters >= voters / 2 + 1;
 }
 
-void Operator::Add() {
+void Operator::AddMember() {
   Node* const leader = Leader();
   if (leader == nullptr) return;
   const paxos::ReplicaStatus status = *leader->Status();
@@ -40,48 +40,52 @@ void Operator::Add() {
   }
   if (next_spare_ == nodes_.size()) return;
   Node& spare = *nodes_[next_spare_];
-  std::vector<paxos::ConfigMember> next = status.configuration->members();
+  std::vector<paxos::ConfigMember> next_members = status.configuration->members();
   std::vector<NodeId> contacts;
-  for (const paxos::ConfigMember& member : next) contacts.push_back(member.id);
-  next.push_back({spare.id(), false, 0, {}});
-  leader->ProposeConfiguration(paxos::Configuration(std::move(next)));
+  for (const paxos::ConfigMember& member : next_members) contacts.push_back(member.id);
+  next_members.push_back({spare.id(), false, 0, {}});
+  leader->ProposeConfiguration(paxos::Configuration(std::move(next_members)));
   if (!spare.running()) {
     spare.SetContacts(std::move(contacts));
     spare.Start();
   }
 }
 
-void Operator::Promote() {
+void Operator::PromoteMember() {
   Node* const leader = Leader();
   if (leader == nullptr) return;
   const paxos::ReplicaStatus status = *leader->Status();
-  std::vector<paxos::ConfigMember> next = status.configuration->members();
+  std::vector<paxos::ConfigMember> next_members = status.configuration->members();
   for (const paxos::MemberProgress& progress : leader->Progress()) {
-    const auto member =
-        std::find_if(next.begin(), next.end(), [&](const paxos::ConfigMember& candidate) {
-          return candidate.id == progress.id && !candidate.voter;
-        });
-    if (member == next.end() || progress.incarnation == 0) continue;
+    const auto member = std::find_if(next_members.begin(), next_members.end(),
+                                     [&](const paxos::ConfigMember& candidate) {
+                                       return candidate.id == progress.id && !candidate.voter;
+                                     });
+    if (member == next_members.end() || progress.incarnation == 0) continue;
     member->voter = true;
     member->incarnation = progress.incarnation;
-    if (IsSafe(next)) leader->ProposeConfiguration(paxos::Configuration(std::move(next)));
+    if (IsSafe(next_members))
+      leader->ProposeConfiguration(paxos::Configuration(std::move(next_members)));
     return;
   }
 }
 
-void Operator::Remove(Random random) {
+void Operator::RemoveMember(Random random) {
   Node* const leader = Leader();
   if (leader == nullptr) return;
-  std::vector<paxos::ConfigMember> next = leader->Status()->configuration->members();
+  std::vector<paxos::ConfigMember> next_members = leader->Status()->configuration->members();
   // Prefer removing a wiped node, as a real operator would.
-  auto removed = std::find_if(next.begin(), next.end(), [this](const paxos::ConfigMember& member) {
-    return nodes_[member.id.value() - 1]->wiped();
-  });
-  if (removed == next.end())
-    removed = next.begin() + static_cast<ptrdiff_t>(random.Below(next.size()));
-  if (removed->id == leader->id()) world_.coverage.Hit(CoveragePoint::kLeaderRemovalRequested);
-  next.erase(removed);
-  if (IsSafe(next)) leader->ProposeConfiguration(paxos::Configuration(std::move(next)));
+  auto member_to_remove = std::find_if(
+      next_members.begin(), next_members.end(),
+      [this](const paxos::ConfigMember& member) { return nodes_[member.id.value() - 1]->wiped(); });
+  if (member_to_remove == next_members.end())
+    member_to_remove =
+        next_members.begin() + static_cast<ptrdiff_t>(random.Below(next_members.size()));
+  if (member_to_remove->id == leader->id())
+    world_.coverage.Hit(CoveragePoint::kLeaderRemovalRequested);
+  next_members.erase(member_to_remove);
+  if (IsSafe(next_members))
+    leader->ProposeConfiguration(paxos::Configuration(std::move(next_members)));
 }
 
 void Operator::TransferLeadership(Random random) {
@@ -89,7 +93,7 @@ void Operator::TransferLeadership(Random random) {
   if (leader == nullptr) return;
   const std::vector<NodeId>& voters = leader->Status()->configuration->voters();
   if (leader->TransferLeadership(voters[random.Below(voters.size())])) {
-    world_.coverage.Hit(CoveragePoint::kTransferred);
+    world_.coverage.Hit(CoveragePoint::kLeadershipTransferred);
   }
 }
 

@@ -18,25 +18,25 @@ namespace synod::sim {
 
 class Operator {
  public:
-  // The nodes after the first `initial` are spares that may join. `faulty_disks` is a bit set of
-  // the nodes that may lose data.
+  // All nodes after the first `num_initial_nodes` are spares that may join. `faulty_disks` is a bit
+  // set of the nodes that may lose data.
   Operator(World& world, const Observer& observer, const std::vector<std::unique_ptr<Node>>& nodes,
-           int initial, uint64_t faulty_disks)
+           int num_initial_nodes, uint64_t faulty_disks)
       : world_(world),
         observer_(observer),
         nodes_(nodes),
-        next_spare_(static_cast<size_t>(initial)),
+        next_spare_(static_cast<size_t>(num_initial_nodes)),
         faulty_disks_(faulty_disks) {}
 
   // Each operation is a no-op if there is no leader or no suitable change.
-  void Add();
-  void Promote();
-  void Remove(Random random);
+  void AddMember();
+  void PromoteMember();
+  void RemoveMember(Random random);
   void TransferLeadership(Random random);
 
  private:
   Node* Leader() const;
-  bool IsSafe(const std::vector<paxos::ConfigMember>& next) const;
+  bool IsSafe(const std::vector<paxos::ConfigMember>& next_members) const;
 
   World& world_;
   const Observer& observer_;

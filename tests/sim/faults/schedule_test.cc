@@ -14,62 +14,62 @@ namespace {
 
 using testing::HasSubstr;
 
-bool Contains(const Schedule& schedule, absl::Duration at) {
+bool HasFaultAt(const Schedule& schedule, absl::Duration time) {
   return std::any_of(schedule.begin(), schedule.end(),
-                     [at](const PlannedFault& fault) { return fault.at == at; });
+                     [time](const PlannedFault& fault) { return fault.start_time == time; });
 }
 
-Schedule Seconds(int count) {
+Schedule OneFaultPerSecond(int count) {
   Schedule schedule;
-  for (int i = 1; i <= count; ++i) schedule.emplace_back().at = absl::Seconds(i);
+  for (int i = 1; i <= count; ++i) schedule.emplace_back().start_time = absl::Seconds(i);
   return schedule;
 }
 
 TEST(ScheduleTest, RoundTripsThroughText) {
-  const Schedule drawn = ScheduleOf(11);
-  ASSERT_GT(drawn.size(), 5);
-  const auto parsed = ParseSchedule("# by hand\n\n" + FormatSchedule(drawn));
+  const Schedule original = ScheduleOf(11);
+  ASSERT_GT(original.size(), 5);
+  const auto parsed = ParseSchedule("# by hand\n\n" + FormatSchedule(original));
   ASSERT_TRUE(parsed.ok()) << parsed.status();
-  EXPECT_EQ(FormatSchedule(*parsed), FormatSchedule(drawn));
+  EXPECT_EQ(FormatSchedule(*parsed), FormatSchedule(original));
 }
 
 TEST(ScheduleTest, ReportsLineOfParseError) {
-  for (const char* bad : {"1s", "1s explode", "soon kill", "1s kill node", "1s kill nodes=1",
-                          "1s kill node=x", "1s kill lasts=1"}) {
-    const auto parsed = ParseSchedule(std::string("1s kill node=1\n") + bad);
-    ASSERT_FALSE(parsed.ok()) << bad;
-    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr("line 2")) << bad;
+  for (const char* bad_line : {"1s", "1s explode", "soon kill", "1s kill node", "1s kill nodes=1",
+                               "1s kill node=x", "1s kill lasts=1"}) {
+    const auto parsed = ParseSchedule(std::string("1s kill node=1\n") + bad_line);
+    ASSERT_FALSE(parsed.ok()) << bad_line;
+    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr("line 2")) << bad_line;
   }
 }
 
 TEST(ScheduleTest, ParsedScheduleReproducesRun) {
-  const RunResult drawn = sim::Run({11}, nullptr);
-  const auto parsed = ParseSchedule(FormatSchedule(drawn.schedule));
+  const RunResult original_run = sim::Run({11}, nullptr);
+  const auto parsed = ParseSchedule(FormatSchedule(original_run.schedule));
   ASSERT_TRUE(parsed.ok());
-  EXPECT_EQ(sim::Run({11, Bug::kNone, *parsed}, nullptr).trace_hash, drawn.trace_hash);
-  EXPECT_NE(sim::Run({11, Bug::kNone, Schedule()}, nullptr).trace_hash, drawn.trace_hash);
+  EXPECT_EQ(sim::Run({11, Bug::kNone, *parsed}, nullptr).trace_hash, original_run.trace_hash);
+  EXPECT_NE(sim::Run({11, Bug::kNone, Schedule()}, nullptr).trace_hash, original_run.trace_hash);
 }
 
 TEST(ShrinkTest, KeepsOnlyRequiredFaults) {
   const auto fails = [](const Schedule& schedule) {
-    return Contains(schedule, absl::Seconds(3)) && Contains(schedule, absl::Seconds(17));
+    return HasFaultAt(schedule, absl::Seconds(3)) && HasFaultAt(schedule, absl::Seconds(17));
   };
-  const Schedule minimal = Shrink(Seconds(40), 1000, fails);
+  const Schedule minimal = Shrink(OneFaultPerSecond(40), 1000, fails);
   EXPECT_EQ(minimal.size(), 2);
   EXPECT_TRUE(fails(minimal));
 }
 
 TEST(ShrinkTest, StopsAtMaxRuns) {
   int calls = 0;
-  const Schedule minimal = Shrink(Seconds(40), 7, [&calls](const Schedule& schedule) {
+  const Schedule minimal = Shrink(OneFaultPerSecond(40), 7, [&calls](const Schedule& schedule) {
     ++calls;
-    return Contains(schedule, absl::Seconds(3)) && Contains(schedule, absl::Seconds(17));
+    return HasFaultAt(schedule, absl::Seconds(3)) && HasFaultAt(schedule, absl::Seconds(17));
   });
   EXPECT_EQ(calls, 7);
-  EXPECT_TRUE(Contains(minimal, absl::Seconds(3)) && Contains(minimal, absl::Seconds(17)));
+  EXPECT_TRUE(HasFaultAt(minimal, absl::Seconds(3)) && HasFaultAt(minimal, absl::Seconds(17)));
 }
 
-TEST(ShrinkTest, ExtractsRuleCode) {
+TEST(ShrinkTest, ExtractsRuleLabel) {
   EXPECT_EQ(RuleOf("node 2: A1: promise decreased"), "A1");
   EXPECT_EQ(RuleOf("L1: a healed majority makes no progress"), "L1");
   EXPECT_EQ(RuleOf("something else"), "");

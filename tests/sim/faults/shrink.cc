@@ -15,27 +15,27 @@
 namespace synod::sim {
 namespace {
 
-Schedule Without(const Schedule& schedule, size_t first, size_t count) {
-  Schedule rest(schedule.begin(), schedule.begin() + static_cast<ptrdiff_t>(first));
+Schedule WithoutRange(const Schedule& schedule, size_t first, size_t count) {
+  Schedule remaining(schedule.begin(), schedule.begin() + static_cast<ptrdiff_t>(first));
   const size_t end = std::min(first + count, schedule.size());
-  rest.insert(rest.end(), schedule.begin() + static_cast<ptrdiff_t>(end), schedule.end());
-  return rest;
+  remaining.insert(remaining.end(), schedule.begin() + static_cast<ptrdiff_t>(end), schedule.end());
+  return remaining;
 }
 
-bool IsRule(absl::string_view word) {
+bool IsRuleLabel(absl::string_view word) {
   return word.size() >= 2 && std::isupper(static_cast<unsigned char>(word[0])) != 0 &&
          std::all_of(word.begin() + 1, word.end(),
                      [](char c) { return std::isdigit(static_cast<unsigned char>(c)) != 0; });
 }
 
-[[noreturn]] void RunAndReport(const RunSpec& spec, int out) {
+[[noreturn]] void RunAndReport(const RunSpec& spec, int out_fd) {
   std::signal(SIGABRT, SIG_DFL);
   std::signal(SIGSEGV, SIG_DFL);
   if (std::freopen("/dev/null", "w", stderr) == nullptr) _exit(1);
   const RunResult result = Run(spec, nullptr);
   std::string rule = RuleOf(result.failure);
   if (rule.empty() && !result.failure.empty()) rule = "other";
-  if (write(out, rule.data(), rule.size()) < 0) _exit(1);
+  if (write(out_fd, rule.data(), rule.size()) < 0) _exit(1);
   _exit(0);
 }
 
@@ -43,7 +43,7 @@ bool IsRule(absl::string_view word) {
 
 std::string RuleOf(absl::string_view failure) {
   for (const absl::string_view word : absl::StrSplit(failure, absl::ByAnyChar(": "))) {
-    if (IsRule(word)) return std::string(word);
+    if (IsRuleLabel(word)) return std::string(word);
   }
   return "";
 }
@@ -57,8 +57,8 @@ std::string RunInSubprocess(const RunSpec& spec) {
   close(pipe_fds[1]);
   std::string rule;
   std::array<char, 64> bytes{};
-  for (ssize_t got = 0; (got = read(pipe_fds[0], bytes.data(), bytes.size())) > 0;) {
-    rule.append(bytes.data(), static_cast<size_t>(got));
+  for (ssize_t bytes_read = 0; (bytes_read = read(pipe_fds[0], bytes.data(), bytes.size())) > 0;) {
+    rule.append(bytes.data(), static_cast<size_t>(bytes_read));
   }
   close(pipe_fds[0]);
   int status = 0;
@@ -67,21 +67,21 @@ std::string RunInSubprocess(const RunSpec& spec) {
 }
 
 Schedule Shrink(Schedule schedule, int max_runs,
-                const std::function<bool(const Schedule&)>& fails) {
+                const std::function<bool(const Schedule&)>& still_fails) {
   size_t chunk_size = (schedule.size() + 1) / 2;
   while (chunk_size > 0 && !schedule.empty()) {
-    bool shorter = false;
+    bool has_shrunk = false;
     for (size_t first = 0; first < schedule.size();) {
       if (max_runs-- == 0) return schedule;
-      Schedule rest = Without(schedule, first, chunk_size);
-      if (fails(rest)) {
-        schedule = std::move(rest);
-        shorter = true;
+      Schedule remaining = WithoutRange(schedule, first, chunk_size);
+      if (still_fails(remaining)) {
+        schedule = std::move(remaining);
+        has_shrunk = true;
       } else {
         first += chunk_size;
       }
     }
-    if (chunk_size == 1 && !shorter) break;
+    if (chunk_size == 1 && !has_shrunk) break;
     chunk_size = std::max<size_t>(1, std::min(chunk_size / 2, schedule.size()));
   }
   return schedule;

@@ -22,9 +22,11 @@ std::string RuleOf(absl::string_view failure);
 inline constexpr absl::string_view kCrash = "crash";
 std::string RunInSubprocess(const RunSpec& spec);
 
-// Returns a subset of `schedule` for which `fails` is still true. No single fault can be removed
-// from the result, unless the limit of `max_runs` calls was reached. Requires fails(schedule).
-Schedule Shrink(Schedule schedule, int max_runs, const std::function<bool(const Schedule&)>& fails);
+// Returns a subset of `schedule` for which `still_fails` returns true. No single fault can be
+// removed from the result, unless the limit of `max_runs` calls was reached. Requires
+// still_fails(schedule).
+Schedule Shrink(Schedule schedule, int max_runs,
+                const std::function<bool(const Schedule&)>& still_fails);
 
 }  // namespace synod::sim
 

@@ -20,7 +20,7 @@ T OneOf(Random& random, const std::array<T, N>& choices) {
 
 NodeOptions DrawNode(Random& random) {
   NodeOptions node;
-  node.tick = absl::Milliseconds(OneOf<int>(random, std::array{10, 20, 50, 100}));
+  node.tick_interval = absl::Milliseconds(OneOf<int>(random, std::array{10, 20, 50, 100}));
   node.replica.heartbeat_ticks = static_cast<int>(random.Between(1, 3));
   node.replica.election_ticks =
       node.replica.heartbeat_ticks * static_cast<int>(random.Between(4, 12));
@@ -31,17 +31,19 @@ NodeOptions DrawNode(Random& random) {
   node.replica.max_pending_bytes =
       OneOf<size_t>(random, std::array<size_t, 3>{512, 64 << 10, 64 << 20});
   node.replica.max_pending_reads = OneOf<size_t>(random, std::array<size_t, 3>{1, 16, 4096});
-  node.applier.batch_slots = OneOf<size_t>(random, std::array<size_t, 3>{1, 4, 64});
-  node.applier.flush_slots = OneOf<uint64_t>(random, std::array<uint64_t, 4>{1, 10, 100, 1 << 30});
-  node.applier.durable_check_interval = node.tick * OneOf<int>(random, std::array{5, 50});
+  node.applier.max_batch_slots = OneOf<size_t>(random, std::array<size_t, 3>{1, 4, 64});
+  node.applier.flush_threshold_slots =
+      OneOf<uint64_t>(random, std::array<uint64_t, 4>{1, 10, 100, 1 << 30});
+  node.applier.durable_check_interval = node.tick_interval * OneOf<int>(random, std::array{5, 50});
   node.apply_latency = DrawBetween(random, absl::Microseconds(50), absl::Milliseconds(20));
-  node.sync_latency = DrawBetween(random, absl::Microseconds(100), node.tick / 4);
+  node.sync_latency = DrawBetween(random, absl::Microseconds(100), node.tick_interval / 4);
   if (random.Chance(0.5)) node.ready_delay = absl::Microseconds(random.Between(10, 2000));
   node.reject_commands_above =
       OneOf<size_t>(random, std::array<size_t, 3>{2000, 64 << 10, 32 << 20});
   node.drop_messages_above = 4 * node.reject_commands_above;
   node.snapshot.stream_timeout =
-      20 * node.tick + DrawBetween(random, node.tick / 4, 20 * node.tick);
+      20 * node.tick_interval +
+      DrawBetween(random, node.tick_interval / 4, 20 * node.tick_interval);
   node.segment_bytes = OneOf<uint64_t>(random, std::array<uint64_t, 2>{32 << 10, 96 << 10});
   if (random.Chance(0.5)) node.max_log_bytes = node.segment_bytes * random.Between(2, 8);
   return node;
@@ -50,21 +52,23 @@ NodeOptions DrawNode(Random& random) {
 NetworkOptions DrawNetwork(Random& random, absl::Duration tick) {
   NetworkOptions network;
   network.latency = DrawBetween(random, absl::Microseconds(100), tick / 2);
-  if (random.Chance(0.5)) network.loss = OneOf<double>(random, std::array{0.001, 0.02, 0.1});
-  if (random.Chance(0.5)) network.duplication = OneOf<double>(random, std::array{0.01, 0.1, 0.5});
-  if (random.Chance(0.5)) network.clog = OneOf<double>(random, std::array{0.001, 0.02});
+  if (random.Chance(0.5))
+    network.loss_probability = OneOf<double>(random, std::array{0.001, 0.02, 0.1});
+  if (random.Chance(0.5))
+    network.duplication_probability = OneOf<double>(random, std::array{0.01, 0.1, 0.5});
+  if (random.Chance(0.5)) network.clog_probability = OneOf<double>(random, std::array{0.001, 0.02});
   network.clog_time = tick * static_cast<int64_t>(random.Between(5, 100));
   network.ordered = random.Chance(0.3);
-  network.uneven = random.Chance(0.3);
+  network.vary_link_latency = random.Chance(0.3);
   return network;
 }
 
 ClientOptions DrawClient(Random& random) {
   ClientOptions client;
   client.think_time = absl::Milliseconds(OneOf<int>(random, std::array{5, 50, 200}));
-  client.deadline = absl::Milliseconds(OneOf<int>(random, std::array{500, 2000, 5000}));
-  client.keys = static_cast<int>(random.Between(1, 12));
-  client.reads = OneOf<double>(random, std::array{0.1, 0.5, 0.9});
+  client.request_timeout = absl::Milliseconds(OneOf<int>(random, std::array{500, 2000, 5000}));
+  client.num_keys = static_cast<int>(random.Between(1, 12));
+  client.read_fraction = OneOf<double>(random, std::array{0.1, 0.5, 0.9});
   client.switch_probability = OneOf<double>(random, std::array{0.0, 0.1, 1.0});
   client.max_value_bytes = OneOf<size_t>(random, std::array<size_t, 3>{0, 64, 2000});
   return client;
@@ -72,7 +76,7 @@ ClientOptions DrawClient(Random& random) {
 
 uint64_t DrawMinority(Random& random, int nodes) {
   uint64_t minority = 0;
-  for (int left = (nodes - 1) / 2; left > 0; --left) {
+  for (int remaining = (nodes - 1) / 2; remaining > 0; --remaining) {
     minority |= uint64_t{1} << random.Between(1, static_cast<uint64_t>(nodes));
   }
   return minority;
@@ -80,40 +84,43 @@ uint64_t DrawMinority(Random& random, int nodes) {
 
 // Limits the number of operations so that the linearizer can search the history, and spreads them
 // over the fault phase.
-void MakeShort(RunOptions& options) {
+void LimitHistoryLength(RunOptions& options) {
   constexpr int kOperations = 240;
-  options.client.max_operations = static_cast<uint64_t>(kOperations / options.clients);
-  options.client.think_time = 0.8 * options.clients * options.fault_phase_duration / kOperations;
+  options.client.max_operations = static_cast<uint64_t>(kOperations / options.num_clients);
+  options.client.think_time =
+      0.8 * options.num_clients * options.fault_phase_duration / kOperations;
 }
 
 // The parameters keep a snapshot transfer within a few seconds.
 SnapshotOptions DrawSnapshot(Random& random, SnapshotOptions snapshot) {
   snapshot.chunk_bytes = OneOf<size_t>(random, std::array<size_t, 3>{700, 4096, 1 << 20});
-  snapshot.pace = DrawBetween(random, absl::Microseconds(10),
-                              absl::Milliseconds(snapshot.chunk_bytes < 4096 ? 2 : 10));
+  snapshot.mean_chunk_interval = DrawBetween(
+      random, absl::Microseconds(10), absl::Milliseconds(snapshot.chunk_bytes < 4096 ? 2 : 10));
   snapshot.idle_timeout = absl::Milliseconds(OneOf<int>(random, std::array{20, 1000, 30'000}));
   snapshot.read_drain_time = DrawBetween(random, absl::Microseconds(10), absl::Milliseconds(500));
   return snapshot;
 }
 
 // Truncates the log so aggressively that any node that falls behind needs a snapshot.
-void TruncateOften(NodeOptions& node) {
+void EnableAggressiveTruncation(NodeOptions& node) {
   node.segment_bytes = 16 << 10;
   node.max_log_bytes = 2 * node.segment_bytes;
-  node.applier.flush_slots = 4;
+  node.applier.flush_threshold_slots = 4;
 }
 
-void Merge(const Schedule& more, Schedule& schedule) {
-  schedule.insert(schedule.end(), more.begin(), more.end());
-  std::stable_sort(schedule.begin(), schedule.end(),
-                   [](const PlannedFault& a, const PlannedFault& b) { return a.at < b.at; });
+void Merge(const Schedule& extra_faults, Schedule& schedule) {
+  schedule.insert(schedule.end(), extra_faults.begin(), extra_faults.end());
+  std::stable_sort(
+      schedule.begin(), schedule.end(),
+      [](const PlannedFault& a, const PlannedFault& b) { return a.start_time < b.start_time; });
 }
 
 // Adds state and snapshot faults. They use a separate random stream, so that they do not change the
 // other faults of a seed.
-void AddLaterFaults(ScheduleOptions faults, Random& random, Schedule& schedule) {
-  faults.allowed = random.Below(uint64_t{1} << (kThreadFaults - kStateFaults)) << kStateFaults;
-  faults.interval = DrawBetween(random, absl::Milliseconds(300), absl::Seconds(2));
+void AddStateFaults(ScheduleOptions faults, Random& random, Schedule& schedule) {
+  faults.allowed_faults = random.Below(uint64_t{1} << (kFirstThreadFault - kFirstStateFault))
+                          << kFirstStateFault;
+  faults.mean_interval = DrawBetween(random, absl::Milliseconds(300), absl::Seconds(2));
   Merge(DrawSchedule(faults, random.Fork()), schedule);
 }
 
@@ -121,103 +128,107 @@ void AddLaterFaults(ScheduleOptions faults, Random& random, Schedule& schedule) 
 
 RunOptions DrawRunOptions(Random random) {
   RunOptions options;
-  Random later = Random(random).Fork();
-  options.nodes = OneOf<int>(random, std::array{1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5, 6, 7});
-  options.clients = static_cast<int>(random.Between(1, 8));
+  Random state_random = Random(random).Fork();
+  options.num_nodes = OneOf<int>(random, std::array{1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5, 6, 7});
+  options.num_clients = static_cast<int>(random.Between(1, 8));
   options.node = DrawNode(random);
   if (random.Chance(0.5)) options.clock_drift = 0.2;
-  options.network = DrawNetwork(random, options.node.tick);
+  options.network = DrawNetwork(random, options.node.tick_interval);
   options.client = DrawClient(random);
-  options.node.request_timeout = options.client.deadline;
+  options.node.request_timeout = options.client.request_timeout;
   options.fault_phase_duration = absl::Seconds(random.Between(10, 30));
-  if (random.Chance(0.25)) MakeShort(options);
+  if (random.Chance(0.25)) LimitHistoryLength(options);
   ScheduleOptions faults;
   faults.length = options.fault_phase_duration;
-  faults.allowed = random.Below(uint64_t{1} << kClusterFaults);
-  faults.interval = DrawBetween(random, absl::Milliseconds(200), absl::Seconds(2));
-  faults.duration = DrawBetween(random, options.node.tick, absl::Seconds(4));
-  const uint64_t membership_faults = (faults.allowed >> static_cast<int>(Fault::kAddMember)) & 7;
-  if (membership_faults != 0) options.spares = static_cast<int>(random.Between(0, 3));
-  faults.nodes = options.nodes + options.spares;
-  if (random.Chance(0.5)) options.faulty_disks = DrawMinority(random, options.nodes);
+  faults.allowed_faults = random.Below(uint64_t{1} << kFirstBalancerFault);
+  faults.mean_interval = DrawBetween(random, absl::Milliseconds(200), absl::Seconds(2));
+  faults.mean_duration = DrawBetween(random, options.node.tick_interval, absl::Seconds(4));
+  const uint64_t membership_faults =
+      (faults.allowed_faults >> static_cast<int>(Fault::kAddMember)) & 7;
+  if (membership_faults != 0) options.num_spares = static_cast<int>(random.Between(0, 3));
+  faults.num_nodes = options.num_nodes + options.num_spares;
+  if (random.Chance(0.5)) options.faulty_disks = DrawMinority(random, options.num_nodes);
   faults.faulty_disks = options.faulty_disks;
   options.schedule = DrawSchedule(faults, random.Fork());
-  AddLaterFaults(faults, later, options.schedule);
-  options.node.snapshot = DrawSnapshot(later, options.node.snapshot);
-  if (later.Chance(0.2)) TruncateOften(options.node);
-  if (later.Chance(0.4)) options.client.compactions = later.Chance(0.5) ? 0.1 : 0.01;
+  AddStateFaults(faults, state_random, options.schedule);
+  options.node.snapshot = DrawSnapshot(state_random, options.node.snapshot);
+  if (state_random.Chance(0.2)) EnableAggressiveTruncation(options.node);
+  if (state_random.Chance(0.4))
+    options.client.compaction_fraction = state_random.Chance(0.5) ? 0.1 : 0.01;
   return options;
 }
 
 void DrawBalancers(uint64_t seed, RunOptions& options) {
   // Chosen so that the regression seeds in CMakeLists.txt get no balancers.
-  constexpr uint64_t kStream = 0x4700000;
-  Random random(seed ^ kStream);
+  constexpr uint64_t kSalt = 0x4700000;
+  Random random(seed ^ kSalt);
   if (!random.Chance(0.4)) return;
-  options.balancers = static_cast<int>(random.Between(1, 2));
+  options.num_balancers = static_cast<int>(random.Between(1, 2));
   const std::vector<std::string> policies = balancer::PolicyNames();
   options.balancer.settings.policy = policies[random.Below(policies.size())];
   if (random.Chance(0.3)) {
     options.balancer.settings.write_routing = balancer::WriteRouting::kPolicy;
   }
-  options.balancer.seeds = options.nodes;
+  options.balancer.num_seeds = options.num_nodes;
   options.balancer.latency = DrawBetween(random, absl::Microseconds(50), absl::Milliseconds(5));
-  options.client.monotonic = random.Chance(0.7);
-  if (random.Chance(0.5)) options.client.serializable = 0.5;
+  options.client.monotonic_reads = random.Chance(0.7);
+  if (random.Chance(0.5)) options.client.serializable_fraction = 0.5;
   ScheduleOptions faults;
   faults.length = options.fault_phase_duration;
-  faults.allowed = random.Below(uint64_t{1} << (kStateFaults - kClusterFaults)) << kClusterFaults;
-  faults.interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
-  faults.duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
-  faults.nodes = options.nodes + options.spares;
+  faults.allowed_faults = random.Below(uint64_t{1} << (kFirstStateFault - kFirstBalancerFault))
+                          << kFirstBalancerFault;
+  faults.mean_interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
+  faults.mean_duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
+  faults.num_nodes = options.num_nodes + options.num_spares;
   Merge(DrawSchedule(faults, random.Fork()), options.schedule);
 }
 
 void DrawStalls(uint64_t seed, RunOptions& options) {
-  constexpr uint64_t kStream = 0x57a11;
-  Random random(seed ^ kStream);
+  constexpr uint64_t kSalt = 0x57a11;
+  Random random(seed ^ kSalt);
   if (seed <= kMaxPinnedSeed || !random.Chance(0.3)) return;
   ScheduleOptions faults;
   faults.length = options.fault_phase_duration;
-  faults.allowed = uint64_t{1} << kThreadFaults;
-  faults.interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
-  faults.duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
-  faults.nodes = options.nodes + options.spares;
+  faults.allowed_faults = uint64_t{1} << kFirstThreadFault;
+  faults.mean_interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
+  faults.mean_duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
+  faults.num_nodes = options.num_nodes + options.num_spares;
   Schedule stalls = DrawSchedule(faults, random.Fork());
   for (PlannedFault& stall : stalls)
-    stall.duration = std::min(stall.duration, faults.length - stall.at);
+    stall.duration = std::min(stall.duration, faults.length - stall.start_time);
   Merge(stalls, options.schedule);
 }
 
 bool DrawLeases(uint64_t seed) {
-  constexpr uint64_t kStream = 0x1ea5e;
-  return seed > kMaxPinnedSeed && Random(seed ^ kStream).Chance(0.2);
+  constexpr uint64_t kSalt = 0x1ea5e;
+  return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.2);
 }
 
 bool DrawRequestIds(uint64_t seed) {
-  constexpr uint64_t kStream = 0x1d5;
-  return seed > kMaxPinnedSeed && Random(seed ^ kStream).Chance(0.3);
+  constexpr uint64_t kSalt = 0x1d5;
+  return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.3);
 }
 
 std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed) {
-  constexpr uint64_t kStream = 0xded0b;
-  Random random(seed ^ kStream);
+  constexpr uint64_t kSalt = 0xded0b;
+  Random random(seed ^ kSalt);
   if (random.Below(3) == 0) return std::nullopt;
-  return kv::DedupLimits{.entries = static_cast<int64_t>(random.Between(4, 64)),
+  return kv::DedupLimits{.max_entries = static_cast<int64_t>(random.Between(4, 64)),
                          .guaranteed_entries = static_cast<int64_t>(random.Between(2, 12)),
-                         .eviction_batch = static_cast<int64_t>(random.Between(1, 4))};
+                         .eviction_batch_size = static_cast<int64_t>(random.Between(1, 4))};
 }
 
 std::string DescribeRun(const RunOptions& options) {
-  return Concat("nodes=", options.nodes, " clients=", options.clients,
-                " balancers=", options.balancers, " policy=", options.balancer.settings.policy,
-                " tick=", absl::FormatDuration(options.node.tick),
+  return Concat("nodes=", options.num_nodes, " clients=", options.num_clients,
+                " balancers=", options.num_balancers, " policy=", options.balancer.settings.policy,
+                " tick=", absl::FormatDuration(options.node.tick_interval),
                 " election_ticks=", options.node.replica.election_ticks,
                 " window=", options.node.replica.window,
                 " latency=", absl::FormatDuration(options.network.latency),
                 " sync=", absl::FormatDuration(options.node.sync_latency),
-                " loss=", options.network.loss, " duplication=", options.network.duplication,
-                " clog=", options.network.clog, " faults=", options.schedule.size());
+                " loss=", options.network.loss_probability,
+                " duplication=", options.network.duplication_probability,
+                " clog=", options.network.clog_probability, " faults=", options.schedule.size());
 }
 
 }  // namespace synod::sim

@@ -18,18 +18,18 @@
 namespace synod::sim {
 
 struct RunOptions {
-  int nodes = 3;
-  int spares = 0;             // Number of nodes that may join later.
+  int num_nodes = 3;
+  int num_spares = 0;         // Number of nodes that may join later.
   uint64_t faulty_disks = 0;  // Bit set of the minority of nodes whose disks may lose data.
-  int clients = 4;
-  int balancers = 0;  // If zero, clients connect directly to the nodes.
-  NodeOptions node;   // Template without the ID, voters, and clock drift.
+  int num_clients = 4;
+  int num_balancers = 0;  // If zero, clients connect directly to the nodes.
+  NodeOptions node;       // Shared settings. The ID, voters, and drift are set per node.
   BalancerOptions balancer;
   double clock_drift = 0;  // Maximum relative deviation of each node's tick interval.
   NetworkOptions network;
   ClientOptions client;
-  absl::Duration fault_phase_duration = absl::Seconds(20);  // Length of the safety phase.
-  Schedule schedule;                                        // Faults of the safety phase.
+  absl::Duration fault_phase_duration = absl::Seconds(20);  // The safety phase in run.h.
+  Schedule schedule;  // Faults injected during the fault phase.
 };
 
 RunOptions DrawRunOptions(Random random);
@@ -38,7 +38,7 @@ RunOptions DrawRunOptions(Random random);
 // the run are unaffected.
 void DrawBalancers(uint64_t seed, RunOptions& options);
 
-// Adds applier stalls for some seeds. The stalls end with the safety phase. Uses a separate random
+// Adds applier stalls for some seeds. The stalls end with the fault phase. Uses a separate random
 // stream and skips the low seeds that tests depend on.
 void DrawStalls(uint64_t seed, RunOptions& options);
 

@@ -10,10 +10,10 @@
 namespace synod::sim {
 namespace {
 
-constexpr size_t kLearnedBytes = 64 << 10;
+constexpr size_t kMaxCatchUpBytes = 64 << 10;
 
 template <class Record>
-void Drop(std::vector<paxos::Record>& records) {
+void DropRecords(std::vector<paxos::Record>& records) {
   std::erase_if(records, [](const paxos::Record& record) {
     return std::holds_alternative<Record>(record.body);
   });
@@ -37,38 +37,38 @@ void ObservedCore::ForgetGrant(paxos::Command& command) {
 }
 
 void ObservedCore::InjectReadyBugs(paxos::Ready& ready) {
-  if (Injected(Bug::kReplyBeforeSync)) {
+  if (IsInjected(Bug::kReplyBeforeSync)) {
     for (paxos::Message& message : std::exchange(ready.messages_after_sync, {})) {
       ready.messages.push_back(std::move(message));
     }
   }
-  if (Injected(Bug::kPersistedBeforeSync) && ready.token != 0) {
-    core_->Persisted(ready.token);
+  if (IsInjected(Bug::kPersistedBeforeSync) && ready.token != 0) {
+    core_->OnPersisted(ready.token);
   }
-  if (Injected(Bug::kCatchUpFromStaleLog)) {
+  if (IsInjected(Bug::kCatchUpFromStaleLog)) {
     for (const auto& reply : std::exchange(ready.learn_replies, {})) SendCatchUp(reply, ready);
   }
-  if (Injected(Bug::kDropPromiseRecords)) Drop<paxos::PromiseRecord>(ready.records);
-  if (Injected(Bug::kDropAcceptedRecords)) Drop<paxos::AcceptedRecord>(ready.records);
-  if (Injected(Bug::kDropLearnedRecords)) Drop<paxos::LearnedRecord>(ready.records);
-  if (Injected(Bug::kReadBeforeApplied)) {
-    for (paxos::SafeRead& read : ready.reads) read.slot = Slot();
+  if (IsInjected(Bug::kDropPromiseRecords)) DropRecords<paxos::PromiseRecord>(ready.records);
+  if (IsInjected(Bug::kDropAcceptedRecords)) DropRecords<paxos::AcceptedRecord>(ready.records);
+  if (IsInjected(Bug::kDropLearnedRecords)) DropRecords<paxos::LearnedRecord>(ready.records);
+  if (IsInjected(Bug::kReadBeforeApplied)) {
+    for (paxos::ConfirmedRead& read : ready.reads) read.slot = Slot();
   }
-  if (Injected(Bug::kReadSlotEarly)) {
-    for (paxos::SafeRead& read : ready.reads) read.slot = Slot(read.slot.value() / 2);
+  if (IsInjected(Bug::kReadSlotEarly)) {
+    for (paxos::ConfirmedRead& read : ready.reads) read.slot = Slot(read.slot.value() / 2);
   }
-  if (Injected(Bug::kCatchUpTooFar)) {
+  if (IsInjected(Bug::kCatchUpTooFar)) {
     for (paxos::LearnReply& reply : ready.learn_replies) reply.last_slot = reply.last_slot + 100;
   }
 }
 
 void ObservedCore::InjectChosenBugs(std::vector<paxos::ChosenValue>& chosen) const {
-  if (Injected(Bug::kSwapSlots) && chosen.size() > 1) std::swap(chosen[0].value, chosen[1].value);
+  if (IsInjected(Bug::kSwapSlots) && chosen.size() > 1) std::swap(chosen[0].value, chosen[1].value);
   if (identity_.node != NodeId(1)) return;
   for (paxos::ChosenValue& value : chosen) {
-    if (Injected(Bug::kSkipCommand) && value.slot.value() % 16 == 0) value.value = paxos::Value();
+    if (IsInjected(Bug::kSkipCommand) && value.slot.value() % 16 == 0) value.value = paxos::Value();
   }
-  if (Injected(Bug::kLoseSlots)) {
+  if (IsInjected(Bug::kLoseSlots)) {
     std::erase_if(chosen, [](const auto& value) { return value.slot.value() % 16 == 0; });
   }
 }
@@ -76,19 +76,19 @@ void ObservedCore::InjectChosenBugs(std::vector<paxos::ChosenValue>& chosen) con
 void ObservedCore::InjectReceiveBugs(paxos::Message& message) {
   const paxos::Ballot promised = core_->status().promised;
   if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
-    if (Injected(Bug::kAcceptedIsChosen)) {
+    if (IsInjected(Bug::kAcceptedIsChosen)) {
       core_->Step({kGroup, message.from, identity_.node,
                    paxos::Learned{{{accept->slot, accept->value}}, accept->slot}});
     }
-    if (Injected(Bug::kAcceptBelowPromise) && accept->ballot < promised) {
+    if (IsInjected(Bug::kAcceptBelowPromise) && accept->ballot < promised) {
       const paxos::Accepted vote{accept->ballot, accept->slot};
-      forged_.records.push_back(
+      forged_output_.records.push_back(
           {kGroup, paxos::AcceptedRecord{accept->slot, accept->ballot, accept->value, Slot()}});
-      forged_.messages_after_sync.push_back({kGroup, identity_.node, message.from, vote});
+      forged_output_.messages_after_sync.push_back({kGroup, identity_.node, message.from, vote});
     }
   } else if (const auto* prepare = std::get_if<paxos::Prepare>(&message.body)) {
-    if (Injected(Bug::kPromiseBelowPromise) && prepare->ballot < promised) {
-      forged_.messages.push_back(
+    if (IsInjected(Bug::kPromiseBelowPromise) && prepare->ballot < promised) {
+      forged_output_.messages.push_back(
           {kGroup, identity_.node, message.from, paxos::Promise{prepare->ballot, Slot(), {}}});
     }
   } else {
@@ -100,14 +100,14 @@ void ObservedCore::InjectReceiveBugs(paxos::Message& message) {
 void ObservedCore::InjectResponseBugs(paxos::Message& message) {
   const paxos::ReplicaStatus status = core_->status();
   if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
-    if (Injected(Bug::kIgnoreReportedVotes)) promise->accepted.clear();
-    if (Injected(Bug::kLowestVoteWins)) {
+    if (IsInjected(Bug::kIgnoreReportedVotes)) promise->accepted.clear();
+    if (IsInjected(Bug::kLowestVoteWins)) {
       for (paxos::AcceptedValue& vote : promise->accepted) {
         vote.ballot.round = std::max<uint64_t>(1, promise->ballot.round - vote.ballot.round);
       }
     }
   } else if (std::holds_alternative<paxos::Accepted>(message.body)) {
-    if (Injected(Bug::kNonVoterCounts) && status.role == paxos::Role::kLeader) {
+    if (IsInjected(Bug::kNonVoterCounts) && status.role == paxos::Role::kLeader) {
       // Attribute the vote to the first voter other than this node.
       const std::vector<NodeId>& voters = status.configuration->voters();
       if (!status.configuration->IsVoter(message.from)) {
@@ -115,13 +115,13 @@ void ObservedCore::InjectResponseBugs(paxos::Message& message) {
       }
     }
   } else if (auto* forward = std::get_if<paxos::Forward>(&message.body)) {
-    if (Injected(Bug::kForgetForwards)) forward->boot_id = random_.Next();
+    if (IsInjected(Bug::kForgetForwards)) forward->boot_id = random_.Next();
   }
 }
 
 // Reads the values from the log before the records of this Ready have been written.
 void ObservedCore::SendCatchUp(const paxos::LearnReply& reply, paxos::Ready& ready) const {
-  auto values = deps_.log.ReadValues(kGroup, reply.first_slot, reply.last_slot, kLearnedBytes);
+  auto values = deps_.log.ReadValues(kGroup, reply.first_slot, reply.last_slot, kMaxCatchUpBytes);
   if (!values.ok() || values->empty()) return;
   paxos::Learned learned{{}, reply.last_slot};
   for (paxos::AcceptedValue& value : *values) {

@@ -16,7 +16,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
       observer_(deps.observer),
       coverage_tracker_(deps.coverage_tracker),
       nodes_(deps.nodes),
-      leases_(deps.leases),
+      lease_checker_(deps.lease_checker),
       options_(std::move(options)),
       random_(random.Fork()),
       disk_random_(random.Fork()),
@@ -24,23 +24,23 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
       storage_({options_.replica.self, options_.voters, options_.segment_bytes, options_.dedup},
                random.Fork(), world.coverage,
                {[this](Slot slot, absl::Span<const kv::Result> results) {
-                  std::string flat;
+                  std::string serialized_results;
                   for (const kv::Result& result : results) {
-                    flat += SerializeForComparison(result);
-                    if (leases_ != nullptr) leases_->OnApplied(result);
+                    serialized_results += SerializeForComparison(result);
+                    if (lease_checker_ != nullptr) lease_checker_->OnApplied(result);
                     if (std::holds_alternative<kv::AlarmResponse>(result.response)) {
                       world_.verdict.Fail(
                           "E2: the leader raised a corruption alarm for identical stores");
                     }
                   }
-                  observer_.OnApplied(id(), slot, HashBytes(flat));
+                  observer_.OnApplied(id(), slot, HashBytes(serialized_results));
                 },
-                [this](Slot durable) {
-                  observer_.OnDurableState(id(), durable);
-                  return Injected(Bug::kDurableEarly) ? applied() : durable;
+                [this](Slot durable_slot) {
+                  observer_.OnDurableState(id(), durable_slot);
+                  return IsInjected(Bug::kDurableEarly) ? applied() : durable_slot;
                 }},
                [this](Slot slot) {
-                 return Injected(Bug::kTruncateEarly) && Joined()
+                 return IsInjected(Bug::kTruncateEarly) && HasJoined()
                             ? boot_->core->status().chosen_through
                             : slot;
                }),
@@ -51,8 +51,8 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
     process_.After(absl::ZeroDuration(),
                    [this, message = std::move(message)]() mutable { Receive(std::move(message)); });
   });
-  if (Injected(Bug::kIgnoreSyncs)) storage_.disk().IgnoreFileSyncs();
-  if (Injected(Bug::kIgnoreDirectorySyncs)) storage_.disk().IgnoreDirectorySyncs();
+  if (IsInjected(Bug::kIgnoreSyncs)) storage_.disk().IgnoreFileSyncs();
+  if (IsInjected(Bug::kIgnoreDirectorySyncs)) storage_.disk().IgnoreDirectorySyncs();
 }
 
 Node::~Node() = default;
@@ -68,33 +68,35 @@ void Node::Start() {
 void Node::Recover() {
   // Corruption injected from now on is detected at the next start. Earlier corruption stays
   // recorded, because this process may die before it joins.
-  state_was_corrupted_ = std::exchange(state_corrupted_, false) || state_was_corrupted_;
-  auto opened = storage_.Open();
-  if (!opened.ok()) {
-    OnStorageError(opened.status());
+  state_corrupted_before_open_ =
+      std::exchange(state_corrupted_since_open_, false) || state_corrupted_before_open_;
+  auto opened_storage = storage_.Open();
+  if (!opened_storage.ok()) {
+    OnStorageError(opened_storage.status());
     return;
   }
   boot_ = std::make_unique<BootState>();
   BootState& boot = *boot_;
-  boot.storage = *std::move(opened);
+  boot.storage = *std::move(opened_storage);
   process_.After(SyncLatency(), [this] { Join(); });
 }
 
 void Node::Join() {
-  // Opening the log also issued writes and syncs, which a crash could have undone until now.
+  // Complete the writes and syncs issued while opening the log. Until now, a crash could have
+  // undone them.
   storage_.disk().Settle();
   BootState& boot = *boot_;
   paxos::RecoveredState recovered = std::move(boot.storage.recovered);
   world_.Record(id(), "recover", {{"applied", recovered.applied.value()}},
-                world_.trace.printed() ? scenarios::FormatRecoveredState(recovered) : "");
-  const bool corrupted = std::exchange(state_was_corrupted_, false);
+                world_.trace.is_printing() ? scenarios::FormatRecoveredState(recovered) : "");
+  const bool corrupted = std::exchange(state_corrupted_before_open_, false);
   if (storage_.TakeStateLost() || corrupted) {
     observer_.OnDurableState(id(), recovered.applied);
   }
   observer_.OnRecovered(id(), recovered, !boot.storage.log->damage().empty());
   CheckTruncation();
   InjectRecoveryBugs(recovered);
-  if (!recovered.unknown.empty()) world_.coverage.Hit(CoveragePoint::kLostVoteReported);
+  if (!recovered.lost_votes.empty()) world_.coverage.Hit(CoveragePoint::kLostVoteReported);
   if (recovered.lost_through) world_.coverage.Hit(CoveragePoint::kLostSlotsReported);
   MakeGroup(std::move(recovered));
   StartSnapshots();
@@ -106,18 +108,19 @@ void Node::Join() {
 }
 
 void Node::MakeGroup(paxos::RecoveredState recovered) {
-  testing::NullTelemetry& sinks = testing::NullTelemetry::ForThisThread();
+  testing::NullTelemetry& telemetry = testing::NullTelemetry::ForThisThread();
   BootState& boot = *boot_;
-  boot.workers =
-      std::make_unique<Workers>(world_.loop, process_,
-                                Workers::Hooks{[this](group::Task task) { return DelayOf(task); },
-                                               [this](group::Task task) { return BusyTime(task); },
-                                               [this](group::Task task) { BeforeRun(task); }});
+  boot.workers = std::make_unique<Workers>(
+      world_.loop, process_,
+      Workers::Hooks{[this](group::WorkerKind task) { return WakeUpDelay(task); },
+                     [this](group::WorkerKind task) { return BusyTime(task); },
+                     [this](group::WorkerKind task) { BeforeRun(task); }});
   boot.log_writer = std::make_unique<group::LogWriter>(
-      group::LogWriter::Deps{boot.storage.log.get(), &sinks.metrics, &sinks.logger, &clock_},
-      boot.workers->New(group::Task::kLog),
+      group::LogWriter::Deps{boot.storage.log.get(), &telemetry.metrics, &telemetry.logger,
+                             &clock_},
+      boot.workers->New(group::WorkerKind::kLog),
       [this](absl::string_view, const absl::Status& error) { OnStorageError(error); },
-      options_.tick);
+      options_.tick_interval);
 
   paxos::ReplicaOptions replica = options_.replica;
   replica.seed = random_.Next();
@@ -125,16 +128,16 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
   group::Group::Options options{
       .self = id(),
       .driver = {.group = kGroup,
-                 .ticks = group::Ticks(options_.tick, options_.replica.election_ticks),
-                 .no_leader_timeout = 4 * options_.replica.election_ticks * options_.tick,
+                 .ticks = group::Ticks(options_.tick_interval, options_.replica.election_ticks),
+                 .no_leader_timeout = 4 * options_.replica.election_ticks * options_.tick_interval,
                  .max_log_bytes = options_.max_log_bytes,
-                 .reject_commands_above = options_.reject_commands_above,
-                 .drop_messages_above = options_.drop_messages_above},
+                 .reject_commands_backlog_bytes = options_.reject_commands_above,
+                 .drop_messages_backlog_bytes = options_.drop_messages_above},
       .applier = options_.applier,
-      .first_sequence = Injected(Bug::kReuseCommandIds) ? 1 : random_.Next()};
+      .first_sequence = IsInjected(Bug::kReuseCommandIds) ? 1 : random_.Next()};
   options.applier.self = id();
   options.applier.window = options_.replica.window;
-  group::Group::Recovered known{recovered.vote_floor, recovered.configurations};
+  group::Group::Recovered recovered_group_state{recovered.vote_floor, recovered.configurations};
   auto core = std::make_unique<ObservedCore>(
       ObservedCore::Identity{id(), process_.boot_id(), options_.replica.election_ticks,
                              options_.bug},
@@ -144,8 +147,9 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
   boot.group = std::make_unique<group::Group>(
       options,
       group::Group::Deps{boot.workers.get(), boot.storage.log.get(), boot.log_writer.get(),
-                         boot.storage.state.get(), this, &sinks.metrics, &sinks.logger, &clock_},
-      std::move(core), std::move(known));
+                         boot.storage.state.get(), this, &telemetry.metrics, &telemetry.logger,
+                         &clock_},
+      std::move(core), std::move(recovered_group_state));
   boot.corruption_checker = std::make_unique<group::CorruptionChecker>(
       options_.corruption_check_interval, boot.group.get(),
       [this](const group::CorruptionChecker::HashQuery& query, const auto& done) {
@@ -153,9 +157,10 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
           done(nodes_[query.member.value() - 1]->HashStore(query.revision));
         });
       });
-  if (leases_ == nullptr) return;
+  if (lease_checker_ == nullptr) return;
   boot.lessor = std::make_unique<group::Lessor>(
-      group::Lessor::Options{.election_timeout = options_.replica.election_ticks * options_.tick},
+      group::Lessor::Options{.election_timeout =
+                                 options_.replica.election_ticks * options_.tick_interval},
       boot.group.get());
 }
 
@@ -181,7 +186,7 @@ void Node::Wipe() {
   world_.Record(id(), "wipe", {});
   storage_.Wipe();
   observer_.OnWiped(id());
-  truncated_for_ = Slot();
+  installed_snapshot_slot_ = Slot();
   wiped_ = true;
 }
 
@@ -251,17 +256,17 @@ void Node::RemoveIdleSnapshots() {
   process_.After(options_.snapshot.idle_timeout / 4, [this] { RemoveIdleSnapshots(); });
 }
 
-absl::Duration Node::DelayOf(group::Task task) {
+absl::Duration Node::WakeUpDelay(group::WorkerKind task) {
   // Exempt the driver, because its next tick would mask the lost wake-up.
-  if (Injected(Bug::kLoseWakeUps) && task != group::Task::kDrive && random_.Chance(0.1)) {
+  if (IsInjected(Bug::kLoseWakeUps) && task != group::WorkerKind::kDriver && random_.Chance(0.1)) {
     return absl::InfiniteDuration();
   }
   switch (task) {
-    case group::Task::kDrive:
+    case group::WorkerKind::kDriver:
       return options_.ready_delay == absl::ZeroDuration()
                  ? absl::ZeroDuration()
                  : DrawDuration(random_, options_.ready_delay);
-    case group::Task::kApply:
+    case group::WorkerKind::kApply:
       return DrawDuration(random_, options_.apply_latency);
     default:
       return absl::ZeroDuration();
@@ -270,42 +275,43 @@ absl::Duration Node::DelayOf(group::Task task) {
 
 // Returns how long the worker stays blocked. The log worker waits for the disk, and the applier
 // waits for a stall to end.
-absl::Duration Node::BusyTime(group::Task task) {
-  if (task == group::Task::kApply && apply_stalled_until_ > world_.loop.now()) {
+absl::Duration Node::BusyTime(group::WorkerKind task) {
+  if (task == group::WorkerKind::kApply && apply_stalled_until_ > world_.loop.now()) {
     world_.coverage.Hit(CoveragePoint::kApplyStalled);
     return apply_stalled_until_ - world_.loop.now();
   }
-  if (task != group::Task::kLog || !boot_->storage.log->device_busy()) return absl::ZeroDuration();
+  if (task != group::WorkerKind::kLog || !boot_->storage.log->device_busy())
+    return absl::ZeroDuration();
   const absl::Duration latency = SyncLatency();
   if (boot_->fetching) {
     process_.After(latency / 2, [this] { RunSnapshotHook(SnapshotStage::kTruncated); });
   }
-  if (Injected(Bug::kReleaseBeforeSync)) {
+  if (IsInjected(Bug::kReleaseBeforeSync)) {
     process_.After(latency, [this] { SettleLog(); });
     return absl::ZeroDuration();
   }
   return latency;
 }
 
-void Node::BeforeRun(group::Task task) {
-  if (task == group::Task::kLog && !Injected(Bug::kReleaseBeforeSync)) SettleLog();
+void Node::BeforeRun(group::WorkerKind task) {
+  if (task == group::WorkerKind::kLog && !IsInjected(Bug::kReleaseBeforeSync)) SettleLog();
 }
 
 void Node::SettleLog() {
   if (!boot_->storage.log->device_busy()) return;
   storage_.disk().Settle();
-  const std::vector<paxos::Record> durable = boot_->storage.log->Settle();
-  observer_.OnDurable(id(), durable);
-  for (const paxos::Record& record : durable) {
+  const std::vector<paxos::Record> durable_records = boot_->storage.log->Settle();
+  observer_.OnDurable(id(), durable_records);
+  for (const paxos::Record& record : durable_records) {
     coverage_tracker_.OnDurable(id(), record);
     world_.Record(id(), "logged", {{"kind", record.body.index()}},
-                  world_.trace.printed() ? scenarios::FormatRecord(record.body) : "");
+                  world_.trace.is_printing() ? scenarios::FormatRecord(record.body) : "");
     may_vote_ = may_vote_ || std::holds_alternative<paxos::MayVoteRecord>(record.body);
   }
 }
 
 void Node::Receive(paxos::Message message) {
-  if (!Joined()) return;  // Still recovering.
+  if (!HasJoined()) return;  // Still recovering.
   std::vector<paxos::Message> messages;
   messages.push_back(std::move(message));
   boot_->group->Receive(std::move(messages));
@@ -346,19 +352,19 @@ absl::Duration Node::SyncLatency() {
 }
 
 std::optional<paxos::ReplicaStatus> Node::Status() const {
-  if (!Joined()) return std::nullopt;
+  if (!HasJoined()) return std::nullopt;
   return boot_->core->status();
 }
 
 absl::Duration Node::quorum_contact_age() const {
-  return boot_->core->status().ticks_since_quorum_contact * options_.tick;
+  return boot_->core->status().ticks_since_quorum_contact * options_.tick_interval;
 }
 
 absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
-  if (!Joined()) return absl::UnavailableError("member is down");
+  if (!HasJoined()) return absl::UnavailableError("member is down");
   const auto hash = boot_->storage.state->View()->Hash(revision, [] { return false; });
   if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
-  world_.coverage.Hit(CoveragePoint::kStoreCompared);
+  world_.coverage.Hit(CoveragePoint::kStoreHashed);
   return hash.response;
 }
 

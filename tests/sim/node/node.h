@@ -38,11 +38,11 @@
 namespace synod::sim {
 
 struct SnapshotOptions {
-  size_t chunk_bytes = 4096;                                // Size of a stream chunk.
-  absl::Duration pace = absl::Microseconds(100);            // Mean time between chunks.
-  absl::Duration idle_timeout = absl::Seconds(30);          // Lifetime of an unused snapshot.
-  absl::Duration stream_timeout = absl::Milliseconds(500);  // Timeout for an idle stream.
-  absl::Duration read_drain_time = absl::Milliseconds(1);   // Mean time to drain the old state.
+  size_t chunk_bytes = 4096;                                     // Size of a stream chunk.
+  absl::Duration mean_chunk_interval = absl::Microseconds(100);  // Mean time between chunks.
+  absl::Duration idle_timeout = absl::Seconds(30);               // Lifetime of an unused snapshot.
+  absl::Duration stream_timeout = absl::Milliseconds(500);       // Timeout for an idle stream.
+  absl::Duration read_drain_time = absl::Milliseconds(1);  // Mean time to drain the old state.
 };
 
 struct NodeOptions {
@@ -50,7 +50,7 @@ struct NodeOptions {
   paxos::ReplicaOptions replica;
   group::Applier::Options applier;
   absl::Duration apply_latency = absl::Microseconds(100);  // Mean time to apply one batch.
-  absl::Duration tick = absl::Milliseconds(50);            // Includes this node's clock drift.
+  absl::Duration tick_interval = absl::Milliseconds(50);   // Includes this node's clock drift.
   absl::Duration sync_latency = absl::Milliseconds(1);
   // Mean time that inputs accumulate before the driver runs. May be zero.
   absl::Duration ready_delay;
@@ -82,8 +82,8 @@ class NodeClock final : public Clock {
 
 class Node final : private group::Host {
  public:
-  using WriteDone = std::function<void(WriteReply)>;
-  using ReadDone = std::function<void(ReadReply)>;
+  using WriteCallback = std::function<void(WriteReply)>;
+  using ReadCallback = std::function<void(ReadReply)>;
 
   // All dependencies must outlive the node.
   struct Deps {
@@ -91,7 +91,7 @@ class Node final : private group::Host {
     Observer& observer;
     CoverageTracker& coverage_tracker;
     const std::vector<std::unique_ptr<Node>>& nodes;  // All nodes, indexed by ID - 1.
-    LeaseChecker* leases;                             // Null if the run has no leases.
+    LeaseChecker* lease_checker;                      // Null if the run has no leases.
   };
 
   Node(World& world, const Deps& deps, NodeOptions options, Random random);
@@ -109,11 +109,12 @@ class Node final : private group::Host {
   void LosePower();  // Unsynced data may be lost.
   // Stops the node permanently, because it was removed or must not participate.
   void Retire();
-  // Kill the node and erase its disk or its state engine, respectively. The node may be restarted.
+  // Both methods kill the node. Wipe() erases its disk, and LoseEngine() erases only its state
+  // engine. The node may be restarted.
   void Wipe();
   void LoseEngine();
-  // Corrupt the log files or the state and snapshot files, respectively. Return the location of the
-  // corruption, or an empty string.
+  // CorruptLog() corrupts the log files, and CorruptState() the state and snapshot files. Both
+  // return the location of the corruption, or an empty string.
   std::string CorruptLog(Damage damage, Random random);
   std::string CorruptState(Damage damage, Random random);
   // Points in a snapshot transfer at which faults can be injected. kSent is reached when a chunk is
@@ -130,12 +131,12 @@ class Node final : private group::Host {
   void Resume();
   // Advances the node's clock by `offset`.
   void JumpClock(absl::Duration offset) { clock_offset_ += offset; }
-  // Stalls the applier until `time` from now, starting with its next iteration.
-  void StallApply(absl::Duration time) {
-    apply_stalled_until_ = std::max(apply_stalled_until_, world_.loop.now() + time);
+  // Stalls the applier for `duration` from now, starting with its next iteration.
+  void StallApply(absl::Duration duration) {
+    apply_stalled_until_ = std::max(apply_stalled_until_, world_.loop.now() + duration);
   }
   // Multiplies the latency of subsequent syncs by `factor`.
-  void SlowDisk(double factor) { disk_slowdown_ = factor; }
+  void SetDiskSlowdown(double factor) { disk_slowdown_ = factor; }
   // Returns the time at which all outstanding syncs complete.
   absl::Duration disk_busy_until() const { return disk_busy_until_; }
 
@@ -159,7 +160,7 @@ class Node final : private group::Host {
   bool log_corrupted() const { return log_corrupted_; }
   bool running() const { return process_.alive(); }
   // Returns true if the process is running and has finished recovery.
-  bool Joined() const { return process_.alive() && boot_ && boot_->group; }
+  bool HasJoined() const { return process_.alive() && boot_ && boot_->group; }
   // Returns true if the log has durably recorded that it may vote.
   bool may_vote() const { return may_vote_; }
   // Returns true while the node fetches or installs a snapshot.
@@ -168,21 +169,21 @@ class Node final : private group::Host {
 
   // Proposes a write. `done` runs once unless the process dies. Returns the command ID, or an empty
   // ID if the write is rejected immediately.
-  paxos::CommandId Write(kv::Command command, WriteDone done);
+  paxos::CommandId Write(kv::Command command, WriteCallback done);
   // Serves a read at `min_revision` or later (api/core/call.h).
-  void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadDone done);
+  void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done);
   // QueryLease() runs the query on this node if it is the leader, and otherwise forwards the query
   // to the known leader. `done` runs at most once.
   using LeaseCallback = std::function<void(group::LeaseResult)>;
   void QueryLease(const group::LeaseQuery& query, LeaseCallback done);
-  // Runs `granted` if a linearizable read finds that the candidate holds the lock.
-  void RequestLock(const api::Candidates& candidates, const kv::KeyValue& own_key,
-                   std::function<void()> granted);
+  // Runs `on_granted` if a linearizable read finds that `own_key` holds the lock.
+  void RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,
+                   std::function<void()> on_granted);
 
-  // Watch() delivers all changes from revision `start` on to `stream`, until Unwatch() is called or
-  // the process dies. A `start` of zero means the next revision. Returns the current revision. All
-  // of these methods except Unwatch() require Joined().
-  kv::Revision Watch(watch::Stream* stream, kv::Revision start);
+  // Watch() delivers all changes since `start_revision` to `stream`, until Unwatch() is called or
+  // the process dies. Zero means the next revision. Returns the current revision. All of these
+  // methods except Unwatch() require HasJoined().
+  kv::Revision Watch(watch::Stream* stream, kv::Revision start_revision);
   void Unwatch(watch::Stream* stream);
   void ResumeWatch(watch::Stream* stream);
   void RequestWatchProgress(watch::Stream* stream);
@@ -193,11 +194,11 @@ class Node final : private group::Host {
   }
   uint64_t boot_id() const { return process_.boot_id(); }
 
-  // Returns nullopt unless Joined().
+  // Returns nullopt unless HasJoined().
   std::optional<paxos::ReplicaStatus> Status() const;
-  // Returns the time since the last quorum contact, by the node's own clock. Requires Joined().
+  // Returns the time since the last quorum contact, by the node's own clock. Requires HasJoined().
   absl::Duration quorum_contact_age() const;
-  Slot applied() const { return Joined() ? boot_->group->applier().applied() : Slot(); }
+  Slot applied() const { return HasJoined() ? boot_->group->applier().applied() : Slot(); }
   absl::StatusOr<uint32_t> StateHash() const;
   // Returns the hash that this node reports for the leader's corruption check.
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision) const;
@@ -206,13 +207,13 @@ class Node final : private group::Host {
   struct PendingRead {
     kv::RangeRequest request;
     kv::Revision min_revision;
-    ReadDone done;
+    ReadCallback done;
     // Set by an injected bug. Null means the latest view.
     std::shared_ptr<const kv::ReadView> view;
   };
   // State that is lost when the process dies. The fields are in dependency order.
   struct BootState {
-    OpenStorage storage;
+    OpenedStorage storage;
     std::unique_ptr<Workers> workers;
     std::unique_ptr<group::LogWriter> log_writer;
     std::unique_ptr<group::Group> group;
@@ -227,10 +228,10 @@ class Node final : private group::Host {
   };
 
   // Bug injection (node_bugs.cc).
-  bool Injected(Bug bug) const { return options_.bug == bug; }
+  bool IsInjected(Bug bug) const { return options_.bug == bug; }
   void InjectRecoveryBugs(paxos::RecoveredState& recovered) const;
   paxos::Message InjectMessageBugs(paxos::Message message);
-  bool SkipsReadQuorum() const;
+  bool ShouldSkipReadQuorum() const;
   void InjectOptionBugs(paxos::ReplicaOptions& options) const;
   void ForgetDedupHorizon();
   absl::StatusOr<Slot> CheckpointWithBug(const std::string& dir);
@@ -248,9 +249,9 @@ class Node final : private group::Host {
   absl::Duration SyncLatency();
 
   // Hooks for the simulated worker threads.
-  absl::Duration DelayOf(group::Task task);
-  absl::Duration BusyTime(group::Task task);
-  void BeforeRun(group::Task task);
+  absl::Duration WakeUpDelay(group::WorkerKind task);
+  absl::Duration BusyTime(group::WorkerKind task);
+  void BeforeRun(group::WorkerKind task);
   // Completes all outstanding disk operations of the log.
   void SettleLog();
 
@@ -258,14 +259,14 @@ class Node final : private group::Host {
 
   // group::Host implementation.
   void Send(std::vector<paxos::Message> messages) override;
-  void Fetch(const paxos::SnapshotFetch& fetch) override;
+  void FetchSnapshot(const paxos::SnapshotFetch& fetch) override;
   void OnStatus(const paxos::ReplicaStatus& status, absl::Duration contact) override;
   void OnProgress(std::vector<paxos::MemberProgress>) override {}
   void OnResults(absl::Span<const kv::Result> results) override {
     if (boot_->lessor != nullptr) boot_->lessor->OnApplied(results);
   }
   void OnApplied() override;
-  void OnConfigured(const paxos::ConfigurationHistory&) override {}
+  void OnConfigurationChanged(const paxos::ConfigurationHistory&) override {}
   void OnWiped() override;
   void OnRemoved() override;
   void OnStateFailure(const group::State& state, absl::string_view operation,
@@ -277,11 +278,11 @@ class Node final : private group::Host {
   bool SendPiece(SnapshotPiece piece);
   void RequestSnapshot(NodeId sender, const SnapshotRequest& request);
   void StartFetch(const paxos::SnapshotFetch& fetch);
-  void Install();
+  void InstallSnapshot();
   void ReplaceState(std::shared_ptr<group::State> state);
   void SwapDirectories(Slot slot, paxos::ConfigurationHistory configurations);
   void AbortInstall();
-  void EndFetch(group::FetchResult end);
+  void EndFetch(group::FetchResult result);
   // Runs `callback` after the disk has completed all operations issued for `stage`.
   void AfterSync(SnapshotStage stage, EventLoop::Action callback);
   void RunSnapshotHook(SnapshotStage stage);
@@ -297,7 +298,7 @@ class Node final : private group::Host {
   Observer& observer_;
   CoverageTracker& coverage_tracker_;
   const std::vector<std::unique_ptr<Node>>& nodes_;
-  LeaseChecker* const leases_;
+  LeaseChecker* const lease_checker_;
   const NodeOptions options_;
   Random random_;
   Random disk_random_;
@@ -317,10 +318,10 @@ class Node final : private group::Host {
   absl::Duration resumed_at_ = -absl::InfiniteDuration();
   NodeClock clock_{world_.loop, clock_offset_};
   std::array<std::function<bool()>, kNumSnapshotStages> snapshot_hooks_;
-  bool state_corrupted_ = false;      // Corrupted since the state was last opened.
-  bool state_was_corrupted_ = false;  // Corrupted before that, but after the last join.
+  bool state_corrupted_since_open_ = false;
+  bool state_corrupted_before_open_ = false;  // Reset when the node joins the group.
   // Slot of the last installed snapshot. The log must be durably truncated through this slot.
-  Slot truncated_for_;
+  Slot installed_snapshot_slot_;
   std::unique_ptr<BootState> boot_;
 };
 

@@ -10,27 +10,27 @@
 namespace synod::sim {
 
 void Node::InjectRecoveryBugs(paxos::RecoveredState& recovered) const {
-  if (Injected(Bug::kForgetPromise)) recovered.promised = paxos::Ballot();
-  if (Injected(Bug::kReuseBallot) && recovered.promised.node == id()) --recovered.promised.round;
-  if (Injected(Bug::kForgetVotes)) recovered.accepted.clear();
-  if (Injected(Bug::kHideLostVotes)) {
-    recovered.unknown.clear();
+  if (IsInjected(Bug::kForgetPromise)) recovered.promised = paxos::Ballot();
+  if (IsInjected(Bug::kReuseBallot) && recovered.promised.node == id()) --recovered.promised.round;
+  if (IsInjected(Bug::kForgetVotes)) recovered.accepted.clear();
+  if (IsInjected(Bug::kHideLostVotes)) {
+    recovered.lost_votes.clear();
     recovered.lost_through = paxos::Ballot();
   }
-  if (Injected(Bug::kUnderstateLostVotes)) {
-    for (paxos::UnknownVote& vote : recovered.unknown) vote.bound = paxos::Ballot();
+  if (IsInjected(Bug::kUnderstateLostVotes)) {
+    for (paxos::UnknownVote& vote : recovered.lost_votes) vote.bound = paxos::Ballot();
     if (recovered.lost_through) recovered.lost_through = {1, NodeId(1)};
   }
-  if (Injected(Bug::kVoteImmediately)) recovered.may_vote = true;
-  if (Injected(Bug::kSameIncarnation)) recovered.incarnation = id().value();
-  if (Injected(Bug::kForgetConfigurations) && !options_.voters.empty()) {
+  if (IsInjected(Bug::kVoteImmediately)) recovered.may_vote = true;
+  if (IsInjected(Bug::kSameIncarnation)) recovered.incarnation = id().value();
+  if (IsInjected(Bug::kForgetConfigurations) && !options_.voters.empty()) {
     recovered.configurations =
         paxos::ConfigurationHistory(testing::ConfigurationOf(options_.voters));
   }
 }
 
 void Node::InjectOptionBugs(paxos::ReplicaOptions& options) const {
-  if (Injected(Bug::kWiderWindow) && id() == NodeId(1)) options.window *= 2;
+  if (IsInjected(Bug::kWiderWindow) && id() == NodeId(1)) options.window *= 2;
 }
 
 void Node::ForgetDedupHorizon() {
@@ -50,26 +50,26 @@ void Node::ForgetDedupHorizon() {
 
 absl::StatusOr<Slot> Node::CheckpointWithBug(const std::string& dir) {
   const group::State& state = *boot_->storage.state->Get();
-  const std::string current = boot_->storage.directories->current();
-  const storage::MemoryImage before = storage_.engine_disk().Load(current);
+  const std::string current = boot_->storage.directories->active_dir();
+  const storage::MemoryImage image_before_flush = storage_.engine_disk().Load(current);
   if (absl::Status status = state.engine->Flush(); !status.ok()) return status;
   storage::MemoryImage image = storage_.engine_disk().Load(current);
   storage::MemoryTree& keys = image[static_cast<size_t>(storage::Column::kCurrent)];
-  if (Injected(Bug::kMixedSnapshot)) {
-    keys = before[static_cast<size_t>(storage::Column::kCurrent)];
+  if (IsInjected(Bug::kMixedSnapshot)) {
+    keys = image_before_flush[static_cast<size_t>(storage::Column::kCurrent)];
   } else {
-    storage::MemoryTree::Cursor first(keys);
-    first.SeekFirst();
-    if (first.valid()) keys.Erase(std::string(first.key()));
+    storage::MemoryTree::Cursor cursor(keys);
+    cursor.SeekFirst();
+    if (cursor.valid()) keys.Erase(std::string(cursor.key()));
   }
   if (auto status = storage_.engine_disk().Checkpoint(dir, image); !status.ok()) return status;
   return state.machine->applied();
 }
 
-bool Node::SkipsReadQuorum() const {
-  if (Injected(Bug::kReadWithoutQuorum)) return true;
-  return Injected(Bug::kReadAfterPause) && boot_->core->status().leader_serving &&
-         world_.loop.now() - resumed_at_ < options_.replica.election_ticks * options_.tick;
+bool Node::ShouldSkipReadQuorum() const {
+  if (IsInjected(Bug::kReadWithoutQuorum)) return true;
+  return IsInjected(Bug::kReadAfterPause) && boot_->core->status().leader_serving &&
+         world_.loop.now() - resumed_at_ < options_.replica.election_ticks * options_.tick_interval;
 }
 
 // Injects an immediate response that appears to come from the recipient of `sent`.
@@ -83,25 +83,25 @@ void Node::ForgeResponse(const paxos::Message& sent, paxos::MessageBody response
 
 paxos::Message Node::InjectMessageBugs(paxos::Message message) {
   if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
-    if (Injected(Bug::kHideVotes)) promise->accepted.clear();
-    if (Injected(Bug::kPromiseTooHigh)) ++promise->chosen_through;
-    if (Injected(Bug::kUnderstateVotes)) {
+    if (IsInjected(Bug::kHideVotes)) promise->accepted.clear();
+    if (IsInjected(Bug::kPromiseTooHigh)) ++promise->chosen_through;
+    if (IsInjected(Bug::kUnderstateVotes)) {
       for (paxos::AcceptedValue& vote : promise->accepted) vote.ballot = {1, NodeId(1)};
     }
   } else if (auto* accept = std::get_if<paxos::Accept>(&message.body)) {
-    const bool first_other = message.to == NodeId(id() == NodeId(1) ? 2 : 1);
-    if (Injected(Bug::kForgeAccepted) || (Injected(Bug::kForgeOneVote) && first_other)) {
+    const bool is_first_peer = message.to == NodeId(id() == NodeId(1) ? 2 : 1);
+    if (IsInjected(Bug::kForgeAccepted) || (IsInjected(Bug::kForgeOneVote) && is_first_peer)) {
       ForgeResponse(message, paxos::Accepted{accept->ballot, accept->slot});
     }
-    if (Injected(Bug::kTwoValues) && first_other) accept->value = paxos::Value();
+    if (IsInjected(Bug::kTwoValues) && is_first_peer) accept->value = paxos::Value();
   } else if (auto* heartbeat = std::get_if<paxos::Heartbeat>(&message.body)) {
-    if (Injected(Bug::kWatermarkTooHigh)) ++heartbeat->chosen_through;
-    if (Injected(Bug::kConfirmAnyRound)) {
+    if (IsInjected(Bug::kWatermarkTooHigh)) ++heartbeat->chosen_through;
+    if (IsInjected(Bug::kConfirmAnyRound)) {
       ForgeResponse(message, paxos::HeartbeatReply{heartbeat->ballot, heartbeat->read_round, Slot(),
                                                    Slot(), 0});
     }
   } else if (auto* learned = std::get_if<paxos::Learned>(&message.body)) {
-    if (Injected(Bug::kCatchUpWithNoOps)) {
+    if (IsInjected(Bug::kCatchUpWithNoOps)) {
       for (paxos::ChosenValue& value : learned->values) value.value = paxos::Value();
     }
   }

@@ -23,53 +23,54 @@ Outcome OutcomeOf(group::Failure failure) {
 
 }  // namespace
 
-paxos::CommandId Node::Write(kv::Command command, WriteDone done) {
-  if (!Joined()) {
+paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
+  if (!HasJoined()) {
     done({Outcome::kRejected, {}});
     return {};
   }
-  if (Injected(Bug::kForgetRequestIds)) command.header.request_id.clear();
+  if (IsInjected(Bug::kForgetRequestIds)) command.header.request_id.clear();
   const std::string bytes = kv::EncodeCommand(command.request, command.header);
-  if (Injected(Bug::kAcknowledgeEarly)) {
-    const auto early =
+  if (IsInjected(Bug::kAcknowledgeEarly)) {
+    const auto early_command_id =
         boot_->group->Propose(paxos::CommandKind::kRequest, bytes, absl::InfiniteDuration(),
                               [](const group::ProposeOutcome&) {});
-    if (early) observer_.OnAcknowledged(id(), *early);
+    if (early_command_id) observer_.OnAcknowledged(id(), *early_command_id);
     done({Outcome::kOk, {}});
-    return early.value_or(paxos::CommandId());
+    return early_command_id.value_or(paxos::CommandId());
   }
   const auto command_id = std::make_shared<paxos::CommandId>();
-  const auto proposed = boot_->group->Propose(
+  const auto proposed_id = boot_->group->Propose(
       paxos::CommandKind::kRequest, bytes, clock_.Monotonic() + request_timeout_,
       [this, command_id, done = std::move(done)](group::ProposeOutcome outcome) {
         if (outcome.failure == group::Failure::kOverloaded) {
           world_.coverage.Hit(CoveragePoint::kOverloaded);
         }
         if (outcome.failure == group::Failure::kNone) observer_.OnAcknowledged(id(), *command_id);
-        if (outcome.result.repeated) world_.coverage.Hit(CoveragePoint::kRetryDeduplicated);
+        if (outcome.result.is_duplicate) world_.coverage.Hit(CoveragePoint::kRetryDeduplicated);
         if (outcome.result.error == kv::Error::kRequestIdTooOld) {
           world_.coverage.Hit(CoveragePoint::kEvictedRequestIdRejected);
         }
         done({OutcomeOf(outcome.failure), std::move(outcome.result)});
       });
-  if (proposed) *command_id = *proposed;
+  if (proposed_id) *command_id = *proposed_id;
   return *command_id;
 }
 
-void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadDone done) {
-  if (!Joined()) {
+void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done) {
+  if (!HasJoined()) {
     done({Outcome::kRejected, {}, 0});
     return;
   }
-  if (Injected(Bug::kIgnoreMinRevision)) min_revision = 0;
+  if (IsInjected(Bug::kIgnoreMinRevision)) min_revision = 0;
   PendingRead read{request, min_revision, std::move(done), nullptr};
-  if (Injected(Bug::kReadOldView)) read.view = boot_->storage.state->View();
-  const bool behind = min_revision > 0 && boot_->storage.state->View()->revision() < min_revision;
-  if ((request.serializable && !behind) || SkipsReadQuorum()) {
+  if (IsInjected(Bug::kReadOldView)) read.view = boot_->storage.state->View();
+  const bool is_behind =
+      min_revision > 0 && boot_->storage.state->View()->revision() < min_revision;
+  if ((request.serializable && !is_behind) || ShouldSkipReadQuorum()) {
     ServeRead(read);
     return;
   }
-  if (request.serializable) world_.coverage.Hit(CoveragePoint::kReadWaited);
+  if (request.serializable) world_.coverage.Hit(CoveragePoint::kReadWaitedForMinRevision);
   boot_->group->AwaitReadable(clock_.Monotonic() + request_timeout_,
                               [this, read = std::move(read)](group::Failure failure) {
                                 if (failure == group::Failure::kNone) return ServeRead(read);
@@ -78,7 +79,7 @@ void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, Read
 }
 
 void Node::QueryLease(const group::LeaseQuery& query, LeaseCallback done) {
-  if (!Joined() || paused()) return done({});
+  if (!HasJoined() || paused()) return done({});
   const paxos::ReplicaStatus status = boot_->core->status();
   if (status.leader == id()) return QueryLessor(query, std::move(done));
   if (!status.leader) return done({});
@@ -94,38 +95,39 @@ void Node::QueryLease(const group::LeaseQuery& query, LeaseCallback done) {
 }
 
 void Node::QueryLessor(const group::LeaseQuery& query, LeaseCallback done) {
-  if (!Joined()) return done({});
+  if (!HasJoined()) return done({});
   boot_->lessor->Query({query}, clock_.Monotonic() + request_timeout_,
                        [this, query, done](const std::vector<group::LeaseResult>& responses) {
                          const group::LeaseResult& response = responses.front();
-                         if (query.renew && response.kind == group::LeaseResult::Kind::kSeconds) {
-                           leases_->OnRenewed(query.grant,
-                                              response.seconds + Injected(Bug::kOverstateRenewal));
+                         if (query.renew && response.kind == group::LeaseResult::Kind::kOk) {
+                           lease_checker_->OnRenewed(
+                               query.grant_id,
+                               response.ttl_seconds + IsInjected(Bug::kOverstateRenewal));
                          }
                          done(response);
                        });
 }
 
-void Node::RequestLock(const api::Candidates& candidates, const kv::KeyValue& own_key,
-                       std::function<void()> granted) {
-  if (!Joined() || paused()) return;
-  const auto check_lock = [this, candidates, own_key, granted](group::Failure failure) {
+void Node::RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,
+                       std::function<void()> on_granted) {
+  if (!HasJoined() || paused()) return;
+  const auto check_lock = [this, candidates, own_key, on_granted](group::Failure failure) {
     if (failure != group::Failure::kNone) return;
     auto [exists, predecessor] =
         api::FindQueuePosition(*boot_->storage.state->View(), candidates, own_key, {[] {
           return false;
         }}).response;
-    if (Injected(Bug::kLockWithoutSession)) exists = true;
-    if (Injected(Bug::kLockOutOfOrder) && predecessor &&
+    if (IsInjected(Bug::kLockWithoutSession)) exists = true;
+    if (IsInjected(Bug::kLockOutOfOrder) && predecessor &&
         predecessor->create_revision + 1 == own_key.create_revision)
       predecessor.reset();
-    if (exists && !predecessor) granted();
+    if (exists && !predecessor) on_granted();
   };
   boot_->group->AwaitReadable(clock_.Monotonic() + request_timeout_, check_lock);
 }
 
 void Node::ProposeConfiguration(paxos::Configuration next) {
-  if (!Joined()) return;
+  if (!HasJoined()) return;
   const paxos::ConfigurationChange change{boot_->core->status().configuration_slot,
                                           std::move(next)};
   const auto command = boot_->group->Propose(paxos::CommandKind::kConfiguration, change.Encode(),
@@ -135,13 +137,13 @@ void Node::ProposeConfiguration(paxos::Configuration next) {
 }
 
 bool Node::TransferLeadership(NodeId to) {
-  if (!Joined() || boot_->core->status().role != paxos::Role::kLeader) return false;
+  if (!HasJoined() || boot_->core->status().role != paxos::Role::kLeader) return false;
   boot_->group->TransferLeadership(to);
   return true;
 }
 
 std::vector<paxos::MemberProgress> Node::Progress() const {
-  return Joined() ? boot_->core->progress() : std::vector<paxos::MemberProgress>();
+  return HasJoined() ? boot_->core->progress() : std::vector<paxos::MemberProgress>();
 }
 
 void Node::ServeRead(const PendingRead& read) {
@@ -153,7 +155,7 @@ void Node::ServeRead(const PendingRead& read) {
   }
   if (result.error == kv::Error::kCompacted) {
     world_.coverage.Hit(CoveragePoint::kCompactedReadRejected);
-    if (Injected(Bug::kReadBelowFloor)) result.error = kv::Error::kNone;
+    if (IsInjected(Bug::kReadCompactedRevision)) result.error = kv::Error::kNone;
   }
   if (!read.request.serializable && boot_->core->status().role != paxos::Role::kLeader) {
     world_.coverage.Hit(CoveragePoint::kReadByFollower);

@@ -22,7 +22,7 @@ void Node::StartSnapshots() {
   SnapshotSender::Options sender_options;
   sender_options.store = {SnapshotsDir(), kCluster, options_.snapshot.chunk_bytes,
                           options_.snapshot.idle_timeout, options_.snapshot.idle_timeout};
-  sender_options.pace = options_.snapshot.pace;
+  sender_options.mean_chunk_interval = options_.snapshot.mean_chunk_interval;
   boot_->snapshot_sender = std::make_unique<SnapshotSender>(
       process_, &clock_, &storage_.disk(),
       [this](const std::string& dir) { return Checkpoint(dir); }, std::move(sender_options),
@@ -34,15 +34,16 @@ void Node::StartSnapshots() {
 }
 
 absl::StatusOr<Slot> Node::Checkpoint(const std::string& dir) {
-  if (Injected(Bug::kMixedSnapshot) || Injected(Bug::kLossySnapshot)) return CheckpointWithBug(dir);
+  if (IsInjected(Bug::kMixedSnapshot) || IsInjected(Bug::kLossySnapshot))
+    return CheckpointWithBug(dir);
   return boot_->group->applier().Checkpoint(dir);
 }
 
 void Node::RequestSnapshot(NodeId sender, const SnapshotRequest& request) {
-  Node& other = *nodes_[sender.value() - 1];
-  network_.SendBulk(id(), sender, [&other, request] {
-    other.process_.After(absl::ZeroDuration(), [&other, request] {
-      if (other.Joined()) other.boot_->snapshot_sender->Serve(request);
+  Node& sender_node = *nodes_[sender.value() - 1];
+  network_.SendBulk(id(), sender, [&sender_node, request] {
+    sender_node.process_.After(absl::ZeroDuration(), [&sender_node, request] {
+      if (sender_node.HasJoined()) sender_node.boot_->snapshot_sender->Serve(request);
     });
   });
 }
@@ -52,13 +53,13 @@ bool Node::SendPiece(SnapshotPiece piece) {
   if (std::holds_alternative<SnapshotChunk>(piece.body)) RunSnapshotHook(SnapshotStage::kSent);
   return network_.SendBulk(id(), receiver.id(), [&receiver, piece = std::move(piece)]() mutable {
     receiver.process_.After(absl::ZeroDuration(), [&receiver, piece = std::move(piece)] {
-      if (receiver.Joined()) receiver.boot_->snapshot_receiver->Receive(piece);
+      if (receiver.HasJoined()) receiver.boot_->snapshot_receiver->Receive(piece);
     });
   });
 }
 
 void Node::AfterSync(SnapshotStage stage, EventLoop::Action callback) {
-  if (Injected(Bug::kInstallEarly)) return callback();
+  if (IsInjected(Bug::kInstallEarly)) return callback();
   const absl::Duration latency =
       DrawDuration(snapshot_random_, options_.sync_latency * disk_slowdown_);
   process_.After(latency / 2, [this, stage] { RunSnapshotHook(stage); });
@@ -77,8 +78,9 @@ void Node::RunSnapshotHook(SnapshotStage stage) {
 
 std::string Node::CorruptState(Damage damage, Random random) {
   std::string location = storage_.disk().CorruptUnder(damage, kDataDir, random);
-  state_corrupted_ =
-      state_corrupted_ || (!location.empty() && !absl::StartsWith(location, SnapshotsDir() + "/"));
+  state_corrupted_since_open_ =
+      state_corrupted_since_open_ ||
+      (!location.empty() && !absl::StartsWith(location, SnapshotsDir() + "/"));
   return location;
 }
 
@@ -86,11 +88,11 @@ std::string Node::CorruptSnapshot(SnapshotStage stage, Damage damage, Random ran
   const storage::StateDirectories& directories = *boot_->storage.directories;
   std::string dir = directories.incoming_dir();
   if (stage == SnapshotStage::kSent) dir = SnapshotsDir();
-  if (stage == SnapshotStage::kSwapped) dir = directories.current();
+  if (stage == SnapshotStage::kSwapped) dir = directories.active_dir();
   return storage_.disk().CorruptUnder(damage, dir, random);
 }
 
-void Node::Fetch(const paxos::SnapshotFetch& fetch) {
+void Node::FetchSnapshot(const paxos::SnapshotFetch& fetch) {
   boot_->fetching = true;
   process_.After(absl::ZeroDuration(), [this, fetch] { StartFetch(fetch); });
 }
@@ -99,21 +101,21 @@ void Node::StartFetch(const paxos::SnapshotFetch& fetch) {
   // A snapshot taken before this node was added would make the node conclude that it is not a
   // member. In production, a joining process queries its membership first
   // (services/node/bootstrap.h).
-  const std::optional<Slot> since = observer_.MemberSince(id());
-  if (!since) return EndFetch({});
-  Slot at_least = std::max(fetch.at_least, *since);
-  if (Injected(Bug::kInstallOlder)) at_least = std::max(Slot(1), *since);
-  boot_->snapshot_receiver->Fetch(fetch.from, at_least, [this](const absl::Status& status) {
+  const std::optional<Slot> member_since = observer_.MemberSince(id());
+  if (!member_since) return EndFetch({});
+  Slot min_slot = std::max(fetch.min_slot, *member_since);
+  if (IsInjected(Bug::kInstallOlder)) min_slot = std::max(Slot(1), *member_since);
+  boot_->snapshot_receiver->Fetch(fetch.from, min_slot, [this](const absl::Status& status) {
     if (!status.ok()) {
       world_.coverage.Hit(CoveragePoint::kFetchFailed);
       return EndFetch({});
     }
-    AfterSync(SnapshotStage::kDownloaded, [this] { Install(); });
+    AfterSync(SnapshotStage::kDownloaded, [this] { InstallSnapshot(); });
   });
 }
 
 // Mirrors the installation steps of node::SnapshotReceiver.
-void Node::Install() {
+void Node::InstallSnapshot() {
   const Slot slot = boot_->storage.directories->incoming()->descriptor.slot;
   world_.Record(id(), "fetched", {{"slot", slot.value()}});
   auto state = storage_.OpenIncoming(boot_->storage);
@@ -122,14 +124,14 @@ void Node::Install() {
     return AbortInstall();
   }
   group::Applier& applier = boot_->group->applier();
-  if (applier.Pause() >= slot && !Injected(Bug::kInstallOlder)) {
+  if (applier.Pause() >= slot && !IsInjected(Bug::kInstallOlder)) {
     // The state caught up during the download and must not be rolled back.
     applier.Resume();
     world_.coverage.Hit(CoveragePoint::kSnapshotObsolete);
     return AbortInstall();
   }
-  if (Injected(Bug::kTruncateAfterSwap)) return ReplaceState(*std::move(state));
-  if (Injected(Bug::kInstallEarly)) {
+  if (IsInjected(Bug::kTruncateAfterSwap)) return ReplaceState(*std::move(state));
+  if (IsInjected(Bug::kInstallEarly)) {
     boot_->log_writer->TruncateDurably(kGroup, slot, [] {});
     return ReplaceState(*std::move(state));
   }
@@ -159,8 +161,8 @@ void Node::SwapDirectories(Slot slot, paxos::ConfigurationHistory configurations
   if (!status.ok()) return OnStorageError(status);
   AfterSync(
       SnapshotStage::kSwapped, [this, slot, configurations = std::move(configurations)]() mutable {
-        truncated_for_ = slot;
-        if (Injected(Bug::kTruncateAfterSwap)) {
+        installed_snapshot_slot_ = slot;
+        if (IsInjected(Bug::kTruncateAfterSwap)) {
           process_.After(absl::Seconds(1),
                          [this, slot] { boot_->log_writer->TruncateDurably(kGroup, slot, [] {}); });
         }
@@ -174,18 +176,19 @@ void Node::AbortInstall() {
   AfterSync(SnapshotStage::kSwapped, [this] { EndFetch({}); });
 }
 
-void Node::EndFetch(group::FetchResult end) {
+void Node::EndFetch(group::FetchResult result) {
   boot_->fetching = false;
-  boot_->group->OnFetchDone(std::move(end));
+  boot_->group->OnFetchDone(std::move(result));
 }
 
 // Checks that the log is truncated through the slot of the installed snapshot.
 void Node::CheckTruncation() {
-  const Slot truncated = boot_->storage.log->State(kGroup).truncated_through;
-  if (boot_->storage.state->Get()->machine->applied() >= truncated_for_ &&
-      truncated < truncated_for_) {
-    world_.verdict.Fail(Concat("S1: node ", id(), " has a snapshot of slot ", truncated_for_,
-                               " and a log that is truncated only through ", truncated));
+  const Slot truncated_through = boot_->storage.log->State(kGroup).truncated_through;
+  if (boot_->storage.state->Get()->machine->applied() >= installed_snapshot_slot_ &&
+      truncated_through < installed_snapshot_slot_) {
+    world_.verdict.Fail(Concat("S1: node ", id(), " has a snapshot of slot ",
+                               installed_snapshot_slot_,
+                               " and a log that is truncated only through ", truncated_through));
   }
 }
 

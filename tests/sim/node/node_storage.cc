@@ -7,18 +7,19 @@
 namespace synod::sim {
 
 NodeStorage::NodeStorage(Options options, Random random, Coverage& coverage,
-                         ObservedMachine::Hooks hooks, std::function<Slot(Slot)> truncate_to)
+                         ObservedMachine::Hooks hooks,
+                         std::function<Slot(Slot)> map_truncation_slot)
     : options_(std::move(options)),
-      incarnations_(random.Fork()),
+      incarnation_random_(random.Fork()),
       coverage_(coverage),
       hooks_(std::move(hooks)),
-      truncate_to_(std::move(truncate_to)),
+      map_truncation_slot_(std::move(map_truncation_slot)),
       disk_(random.Fork(), coverage),
       engine_disk_(std::make_shared<storage::MemoryDisk>(&disk_)) {}
 
-absl::StatusOr<OpenStorage> NodeStorage::Open() {
+absl::StatusOr<OpenedStorage> NodeStorage::Open() {
   disk_.StartProcess();
-  OpenStorage opened;
+  OpenedStorage opened;
   if (absl::Status status = OpenLog(opened); !status.ok()) return status;
   if (absl::Status status = LoadState(opened); !status.ok()) return status;
 
@@ -33,21 +34,21 @@ absl::StatusOr<OpenStorage> NodeStorage::Open() {
   return opened;
 }
 
-absl::Status NodeStorage::OpenLog(OpenStorage& opened) {
+absl::Status NodeStorage::OpenLog(OpenedStorage& opened) {
   storage::AcceptorLogOptions options;
   options.dir = kLogDir;
   options.cluster = kCluster;
   options.node = options_.node;
   options.segment_bytes = options_.segment_bytes;
   options.spare_segments = 0;  // Avoids a background thread, because a run is single-threaded.
-  options.new_incarnation = incarnations_.Next();
+  options.new_incarnation = incarnation_random_.Next();
   auto log = storage::AcceptorLog::Open(&disk_, options);
   if (log.ok())
-    opened.log = std::make_unique<ObservedLog>(*std::move(log), coverage_, truncate_to_);
+    opened.log = std::make_unique<ObservedLog>(*std::move(log), coverage_, map_truncation_slot_);
   return log.status();
 }
 
-absl::Status NodeStorage::LoadState(OpenStorage& opened) {
+absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
   if (absl::Status status = OpenDirectories(opened); !status.ok()) return status;
   auto state = OpenOrReplaceState(opened);
   if (!state.ok()) return state.status();
@@ -65,7 +66,7 @@ absl::Status NodeStorage::LoadState(OpenStorage& opened) {
   return absl::OkStatus();
 }
 
-absl::Status NodeStorage::OpenDirectories(OpenStorage& opened) {
+absl::Status NodeStorage::OpenDirectories(OpenedStorage& opened) {
   auto directories = storage::StateDirectories::Open(&disk_, kDataDir);
   if (absl::IsDataLoss(directories.status())) {
     // Simulate an operator who follows the instructions in the error message.
@@ -84,9 +85,10 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
   if (!engine.ok()) return engine.status();
   // Use small limits, so that even a few keys and short values produce multiple buckets and
   // separately stored values.
-  auto machine = kv::StateMachine::Open(
-      engine->get(),
-      {.cache_bytes = 4096, .bucket_keys = 4, .large_value = 8, .dedup = options_.dedup});
+  auto machine = kv::StateMachine::Open(engine->get(), {.cache_bytes = 4096,
+                                                        .max_bucket_keys = 4,
+                                                        .large_value_threshold = 8,
+                                                        .dedup = options_.dedup});
   if (!machine.ok()) return machine.status();
   auto state = std::make_shared<group::State>();
   state->dir = dir;
@@ -97,8 +99,9 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
 
 // Replaces a corrupt state with an empty state, which is then rebuilt from the log and from other
 // members.
-absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(OpenStorage& opened) {
-  const std::string dir = opened.directories->current();
+absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(
+    OpenedStorage& opened) {
+  const std::string dir = opened.directories->active_dir();
   auto state = OpenStateIn(dir);
   if (!absl::IsDataLoss(state.status())) return state;
   coverage_.Hit(CoveragePoint::kStateDamaged);
@@ -107,7 +110,7 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(Op
   return OpenStateIn(dir);
 }
 
-absl::Status NodeStorage::FinishInstalling(OpenStorage& opened) {
+absl::Status NodeStorage::FinishInstalling(OpenedStorage& opened) {
   const Slot slot = opened.directories->incoming()->descriptor.slot;
   const bool truncated = opened.log->State(kGroup).truncated_through >= slot;
   coverage_.Hit(truncated ? CoveragePoint::kCrashBeforeSwap
@@ -124,7 +127,7 @@ absl::Status NodeStorage::FinishInstalling(OpenStorage& opened) {
 }
 
 absl::StatusOr<paxos::ConfigurationHistory> NodeStorage::Configurations(
-    const OpenStorage& opened) const {
+    const OpenedStorage& opened) const {
   const std::string& stored = opened.state->Get()->machine->configurations();
   if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
   // Unless the log was truncated, it contains every change to the initial configuration.
@@ -134,7 +137,7 @@ absl::StatusOr<paxos::ConfigurationHistory> NodeStorage::Configurations(
 }
 
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenIncoming(
-    const OpenStorage& opened) const {
+    const OpenedStorage& opened) const {
   auto state = OpenStateIn(opened.directories->incoming_dir());
   if (state.ok() &&
       (*state)->machine->applied() != opened.directories->incoming()->descriptor.slot) {
@@ -143,10 +146,10 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenIncoming(
   return state;
 }
 
-absl::Status NodeStorage::SwapDirectories(OpenStorage& opened) const {
-  const std::string old = opened.directories->current();
+absl::Status NodeStorage::SwapDirectories(OpenedStorage& opened) const {
+  const std::string old_dir = opened.directories->active_dir();
   absl::Status status = opened.directories->Install();
-  if (status.ok()) engine_disk_->Remove(old);
+  if (status.ok()) engine_disk_->Remove(old_dir);
   return status;
 }
 

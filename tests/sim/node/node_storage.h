@@ -32,7 +32,7 @@ inline constexpr char kLogDir[] = "log";
 inline constexpr char kDataDir[] = "data";  // Holds the state directories and snapshots.
 
 // The storage objects used during one boot. They are destroyed in reverse dependency order.
-struct OpenStorage {
+struct OpenedStorage {
   std::unique_ptr<group::AppliedState> state;
   std::unique_ptr<ObservedLog> log;
   std::unique_ptr<storage::StateDirectories> directories;
@@ -48,20 +48,20 @@ class NodeStorage {
     kv::DedupLimits dedup{};
   };
 
-  // `coverage` must outlive this object. `hooks` and `truncate_to` are passed to every state
-  // machine and log that is opened.
+  // `coverage` must outlive this object. `hooks` and `map_truncation_slot` are passed to every
+  // state machine and log that is opened.
   NodeStorage(Options options, Random random, Coverage& coverage, ObservedMachine::Hooks hooks,
-              std::function<Slot(Slot)> truncate_to);
+              std::function<Slot(Slot)> map_truncation_slot);
 
   // Sets the nodes that a joining node contacts first.
   void SetContacts(std::vector<NodeId> contacts) { contacts_ = std::move(contacts); }
 
   // Recovers the storage and completes any interrupted snapshot installation.
-  absl::StatusOr<OpenStorage> Open();
+  absl::StatusOr<OpenedStorage> Open();
 
   // Opens the state in a completed download. Returns DataLoss if the download is corrupt.
-  absl::StatusOr<std::shared_ptr<group::State>> OpenIncoming(const OpenStorage& opened) const;
-  absl::Status SwapDirectories(OpenStorage& opened) const;
+  absl::StatusOr<std::shared_ptr<group::State>> OpenIncoming(const OpenedStorage& opened) const;
+  absl::Status SwapDirectories(OpenedStorage& opened) const;
 
   // Wipe() erases the whole disk, and LoseState() erases the state. The storage must not be in use.
   void Wipe();
@@ -75,21 +75,21 @@ class NodeStorage {
   storage::MemoryDisk& engine_disk() { return *engine_disk_; }
 
  private:
-  absl::Status OpenLog(OpenStorage& opened);
-  absl::Status OpenDirectories(OpenStorage& opened);
+  absl::Status OpenLog(OpenedStorage& opened);
+  absl::Status OpenDirectories(OpenedStorage& opened);
   absl::StatusOr<std::shared_ptr<group::State>> OpenStateIn(const std::string& dir) const;
-  absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState(OpenStorage& opened);
-  absl::Status LoadState(OpenStorage& opened);
-  absl::Status FinishInstalling(OpenStorage& opened);
+  absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState(OpenedStorage& opened);
+  absl::Status LoadState(OpenedStorage& opened);
+  absl::Status FinishInstalling(OpenedStorage& opened);
   // Returns the configuration history as of the applied slot.
-  absl::StatusOr<paxos::ConfigurationHistory> Configurations(const OpenStorage& opened) const;
+  absl::StatusOr<paxos::ConfigurationHistory> Configurations(const OpenedStorage& opened) const;
 
   const Options options_;
   std::vector<NodeId> contacts_;
-  Random incarnations_;
+  Random incarnation_random_;
   Coverage& coverage_;
   const ObservedMachine::Hooks hooks_;
-  const std::function<Slot(Slot)> truncate_to_;
+  const std::function<Slot(Slot)> map_truncation_slot_;
   Disk disk_;
   std::shared_ptr<storage::MemoryDisk> engine_disk_;
   bool state_lost_ = false;

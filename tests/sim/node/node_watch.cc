@@ -14,15 +14,17 @@ watch::Hub Node::MakeHub() {
   });
 }
 
-kv::Revision Node::Watch(watch::Stream* stream, kv::Revision start) {
-  const kv::Revision now = boot_->storage.state->View()->revision();
-  if (Injected(Bug::kWatchTooLate) && start > 0) ++start;
-  if (Injected(Bug::kWatchTwice) && start > 1) --start;
-  boot_->hub.Create(
-      stream, {.key = std::string(1, '\0'), .range_end = std::string(1, '\0'), .start = start},
-      now);
+kv::Revision Node::Watch(watch::Stream* stream, kv::Revision start_revision) {
+  const kv::Revision current_revision = boot_->storage.state->View()->revision();
+  if (IsInjected(Bug::kWatchTooLate) && start_revision > 0) ++start_revision;
+  if (IsInjected(Bug::kWatchTwice) && start_revision > 1) --start_revision;
+  boot_->hub.Create(stream,
+                    {.key = std::string(1, '\0'),
+                     .range_end = std::string(1, '\0'),
+                     .start_revision = start_revision},
+                    current_revision);
   WakeHub();
-  return now;
+  return current_revision;
 }
 
 void Node::Unwatch(watch::Stream* stream) {
@@ -35,7 +37,7 @@ void Node::ResumeWatch(watch::Stream* stream) {
 }
 
 void Node::RequestWatchProgress(watch::Stream* stream) {
-  if (Injected(Bug::kProgressTooFar)) {
+  if (IsInjected(Bug::kProgressTooFar)) {
     return stream->OnProgress(nullptr, boot_->storage.state->View()->revision());
   }
   boot_->hub.RequestProgress(stream);
@@ -43,7 +45,7 @@ void Node::RequestWatchProgress(watch::Stream* stream) {
 }
 
 void Node::OnApplied() {
-  if (Injected(Bug::kForgetDedupHorizon)) ForgetDedupHorizon();
+  if (IsInjected(Bug::kForgetDedupHorizon)) ForgetDedupHorizon();
   if (boot_->hub.size() > 0) WakeHub();
 }
 
@@ -52,8 +54,8 @@ void Node::WakeHub() {
   process_.After(DrawDuration(watch_random_, options_.apply_latency), [this] {
     boot_->hub_scheduled = false;
     if (boot_->hub.size() == 0) return;
-    const auto next = boot_->hub.RunOnce(*boot_->storage.state->View());
-    if (next == watch::Hub::RunResult::kMore) WakeHub();
+    const auto result = boot_->hub.RunOnce(*boot_->storage.state->View());
+    if (result == watch::Hub::RunResult::kMore) WakeHub();
   });
 }
 

@@ -7,10 +7,10 @@ namespace synod::sim {
 namespace {
 
 template <class T>
-void Prepend(std::vector<T>& all, std::vector<T>& first) {
-  all.insert(all.begin(), std::make_move_iterator(first.begin()),
-             std::make_move_iterator(first.end()));
-  first.clear();
+void Prepend(std::vector<T>& target, std::vector<T>& prefix) {
+  target.insert(target.begin(), std::make_move_iterator(prefix.begin()),
+                std::make_move_iterator(prefix.end()));
+  prefix.clear();
 }
 
 }  // namespace
@@ -24,24 +24,25 @@ void ObservedCore::Step(paxos::Message message) {
 }
 
 paxos::Admission ObservedCore::Propose(paxos::Command command) {
-  if (Injected(Bug::kRevokeWithoutBallot)) ForgetBallot(command);
-  if (Injected(Bug::kExpireAnyGrant)) ForgetGrant(command);
+  if (IsInjected(Bug::kRevokeWithoutBallot)) ForgetBallot(command);
+  if (IsInjected(Bug::kExpireAnyGrant)) ForgetGrant(command);
   deps_.observer.OnProposed(command);
-  if (Injected(Bug::kProposeTwice)) core_->Propose(command);
+  if (IsInjected(Bug::kProposeTwice)) core_->Propose(command);
   return core_->Propose(std::move(command));
 }
 
-void ObservedCore::Installed(Slot slot, paxos::ConfigurationHistory configurations) {
+void ObservedCore::OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory configurations) {
   deps_.observer.OnSkipToSnapshot(identity_.node, slot);
-  const Slot known = status().configuration_slot;
-  core_->Installed(Injected(Bug::kInstallTooFar) ? slot.next() : slot, std::move(configurations));
-  if (status().configuration_slot != known) {
+  const Slot previous_configuration_slot = status().configuration_slot;
+  core_->OnSnapshotInstalled(IsInjected(Bug::kInstallTooFar) ? slot.next() : slot,
+                             std::move(configurations));
+  if (status().configuration_slot != previous_configuration_slot) {
     deps_.world.coverage.Hit(CoveragePoint::kSnapshotWithNewConfiguration);
   }
 }
 
 bool ObservedCore::HasReady() const {
-  return core_->HasReady() || !forged_.records.empty() || !forged_.messages.empty();
+  return core_->HasReady() || !forged_output_.records.empty() || !forged_output_.messages.empty();
 }
 
 paxos::Ready ObservedCore::TakeReady() {
@@ -52,9 +53,9 @@ paxos::Ready ObservedCore::TakeReady() {
     deps_.observer.OnDelivered(identity_.node, chosen);
   }
   if (identity_.bug != Bug::kNone) InjectChosenBugs(ready.chosen);
-  Prepend(ready.records, forged_.records);
-  Prepend(ready.messages, forged_.messages);
-  Prepend(ready.messages_after_sync, forged_.messages_after_sync);
+  Prepend(ready.records, forged_output_.records);
+  Prepend(ready.messages, forged_output_.messages);
+  Prepend(ready.messages_after_sync, forged_output_.messages_after_sync);
   deps_.observer.OnLogged(identity_.node, ready.records);
   return ready;
 }

@@ -41,12 +41,12 @@ class ObservedCore final : public testing::ForwardingReplica {
 
   void Step(paxos::Message message) override;
   paxos::Admission Propose(paxos::Command command) override;
-  void Installed(Slot slot, paxos::ConfigurationHistory configurations) override;
+  void OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory configurations) override;
   bool HasReady() const override;
   paxos::Ready TakeReady() override;
 
  private:
-  bool Injected(Bug bug) const { return identity_.bug == bug; }
+  bool IsInjected(Bug bug) const { return identity_.bug == bug; }
   void ReportStatus(const paxos::ReplicaStatus& status);
 
   // Bug injection (core_bugs.cc).
@@ -62,7 +62,7 @@ class ObservedCore final : public testing::ForwardingReplica {
   const Deps deps_;
   Random random_;
   paxos::Ballot last_leader_ballot_;  // Last ballot at which this core was leader.
-  paxos::Ready forged_;               // Output of an injected bug, merged into the next Ready.
+  paxos::Ready forged_output_;        // Output of an injected bug, merged into the next Ready.
 };
 
 }  // namespace synod::sim

@@ -18,18 +18,20 @@ namespace synod::sim {
 
 class ObservedLog final : public storage::AcceptorLog {
  public:
-  // `coverage` must outlive this object. `truncate_to` maps the requested truncation slot to the
-  // actual slot, which lets an injected bug truncate too far.
+  // `coverage` must outlive this object. `map_truncation_slot` maps the requested truncation slot
+  // to the actual slot, which lets an injected bug truncate too far.
   ObservedLog(std::unique_ptr<storage::AcceptorLog> log, Coverage& coverage,
-              std::function<Slot(Slot)> truncate_to)
-      : log_(std::move(log)), coverage_(coverage), truncate_to_(std::move(truncate_to)) {}
+              std::function<Slot(Slot)> map_truncation_slot)
+      : log_(std::move(log)),
+        coverage_(coverage),
+        map_truncation_slot_(std::move(map_truncation_slot)) {}
 
   // Returns true if a sync has been issued since the last Settle().
   bool device_busy() const { return device_busy_; }
   // Called when the disk has settled. Returns the records that became durable.
   std::vector<paxos::Record> Settle() {
     device_busy_ = false;
-    return std::exchange(synced_, {});
+    return std::exchange(synced_records_, {});
   }
 
   uint64_t incarnation() const override { return log_->incarnation(); }
@@ -39,7 +41,7 @@ class ObservedLog final : public storage::AcceptorLog {
   uint64_t SizeBytes() const override { return log_->SizeBytes(); }
 
   absl::Status Append(absl::Span<const paxos::Record> records) override {
-    appended_.insert(appended_.end(), records.begin(), records.end());
+    appended_records_.insert(appended_records_.end(), records.begin(), records.end());
     return log_->Append(records);
   }
 
@@ -47,15 +49,15 @@ class ObservedLog final : public storage::AcceptorLog {
     absl::Status status = log_->Sync();
     if (!status.ok()) return status;
     device_busy_ = true;
-    for (paxos::Record& record : appended_) synced_.push_back(std::move(record));
-    appended_.clear();
+    for (paxos::Record& record : appended_records_) synced_records_.push_back(std::move(record));
+    appended_records_.clear();
     return status;
   }
 
   absl::Status TruncateThrough(GroupId group, Slot slot, storage::TruncationKind kind) override {
     device_busy_ = device_busy_ || kind == storage::TruncationKind::kDurable;
     const uint64_t size = log_->SizeBytes();
-    absl::Status status = log_->TruncateThrough(group, truncate_to_(slot), kind);
+    absl::Status status = log_->TruncateThrough(group, map_truncation_slot_(slot), kind);
     if (log_->SizeBytes() < size) coverage_.Hit(CoveragePoint::kLogTruncated);
     return status;
   }
@@ -72,9 +74,9 @@ class ObservedLog final : public storage::AcceptorLog {
  private:
   const std::unique_ptr<storage::AcceptorLog> log_;
   Coverage& coverage_;
-  const std::function<Slot(Slot)> truncate_to_;
-  std::vector<paxos::Record> appended_;
-  std::vector<paxos::Record> synced_;
+  const std::function<Slot(Slot)> map_truncation_slot_;
+  std::vector<paxos::Record> appended_records_;
+  std::vector<paxos::Record> synced_records_;
   bool device_busy_ = false;
 };
 

@@ -18,9 +18,9 @@ class ObservedMachine final : public kv::StateMachine {
  public:
   struct Hooks {
     // Called in slot order, with one result per command in the slot.
-    std::function<void(Slot, absl::Span<const kv::Result>)> applied;
-    // Maps the machine's durable slot to the slot that DurableApplied() returns.
-    std::function<Slot(Slot)> durable;
+    std::function<void(Slot, absl::Span<const kv::Result>)> on_applied;
+    // Maps the machine's durable slot to the slot that this wrapper reports as durable.
+    std::function<Slot(Slot)> map_durable_slot;
   };
 
   ObservedMachine(std::unique_ptr<kv::StateMachine> machine, Hooks hooks)
@@ -37,23 +37,23 @@ class ObservedMachine final : public kv::StateMachine {
 
   // Keeps all responses, even unneeded ones, because the observer compares them across replicas.
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
-                                                KeepResponse) override {
-    const Slot before = machine_->applied();
+                                                ResponseFilter) override {
+    const Slot previously_applied = machine_->applied();
     absl::StatusOr<std::vector<kv::Result>> results = machine_->Apply(slots);
     if (!results.ok()) return results;
-    absl::Span<const kv::Result> rest(*results);
+    absl::Span<const kv::Result> remaining_results(*results);
     for (const kv::SlotCommands& slot : slots) {
-      if (slot.slot <= before) continue;
-      hooks_.applied(slot.slot, rest.subspan(0, slot.commands.size()));
-      rest.remove_prefix(slot.commands.size());
+      if (slot.slot <= previously_applied) continue;
+      hooks_.on_applied(slot.slot, remaining_results.subspan(0, slot.commands.size()));
+      remaining_results.remove_prefix(slot.commands.size());
     }
     return results;
   }
 
-  absl::StatusOr<Slot> DurableApplied() override {
-    const absl::StatusOr<Slot> durable = machine_->DurableApplied();
+  absl::StatusOr<Slot> DurableAppliedSlot() override {
+    const absl::StatusOr<Slot> durable = machine_->DurableAppliedSlot();
     if (!durable.ok()) return durable;
-    return hooks_.durable(*durable);
+    return hooks_.map_durable_slot(*durable);
   }
 
  private:

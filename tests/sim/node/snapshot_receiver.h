@@ -25,17 +25,17 @@ class SnapshotReceiver {
     absl::Duration stream_timeout = absl::Milliseconds(500);  // Timeout for an idle stream.
   };
   // Sends a request, which may be lost.
-  using SendRequest = std::function<void(NodeId from, SnapshotRequest request)>;
-  using Done = std::function<void(absl::Status)>;
+  using SendRequest = std::function<void(NodeId sender, SnapshotRequest request)>;
+  using DoneCallback = std::function<void(absl::Status)>;
 
   // All references and pointers must outlive the receiver.
   SnapshotReceiver(World& world, Process& process, storage::Env* env,
                    storage::StateDirectories* directories, Options options,
                    SendRequest send_request);
 
-  // Downloads a snapshot of slot `at_least` or later. `done` runs once, when the download completes
-  // or the retries are exhausted. Only one fetch may be in progress at a time.
-  void Fetch(NodeId from, Slot at_least, Done done);
+  // Downloads a snapshot of `min_slot` or later. `done` runs once, when the download completes or
+  // the retries are exhausted. Only one fetch may be in progress at a time.
+  void Fetch(NodeId sender, Slot min_slot, DoneCallback done);
 
   void Receive(const SnapshotPiece& piece);
 
@@ -44,10 +44,10 @@ class SnapshotReceiver {
   void ArmTimeout();
   // Handles a failed attempt in the same way as node::SnapshotReceiver::Download().
   void Retry(const absl::Status& status);
-  void End(const absl::Status& status);
-  absl::Status Start(const storage::SnapshotDescriptor& descriptor);
-  absl::Status On(const SnapshotBegin& begin);
-  absl::Status On(const SnapshotChunk& chunk);
+  void FinishFetch(const absl::Status& status);
+  absl::Status StartDownload(const storage::SnapshotDescriptor& descriptor);
+  absl::Status OnBegin(const SnapshotBegin& begin);
+  absl::Status OnChunk(const SnapshotChunk& chunk);
   void OnEnd(const absl::Status& status);
 
   World& world_;
@@ -57,15 +57,15 @@ class SnapshotReceiver {
   const Options options_;
   const SendRequest send_request_;
 
-  Done done_;  // Set while a fetch is in progress.
-  NodeId from_;
-  Slot at_least_;
+  DoneCallback done_;  // Set while a fetch is in progress.
+  NodeId sender_;
+  Slot min_slot_;
   int attempts_ = 0;
   absl::Status last_error_;
   std::unique_ptr<storage::SnapshotDownload> download_;
-  uint64_t snapshot_ = 0;  // ID of the incoming snapshot, or zero if not known yet.
-  uint64_t stream_ = 0;    // Number of the current stream.
-  uint64_t pieces_ = 0;    // Total number of pieces received.
+  uint64_t snapshot_id_ = 0;      // ID of the incoming snapshot, or zero if not known yet.
+  uint64_t stream_number_ = 0;    // Number of the current stream.
+  uint64_t pieces_received_ = 0;  // Total number of pieces received.
 };
 
 }  // namespace synod::sim

@@ -7,8 +7,8 @@
 namespace synod::sim {
 
 SnapshotSender::SnapshotSender(Process& process, const Clock* clock, storage::Env* env,
-                               group::SnapshotStore::Checkpoint checkpoint, Options options,
-                               Random random, Send send)
+                               group::SnapshotStore::CheckpointFn checkpoint, Options options,
+                               Random random, SendFn send)
     : process_(process),
       options_(std::move(options)),
       random_(random),
@@ -16,39 +16,41 @@ SnapshotSender::SnapshotSender(Process& process, const Clock* clock, storage::En
       store_(options_.store, env, std::move(checkpoint), clock) {}
 
 void SnapshotSender::Serve(const SnapshotRequest& request) {
-  auto source = store_.Open(request.at_least, request.from.snapshot);
+  auto source = store_.Open(request.min_slot, request.start_position.snapshot_id);
   if (!source.ok()) {
     send_({request.stream, SnapshotEnd{source.status()}});
     return;
   }
-  auto stream = std::make_shared<Stream>(Stream{request.stream, *std::move(source), request.from});
-  if (send_({stream->id, SnapshotBegin{stream->source->descriptor()}})) Continue(stream);
+  auto stream =
+      std::make_shared<Stream>(Stream{request.stream, *std::move(source), request.start_position});
+  if (send_({stream->id, SnapshotBegin{stream->source->descriptor()}})) ScheduleNextPiece(stream);
 }
 
-void SnapshotSender::Continue(std::shared_ptr<Stream> stream) {
-  process_.After(DrawDuration(random_, options_.pace),
+void SnapshotSender::ScheduleNextPiece(std::shared_ptr<Stream> stream) {
+  process_.After(DrawDuration(random_, options_.mean_chunk_interval),
                  [this, stream = std::move(stream)] { SendNext(stream); });
 }
 
 void SnapshotSender::SendNext(const std::shared_ptr<Stream>& stream) {
-  group::SnapshotPosition& at = stream->at;
+  group::SnapshotPosition& position = stream->position;
   const group::SnapshotSource& source = *stream->source;
-  while (at.file < source.files() && at.offset >= source.FileBytes(at.file)) {
-    ++at.file;
-    at.offset = 0;
+  while (position.file < source.file_count() &&
+         position.offset >= source.FileBytes(position.file)) {
+    ++position.file;
+    position.offset = 0;
   }
-  if (at.file == source.files()) {
+  if (position.file == source.file_count()) {
     send_({stream->id, SnapshotEnd{absl::OkStatus()}});
     return;
   }
-  auto data = source.Read(at.file, at.offset);
+  auto data = source.Read(position.file, position.offset);
   if (!data.ok()) {
     send_({stream->id, SnapshotEnd{data.status()}});
     return;
   }
-  SnapshotChunk chunk{at.file, at.offset, *std::move(data)};
-  at.offset += chunk.data.size();
-  if (send_({stream->id, std::move(chunk)})) Continue(stream);
+  SnapshotChunk chunk{position.file, position.offset, *std::move(data)};
+  position.offset += chunk.data.size();
+  if (send_({stream->id, std::move(chunk)})) ScheduleNextPiece(stream);
 }
 
 }  // namespace synod::sim

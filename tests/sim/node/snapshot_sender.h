@@ -19,15 +19,15 @@ class SnapshotSender {
  public:
   struct Options {
     group::SnapshotStore::Options store;
-    absl::Duration pace = absl::Microseconds(100);  // Mean time between pieces.
+    absl::Duration mean_chunk_interval = absl::Microseconds(100);  // Mean time between pieces.
   };
   // Sends a piece. Returns false if the connection broke.
-  using Send = std::function<bool(SnapshotPiece)>;
+  using SendFn = std::function<bool(SnapshotPiece)>;
 
   // All references and pointers must outlive the sender.
   SnapshotSender(Process& process, const Clock* clock, storage::Env* env,
-                 group::SnapshotStore::Checkpoint checkpoint, Options options, Random random,
-                 Send send);
+                 group::SnapshotStore::CheckpointFn checkpoint, Options options, Random random,
+                 SendFn send);
 
   void Serve(const SnapshotRequest& request);
 
@@ -38,16 +38,16 @@ class SnapshotSender {
   struct Stream {
     StreamId id;
     std::shared_ptr<const group::SnapshotSource> source;
-    group::SnapshotPosition at;
+    group::SnapshotPosition position;
   };
 
-  void Continue(std::shared_ptr<Stream> stream);
+  void ScheduleNextPiece(std::shared_ptr<Stream> stream);
   void SendNext(const std::shared_ptr<Stream>& stream);
 
   Process& process_;
   const Options options_;
   Random random_;
-  const Send send_;
+  const SendFn send_;
   group::SnapshotStore store_;
 };
 

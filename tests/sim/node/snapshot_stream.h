@@ -26,8 +26,8 @@ struct StreamId {
 
 struct SnapshotRequest {
   StreamId stream;
-  Slot at_least;
-  group::SnapshotPosition from;
+  Slot min_slot;
+  group::SnapshotPosition start_position;
 };
 
 struct SnapshotBegin {

@@ -11,7 +11,7 @@ namespace {
 
 // Returns the number of bytes from `offset` to the next sector boundary.
 size_t BytesToSectorEnd(uint64_t offset) {
-  return kDiskSector - offset % kDiskSector;
+  return kSectorSize - offset % kSectorSize;
 }
 
 }  // namespace
@@ -43,12 +43,12 @@ void Disk::Layer::Write(const Operation& write) {
   std::string& content = contents[write.file].Mutable();
   if (content.size() < write.offset) content.resize(write.offset);
   content.replace(write.offset, write.data.size(), write.data);
-  if (!torn.empty()) torn.erase(write.file);
-  if (write.torn) torn.insert(write.file);
+  if (!torn_files.empty()) torn_files.erase(write.file);
+  if (write.torn) torn_files.insert(write.file);
   if (faults.empty()) return;
   const uint64_t end = write.offset + write.data.size();
-  faults.erase(faults.lower_bound({write.file, write.offset / kDiskSector}),
-               faults.lower_bound({write.file, (end + kDiskSector - 1) / kDiskSector}));
+  faults.erase(faults.lower_bound({write.file, write.offset / kSectorSize}),
+               faults.lower_bound({write.file, (end + kSectorSize - 1) / kSectorSize}));
 }
 
 bool Disk::Layer::HasFaults(FileNumber file) const {
@@ -64,43 +64,43 @@ std::string Disk::DirectoryOf(const std::string& path) {
 // The kernel marks pages as clean after a failed write-back, so they are written again only if they
 // are modified again (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).
 void Disk::MarkSyncFailed(FileNumber file, std::vector<Operation>& operations) {
-  std::vector<Operation> sectors;
+  std::vector<Operation> split_operations;
   for (Operation& operation : operations) {
     if (operation.kind != Operation::Kind::kWrite || operation.file != file) {
-      sectors.push_back(std::move(operation));
+      split_operations.push_back(std::move(operation));
       continue;
     }
-    for (size_t done = 0; done < operation.data.size();) {
-      const uint64_t offset = operation.offset + done;
-      const size_t size = std::min(BytesToSectorEnd(offset), operation.data.size() - done);
-      sectors.push_back({operation.kind,
-                         file,
-                         offset,
-                         operation.data.substr(done, size),
-                         {},
-                         true,
-                         operation.torn});
-      done += size;
+    for (size_t bytes_done = 0; bytes_done < operation.data.size();) {
+      const uint64_t offset = operation.offset + bytes_done;
+      const size_t size = std::min(BytesToSectorEnd(offset), operation.data.size() - bytes_done);
+      split_operations.push_back({operation.kind,
+                                  file,
+                                  offset,
+                                  operation.data.substr(bytes_done, size),
+                                  {},
+                                  true,
+                                  operation.torn});
+      bytes_done += size;
     }
   }
-  operations = std::move(sectors);
+  operations = std::move(split_operations);
 }
 
 absl::Status Disk::InjectError(const Operation& operation) {
   using Kind = Operation::Kind;
-  if (!in_use_) return absl::CancelledError("the process is dead");
-  const bool grows =
+  if (!process_alive_) return absl::CancelledError("the process is dead");
+  const bool needs_space =
       operation.kind == Kind::kLink ||
       (operation.kind == Kind::kWrite &&
        operation.offset + operation.data.size() > visible_.contents[operation.file]->size());
-  if (error_mode_ == ErrorMode::kFull && grows) {
+  if (error_mode_ == ErrorMode::kFull && needs_space) {
     coverage_.Hit(CoveragePoint::kDiskFull);
     return absl::ResourceExhaustedError("no space left on device");
   }
-  const bool sync = operation.kind == Kind::kSync || operation.kind == Kind::kSyncDir;
-  if (error_mode_ != (sync ? ErrorMode::kSyncsFail : ErrorMode::kWritesFail))
+  const bool is_sync = operation.kind == Kind::kSync || operation.kind == Kind::kSyncDir;
+  if (error_mode_ != (is_sync ? ErrorMode::kSyncsFail : ErrorMode::kWritesFail))
     return absl::OkStatus();
-  coverage_.Hit(sync ? CoveragePoint::kSyncFailed : CoveragePoint::kWriteFailed);
+  coverage_.Hit(is_sync ? CoveragePoint::kSyncFailed : CoveragePoint::kWriteFailed);
   if (operation.kind == Kind::kSync) {
     any_sync_failed_ = true;
     MarkSyncFailed(operation.file, unsynced_);
@@ -114,21 +114,23 @@ absl::StatusOr<std::string> Disk::Read(FileNumber file, uint64_t offset, size_t 
   if (offset >= content.size()) return std::string();
   std::string bytes = content.substr(offset, size);
   if (bytes.empty() || visible_.faults.empty()) return bytes;
-  for (uint64_t sector = offset / kDiskSector; sector * kDiskSector < offset + bytes.size();
+  for (uint64_t sector = offset / kSectorSize; sector * kSectorSize < offset + bytes.size();
        ++sector) {
-    const auto faulty = visible_.faults.find({file, sector});
-    if (faulty == visible_.faults.end()) continue;
-    if (faulty->second.fault == SectorFault::kUnreadable)
+    const auto faulty_sector = visible_.faults.find({file, sector});
+    if (faulty_sector == visible_.faults.end()) continue;
+    if (faulty_sector->second.fault == SectorFault::kUnreadable)
       return absl::DataLossError("input/output error");
-    if (faulty->second.fault != SectorFault::kMisread) continue;
-    const std::string other = content.substr(
-        std::min<size_t>(faulty->second.misread_sector * kDiskSector, content.size()), kDiskSector);
-    for (size_t i = 0; i < other.size(); ++i) {
-      const uint64_t at = sector * kDiskSector + i;
-      if (at >= offset && at - offset < bytes.size()) bytes[at - offset] = other[i];
+    if (faulty_sector->second.fault != SectorFault::kMisread) continue;
+    const std::string misread_bytes = content.substr(
+        std::min<size_t>(faulty_sector->second.misread_sector * kSectorSize, content.size()),
+        kSectorSize);
+    for (size_t i = 0; i < misread_bytes.size(); ++i) {
+      const uint64_t position = sector * kSectorSize + i;
+      if (position >= offset && position - offset < bytes.size())
+        bytes[position - offset] = misread_bytes[i];
     }
     // The fault is transient, so the next read returns the actual contents.
-    visible_.faults.erase(faulty);
+    visible_.faults.erase(faulty_sector);
     durable_.faults.erase({file, sector});
   }
   return bytes;
@@ -136,12 +138,13 @@ absl::StatusOr<std::string> Disk::Read(FileNumber file, uint64_t offset, size_t 
 
 void Disk::MarkDirty(const Operation& write) {
   if (!any_sync_failed_) return;
-  const uint64_t first = write.offset / kDiskSector;
-  const uint64_t last = (write.offset + write.data.size()) / kDiskSector;
+  const uint64_t first_sector = write.offset / kSectorSize;
+  const uint64_t last_sector = (write.offset + write.data.size()) / kSectorSize;
   for (auto* operations : {&unsynced_, &journal_}) {
     for (Operation& earlier : *operations) {
-      const uint64_t sector = earlier.offset / kDiskSector;
-      if (earlier.sync_failed && earlier.file == write.file && first <= sector && sector <= last) {
+      const uint64_t sector = earlier.offset / kSectorSize;
+      if (earlier.sync_failed && earlier.file == write.file && first_sector <= sector &&
+          sector <= last_sector) {
         earlier.sync_failed = false;
       }
     }
@@ -152,16 +155,16 @@ absl::Status Disk::Issue(Operation operation) {
   if (absl::Status error = InjectError(operation); !error.ok()) return error;
   if (operation.kind == Operation::Kind::kWrite) {
     const uint64_t end = operation.offset + operation.data.size();
-    auto& recent = recent_[operation.file];
+    auto& recent = recent_writes_[operation.file];
     recent = {Extent{operation.offset, end}, recent[0]};
     MarkDirty(operation);
   }
-  Execute(visible_, operation);
+  ApplyToLayer(visible_, operation);
   journal_.push_back(std::move(operation));
   return absl::OkStatus();
 }
 
-void Disk::Execute(Layer& layer, const Operation& operation) {
+void Disk::ApplyToLayer(Layer& layer, const Operation& operation) {
   switch (operation.kind) {
     case Operation::Kind::kWrite:
       layer.Write(operation);
@@ -182,95 +185,97 @@ void Disk::Execute(Layer& layer, const Operation& operation) {
   }
 }
 
-void Disk::Absorb(Operation operation) {
+void Disk::SettleOperation(Operation operation) {
   using Kind = Operation::Kind;
   if (operation.kind != Kind::kSync && operation.kind != Kind::kSyncDir) {
     unsynced_.push_back(std::move(operation));
     return;
   }
   if (operation.kind == Kind::kSync ? ignores_file_syncs_ : ignores_directory_syncs_) return;
-  const auto covered = [&operation](const Operation& earlier) {
+  const auto is_covered = [&operation](const Operation& earlier) {
     if (operation.kind == Kind::kSync) {
       return earlier.kind == Kind::kWrite && earlier.file == operation.file && !earlier.sync_failed;
     }
     return earlier.kind != Kind::kWrite && DirectoryOf(earlier.data) == operation.data;
   };
   for (const Operation& earlier : unsynced_) {
-    if (covered(earlier)) Execute(durable_, earlier);
+    if (is_covered(earlier)) ApplyToLayer(durable_, earlier);
   }
-  unsynced_.erase(std::remove_if(unsynced_.begin(), unsynced_.end(), covered), unsynced_.end());
+  unsynced_.erase(std::remove_if(unsynced_.begin(), unsynced_.end(), is_covered), unsynced_.end());
 }
 
 void Disk::Settle() {
-  for (Operation& operation : journal_) Absorb(std::move(operation));
+  for (Operation& operation : journal_) SettleOperation(std::move(operation));
   journal_.clear();
 }
 
 void Disk::StopAtRandomPoint() {
   journal_.resize(random_.Between(0, journal_.size()));
   if (journal_.empty()) return;
-  Operation last = std::move(journal_.back());
+  Operation last_operation = std::move(journal_.back());
   journal_.pop_back();
   Settle();
   // The last write may be torn. A write to the only intact manifest copy is treated as atomic.
-  if (last.kind == Operation::Kind::kWrite && !IsLastCopy(last.file)) {
-    last.data.resize(random_.Between(0, last.data.size()));
-    last.torn = true;
+  if (last_operation.kind == Operation::Kind::kWrite && !IsLastManifestCopy(last_operation.file)) {
+    last_operation.data.resize(random_.Between(0, last_operation.data.size()));
+    last_operation.torn = true;
   }
-  Absorb(std::move(last));
+  SettleOperation(std::move(last_operation));
 }
 
 void Disk::ResolveUnsyncedWrites() {
   // A journaling file system loses only a suffix of the directory changes, but can lose any file
   // data.
-  bool directories_reached = true;
+  bool keep_directory_changes = true;
   for (const Operation& operation : unsynced_) {
     if (operation.kind != Operation::Kind::kWrite) {
-      directories_reached = directories_reached && random_.Chance(0.5);
-      if (directories_reached) {
-        Execute(durable_, operation);
+      keep_directory_changes = keep_directory_changes && random_.Chance(0.5);
+      if (keep_directory_changes) {
+        ApplyToLayer(durable_, operation);
       } else {
         coverage_.Hit(CoveragePoint::kDirectoryEntryLost);
       }
       continue;
     }
-    if (IsLastCopy(operation.file)) continue;
-    for (size_t done = 0; done < operation.data.size();) {
-      const size_t sector =
-          std::min(BytesToSectorEnd(operation.offset + done), operation.data.size() - done);
-      size_t kept = 0;
-      if (random_.Chance(0.5)) kept = random_.Chance(0.8) ? sector : random_.Below(sector + 1);
-      if (kept == 0) coverage_.Hit(CoveragePoint::kSectorLost);
-      if (kept > 0 && kept < sector) coverage_.Hit(CoveragePoint::kWriteTorn);
-      if (kept > 0) {
+    if (IsLastManifestCopy(operation.file)) continue;
+    for (size_t bytes_done = 0; bytes_done < operation.data.size();) {
+      const size_t chunk_size = std::min(BytesToSectorEnd(operation.offset + bytes_done),
+                                         operation.data.size() - bytes_done);
+      size_t kept_bytes = 0;
+      if (random_.Chance(0.5))
+        kept_bytes = random_.Chance(0.8) ? chunk_size : random_.Below(chunk_size + 1);
+      if (kept_bytes == 0) coverage_.Hit(CoveragePoint::kSectorLost);
+      if (kept_bytes > 0 && kept_bytes < chunk_size) coverage_.Hit(CoveragePoint::kWriteTorn);
+      if (kept_bytes > 0) {
         durable_.Write({Operation::Kind::kWrite,
                         operation.file,
-                        operation.offset + done,
-                        operation.data.substr(done, kept),
+                        operation.offset + bytes_done,
+                        operation.data.substr(bytes_done, kept_bytes),
                         {},
                         false,
                         true});
       }
-      done += sector;
+      bytes_done += chunk_size;
     }
   }
   unsynced_.clear();
 }
 
-void Disk::Restart() {
+void Disk::ResetToDurableState() {
   // Drop files that have no directory entry.
-  std::map<FileNumber, Content> reachable;
-  for (const auto& [path, number] : durable_.names) reachable[number] = durable_.contents[number];
-  durable_.contents = std::move(reachable);
+  std::map<FileNumber, Content> reachable_files;
+  for (const auto& [path, number] : durable_.names)
+    reachable_files[number] = durable_.contents[number];
+  durable_.contents = std::move(reachable_files);
   visible_ = durable_;
 }
 
 void Disk::KillProcess() {
-  in_use_ = false;
+  process_alive_ = false;
   StopAtRandomPoint();
   // The page cache keeps every write that reached the kernel, although the data is not durable yet.
   visible_ = durable_;
-  for (const Operation& operation : unsynced_) Execute(visible_, operation);
+  for (const Operation& operation : unsynced_) ApplyToLayer(visible_, operation);
 }
 
 void Disk::Wipe() {
@@ -279,7 +284,7 @@ void Disk::Wipe() {
   directories_.clear();
   journal_.clear();
   unsynced_.clear();
-  recent_.clear();
+  recent_writes_.clear();
 }
 
 bool Disk::IsUnder(const std::string& name, const std::string& path) {
@@ -307,10 +312,10 @@ void Disk::WipeUnder(const std::string& path) {
 }
 
 void Disk::LosePower() {
-  in_use_ = false;
+  process_alive_ = false;
   StopAtRandomPoint();
   ResolveUnsyncedWrites();
-  Restart();
+  ResetToDurableState();
 }
 
 absl::StatusOr<std::unique_ptr<storage::File>> Disk::Open(const std::string& path) {
@@ -341,7 +346,7 @@ absl::Status Disk::Rename(const std::string& from, const std::string& to) {
 }
 
 absl::Status Disk::Remove(const std::string& path) {
-  if (in_use_ && directories_.contains(path)) {
+  if (process_alive_ && directories_.contains(path)) {
     if (!PathsUnder(path).empty()) return absl::FailedPreconditionError(path + ": not empty");
     directories_.erase(path);
     return absl::OkStatus();

@@ -29,7 +29,7 @@
 
 namespace synod::sim {
 
-inline constexpr size_t kDiskSector = 512;
+inline constexpr size_t kSectorSize = 512;
 
 enum class Damage {
   kBitRot,       // A bit is flipped.
@@ -47,7 +47,7 @@ class Disk final : public storage::Env {
   // `coverage` must outlive the disk.
   Disk(Random random, Coverage& coverage) : random_(random), coverage_(coverage) {}
 
-  // Make file or directory syncs succeed without any effect. Used for injected bugs.
+  // These methods turn file or directory syncs into successful no-ops. Used for injected bugs.
   void IgnoreFileSyncs() { ignores_file_syncs_ = true; }
   void IgnoreDirectorySyncs() { ignores_directory_syncs_ = true; }
 
@@ -65,9 +65,9 @@ class Disk final : public storage::Env {
   std::string CorruptUnder(Damage damage, const std::string& path, Random random);
 
   // Corrupts the log in `dir`. Returns the location of the corruption, or an empty string if no
-  // suitable target was found. Spares the latest writes to the newest segment, because corruption
-  // there is indistinguishable from a torn tail. Also spares one copy of the manifest, which the
-  // log cannot recover without.
+  // suitable target was found. Never corrupts the latest writes to the newest segment, because
+  // corruption there is indistinguishable from a torn tail. Also leaves one copy of the manifest
+  // intact, because the log needs it to recover.
   std::string CorruptLog(Damage damage, const std::string& dir, Random random);
 
   // Completes all operations issued so far.
@@ -77,7 +77,7 @@ class Disk final : public storage::Env {
   // random prefix of the unsettled operations. Further operations have no effect until
   // StartProcess() is called.
   void KillProcess();
-  void StartProcess() { in_use_ = true; }
+  void StartProcess() { process_alive_ = true; }
 
   // Erases the whole disk. The disk must not be in use.
   void Wipe();
@@ -142,7 +142,7 @@ class Disk final : public storage::Env {
     std::map<std::string, FileNumber> names;
     std::map<FileNumber, Content> contents;
     std::map<Sector, FaultySector> faults;  // Cleared when the sector is rewritten.
-    std::set<FileNumber> torn;              // Files whose last write was torn.
+    std::set<FileNumber> torn_files;        // Files whose last write was torn.
 
     void Write(const Operation& write);
     bool HasFaults(FileNumber file) const;
@@ -151,15 +151,15 @@ class Disk final : public storage::Env {
   static std::string DirectoryOf(const std::string& path);
 
   absl::Status Issue(Operation operation);
-  static void Execute(Layer& layer, const Operation& operation);
+  static void ApplyToLayer(Layer& layer, const Operation& operation);
   // Moves `operation` into `unsynced_`. For a sync, moves the operations that it covers into the
   // durable layer instead.
-  void Absorb(Operation operation);
-  // Absorbs a random prefix of the journal and discards the rest.
+  void SettleOperation(Operation operation);
+  // Settles a random prefix of the journal and discards the rest.
   void StopAtRandomPoint();
   // Randomly applies or drops each unsynced operation after a power loss.
   void ResolveUnsyncedWrites();
-  void Restart();
+  void ResetToDurableState();
 
   static void MarkSyncFailed(FileNumber file, std::vector<Operation>& operations);
   void MarkDirty(const Operation& write);
@@ -170,10 +170,10 @@ class Disk final : public storage::Env {
   std::string PickFile(Damage damage, const std::string& dir, Random& random) const;
   bool MayCorrupt(const std::string& path, uint64_t sector) const;
   // Returns true if `path` holds a durable, uncorrupted copy of the manifest.
-  bool HoldsManifest(const std::string& path) const;
+  bool HasIntactManifest(const std::string& path) const;
   // Returns true if `file` is the only intact copy of the manifest.
-  bool IsLastCopy(FileNumber file) const;
-  bool IsPending(FileNumber file) const;
+  bool IsLastManifestCopy(FileNumber file) const;
+  bool HasPendingWrites(FileNumber file) const;
   static bool IsUnder(const std::string& name, const std::string& path);
   std::vector<std::string> PathsUnder(const std::string& path) const;
   bool CorruptSector(Damage damage, const Sector& sector, Random& random);
@@ -184,16 +184,17 @@ class Disk final : public storage::Env {
   bool ignores_file_syncs_ = false;
   bool ignores_directory_syncs_ = false;
   ErrorMode error_mode_ = ErrorMode::kNone;
-  bool in_use_ = true;
+  bool process_alive_ = true;
   bool any_sync_failed_ = false;  // Never reset.
   FileNumber next_file_ = 1;
   Layer visible_;
   Layer durable_;
   // Directories are durable immediately. A node creates only a few, on its first start.
   std::set<std::string> directories_;
-  std::vector<Operation> journal_;                      // Issued but not settled.
-  std::vector<Operation> unsynced_;                     // Settled but not synced.
-  std::map<FileNumber, std::array<Extent, 2>> recent_;  // Last two writes per file, newest first.
+  std::vector<Operation> journal_;   // Issued but not settled.
+  std::vector<Operation> unsynced_;  // Settled but not synced.
+  std::map<FileNumber, std::array<Extent, 2>>
+      recent_writes_;  // Last two writes per file, newest first.
 };
 
 }  // namespace synod::sim

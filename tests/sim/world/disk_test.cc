@@ -14,7 +14,7 @@ using testing::Not;
 
 // A synced write survives every crash. An unsynced write survives only some crashes.
 TEST(DiskTest, PowerLossDropsOnlyUnsyncedWrites) {
-  int kept = 0;
+  int num_kept = 0;
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Coverage coverage;
     Disk disk(Random(seed), coverage);
@@ -29,10 +29,10 @@ TEST(DiskTest, PowerLossDropsOnlyUnsyncedWrites) {
     disk.LosePower();
     file = disk.Open("d/f").value();
     EXPECT_EQ(file->ReadAt(0, 6).value(), "synced");
-    kept += file->ReadAt(512, 3).value() == "not" ? 1 : 0;
+    num_kept += file->ReadAt(512, 3).value() == "not" ? 1 : 0;
   }
-  EXPECT_GT(kept, 0);
-  EXPECT_LT(kept, 100);
+  EXPECT_GT(num_kept, 0);
+  EXPECT_LT(num_kept, 100);
 }
 
 TEST(DiskTest, KillKeepsSettledWrites) {
@@ -46,7 +46,7 @@ TEST(DiskTest, KillKeepsSettledWrites) {
 }
 
 TEST(DiskTest, UnsettledSyncIsNotDurable) {
-  int lost = 0;
+  int num_lost = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
     Coverage coverage;
     Disk disk(Random(seed), coverage);
@@ -54,9 +54,9 @@ TEST(DiskTest, UnsettledSyncIsNotDurable) {
     ASSERT_TRUE(disk.CreateZeroed("d/f", 8).value()->Sync().ok());
     ASSERT_TRUE(disk.SyncDir("d").ok());
     disk.LosePower();
-    lost += disk.Open("d/f").ok() ? 0 : 1;
+    num_lost += disk.Open("d/f").ok() ? 0 : 1;
   }
-  EXPECT_GT(lost, 0);
+  EXPECT_GT(num_lost, 0);
 }
 
 // Sets up a directory like the acceptor log's, with two segments and two manifest copies.
@@ -68,9 +68,9 @@ class DamageTest : public testing::Test {
     EXPECT_TRUE(disk.CreateDirs("log").ok());
     for (const char* path :
          {"log/segment-1.log", "log/segment-2.log", "log/manifest-a", "log/manifest-b"}) {
-      auto file = disk.CreateZeroed(path, 16 * kDiskSector).value();
+      auto file = disk.CreateZeroed(path, 16 * kSectorSize).value();
       for (int i = 0; i < 16; ++i) {
-        EXPECT_TRUE(file->WriteAt(i * kDiskSector, Written(i)).ok());
+        EXPECT_TRUE(file->WriteAt(i * kSectorSize, SectorData(i)).ok());
       }
       EXPECT_TRUE(file->Sync().ok());
     }
@@ -78,36 +78,36 @@ class DamageTest : public testing::Test {
     disk.Settle();
   }
 
-  static std::string Written(int sector) {
-    return std::string(kDiskSector, static_cast<char>('a' + sector));
+  static std::string SectorData(int sector) {
+    return std::string(kSectorSize, static_cast<char>('a' + sector));
   }
   // Returns the number of corrupt sectors in the file, or -1 if the file is missing.
   int CountCorruptSectors(const std::string& path) { return CountCorruptSectors(disk_, path); }
   static int CountCorruptSectors(Disk& disk, const std::string& path) {
     auto file = disk.Open(path);
     if (!file.ok()) return -1;
-    int corrupt = 0;
+    int num_corrupt = 0;
     for (int i = 0; i < 16; ++i) {
-      const auto bytes = (*file)->ReadAt(i * kDiskSector, kDiskSector);
-      corrupt += bytes.ok() && *bytes == Written(i) ? 0 : 1;
+      const auto bytes = (*file)->ReadAt(i * kSectorSize, kSectorSize);
+      num_corrupt += bytes.ok() && *bytes == SectorData(i) ? 0 : 1;
     }
-    return corrupt;
+    return num_corrupt;
   }
 
   Coverage coverage_;
   Disk disk_{Random(1), coverage_};
 };
 
-TEST_F(DamageTest, EveryKindSurvivesPowerLoss) {
+TEST_F(DamageTest, EveryDamageKindPersistsAcrossPowerLoss) {
   for (int kind = 0; kind < kNumDamageKinds; ++kind) {
     const auto damage = static_cast<Damage>(kind);
     Disk disk(Random(1), coverage_);
     Fill(disk);
-    const std::string where = disk.CorruptLog(damage, "log", Random(7));
-    ASSERT_THAT(where, Not(IsEmpty())) << kind;
+    const std::string location = disk.CorruptLog(damage, "log", Random(7));
+    ASSERT_THAT(location, Not(IsEmpty())) << kind;
     disk.LosePower();
-    const std::string path = where.substr(0, where.find('@'));
-    EXPECT_NE(CountCorruptSectors(disk, path), 0) << kind << " at " << where;
+    const std::string path = location.substr(0, location.find('@'));
+    EXPECT_NE(CountCorruptSectors(disk, path), 0) << kind << " at " << location;
     // A misread affects only the first read.
     if (damage == Damage::kMisread) {
       EXPECT_EQ(CountCorruptSectors(disk, path), 0);
@@ -115,22 +115,22 @@ TEST_F(DamageTest, EveryKindSurvivesPowerLoss) {
   }
 }
 
-TEST_F(DamageTest, SparesNewestWritesAndOneManifest) {
+TEST_F(DamageTest, NeverCorruptsNewestWritesOrBothManifests) {
   for (uint64_t seed = 1; seed <= 500; ++seed) {
     disk_.CorruptLog(static_cast<Damage>(seed % kNumDamageKinds), "log", Random(seed));
   }
   EXPECT_TRUE(CountCorruptSectors("log/manifest-a") == 0 ||
               CountCorruptSectors("log/manifest-b") == 0);
-  const auto newest = disk_.Open("log/segment-2.log").value();
-  EXPECT_EQ(newest->ReadAt(14 * kDiskSector, kDiskSector).value(), Written(14));
-  EXPECT_EQ(newest->ReadAt(15 * kDiskSector, kDiskSector).value(), Written(15));
+  const auto newest_segment = disk_.Open("log/segment-2.log").value();
+  EXPECT_EQ(newest_segment->ReadAt(14 * kSectorSize, kSectorSize).value(), SectorData(14));
+  EXPECT_EQ(newest_segment->ReadAt(15 * kSectorSize, kSectorSize).value(), SectorData(15));
   EXPECT_NE(CountCorruptSectors("log/segment-1.log"), 0);
 }
 
 // A node repairs a manifest copy and crashes before the write is durable. That copy is then still
-// corrupt, so the other copy must be spared.
-TEST_F(DamageTest, SparesLastManifestWhenCrashUndoesRepair) {
-  int rolled_back = 0;
+// corrupt, so the other copy must stay intact.
+TEST_F(DamageTest, NeverCorruptsLastManifestWhenCrashUndoesRepair) {
+  int num_rolled_back = 0;
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Disk disk(Random(seed), coverage_);
     Fill(disk);
@@ -139,38 +139,38 @@ TEST_F(DamageTest, SparesLastManifestWhenCrashUndoesRepair) {
                       Random(1000 * seed + number));
     };
     for (uint64_t i = 1; i <= 50; ++i) corrupt_log(i);
-    const std::string repaired =
+    const std::string repaired_path =
         CountCorruptSectors(disk, "log/manifest-a") == 0 ? "log/manifest-b" : "log/manifest-a";
-    if (auto file = disk.Open(repaired); file.ok()) {
+    if (auto file = disk.Open(repaired_path); file.ok()) {
       for (int i = 0; i < 16; ++i) {
-        ASSERT_TRUE((*file)->WriteAt(i * kDiskSector, Written(i)).ok());
+        ASSERT_TRUE((*file)->WriteAt(i * kSectorSize, SectorData(i)).ok());
       }
       ASSERT_TRUE((*file)->Sync().ok());
     }
     disk.LosePower();
-    rolled_back += CountCorruptSectors(disk, repaired) == 0 ? 0 : 1;
+    num_rolled_back += CountCorruptSectors(disk, repaired_path) == 0 ? 0 : 1;
     disk.StartProcess();
     for (uint64_t i = 51; i <= 150; ++i) corrupt_log(i);
     EXPECT_TRUE(CountCorruptSectors(disk, "log/manifest-a") == 0 ||
                 CountCorruptSectors(disk, "log/manifest-b") == 0)
         << seed;
   }
-  EXPECT_GT(rolled_back, 0);
+  EXPECT_GT(num_rolled_back, 0);
 }
 
 TEST_F(DamageTest, WriteRepairsUnreadableSector) {
-  const std::string where = disk_.CorruptLog(Damage::kUnreadable, "log", Random(3));
-  ASSERT_THAT(where, Not(IsEmpty()));
-  const size_t at = where.find('@');
-  auto file = disk_.Open(where.substr(0, at)).value();
-  const auto offset = std::stoull(where.substr(at + 1));
-  EXPECT_FALSE(file->ReadAt(0, 16 * kDiskSector).ok());
-  ASSERT_TRUE(file->WriteAt(offset, std::string(kDiskSector, 'z')).ok());
-  EXPECT_TRUE(file->ReadAt(0, 16 * kDiskSector).ok());
+  const std::string location = disk_.CorruptLog(Damage::kUnreadable, "log", Random(3));
+  ASSERT_THAT(location, Not(IsEmpty()));
+  const size_t separator = location.find('@');
+  auto file = disk_.Open(location.substr(0, separator)).value();
+  const auto offset = std::stoull(location.substr(separator + 1));
+  EXPECT_FALSE(file->ReadAt(0, 16 * kSectorSize).ok());
+  ASSERT_TRUE(file->WriteAt(offset, std::string(kSectorSize, 'z')).ok());
+  EXPECT_TRUE(file->ReadAt(0, 16 * kSectorSize).ok());
 }
 
 TEST(DiskTest, LaterSyncDoesNotCoverWritesOfFailedSync) {
-  int lost = 0;
+  int num_lost = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
     Coverage coverage;
     Disk disk(Random(seed), coverage);
@@ -188,9 +188,9 @@ TEST(DiskTest, LaterSyncDoesNotCoverWritesOfFailedSync) {
     EXPECT_EQ(disk.Open("d/f").value()->ReadAt(0, 3).value(), "new")
         << "the data is still in the page cache";
     disk.LosePower();
-    lost += disk.Open("d/f").value()->ReadAt(0, 3).value() == "new" ? 0 : 1;
+    num_lost += disk.Open("d/f").value()->ReadAt(0, 3).value() == "new" ? 0 : 1;
   }
-  EXPECT_GT(lost, 0);
+  EXPECT_GT(num_lost, 0);
 }
 
 TEST(DiskTest, FullDiskRejectsGrowthButAllowsOverwrites) {

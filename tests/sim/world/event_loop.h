@@ -28,7 +28,7 @@ class EventLoop {
   };
 
   // Returns the time since the start of the run.
-  absl::Duration now() const { return absl::Nanoseconds(now_); }
+  absl::Duration now() const { return absl::Nanoseconds(now_nanos_); }
 
   // Runs `action` once after `delay`, which must not be negative. Actions scheduled earlier for the
   // same time run first.
@@ -44,7 +44,7 @@ class EventLoop {
   // Destroys all scheduled actions and their captured state.
   void Clear();
 
-  uint64_t executed() const { return executed_; }
+  uint64_t num_executed() const { return num_executed_; }
 
  private:
   struct Task {
@@ -54,14 +54,14 @@ class EventLoop {
   };
   // Kept small so that heap operations are cheap.
   struct TimerEntry {
-    int64_t time;  // In nanoseconds.
+    int64_t due_nanos;
     uint64_t sequence;
-    size_t task;
+    size_t task_index;
   };
   // Reverses the order, so that the heap yields the earliest entry first.
-  struct Later {
+  struct IsDueLater {
     bool operator()(const TimerEntry& a, const TimerEntry& b) const {
-      return a.time != b.time ? a.time > b.time : a.sequence > b.sequence;
+      return a.due_nanos != b.due_nanos ? a.due_nanos > b.due_nanos : a.sequence > b.sequence;
     }
   };
 
@@ -69,12 +69,12 @@ class EventLoop {
   TimerEntry TakeNext();
 
   std::vector<TimerEntry> heap_;
-  std::deque<TimerEntry> immediate_;  // Zero-delay entries, which need no sorting.
-  std::vector<Task> tasks_;           // Indexed by TimerEntry::task.
-  std::vector<size_t> free_;          // Unused indexes in tasks_.
-  int64_t now_ = 0;                   // In nanoseconds.
+  std::deque<TimerEntry> immediate_entries_;  // Zero-delay entries, which need no sorting.
+  std::vector<Task> tasks_;                   // Indexed by TimerEntry::task.
+  std::vector<size_t> free_task_indexes_;     // Unused indexes in tasks_.
+  int64_t now_nanos_ = 0;
   uint64_t sequence_ = 0;
-  uint64_t executed_ = 0;
+  uint64_t num_executed_ = 0;
 };
 
 }  // namespace synod::sim

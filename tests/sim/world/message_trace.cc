@@ -46,7 +46,7 @@ void TraceMessage(World& world, NodeId node, absl::string_view event,
                   const paxos::Message& message) {
   const Ballot ballot = BallotOf(message.body);
   std::string text;
-  if (world.trace.printed()) {
+  if (world.trace.is_printing()) {
     text = Concat("to ", scenarios::NodeName(message.to), ": ",
                   scenarios::FormatMessage(message.body));
   }

@@ -35,24 +35,25 @@ class WireMessage {
 
 }  // namespace
 
-Network::Network(World& world, NetworkOptions options, Random random, int nodes)
+Network::Network(World& world, NetworkOptions options, Random random, int num_nodes)
     : world_(world),
       options_(options),
       random_(random),
       bulk_random_(random.Fork()),
-      nodes_(static_cast<size_t>(nodes)),
-      links_(nodes_ * nodes_),
-      receivers_(nodes_) {
+      num_nodes_(static_cast<size_t>(num_nodes)),
+      links_(num_nodes_ * num_nodes_),
+      receivers_(num_nodes_) {
   for (Link& link : links_) {
     link.latency = options_.latency;
-    if (options_.uneven) link.latency *= 0.25 * static_cast<double>(1 << random_.Below(5));
+    if (options_.vary_link_latency)
+      link.latency *= 0.25 * static_cast<double>(1 << random_.Below(5));
   }
 }
 
 Network::Link& Network::LinkOf(NodeId from, NodeId to) {
-  SYNOD_CHECK(from && to && from.value() <= nodes_ && to.value() <= nodes_)
+  SYNOD_CHECK(from && to && from.value() <= num_nodes_ && to.value() <= num_nodes_)
       << "from=" << from << " to=" << to;
-  return links_[(from.value() - 1) * nodes_ + (to.value() - 1)];
+  return links_[(from.value() - 1) * num_nodes_ + (to.value() - 1)];
 }
 
 void Network::Attach(NodeId node, Receiver receiver) {
@@ -68,54 +69,56 @@ void Network::Restore(NodeId from, NodeId to) {
   cuts = std::max(0, cuts - 1);
 }
 
-void Network::Clog(NodeId from, NodeId to, absl::Duration time) {
+void Network::Clog(NodeId from, NodeId to, absl::Duration duration) {
   absl::Duration& until = LinkOf(from, to).clogged_until;
-  until = std::max(until, world_.loop.now() + time);
+  until = std::max(until, world_.loop.now() + duration);
 }
 
-void Network::Storm(NodeId from, NodeId to, absl::Duration time) {
-  absl::Duration& until = LinkOf(from, to).stormy_until;
-  until = std::max(until, world_.loop.now() + time);
+void Network::Storm(NodeId from, NodeId to, absl::Duration duration) {
+  absl::Duration& until = LinkOf(from, to).storm_until;
+  until = std::max(until, world_.loop.now() + duration);
 }
 
 void Network::HealLinks() {
   for (Link& link : links_) {
     link.cuts = 0;
     link.clogged_until = absl::ZeroDuration();
-    link.stormy_until = absl::ZeroDuration();
+    link.storm_until = absl::ZeroDuration();
   }
 }
 
 void Network::StopFaults(absl::Duration max_delay) {
   max_delay_ = max_delay;
-  options_.loss = 0;
-  options_.duplication = 0;
-  options_.clog = 0;
+  options_.loss_probability = 0;
+  options_.duplication_probability = 0;
+  options_.clog_probability = 0;
 }
 
 void Network::Send(const paxos::Message& message) {
-  ++sent_;
+  ++num_sent_;
   Link& link = LinkOf(message.from, message.to);
-  const bool stormy = link.stormy_until > world_.loop.now();
-  const bool lost = link.cuts > 0 || random_.Chance(stormy ? kStormLoss : options_.loss);
-  const bool duplicated = random_.Chance(stormy ? kStormDuplication : options_.duplication);
+  const bool in_storm = link.storm_until > world_.loop.now();
+  const bool lost =
+      link.cuts > 0 || random_.Chance(in_storm ? kStormLoss : options_.loss_probability);
+  const bool duplicated =
+      random_.Chance(in_storm ? kStormDuplication : options_.duplication_probability);
   TraceMessage(world_, message.from, lost ? "lose" : "send", message);
-  if (lost || duplicated) ++disturbed_;
+  if (lost || duplicated) ++num_disturbed_;
   if (lost) return;
-  Schedule(message, link);
-  if (duplicated) Schedule(message, link);
+  ScheduleDelivery(message, link);
+  if (duplicated) ScheduleDelivery(message, link);
 }
 
 absl::Duration Network::DrawDelay(Link& link) {
   const absl::Duration now = world_.loop.now();
   absl::Duration delay = std::min(DrawDuration(random_, link.latency), max_delay_);
-  if (link.stormy_until > now) delay *= kStormSlowdown;
-  if (random_.Chance(options_.clog)) {
-    ++disturbed_;
+  if (link.storm_until > now) delay *= kStormSlowdown;
+  if (random_.Chance(options_.clog_probability)) {
+    ++num_disturbed_;
     delay += DrawDuration(random_, options_.clog_time);
   }
   if (link.clogged_until > now) {
-    ++disturbed_;
+    ++num_disturbed_;
     delay += link.clogged_until - now;
   }
   if (options_.ordered) {
@@ -126,31 +129,31 @@ absl::Duration Network::DrawDelay(Link& link) {
   return delay;
 }
 
-bool Network::SendBulk(NodeId from, NodeId to, EventLoop::Action arrive) {
+bool Network::SendBulk(NodeId from, NodeId to, EventLoop::Action on_arrival) {
   Link& link = LinkOf(from, to);
   const absl::Duration now = world_.loop.now();
-  const bool stormy = link.stormy_until > now;
-  if (link.cuts > 0 || bulk_random_.Chance(stormy ? kStormLoss : options_.loss)) {
-    ++disturbed_;
+  const bool in_storm = link.storm_until > now;
+  if (link.cuts > 0 || bulk_random_.Chance(in_storm ? kStormLoss : options_.loss_probability)) {
+    ++num_disturbed_;
     return false;
   }
   absl::Duration delay = DrawDuration(bulk_random_, link.latency);
-  if (stormy) delay *= kStormSlowdown;
-  delay = std::max({delay, link.clogged_until - now, link.last_piece - now});
-  link.last_piece = now + delay;
-  world_.loop.After(delay, std::move(arrive));
+  if (in_storm) delay *= kStormSlowdown;
+  delay = std::max({delay, link.clogged_until - now, link.last_bulk_arrival - now});
+  link.last_bulk_arrival = now + delay;
+  world_.loop.After(delay, std::move(on_arrival));
   return true;
 }
 
-void Network::Schedule(const paxos::Message& message, Link& link) {
+void Network::ScheduleDelivery(const paxos::Message& message, Link& link) {
   const absl::Duration delay = DrawDelay(link);
   WireMessage wire;
   peers::EncodeMessage(message, *wire);
   world_.loop.After(delay, [this, bytes = wire->SerializeAsString(), from = message.from,
-                            to = message.to] { Arrive(bytes, from, to); });
+                            to = message.to] { OnArrival(bytes, from, to); });
 }
 
-void Network::Arrive(const std::string& bytes, NodeId from, NodeId to) {
+void Network::OnArrival(const std::string& bytes, NodeId from, NodeId to) {
   WireMessage wire;
   SYNOD_CHECK(wire->ParseFromString(bytes));
   auto message = peers::DecodeMessage(*wire, from, to);

@@ -20,10 +20,10 @@ namespace synod::sim {
 
 struct NetworkOptions {
   absl::Duration latency = absl::Milliseconds(1);  // Mean message delay.
-  bool uneven = false;  // Scales each link's mean latency by a factor between 1/4 and 4.
-  double loss = 0;
-  double duplication = 0;
-  double clog = 0;  // Probability that a message is delayed by about clog_time.
+  bool vary_link_latency = false;  // Scales each link's mean latency by a factor between 1/4 and 4.
+  double loss_probability = 0;
+  double duplication_probability = 0;
+  double clog_probability = 0;  // Probability that a message is delayed by about clog_time.
   absl::Duration clog_time = absl::Seconds(1);
   bool ordered = false;  // Delivers messages in order on each link, as over a TCP connection.
 };
@@ -32,8 +32,8 @@ class Network {
  public:
   using Receiver = std::function<void(paxos::Message)>;
 
-  // Node IDs range from 1 to `nodes`.
-  Network(World& world, NetworkOptions options, Random random, int nodes);
+  // Node IDs range from 1 to `num_nodes`.
+  Network(World& world, NetworkOptions options, Random random, int num_nodes);
 
   // Registers the node's message handler, which is called even if the node is down.
   void Attach(NodeId node, Receiver receiver);
@@ -42,14 +42,14 @@ class Network {
 
   // Sends one piece of a bulk stream. A bulk stream has its own connection, and its pieces arrive
   // in order. Returns false if the connection breaks and the piece is lost.
-  bool SendBulk(NodeId from, NodeId to, EventLoop::Action arrive);
+  bool SendBulk(NodeId from, NodeId to, EventLoop::Action on_arrival);
 
   // Cuts are counted. A link works again once every Cut() is matched by a Restore().
   void Cut(NodeId from, NodeId to);
   void Restore(NodeId from, NodeId to);
-  // Holds all messages sent on the link until `time` has elapsed.
-  void Clog(NodeId from, NodeId to, absl::Duration time);
-  void Storm(NodeId from, NodeId to, absl::Duration time);
+  // Holds all messages sent on the link until `duration` has elapsed.
+  void Clog(NodeId from, NodeId to, absl::Duration duration);
+  void Storm(NodeId from, NodeId to, absl::Duration duration);
   // Reverts all cuts, clogs, and storms.
   void HealLinks();
 
@@ -58,23 +58,25 @@ class Network {
   // Returns the arrival time of the last message in flight.
   absl::Duration busy_until() const { return busy_until_; }
 
-  uint64_t sent() const { return sent_; }
-  uint64_t disturbed() const { return disturbed_; }  // Lost, duplicated, or delayed messages.
+  uint64_t num_sent() const { return num_sent_; }
+  uint64_t num_disturbed() const {
+    return num_disturbed_;
+  }  // Lost, duplicated, or delayed messages.
 
  private:
   struct Link {
     absl::Duration latency;
     int cuts = 0;
     absl::Duration clogged_until;
-    absl::Duration stormy_until;
+    absl::Duration storm_until;
     absl::Duration last_arrival;
-    absl::Duration last_piece;  // Arrival time of the last bulk stream piece.
+    absl::Duration last_bulk_arrival;  // Arrival time of the last bulk stream piece.
   };
 
   Link& LinkOf(NodeId from, NodeId to);
-  void Schedule(const paxos::Message& message, Link& link);
+  void ScheduleDelivery(const paxos::Message& message, Link& link);
   absl::Duration DrawDelay(Link& link);
-  void Arrive(const std::string& bytes, NodeId from, NodeId to);
+  void OnArrival(const std::string& bytes, NodeId from, NodeId to);
 
   World& world_;
   absl::Duration busy_until_;
@@ -82,11 +84,11 @@ class Network {
   NetworkOptions options_;
   Random random_;
   Random bulk_random_;
-  const size_t nodes_;
+  const size_t num_nodes_;
   std::vector<Link> links_;
   std::vector<Receiver> receivers_;
-  uint64_t sent_ = 0;
-  uint64_t disturbed_ = 0;
+  uint64_t num_sent_ = 0;
+  uint64_t num_disturbed_ = 0;
 };
 
 }  // namespace synod::sim

@@ -16,21 +16,21 @@ void Process::Start() {
 void Process::Kill() {
   alive_ = false;
   paused_ = false;
-  held_.clear();
+  deferred_actions_.clear();
 }
 
 void Process::Resume() {
   if (!paused_) return;
   paused_ = false;
-  std::deque<EventLoop::Action> held = std::move(held_);
-  held_.clear();
-  for (EventLoop::Action& action : held) After(absl::ZeroDuration(), std::move(action));
+  std::deque<EventLoop::Action> actions = std::move(deferred_actions_);
+  deferred_actions_.clear();
+  for (EventLoop::Action& action : actions) After(absl::ZeroDuration(), std::move(action));
 }
 
 void Process::Run(uint64_t boot_id, EventLoop::Action& action) {
   if (!alive_ || boot_id != boot_id_) return;
   if (paused_) {
-    held_.push_back(std::move(action));
+    deferred_actions_.push_back(std::move(action));
   } else {
     action();
   }

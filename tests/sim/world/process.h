@@ -43,7 +43,7 @@ class Process final : private EventLoop::Owner {
   bool alive_ = false;
   bool paused_ = false;
   uint64_t boot_id_ = 0;
-  std::deque<EventLoop::Action> held_;
+  std::deque<EventLoop::Action> deferred_actions_;
 };
 
 }  // namespace synod::sim

@@ -34,7 +34,7 @@ class Trace {
               std::initializer_list<Field> fields, absl::string_view text = "");
 
   // Returns true if events are printed. Callers can skip formatting otherwise.
-  bool printed() const { return out_ != nullptr; }
+  bool is_printing() const { return out_ != nullptr; }
 
   uint64_t hash() const { return hash_; }
   uint64_t events() const { return events_; }

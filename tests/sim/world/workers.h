@@ -15,24 +15,24 @@
 
 namespace synod::sim {
 
-class Workers final : public group::Workers {
+class Workers final : public group::WorkerFactory {
  public:
   struct Hooks {
     // Returns the delay between waking a worker and running it. An infinite delay drops the
     // wake-up.
-    std::function<absl::Duration(group::Task)> delay;
+    std::function<absl::Duration(group::WorkerKind)> wake_up_delay;
     // Returns how long the worker stays busy after an iteration. The next iteration cannot start
     // earlier.
-    std::function<absl::Duration(group::Task)> busy;
+    std::function<absl::Duration(group::WorkerKind)> busy_time;
     // Called before each iteration.
-    std::function<void(group::Task)> begin;
+    std::function<void(group::WorkerKind)> before_run;
   };
 
   // `loop` and `process` must outlive the workers.
   Workers(EventLoop& loop, Process& process, Hooks hooks)
       : loop_(loop), process_(process), hooks_(std::move(hooks)) {}
 
-  std::unique_ptr<group::Worker> New(group::Task task) override;
+  std::unique_ptr<group::Worker> New(group::WorkerKind task) override;
 
  private:
   class Worker;

@@ -12,8 +12,8 @@ absl::Duration DrawDuration(Random& random, absl::Duration mean) {
   // `mean`.
   const auto unit =
       static_cast<uint64_t>(std::max<int64_t>(absl::ToInt64Nanoseconds(mean), 0)) * 4 / 9;
-  const int octave = std::min(std::countr_zero(random.Next() | 8u), 3);
-  const uint64_t span = unit << octave;
+  const int exponent = std::min(std::countr_zero(random.Next() | 8u), 3);
+  const uint64_t span = unit << exponent;
   return absl::Nanoseconds(static_cast<int64_t>(1 + random.Between(span / 2, span)));
 }
 

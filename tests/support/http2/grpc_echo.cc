@@ -48,7 +48,7 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
  public:
   EchoReactor(grpc::GenericCallbackServerContext* context, testing::EventCount* cancelled)
       : cancelled_(cancelled), method_(context->method()) {
-    if (Is("Fail")) {
+    if (IsMethod("Fail")) {
       finished_ = true;
       Finish(grpc::Status(grpc::StatusCode::FAILED_PRECONDITION, "the message"));
       return;
@@ -61,19 +61,19 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
     absl::MutexLock lock(&mutex_);
     if (ok) {
       HandleMessage(FromBuffer(incoming_));
-      if (!Is("Hang") && !Is("Unary")) StartRead(&incoming_);
+      if (!IsMethod("Hang") && !IsMethod("Unary")) StartRead(&incoming_);
     } else {
-      if (Is("Sum")) pending_.push_back(absl::StrCat(sum_));
-      reads_done_ = !Is("Hang");
+      if (IsMethod("Sum")) pending_responses_.push_back(absl::StrCat(total_bytes_));
+      reads_done_ = !IsMethod("Hang");
     }
-    Proceed();
+    WriteNextOrFinish();
   }
 
   void OnWriteDone(bool ok) override {
     absl::MutexLock lock(&mutex_);
     writing_ = false;
-    if (!ok) pending_.clear();
-    Proceed();
+    if (!ok) pending_responses_.clear();
+    WriteNextOrFinish();
   }
 
   void OnCancel() override {
@@ -85,24 +85,26 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
   void OnDone() override { delete this; }
 
  private:
-  bool Is(absl::string_view name) const { return absl::EndsWith(method_, absl::StrCat("/", name)); }
+  bool IsMethod(absl::string_view name) const {
+    return absl::EndsWith(method_, absl::StrCat("/", name));
+  }
 
   void HandleMessage(std::string message) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-    sum_ += message.size();
-    if (Is("Unary") || Is("Chat")) pending_.push_back(std::move(message));
-    if (Is("Unary")) reads_done_ = true;
-    if (Is("Count")) {
+    total_bytes_ += message.size();
+    if (IsMethod("Unary") || IsMethod("Chat")) pending_responses_.push_back(std::move(message));
+    if (IsMethod("Unary")) reads_done_ = true;
+    if (IsMethod("Count")) {
       int count = 0;
       SYNOD_CHECK(absl::SimpleAtoi(message, &count));
-      for (int i = 0; i < count; ++i) pending_.push_back(absl::StrCat(i));
+      for (int i = 0; i < count; ++i) pending_responses_.push_back(absl::StrCat(i));
     }
   }
 
-  void Proceed() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+  void WriteNextOrFinish() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
     if (writing_ || finished_) return;
-    if (!pending_.empty()) {
-      outgoing_ = ToBuffer(pending_.front());
-      pending_.pop_front();
+    if (!pending_responses_.empty()) {
+      outgoing_ = ToBuffer(pending_responses_.front());
+      pending_responses_.pop_front();
       writing_ = true;
       StartWrite(&outgoing_);
     } else if (reads_done_) {
@@ -116,8 +118,8 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
   grpc::ByteBuffer incoming_;
   grpc::ByteBuffer outgoing_;
   absl::Mutex mutex_;
-  std::deque<std::string> pending_ ABSL_GUARDED_BY(mutex_);
-  uint64_t sum_ ABSL_GUARDED_BY(mutex_) = 0;
+  std::deque<std::string> pending_responses_ ABSL_GUARDED_BY(mutex_);
+  uint64_t total_bytes_ ABSL_GUARDED_BY(mutex_) = 0;
   bool reads_done_ ABSL_GUARDED_BY(mutex_) = false;
   bool writing_ ABSL_GUARDED_BY(mutex_) = false;
   bool finished_ ABSL_GUARDED_BY(mutex_) = false;
@@ -132,7 +134,7 @@ class EchoServer::Service final : public grpc::CallbackGenericService {
   grpc::ServerGenericBidiReactor* CreateReactor(
       grpc::GenericCallbackServerContext* context) override {
     server_->calls_.Add();
-    return new EchoReactor(context, &server_->cancelled_);
+    return new EchoReactor(context, &server_->cancelled_calls_);
   }
 
  private:
@@ -196,7 +198,7 @@ grpc::Status EchoClient::Unary(const std::string& method, absl::string_view requ
 EchoClient::Chat::Chat(EchoClient* client, const std::string& method)
     : stream_(client->stub_.PrepareCall(&context_, method, &queue_)) {
   stream_->StartCall(this);
-  Next();
+  AwaitCompletion();
 }
 
 EchoClient::Chat::~Chat() {
@@ -206,7 +208,7 @@ EchoClient::Chat::~Chat() {
   }
 }
 
-bool EchoClient::Chat::Next() {
+bool EchoClient::Chat::AwaitCompletion() {
   void* tag;
   bool ok = false;
   return queue_.Next(&tag, &ok) && ok;
@@ -214,18 +216,18 @@ bool EchoClient::Chat::Next() {
 
 bool EchoClient::Chat::Write(absl::string_view message) {
   stream_->Write(ToBuffer(message), this);
-  return Next();
+  return AwaitCompletion();
 }
 
 bool EchoClient::Chat::WritesDone() {
   stream_->WritesDone(this);
-  return Next();
+  return AwaitCompletion();
 }
 
 bool EchoClient::Chat::Read(std::string* message) {
   grpc::ByteBuffer buffer;
   stream_->Read(&buffer, this);
-  if (!Next()) return false;
+  if (!AwaitCompletion()) return false;
   *message = FromBuffer(buffer);
   return true;
 }
@@ -233,7 +235,7 @@ bool EchoClient::Chat::Read(std::string* message) {
 grpc::Status EchoClient::Chat::Finish() {
   grpc::Status status;
   stream_->Finish(&status, this);
-  Next();
+  AwaitCompletion();
   finished_ = true;
   return status;
 }

@@ -38,7 +38,7 @@ class EchoServer {
   std::string address() const;
   uint16_t port() const { return static_cast<uint16_t>(port_); }
   const testing::EventCount& calls() const { return calls_; }
-  const testing::EventCount& cancelled() const { return cancelled_; }
+  const testing::EventCount& cancelled_calls() const { return cancelled_calls_; }
 
   // Sends GOAWAY and waits for in-flight calls to finish. The destructor cancels them instead.
   void ShutdownGracefully();
@@ -47,7 +47,7 @@ class EchoServer {
   class Service;
 
   testing::EventCount calls_;
-  testing::EventCount cancelled_;
+  testing::EventCount cancelled_calls_;
   std::unique_ptr<Service> service_;
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
@@ -76,7 +76,7 @@ class EchoClient {
     grpc::ClientContext& context() { return context_; }
 
    private:
-    bool Next();
+    bool AwaitCompletion();
 
     grpc::ClientContext context_;
     grpc::CompletionQueue queue_;

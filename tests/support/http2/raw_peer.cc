@@ -61,7 +61,7 @@ struct RawPeer::Callbacks {
                       size_t name_size, const uint8_t* value, size_t value_size, uint8_t,
                       void* user_data) {
     RawStream& stream = Self(user_data)->streams_[frame->hd.stream_id];
-    (stream.have_headers ? stream.trailers : stream.headers)
+    (stream.has_headers ? stream.trailers : stream.headers)
         .emplace_back(std::string(reinterpret_cast<const char*>(name), name_size),
                       std::string(reinterpret_cast<const char*>(value), value_size));
     return 0;
@@ -73,7 +73,7 @@ struct RawPeer::Callbacks {
     const bool end = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
     switch (frame->hd.type) {
       case NGHTTP2_HEADERS:
-        self->streams_[frame->hd.stream_id].have_headers = true;
+        self->streams_[frame->hd.stream_id].has_headers = true;
         if (end) self->streams_[frame->hd.stream_id].ended = true;
         break;
       case NGHTTP2_DATA:
@@ -86,9 +86,9 @@ struct RawPeer::Callbacks {
         ++self->goaways_;
         self->goaway_code_ = frame->goaway.error_code;
         self->goaway_last_id_ = frame->goaway.last_stream_id;
-        if (self->goaway_text_.empty()) {
-          self->goaway_text_.assign(reinterpret_cast<const char*>(frame->goaway.opaque_data),
-                                    frame->goaway.opaque_data_len);
+        if (self->goaway_debug_data_.empty()) {
+          self->goaway_debug_data_.assign(reinterpret_cast<const char*>(frame->goaway.opaque_data),
+                                          frame->goaway.opaque_data_len);
         }
         break;
       case NGHTTP2_PING:
@@ -110,7 +110,7 @@ struct RawPeer::Callbacks {
                     void* user_data) {
     RawPeer* self = Self(user_data);
     self->streams_[id].data.append(reinterpret_cast<const char*>(data), size);
-    if (self->options_.auto_window) nghttp2_session_consume(session, id, size);
+    if (self->options_.auto_window_update) nghttp2_session_consume(session, id, size);
     return 0;
   }
 
@@ -121,7 +121,7 @@ struct RawPeer::Callbacks {
 
   static ssize_t Read(nghttp2_session* session, int32_t id, uint8_t* buffer, size_t length,
                       uint32_t* flags, nghttp2_data_source*, void* user_data) {
-    Outgoing& out = Self(user_data)->outgoing_[id];
+    OutgoingData& out = Self(user_data)->outgoing_[id];
     const size_t n = std::min(length, out.bytes.size());
     if (n == 0 && !out.end) {
       out.deferred = true;
@@ -143,10 +143,11 @@ struct RawPeer::Callbacks {
 
 std::unique_ptr<RawPeer> RawPeer::Connect(uint16_t port, RawOptions options) {
   const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  if (options.host != 1) {
-    sockaddr_in from = Loopback(0);
-    from.sin_addr.s_addr = htonl(INADDR_LOOPBACK - 1 + options.host);
-    SYNOD_CHECK(bind(fd, reinterpret_cast<const sockaddr*>(&from), sizeof from) == 0)
+  if (options.source_host_octet != 1) {
+    sockaddr_in source_address = Loopback(0);
+    source_address.sin_addr.s_addr = htonl(INADDR_LOOPBACK - 1 + options.source_host_octet);
+    SYNOD_CHECK(
+        bind(fd, reinterpret_cast<const sockaddr*>(&source_address), sizeof source_address) == 0)
         << std::strerror(errno);
   }
   const sockaddr_in address = Loopback(port);
@@ -171,14 +172,14 @@ RawPeer::RawPeer(int fd, RawOptions options) : fd_(fd), options_(std::move(optio
   nghttp2_session_callbacks_set_on_frame_recv_callback(callbacks, Callbacks::OnFrame);
   nghttp2_session_callbacks_set_on_data_chunk_recv_callback(callbacks, Callbacks::OnData);
   nghttp2_session_callbacks_set_on_stream_close_callback(callbacks, Callbacks::OnClose);
-  if (options_.server) {
+  if (options_.is_server) {
     nghttp2_session_server_new2(&session_, callbacks, this, option);
   } else {
     nghttp2_session_client_new2(&session_, callbacks, this, option);
   }
   nghttp2_session_callbacks_del(callbacks);
   nghttp2_option_del(option);
-  Settings(options_.settings);
+  SendSettings(options_.settings);
 }
 
 RawPeer::~RawPeer() {
@@ -189,7 +190,7 @@ RawPeer::~RawPeer() {
 void RawPeer::Step(int timeout_ms) {
   if (closed_) return;
   const uint8_t* data;
-  while (parse) {
+  while (parse_frames) {
     const ssize_t n = nghttp2_session_mem_send(session_, &data);
     if (n <= 0) break;
     output_.append(reinterpret_cast<const char*>(data), static_cast<size_t>(n));
@@ -204,12 +205,12 @@ void RawPeer::Step(int timeout_ms) {
   const ssize_t n = recv(fd_, buffer.data(), buffer.size(), 0);
   if (n == 0 || (n < 0 && errno != EAGAIN)) {
     closed_ = true;
-  } else if (n > 0 && !parse) {
-    raw_text_.append(buffer.data(), static_cast<size_t>(n));
+  } else if (n > 0 && !parse_frames) {
+    raw_input_.append(buffer.data(), static_cast<size_t>(n));
   } else if (n > 0) {
-    const ssize_t used = nghttp2_session_mem_recv(
+    const ssize_t bytes_consumed = nghttp2_session_mem_recv(
         session_, reinterpret_cast<const uint8_t*>(buffer.data()), static_cast<size_t>(n));
-    if (used < 0) closed_ = true;
+    if (bytes_consumed < 0) closed_ = true;
   }
 }
 
@@ -233,7 +234,7 @@ void RawPeer::Respond(int32_t id, const Headers& headers, bool end) {
 }
 
 void RawPeer::Send(int32_t id, absl::string_view bytes, bool end) {
-  Outgoing& out = outgoing_[id];
+  OutgoingData& out = outgoing_[id];
   out.bytes.append(bytes.data(), bytes.size());
   out.end = end;
   if (std::exchange(out.deferred, false)) nghttp2_session_resume_data(session_, id);
@@ -244,7 +245,7 @@ void RawPeer::SendTrailers(int32_t id, Headers trailers) {
   Send(id, "", /*end=*/true);
 }
 
-void RawPeer::Interim(int32_t id, const Headers& headers) {
+void RawPeer::SendInterimResponse(int32_t id, const Headers& headers) {
   const auto nv = ToNv(headers);
   nghttp2_submit_headers(session_, NGHTTP2_FLAG_NONE, id, nullptr, nv.data(), nv.size(), nullptr);
 }
@@ -253,15 +254,15 @@ void RawPeer::Reset(int32_t id, uint32_t code) {
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, id, code);
 }
 
-void RawPeer::Goaway(int32_t last_stream_id, uint32_t code) {
+void RawPeer::SendGoaway(int32_t last_stream_id, uint32_t code) {
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE, last_stream_id, code, nullptr, 0);
 }
 
-void RawPeer::Settings(std::vector<nghttp2_settings_entry> settings) {
+void RawPeer::SendSettings(std::vector<nghttp2_settings_entry> settings) {
   nghttp2_submit_settings(session_, NGHTTP2_FLAG_NONE, settings.data(), settings.size());
 }
 
-void RawPeer::Ping() {
+void RawPeer::SendPing() {
   nghttp2_submit_ping(session_, NGHTTP2_FLAG_NONE, nullptr);
 }
 
@@ -269,7 +270,7 @@ void RawPeer::Consume(int32_t id, size_t n) {
   nghttp2_session_consume(session_, id, n);
 }
 
-void RawPeer::GrantConnection(size_t n) {
+void RawPeer::IncreaseConnectionWindow(size_t n) {
   nghttp2_submit_window_update(session_, NGHTTP2_FLAG_NONE, 0, static_cast<int32_t>(n));
 }
 
@@ -284,16 +285,16 @@ void RawPeer::WriteRaw(absl::string_view bytes) {
 void RawPeer::Close(bool abort) {
   if (fd_ < 0) return;
   if (abort) {
-    const linger hard{1, 0};
-    setsockopt(fd_, SOL_SOCKET, SO_LINGER, &hard, sizeof hard);
+    const linger reset_on_close{1, 0};
+    setsockopt(fd_, SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof reset_on_close);
   }
   close(std::exchange(fd_, -1));
   closed_ = true;
 }
 
 bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& done,
-              absl::Duration limit) {
-  const absl::Time deadline = absl::Now() + limit;
+              absl::Duration timeout) {
+  const absl::Time deadline = absl::Now() + timeout;
   for (RawPeer* peer : peers) peer->Step(0);
   while (!done()) {
     if (absl::Now() >= deadline) return false;
@@ -304,11 +305,11 @@ bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& d
 }
 
 bool SyncWithServer(RawPeer& client) {
-  const int acks = client.ping_acks() + 2;
-  while (client.ping_acks() < acks) {
-    const int next = client.ping_acks() + 1;
-    client.Ping();
-    if (!RunUntil({&client}, [&] { return client.ping_acks() == next; })) return false;
+  const int target_acks = client.ping_acks() + 2;
+  while (client.ping_acks() < target_acks) {
+    const int next_ack_count = client.ping_acks() + 1;
+    client.SendPing();
+    if (!RunUntil({&client}, [&] { return client.ping_acks() == next_ack_count; })) return false;
   }
   return true;
 }
@@ -330,10 +331,10 @@ std::string RawListener::address() const {
   return absl::StrCat("127.0.0.1:", port_);
 }
 
-std::unique_ptr<RawPeer> RawListener::Accept(RawOptions options, absl::Duration limit) {
+std::unique_ptr<RawPeer> RawListener::Accept(RawOptions options, absl::Duration timeout) {
   pollfd poll_fd{fd_, POLLIN, 0};
-  if (poll(&poll_fd, 1, static_cast<int>(absl::ToInt64Milliseconds(limit))) <= 0) return nullptr;
-  options.server = true;
+  if (poll(&poll_fd, 1, static_cast<int>(absl::ToInt64Milliseconds(timeout))) <= 0) return nullptr;
+  options.is_server = true;
   return std::make_unique<RawPeer>(accept4(fd_, nullptr, nullptr, SOCK_CLOEXEC),
                                    std::move(options));
 }

@@ -33,7 +33,7 @@ struct RawStream {
   Headers headers;
   Headers trailers;
   std::string data;
-  bool have_headers = false;
+  bool has_headers = false;
   bool ended = false;                  // True if END_STREAM was received.
   std::optional<uint32_t> reset_code;  // Set if RST_STREAM was received.
   bool closed = false;
@@ -43,11 +43,11 @@ struct RawStream {
 };
 
 struct RawOptions {
-  bool server = false;
+  bool is_server = false;
   // If true, sends window updates as data arrives. If false, only Consume() sends them.
-  bool auto_window = true;
+  bool auto_window_update = true;
   std::vector<nghttp2_settings_entry> settings = {};
-  uint8_t host = 1;  // A client connects from 127.0.0.<host>.
+  uint8_t source_host_octet = 1;  // A client connects from 127.0.0.<source_host_octet>.
 };
 
 class RawPeer {
@@ -71,14 +71,14 @@ class RawPeer {
   void Send(int32_t id, absl::string_view bytes, bool end);
   // Sends trailers after the pending body data, ending the stream.
   void SendTrailers(int32_t id, Headers trailers);
-  void Interim(int32_t id, const Headers& headers);  // Sends a 1xx header section.
+  void SendInterimResponse(int32_t id, const Headers& headers);  // Sends a 1xx header section.
   void Reset(int32_t id, uint32_t code);
-  void Goaway(int32_t last_stream_id, uint32_t code);
-  void Settings(std::vector<nghttp2_settings_entry> settings);
-  void Ping();
+  void SendGoaway(int32_t last_stream_id, uint32_t code);
+  void SendSettings(std::vector<nghttp2_settings_entry> settings);
+  void SendPing();
   void Consume(int32_t id, size_t n);
   // Increases the connection-level window by `n`, regardless of how much data was consumed.
-  void GrantConnection(size_t n);
+  void IncreaseConnectionWindow(size_t n);
   // Writes directly to the socket, bypassing nghttp2.
   void WriteRaw(absl::string_view bytes);
   // Closes the socket. Sends a TCP RST if `abort` is true.
@@ -92,18 +92,20 @@ class RawPeer {
   int goaways() const { return goaways_; }
   uint32_t goaway_code() const { return goaway_code_; }
   int32_t goaway_last_id() const { return goaway_last_id_; }
-  const std::string& goaway_text() const { return goaway_text_; }  // First nonempty debug data.
+  const std::string& goaway_debug_data() const {
+    return goaway_debug_data_;
+  }  // First nonempty debug data.
   int pings() const { return pings_; }
   int ping_acks() const { return ping_acks_; }
   bool settings_seen() const { return settings_seen_; }
   bool ack_pings = true;
-  std::set<int32_t> responded;  // Streams that the test has responded to.
-  // Returns the bytes received while `parse` was false.
-  const std::string& raw_text() const { return raw_text_; }
-  bool parse = true;  // If false, input is appended to raw_text() instead of being parsed.
+  std::set<int32_t> responded_streams;  // Streams that the test has responded to.
+  // Returns the bytes received while `parse_frames` was false.
+  const std::string& raw_input() const { return raw_input_; }
+  bool parse_frames = true;  // If false, input is appended to raw_input() instead.
 
  private:
-  struct Outgoing {
+  struct OutgoingData {
     std::string bytes;
     bool end = false;
     Headers trailers;
@@ -116,21 +118,21 @@ class RawPeer {
   nghttp2_session* session_ = nullptr;
   std::string output_;
   std::map<int32_t, RawStream> streams_;
-  std::map<int32_t, Outgoing> outgoing_;
-  std::string raw_text_;
+  std::map<int32_t, OutgoingData> outgoing_;
+  std::string raw_input_;
   bool closed_ = false;
   bool settings_seen_ = false;
   int goaways_ = 0;
   uint32_t goaway_code_ = 0;
   int32_t goaway_last_id_ = 0;
-  std::string goaway_text_;
+  std::string goaway_debug_data_;
   int pings_ = 0;
   int ping_acks_ = 0;
 };
 
-// Steps all peers until `done()` returns true. Returns false if `limit` elapses first.
+// Calls Step() on all peers until `done()` returns true. Returns false if `timeout` elapses first.
 bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& done,
-              absl::Duration limit = absl::Seconds(10));
+              absl::Duration timeout = absl::Seconds(10));
 
 // Waits for two PING round trips, which guarantees that the server has processed all events that
 // were pending before the call. This works because each event loop iteration handles all ready
@@ -145,9 +147,9 @@ class RawListener {
 
   uint16_t port() const { return port_; }
   std::string address() const;
-  // Waits for a connection. Returns null if `limit` elapses first.
+  // Waits for a connection. Returns null if `timeout` elapses first.
   std::unique_ptr<RawPeer> Accept(RawOptions options = {},
-                                  absl::Duration limit = absl::Seconds(10));
+                                  absl::Duration timeout = absl::Seconds(10));
 
  private:
   int fd_;

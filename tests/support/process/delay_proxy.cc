@@ -23,56 +23,56 @@ namespace {
 constexpr size_t kReadBytes = 64 * 1024;
 // Maximum bytes buffered per direction. At the limit, the relay stops reading, which applies
 // backpressure to the sender.
-constexpr size_t kMaxHeldBytes = 8 * 1024 * 1024;
+constexpr size_t kMaxBufferedBytes = 8 * 1024 * 1024;
 
 struct Chunk {
-  absl::Time due;
+  absl::Time due_time;
   std::string bytes;
 };
 
 // Data waiting to be written to one socket.
-struct Direction {
-  std::deque<Chunk> held;
-  size_t held_bytes = 0;
+struct RelayBuffer {
+  std::deque<Chunk> chunks;
+  size_t buffered_bytes = 0;
 
-  bool HasCapacity() const { return held_bytes < kMaxHeldBytes; }
-  bool IsDue(absl::Time now) const { return !held.empty() && held.front().due <= now; }
+  bool HasCapacity() const { return buffered_bytes < kMaxBufferedBytes; }
+  bool IsDue(absl::Time now) const { return !chunks.empty() && chunks.front().due_time <= now; }
 };
 
 struct Relay {
   int client = -1;
   int server = -1;
-  Direction to_server;
-  Direction to_client;
+  RelayBuffer to_server;
+  RelayBuffer to_client;
   bool frozen = false;
 };
 
-// Reads available data into `direction`. Returns false if the connection is closed or broken.
-bool Receive(int from, absl::Time due, Direction& direction) {
+// Reads available data into `buffer`. Returns false if the connection is closed or broken.
+bool Receive(int source_fd, absl::Time due_time, RelayBuffer& buffer) {
   std::string bytes(kReadBytes, '\0');
-  const ssize_t count = recv(from, bytes.data(), bytes.size(), MSG_DONTWAIT);
+  const ssize_t count = recv(source_fd, bytes.data(), bytes.size(), MSG_DONTWAIT);
   if (count == 0) return false;
   if (count < 0) return errno == EAGAIN || errno == EINTR;
   bytes.resize(static_cast<size_t>(count));
-  direction.held_bytes += bytes.size();
-  direction.held.push_back({due, std::move(bytes)});
+  buffer.buffered_bytes += bytes.size();
+  buffer.chunks.push_back({due_time, std::move(bytes)});
   return true;
 }
 
 // Writes the chunks that are due. Returns false if the connection is broken.
-bool SendDue(int to, absl::Time now, Direction& direction) {
-  while (direction.IsDue(now)) {
-    std::string& bytes = direction.held.front().bytes;
-    const ssize_t count = send(to, bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
+bool SendDueChunks(int target_fd, absl::Time now, RelayBuffer& buffer) {
+  while (buffer.IsDue(now)) {
+    std::string& bytes = buffer.chunks.front().bytes;
+    const ssize_t count = send(target_fd, bytes.data(), bytes.size(), MSG_DONTWAIT | MSG_NOSIGNAL);
     if (count < 0) return errno == EAGAIN || errno == EINTR;
-    direction.held_bytes -= static_cast<size_t>(count);
+    buffer.buffered_bytes -= static_cast<size_t>(count);
     bytes.erase(0, static_cast<size_t>(count));
-    if (bytes.empty()) direction.held.pop_front();
+    if (bytes.empty()) buffer.chunks.pop_front();
   }
   return true;
 }
 
-short EventsOf(const Direction& in, const Direction& out, absl::Time now) {
+short PollEvents(const RelayBuffer& in, const RelayBuffer& out, absl::Time now) {
   return static_cast<short>((in.HasCapacity() ? POLLIN : 0) | (out.IsDue(now) ? POLLOUT : 0));
 }
 
@@ -108,14 +108,14 @@ void Close(const Relay& relay) {
 }
 
 // Returns the milliseconds until the next chunk is due, rounded up, or -1 if no chunk is waiting.
-int PollTimeout(const std::list<Relay>& relays, absl::Time now) {
+int PollTimeoutMs(const std::list<Relay>& relays, absl::Time now) {
   absl::Duration wait = absl::InfiniteDuration();
   for (const Relay& relay : relays) {
     if (relay.frozen) continue;
-    for (const Direction* direction : {&relay.to_server, &relay.to_client}) {
+    for (const RelayBuffer* buffer : {&relay.to_server, &relay.to_client}) {
       // A chunk that is already due is waiting for POLLOUT and needs no timeout.
-      if (!direction->held.empty() && !direction->IsDue(now)) {
-        wait = std::min(wait, direction->held.front().due - now);
+      if (!buffer->chunks.empty() && !buffer->IsDue(now)) {
+        wait = std::min(wait, buffer->chunks.front().due_time - now);
       }
     }
   }
@@ -154,18 +154,18 @@ void DelayProxy::Run() {
     std::vector<pollfd> fds = {{stop_event_, POLLIN, 0}, {listener_, POLLIN, 0}};
     for (const Relay& relay : relays) {
       if (relay.frozen) continue;
-      fds.push_back({relay.client, EventsOf(relay.to_server, relay.to_client, now), 0});
-      fds.push_back({relay.server, EventsOf(relay.to_client, relay.to_server, now), 0});
+      fds.push_back({relay.client, PollEvents(relay.to_server, relay.to_client, now), 0});
+      fds.push_back({relay.server, PollEvents(relay.to_client, relay.to_server, now), 0});
     }
-    poll(fds.data(), fds.size(), PollTimeout(relays, now));
+    poll(fds.data(), fds.size(), PollTimeoutMs(relays, now));
     if (fds[0].revents != 0) break;
     now = absl::Now();
-    const absl::Time due = now + absl::Microseconds(delay_us_.load());
-    if (freeze_.exchange(false)) {
+    const absl::Time due_time = now + absl::Microseconds(delay_us_.load());
+    if (freeze_requested_.exchange(false)) {
       for (Relay& relay : relays) relay.frozen = true;
       continue;
     }
-    size_t at = 2;
+    size_t fd_index = 2;
     for (auto relay = relays.begin(); relay != relays.end();) {
       if (relay->frozen) {
         ++relay;
@@ -173,11 +173,13 @@ void DelayProxy::Run() {
       }
       constexpr short kReadable = POLLIN | POLLHUP | POLLERR;
       bool alive = true;
-      if (fds[at].revents & kReadable) alive &= Receive(relay->client, due, relay->to_server);
-      if (fds[at + 1].revents & kReadable) alive &= Receive(relay->server, now, relay->to_client);
-      alive = alive && SendDue(relay->server, now, relay->to_server) &&
-              SendDue(relay->client, now, relay->to_client);
-      at += 2;
+      if (fds[fd_index].revents & kReadable)
+        alive &= Receive(relay->client, due_time, relay->to_server);
+      if (fds[fd_index + 1].revents & kReadable)
+        alive &= Receive(relay->server, now, relay->to_client);
+      alive = alive && SendDueChunks(relay->server, now, relay->to_server) &&
+              SendDueChunks(relay->client, now, relay->to_client);
+      fd_index += 2;
       if (!alive) Close(*relay);
       relay = alive ? std::next(relay) : relays.erase(relay);
     }

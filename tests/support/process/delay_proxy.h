@@ -27,7 +27,7 @@ class DelayProxy {
   // Stops forwarding on all existing connections without closing them, as if their packets were
   // being dropped. New connections are not affected. Takes effect when data next arrives.
   // Thread-safe.
-  void Freeze() { freeze_ = true; }
+  void Freeze() { freeze_requested_ = true; }
 
  private:
   void Run();
@@ -36,7 +36,7 @@ class DelayProxy {
   int listener_ = -1;
   int stop_event_ = -1;
   std::atomic<int64_t> delay_us_{0};
-  std::atomic<bool> freeze_{false};
+  std::atomic<bool> freeze_requested_{false};
   std::thread thread_;
 };
 

@@ -16,14 +16,14 @@
 namespace synod::testing {
 namespace {
 
-struct Files {
+struct StdioPaths {
   std::string input = "/dev/null";
   std::string output;
   std::string error;
 };
 
 // All allocation happens before fork(), because the child may make only async-signal-safe calls.
-pid_t Start(const Command& command, const Files& files) {
+pid_t Start(const Command& command, const StdioPaths& stdio_paths) {
   SYNOD_CHECK(!command.argv.empty());
   std::vector<char*> argv;
   for (const std::string& argument : command.argv)
@@ -45,9 +45,9 @@ pid_t Start(const Command& command, const Files& files) {
   if (pid > 0) return pid;
   prctl(PR_SET_PDEATHSIG, SIGKILL);
   if (getppid() != parent) _exit(127);
-  const int in = open(files.input.c_str(), O_RDONLY);
-  const int out = open(files.output.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0644);
-  const int err = open(files.error.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0644);
+  const int in = open(stdio_paths.input.c_str(), O_RDONLY);
+  const int out = open(stdio_paths.output.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0644);
+  const int err = open(stdio_paths.error.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0644);
   if (in < 0 || out < 0 || err < 0) _exit(127);
   dup2(in, STDIN_FILENO);
   dup2(out, STDOUT_FILENO);
@@ -68,18 +68,18 @@ Process::~Process() {
 bool Process::Reap(bool block) {
   if (exit_code_.has_value()) return true;
   int status = 0;
-  const pid_t reaped = waitpid(pid_, &status, block ? 0 : WNOHANG);
-  if (reaped != pid_) return false;
+  const pid_t reaped_pid = waitpid(pid_, &status, block ? 0 : WNOHANG);
+  if (reaped_pid != pid_) return false;
   exit_code_ = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
   return true;
 }
 
-bool Process::Running() {
+bool Process::IsRunning() {
   return !Reap(false);
 }
 
 void Process::Signal(int signal) {
-  if (Running()) kill(pid_, signal);
+  if (IsRunning()) kill(pid_, signal);
 }
 
 void Process::Kill() {
@@ -87,26 +87,27 @@ void Process::Kill() {
   Reap(true);
 }
 
-std::optional<int> Process::WaitForExit(absl::Duration limit) {
-  Await(limit, [this] { return !Running(); });
+std::optional<int> Process::WaitForExit(absl::Duration timeout) {
+  Await(timeout, [this] { return !IsRunning(); });
   return exit_code_;
 }
 
-ProcessResult RunToCompletion(const Command& command, absl::Duration limit) {
+ProcessResult RunToCompletion(const Command& command, absl::Duration timeout) {
   const TempDir directory;
-  const Files files{directory.path() + "/in", directory.path() + "/out", directory.path() + "/err"};
-  WriteFile(files.input, command.input);
+  const StdioPaths stdio_paths{directory.path() + "/in", directory.path() + "/out",
+                               directory.path() + "/err"};
+  WriteFile(stdio_paths.input, command.input);
   ProcessResult result;
-  const pid_t pid = Start(command, files);
+  const pid_t pid = Start(command, stdio_paths);
   int status = 0;
-  if (!Await(limit, [&] { return waitpid(pid, &status, WNOHANG) == pid; })) {
+  if (!Await(timeout, [&] { return waitpid(pid, &status, WNOHANG) == pid; })) {
     result.timed_out = true;
     kill(pid, SIGKILL);
     waitpid(pid, &status, 0);
   }
   result.exit_code = WIFEXITED(status) ? WEXITSTATUS(status) : 128 + WTERMSIG(status);
-  result.output = ReadFile(files.output);
-  result.error = ReadFile(files.error);
+  result.output = ReadFile(stdio_paths.output);
+  result.error = ReadFile(stdio_paths.error);
   return result;
 }
 

@@ -36,13 +36,13 @@ class Process {
   Process& operator=(const Process&) = delete;
 
   pid_t pid() const { return pid_; }
-  bool Running();
+  bool IsRunning();
   void Signal(int signal);
   // Sends SIGKILL and waits for the process to exit.
   void Kill();
-  // Returns the exit code, or nullopt if the process is still running after `limit`. The exit code
-  // of a process terminated by a signal is 128 plus the signal number.
-  std::optional<int> WaitForExit(absl::Duration limit);
+  // Returns the exit code, or nullopt if the process is still running after `timeout`. The exit
+  // code of a process terminated by a signal is 128 plus the signal number.
+  std::optional<int> WaitForExit(absl::Duration timeout);
 
  private:
   bool Reap(bool block);
@@ -59,8 +59,8 @@ struct ProcessResult {
   std::string error;
 };
 
-// Runs a program and waits for it to exit. Kills the program after `limit`.
-ProcessResult RunToCompletion(const Command& command, absl::Duration limit);
+// Runs a program and waits for it to exit. Kills the program after `timeout`.
+ProcessResult RunToCompletion(const Command& command, absl::Duration timeout);
 
 // Returns the full path of the program, or an empty string if it is not found. Searches PATH and
 // then the directory into which deploy/packages.sh unpacks Debian packages.

@@ -41,12 +41,12 @@ bool ClaimPort(int port) {
 }
 
 std::vector<int> FreePorts(int count) {
-  static int next = kFirstPort + getpid() * 37 % (kLastPort - kFirstPort);
+  static int next_port = kFirstPort + getpid() * 37 % (kLastPort - kFirstPort);
   std::vector<int> ports;
-  for (int tried = 0; static_cast<int>(ports.size()) < count; ++tried) {
-    SYNOD_CHECK(tried < kLastPort - kFirstPort);
-    if (++next > kLastPort) next = kFirstPort;
-    if (ClaimPort(next)) ports.push_back(next);
+  for (int attempts = 0; static_cast<int>(ports.size()) < count; ++attempts) {
+    SYNOD_CHECK(attempts < kLastPort - kFirstPort);
+    if (++next_port > kLastPort) next_port = kFirstPort;
+    if (ClaimPort(next_port)) ports.push_back(next_port);
   }
   return ports;
 }

@@ -21,9 +21,9 @@ using grpc::StatusCode;
 
 class CountingObserver final : public CallObserver {
  public:
-  void Started(Method) override { ++started; }
-  void Finished(Method, const absl::Status&, absl::Duration) override {}
-  std::atomic<int> started = 0;
+  void OnCallStarted(Method) override { ++started_calls; }
+  void OnCallFinished(Method, const absl::Status&, absl::Duration) override {}
+  std::atomic<int> started_calls = 0;
 };
 
 class AbandonedReadsTest : public ::testing::Test {
@@ -47,7 +47,7 @@ class AbandonedReadsTest : public ::testing::Test {
     return options;
   }
 
-  static pb::RangeRequest All(bool serializable) {
+  static pb::RangeRequest FullRangeRequest(bool serializable) {
     pb::RangeRequest request;
     request.set_key("a");
     request.set_range_end("z");
@@ -57,7 +57,7 @@ class AbandonedReadsTest : public ::testing::Test {
 
   Call& StartRange(bool serializable, absl::Duration timeout = absl::Seconds(60)) {
     Call& call = calls.emplace_back(timeout);
-    ranges.push_back(All(serializable));
+    ranges.push_back(FullRangeRequest(serializable));
     kv->async()->Range(&call.context, &ranges.back(), &call.range,
                        [&](grpc::Status status) { call.done.set_value(std::move(status)); });
     return call;
@@ -65,13 +65,13 @@ class AbandonedReadsTest : public ::testing::Test {
 
   Call& StartTxn() {
     Call& call = calls.emplace_back(absl::Seconds(60));
-    *txns.emplace_back().add_success()->mutable_request_range() = All(false);
+    *txns.emplace_back().add_success()->mutable_request_range() = FullRangeRequest(false);
     kv->async()->Txn(&call.context, &txns.back(), &call.txn,
                      [&](grpc::Status status) { call.done.set_value(std::move(status)); });
     return call;
   }
 
-  std::string GetOne(bool serializable) {
+  std::string PointRead(bool serializable) {
     Context context;
     pb::RangeRequest request;
     request.set_key("a");
@@ -81,126 +81,128 @@ class AbandonedReadsTest : public ::testing::Test {
   }
 
   CountingObserver observer;
-  ServedNode served{Options()};
-  std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(served.channel);
+  ServedNode harness{Options()};
+  std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(harness.channel);
   std::deque<Call> calls;
   std::deque<pb::RangeRequest> ranges;
   std::deque<pb::TxnRequest> txns;
 };
 
 TEST_F(AbandonedReadsTest, CancellationStopsScan) {
-  served.node.HoldRanges(true);
-  for (const bool txn : {false, true}) {
-    Call& first = txn ? StartTxn() : StartRange(/*serializable=*/false);
-    ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-    const size_t begun = served.node.ranges_started();
+  harness.node.HoldRanges(true);
+  for (const bool use_txn : {false, true}) {
+    Call& first = use_txn ? StartTxn() : StartRange(/*serializable=*/false);
+    ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
+    const size_t initial_ranges_started = harness.node.ranges_started();
     Call& second = StartRange(/*serializable=*/false);  // Queued behind the first call.
     first.context.TryCancel();
     EXPECT_EQ(first.done.get_future().get().error_code(), StatusCode::CANCELLED);
-    EXPECT_TRUE(testing::Await(absl::Seconds(20),
-                               [&] { return served.node.ranges_started() == begun + 1; }));
+    EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] {
+      return harness.node.ranges_started() == initial_ranges_started + 1;
+    }));
     second.context.TryCancel();
     second.done.get_future().wait();
     // The client observes the cancellation before the server does.
     EXPECT_TRUE(
-        testing::Await(absl::Seconds(20), [&] { return served.node.ranges_waiting() == 0; }));
+        testing::Await(absl::Seconds(20), [&] { return harness.node.ranges_waiting() == 0; }));
   }
 }
 
 TEST_F(AbandonedReadsTest, ScanStopsAtDeadline) {
-  served.node.HoldRanges(true);
+  harness.node.HoldRanges(true);
   EXPECT_EQ(Text(StartRange(/*serializable=*/false, absl::Seconds(1)).done.get_future().get()),
             "14 etcdserver: request timed out");
 }
 
 // The server's request timeout does not cover the scan. Only the client can end it early.
 TEST_F(AbandonedReadsTest, ScanOutlivesServerRequestTimeout) {
-  served.node.HoldRanges(true);
-  Call& held = StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-  Call& queued = StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 2; }));
-  served.node.Advance(absl::Seconds(50));
-  served.node.HoldRanges(false);
-  EXPECT_EQ(Text(held.done.get_future().get()), "OK");
-  EXPECT_EQ(Text(queued.done.get_future().get()), "OK");
+  harness.node.HoldRanges(true);
+  Call& held_call = StartRange(/*serializable=*/true, absl::Hours(1));
+  ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
+  Call& queued_call = StartRange(/*serializable=*/true, absl::Hours(1));
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 2; }));
+  harness.node.Advance(absl::Seconds(50));
+  harness.node.HoldRanges(false);
+  EXPECT_EQ(Text(held_call.done.get_future().get()), "OK");
+  EXPECT_EQ(Text(queued_call.done.get_future().get()), "OK");
 }
 
 TEST_F(AbandonedReadsTest, QueuedReadExpiresAfterOneMinute) {
-  served.node.HoldRanges(true);
-  Call& held = StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-  Call& queued = StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 2; }));
-  served.node.Advance(absl::Seconds(61));
-  served.node.HoldRanges(false);
-  EXPECT_EQ(Text(queued.done.get_future().get()), "14 etcdserver: request timed out");
-  held.done.get_future().wait();
+  harness.node.HoldRanges(true);
+  Call& held_call = StartRange(/*serializable=*/true, absl::Hours(1));
+  ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
+  Call& queued_call = StartRange(/*serializable=*/true, absl::Hours(1));
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 2; }));
+  harness.node.Advance(absl::Seconds(61));
+  harness.node.HoldRanges(false);
+  EXPECT_EQ(Text(queued_call.done.get_future().get()), "14 etcdserver: request timed out");
+  held_call.done.get_future().wait();
 }
 
 // Hashing runs on a dedicated thread and can take a long time on a large store.
 TEST_F(AbandonedReadsTest, HashRunsUntilClientDeadline) {
-  auto maintenance = pb::Maintenance::NewStub(served.channel);
+  auto maintenance = pb::Maintenance::NewStub(harness.channel);
   const pb::HashKVRequest request;
   pb::HashKVResponse responses[2];
-  served.node.HoldRanges(true);
+  harness.node.HoldRanges(true);
   for (int i = 0; i < 2; ++i) {  // The second call queues behind the first.
     Call& call = calls.emplace_back(absl::Hours(1));
     maintenance->async()->HashKV(&call.context, &request, &responses[i], [&](grpc::Status status) {
       call.done.set_value(std::move(status));
     });
   }
-  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 2; }));
-  served.node.Advance(absl::Minutes(30));
-  served.node.HoldRanges(false);
+  ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 2; }));
+  harness.node.Advance(absl::Minutes(30));
+  harness.node.HoldRanges(false);
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }
 
 TEST_F(AbandonedReadsTest, SkipsQueuedReadsPastDeadline) {
-  constexpr int kLate = 50;
+  constexpr int kExpiringReads = 50;
   constexpr absl::Duration kShortTimeout = absl::Seconds(1);
-  served.node.HoldRanges(true);
+  harness.node.HoldRanges(true);
   Call& first = StartRange(/*serializable=*/false);
-  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-  const absl::Duration long_deadline = served.node.last_deadline();
-  for (int i = 0; i < kLate; ++i) StartRange(/*serializable=*/i % 2 == 0, kShortTimeout);
-  for (int i = 1; i <= kLate; ++i) {
+  ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
+  const absl::Duration long_deadline = harness.node.last_deadline();
+  for (int i = 0; i < kExpiringReads; ++i) StartRange(/*serializable=*/i % 2 == 0, kShortTimeout);
+  for (int i = 1; i <= kExpiringReads; ++i) {
     EXPECT_FALSE(calls[static_cast<size_t>(i)].done.get_future().get().ok());
   }
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 1 + kLate; }));
-  ASSERT_EQ(served.node.last_deadline(), long_deadline);
-  const absl::Duration late = served.node.Now() + kShortTimeout;
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return served.node.Now() > late; }));
-  served.node.HoldRanges(false);
+  ASSERT_TRUE(testing::Await(absl::Seconds(20),
+                             [&] { return observer.started_calls == 1 + kExpiringReads; }));
+  ASSERT_EQ(harness.node.last_deadline(), long_deadline);
+  const absl::Duration expiry_time = harness.node.Now() + kShortTimeout;
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return harness.node.Now() > expiry_time; }));
+  harness.node.HoldRanges(false);
   EXPECT_EQ(Text(first.done.get_future().get()), "OK");
   EXPECT_EQ(Text(StartRange(/*serializable=*/false).done.get_future().get()), "OK");
-  EXPECT_EQ(served.node.ranges_started(), 2u);
+  EXPECT_EQ(harness.node.ranges_started(), 2u);
 }
 
 TEST_F(AbandonedReadsTest, SlowRangeIsPreempted) {
-  served.node.HoldRanges(true);
+  harness.node.HoldRanges(true);
   StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
+  ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
   StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 2; }));
-  EXPECT_EQ(served.node.ranges_started(), 1u);
-  served.node.Advance(absl::Seconds(31));
-  EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return served.node.ranges_started() == 3; }))
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 2; }));
+  EXPECT_EQ(harness.node.ranges_started(), 1u);
+  harness.node.Advance(absl::Seconds(31));
+  EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return harness.node.ranges_started() == 3; }))
       << "the first range must restart and the second must start";
-  served.node.HoldRanges(false);
+  harness.node.HoldRanges(false);
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }
 
 TEST_F(AbandonedReadsTest, PointReadsBypassRangeConcurrencyLimit) {
-  served.node.HoldRanges(true);
+  harness.node.HoldRanges(true);
   for (const bool serializable : {true, false, true, true, false}) StartRange(serializable);
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started == 5; }));
-  EXPECT_EQ(GetOne(/*serializable=*/false), "OK");
-  EXPECT_EQ(GetOne(/*serializable=*/true), "OK");
-  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-  EXPECT_EQ(served.node.ranges_started(), 1u);
-  served.node.HoldRanges(false);
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 5; }));
+  EXPECT_EQ(PointRead(/*serializable=*/false), "OK");
+  EXPECT_EQ(PointRead(/*serializable=*/true), "OK");
+  ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
+  EXPECT_EQ(harness.node.ranges_started(), 1u);
+  harness.node.HoldRanges(false);
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }
 

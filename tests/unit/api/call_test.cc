@@ -18,7 +18,7 @@ namespace {
 namespace pb = etcdserverpb;
 using grpc::StatusCode;
 
-using CallTest = ServedKv;
+using CallTest = ServedKvFixture;
 
 TEST_F(CallTest, MapsNodeFailuresToEtcdErrors) {
   const std::pair<group::Failure, const char*> cases[] = {
@@ -30,28 +30,28 @@ TEST_F(CallTest, MapsNodeFailuresToEtcdErrors) {
       {group::Failure::kStopped, "14 etcdserver: server stopped"},
   };
   for (const auto& [failure, text] : cases) {
-    served.node.FailWith(failure);
+    harness.node.FailWith(failure);
     EXPECT_EQ(Text(Put("a", "1")), text);
-    EXPECT_EQ(Text(Range(Key("a"))), text);
-    EXPECT_EQ(Text(Range(Key("a", /*serializable=*/true))), "OK");
+    EXPECT_EQ(Text(Range(PointReadRequest("a"))), text);
+    EXPECT_EQ(Text(Range(PointReadRequest("a", /*serializable=*/true))), "OK");
   }
-  served.node.FailWith(group::Failure::kTimeout);
-  served.node.SetQuorumContactAge(absl::Seconds(10));
+  harness.node.FailWith(group::Failure::kTimeout);
+  harness.node.SetQuorumContactAge(absl::Seconds(10));
   EXPECT_EQ(Text(Put("a", "1")),
             "14 etcdserver: request timed out, possibly due to connection lost");
 }
 
 TEST_F(CallTest, RespondsWithinServerTimeout) {
-  served.node.Stall(true);
+  harness.node.Stall(true);
   EXPECT_EQ(Text(Put("a", "1")), "14 etcdserver: request timed out");
-  EXPECT_LE(served.node.last_proposal_timeout(), absl::Milliseconds(300));
+  EXPECT_LE(harness.node.last_proposal_timeout(), absl::Milliseconds(300));
 }
 
 TEST(CallDeadlineTest, RespondsBeforeClientDeadline) {
-  ServedNode served;
-  auto kv = pb::KV::NewStub(served.channel);
-  served.node.Stall(true);
-  for (const bool write : {false, true}) {
+  ServedNode harness;
+  auto kv = pb::KV::NewStub(harness.channel);
+  harness.node.Stall(true);
+  for (const bool is_write : {false, true}) {
     Context context(absl::Seconds(1));
     pb::PutRequest put;
     put.set_key("a");
@@ -59,18 +59,18 @@ TEST(CallDeadlineTest, RespondsBeforeClientDeadline) {
     pb::RangeRequest range;
     range.set_key("a");
     pb::RangeResponse range_response;
-    EXPECT_EQ(Text(write ? kv->Put(&context, put, &put_response)
-                         : kv->Range(&context, range, &range_response)),
+    EXPECT_EQ(Text(is_write ? kv->Put(&context, put, &put_response)
+                            : kv->Range(&context, range, &range_response)),
               "14 etcdserver: request timed out");
-    EXPECT_LE(write ? served.node.last_proposal_timeout() : served.node.last_timeout(),
+    EXPECT_LE(is_write ? harness.node.last_proposal_timeout() : harness.node.last_timeout(),
               absl::Milliseconds(950));
   }
 }
 
 TEST_F(CallTest, HasLeaderMetadataFailsFastWithoutLeader) {
-  const auto put = [&](bool has_leader) {
+  const auto put = [&](bool require_leader) {
     Context context;
-    if (has_leader) context.AddMetadata("hasleader", "true");
+    if (require_leader) context.AddMetadata("hasleader", "true");
     context.AddMetadata("client-api-version", "3.6.0");
     pb::PutRequest request;
     request.set_key("a");
@@ -78,33 +78,33 @@ TEST_F(CallTest, HasLeaderMetadataFailsFastWithoutLeader) {
     return Text(kv->Put(&context, request, &response));
   };
   EXPECT_EQ(put(true), "OK");
-  served.node.SetLeader(NodeId());
+  harness.node.SetLeader(NodeId());
   EXPECT_EQ(put(true), "14 etcdserver: no leader");
   EXPECT_EQ(put(false), "OK");  // Without the metadata, the call is proposed anyway.
 }
 
-TEST_F(CallTest, WaitsForMinRevisionOrRejects) {
+TEST_F(CallTest, WaitsForMinRevisionAndRejectsFutureRevision) {
   const auto range = [&](const char* min_revision, bool serializable) {
     Context context;
     context.AddMetadata("synod-min-revision", min_revision);
     pb::RangeResponse response;
-    return kv->Range(&context, Key("a", serializable), &response);
+    return kv->Range(&context, PointReadRequest("a", serializable), &response);
   };
   ASSERT_TRUE(Put("a", "1").ok());
   EXPECT_EQ(Text(range("2", true)), "OK");
   // Revision 3 is not applied yet, so the call waits for a linearizable read. The write is applied
   // in the meantime.
-  served.node.Stall(true);
-  auto waiting = std::async(std::launch::async, [&] { return Text(range("3", true)); });
-  ASSERT_TRUE(served.node.AwaitStalled(1));
-  served.node.Apply(kv::PutRequest{.key = "a"});
-  served.node.Stall(false);
-  EXPECT_EQ(waiting.get(), "OK");
+  harness.node.Stall(true);
+  auto pending_range = std::async(std::launch::async, [&] { return Text(range("3", true)); });
+  ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
+  harness.node.Apply(kv::PutRequest{.key = "a"});
+  harness.node.Stall(false);
+  EXPECT_EQ(pending_range.get(), "OK");
   // Revision 4 does not exist even after a linearizable read.
-  const grpc::Status rejected = range("4", true);
-  EXPECT_EQ(rejected.error_code(), StatusCode::UNAVAILABLE);
-  EXPECT_NE(rejected.error_message().find("this member's revision 3"), std::string::npos)
-      << rejected.error_message();
+  const grpc::Status rejection = range("4", true);
+  EXPECT_EQ(rejection.error_code(), StatusCode::UNAVAILABLE);
+  EXPECT_NE(rejection.error_message().find("this member's revision 3"), std::string::npos)
+      << rejection.error_message();
   EXPECT_EQ(range("four", true).error_code(), StatusCode::INVALID_ARGUMENT);
 }
 
@@ -118,9 +118,9 @@ TEST_F(CallTest, WriteCarriesRequestId) {
     return Text(kv->Put(&context, request, &response));
   };
   EXPECT_EQ(put("1/order-17"), "OK");
-  EXPECT_EQ(served.node.last_header().request_id, "1/order-17");
+  EXPECT_EQ(harness.node.last_header().request_id, "1/order-17");
   EXPECT_EQ(put(""), "OK");
-  EXPECT_EQ(served.node.last_header().request_id, "");
+  EXPECT_EQ(harness.node.last_header().request_id, "");
   EXPECT_EQ(put("1/" + std::string(78, 'x')), "OK");
   EXPECT_EQ(
       put("order-17"),
@@ -131,7 +131,7 @@ TEST_F(CallTest, WriteCarriesRequestId) {
 }
 
 TEST_F(CallTest, KeepsServingAfterCancelledCalls) {
-  served.node.Stall(true);
+  harness.node.Stall(true);
   constexpr int kCalls = 50;
   {
     grpc::ClientContext contexts[kCalls];
@@ -140,7 +140,7 @@ TEST_F(CallTest, KeepsServingAfterCancelledCalls) {
     std::vector<std::promise<grpc::Status>> done(kCalls);
     pb::PutRequest put;
     put.set_key("a");
-    const pb::RangeRequest range = Key("a");
+    const pb::RangeRequest range = PointReadRequest("a");
     for (int i = 0; i < kCalls; ++i) {
       const auto finish = [&promise = done[i]](grpc::Status status) { promise.set_value(status); };
       if (i % 2 == 0) {
@@ -150,36 +150,36 @@ TEST_F(CallTest, KeepsServingAfterCancelledCalls) {
       }
     }
     // Each put is a separate request. Reads from the same event loop iteration are batched.
-    ASSERT_TRUE(served.node.AwaitStalled(kCalls / 2 + 1));
+    ASSERT_TRUE(harness.node.AwaitStalledRequests(kCalls / 2 + 1));
     for (grpc::ClientContext& context : contexts) context.TryCancel();
-    for (auto& one : done) {
-      EXPECT_EQ(one.get_future().get().error_code(), StatusCode::CANCELLED);
+    for (auto& call_done : done) {
+      EXPECT_EQ(call_done.get_future().get().error_code(), StatusCode::CANCELLED);
     }
   }
-  served.node.Stall(false);
+  harness.node.Stall(false);
   EXPECT_EQ(Text(Put("b", "1")), "OK");
-  served.server.reset();  // Waits for all calls to finish.
+  harness.server.reset();  // Waits for all calls to finish.
 }
 
-class Counter final : public CallObserver {
+class CallCounter final : public CallObserver {
  public:
-  void Started(Method) override { ++started; }
-  void Finished(Method method, const absl::Status& status, absl::Duration latency) override {
+  void OnCallStarted(Method) override { ++started_calls; }
+  void OnCallFinished(Method method, const absl::Status& status, absl::Duration latency) override {
     absl::MutexLock lock(&mutex);
-    ++finished[{method, status.code()}];
+    ++finished_calls[{method, status.code()}];
     EXPECT_GE(latency, absl::ZeroDuration());
   }
-  std::atomic<int> started = 0;
+  std::atomic<int> started_calls = 0;
   absl::Mutex mutex;
-  std::map<std::pair<Method, absl::StatusCode>, int> finished ABSL_GUARDED_BY(mutex);
+  std::map<std::pair<Method, absl::StatusCode>, int> finished_calls ABSL_GUARDED_BY(mutex);
 };
 
 TEST(CallObserverTest, CountsCallsByStatusCode) {
-  Counter counter;
+  CallCounter counter;
   ClientServerOptions options;
   options.observer = &counter;
-  ServedNode served(options);
-  auto kv = pb::KV::NewStub(served.channel);
+  ServedNode harness(options);
+  auto kv = pb::KV::NewStub(harness.channel);
   for (const char* key : {"a", "b", ""}) {
     Context context;
     pb::PutRequest request;
@@ -187,10 +187,10 @@ TEST(CallObserverTest, CountsCallsByStatusCode) {
     pb::PutResponse response;
     kv->Put(&context, request, &response);
   }
-  EXPECT_EQ(counter.started, 3);
+  EXPECT_EQ(counter.started_calls, 3);
   absl::MutexLock lock(&counter.mutex);
-  EXPECT_EQ((counter.finished[{Method::kPut, absl::StatusCode::kOk}]), 2);
-  EXPECT_EQ((counter.finished[{Method::kPut, absl::StatusCode::kInvalidArgument}]), 1);
+  EXPECT_EQ((counter.finished_calls[{Method::kPut, absl::StatusCode::kOk}]), 2);
+  EXPECT_EQ((counter.finished_calls[{Method::kPut, absl::StatusCode::kInvalidArgument}]), 1);
 }
 
 }  // namespace

@@ -1,4 +1,5 @@
-// Tests for ChangeWaits, which implements one-shot waits on top of the watch hub.
+// Tests for ChangeWaitRegistry, which uses the watch hub to wait for a single change to a key
+// range.
 #include "services/api/watch/change_waits.h"
 
 #include <gtest/gtest.h>
@@ -17,7 +18,7 @@ class ChangeWaitsTest : public ::testing::Test {
  protected:
   // Starts a wait. Its notification is recorded as "ID STATUS", followed by "+" if it has events.
   void Begin(uint64_t id, watch::WatchRequest request) {
-    waits.Begin(id, {.any_of = {std::move(request)}}, node.View()->revision(),
+    waits.Begin(id, {.watch_requests = {std::move(request)}}, node.View()->revision(),
                 [this, id](const absl::Status& status, const std::string& events) {
                   notifications.push_back(absl::StrCat(
                       id, " ", absl::StatusCodeToString(status.code()), events.empty() ? "" : "+"));
@@ -27,20 +28,20 @@ class ChangeWaitsTest : public ::testing::Test {
     while (hub.RunOnce(*node.View()) == watch::Hub::RunResult::kMore) waits.NotifyChanged();
     waits.NotifyChanged();
   }
-  void Set(const std::string& key) { node.Apply(kv::PutRequest{.key = key}); }
+  void PutKey(const std::string& key) { node.Apply(kv::PutRequest{.key = key}); }
 
   TestNode node;
   watch::Hub hub{EncodeEvent};
   MemoryBudget event_memory{1 << 20};
-  ChangeWaits waits{&hub, &event_memory};
+  ChangeWaitRegistry waits{&hub, &event_memory};
   std::vector<std::string> notifications;
 };
 
 TEST_F(ChangeWaitsTest, NotifiesOnceAndReleasesWatcher) {
   Begin(1, {.key = "a"});
   Begin(2, {.key = "b"});
-  Set("a");
-  Set("a");
+  PutKey("a");
+  PutKey("a");
   RunUntilIdle();
   EXPECT_EQ(notifications, std::vector<std::string>{"1 OK+"});
   EXPECT_EQ(hub.size(), 1u);
@@ -52,9 +53,9 @@ TEST_F(ChangeWaitsTest, NotifiesOnceAndReleasesWatcher) {
 }
 
 TEST_F(ChangeWaitsTest, ReportsCompactionAsChange) {
-  for (int i = 0; i < 3; ++i) Set("a");
+  for (int i = 0; i < 3; ++i) PutKey("a");
   node.Apply(kv::CompactRequest{.revision = 4});
-  Begin(1, {.key = "a", .start = 2});
+  Begin(1, {.key = "a", .start_revision = 2});
   RunUntilIdle();
   EXPECT_EQ(notifications, std::vector<std::string>{"1 OK"});
 }

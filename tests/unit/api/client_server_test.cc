@@ -1,4 +1,5 @@
-// Tests for the client port: member list, health, views, reflection and listener setup.
+// Tests for the client port: member list, health checks, cluster views, reflection and listener
+// setup.
 #include "services/api/client_server.h"
 
 #include <gtest/gtest.h>
@@ -27,8 +28,8 @@ using grpc::health::v1::HealthCheckRequest;
 using grpc::health::v1::HealthCheckResponse;
 
 TEST(ClusterServiceTest, MemberListIsLinearizableOnRequest) {
-  ServedNode served;
-  auto cluster = pb::Cluster::NewStub(served.channel);
+  ServedNode harness;
+  auto cluster = pb::Cluster::NewStub(harness.channel);
   const auto list = [&](bool linearizable, pb::MemberListResponse* response) {
     Context context;
     pb::MemberListRequest request;
@@ -47,7 +48,7 @@ TEST(ClusterServiceTest, MemberListIsLinearizableOnRequest) {
   EXPECT_TRUE(response.members(1).islearner());
   EXPECT_EQ(response.header().member_id(), 0xa1u);
 
-  served.node.FailWith(group::Failure::kNoLeader);
+  harness.node.FailWith(group::Failure::kNoLeader);
   EXPECT_EQ(list(true, &response).error_message(), "etcdserver: no leader");
   EXPECT_TRUE(list(false, &response).ok());
 }
@@ -64,27 +65,27 @@ class HealthTest : public testing::Test {
     return false;
   }
 
-  ServedNode served;
-  std::unique_ptr<Health::Stub> health = Health::NewStub(served.channel);
+  ServedNode harness;
+  std::unique_ptr<Health::Stub> health = Health::NewStub(harness.channel);
 };
 
 TEST_F(HealthTest, ReflectsLeaderQuorumAndDiskState) {
   Context context;
   auto watch = health->Watch(&context, HealthCheckRequest());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
-  served.node.SetLeader(NodeId());
+  harness.node.SetLeader(NodeId());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
-  served.node.SetLeader(NodeId(0xa2));
+  harness.node.SetLeader(NodeId(0xa2));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
   // Losing quorum contact triggers no callback, so the server must detect it by polling.
-  served.node.SetQuorumContactAge(absl::Seconds(4));
+  harness.node.SetQuorumContactAge(absl::Seconds(4));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
-  served.node.SetQuorumContactAge(absl::ZeroDuration());
+  harness.node.SetQuorumContactAge(absl::ZeroDuration());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
   // With a hung or full disk, the node stays in contact with the leader but cannot serve requests.
-  served.node.SetStalledFor(absl::Seconds(4));
+  harness.node.SetStalledFor(absl::Seconds(4));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
-  served.node.SetStalledFor(absl::ZeroDuration());
+  harness.node.SetStalledFor(absl::ZeroDuration());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
 }
 
@@ -102,13 +103,14 @@ TEST_F(HealthTest, ReportsOnlyKnownServices) {
     ASSERT_TRUE(health->Check(&context, request, &response).ok()) << service;
     EXPECT_EQ(response.status(), HealthCheckResponse::SERVING) << service;
   }
-  HealthCheckRequest unknown;
-  unknown.set_service("no.such.Service");
+  HealthCheckRequest unknown_request;
+  unknown_request.set_service("no.such.Service");
   Context check_context;
   HealthCheckResponse response;
-  EXPECT_EQ(health->Check(&check_context, unknown, &response).error_code(), StatusCode::NOT_FOUND);
+  EXPECT_EQ(health->Check(&check_context, unknown_request, &response).error_code(),
+            StatusCode::NOT_FOUND);
   Context unknown_context;
-  auto unknown_watch = health->Watch(&unknown_context, unknown);
+  auto unknown_watch = health->Watch(&unknown_context, unknown_request);
   EXPECT_TRUE(ReadUntil(*unknown_watch, HealthCheckResponse::SERVICE_UNKNOWN));
 }
 
@@ -116,34 +118,34 @@ TEST_F(HealthTest, ReportsNotServingBeforeShutdown) {
   Context context;
   auto watch = health->Watch(&context, HealthCheckRequest());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
-  std::thread stop([&] { served.server->Shutdown(absl::Seconds(10)); });
+  std::thread shutdown_thread([&] { harness.server->Shutdown(absl::Seconds(10)); });
   EXPECT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
   HealthCheckResponse response;
   EXPECT_FALSE(watch->Read(&response));
   EXPECT_EQ(watch->Finish().error_message(), "etcdserver: server stopped");
-  stop.join();
+  shutdown_thread.join();
 }
 
 TEST_F(HealthTest, ShutdownDrainsInFlightCalls) {
-  served.node.Stall(true);
-  auto kv = pb::KV::NewStub(served.channel);
+  harness.node.Stall(true);
+  auto kv = pb::KV::NewStub(harness.channel);
   grpc::Status put_status;
-  std::thread put([&] {
+  std::thread put_thread([&] {
     Context context;
     pb::PutRequest request;
     request.set_key("a");
     pb::PutResponse response;
     put_status = kv->Put(&context, request, &response);
   });
-  ASSERT_TRUE(served.node.AwaitStalled(1));
+  ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
   Context context;
   auto watch = health->Watch(&context, HealthCheckRequest());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
-  std::thread stop([&] { served.server->Shutdown(absl::Seconds(20)); });
+  std::thread shutdown_thread([&] { harness.server->Shutdown(absl::Seconds(20)); });
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
-  served.node.Stall(false);
-  put.join();
-  stop.join();
+  harness.node.Stall(false);
+  put_thread.join();
+  shutdown_thread.join();
   EXPECT_TRUE(put_status.ok()) << put_status.error_message();
 }
 
@@ -157,22 +159,22 @@ class ViewTest : public testing::Test {
   }
 
   void OpenIdleStreams(int count) {
-    cluster::v1::View first;
+    cluster::v1::View first_view;
     for (int i = 0; i < count; ++i) {
       contexts.push_back(std::make_unique<Context>());
       streams.push_back(Watch(*contexts.back(), 3'600'000));
-      ASSERT_TRUE(streams.back()->Read(&first));
+      ASSERT_TRUE(streams.back()->Read(&first_view));
     }
   }
 
-  ServedNode served;
-  std::unique_ptr<cluster::v1::Cluster::Stub> stub = cluster::v1::Cluster::NewStub(served.channel);
+  ServedNode harness;
+  std::unique_ptr<cluster::v1::Cluster::Stub> stub = cluster::v1::Cluster::NewStub(harness.channel);
   std::vector<std::unique_ptr<Context>> contexts;
   std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
 };
 
 TEST_F(ViewTest, SendsViewInitiallyOnChangeAndPeriodically) {
-  served.node.Apply(kv::PutRequest{.key = "a"});
+  harness.node.Apply(kv::PutRequest{.key = "a"});
   Context context(absl::Hours(2));
   auto views = Watch(context, 3'600'000);
   cluster::v1::View view;
@@ -192,15 +194,16 @@ TEST_F(ViewTest, SendsViewInitiallyOnChangeAndPeriodically) {
   EXPECT_EQ(view.revision(), 2);
   EXPECT_EQ(view.load().requests_in_flight(), 5u);
 
-  served.node.SetLeader(NodeId(0xa2));
+  harness.node.SetLeader(NodeId(0xa2));
   ASSERT_TRUE(views->Read(&view));
   EXPECT_EQ(view.leader_id(), 0xa2u);
   EXPECT_FALSE(view.leading());
 
-  // Views are also sent periodically without a change. The interval is clamped to 20 ms.
-  Context frequent_context;
-  auto frequent = Watch(frequent_context, 1);
-  for (int i = 0; i < 3; ++i) ASSERT_TRUE(frequent->Read(&view));
+  // Views are also sent periodically without a change. The requested 1 ms interval is raised to the
+  // minimum of 20 ms.
+  Context fast_context;
+  auto fast_stream = Watch(fast_context, 1);
+  for (int i = 0; i < 3; ++i) ASSERT_TRUE(fast_stream->Read(&view));
 }
 
 // Intervals must not use the wall clock, which can jump backward.
@@ -209,7 +212,7 @@ TEST_F(ViewTest, IntervalsUseNodeClock) {
   auto views = Watch(context, 3'600'000);
   cluster::v1::View view;
   ASSERT_TRUE(views->Read(&view));
-  served.node.Advance(absl::Hours(1));
+  harness.node.Advance(absl::Hours(1));
   ASSERT_TRUE(views->Read(&view));
 }
 
@@ -220,7 +223,7 @@ TEST_F(ViewTest, SlowReaderGetsOnlyLatestView) {
   auto views = Watch(context, 3'600'000);
   constexpr uint64_t kChanges = 200;
   for (uint64_t i = 0; i < kChanges; ++i) {
-    served.node.SetMembers({{NodeId(0xa1), name, {}, {}, false}});
+    harness.node.SetMembers({{NodeId(0xa1), name, {}, {}, false}});
   }
   cluster::v1::View view;
   uint64_t reads = 0;
@@ -234,11 +237,11 @@ TEST_F(ViewTest, SlowReaderGetsOnlyLatestView) {
 TEST_F(ViewTest, StreamsShareRateLimitPerHost) {
   ASSERT_NO_FATAL_FAILURE(OpenIdleStreams(199));
   cluster::v1::View view;
-  const absl::Duration start = served.node.Now();
+  const absl::Duration start = harness.node.Now();
   Context context;
-  auto frequent = Watch(context, 1);
-  for (int i = 0; i < 3; ++i) ASSERT_TRUE(frequent->Read(&view));
-  EXPECT_GE(served.node.Now() - start, absl::Milliseconds(200))
+  auto fast_stream = Watch(context, 1);
+  for (int i = 0; i < 3; ++i) ASSERT_TRUE(fast_stream->Read(&view));
+  EXPECT_GE(harness.node.Now() - start, absl::Milliseconds(200))
       << "200 streams share 2,000 views per second";
 }
 
@@ -246,21 +249,21 @@ TEST_F(ViewTest, LimitsStreamsAndEndsThemOnShutdown) {
   ASSERT_NO_FATAL_FAILURE(OpenIdleStreams(256));
   cluster::v1::View view;
   Context context;
-  auto rejected = Watch(context, 0);
-  EXPECT_FALSE(rejected->Read(&view));
-  EXPECT_EQ(rejected->Finish().error_code(), StatusCode::RESOURCE_EXHAUSTED);
+  auto rejected_stream = Watch(context, 0);
+  EXPECT_FALSE(rejected_stream->Read(&view));
+  EXPECT_EQ(rejected_stream->Finish().error_code(), StatusCode::RESOURCE_EXHAUSTED);
 
   // A newly started balancer, which has its own connection, is still served.
-  grpc::ChannelArguments own_connection;
-  own_connection.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  const auto other = cluster::v1::Cluster::NewStub(
-      grpc::CreateCustomChannel(absl::StrCat("127.0.0.1:", served.server->ports().front()),
-                                grpc::InsecureChannelCredentials(), own_connection));
+  grpc::ChannelArguments channel_arguments;
+  channel_arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
+  const auto other_stub = cluster::v1::Cluster::NewStub(
+      grpc::CreateCustomChannel(absl::StrCat("127.0.0.1:", harness.server->ports().front()),
+                                grpc::InsecureChannelCredentials(), channel_arguments));
   Context other_context;
-  const auto first = other->WatchView(&other_context, {});
-  EXPECT_TRUE(first->Read(&view));
+  const auto other_stream = other_stub->WatchView(&other_context, {});
+  EXPECT_TRUE(other_stream->Read(&view));
 
-  served.server->Shutdown(absl::Seconds(20));
+  harness.server->Shutdown(absl::Seconds(20));
   EXPECT_FALSE(streams[7]->Read(&view));
   EXPECT_EQ(streams[7]->Finish().error_message(), "etcdserver: server stopped");
 }
@@ -283,9 +286,9 @@ TYPED_TEST_SUITE(ReflectionTest, Versions);
 
 TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   using Request = typename TypeParam::Request;
-  ServedNode served;
+  ServedNode harness;
   Context context;
-  auto stream = TypeParam::Service::NewStub(served.channel)->ServerReflectionInfo(&context);
+  auto stream = TypeParam::Service::NewStub(harness.channel)->ServerReflectionInfo(&context);
   const auto round_trip = [&](auto&& set) {
     Request request;
     set(request);
@@ -329,13 +332,14 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   for (const std::string& import : imports) EXPECT_TRUE(files.count(import)) << import;
 
   // A repeated request returns the file again. Method names are valid symbols.
-  const auto again =
+  const auto repeated_response =
       round_trip([](Request& r) { r.set_file_containing_symbol("etcdserverpb.KV.Put"); });
-  EXPECT_EQ(again.file_descriptor_response().file_descriptor_proto_size(), 1);
-  const auto by_name = round_trip([](Request& r) { r.set_file_by_filename("etcd/kv.proto"); });
-  EXPECT_EQ(by_name.file_descriptor_response().file_descriptor_proto(0),
-            again.file_descriptor_response().file_descriptor_proto(0));
-  EXPECT_TRUE(by_name.has_original_request());
+  EXPECT_EQ(repeated_response.file_descriptor_response().file_descriptor_proto_size(), 1);
+  const auto by_name_response =
+      round_trip([](Request& r) { r.set_file_by_filename("etcd/kv.proto"); });
+  EXPECT_EQ(by_name_response.file_descriptor_response().file_descriptor_proto(0),
+            repeated_response.file_descriptor_response().file_descriptor_proto(0));
+  EXPECT_TRUE(by_name_response.has_original_request());
 
   EXPECT_EQ(round_trip([](Request& r) { r.set_file_containing_symbol("no.such"); })
                 .error_response()
@@ -353,14 +357,16 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
 }
 
 TEST(ClientServerTest, PortInUseErrorIncludesAddress) {
-  ServedNode served;
+  ServedNode harness;
   ClientServerOptions options;
-  options.listen = {"127.0.0.1:0", served.address()};
+  options.listen = {"127.0.0.1:0", harness.address()};
   TestNode node;
-  const auto second = ClientServer::Start(options, &node);
-  ASSERT_EQ(second.status().code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_TRUE(absl::StrContains(second.status().message(), served.address())) << second.status();
-  EXPECT_TRUE(absl::StrContains(second.status().message(), "in use")) << second.status();
+  const auto second_server = ClientServer::Start(options, &node);
+  ASSERT_EQ(second_server.status().code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_TRUE(absl::StrContains(second_server.status().message(), harness.address()))
+      << second_server.status();
+  EXPECT_TRUE(absl::StrContains(second_server.status().message(), "in use"))
+      << second_server.status();
 
   options.listen = {"no.such.host.invalid:1"};
   EXPECT_EQ(ClientServer::Start(options, &node).status().code(),

@@ -21,14 +21,14 @@ TEST(EtcdCodecTest, AppendPairMatchesProtobufEncoding) {
                               .lease = -number});
     }
   }
-  std::string appended;
+  std::string encoded_bytes;
   for (const kv::KeyValue& kv : response.kvs) {
-    AppendPair({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease},
-               appended);
+    AppendKeyValue({kv.key, kv.value, kv.create_revision, kv.mod_revision, kv.version, kv.lease},
+                   encoded_bytes);
   }
-  etcdserverpb::RangeResponse translated;
-  ToProto(std::move(response), translated);
-  EXPECT_TRUE(appended == translated.SerializeAsString());
+  etcdserverpb::RangeResponse proto_response;
+  ToProto(std::move(response), proto_response);
+  EXPECT_TRUE(encoded_bytes == proto_response.SerializeAsString());
 }
 
 }  // namespace

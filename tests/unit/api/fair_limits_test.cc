@@ -41,16 +41,16 @@ class FairLimitsTest : public AuthFixture {
   }
 
   // Starts a backup and returns "started" once the first bytes arrive. The backup then stalls
-  // unless the client uses auto_window.
+  // unless the client uses auto_window_update.
   static std::string StartBackup(RawClient& client) {
-    const int32_t id = client.Start(Method::kSnapshot, Framed(""));
-    client.peer().GrantConnection(1 << 20);
-    client.Await([&] { return client.stream(id).have_headers; });
+    const int32_t id = client.Start(Method::kSnapshot, WithGrpcPrefix(""));
+    client.peer().IncreaseConnectionWindow(1 << 20);
+    client.Await([&] { return client.stream(id).has_headers; });
     return client.stream(id).ended ? client.AwaitStatus(id) : "started";
   }
 
-  RawClient& NewClient(const std::string& user, test::RawOptions raw = {}) {
-    return clients_.emplace_back(Connect(user, std::move(raw)));
+  RawClient& NewClient(const std::string& user, test::RawOptions raw_options = {}) {
+    return clients_.emplace_back(Connect(user, std::move(raw_options)));
   }
 
   std::deque<RawClient> clients_;
@@ -80,7 +80,7 @@ TEST_F(FairLimitsTest, OneUserCannotExhaustWatcherMemory) {
 }
 
 TEST_F(FairLimitsTest, FailedLoginsDoNotDelayAnotherClient) {
-  Change(kv::ChangePassword{"root", *HashPassword("pass", 8)});
+  ApplyAuthChange(kv::ChangePassword{"root", *HashPassword("pass", 8)});
   options_.request_timeout = absl::Minutes(5);
   ServeWithAuth();
   for (const int connections : {1, 100}) {
@@ -95,30 +95,32 @@ TEST_F(FairLimitsTest, FailedLoginsDoNotDelayAnotherClient) {
     attempts.back().first->AwaitStatus(StartLogin(*attempts.back().first, "u", "wrong"));
     RawClient& root = NewClient("");
     EXPECT_EQ(root.AwaitStatus(StartLogin(root, "root", "pass")), "OK");
-    const auto pending = std::ranges::count_if(attempts, [](const auto& attempt) {
+    const auto pending_attempts = std::ranges::count_if(attempts, [](const auto& attempt) {
       attempt.first->peer().Step(0);
       return !attempt.first->stream(attempt.second).ended;
     });
-    EXPECT_GT(pending, 100) << connections << " connections";
+    EXPECT_GT(pending_attempts, 100) << connections << " connections";
     clients_.clear();
   }
 }
 
-TEST_F(FairLimitsTest, BackupSlotsAreSharedAndNeedAuthorization) {
+TEST_F(FairLimitsTest, BackupSlotsAreSharedFairlyAndRequireAuthorization) {
   node_.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
   ServeWithAuth();
   for (const char* user : {"", "u"}) {
-    RawClient& unauthorized = NewClient(user);
-    for (int i = 0; i < 4; ++i) unauthorized.Start(Method::kSnapshot, "", /*end=*/false);
-    ASSERT_TRUE(test::SyncWithServer(unauthorized.peer()));
+    RawClient& unauthorized_client = NewClient(user);
+    for (int i = 0; i < 4; ++i) unauthorized_client.Start(Method::kSnapshot, "", /*end=*/false);
+    ASSERT_TRUE(test::SyncWithServer(unauthorized_client.peer()));
   }
-  const test::RawOptions stalling{.auto_window = false};
-  for (int i = 0; i < 3; ++i) EXPECT_EQ(StartBackup(NewClient("admin", stalling)), "started");
-  EXPECT_THAT(StartBackup(NewClient("admin", stalling)), StartsWith("8 synod: too many backups"));
-  EXPECT_EQ(StartBackup(NewClient("root", stalling)), "started");
+  const test::RawOptions stalling_options{.auto_window_update = false};
+  for (int i = 0; i < 3; ++i)
+    EXPECT_EQ(StartBackup(NewClient("admin", stalling_options)), "started");
+  EXPECT_THAT(StartBackup(NewClient("admin", stalling_options)),
+              StartsWith("8 synod: too many backups"));
+  EXPECT_EQ(StartBackup(NewClient("root", stalling_options)), "started");
 }
 
-TEST_F(FairLimitsTest, LongLivedCallsAreSharedByUser) {
+TEST_F(FairLimitsTest, OneUserCannotExhaustLongLivedCallLimit) {
   options_.max_long_lived_calls = 32;
   ServeWithAuth();
   for (int i = 0; i < 30; ++i) ASSERT_EQ(Watch(NewClient("u"), "k"), "");
@@ -126,7 +128,7 @@ TEST_F(FairLimitsTest, LongLivedCallsAreSharedByUser) {
   EXPECT_EQ(Watch(NewClient("root"), "k"), "");
 }
 
-TEST_F(FairLimitsTest, AnonymousStreamsTakeNoSlotsFromUsers) {
+TEST_F(FairLimitsTest, AnonymousStreamsDoNotReduceUserShare) {
   options_.max_long_lived_calls = 32;
   ServeWithAuth();
   for (int i = 0; i < 32; ++i) ASSERT_NE(Watch(NewClient(""), "k"), "");
@@ -144,10 +146,10 @@ TEST_F(FairLimitsTest, ForgedClientNamesDoNotIncreaseShare) {
   EXPECT_EQ(Watch(NewClient(""), "k"), "");
 }
 
-TEST_F(FairLimitsTest, RequestMemoryIsSharedByUser) {
+TEST_F(FairLimitsTest, OneUserCannotExhaustRequestMemory) {
   ServeWithAuth();
-  // Each request of the first size reserves 7 MiB for decoding. The smaller ones use up the
-  // remainder.
+  // Each request with 40,000 compares reserves 7 MiB for decoding. The smaller requests use up the
+  // rest of the user's share.
   for (const int compares : {40'000, 5'000, 600}) {
     etcdserverpb::TxnRequest txn;
     for (int i = 0; i < compares; ++i) txn.add_compare();

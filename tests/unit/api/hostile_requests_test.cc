@@ -25,11 +25,11 @@ std::string Repeat(const std::string& text, size_t times) {
 
 std::string CompressedFrame(const std::string& message) {
   uLongf size = compressBound(message.size());
-  std::string packed(size, '\0');
-  EXPECT_EQ(compress(reinterpret_cast<Bytef*>(packed.data()), &size,
+  std::string compressed_bytes(size, '\0');
+  EXPECT_EQ(compress(reinterpret_cast<Bytef*>(compressed_bytes.data()), &size,
                      reinterpret_cast<const Bytef*>(message.data()), message.size()),
             Z_OK);
-  std::string frame = Framed(packed.substr(0, size));
+  std::string frame = WithGrpcPrefix(compressed_bytes.substr(0, size));
   frame[0] = 1;
   return frame;
 }
@@ -68,20 +68,21 @@ TEST_F(HostileRequestsTest, LimitsUnknownFieldsInAllCallTypes) {
   }
 }
 
-TEST_F(HostileRequestsTest, ChargesOpenRequestsByDecodedSize) {
+TEST_F(HostileRequestsTest, CountsDecodedSizeOfOpenRequestsAgainstMemoryLimit) {
   Serve();
   RawClient client = Connect();
   const std::string request = CompressedFrame(Repeat(empty_compare_, 40'000));  // 80 KB
-  int32_t last = 0;
-  for (int i = 0; i < 20; ++i) last = StartCompressed(client, Method::kTxn, request);
-  EXPECT_EQ(client.AwaitStatus(last), "8 etcdserver: too many requests");
+  int32_t last_stream_id = 0;
+  for (int i = 0; i < 20; ++i) last_stream_id = StartCompressed(client, Method::kTxn, request);
+  EXPECT_EQ(client.AwaitStatus(last_stream_id), "8 etcdserver: too many requests");
 }
 
 TEST_F(HostileRequestsTest, RejectsAnonymousCallBeforeReadingMessage) {
   ServeWithAuth();
   RawClient client = Connect();
-  const std::string not_deflate("\1\0\0\0\1x", 6);
-  EXPECT_EQ(client.AwaitStatus(StartCompressed(client, Method::kTxn, not_deflate)), kNoUserError);
+  const std::string invalid_deflate_frame("\1\0\0\0\1x", 6);
+  EXPECT_EQ(client.AwaitStatus(StartCompressed(client, Method::kTxn, invalid_deflate_frame)),
+            kNoUserError);
   EXPECT_EQ(client.AwaitStatus(client.StartJson(Method::kTxn, "not JSON")), kNoUserError);
 }
 
@@ -97,7 +98,7 @@ TEST_F(HostileRequestsTest, BuffersAtMostOneMessageDuringAdmission) {
 }
 
 TEST_F(HostileRequestsTest, DoesNotProposeUnauthorizedWrite) {
-  Change(kv::AddUser{"nobody", "hash"});
+  ApplyAuthChange(kv::AddUser{"nobody", "hash"});
   ServeWithAuth();
   etcdserverpb::DeleteRangeRequest request;
   request.set_key("k");
@@ -106,26 +107,28 @@ TEST_F(HostileRequestsTest, DoesNotProposeUnauthorizedWrite) {
             kDeniedError);
   EXPECT_EQ(node_.last_header().principal.user, "");
 
-  ChangeElsewhere(kv::GrantRole{"nobody", "all"});
+  ApplyAuthChangeOnNextSync(kv::GrantRole{"nobody", "all"});
   EXPECT_EQ(client.AwaitStatus(client.Start(Method::kDeleteRange, GrpcFrame(request))), "OK");
 }
 
 TEST_F(HostileRequestsTest, EndsStreamOfHighlyCompressedMessages) {
   Serve();
   RawClient client = Connect();
-  etcdserverpb::RangeRequest padding;  // range_end parses as an unknown keep-alive field.
-  padding.set_range_end(std::string(1'000'000, 'x'));
-  const std::string frames = Repeat(CompressedFrame(padding.SerializeAsString()), 100);
+  // LeaseKeepAlive ignores range_end as an unknown field.
+  etcdserverpb::RangeRequest padded_request;
+  padded_request.set_range_end(std::string(1'000'000, 'x'));
+  const std::string frames = Repeat(CompressedFrame(padded_request.SerializeAsString()), 100);
   EXPECT_THAT(client.AwaitStatus(StartCompressed(client, Method::kLeaseKeepAlive, frames)),
               HasSubstr("disable compression"));
 }
 
-TEST_F(HostileRequestsTest, DeepAndWideJsonIsRejected) {
+TEST_F(HostileRequestsTest, RejectsTooDeepOrTooWideJson) {
   Serve();
   RawClient client = Connect();
-  const std::string deep = "{\"compare\":" + Repeat("[", 10'000) + Repeat("]", 10'000) + "}";
-  const std::string wide = "{\"compare\":[" + Repeat("{},", 100'000) + "{}]}";
-  for (const auto& [json, reason] : {std::pair(deep, "levels deep"), std::pair(wide, "values")}) {
+  const std::string deep_json = "{\"compare\":" + Repeat("[", 10'000) + Repeat("]", 10'000) + "}";
+  const std::string wide_json = "{\"compare\":[" + Repeat("{},", 100'000) + "{}]}";
+  for (const auto& [json, reason] :
+       {std::pair(deep_json, "levels deep"), std::pair(wide_json, "values")}) {
     const int32_t id = client.StartJson(Method::kTxn, json);
     client.AwaitStatus(id);
     EXPECT_EQ(client.stream(id).Header(":status"), "400");

@@ -23,29 +23,29 @@ class LargeResponsesTest : public ::testing::Test {
   LargeResponsesTest() {
     grpc::ChannelArguments arguments;
     arguments.SetMaxReceiveMessageSize(-1);
-    kv = pb::KV::NewStub(
-        grpc::CreateCustomChannel(served.address(), grpc::InsecureChannelCredentials(), arguments));
+    kv = pb::KV::NewStub(grpc::CreateCustomChannel(harness.address(),
+                                                   grpc::InsecureChannelCredentials(), arguments));
     for (int i = 0; i < 13; ++i) {
-      served.node.Apply(
+      harness.node.Apply(
           kv::PutRequest{.key = absl::StrCat("big/", i), .value = std::string(1'400'000, 'x')});
     }
   }
 
-  static pb::RangeRequest Big() {
+  static pb::RangeRequest LargeRangeRequest() {
     pb::RangeRequest range;
     range.set_key("big/");
     range.set_range_end("big0");
     return range;
   }
 
-  ServedNode served;
+  ServedNode harness;
   std::unique_ptr<pb::KV::Stub> kv;
 };
 
 // This 2 KB request would produce a 2.3 GB response.
 TEST_F(LargeResponsesTest, RejectsTxnWithOversizedResponse) {
   pb::TxnRequest txn;
-  for (int i = 0; i < 128; ++i) *txn.add_success()->mutable_request_range() = Big();
+  for (int i = 0; i < 128; ++i) *txn.add_success()->mutable_request_range() = LargeRangeRequest();
   for (int i = 0; i < 2; ++i) {
     Context context;
     pb::TxnResponse response;
@@ -64,10 +64,10 @@ TEST_F(LargeResponsesTest, ServesConcurrentLargeReads) {
     pb::RangeResponse response;
     std::promise<grpc::Status> done;
   };
-  const pb::RangeRequest big = Big();
+  const pb::RangeRequest large_request = LargeRangeRequest();
   std::deque<Call> calls(40);
   for (Call& call : calls) {
-    kv->async()->Range(&call.context, &big, &call.response,
+    kv->async()->Range(&call.context, &large_request, &call.response,
                        [&](grpc::Status status) { call.done.set_value(std::move(status)); });
   }
   for (Call& call : calls) {

@@ -29,7 +29,7 @@ using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
 enum class Effect {
-  kNone,    // Serves no data: health, reflection and the restricted view.
+  kNone,    // Returns no stored data: health, reflection and the restricted view.
   kLogin,   // Available to anonymous clients.
   kRead,    // May be authorized against the local state.
   kChange,  // Must be authorized against linearizable state.
@@ -41,23 +41,23 @@ struct AccessCase {
   const char* request = "{}";  // A valid request, as JSON. "aw==" is the key "k".
 };
 
-constexpr char kKey[] = R"({"key":"aw=="})";
-constexpr char kLocalKey[] = R"({"key":"aw==","serializable":true})";
-constexpr char kName[] = R"({"name":"aw=="})";
-constexpr char kLeaderKey[] = R"({"leader":{"key":"aw=="}})";
-constexpr char kUrls[] = R"({"peerURLs":["http://a:1"]})";
+constexpr char kKeyJson[] = R"({"key":"aw=="})";
+constexpr char kSerializableKeyJson[] = R"({"key":"aw==","serializable":true})";
+constexpr char kNameJson[] = R"({"name":"aw=="})";
+constexpr char kLeaderKeyJson[] = R"({"leader":{"key":"aw=="}})";
+constexpr char kPeerUrlsJson[] = R"({"peerURLs":["http://a:1"]})";
 
 constexpr AccessCase kCases[] = {
-    {kRange, Effect::kRead, kLocalKey},
-    {kRangeStream, Effect::kRead, kLocalKey},
-    {kPut, Effect::kChange, kKey},
-    {kDeleteRange, Effect::kChange, kKey},
+    {kRange, Effect::kRead, kSerializableKeyJson},
+    {kRangeStream, Effect::kRead, kSerializableKeyJson},
+    {kPut, Effect::kChange, kKeyJson},
+    {kDeleteRange, Effect::kChange, kKeyJson},
     {kTxn, Effect::kChange, R"({"success":[{"request_put":{"key":"aw=="}}]})"},
     {kCompact, Effect::kChange},
     {kMemberList, Effect::kRead},
-    {kMemberAdd, Effect::kChange, kUrls},
+    {kMemberAdd, Effect::kChange, kPeerUrlsJson},
     {kMemberRemove, Effect::kChange},
-    {kMemberUpdate, Effect::kChange, kUrls},
+    {kMemberUpdate, Effect::kChange, kPeerUrlsJson},
     {kMemberPromote, Effect::kChange},
     {kStatus, Effect::kRead},
     {kAlarm, Effect::kChange, R"({"action":"ACTIVATE","alarm":"NOSPACE"})"},
@@ -70,13 +70,13 @@ constexpr AccessCase kCases[] = {
     {kLeaseRevoke, Effect::kChange, R"({"ID":7})"},
     {kLeaseTimeToLive, Effect::kRead},
     {kLeaseLeases, Effect::kRead},
-    {kLock, Effect::kChange, kName},
-    {kUnlock, Effect::kChange, kKey},
-    {kCampaign, Effect::kChange, kName},
-    {kProclaim, Effect::kChange, kLeaderKey},
-    {kLeader, Effect::kRead, kName},
-    {kObserve, Effect::kRead, kName},
-    {kResign, Effect::kChange, kLeaderKey},
+    {kLock, Effect::kChange, kNameJson},
+    {kUnlock, Effect::kChange, kKeyJson},
+    {kCampaign, Effect::kChange, kNameJson},
+    {kProclaim, Effect::kChange, kLeaderKeyJson},
+    {kLeader, Effect::kRead, kNameJson},
+    {kObserve, Effect::kRead, kNameJson},
+    {kResign, Effect::kChange, kLeaderKeyJson},
     {kAuthEnable, Effect::kChange},
     {kAuthDisable, Effect::kChange},
     {kAuthStatus, Effect::kLogin},
@@ -106,7 +106,7 @@ constexpr AccessCase kCases[] = {
 
 std::string EncodeRequest(const AccessCase& test_case) {
   const auto* method = protobuf::DescriptorPool::generated_pool()->FindMethodByName(
-      absl::StrReplaceAll(etcd::InfoOf(test_case.method).path.substr(1), {{"/", "."}}));
+      absl::StrReplaceAll(etcd::GetMethodInfo(test_case.method).path.substr(1), {{"/", "."}}));
   const std::unique_ptr<protobuf::Message> request(
       protobuf::MessageFactory::generated_factory()->GetPrototype(method->input_type())->New());
   EXPECT_TRUE(protobuf::util::JsonStringToMessage(test_case.request, request.get()).ok())
@@ -119,7 +119,7 @@ class MethodAccessTest : public AuthFixture {
   MethodAccessTest() { node_.Apply(kv::LeaseGrantRequest{7, 60}); }
 
   // Makes the call. Returns "served", the error text, or the cancel reason of a denied watcher.
-  static std::string Result(RawClient& client, const AccessCase& test_case, bool json) {
+  static std::string CallAndGetResult(RawClient& client, const AccessCase& test_case, bool json) {
     const int32_t id = json ? client.StartJson(test_case.method, test_case.request)
                             : client.Start(test_case.method, EncodeRequest(test_case));
     const test::RawStream& stream = client.stream(id);
@@ -127,8 +127,9 @@ class MethodAccessTest : public AuthFixture {
     if (json ? stream.Header(":status") != "200" : stream.data.empty()) {
       return client.AwaitStatus(id);
     }
-    const size_t denial = stream.data.find("rpc error");
-    std::string result = denial == std::string::npos ? "served" : stream.data.substr(denial);
+    const size_t error_offset = stream.data.find("rpc error");
+    std::string result =
+        error_offset == std::string::npos ? "served" : stream.data.substr(error_offset);
     client.peer().Reset(id, NGHTTP2_CANCEL);
     return result;
   }
@@ -138,8 +139,9 @@ class MethodAccessTest : public AuthFixture {
   static void ForEachCase(Check check) {
     for (const AccessCase& test_case : kCases) {
       for (const bool json : {false, true}) {
-        if (json && etcd::InfoOf(test_case.method).gateway_path.empty()) continue;
-        SCOPED_TRACE(absl::StrCat(etcd::InfoOf(test_case.method).path, json ? " by JSON" : ""));
+        if (json && etcd::GetMethodInfo(test_case.method).gateway_path.empty()) continue;
+        SCOPED_TRACE(absl::StrCat(etcd::GetMethodInfo(test_case.method).path,
+                                  json ? " via the JSON gateway" : ""));
         check(test_case, json);
       }
     }
@@ -153,17 +155,19 @@ TEST_F(MethodAccessTest, TableCoversAllServedMethods) {
       client.Start(kReflection, EncodeRequest({kReflection, {}, R"({"list_services":""})"}));
   const auto responses =
       client.AwaitMessages<grpc::reflection::v1::ServerReflectionResponse>(id, 1);
-  std::set<std::string> served;
-  for (const auto& listed : responses.at(0).list_services_response().service()) {
+  std::set<std::string> served_methods;
+  for (const auto& listed_service : responses.at(0).list_services_response().service()) {
     const auto* service =
-        protobuf::DescriptorPool::generated_pool()->FindServiceByName(listed.name());
+        protobuf::DescriptorPool::generated_pool()->FindServiceByName(listed_service.name());
     for (int i = 0; i < service->method_count(); ++i) {
-      served.insert(absl::StrCat("/", listed.name(), "/", service->method(i)->name()));
+      served_methods.insert(
+          absl::StrCat("/", listed_service.name(), "/", service->method(i)->name()));
     }
   }
-  std::set<std::string> covered;
-  for (const AccessCase& test_case : kCases) covered.emplace(etcd::InfoOf(test_case.method).path);
-  EXPECT_EQ(covered, served);
+  std::set<std::string> covered_methods;
+  for (const AccessCase& test_case : kCases)
+    covered_methods.emplace(etcd::GetMethodInfo(test_case.method).path);
+  EXPECT_EQ(covered_methods, served_methods);
 }
 
 TEST_F(MethodAccessTest, AnonymousClientsCanOnlyLogIn) {
@@ -171,10 +175,12 @@ TEST_F(MethodAccessTest, AnonymousClientsCanOnlyLogIn) {
   const Slot applied = node_.View()->applied();
   RawClient client = Connect();
   ForEachCase([&](const AccessCase& test_case, bool json) {
-    const bool open = test_case.effect == Effect::kNone || test_case.effect == Effect::kLogin;
-    EXPECT_THAT(Result(client, test_case, json), HasSubstr(open ? "served" : "user name is empty"));
+    const bool is_allowed = test_case.effect == Effect::kNone || test_case.effect == Effect::kLogin;
+    EXPECT_THAT(CallAndGetResult(client, test_case, json),
+                HasSubstr(is_allowed ? "served" : "user name is empty"));
   });
-  EXPECT_EQ(node_.View()->applied(), applied) << "nothing may enter the log";
+  EXPECT_EQ(node_.View()->applied(), applied)
+      << "anonymous requests must not be written to the log";
 }
 
 TEST_F(MethodAccessTest, LaggingMemberRejectsAnonymousChangesAfterAuthEnable) {
@@ -182,9 +188,9 @@ TEST_F(MethodAccessTest, LaggingMemberRejectsAnonymousChangesAfterAuthEnable) {
   RawClient client = Connect();
   ForEachCase([&](const AccessCase& test_case, bool json) {
     if (test_case.effect != Effect::kChange) return;
-    ChangeElsewhere(EnableAuth());
-    EXPECT_THAT(Result(client, test_case, json), HasSubstr("user name is empty"));
-    Change(kv::DisableAuth());
+    ApplyAuthChangeOnNextSync(EnableAuth());
+    EXPECT_THAT(CallAndGetResult(client, test_case, json), HasSubstr("user name is empty"));
+    ApplyAuthChange(kv::DisableAuth());
   });
 }
 
@@ -193,12 +199,12 @@ TEST_F(MethodAccessTest, LaggingMemberRejectsChangesByDeletedUser) {
   ForEachCase([&](const AccessCase& test_case, bool json) {
     if (test_case.effect != Effect::kChange) return;
     RawClient client = Connect("admin");
-    ChangeElsewhere(kv::DeleteUser{"admin"});
+    ApplyAuthChangeOnNextSync(kv::DeleteUser{"admin"});
     EXPECT_THAT(
-        Result(client, test_case, json),
+        CallAndGetResult(client, test_case, json),
         ::testing::ContainsRegex("invalid auth token|permission denied|user name not found"));
-    Change(kv::AddUser{"admin"});
-    Change(kv::GrantRole{"admin", "root"});
+    ApplyAuthChange(kv::AddUser{"admin"});
+    ApplyAuthChange(kv::GrantRole{"admin", "root"});
   });
 }
 
@@ -207,15 +213,15 @@ TEST_F(MethodAccessTest, AuthorizesLocalReadsWithoutQuorum) {
   node_.FailWith(group::Failure::kNoLeader);
   RawClient root = Connect("root");
   RawClient anonymous = Connect();
-  const std::set<etcd::Method> local = {kRange,  kRangeStream, kMemberList,
-                                        kStatus, kHash,        kSnapshot};
+  const std::set<etcd::Method> local_methods = {kRange,  kRangeStream, kMemberList,
+                                                kStatus, kHash,        kSnapshot};
   ForEachCase([&](const AccessCase& test_case, bool json) {
-    if (!local.contains(test_case.method)) return;
-    EXPECT_EQ(Result(root, test_case, json), "served");
-    EXPECT_EQ(Result(anonymous, test_case, json), kNoUserError);
+    if (!local_methods.contains(test_case.method)) return;
+    EXPECT_EQ(CallAndGetResult(root, test_case, json), "served");
+    EXPECT_EQ(CallAndGetResult(anonymous, test_case, json), kNoUserError);
   });
   RawClient user = Connect("u");
-  EXPECT_EQ(Result(user, {kHash, Effect::kRead}, /*json=*/false), kDeniedError);
+  EXPECT_EQ(CallAndGetResult(user, {kHash, Effect::kRead}, /*json=*/false), kDeniedError);
 }
 
 TEST_F(MethodAccessTest, ViewListsMembersOnlyToAuthenticatedCallers) {
@@ -223,17 +229,17 @@ TEST_F(MethodAccessTest, ViewListsMembersOnlyToAuthenticatedCallers) {
   node_.SetLeader(NodeId(0xa2));
   ServeWithAuth();
   RawClient anonymous = Connect();
-  const View restricted =
-      anonymous.AwaitMessages<View>(anonymous.Start(kWatchView, Framed("")), 1).at(0);
-  EXPECT_EQ(restricted.members_size(), 0);
-  EXPECT_EQ(restricted.leader_id(), 0u);
-  EXPECT_EQ(restricted.restriction().member_count(), 2u);
+  const View restricted_view =
+      anonymous.AwaitMessages<View>(anonymous.Start(kWatchView, WithGrpcPrefix("")), 1).at(0);
+  EXPECT_EQ(restricted_view.members_size(), 0);
+  EXPECT_EQ(restricted_view.leader_id(), 0u);
+  EXPECT_EQ(restricted_view.restriction().member_count(), 2u);
 
   RawClient user = Connect("u");
-  const int32_t id = user.Start(kWatchView, Framed(""));
-  const std::vector<View> before = user.AwaitMessages<View>(id, 1);
-  EXPECT_EQ(before.at(0).members_size(), 2);
-  Change(kv::DeleteUser{"u"});
+  const int32_t id = user.Start(kWatchView, WithGrpcPrefix(""));
+  const std::vector<View> views_before = user.AwaitMessages<View>(id, 1);
+  EXPECT_EQ(views_before.at(0).members_size(), 2);
+  ApplyAuthChange(kv::DeleteUser{"u"});
   EXPECT_TRUE(user.Await([&] { return user.AwaitMessages<View>(id, 0).back().has_restriction(); }));
 }
 
@@ -242,11 +248,11 @@ TEST_F(MethodAccessTest, StartingMemberServesOnlyHealthAndStatus) {
   StartServer();
   RawClient client = Connect();
   ForEachCase([&](const AccessCase& test_case, bool json) {
-    const bool open = test_case.effect == Effect::kNone || test_case.method == kStatus;
-    EXPECT_THAT(Result(client, test_case, json),
-                StartsWith(open ? "served" : "14 synod: this member has not caught up"));
+    const bool is_allowed = test_case.effect == Effect::kNone || test_case.method == kStatus;
+    EXPECT_THAT(CallAndGetResult(client, test_case, json),
+                StartsWith(is_allowed ? "served" : "14 synod: this member has not caught up"));
   });
-  const int32_t put = client.Start(kPut, EncodeRequest({kPut, Effect::kChange, kKey}));
+  const int32_t put = client.Start(kPut, EncodeRequest({kPut, Effect::kChange, kKeyJson}));
   client.AwaitStatus(put);
   EXPECT_THAT(client.Metadata(put, etcd::kOutcomeKey), StartsWith("not-executed"));
 }
@@ -258,7 +264,8 @@ TEST_F(MethodAccessTest, StartingMemberReportsNotServingAndMinimalStatus) {
   StartServer();
   RawClient client = Connect();
   const auto status =
-      client.AwaitMessages<etcdserverpb::StatusResponse>(client.Start(kStatus, Framed("")), 1)
+      client
+          .AwaitMessages<etcdserverpb::StatusResponse>(client.Start(kStatus, WithGrpcPrefix("")), 1)
           .at(0);
   EXPECT_NE(status.version(), "");
   EXPECT_THAT(status.errors(), ::testing::ElementsAre(HasSubstr("has not caught up")));
@@ -266,10 +273,10 @@ TEST_F(MethodAccessTest, StartingMemberReportsNotServingAndMinimalStatus) {
   EXPECT_EQ(status.leader(), 0u);
   EXPECT_EQ(status.dbsize(), 0);
 
-  const int32_t views = client.Start(kWatchView, Framed(""));
+  const int32_t views = client.Start(kWatchView, WithGrpcPrefix(""));
   EXPECT_TRUE(client.AwaitMessages<cluster::v1::View>(views, 1).at(0).restriction().starting());
 
-  const int32_t health = client.Start(kHealthWatch, Framed(""));
+  const int32_t health = client.Start(kHealthWatch, WithGrpcPrefix(""));
   EXPECT_EQ(client.AwaitMessages<HealthCheckResponse>(health, 1).at(0).status(),
             HealthCheckResponse::NOT_SERVING);
   node_.FailWith(group::Failure::kNone);
@@ -277,17 +284,18 @@ TEST_F(MethodAccessTest, StartingMemberReportsNotServingAndMinimalStatus) {
             HealthCheckResponse::SERVING);
 }
 
-TEST_F(MethodAccessTest, AuthorizesEarlyCallsAfterFirstRead) {
-  options_.quorum_contact_limit = options_.request_timeout = absl::Minutes(1);
+TEST_F(MethodAccessTest, DefersCallsDuringStartupUntilFirstLinearizableRead) {
+  options_.quorum_contact_timeout = options_.request_timeout = absl::Minutes(1);
   node_.Stall(true);
-  ChangeElsewhere(EnableAuth());
+  ApplyAuthChangeOnNextSync(EnableAuth());
   StartServer();
   RawClient client = Connect();
-  const int32_t range = client.Start(kRange, EncodeRequest({kRange, Effect::kRead, kLocalKey}));
+  const int32_t range =
+      client.Start(kRange, EncodeRequest({kRange, Effect::kRead, kSerializableKeyJson}));
   const int32_t status = client.StartJson(kAuthStatus, "{}");
-  const int32_t cancelled = client.Start(kWatch, "", /*end=*/false);
+  const int32_t cancelled_stream = client.Start(kWatch, "", /*end=*/false);
   ASSERT_TRUE(test::SyncWithServer(client.peer()));
-  client.peer().Reset(cancelled, NGHTTP2_CANCEL);
+  client.peer().Reset(cancelled_stream, NGHTTP2_CANCEL);
   ASSERT_TRUE(test::SyncWithServer(client.peer()));
   node_.Stall(false);
   EXPECT_EQ(client.AwaitStatus(range), kNoUserError);

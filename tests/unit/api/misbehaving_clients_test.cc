@@ -35,7 +35,7 @@ using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
 // Returns a serializable point read, which the server handles directly on its event loop.
-std::string Get(const std::string& key) {
+std::string PointReadFrame(const std::string& key) {
   etcdserverpb::RangeRequest range;
   range.set_key(key);
   range.set_serializable(true);
@@ -46,60 +46,60 @@ class MisbehavingClientsTest : public ::testing::Test {
  protected:
   MisbehavingClientsTest() {
     ClientServerOptions options;
-    options.log = log_.get();
-    served_.emplace(options);
-    served_->node.Apply(kv::PutRequest{.key = "a", .value = "small"});
-    served_->node.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
+    options.logger = log_.get();
+    harness_.emplace(options);
+    harness_->node.Apply(kv::PutRequest{.key = "a", .value = "small"});
+    harness_->node.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
     healthy_client_ = Connect();
     // Completes the handshake before the clock advances.
     EXPECT_TRUE(SyncWithServer(*healthy_client_));
   }
 
   std::unique_ptr<RawPeer> Connect(test::RawOptions options = {}) {
-    return RawPeer::Connect(served_->server->ports().at(0), std::move(options));
+    return RawPeer::Connect(harness_->server->ports().at(0), std::move(options));
   }
   // Opens a connection on which the test writes raw bytes.
   std::unique_ptr<RawPeer> ConnectRaw() {
     auto client = Connect();
-    client->parse = false;
+    client->parse_frames = false;
     return client;
   }
 
-  static test::Headers Request() {
+  static test::Headers RangeHeaders() {
     return {{":method", "POST"},
             {":scheme", "http"},
             {":path", "/etcdserverpb.KV/Range"},
             {"content-type", "application/grpc"}};
   }
 
-  // Advances the server's clock by `time`, then checks that the healthy client is served within two
-  // event loop iterations. On return, the server has observed the new time.
-  void AdvanceAndCheckServing(absl::Duration time) {
-    served_->node.Advance(time);
-    const int32_t id = healthy_client_->Request(Request(), Get("a"));
+  // Advances the server's clock by `duration`, then checks that the healthy client is served within
+  // two event loop iterations. On return, the server has observed the new time.
+  void AdvanceAndCheckServing(absl::Duration duration) {
+    harness_->node.Advance(duration);
+    const int32_t id = healthy_client_->Request(RangeHeaders(), PointReadFrame("a"));
     ASSERT_TRUE(SyncWithServer(*healthy_client_));
     ASSERT_TRUE(healthy_client_->stream(id).ended) << "the well-behaved client was delayed";
     EXPECT_EQ(healthy_client_->stream(id).Trailer("grpc-status"), "0");
   }
 
-  // Sends `prefix`, then the output of `more` repeatedly until the server closes the connection.
-  // Returns all bytes received from the server.
+  // Sends `prefix`, then sends the output of `next_frames` repeatedly until the server closes the
+  // connection. Returns all bytes received from the server.
   std::string FloodUntilClosed(const std::string& prefix,
-                               const std::function<std::string()>& more) {
+                               const std::function<std::string()>& next_frames) {
     const auto client = ConnectRaw();
     client->WriteRaw(test::ClientPreface() + prefix);
     for (int i = 0; i < 1000 && !client->closed(); ++i) {
-      client->WriteRaw(more());
+      client->WriteRaw(next_frames());
       client->Step(0);
       AdvanceAndCheckServing(absl::ZeroDuration());
     }
     EXPECT_TRUE(client->closed());
-    return client->raw_text();
+    return client->raw_input();
   }
 
   // Shuts down the server and returns its log output.
-  std::string Log() {
-    served_.reset();
+  std::string ShutdownAndGetLog() {
+    harness_.reset();
     log_.reset();
     return log_output_;
   }
@@ -109,7 +109,7 @@ class MisbehavingClientsTest : public ::testing::Test {
   std::unique_ptr<synod::Logger> log_ = std::make_unique<synod::Logger>(
       LogOptions(), &clock_,
       [this](absl::string_view line) { log_output_.append(line.data(), line.size()); });
-  std::optional<ServedNode> served_;
+  std::optional<ServedNode> harness_;
   std::unique_ptr<RawPeer> healthy_client_;
 };
 
@@ -124,7 +124,7 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionWithoutPreface) {
   AdvanceAndCheckServing(absl::Seconds(2));
   EXPECT_TRUE(RunUntil({silent.get(), partial.get()},
                        [&] { return silent->closed() && partial->closed(); }));
-  EXPECT_THAT(Log(), HasSubstr("timed out waiting for HTTP/2 preface and SETTINGS"));
+  EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("timed out waiting for HTTP/2 preface and SETTINGS"));
 }
 
 TEST_F(MisbehavingClientsTest, ClosesConnectionOnPingTimeout) {
@@ -137,7 +137,7 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionOnPingTimeout) {
   AdvanceAndCheckServing(absl::Seconds(21));
   EXPECT_TRUE(RunUntil({frozen.get()}, [&] { return frozen->closed(); }));
   EXPECT_TRUE(SyncWithServer(*idle));
-  EXPECT_THAT(Log(), HasSubstr("keepalive PING timed out"));
+  EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("keepalive PING timed out"));
 }
 
 TEST_F(MisbehavingClientsTest, SlowHttp2HeadersGetGoaway) {
@@ -151,9 +151,9 @@ TEST_F(MisbehavingClientsTest, SlowHttp2HeadersGetGoaway) {
     client->Step(0);
   }
   EXPECT_LT(seconds, 30);
-  EXPECT_THAT(client->goaway_text(), HasSubstr("timed out reading request headers"));
+  EXPECT_THAT(client->goaway_debug_data(), HasSubstr("timed out reading request headers"));
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(Log(), HasSubstr("timed out reading request headers"));
+  EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("timed out reading request headers"));
 }
 
 TEST_F(MisbehavingClientsTest, SlowHttp1HeadersGet408) {
@@ -164,7 +164,7 @@ TEST_F(MisbehavingClientsTest, SlowHttp1HeadersGet408) {
     AdvanceAndCheckServing(absl::Seconds(5));
   }
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 408 "));
+  EXPECT_THAT(client->raw_input(), StartsWith("HTTP/1.1 408 "));
 }
 
 TEST_F(MisbehavingClientsTest, ClosesConnectionOnControlFrameFlood) {
@@ -178,7 +178,7 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionOnControlFrameFlood) {
     };
     EXPECT_THAT(FloodUntilClosed("", next_batch), HasSubstr("too many PING, SETTINGS"));
   }
-  EXPECT_THAT(Log(), HasSubstr("too many PING, SETTINGS"));
+  EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("too many PING, SETTINGS"));
 }
 
 // CVE-2023-44487.
@@ -193,49 +193,50 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionOnRapidReset) {
     return frames;
   };
   EXPECT_THAT(FloodUntilClosed("", next_batch), HasSubstr("too many rapid stream resets"));
-  EXPECT_THAT(Log(), HasSubstr("too many rapid stream resets"));
+  EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("too many rapid stream resets"));
 }
 
 // CVE-2024-28182.
 TEST_F(MisbehavingClientsTest, ClosesConnectionOnContinuationFlood) {
   const std::string block = test::HeaderBlock({{"name", "value"}});
-  const auto more = [&block] { return Frame(NGHTTP2_CONTINUATION, 0, 1, block); };
-  EXPECT_THAT(FloodUntilClosed(Frame(NGHTTP2_HEADERS, 0, 1, block), more),
+  const auto next_frames = [&block] { return Frame(NGHTTP2_CONTINUATION, 0, 1, block); };
+  EXPECT_THAT(FloodUntilClosed(Frame(NGHTTP2_HEADERS, 0, 1, block), next_frames),
               HasSubstr("CONTINUATION"));
-  EXPECT_THAT(Log(), HasSubstr("CONTINUATION"));
+  EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("CONTINUATION"));
 }
 
 // The client opens all flow control windows and then freezes, as if its process were suspended.
 TEST_F(MisbehavingClientsTest, ClosesConnectionThatNeverReads) {
   const auto client =
       Connect({.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, (1u << 31) - 1}}});
-  client->GrantConnection(1 << 30);
+  client->IncreaseConnectionWindow(1 << 30);
   // Request more data than the socket buffers can hold.
-  for (int i = 0; i < 50; ++i) client->Request(Request(), Get("large"));
+  for (int i = 0; i < 50; ++i) client->Request(RangeHeaders(), PointReadFrame("large"));
   client->Step(0);
   for (int i = 0; i < 5; ++i) AdvanceAndCheckServing(absl::Seconds(11));
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(Log(), HasSubstr("client is not reading"));
+  EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("client is not reading"));
 }
 
 TEST_F(MisbehavingClientsTest, TimesOutUnreadResponsesAndIncompleteRequests) {
-  const auto client = Connect({.auto_window = false});
-  const int32_t unread = client->Request(Request(), Get("large"));
-  const int32_t unfinished =
-      client->Request(Request(), std::string("\0\0\x10\0\0half", 9), /*end=*/false);
+  const auto client = Connect({.auto_window_update = false});
+  const int32_t unread_stream = client->Request(RangeHeaders(), PointReadFrame("large"));
+  const int32_t unfinished_stream =
+      client->Request(RangeHeaders(), std::string("\0\0\x10\0\0half", 9), /*end=*/false);
   ASSERT_TRUE(SyncWithServer(*client));
   for (int i = 0; i < 6; ++i) AdvanceAndCheckServing(absl::Seconds(11));
   ASSERT_TRUE(RunUntil({client.get()}, [&] {
-    return client->stream(unread).reset_code && client->stream(unfinished).ended;
+    return client->stream(unread_stream).reset_code && client->stream(unfinished_stream).ended;
   }));
-  EXPECT_EQ(client->stream(unfinished).Header("grpc-status"), "4");
+  EXPECT_EQ(client->stream(unfinished_stream).Header("grpc-status"), "4");
   EXPECT_TRUE(SyncWithServer(*client)) << "the connection must stay open";
 }
 
 TEST_F(MisbehavingClientsTest, CleansUpAfterAbruptDisconnect) {
   for (const bool abort : {false, true}) {
     const auto client = Connect();
-    for (int i = 0; i < 100; ++i) client->Request(Request(), Get("large"), /*end=*/i % 2 == 0);
+    for (int i = 0; i < 100; ++i)
+      client->Request(RangeHeaders(), PointReadFrame("large"), /*end=*/i % 2 == 0);
     client->Step(0);
     client->Close(abort);
     AdvanceAndCheckServing(absl::ZeroDuration());
@@ -245,12 +246,12 @@ TEST_F(MisbehavingClientsTest, CleansUpAfterAbruptDisconnect) {
 // A group of sockets that each send `payload` and then stay idle.
 class ConnectionGroup {
  public:
-  ConnectionGroup(uint16_t port, size_t size, absl::string_view payload) {
+  ConnectionGroup(uint16_t port, size_t count, absl::string_view payload) {
     sockaddr_in address{};
     address.sin_family = AF_INET;
     address.sin_port = htons(port);
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-    for (size_t i = 0; i < size; ++i) {
+    for (size_t i = 0; i < count; ++i) {
       const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
       EXPECT_EQ(connect(fd, reinterpret_cast<const sockaddr*>(&address), sizeof address), 0);
       EXPECT_EQ(send(fd, payload.data(), payload.size(), MSG_NOSIGNAL), payload.size());
@@ -278,21 +279,21 @@ class ConnectionGroup {
 
 // Returns 5,000, or fewer if the file descriptor limit cannot cover both ends of each connection.
 size_t MaxTestConnections() {
-  rlimit files{};
-  getrlimit(RLIMIT_NOFILE, &files);
-  files.rlim_cur = files.rlim_max;
-  setrlimit(RLIMIT_NOFILE, &files);
-  return std::min<size_t>(5000, files.rlim_max / 2 - 100);
+  rlimit fd_limit{};
+  getrlimit(RLIMIT_NOFILE, &fd_limit);
+  fd_limit.rlim_cur = fd_limit.rlim_max;
+  setrlimit(RLIMIT_NOFILE, &fd_limit);
+  return std::min<size_t>(5000, fd_limit.rlim_max / 2 - 100);
 }
 
 TEST_F(MisbehavingClientsTest, IdleConnectionsUseLittleMemory) {
   constexpr size_t kMaxBytesPerConnection = 32 << 10;
   const size_t count = MaxTestConnections();
-  const uint16_t port = served_->server->ports().at(0);
-  const size_t before = mallinfo2().uordblks;
+  const uint16_t port = harness_->server->ports().at(0);
+  const size_t heap_bytes_before = mallinfo2().uordblks;
   const ConnectionGroup idle(port, count, test::ClientPreface());
   idle.AwaitResponses();
-  EXPECT_LT(mallinfo2().uordblks - before, count * kMaxBytesPerConnection);
+  EXPECT_LT(mallinfo2().uordblks - heap_bytes_before, count * kMaxBytesPerConnection);
   for (int i = 0; i < 3; ++i) AdvanceAndCheckServing(absl::Minutes(1));
 
   const ConnectionGroup silent(port, count / 2, "");

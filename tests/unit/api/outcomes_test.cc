@@ -1,4 +1,5 @@
-// Checks that every failed call reports its outcome, both over gRPC and through the JSON gateway.
+// Checks that every failed call reports in its synod-outcome metadata whether it may have been
+// executed, both over gRPC and through the JSON gateway.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -20,12 +21,12 @@ constexpr char kPutJson[] = R"({"key":"YQ=="})";
 
 class OutcomesTest : public ::testing::Test {
  protected:
-  test::RawStream Send(const std::string& path, const std::string& body, const test::Headers& more,
-                       const std::string& method = "POST") {
-    const auto client = test::RawPeer::Connect(served_.server->ports().at(0));
+  test::RawStream Send(const std::string& path, const std::string& body,
+                       const test::Headers& extra_headers, const std::string& method = "POST") {
+    const auto client = test::RawPeer::Connect(harness_.server->ports().at(0));
     test::Headers headers = {
         {":method", method}, {":scheme", "http"}, {":path", path}, {":authority", "localhost"}};
-    headers.insert(headers.end(), more.begin(), more.end());
+    headers.insert(headers.end(), extra_headers.begin(), extra_headers.end());
     const test::RawStream& response = client->stream(client->Request(headers, body));
     EXPECT_TRUE(test::RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
     return response;
@@ -33,16 +34,17 @@ class OutcomesTest : public ::testing::Test {
 
   // Sends one gRPC message and returns the outcome of the trailers-only response.
   std::string GrpcOutcome(etcd::Method method, const std::string& message,
-                          test::Headers more = {}) {
-    more.emplace_back("content-type", "application/grpc");
+                          test::Headers extra_headers = {}) {
+    extra_headers.emplace_back("content-type", "application/grpc");
     const std::string frame = std::string(4, '\0') + static_cast<char>(message.size()) + message;
-    const test::RawStream response = Send(std::string(etcd::InfoOf(method).path), frame, more);
+    const test::RawStream response =
+        Send(std::string(etcd::GetMethodInfo(method).path), frame, extra_headers);
     EXPECT_EQ(response.Header("grpc-status-details-bin"), "");
     return response.Header("synod-outcome");
   }
 
-  ServedNode served_;
-  const std::string key_a_ = "\n\001a";  // A put or range request.
+  ServedNode harness_;
+  const std::string encoded_request_ = "\n\001a";  // Key "a"; valid for both Put and Range.
 };
 
 TEST_F(OutcomesTest, GroupFailuresReportWhetherWriteMayHaveExecuted) {
@@ -54,16 +56,17 @@ TEST_F(OutcomesTest, GroupFailuresReportWhetherWriteMayHaveExecuted) {
       {group::Failure::kStopped, "unknown;reason=stopping;fault=node"},
   };
   for (const auto& [failure, outcome] : cases) {
-    served_.node.FailWith(failure);
-    EXPECT_EQ(GrpcOutcome(etcd::Method::kPut, key_a_), outcome);
+    harness_.node.FailWith(failure);
+    EXPECT_EQ(GrpcOutcome(etcd::Method::kPut, encoded_request_), outcome);
     EXPECT_EQ(Send("/v3/kv/put", kPutJson, {}).Header("synod-outcome"), outcome);
   }
 }
 
 TEST_F(OutcomesTest, ShortDeadlineIsClientFault) {
-  served_.node.FailWith(group::Failure::kTimeoutNotApplied);
-  EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, key_a_), "unknown;reason=lagging;fault=node");
-  EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, key_a_, {{"grpc-timeout", "1m"}}),
+  harness_.node.FailWith(group::Failure::kTimeoutNotApplied);
+  EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, encoded_request_),
+            "unknown;reason=lagging;fault=node");
+  EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, encoded_request_, {{"grpc-timeout", "1m"}}),
             "unknown;reason=deadline;fault=client");
 }
 
@@ -72,12 +75,13 @@ TEST_F(OutcomesTest, MalformedRequestIsClientFaultForEveryMethod) {
     if (info.method == etcd::Method::kSnapshot) continue;  // Snapshot ignores its request.
     const test::RawStream response = Send(std::string(info.path), std::string("\0\0\0\0\1\xff", 6),
                                           {{"content-type", "application/grpc"}});
-    const auto& last = response.trailers.empty() ? response.headers : response.trailers;
+    const auto& final_headers = response.trailers.empty() ? response.headers : response.trailers;
     // As in etcd, the lock and election services report rejections as UNKNOWN.
     const std::string code = absl::StartsWith(info.path, "/v3") ? "2" : "3";
-    EXPECT_THAT(last, ::testing::Contains(::testing::Pair("grpc-status", code))) << info.path;
-    EXPECT_THAT(last, ::testing::Contains(
-                          ::testing::Pair("synod-outcome", ::testing::EndsWith("fault=client"))))
+    EXPECT_THAT(final_headers, ::testing::Contains(::testing::Pair("grpc-status", code)))
+        << info.path;
+    EXPECT_THAT(final_headers, ::testing::Contains(::testing::Pair(
+                                   "synod-outcome", ::testing::EndsWith("fault=client"))))
         << info.path;
   }
 }
@@ -111,11 +115,12 @@ TEST_F(OutcomesTest, MalformedHttp1RequestsGet4xx) {
       {"POST /v3/kv/put HTTP/1.1\r\ntransfer-encoding: chunked\r\n\r\nno chunk\r\n", "400"},
   };
   for (const auto& [request, status] : cases) {
-    const auto client = test::RawPeer::Connect(served_.server->ports().at(0));
-    client->parse = false;
+    const auto client = test::RawPeer::Connect(harness_.server->ports().at(0));
+    client->parse_frames = false;
     client->WriteRaw(request);
-    test::RunUntil({client.get()}, [&] { return !client->raw_text().empty() || client->closed(); });
-    EXPECT_THAT(client->raw_text(), ::testing::StartsWith(absl::StrCat("HTTP/1.1 ", status)));
+    test::RunUntil({client.get()},
+                   [&] { return !client->raw_input().empty() || client->closed(); });
+    EXPECT_THAT(client->raw_input(), ::testing::StartsWith(absl::StrCat("HTTP/1.1 ", status)));
   }
 }
 

@@ -14,15 +14,15 @@ namespace {
 class RawRequestsTest : public ::testing::Test {
  protected:
   // Sends a Range request and returns its status as "CODE text". The text is left percent-encoded.
-  std::string Range(const std::string& body, const test::Headers& more = {}) {
-    const auto client = test::RawPeer::Connect(served.server->ports().at(0));
+  std::string Range(const std::string& body, const test::Headers& extra_headers = {}) {
+    const auto client = test::RawPeer::Connect(harness.server->ports().at(0));
     test::Headers headers = {{":method", "POST"},
                              {":scheme", "http"},
                              {":path", "/etcdserverpb.KV/Range"},
                              {":authority", "localhost"},
                              {"content-type", "application/grpc"},
                              {"te", "trailers"}};
-    headers.insert(headers.end(), more.begin(), more.end());
+    headers.insert(headers.end(), extra_headers.begin(), extra_headers.end());
     const int32_t id = client->Request(headers, body);
     const test::RawStream& response = client->stream(id);
     EXPECT_TRUE(test::RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
@@ -37,11 +37,11 @@ class RawRequestsTest : public ::testing::Test {
     return std::string("\0\0\0\0", 4) + static_cast<char>(message.size()) + message;
   }
 
-  ServedNode served;
+  ServedNode harness;
 };
 
 // Returns an encoded RangeRequest for the key "a".
-const std::string& KeyA() {
+const std::string& EncodedRangeRequest() {
   static const auto& request = *new std::string(
       "\x0a\x01"
       "a");
@@ -49,17 +49,18 @@ const std::string& KeyA() {
 }
 
 TEST_F(RawRequestsTest, MalformedRequestIsInvalidArgument) {
-  EXPECT_EQ(Range(Frame(KeyA())), "0 ");
+  EXPECT_EQ(Range(Frame(EncodedRangeRequest())), "0 ");
   const std::string parse_error = "3 synod: the request cannot be parsed";
   EXPECT_EQ(Range(Frame("\xff\xff\xff")), parse_error);
   EXPECT_EQ(Range(""), parse_error) << "no message";
-  EXPECT_EQ(Range(Frame(KeyA()) + Frame(KeyA())), parse_error) << "two messages";
+  EXPECT_EQ(Range(Frame(EncodedRangeRequest()) + Frame(EncodedRangeRequest())), parse_error)
+      << "two messages";
 }
 
 TEST_F(RawRequestsTest, RejectsRequestForOtherClusterAsUnprocessed) {
-  const std::string own = served.node.Status().cluster_uuid.ToString();
-  EXPECT_EQ(Range(Frame(KeyA()), {{"synod-cluster", own}}), "0 ");
-  const auto client = test::RawPeer::Connect(served.server->ports().at(0));
+  const std::string own_uuid = harness.node.Status().cluster_uuid.ToString();
+  EXPECT_EQ(Range(Frame(EncodedRangeRequest()), {{"synod-cluster", own_uuid}}), "0 ");
+  const auto client = test::RawPeer::Connect(harness.server->ports().at(0));
   for (const char* path : {"/etcdserverpb.KV/Put", "/v3/kv/put"}) {
     const int32_t id = client->Request({{":method", "POST"},
                                         {":scheme", "http"},
@@ -67,15 +68,15 @@ TEST_F(RawRequestsTest, RejectsRequestForOtherClusterAsUnprocessed) {
                                         {":authority", "localhost"},
                                         {"content-type", "application/grpc"},
                                         {"synod-cluster", ClusterUuid(0xbad, 1).ToString()}},
-                                       Frame(KeyA()));
+                                       Frame(EncodedRangeRequest()));
     ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(id).closed; }));
     EXPECT_EQ(client->stream(id).reset_code, uint32_t{NGHTTP2_REFUSED_STREAM}) << path;
   }
 }
 
 TEST_F(RawRequestsTest, ClientApiVersionMustBeUtf8) {
-  EXPECT_EQ(Range(Frame(KeyA()), {{"client-api-version", "3.6.\xc3\xa4"}}), "0 ");
-  EXPECT_EQ(Range(Frame(KeyA()), {{"client-api-version", "3.6.\xff"}}),
+  EXPECT_EQ(Range(Frame(EncodedRangeRequest()), {{"client-api-version", "3.6.\xc3\xa4"}}), "0 ");
+  EXPECT_EQ(Range(Frame(EncodedRangeRequest()), {{"client-api-version", "3.6.\xff"}}),
             "3 etcdserver: invalid client api version");
 }
 

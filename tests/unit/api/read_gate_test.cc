@@ -14,22 +14,22 @@ TEST(ReadGateTest, OneClientCannotExhaustPendingReadLimit) {
   EventLoop loop(&clock);
   TestNode node;
   ReadGate gate(&node, &loop);
-  size_t waiting = 0;
+  size_t pending_reads = 0;
   // Returns false if the read is rejected.
-  const auto add = [&](uint64_t principal) {
-    const size_t before = waiting++;
+  const auto try_add_read = [&](uint64_t principal) {
+    const size_t pending_before = pending_reads++;
     gate.Await(ClientId{principal}, absl::InfiniteDuration(), [&](group::Failure failure) {
-      if (--waiting == 0 && failure == group::Failure::kNone) loop.Stop();
+      if (--pending_reads == 0 && failure == group::Failure::kNone) loop.Stop();
     });
-    return waiting > before;
+    return pending_reads > pending_before;
   };
 
-  while (add(1)) continue;
-  EXPECT_GT(waiting, ReadGate::kMaxUnchargedReads);
-  EXPECT_TRUE(add(2));
+  while (try_add_read(1)) continue;
+  EXPECT_GT(pending_reads, ReadGate::kMaxUnchargedReads);
+  EXPECT_TRUE(try_add_read(2));
   loop.Post([] {});  // Starts the first iteration.
   loop.Run();
-  for (size_t i = 0; i <= ReadGate::kMaxUnchargedReads; ++i) ASSERT_TRUE(add(1));
+  for (size_t i = 0; i <= ReadGate::kMaxUnchargedReads; ++i) ASSERT_TRUE(try_add_read(1));
 }
 
 }  // namespace

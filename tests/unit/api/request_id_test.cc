@@ -15,7 +15,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr char kIdInUse[] =
+constexpr char kIdInUseError[] =
     "3 synod: synod-request-id is already used by a different write; use a unique ID per write";
 constexpr char kNoSpaceError[] = "8 etcdserver: mvcc: database space exceeded";
 
@@ -48,9 +48,9 @@ class ApiRequestIdTest : public ::testing::Test {
   // Enables authentication, and stores root's token in token_.
   void LogInAsRoot() {
     const std::string hash = *HashPassword("pass", kMinPasswordCost);
-    served_.node.Apply(kv::AuthRequest{kv::AddUser{"root", hash}});
-    served_.node.Apply(kv::AuthRequest{kv::GrantRole{"root", "root"}});
-    served_.node.Apply(kv::AuthRequest{kv::EnableAuth{"secret"}});
+    harness_.node.Apply(kv::AuthRequest{kv::AddUser{"root", hash}});
+    harness_.node.Apply(kv::AuthRequest{kv::GrantRole{"root", "root"}});
+    harness_.node.Apply(kv::AuthRequest{kv::EnableAuth{"secret"}});
     pb::AuthenticateRequest request;
     request.set_name("root");
     request.set_password("pass");
@@ -59,15 +59,15 @@ class ApiRequestIdTest : public ::testing::Test {
     token_ = response.token();
   }
 
-  void RaiseNoSpace() {
-    served_.node.Apply(kv::AlarmRequest{.alarm = {NodeId(1), kv::AlarmType::kNoSpace}});
+  void RaiseNoSpaceAlarm() {
+    harness_.node.Apply(kv::AlarmRequest{.alarm = {NodeId(1), kv::AlarmType::kNoSpace}});
   }
-  Slot last_slot() const { return served_.node.View()->applied(); }
+  Slot last_slot() const { return harness_.node.View()->applied(); }
 
-  ServedNode served_{Options()};
-  std::unique_ptr<pb::KV::Stub> kv_ = pb::KV::NewStub(served_.channel);
-  std::unique_ptr<pb::Auth::Stub> auth_ = pb::Auth::NewStub(served_.channel);
-  std::unique_ptr<pb::Lease::Stub> lease_ = pb::Lease::NewStub(served_.channel);
+  ServedNode harness_{Options()};
+  std::unique_ptr<pb::KV::Stub> kv_ = pb::KV::NewStub(harness_.channel);
+  std::unique_ptr<pb::Auth::Stub> auth_ = pb::Auth::NewStub(harness_.channel);
+  std::unique_ptr<pb::Lease::Stub> lease_ = pb::Lease::NewStub(harness_.channel);
   std::string token_;
 };
 
@@ -80,7 +80,7 @@ TEST_F(ApiRequestIdTest, RejectsDifferentPasswordWithSameId) {
   };
   EXPECT_EQ(add("first"), "OK");
   EXPECT_EQ(add("first"), "OK");
-  EXPECT_EQ(add("second"), kIdInUse);
+  EXPECT_EQ(add("second"), kIdInUseError);
 
   const auto change = [&](const std::string& id, const std::string& password,
                           const std::string& hash = "") {
@@ -92,10 +92,10 @@ TEST_F(ApiRequestIdTest, RejectsDifferentPasswordWithSameId) {
   };
   EXPECT_EQ(change("1/change", "third"), "OK");
   EXPECT_EQ(change("1/change", "third"), "OK");
-  EXPECT_EQ(change("1/change", "fourth"), kIdInUse);
+  EXPECT_EQ(change("1/change", "fourth"), kIdInUseError);
   EXPECT_EQ(change("1/hashed", "", "one hash"), "OK");
   EXPECT_EQ(change("1/hashed", "", "one hash"), "OK");
-  EXPECT_EQ(change("1/hashed", "", "another hash"), kIdInUse);
+  EXPECT_EQ(change("1/hashed", "", "another hash"), kIdInUseError);
 }
 
 TEST_F(ApiRequestIdTest, RejectsDifferentLeaseIdButReplaysGeneratedId) {
@@ -107,28 +107,28 @@ TEST_F(ApiRequestIdTest, RejectsDifferentLeaseIdButReplaysGeneratedId) {
     return Send(*lease_, &pb::Lease::Stub::LeaseGrant, id, request, &response);
   };
   EXPECT_EQ(grant("1/chosen", 666), "OK");
-  EXPECT_EQ(grant("1/chosen", 777), kIdInUse);
+  EXPECT_EQ(grant("1/chosen", 777), kIdInUseError);
   EXPECT_EQ(grant("1/generated", 0), "OK");
-  const int64_t generated = response.id();
+  const int64_t generated_id = response.id();
   EXPECT_EQ(grant("1/generated", 0), "OK");
-  EXPECT_EQ(response.id(), generated);
+  EXPECT_EQ(response.id(), generated_id);
 }
 
 TEST_F(ApiRequestIdTest, NoSpaceAlarmKeepsPutsOutOfLog) {
   EXPECT_EQ(Put("1/done"), "OK");
-  RaiseNoSpace();
-  const Slot before = last_slot();
+  RaiseNoSpaceAlarm();
+  const Slot slot_before = last_slot();
   EXPECT_EQ(Put("1/new"), kNoSpaceError);
   EXPECT_EQ(Put("1/done"), "OK");
-  EXPECT_EQ(last_slot(), before);
+  EXPECT_EQ(last_slot(), slot_before);
 }
 
 TEST_F(ApiRequestIdTest, NoSpaceAlarmReplaysOnlyAuthenticatedRetries) {
   LogInAsRoot();
   pb::PutResponse first;
   EXPECT_EQ(Put("1/done", &first), "OK");
-  RaiseNoSpace();
-  const Slot before = last_slot();
+  RaiseNoSpaceAlarm();
+  const Slot slot_before = last_slot();
 
   pb::PutResponse retry;
   EXPECT_EQ(Put("1/done", &retry), "OK");
@@ -138,15 +138,15 @@ TEST_F(ApiRequestIdTest, NoSpaceAlarmReplaysOnlyAuthenticatedRetries) {
   EXPECT_EQ(Put("1/done"), "16 etcdserver: invalid auth token");
   token_.clear();
   EXPECT_EQ(Put("1/done"), "3 etcdserver: user name is empty");
-  EXPECT_EQ(last_slot(), before);
+  EXPECT_EQ(last_slot(), slot_before);
 }
 
 TEST_F(ApiRequestIdTest, UnauthenticatedWriteDoesNotEnterLog) {
   LogInAsRoot();
   token_.clear();
-  const Slot before = last_slot();
+  const Slot slot_before = last_slot();
   EXPECT_EQ(Put("1/x"), "3 etcdserver: user name is empty");
-  EXPECT_EQ(last_slot(), before);
+  EXPECT_EQ(last_slot(), slot_before);
 }
 
 }  // namespace

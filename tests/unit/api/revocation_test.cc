@@ -44,7 +44,7 @@ TEST_P(RevocationTest, EndsWatchBeforeNextEvent) {
   RawClient client = Connect("admin");
   const int32_t id = client.Start(Method::kWatch, CreateWatch("k"), /*end=*/false);
   ASSERT_FALSE(client.AwaitMessages<WatchResponse>(id, 1).at(0).canceled());
-  Change(GetParam());
+  ApplyAuthChange(GetParam());
   node_.Apply(kv::PutRequest{.key = "k", .value = "secret"});
   EXPECT_EQ(client.AwaitStatus(id), kInvalidTokenError);
   EXPECT_THAT(client.stream(id).data, ::testing::Not(::testing::HasSubstr("secret")));
@@ -54,17 +54,18 @@ TEST_P(RevocationTest, EndsIdleStreamsOfAffectedUserOnly) {
   v3electionpb::LeaderRequest observe;
   observe.set_name("lock");
   RawClient client = Connect("admin");
-  RawClient other = Connect("u");
+  RawClient other_client = Connect("u");
   const int32_t ids[] = {client.Start(Method::kWatch, "", /*end=*/false),
                          client.Start(Method::kLeaseKeepAlive, "", /*end=*/false),
                          client.Start(Method::kObserve, GrpcFrame(observe))};
-  const int32_t unaffected = other.Start(Method::kWatch, CreateWatch("k"), /*end=*/false);
+  const int32_t unaffected_stream =
+      other_client.Start(Method::kWatch, CreateWatch("k"), /*end=*/false);
   client.AwaitMessages<v3electionpb::LeaderResponse>(ids[2], 1);
-  other.AwaitMessages<WatchResponse>(unaffected, 1);
-  Change(GetParam());
+  other_client.AwaitMessages<WatchResponse>(unaffected_stream, 1);
+  ApplyAuthChange(GetParam());
   for (const int32_t id : ids) EXPECT_EQ(client.AwaitStatus(id), kInvalidTokenError);
   node_.Apply(kv::PutRequest{.key = "k"});
-  EXPECT_EQ(other.AwaitMessages<WatchResponse>(unaffected, 2).at(1).events_size(), 1);
+  EXPECT_EQ(other_client.AwaitMessages<WatchResponse>(unaffected_stream, 2).at(1).events_size(), 1);
 }
 
 TEST_P(RevocationTest, EndsAndDequeuesLockWaiter) {
@@ -75,23 +76,24 @@ TEST_P(RevocationTest, EndsAndDequeuesLockWaiter) {
   const int32_t id = client.Start(Method::kLock, GrpcFrame(lock));
   ASSERT_TRUE(test::SyncWithServer(client.peer()));
   ASSERT_TRUE(AwaitKey("lock/2", true));
-  Change(GetParam());
+  ApplyAuthChange(GetParam());
   EXPECT_THAT(client.AwaitStatus(id), ::testing::EndsWith("etcdserver: invalid auth token"));
   EXPECT_TRUE(AwaitKey("lock/2", false));
 }
 
 TEST_P(RevocationTest, EndsBackup) {
   node_.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
-  RawClient client = Connect("admin", {.auto_window = false});
-  const int32_t id = client.Start(Method::kSnapshot, Framed(""));
-  const int32_t idle = client.Start(Method::kWatch, "", /*end=*/false);
+  RawClient client = Connect("admin", {.auto_window_update = false});
+  const int32_t id = client.Start(Method::kSnapshot, WithGrpcPrefix(""));
+  const int32_t idle_stream = client.Start(Method::kWatch, "", /*end=*/false);
   ASSERT_TRUE(client.Await([&] { return !client.stream(id).data.empty(); }));
-  Change(GetParam());
-  ASSERT_EQ(client.AwaitStatus(idle), kInvalidTokenError);  // The server has seen the change.
-  size_t consumed = 0;
+  ApplyAuthChange(GetParam());
+  ASSERT_EQ(client.AwaitStatus(idle_stream),
+            kInvalidTokenError);  // The server has seen the change.
+  size_t consumed_bytes = 0;
   client.Await([&] {
-    const size_t received = client.stream(id).data.size();
-    client.peer().Consume(id, received - std::exchange(consumed, received));
+    const size_t received_bytes = client.stream(id).data.size();
+    client.peer().Consume(id, received_bytes - std::exchange(consumed_bytes, received_bytes));
     return client.stream(id).ended;
   });
   EXPECT_EQ(client.AwaitStatus(id), kInvalidTokenError);
@@ -106,20 +108,20 @@ INSTANTIATE_TEST_SUITE_P(Changes, RevocationTest,
 
 using WatchOrderTest = AuthFixture;
 
-TEST_F(WatchOrderTest, PreservesResponseOrderWhenCreateIsRechecked) {
-  Change(kv::AddUser{"v"});
-  Change(kv::AddRole{"r"});
-  Change(kv::GrantRole{"v", "r"});
-  Change(kv::GrantPermission{"r", {kv::PermissionType::kRead, "allowed"}});
+TEST_F(WatchOrderTest, PreservesResponseOrderWhenPermissionIsRechecked) {
+  ApplyAuthChange(kv::AddUser{"v"});
+  ApplyAuthChange(kv::AddRole{"r"});
+  ApplyAuthChange(kv::GrantRole{"v", "r"});
+  ApplyAuthChange(kv::GrantPermission{"r", {kv::PermissionType::kRead, "allowed"}});
   ServeWithAuth();
-  ChangeElsewhere(kv::GrantPermission{"r", {kv::PermissionType::kRead, "late"}});
+  ApplyAuthChangeOnNextSync(kv::GrantPermission{"r", {kv::PermissionType::kRead, "late"}});
   node_.Stall(true);
   RawClient client = Connect("v");
   const std::string requests =
       CreateWatch("late", 1) + CreateWatch("denied", 2) + CreateWatch("allowed", 3);
   const int32_t id = client.Start(Method::kWatch, requests, /*end=*/false);
   ASSERT_TRUE(test::SyncWithServer(client.peer()));
-  ASSERT_TRUE(node_.AwaitStalled(1));
+  ASSERT_TRUE(node_.AwaitStalledRequests(1));
   node_.Stall(false);
   std::vector<int64_t> watch_ids;
   for (const auto& response : client.AwaitMessages<WatchResponse>(id, 3)) {

@@ -32,13 +32,13 @@ kv::AuthStore MakeAuthStore(const std::string& secret) {
 
 class TokensTest : public ::testing::Test {
  protected:
-  // Returns a JWT token option for `method`, with `rest` appended.
-  std::string JwtOption(const std::string& method, const std::string& rest) const {
-    return absl::StrCat("jwt,sign-method=", method, rest);
+  // Returns a JWT token option for `method`, with `extra_options` appended.
+  std::string JwtOption(const std::string& method, const std::string& extra_options) const {
+    return absl::StrCat("jwt,sign-method=", method, extra_options);
   }
   // Writes `key` to PEM files and frees it. Returns the priv-key and pub-key options for the files.
-  std::pair<std::string, std::string> NewKeys(EVP_PKEY* key) {
-    const std::string name = absl::StrCat(directory_ / "key", ++keys_);
+  std::pair<std::string, std::string> WriteKeyFiles(EVP_PKEY* key) {
+    const std::string name = absl::StrCat(directory_ / "key", ++key_count_);
     std::FILE* file = std::fopen((name + ".priv").c_str(), "w");
     PEM_write_PrivateKey(file, key, nullptr, nullptr, 0, nullptr, nullptr);
     std::fclose(file);
@@ -48,7 +48,7 @@ class TokensTest : public ::testing::Test {
     EVP_PKEY_free(key);
     return {absl::StrCat(",priv-key=", name, ".priv"), absl::StrCat(",pub-key=", name, ".pub")};
   }
-  std::shared_ptr<const TokenProvider> Make(const std::string& option) {
+  std::shared_ptr<const TokenProvider> MakeProvider(const std::string& option) {
     auto tokens = TokenProvider::Create(option, absl::Minutes(5), &clock_);
     EXPECT_TRUE(tokens.ok()) << tokens.status();
     return tokens.ok() ? *tokens : nullptr;
@@ -56,13 +56,13 @@ class TokensTest : public ::testing::Test {
 
   testing::ManualClock clock_;
   testing::TempDir directory_;
-  int keys_ = 0;
+  int key_count_ = 0;
   kv::AuthStore auth_store_ = MakeAuthStore("secret");
 };
 
 TEST_F(TokensTest, ValidOnMembersWithSameKey) {
-  const std::string token = Make("simple")->Sign("u", auth_store_);
-  const auto other_member = Make("simple");
+  const std::string token = MakeProvider("simple")->Sign("u", auth_store_);
+  const auto other_member = MakeProvider("simple");
   EXPECT_EQ(other_member->Authenticate(token, auth_store_),
             (kv::Principal{"u", auth_store_.revision()}));
   EXPECT_FALSE(other_member->Authenticate(token, MakeAuthStore("another secret")));
@@ -70,51 +70,52 @@ TEST_F(TokensTest, ValidOnMembersWithSameKey) {
 }
 
 TEST_F(TokensTest, InvalidAfterExpiryOrPasswordChange) {
-  const auto tokens = Make("simple");
+  const auto tokens = MakeProvider("simple");
   const std::string token = tokens->Sign("u", auth_store_);
   clock_.Advance(absl::Minutes(5) - absl::Seconds(1));
   EXPECT_TRUE(tokens->Authenticate(token, auth_store_));
   EXPECT_EQ(auth_store_.Apply(kv::AddUser{"v"}), kv::Error::kNone);
   EXPECT_TRUE(tokens->Authenticate(token, auth_store_));
-  kv::AuthStore changed = auth_store_;
-  EXPECT_EQ(changed.Apply(kv::ChangePassword{"u", "new"}), kv::Error::kNone);
-  EXPECT_FALSE(tokens->Authenticate(token, changed));
-  EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", changed), changed));
-  EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", changed), auth_store_))
-      << "on a lagging member";
-  changed = auth_store_;
-  EXPECT_EQ(changed.Apply(kv::DeleteUser{"u"}), kv::Error::kNone);
-  EXPECT_FALSE(tokens->Authenticate(token, changed));
+  kv::AuthStore modified_store = auth_store_;
+  EXPECT_EQ(modified_store.Apply(kv::ChangePassword{"u", "new"}), kv::Error::kNone);
+  EXPECT_FALSE(tokens->Authenticate(token, modified_store));
+  EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", modified_store), modified_store));
+  EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", modified_store), auth_store_))
+      << "a lagging member must accept a newer token";
+  modified_store = auth_store_;
+  EXPECT_EQ(modified_store.Apply(kv::DeleteUser{"u"}), kv::Error::kNone);
+  EXPECT_FALSE(tokens->Authenticate(token, modified_store));
   clock_.Advance(absl::Seconds(1));
   EXPECT_FALSE(tokens->Authenticate(token, auth_store_));
 }
 
 TEST_F(TokensTest, RejectsTamperedAndMalformedTokens) {
-  const auto tokens = Make("simple");
+  const auto tokens = MakeProvider("simple");
   const std::string token = tokens->Sign("u", auth_store_);
   for (size_t i = 0; i < token.size(); ++i) {
-    std::string other = token;
-    other[i] = other[i] == 'A' ? 'B' : 'A';
+    std::string bad_token = token;
+    bad_token[i] = bad_token[i] == 'A' ? 'B' : 'A';
     // The last character of a base64 segment may contain unused bits.
-    if (other[i] != token[i] && i + 1 != token.size()) {
-      EXPECT_FALSE(tokens->Authenticate(other, auth_store_)) << i;
+    if (bad_token[i] != token[i] && i + 1 != token.size()) {
+      EXPECT_FALSE(tokens->Authenticate(bad_token, auth_store_)) << i;
     }
     EXPECT_FALSE(tokens->Authenticate(token.substr(0, i), auth_store_)) << i;
   }
   const std::string unsigned_token = absl::StrCat(
       absl::WebSafeBase64Escape(R"({"alg":"none"})"), ".",
       absl::WebSafeBase64Escape(R"({"username":"root","revision":9,"exp":99999999999})"), ".");
-  for (const std::string& other :
+  for (const std::string& bad_token :
        {std::string(), std::string(".."), std::string("a.b"), unsigned_token, token + "."}) {
-    EXPECT_FALSE(tokens->Authenticate(other, auth_store_)) << other;
+    EXPECT_FALSE(tokens->Authenticate(bad_token, auth_store_)) << bad_token;
   }
 }
 
-TEST_F(TokensTest, DoesNotParseUnsignedHeader) {
+TEST_F(TokensTest, DoesNotParseHeaderBeforeVerifyingSignature) {
   constexpr size_t kDepth = 1'000'000;  // Enough to overflow the stack of a recursive copy.
   const std::string header =
       absl::StrCat("{\"alg\":", std::string(kDepth, '['), std::string(kDepth, ']'), "}");
-  EXPECT_FALSE(Make("simple")->Authenticate(absl::WebSafeBase64Escape(header) + "..", auth_store_));
+  EXPECT_FALSE(
+      MakeProvider("simple")->Authenticate(absl::WebSafeBase64Escape(header) + "..", auth_store_));
 }
 
 TEST_F(TokensTest, SupportsAllJwtAlgorithms) {
@@ -124,32 +125,32 @@ TEST_F(TokensTest, SupportsAllJwtAlgorithms) {
     const char* method;
     std::pair<std::string, std::string> keys;
   };
-  const auto rsa = NewKeys(EVP_RSA_gen(2048));
+  const auto rsa = WriteKeyFiles(EVP_RSA_gen(2048));
   const Case cases[] = {{"HS512", {",priv-key=" + secret, ""}},
                         {"RS256", rsa},
                         {"PS384", rsa},
-                        {"ES256", NewKeys(EVP_EC_gen("P-256"))},
-                        {"ES512", NewKeys(EVP_EC_gen("P-521"))},
-                        {"EdDSA", NewKeys(EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"))}};
-  std::string foreign_token = Make("simple")->Sign("u", auth_store_);
+                        {"ES256", WriteKeyFiles(EVP_EC_gen("P-256"))},
+                        {"ES512", WriteKeyFiles(EVP_EC_gen("P-521"))},
+                        {"EdDSA", WriteKeyFiles(EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"))}};
+  std::string foreign_token = MakeProvider("simple")->Sign("u", auth_store_);
   for (const auto& [method, keys] : cases) {
     SCOPED_TRACE(method);
-    const auto signer = Make(JwtOption(method, keys.first + keys.second + ",ttl=1m"));
+    const auto signer = MakeProvider(JwtOption(method, keys.first + keys.second + ",ttl=1m"));
     ASSERT_NE(signer, nullptr);
     const std::string token = signer->Sign("u", auth_store_);
     EXPECT_TRUE(signer->Authenticate(token, auth_store_));
     EXPECT_FALSE(signer->Authenticate(foreign_token, auth_store_));
     foreign_token = token;
     if (keys.second.empty()) continue;
-    const auto reader = Make(JwtOption(method, keys.second));
-    EXPECT_FALSE(reader->can_sign());
-    EXPECT_TRUE(reader->Authenticate(token, auth_store_));
+    const auto verifier = MakeProvider(JwtOption(method, keys.second));
+    EXPECT_FALSE(verifier->can_sign());
+    EXPECT_TRUE(verifier->Authenticate(token, auth_store_));
   }
 }
 
 TEST_F(TokensTest, RejectsInvalidOptions) {
-  const auto [private_key, public_key] = NewKeys(EVP_EC_gen("P-256"));
-  const auto [other_private_key, other_public_key] = NewKeys(EVP_EC_gen("P-256"));
+  const auto [private_key, public_key] = WriteKeyFiles(EVP_EC_gen("P-256"));
+  const auto [other_private_key, other_public_key] = WriteKeyFiles(EVP_EC_gen("P-256"));
   const std::pair<std::string, const char*> table[] = {
       {"", "must be simple or jwt"},
       {"jwt", "invalid sign-method ''"},

@@ -30,7 +30,7 @@ class WriteQueueTest : public ::testing::Test {
     queue_.Finish({ClientId{principal}, cost}, apply_time, now_);
   }
   // Returns the principals of the writes that start now.
-  std::vector<uint64_t> Start() {
+  std::vector<uint64_t> StartReadyWrites() {
     std::vector<uint64_t> principals;
     queue_.Poll(now_);
     for (const auto& write : queue_.TakeReady(now_)) {
@@ -50,12 +50,12 @@ TEST_F(WriteQueueTest, LimitsInFlightCostPerClient) {
     Add(1);
     Add(2, kv::kMaxApplyCost / 3);
   }
-  EXPECT_THAT(Start(), UnorderedElementsAre(1, 2, 2, 2));
-  EXPECT_THAT(Start(), IsEmpty());
+  EXPECT_THAT(StartReadyWrites(), UnorderedElementsAre(1, 2, 2, 2));
+  EXPECT_THAT(StartReadyWrites(), IsEmpty());
   Add(3);
-  EXPECT_THAT(Start(), ElementsAre(3));
+  EXPECT_THAT(StartReadyWrites(), ElementsAre(3));
   Finish(1);
-  EXPECT_THAT(Start(), ElementsAre(1));
+  EXPECT_THAT(StartReadyWrites(), ElementsAre(1));
 }
 
 TEST_F(WriteQueueTest, SchedulesClientsRoundRobinAtTotalLimit) {
@@ -63,55 +63,55 @@ TEST_F(WriteQueueTest, SchedulesClientsRoundRobinAtTotalLimit) {
     Add(principal);
     Add(principal);
   }
-  EXPECT_THAT(Start(), UnorderedElementsAre(1, 2, 3, 4));
+  EXPECT_THAT(StartReadyWrites(), UnorderedElementsAre(1, 2, 3, 4));
   Add(5);
   Add(6);
-  EXPECT_THAT(Start(), IsEmpty());
+  EXPECT_THAT(StartReadyWrites(), IsEmpty());
   for (uint64_t principal = 1; principal <= 3; ++principal) Finish(principal);
-  EXPECT_THAT(Start(), AllOf(SizeIs(3), Contains(5), Contains(6)));
+  EXPECT_THAT(StartReadyWrites(), AllOf(SizeIs(3), Contains(5), Contains(6)));
 }
 
 TEST_F(WriteQueueTest, ForgedClientNamesDoNotIncreaseShare) {
-  const auto forged = [](uint64_t name) { return ClientId{1, 1, name, name}; };
-  for (uint64_t name = 1; name <= 4; ++name) Add(forged(name));
-  EXPECT_THAT(Start(), SizeIs(4));
+  const auto forged_client = [](uint64_t name) { return ClientId{1, 1, name, name}; };
+  for (uint64_t name = 1; name <= 4; ++name) Add(forged_client(name));
+  EXPECT_THAT(StartReadyWrites(), SizeIs(4));
   for (uint64_t name = 5; name <= 40; ++name) {
-    Add(forged(name));
+    Add(forged_client(name));
     if (name == 20) Add(2);
   }
   for (uint64_t name = 1; name <= 2; ++name) {
-    queue_.Finish({forged(name), kv::kMaxApplyCost}, absl::ZeroDuration(), now_);
+    queue_.Finish({forged_client(name), kv::kMaxApplyCost}, absl::ZeroDuration(), now_);
   }
-  EXPECT_THAT(Start(), UnorderedElementsAre(1, 2));
+  EXPECT_THAT(StartReadyWrites(), UnorderedElementsAre(1, 2));
 }
 
 TEST_F(WriteQueueTest, CheapWritesDoNotStarveExpensiveWrite) {
   for (uint64_t principal = 1; principal <= 3; ++principal) Add(principal);
   Add(4, 100);
-  EXPECT_THAT(Start(), SizeIs(4));
+  EXPECT_THAT(StartReadyWrites(), SizeIs(4));
   Add(5);
-  EXPECT_THAT(Start(), IsEmpty());
+  EXPECT_THAT(StartReadyWrites(), IsEmpty());
   Add(4, 100);
-  EXPECT_THAT(Start(), IsEmpty());
+  EXPECT_THAT(StartReadyWrites(), IsEmpty());
   Finish(4, absl::ZeroDuration(), 100);
-  EXPECT_THAT(Start(), ElementsAre(5));
+  EXPECT_THAT(StartReadyWrites(), ElementsAre(5));
 }
 
-TEST_F(WriteQueueTest, PausesOnlyClientOfSlowWrite) {
+TEST_F(WriteQueueTest, PausesOnlyClientThatSentSlowWrite) {
   Add(1);
-  Start();
+  StartReadyWrites();
   Finish(1, absl::Milliseconds(110));
   Add(1);
   Add(2);
   now_ += absl::Milliseconds(299);
-  EXPECT_THAT(Start(), ElementsAre(2));
+  EXPECT_THAT(StartReadyWrites(), ElementsAre(2));
   now_ += absl::Milliseconds(1);
-  EXPECT_THAT(Start(), ElementsAre(1));
+  EXPECT_THAT(StartReadyWrites(), ElementsAre(1));
 }
 
 TEST_F(WriteQueueTest, ExpiresWaitingWritesAndRemovesIdleClients) {
   for (int i = 0; i < 3; ++i) Add(1);
-  Start();
+  StartReadyWrites();
   EXPECT_THAT(queue_.Poll(now_), IsEmpty());
   now_ += kTimeout;
   EXPECT_THAT(queue_.Poll(now_), SizeIs(2));

@@ -24,7 +24,7 @@ TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
 
   node.Stall(true);
   scheduler.Finish(charge, {group::Failure::kTimeout, {}});
-  ASSERT_TRUE(node.AwaitStalled(1));
+  ASSERT_TRUE(node.AwaitStalledRequests(1));
   EXPECT_FALSE(second_started.HasBeenNotified());
   node.Stall(false);
   second_started.WaitForNotification();

@@ -30,16 +30,16 @@ class BackupTest : public ::testing::Test {
                                        {.dir = dir_.path(), .memory_bytes = memory_bytes},
                                        [] { return false; });
     SYNOD_CHECK(stream.ok()) << stream.status();
-    const uint64_t bytes = (*stream)->bytes_left();
+    const uint64_t total_bytes = (*stream)->bytes_left();
     std::string file;
-    std::string last;
-    for (std::string chunk; !(chunk = (*stream)->Next().value()).empty(); last = chunk) {
-      file += last;
+    std::string last_chunk;
+    for (std::string chunk; !(chunk = (*stream)->Next().value()).empty(); last_chunk = chunk) {
+      file += last_chunk;
     }
-    EXPECT_EQ(file.size(), bytes);
+    EXPECT_EQ(file.size(), total_bytes);
     Sha256 hash;
     hash.Add(file);
-    EXPECT_EQ(last, hash.Finish());
+    EXPECT_EQ(last_chunk, hash.Finish());
     return file;
   }
 
@@ -75,10 +75,10 @@ class RestoredStore {
 };
 
 std::string DumpStore(const kv::ReadView& view) {
-  std::string text = kv::Text(view.Range({.key = kv::FromKey(), .range_end = kv::FromKey()}));
+  std::string text = kv::Text(view.Range({.key = kv::NulKey(), .range_end = kv::NulKey()}));
   for (const kv::Lease& lease : view.Leases(0, 100).response) {
     absl::StrAppend(
-        &text, "\nlease ", lease.id, " ", lease.ttl, " ", lease.remaining, ": ",
+        &text, "\nlease ", lease.id, " ", lease.ttl, " ", lease.remaining_ttl, ": ",
         absl::StrJoin(view.KeysOfLease(lease.id, {[] { return false; }}).response, " "));
   }
   return text;
@@ -127,7 +127,7 @@ TEST_F(BackupTest, PreservesUsersAndRoles) {
   EXPECT_EQ(auth.token_key(), "") << "the key must not be derivable from the backup";
 }
 
-TEST_F(BackupTest, CapturesStateOfView) {
+TEST_F(BackupTest, ExcludesWritesAfterBackup) {
   kv::Store store;
   store.Put("a", std::string(10'000, 'x'));  // Stored out of line.
   const std::string file = Save(store);
@@ -163,8 +163,8 @@ TEST_F(BackupTest, RestoredStoreAcceptsWrites) {
                 apply(kv::LeaseRevokeRequest{.id = 7, .large = true}).response)
                 .keys,
             1000);
-  const auto deleted = apply(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
-  EXPECT_EQ(std::get<kv::DeleteRangeResponse>(deleted.response).deleted, 1000);
+  const auto delete_result = apply(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
+  EXPECT_EQ(std::get<kv::DeleteRangeResponse>(delete_result.response).deleted, 1000);
   EXPECT_EQ(restored.View()->Range({.key = "k2", .revision = 2003}).response.kvs[0].version, 1);
 }
 
@@ -185,10 +185,10 @@ TEST_F(BackupTest, RejectsRequestIdsFromBeforeRestore) {
 TEST_F(BackupTest, RoundTripsEmptyStore) {
   kv::Store store;
   const std::string file = Save(store);
-  const auto found = GetBackupStatus(OpenInMemory(file).value());
-  ASSERT_TRUE(found.ok()) << found.status();
-  EXPECT_EQ(found->revision, 1);
-  EXPECT_EQ(found->keys, 0);
+  const auto backup_status = GetBackupStatus(OpenInMemory(file).value());
+  ASSERT_TRUE(backup_status.ok()) << backup_status.status();
+  EXPECT_EQ(backup_status->revision, 1);
+  EXPECT_EQ(backup_status->key_count, 0);
   EXPECT_EQ(RestoredStore(file).View()->revision(), 2);
 }
 
@@ -198,12 +198,12 @@ TEST_F(BackupTest, ReportsStatus) {
   store.Put("b", "1");
   store.Delete("a");
   const std::string file = Save(store);
-  const auto found = GetBackupStatus(OpenInMemory(file).value());
-  ASSERT_TRUE(found.ok()) << found.status();
-  EXPECT_EQ(found->revision, 4);
-  EXPECT_EQ(found->keys, 1);
-  EXPECT_EQ(found->bytes, file.size());
-  EXPECT_EQ(found->version, "3.6.0");
+  const auto backup_status = GetBackupStatus(OpenInMemory(file).value());
+  ASSERT_TRUE(backup_status.ok()) << backup_status.status();
+  EXPECT_EQ(backup_status->revision, 4);
+  EXPECT_EQ(backup_status->key_count, 1);
+  EXPECT_EQ(backup_status->size_bytes, file.size());
+  EXPECT_EQ(backup_status->version, "3.6.0");
 }
 
 // etcdutl bumps the revision of the last record, so that record must have the store's revision.
@@ -213,14 +213,14 @@ TEST_F(BackupTest, LastRecordHasStoreRevision) {
   store.Put("b", "1");
   store.Delete("b");
   const std::string file = Save(store);
-  RevisionKey last;
+  RevisionKey last_key;
   const auto status =
       OpenInMemory(file)->Walk(kKeyBucket, [&](absl::string_view key, absl::string_view) {
-        EXPECT_TRUE(DecodeRevisionKey(key, &last));
+        EXPECT_TRUE(DecodeRevisionKey(key, &last_key));
         return absl::OkStatus();
       });
   EXPECT_TRUE(status.ok()) << status;
-  EXPECT_EQ(last.revision, store.revision());
+  EXPECT_EQ(last_key.revision, store.revision());
 }
 
 TEST_F(BackupTest, StopsWhenCancelled) {
@@ -237,21 +237,22 @@ TEST_F(BackupTest, VerifiesHashOnOpen) {
   const std::string file = Save(store);
   Sha256 hash;
   hash.Add(file);
-  const std::string intact = file + hash.Finish();
+  const std::string file_with_hash = file + hash.Finish();
   const std::string path = dir_ / "backup";
   const auto open = [&](const std::string& bytes, HashCheck check) {
     testing::WriteFile(path, bytes);
     return OpenBackup(path, check, [](uint64_t) {}).status();
   };
-  EXPECT_TRUE(open(intact, HashCheck::kRequired).ok());
+  EXPECT_TRUE(open(file_with_hash, HashCheck::kRequired).ok());
   EXPECT_TRUE(open(file, HashCheck::kSkipped).ok());
   EXPECT_TRUE(open(file, HashCheck::kIfPresent).ok());
   EXPECT_THAT(open(file, HashCheck::kRequired).message(), HasSubstr("--skip-hash-check"));
-  std::string corrupted = intact;
+  std::string corrupted = file_with_hash;
   corrupted[corrupted.size() - 1000] ^= 1;  // in the padding of a page
   EXPECT_THAT(open(corrupted, HashCheck::kRequired).message(), HasSubstr("SHA-256"));
-  EXPECT_THAT(open(intact.substr(0, intact.size() / 2), HashCheck::kRequired).message(),
-              HasSubstr("truncated"));
+  EXPECT_THAT(
+      open(file_with_hash.substr(0, file_with_hash.size() / 2), HashCheck::kRequired).message(),
+      HasSubstr("truncated"));
 }
 
 }  // namespace

@@ -22,8 +22,8 @@ using ::testing::HasSubstr;
 using Records = std::map<std::string, std::string>;
 using Buckets = std::map<std::string, Records>;
 
-constexpr size_t kPage = BoltWriter::kPageBytes;
-constexpr size_t kHeaderBytes = 3 * kPage;
+constexpr size_t kPageSize = BoltWriter::kPageBytes;
+constexpr size_t kHeaderBytes = 3 * kPageSize;
 
 std::string Write(const Buckets& buckets) {
   std::string pages;
@@ -33,7 +33,7 @@ std::string Write(const Buckets& buckets) {
     for (const auto& [key, value] : records) writer.Add(key, value);
   }
   writer.Finish();
-  return BoltWriter::FileHeader(writer.pages()) + pages;
+  return BoltWriter::FileHeader(writer.page_count()) + pages;
 }
 
 absl::StatusOr<Buckets> Read(const std::string& bytes) {
@@ -60,7 +60,7 @@ Records ManyRecords(int count, size_t value_bytes) {
 }
 
 // bbolt panics when it rebalances a page that has no sibling.
-TEST(BoltFileTest, EveryBranchPageHasTwoChildren) {
+TEST(BoltFileTest, EveryBranchPageHasAtLeastTwoChildren) {
   for (const size_t key_bytes : {1000, 3000, 9000}) {
     Buckets buckets;
     for (int count = 1; count <= 40; ++count) {
@@ -68,9 +68,9 @@ TEST(BoltFileTest, EveryBranchPageHasTwoChildren) {
       const std::string bytes = Write(buckets);
       for (size_t offset = kHeaderBytes; offset < bytes.size();) {
         const PageHeader page = ReadPageHeader(absl::string_view(bytes).substr(offset));
-        ASSERT_TRUE(page.kind != kBranchPage || page.elements >= 2)
+        ASSERT_TRUE(page.kind != kBranchPage || page.element_count >= 2)
             << count << " keys of " << key_bytes << " bytes";
-        offset += (page.overflow + 1) * kPage;
+        offset += (page.overflow_page_count + 1) * kPageSize;
       }
       const auto read = Read(bytes);
       ASSERT_TRUE(read.ok()) << read.status();
@@ -85,12 +85,12 @@ TEST(BoltFileTest, RoundTripsWriterOutput) {
       {{"key", {{"a", ""}}}, {"lease", {}}, {"meta", {{"b", "c"}}}},
       {{"key", ManyRecords(100'000, 3)}},          // multiple branch levels
       {{"key", ManyRecords(100, 2000)}},           // two records fill a page
-      {{"key", ManyRecords(9, 3 * kPage)}},        // pages with overflow
+      {{"key", ManyRecords(9, 3 * kPageSize)}},    // pages with overflow
       {{"key", {{std::string(9000, 'k'), "v"}}}},  // a key that needs its own leaf
   };
   for (const Buckets& buckets : table) {
     const std::string bytes = Write(buckets);
-    EXPECT_EQ(bytes.size() % kPage, 0u);
+    EXPECT_EQ(bytes.size() % kPageSize, 0u);
     const auto read = Read(bytes);
     ASSERT_TRUE(read.ok()) << read.status();
     EXPECT_TRUE(*read == buckets);
@@ -100,9 +100,9 @@ TEST(BoltFileTest, RoundTripsWriterOutput) {
 TEST(BoltFileTest, FallsBackToOtherMetaPage) {
   const Buckets buckets{{"key", ManyRecords(10, 10)}};
   const std::string intact = Write(buckets);
-  for (const size_t copy : {0, 1}) {
+  for (const size_t meta_page : {0, 1}) {
     std::string corrupted = intact;
-    corrupted[copy * kPage + 40] ^= 1;
+    corrupted[meta_page * kPageSize + 40] ^= 1;
     const auto read = Read(corrupted);
     ASSERT_TRUE(read.ok()) << read.status();
     EXPECT_TRUE(*read == buckets);
@@ -116,10 +116,10 @@ TEST(BoltFileTest, ReportsDescriptiveErrors) {
   };
   EXPECT_THAT(error_of(""), HasSubstr("not an etcd snapshot"));
   EXPECT_THAT(error_of("{\"json\": 1}"), HasSubstr("not an etcd snapshot"));
-  EXPECT_THAT(error_of(intact.substr(0, intact.size() - kPage)), HasSubstr("truncated"));
-  std::string other = intact;
-  other[kHeaderBytes] ^= 1;  // the page ID of the first leaf
-  EXPECT_THAT(error_of(other), HasSubstr("page 3 has a mismatched page ID"));
+  EXPECT_THAT(error_of(intact.substr(0, intact.size() - kPageSize)), HasSubstr("truncated"));
+  std::string corrupted = intact;
+  corrupted[kHeaderBytes] ^= 1;  // the page ID of the first leaf
+  EXPECT_THAT(error_of(corrupted), HasSubstr("page 3 has a mismatched page ID"));
 }
 
 // For any flipped byte, the reader must either return an error or return records in order.
@@ -127,16 +127,16 @@ TEST(BoltFileTest, ReportsDescriptiveErrors) {
 TEST(BoltFileTest, SurvivesEveryFlippedByte) {
   const std::string intact = Write({{"key", ManyRecords(300, 10)}, {"lease", ManyRecords(3, 1)}});
   int rejected = 0;
-  for (size_t at = 0; at < intact.size(); at += 1 + at % 7) {
+  for (size_t offset = 0; offset < intact.size(); offset += 1 + offset % 7) {
     std::string corrupted = intact;
-    corrupted[at] = static_cast<char>(~corrupted[at]);
+    corrupted[offset] = static_cast<char>(~corrupted[offset]);
     rejected += !Read(corrupted).ok();
   }
   EXPECT_GT(rejected, 100);
 }
 
-// Returns `file` with the `bytes`-byte integer at `offset` set to `value`.
-std::string WithNumber(std::string file, size_t offset, uint64_t value, size_t bytes) {
+// Returns `file` with the integer at `offset` set to `value`. `bytes` is the width of the integer.
+std::string WithIntegerAt(std::string file, size_t offset, uint64_t value, size_t bytes) {
   std::string number;
   AppendFixed(number, value);
   return file.replace(offset, bytes, number, 0, bytes);
@@ -145,37 +145,43 @@ std::string WithNumber(std::string file, size_t offset, uint64_t value, size_t b
 TEST(BoltFileTest, RejectsInvalidPageReferences) {
   // Pages 3 to 5 are leaves, page 6 is their parent branch, and page 7 is the root bucket.
   const std::string file = Write({{"key", ManyRecords(250, 10)}});
-  ASSERT_EQ(file.size(), 8 * kPage);
-  const size_t branch = file.size() - 2 * kPage;
-  const size_t child = branch + 16 + 8;  // Offset of the first element's child page ID.
-  const uint64_t self = branch / kPage;
-  EXPECT_THAT(Read(WithNumber(file, child, self, 8)).status().message(), HasSubstr("cycle"));
-  EXPECT_THAT(Read(WithNumber(file, child, 1 << 20, 8)).status().message(),
+  ASSERT_EQ(file.size(), 8 * kPageSize);
+  const size_t branch_offset = file.size() - 2 * kPageSize;
+  const size_t child_id_offset =
+      branch_offset + 16 + 8;  // Offset of the first element's child page ID.
+  const uint64_t branch_page_id = branch_offset / kPageSize;
+  EXPECT_THAT(Read(WithIntegerAt(file, child_id_offset, branch_page_id, 8)).status().message(),
+              HasSubstr("cycle"));
+  EXPECT_THAT(Read(WithIntegerAt(file, child_id_offset, 1 << 20, 8)).status().message(),
               HasSubstr("does not exist"));
-  EXPECT_THAT(Read(WithNumber(file, child, 4, 8)).status().message(), HasSubstr("out of order"));
-  EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 12, 1 << 30, 4)).status().message(),
+  EXPECT_THAT(Read(WithIntegerAt(file, child_id_offset, 4, 8)).status().message(),
+              HasSubstr("out of order"));
+  EXPECT_THAT(Read(WithIntegerAt(file, kHeaderBytes + 12, 1 << 30, 4)).status().message(),
               HasSubstr("invalid overflow count"));
-  EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 16 + 4, 1 << 30, 4)).status().message(),
+  EXPECT_THAT(Read(WithIntegerAt(file, kHeaderBytes + 16 + 4, 1 << 30, 4)).status().message(),
               HasSubstr("out-of-bounds"));
-  EXPECT_THAT(Read(WithNumber(file, kHeaderBytes + 10, 0xffff, 2)).status().message(),
+  EXPECT_THAT(Read(WithIntegerAt(file, kHeaderBytes + 10, 0xffff, 2)).status().message(),
               HasSubstr("page 3"));
 }
 
 // bbolt stores the only page of a small bucket inline in the root bucket.
 TEST(BoltFileTest, ReadsInlineBuckets) {
   std::string inline_page(16, '\0');  // root 0, sequence
-  AppendPageHeader({.kind = kLeafPage, .elements = 1}, inline_page);
+  AppendPageHeader({.kind = kLeafPage, .element_count = 1}, inline_page);
   for (const uint32_t number : {0, 16, 3, 5}) AppendFixed(inline_page, number);
   inline_page += "keyvalue";
   // Write the inline bucket as the only record of a leaf, then make that leaf the root bucket.
   std::string file = Write({{"lease", {{"small", inline_page}}}});
-  const size_t leaf = kHeaderBytes;
-  file = WithNumber(file, leaf + 16, kBucketElement, 4);
-  Meta meta{.page_bytes = kPage, .root = 3, .freelist_page = 2, .pages = file.size() / kPage};
-  for (const size_t copy : {0, 1}) {
+  const size_t leaf_offset = kHeaderBytes;
+  file = WithIntegerAt(file, leaf_offset + 16, kBucketElementFlag, 4);
+  Meta meta{.page_bytes = kPageSize,
+            .root_page = 3,
+            .freelist_page = 2,
+            .page_count = file.size() / kPageSize};
+  for (const size_t meta_page : {0, 1}) {
     std::string bytes;
     AppendMeta(meta, bytes);
-    file.replace(copy * kPage + kPageHeaderBytes, bytes.size(), bytes);
+    file.replace(meta_page * kPageSize + kPageHeaderBytes, bytes.size(), bytes);
   }
   const auto read = Read(file);
   ASSERT_TRUE(read.ok()) << read.status();

@@ -26,7 +26,7 @@ Records RandomRecords(int count) {
 }
 
 // Adds the records ordered by value length, which is unrelated to key order.
-void AddAll(const Records& records, SortedRecords& sorted) {
+void AddAllAndSeal(const Records& records, SortedRecords& sorted) {
   for (size_t length = 0; length < 300; ++length) {
     for (const auto& [key, value] : records) {
       if (value.size() != length) continue;
@@ -36,7 +36,7 @@ void AddAll(const Records& records, SortedRecords& sorted) {
   ASSERT_TRUE(sorted.Seal().ok());
 }
 
-void ExpectAll(const Records& records, SortedRecords::Reader& reader) {
+void ExpectReaderYields(const Records& records, SortedRecords::Reader& reader) {
   for (const auto& [key, value] : records) {
     ASSERT_TRUE(reader.Next().value());
     ASSERT_EQ(reader.key(), key);
@@ -48,13 +48,13 @@ void ExpectAll(const Records& records, SortedRecords::Reader& reader) {
 TEST(SortedRecordsTest, SortsWithAnyMemoryLimit) {
   const testing::TempDir dir;
   const Records records = RandomRecords(5000);
-  for (const size_t memory : {1, 10'000, 100'000, 100'000'000}) {
-    SortedRecords sorted({.dir = dir.path(), .memory_bytes = memory});
-    AddAll(records, sorted);
-    SortedRecords::Reader first(sorted);
-    ASSERT_TRUE(first.Next().value());
-    SortedRecords::Reader second(sorted);
-    ExpectAll(records, second);
+  for (const size_t memory_limit : {1, 10'000, 100'000, 100'000'000}) {
+    SortedRecords sorted({.dir = dir.path(), .memory_bytes = memory_limit});
+    AddAllAndSeal(records, sorted);
+    SortedRecords::Reader first_reader(sorted);
+    ASSERT_TRUE(first_reader.Next().value());
+    SortedRecords::Reader second_reader(sorted);
+    ExpectReaderYields(records, second_reader);
   }
 }
 

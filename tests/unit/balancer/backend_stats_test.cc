@@ -16,11 +16,11 @@ constexpr absl::Duration kStart = absl::Hours(24 * 100);  // Simulates a long up
 
 class ActiveCallTest : public ::testing::Test {
  protected:
-  ActiveCall Call(MethodClass method_class = kRead, absl::Duration now = kStart) {
+  ActiveCall StartCall(MethodClass method_class = kRead, absl::Duration now = kStart) {
     return ActiveCall(stats_, method_class, now);
   }
   double EstimateMs(MethodClass method_class, absl::Duration now) {
-    const auto estimate = stats_->of(method_class).latency.Estimate(now);
+    const auto estimate = stats_->ForClass(method_class).latency.Estimate(now);
     return estimate ? absl::ToDoubleMilliseconds(*estimate) : -1;
   }
 
@@ -28,10 +28,10 @@ class ActiveCallTest : public ::testing::Test {
 };
 
 TEST_F(ActiveCallTest, TracksInFlightCallsByClass) {
-  ActiveCall read = Call(kRead);
-  ActiveCall stream = Call(kStream);
+  ActiveCall read = StartCall(kRead);
+  ActiveCall stream = StartCall(kStream);
   EXPECT_EQ(stats_->in_flight(), 2);
-  EXPECT_EQ(stats_->of(kRead).in_flight.Sum(), 1);
+  EXPECT_EQ(stats_->ForClass(kRead).in_flight.Sum(), 1);
   read.Finish(CallResult::kCompleted, kStart + absl::Milliseconds(2));
   read.Finish(CallResult::kFailed, kStart + absl::Milliseconds(3));  // Ignored: already finished.
   EXPECT_EQ(stats_->in_flight(), 1);
@@ -42,27 +42,27 @@ TEST_F(ActiveCallTest, TracksInFlightCallsByClass) {
 }
 
 TEST_F(ActiveCallTest, MeasuresLatencyToFirstResponseHeader) {
-  ActiveCall call = Call();
-  call.ResponseStarted(kStart + absl::Milliseconds(4));
+  ActiveCall call = StartCall();
+  call.OnResponseStarted(kStart + absl::Milliseconds(4));
   call.Finish(CallResult::kCompleted, kStart + absl::Seconds(60));
   EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Milliseconds(4)), 4, 1e-3);
   EXPECT_EQ(stats_->in_flight(), 0);
 }
 
 TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
-  for (int i = 0; i < 3; ++i) Call().Finish(CallResult::kFailed, kStart);
+  for (int i = 0; i < 3; ++i) StartCall().Finish(CallResult::kFailed, kStart);
   EXPECT_EQ(stats_->consecutive_failures, 3);
   EXPECT_GT(EstimateMs(kRead, kStart), 1000);
-  Call().Finish(CallResult::kCancelled, kStart);
+  StartCall().Finish(CallResult::kCancelled, kStart);
   EXPECT_EQ(stats_->consecutive_failures, 3);
-  Call().Finish(CallResult::kCompleted, kStart);
+  StartCall().Finish(CallResult::kCompleted, kStart);
   EXPECT_EQ(stats_->consecutive_failures, 0);
   EXPECT_EQ(stats_->failures_total, 3);
 }
 
 TEST_F(ActiveCallTest, CancelledSlowCallRaisesEstimate) {
-  Call().Finish(CallResult::kCompleted, kStart + absl::Milliseconds(1));
-  Call().Finish(CallResult::kCancelled, kStart + absl::Seconds(1));
+  StartCall().Finish(CallResult::kCompleted, kStart + absl::Milliseconds(1));
+  StartCall().Finish(CallResult::kCancelled, kStart + absl::Seconds(1));
   EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Seconds(1)), 1000, 1);
 }
 
@@ -79,27 +79,29 @@ TEST_F(ActiveCallTest, SumsCallsAcrossThreads) {
 
 TEST_F(ActiveCallTest, IgnoresVeryShortDeadlines) {
   for (int ms = 0; ms < 3000; ms += 100) {
-    const absl::Duration started = kStart + absl::Milliseconds(ms);
-    Call(kRead, started).Finish(CallResult::kDeadlineExceeded, started + absl::Microseconds(100));
+    const absl::Duration start_time = kStart + absl::Milliseconds(ms);
+    StartCall(kRead, start_time)
+        .Finish(CallResult::kDeadlineExceeded, start_time + absl::Microseconds(100));
   }
   EXPECT_EQ(stats_->consecutive_failures, 0);
 }
 
 TEST_F(ActiveCallTest, CountsTimeoutsOnlyWhileBackendIsUnresponsive) {
-  const auto time_out = [this](MethodClass method_class, int at_ms,
+  const auto time_out = [this](MethodClass method_class, int start_ms,
                                CallResult result = CallResult::kDeadlineExceeded) {
-    const absl::Duration started = kStart + absl::Milliseconds(at_ms);
-    Call(method_class, started).Finish(result, started + absl::Milliseconds(50));
+    const absl::Duration start_time = kStart + absl::Milliseconds(start_ms);
+    StartCall(method_class, start_time).Finish(result, start_time + absl::Milliseconds(50));
   };
   for (int ms = 0; ms < 900; ms += 100) time_out(kRead, ms);
-  EXPECT_EQ(stats_->consecutive_failures, 0) << "the client deadlines may be too short";
+  EXPECT_EQ(stats_->consecutive_failures, 0)
+      << "early timeouts may only mean that the client's deadline is too short";
   for (int ms = 1000; ms < 1500; ms += 100) time_out(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 5);
 
-  Call().Finish(CallResult::kCompleted, kStart + absl::Milliseconds(1500));
+  StartCall().Finish(CallResult::kCompleted, kStart + absl::Milliseconds(1500));
   for (int ms = 1500; ms < 2400; ms += 100) time_out(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 0);
-  Call().ResponseStarted(kStart + absl::Milliseconds(2400));
+  StartCall().OnResponseStarted(kStart + absl::Milliseconds(2400));
   time_out(kRead, 2600);
   for (int ms = 4000; ms < 5000; ms += 100) {
     time_out(kStream, ms);
@@ -111,26 +113,26 @@ TEST_F(ActiveCallTest, CountsTimeoutsOnlyWhileBackendIsUnresponsive) {
 
 TEST_F(ActiveCallTest, DestroyedOrReassignedCallIsFinished) {
   {
-    ActiveCall first = Call();
+    ActiveCall first = StartCall();
     ActiveCall second = std::move(first);
-    second = Call(kWrite);
+    second = StartCall(kWrite);
     EXPECT_EQ(stats_->in_flight(), 1);
   }
   EXPECT_EQ(stats_->in_flight(), 0);
-  EXPECT_EQ(stats_->of(kRead).waiting.Sum(), 0);
-  EXPECT_EQ(stats_->of(kWrite).waiting.Sum(), 0);
+  EXPECT_EQ(stats_->ForClass(kRead).awaiting_response.Sum(), 0);
+  EXPECT_EQ(stats_->ForClass(kWrite).awaiting_response.Sum(), 0);
 }
 
 TEST_F(ActiveCallTest, MeanWaitDetectsHangBeforeCompletion) {
-  const ClassStats& reads = stats_->of(kRead);
+  const MethodClassStats& reads = stats_->ForClass(kRead);
   EXPECT_EQ(reads.MeanWait(kStart), absl::ZeroDuration());
-  ActiveCall first = Call(kRead, kStart);
-  ActiveCall second = Call(kRead, kStart + absl::Milliseconds(100));
+  ActiveCall first = StartCall(kRead, kStart);
+  ActiveCall second = StartCall(kRead, kStart + absl::Milliseconds(100));
   const absl::Duration now = kStart + absl::Milliseconds(300);
   EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(249));
-  first.ResponseStarted(now);
+  first.OnResponseStarted(now);
   EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(199));
-  EXPECT_EQ(reads.MeanWait(now + absl::Hours(1)), ClassStats::kMaxMeanWait);
+  EXPECT_EQ(reads.MeanWait(now + absl::Hours(1)), MethodClassStats::kMaxMeanWait);
 }
 
 }  // namespace

@@ -37,14 +37,14 @@ class Simulation {
   }
 
   // Runs the simulation up to `until` and returns each backend's share of the picks.
-  std::vector<double> SharesUntil(absl::Duration until) {
+  std::vector<double> SharesUntil(absl::Duration stop_time) {
     std::vector<double> counts(options_.servers.size());
     double total = 0;
-    while (now_ < until) {
+    while (now_ < stop_time) {
       EndCallsBefore(now_);
       counts[StartCall()] += 1;
       total += 1;
-      now_ += absl::Seconds(-std::log(1 - random_.Unit()) / options_.calls_per_second);
+      now_ += absl::Seconds(-std::log(1 - random_.NextDouble()) / options_.calls_per_second);
     }
     for (double& count : counts) count /= total;
     return counts;
@@ -55,11 +55,11 @@ class Simulation {
     int balancer;
     std::unique_ptr<Policy> policy;
   };
-  struct Pending {
-    absl::Duration at;
+  struct InFlightCall {
+    absl::Duration end_time;
     CallResult result;
     std::shared_ptr<ActiveCall> call;
-    bool operator<(const Pending& other) const { return at > other.at; }
+    bool operator<(const InFlightCall& other) const { return end_time > other.end_time; }
   };
 
   size_t StartCall() {
@@ -74,8 +74,8 @@ class Simulation {
   }
 
   void EndCallsBefore(absl::Duration now) {
-    while (!pending_.empty() && pending_.top().at <= now) {
-      pending_.top().call->Finish(pending_.top().result, pending_.top().at);
+    while (!pending_.empty() && pending_.top().end_time <= now) {
+      pending_.top().call->Finish(pending_.top().result, pending_.top().end_time);
       pending_.pop();
     }
   }
@@ -85,25 +85,25 @@ class Simulation {
   absl::Duration now_ = absl::Hours(1);
   std::vector<std::vector<Backend>> backends_;
   std::vector<Worker> workers_;
-  std::priority_queue<Pending> pending_;
+  std::priority_queue<InFlightCall> pending_;
 };
 
 constexpr absl::Duration kStart = absl::Hours(1);
 
-Response Healthy(absl::Duration, Random& random) {
-  return {absl::Microseconds(400 + 200 * random.Unit())};
+Response HealthyServer(absl::Duration, Random& random) {
+  return {absl::Microseconds(400 + 200 * random.NextDouble())};
 }
 
 TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
   const auto slow_for_ten_seconds = [](absl::Duration now, Random& random) {
     const bool slow = now >= kStart + absl::Seconds(5) && now < kStart + absl::Seconds(15);
-    return Response{Healthy(now, random).latency +
+    return Response{HealthyServer(now, random).latency +
                     (slow ? absl::Milliseconds(20) : absl::ZeroDuration())};
   };
   for (const double rate : {100., 2000., 10'000.}) {
     SCOPED_TRACE(rate);
-    Simulation simulation(
-        {.servers = {Healthy, slow_for_ten_seconds, Healthy}, .calls_per_second = rate});
+    Simulation simulation({.servers = {HealthyServer, slow_for_ten_seconds, HealthyServer},
+                           .calls_per_second = rate});
     EXPECT_GT(simulation.SharesUntil(kStart + absl::Seconds(5))[1], 0.2);
     simulation.SharesUntil(kStart + absl::Seconds(7));
     EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(15))[1], 0.02);
@@ -113,10 +113,10 @@ TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
 }
 
 TEST(ConvergenceTest, AvoidsFastFailingBackend) {
-  const auto black_hole = [](absl::Duration, Random&) {
+  const auto fail_fast = [](absl::Duration, Random&) {
     return Response{absl::Microseconds(50), CallResult::kFailed};
   };
-  Simulation simulation({.servers = {Healthy, Healthy, black_hole}});
+  Simulation simulation({.servers = {HealthyServer, HealthyServer, fail_fast}});
   EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(20))[2], 0.002);
 }
 
@@ -124,25 +124,25 @@ TEST(ConvergenceTest, AvoidsHangingBackendWhoseCallsAreCancelled) {
   const auto hang = [](absl::Duration, Random&) {
     return Response{absl::Seconds(2), CallResult::kCancelled};
   };
-  Simulation simulation({.servers = {Healthy, Healthy, hang}});
+  Simulation simulation({.servers = {HealthyServer, HealthyServer, hang}});
   EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(20))[2], 0.005);
 }
 
 // Eight independent balancers send calls to three servers at 70% load. Each server processes one
 // call at a time.
-TEST(ConvergenceTest, IndependentBalancersDoNotHerd) {
+TEST(ConvergenceTest, IndependentBalancersDoNotStampedeOneBackend) {
   struct Queue {
-    absl::Duration free_at = absl::ZeroDuration();
-    absl::Duration longest = absl::ZeroDuration();
+    absl::Duration idle_time = absl::ZeroDuration();
+    absl::Duration max_latency = absl::ZeroDuration();
   };
   std::vector<Queue> queues(3);
   std::vector<Server> servers;
   for (Queue& queue : queues) {
     servers.push_back([&queue](absl::Duration now, Random& random) {
-      const absl::Duration service = absl::Microseconds(500 + 1000 * random.Unit());
-      queue.free_at = std::max(queue.free_at, now) + service;
-      queue.longest = std::max(queue.longest, queue.free_at - now);
-      return Response{queue.free_at - now};
+      const absl::Duration service_time = absl::Microseconds(500 + 1000 * random.NextDouble());
+      queue.idle_time = std::max(queue.idle_time, now) + service_time;
+      queue.max_latency = std::max(queue.max_latency, queue.idle_time - now);
+      return Response{queue.idle_time - now};
     });
   }
   Simulation simulation(
@@ -152,7 +152,7 @@ TEST(ConvergenceTest, IndependentBalancersDoNotHerd) {
       EXPECT_NEAR(share, 1 / 3., 0.1) << "in second " << second;
     }
   }
-  for (const Queue& queue : queues) EXPECT_LT(queue.longest, absl::Milliseconds(100));
+  for (const Queue& queue : queues) EXPECT_LT(queue.max_latency, absl::Milliseconds(100));
 }
 
 }  // namespace

@@ -34,7 +34,7 @@ class Worker {
                         MethodClass method_class = MethodClass::kRead) {
     return candidates[policy_->Pick(candidates, {method_class, kNow, &random_})]->name;
   }
-  std::string Picks(int count) {
+  std::string PickSequence(int count) {
     std::vector<std::string> names;
     for (int i = 0; i < count; ++i) names.push_back(Pick());
     return absl::StrJoin(names, " ");
@@ -46,7 +46,7 @@ class Worker {
     return shares;
   }
   void SetInFlight(size_t backend, uint32_t count) {
-    ShardedCounter& calls = backends[backend].stats->of(MethodClass::kRead).in_flight;
+    ShardedCounter& calls = backends[backend].stats->ForClass(MethodClass::kRead).in_flight;
     calls.Add(count - calls.Sum());
   }
 
@@ -57,7 +57,7 @@ class Worker {
   std::unique_ptr<Policy> policy_;
 };
 
-MATCHER_P(Share, expected, "") {
+MATCHER_P(IsShareNear, expected, "") {
   return std::abs(arg - expected) < 0.01;
 }
 
@@ -67,7 +67,7 @@ TEST(PolicyTest, ListsDocumentedNames) {
   for (const std::string& name : PolicyNames()) EXPECT_TRUE(MakePolicy(name).ok()) << name;
 }
 
-TEST(PolicyTest, UnknownNameListsValidPolicies) {
+TEST(PolicyTest, UnknownNameErrorListsValidPolicies) {
   const auto policy = MakePolicy("fastest");
   EXPECT_EQ(policy.status().code(), absl::StatusCode::kInvalidArgument);
   EXPECT_THAT(std::string(policy.status().message()), HasSubstr("'fastest'"));
@@ -76,17 +76,17 @@ TEST(PolicyTest, UnknownNameListsValidPolicies) {
 
 TEST(RoundRobinTest, CyclesEvenly) {
   Worker worker("round_robin", 3);
-  const std::string round = worker.Picks(3);
-  EXPECT_EQ(worker.Picks(3), round);
+  const std::string round = worker.PickSequence(3);
+  EXPECT_EQ(worker.PickSequence(3), round);
   EXPECT_THAT(worker.Shares(), ElementsAre(DoubleNear(1 / 3., 2e-5), DoubleNear(1 / 3., 2e-5),
                                            DoubleNear(1 / 3., 2e-5)));
 }
 
 TEST(RoundRobinTest, WorkersStartAtDifferentBackends) {
-  std::map<std::string, int> first;
-  for (uint64_t seed = 0; seed < 300; ++seed) ++first[Worker("round_robin", 3, seed).Pick()];
-  for (const auto& [name, count] : first) EXPECT_NEAR(count, 100, 30) << name;
-  EXPECT_EQ(first.size(), 3);
+  std::map<std::string, int> first_picks;
+  for (uint64_t seed = 0; seed < 300; ++seed) ++first_picks[Worker("round_robin", 3, seed).Pick()];
+  for (const auto& [name, count] : first_picks) EXPECT_NEAR(count, 100, 30) << name;
+  EXPECT_EQ(first_picks.size(), 3);
 }
 
 TEST(RoundRobinTest, RemovingBackendKeepsPosition) {
@@ -127,13 +127,14 @@ TEST(RoundRobinTest, RotatesPerMethodClass) {
 
 TEST(RandomPolicyTest, IsUniformAndMemoryless) {
   Worker worker("random", 3);
-  EXPECT_THAT(worker.Shares(), ElementsAre(Share(1 / 3.), Share(1 / 3.), Share(1 / 3.)));
+  EXPECT_THAT(worker.Shares(),
+              ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));
   int repeats = 0;
-  std::string last;
+  std::string previous_name;
   for (int i = 0; i < kPicks; ++i) {
     const std::string name = worker.Pick();
-    repeats += name == last;
-    last = name;
+    repeats += name == previous_name;
+    previous_name = name;
   }
   EXPECT_NEAR(repeats / double{kPicks}, 1 / 3., 0.01);
 }
@@ -144,8 +145,8 @@ TEST(WeightedTest, MatchesNginxSmoothOrder) {
   worker.backends[0].weight = 5;
   worker.backends[1].weight = 1;
   worker.backends[2].weight = 1;
-  EXPECT_EQ(worker.Picks(7), "a a b a c a a");
-  EXPECT_EQ(worker.Picks(7), "a a b a c a a");
+  EXPECT_EQ(worker.PickSequence(7), "a a b a c a a");
+  EXPECT_EQ(worker.PickSequence(7), "a a b a c a a");
 }
 
 TEST(WeightedTest, EveryFullWindowMatchesWeights) {
@@ -187,9 +188,9 @@ TEST(WeightedTest, ClampsCreditAfterWeightChange) {
   Worker worker("weighted", 2);
   worker.backends[0].weight = 100'000;
   worker.backends[1].weight = 1;
-  worker.Picks(50'000);
+  worker.PickSequence(50'000);
   worker.backends[0].weight = 1;
-  EXPECT_EQ(worker.Picks(8), "b b a b a b a b");
+  EXPECT_EQ(worker.PickSequence(8), "b b a b a b a b");
 }
 
 // Load-based weights change constantly, so a lightly loaded worker may see new weights on every
@@ -208,9 +209,10 @@ TEST(WeightedTest, FrequentWeightChangesDoNotStarveBackends) {
 
 TEST(LeastRequestTest, PicksLeastLoadedAndBreaksTiesRandomly) {
   Worker worker("least_request", 3);
-  EXPECT_THAT(worker.Shares(), ElementsAre(Share(1 / 3.), Share(1 / 3.), Share(1 / 3.)));
+  EXPECT_THAT(worker.Shares(),
+              ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));
   worker.SetInFlight(2, 1);
-  EXPECT_THAT(worker.Shares(), ElementsAre(Share(.5), Share(.5), 0));
+  EXPECT_THAT(worker.Shares(), ElementsAre(IsShareNear(.5), IsShareNear(.5), 0));
 }
 
 // Uses Envoy's weighted least request formula, weight / (calls in flight + 1).
@@ -218,9 +220,9 @@ TEST(LeastRequestTest, PicksProportionallyToUnequalWeights) {
   Worker worker("least_request", 2);
   worker.backends[0].weight = 2;
   worker.backends[1].weight = 1;
-  EXPECT_THAT(worker.Shares(), ElementsAre(Share(2 / 3.), Share(1 / 3.)));
+  EXPECT_THAT(worker.Shares(), ElementsAre(IsShareNear(2 / 3.), IsShareNear(1 / 3.)));
   worker.SetInFlight(0, 1);
-  EXPECT_THAT(worker.Shares(), ElementsAre(Share(.5), Share(.5)));
+  EXPECT_THAT(worker.Shares(), ElementsAre(IsShareNear(.5), IsShareNear(.5)));
 }
 
 // If the two choices were drawn with replacement, the busiest of six backends would still receive
@@ -230,13 +232,17 @@ TEST(LeastRequestTest, TwoChoicesAreDistinct) {
   worker.SetInFlight(3, 100);
   const auto shares = worker.Shares();
   EXPECT_EQ(shares[3], 0);
-  for (const size_t i : {0, 1, 2, 4, 5}) EXPECT_THAT(shares[i], Share(.2)) << i;
+  for (const size_t i : {0, 1, 2, 4, 5}) EXPECT_THAT(shares[i], IsShareNear(.2)) << i;
 }
 
 TEST(PerformanceTest, WeighsLatencyByCallsInFlight) {
   Worker worker("performance", 2);
-  worker.backends[0].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
-  worker.backends[1].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(5), kNow);
+  worker.backends[0]
+      .stats->ForClass(MethodClass::kRead)
+      .latency.Observe(absl::Milliseconds(1), kNow);
+  worker.backends[1]
+      .stats->ForClass(MethodClass::kRead)
+      .latency.Observe(absl::Milliseconds(5), kNow);
   EXPECT_EQ(worker.Pick(), "a");
   worker.SetInFlight(0, 3);  // 4 ms vs. 5 ms.
   EXPECT_EQ(worker.Pick(), "a");
@@ -247,12 +253,12 @@ TEST(PerformanceTest, WeighsLatencyByCallsInFlight) {
 TEST(PerformanceTest, TracksLatencyPerMethodClass) {
   Worker worker("performance", 2);
   for (const MethodClass method_class : {MethodClass::kRead, MethodClass::kWrite}) {
-    const bool read = method_class == MethodClass::kRead;
+    const bool is_read = method_class == MethodClass::kRead;
     for (size_t i = 0; i < 2; ++i) {
-      const bool slow = (i == 0) == read;
+      const bool is_slow = (i == 0) == is_read;
       worker.backends[i]
-          .stats->of(method_class)
-          .latency.Observe(absl::Milliseconds(slow ? 9 : 1), kNow);
+          .stats->ForClass(method_class)
+          .latency.Observe(absl::Milliseconds(is_slow ? 9 : 1), kNow);
     }
   }
   EXPECT_EQ(worker.Pick(MethodClass::kRead), "b");
@@ -261,9 +267,13 @@ TEST(PerformanceTest, TracksLatencyPerMethodClass) {
 
 TEST(PerformanceTest, BalancesStreamsIndependentlyOfCalls) {
   Worker worker("performance", 2);
-  worker.backends[0].stats->of(MethodClass::kStream).in_flight.Add(1000);
-  worker.backends[0].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
-  worker.backends[1].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(2), kNow);
+  worker.backends[0].stats->ForClass(MethodClass::kStream).in_flight.Add(1000);
+  worker.backends[0]
+      .stats->ForClass(MethodClass::kRead)
+      .latency.Observe(absl::Milliseconds(1), kNow);
+  worker.backends[1]
+      .stats->ForClass(MethodClass::kRead)
+      .latency.Observe(absl::Milliseconds(2), kNow);
   EXPECT_EQ(worker.Pick(MethodClass::kRead), "a");
   EXPECT_EQ(worker.Pick(MethodClass::kStream), "b");
 }
@@ -271,7 +281,9 @@ TEST(PerformanceTest, BalancesStreamsIndependentlyOfCalls) {
 TEST(PerformanceTest, ProbesNewBackendWithSingleCall) {
   Worker worker("performance", 3);
   for (const size_t i : {0, 1}) {
-    worker.backends[i].stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
+    worker.backends[i]
+        .stats->ForClass(MethodClass::kRead)
+        .latency.Observe(absl::Milliseconds(1), kNow);
   }
   EXPECT_EQ(worker.Pick(), "c");
   worker.SetInFlight(2, 1);
@@ -281,7 +293,7 @@ TEST(PerformanceTest, ProbesNewBackendWithSingleCall) {
 TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
   Worker worker("performance", 2);
   for (const Backend& backend : worker.backends) {
-    backend.stats->of(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
+    backend.stats->ForClass(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
   }
   // The two calls on backend a have been waiting for 400 ms. The calls on backend b just started.
   std::vector<ActiveCall> calls;

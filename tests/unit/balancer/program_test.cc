@@ -48,7 +48,7 @@ class ProgramTest : public ::testing::Test {
                                      "--admin-grpc-listen=" + Loopback(ports_[2]),
                                      "--generic",
                                      "--threads=1",
-                                     "--backends=" + Backends()};
+                                     "--backends=" + BackendAddresses()};
     argv.insert(argv.end(), flags.begin(), flags.end());
     process_ = std::make_unique<Process>(synod::testing::Command{argv, {}, {}}, log_path());
     ASSERT_TRUE(Await(kTimeout, [this] {
@@ -60,7 +60,7 @@ class ProgramTest : public ::testing::Test {
     stub_ = grpc::health::v1::Health::NewStub(channel_);
   }
 
-  std::string Backends() const {
+  std::string BackendAddresses() const {
     std::string list;
     for (const auto& node : nodes_)
       absl::StrAppend(&list, list.empty() ? "" : ",", node->address());
@@ -72,18 +72,18 @@ class ProgramTest : public ::testing::Test {
     return nlohmann::json::parse(HttpGet(Loopback(ports_[1]), "/state").body, nullptr, false);
   }
   // Returns the number of calls that backend `i` has received.
-  double Calls(size_t i) const {
+  double CallCount(size_t i) const {
     const auto state = State();
     for (const auto& backend : state["backends"]) {
       if (backend["address"] == nodes_[i]->address()) return backend["calls_total"];
     }
     return -1;
   }
-  std::vector<double> SharesOf(int calls) {
+  std::vector<double> MeasureShares(int calls) {
     std::vector<double> shares;
-    for (size_t i = 0; i < nodes_.size(); ++i) shares.push_back(-Calls(i));
+    for (size_t i = 0; i < nodes_.size(); ++i) shares.push_back(-CallCount(i));
     for (int i = 0; i < calls; ++i) EXPECT_TRUE(CallOnce().ok());
-    for (size_t i = 0; i < nodes_.size(); ++i) shares[i] = (shares[i] + Calls(i)) / calls;
+    for (size_t i = 0; i < nodes_.size(); ++i) shares[i] = (shares[i] + CallCount(i)) / calls;
     return shares;
   }
   grpc::Status CallOnce() {
@@ -103,20 +103,20 @@ class ProgramTest : public ::testing::Test {
 
 TEST_F(ProgramTest, RoundRobinDistributesEvenly) {
   Start({"--policy=round_robin"});
-  for (const double share : SharesOf(3000)) EXPECT_NEAR(share, 1 / 3., 0.005);
+  for (const double share : MeasureShares(3000)) EXPECT_NEAR(share, 1 / 3., 0.005);
 }
 
 TEST_F(ProgramTest, RandomDistributesEvenlyWithinTolerance) {
   Start({"--policy=random"});
   // The tolerance is four standard deviations for 3,000 calls.
-  for (const double share : SharesOf(3000)) EXPECT_NEAR(share, 1 / 3., 0.035);
+  for (const double share : MeasureShares(3000)) EXPECT_NEAR(share, 1 / 3., 0.035);
 }
 
 TEST_F(ProgramTest, WeightedFollowsStaticWeights) {
   Start(
       {"--policy=weighted", absl::StrCat("--weights=", nodes_[0]->address(), "=5,",
                                          nodes_[1]->address(), "=3,", nodes_[2]->address(), "=1")});
-  const auto shares = SharesOf(2700);
+  const auto shares = MeasureShares(2700);
   EXPECT_NEAR(shares[0], 5 / 9., 0.01);
   EXPECT_NEAR(shares[1], 3 / 9., 0.01);
   EXPECT_NEAR(shares[2], 1 / 9., 0.01);
@@ -126,12 +126,12 @@ TEST_F(ProgramTest, WeightedFollowsStaticWeights) {
 // shares are unpredictable. Check only that every backend receives calls.
 TEST_F(ProgramTest, PerformanceMeasuresEveryBackend) {
   Start({"--policy=performance"});
-  for (const double share : SharesOf(1000)) EXPECT_GT(share, 0);
+  for (const double share : MeasureShares(1000)) EXPECT_GT(share, 0);
 }
 
-TEST_F(ProgramTest, LeastRequestSpreadsIdleBackendsEvenly) {
+TEST_F(ProgramTest, LeastRequestDistributesEvenlyAcrossIdleBackends) {
   Start({"--policy=least_request"});
-  for (const double share : SharesOf(1000)) EXPECT_NEAR(share, 1 / 3., 0.1);
+  for (const double share : MeasureShares(1000)) EXPECT_NEAR(share, 1 / 3., 0.1);
 }
 
 TEST_F(ProgramTest, ReloadSwitchesPolicyWithoutFailingCalls) {
@@ -139,9 +139,9 @@ TEST_F(ProgramTest, ReloadSwitchesPolicyWithoutFailingCalls) {
   synod::testing::WriteFile(file, R"({"policy": "round_robin"})");
   Start({"--config-file=" + file});
   std::atomic<bool> stop{false};
-  std::atomic<int> failed{0};
+  std::atomic<int> failed_calls{0};
   std::thread caller([&] {
-    while (!stop) failed += !CallOnce().ok();
+    while (!stop) failed_calls += !CallOnce().ok();
   });
   for (int round = 0; round < 10; ++round) {
     for (const char* policy : {"random", "performance", "weighted", "round_robin"}) {
@@ -159,7 +159,7 @@ TEST_F(ProgramTest, ReloadSwitchesPolicyWithoutFailingCalls) {
   EXPECT_EQ(State()["policy"], "round_robin");
   stop = true;
   caller.join();
-  EXPECT_EQ(failed, 0);
+  EXPECT_EQ(failed_calls, 0);
 }
 
 TEST_F(ProgramTest, ReloadWarnsAboutKeysRequiringRestart) {
@@ -187,7 +187,7 @@ TEST_F(ProgramTest, ReloadDoesNotOverrideFlags) {
   const std::string log = synod::testing::ReadFile(log_path());
   EXPECT_THAT(log, HasSubstr("config file key ignored"));
   EXPECT_THAT(log, Not(HasSubstr("requires a restart")))
-      << "the flag also overrides it after a restart";
+      << "the flag would still override the key after a restart";
 }
 
 TEST_F(ProgramTest, SigtermDrainsAndExitsWithZero) {
@@ -225,7 +225,7 @@ TEST_F(ProgramTest, SecondSigtermExitsImmediately) {
   ASSERT_TRUE(Await(kTimeout, [&] {
     return synod::testing::ReadFile(log_path()).find("draining") != std::string::npos;
   }));
-  EXPECT_TRUE(process_->Running());
+  EXPECT_TRUE(process_->IsRunning());
   process_->Signal(SIGTERM);
   const auto code = process_->WaitForExit(kTimeout);
   ASSERT_TRUE(code);
@@ -236,9 +236,9 @@ TEST_F(ProgramTest, SecondSigtermExitsImmediately) {
 TEST_F(ProgramTest, InvalidFlagsExitWithOneLineError) {
   struct Case {
     std::vector<std::string> flags;
-    const char* text;
+    const char* expected_error;
   };
-  const std::string taken = nodes_[0]->address();
+  const std::string address_in_use = nodes_[0]->address();
   const std::vector<Case> cases = {
       {{}, "--backends is required"},
       {{"--backends=nowhere"}, "\"nowhere\""},
@@ -249,25 +249,27 @@ TEST_F(ProgramTest, InvalidFlagsExitWithOneLineError) {
       {{"--backends=a:1", "--generic", "--weights=b:1=2"}, "unknown backend \"b:1\""},
       {{"--backends=a:1", "--threads=-1"}, "--threads"},
       {{"--backends=a:1", "--fast"}, "unknown flag --fast"},
-      {{"--backends=" + taken, "--generic", "--listen=" + taken}, taken.c_str()},
-      {{"--backends=" + taken, "--generic", "--listen=127.0.0.1:0", "--admin-listen=" + taken},
+      {{"--backends=" + address_in_use, "--generic", "--listen=" + address_in_use},
+       address_in_use.c_str()},
+      {{"--backends=" + address_in_use, "--generic", "--listen=127.0.0.1:0",
+        "--admin-listen=" + address_in_use},
        "Address already in use; free the port"},
   };
   for (const Case& c : cases) {
     std::vector<std::string> argv = {SYNOD_BALANCER_PROGRAM, "--log-level=error"};
     argv.insert(argv.end(), c.flags.begin(), c.flags.end());
-    const auto finished = RunToCompletion({argv, {}, {}}, kTimeout);
-    EXPECT_EQ(finished.exit_code, 1) << c.text;
-    EXPECT_THAT(finished.error, HasSubstr(c.text));
-    EXPECT_EQ(std::count(finished.error.begin(), finished.error.end(), '\n'), 1) << finished.error;
+    const auto result = RunToCompletion({argv, {}, {}}, kTimeout);
+    EXPECT_EQ(result.exit_code, 1) << c.expected_error;
+    EXPECT_THAT(result.error, HasSubstr(c.expected_error));
+    EXPECT_EQ(std::count(result.error.begin(), result.error.end(), '\n'), 1) << result.error;
   }
 }
 
 TEST_F(ProgramTest, CheckConfigValidatesWithoutStarting) {
-  const auto finished = RunToCompletion(
+  const auto result = RunToCompletion(
       {{SYNOD_BALANCER_PROGRAM, "--backends=a:1", "--check-config"}, {}, {}}, kTimeout);
-  EXPECT_EQ(finished.exit_code, 0);
-  EXPECT_THAT(finished.output, HasSubstr("valid"));
+  EXPECT_EQ(result.exit_code, 0);
+  EXPECT_THAT(result.output, HasSubstr("valid"));
 }
 
 }  // namespace

@@ -29,14 +29,14 @@ class RetryStateTest : public ::testing::Test {
     return view;
   }
 
-  // Makes another attempt of `call`, fails it with `failed`, and returns the verdict.
-  Verdict Attempt(RetryState& call, const FailedAttempt& failed) {
+  // Makes another attempt of `call`, fails it with `failure`, and returns the verdict.
+  Verdict FailAttempt(RetryState& call, const FailedAttempt& failure) {
     const Route route = call.Pick(router_, "/etcdserverpb.KV/Put", absl::ZeroDuration());
-    return call.OnFailure(failed, route, budget_);
+    return call.OnFailure(failure, route, budget_);
   }
-  Verdict FirstAttempt(bool idempotent, const FailedAttempt& failed) {
+  Verdict FailFirstAttempt(bool idempotent, const FailedAttempt& failure) {
     RetryState call(idempotent);
-    return Attempt(call, failed);
+    return FailAttempt(call, failure);
   }
 
   Router router_{ThreeBackends(), /*seed=*/1};
@@ -45,54 +45,55 @@ class RetryStateTest : public ::testing::Test {
 
 TEST_F(RetryStateTest, RetriesPossiblyExecutedCallOnlyIfIdempotent) {
   for (const Kind kind : {Kind::kUnprocessed, Kind::kNotExecuted}) {
-    EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kRetry);
+    EXPECT_EQ(FailFirstAttempt(/*idempotent=*/false, {kind}), Verdict::kRetry);
   }
   for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
-    EXPECT_EQ(FirstAttempt(/*idempotent=*/false, {kind}), Verdict::kFail);
-    EXPECT_EQ(FirstAttempt(/*idempotent=*/true, {kind}), Verdict::kRetry);
+    EXPECT_EQ(FailFirstAttempt(/*idempotent=*/false, {kind}), Verdict::kFail);
+    EXPECT_EQ(FailFirstAttempt(/*idempotent=*/true, {kind}), Verdict::kRetry);
   }
 }
 
 TEST_F(RetryStateTest, MaybeExecutedIsSticky) {
   for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
     RetryState call(/*idempotent=*/true);
-    Attempt(call, {Kind::kUnprocessed});
+    FailAttempt(call, {Kind::kUnprocessed});
     EXPECT_FALSE(call.maybe_executed());
-    Attempt(call, {kind});
-    Attempt(call, {Kind::kNotExecuted});
+    FailAttempt(call, {kind});
+    FailAttempt(call, {Kind::kNotExecuted});
     EXPECT_TRUE(call.maybe_executed());
   }
 }
 
 TEST_F(RetryStateTest, DoesNotRetryCallSuspectedOfCrashingBackend) {
-  FailedAttempt failed{.kind = Kind::kConnectionLost, .time_until_close = kCrashSuspectThreshold};
-  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kSuspectedCrash);
-  failed.time_until_close -= absl::Milliseconds(1);
-  EXPECT_EQ(FirstAttempt(/*idempotent=*/true, failed), Verdict::kRetry);
+  FailedAttempt failure{.kind = Kind::kConnectionLost,
+                        .time_until_close = kSuspectedCrashThreshold};
+  EXPECT_EQ(FailFirstAttempt(/*idempotent=*/true, failure), Verdict::kSuspectedCrash);
+  failure.time_until_close -= absl::Milliseconds(1);
+  EXPECT_EQ(FailFirstAttempt(/*idempotent=*/true, failure), Verdict::kRetry);
 }
 
 TEST_F(RetryStateTest, RequiresBufferedRequest) {
-  EXPECT_EQ(
-      FirstAttempt(/*idempotent=*/true, {.kind = Kind::kUnprocessed, .request_buffered = false}),
-      Verdict::kFail);
+  EXPECT_EQ(FailFirstAttempt(/*idempotent=*/true,
+                             {.kind = Kind::kUnprocessed, .request_buffered = false}),
+            Verdict::kFail);
 }
 
 TEST_F(RetryStateTest, AllowsOneAttemptPerBackendPlusOne) {
   RetryState call;
-  for (int i = 0; i < 3; ++i) EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kRetry);
-  EXPECT_FALSE(call.tried_all());
-  EXPECT_EQ(Attempt(call, {Kind::kUnprocessed}), Verdict::kFail);
-  EXPECT_TRUE(call.tried_all());
+  for (int i = 0; i < 3; ++i) EXPECT_EQ(FailAttempt(call, {Kind::kUnprocessed}), Verdict::kRetry);
+  EXPECT_FALSE(call.has_tried_all_backends());
+  EXPECT_EQ(FailAttempt(call, {Kind::kUnprocessed}), Verdict::kFail);
+  EXPECT_TRUE(call.has_tried_all_backends());
 }
 
 TEST_F(RetryStateTest, BudgetExemptsUnprocessedAttemptsAndFirstConnectionLoss) {
-  for (int i = 0; i < 4; ++i) EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kRetry);
-  EXPECT_EQ(FirstAttempt(true, {Kind::kUnknown}), Verdict::kFail);
-  EXPECT_EQ(FirstAttempt(true, {Kind::kNotExecuted}), Verdict::kFail);
-  EXPECT_EQ(FirstAttempt(true, {Kind::kUnprocessed}), Verdict::kRetry);
+  for (int i = 0; i < 4; ++i) EXPECT_EQ(FailFirstAttempt(true, {Kind::kUnknown}), Verdict::kRetry);
+  EXPECT_EQ(FailFirstAttempt(true, {Kind::kUnknown}), Verdict::kFail);
+  EXPECT_EQ(FailFirstAttempt(true, {Kind::kNotExecuted}), Verdict::kFail);
+  EXPECT_EQ(FailFirstAttempt(true, {Kind::kUnprocessed}), Verdict::kRetry);
   RetryState call(/*idempotent=*/true);
-  EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kRetry);
-  EXPECT_EQ(Attempt(call, {Kind::kConnectionLost}), Verdict::kFail);
+  EXPECT_EQ(FailAttempt(call, {Kind::kConnectionLost}), Verdict::kRetry);
+  EXPECT_EQ(FailAttempt(call, {Kind::kConnectionLost}), Verdict::kFail);
 }
 
 }  // namespace

@@ -29,7 +29,7 @@ class RouterTest : public ::testing::Test {
   RouterTest() {
     view_.backends = ReadyBackends(3);
     view_.policy = "round_robin";
-    view_.leader = 1;  // b
+    view_.leader_index = 1;  // b
   }
 
   Route Pick(const Attempt& attempt) {
@@ -38,7 +38,7 @@ class RouterTest : public ::testing::Test {
   }
   // Routes 30 calls and returns the names of the picked backends. The set is empty if all calls are
   // rejected.
-  std::set<std::string> Picked(Attempt attempt) {
+  std::set<std::string> PickedBackends(Attempt attempt) {
     router_ = nullptr;
     std::set<std::string> names;
     for (int i = 0; i < 30; ++i) {
@@ -68,7 +68,7 @@ TEST(MethodTableTest, ClassifiesMethods) {
   const Case cases[] = {
       {kRange, kRead, true},
       {kPut, kWrite, false},
-      {kTxn, kWrite, false},  // Only the body shows whether it writes.
+      {kTxn, kWrite, false},  // Always a write: the router does not parse the body.
       {"/etcdserverpb.KV/DeleteRange", kWrite, false},
       {"/etcdserverpb.KV/Compact", kWrite, false},
       {"/etcdserverpb.Lease/LeaseGrant", kWrite, false},
@@ -101,53 +101,54 @@ TEST(MethodTableTest, ClassifiesMethods) {
 
 TEST_F(RouterTest, SnapshotsUseLeaderOnlyAsLastResort) {
   const Attempt backup{"/etcdserverpb.Maintenance/Snapshot"};
-  EXPECT_THAT(Picked(backup), UnorderedElementsAre("a", "c"));
+  EXPECT_THAT(PickedBackends(backup), UnorderedElementsAre("a", "c"));
   view_.backends = ReadyBackends(1);
-  view_.leader = 0;
-  EXPECT_THAT(Picked(backup), UnorderedElementsAre("a"));
+  view_.leader_index = 0;
+  EXPECT_THAT(PickedBackends(backup), UnorderedElementsAre("a"));
 }
 
 TEST_F(RouterTest, RoutesWritesToLeaderAndReadsAnywhere) {
-  EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "b", "c"));
-  EXPECT_THAT(Picked({kWatch}), UnorderedElementsAre("a", "b", "c"));
-  EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("b"));
-  EXPECT_THAT(Picked({kTxn}), UnorderedElementsAre("b"));
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "b", "c"));
+  EXPECT_THAT(PickedBackends({kWatch}), UnorderedElementsAre("a", "b", "c"));
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("b"));
+  EXPECT_THAT(PickedBackends({kTxn}), UnorderedElementsAre("b"));
   view_.write_routing = WriteRouting::kPolicy;
-  EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a", "b", "c"));
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a", "b", "c"));
 }
 
 TEST_F(RouterTest, RoutesWritesAnywhereWithoutReadyLeader) {
-  view_.leader = std::nullopt;
-  EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a", "b", "c"));
-  view_.leader = 1;
+  view_.leader_index = std::nullopt;
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a", "b", "c"));
+  view_.leader_index = 1;
   SetStates(kReady, kConnecting, kReady);
-  EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a", "c"));
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a", "c"));
 }
 
 TEST_F(RouterTest, RoutesMemberCallsToLeaderOrFirstBackend) {
-  EXPECT_THAT(Picked({kStatus}), UnorderedElementsAre("b"));
+  EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("b"));
   view_.write_routing = WriteRouting::kPolicy;
-  EXPECT_THAT(Picked({kStatus}), UnorderedElementsAre("b"));
-  view_.leader = std::nullopt;
-  EXPECT_THAT(Picked({kStatus}), UnorderedElementsAre("a"));
+  EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("b"));
+  view_.leader_index = std::nullopt;
+  EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("a"));
 }
 
 TEST_F(RouterTest, GenericModeIgnoresMethodClassAndLeader) {
   view_.generic = true;
-  view_.leader = std::nullopt;
-  EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a", "b", "c"));
+  view_.leader_index = std::nullopt;
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a", "b", "c"));
   EXPECT_EQ(Pick({kPut}).method_class, MethodClass::kRead);
 }
 
 TEST_F(RouterTest, OnlyReadyVotersAreEligible) {
   for (const BackendState state : {kConnecting, kUnhealthy, kDraining, kEjected}) {
     SetStates(state, kReady, kReady);
-    EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("b", "c")) << BackendStateName(state);
+    EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b", "c"))
+        << BackendStateName(state);
   }
   SetStates(kReady, kReady, kReady);
   for (const BackendRole role : {BackendRole::kNonVoting, BackendRole::kNonMember}) {
     view_.backends[0].role = role;
-    EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("b", "c")) << BackendRoleName(role);
+    EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b", "c")) << BackendRoleName(role);
   }
 }
 
@@ -155,34 +156,34 @@ TEST_F(RouterTest, SkipsTriedBackends) {
   const std::string& a = view_.backends[0].address;
   const std::string& b = view_.backends[1].address;
   const std::string& c = view_.backends[2].address;
-  EXPECT_THAT(Picked({kRange, {a}}), UnorderedElementsAre("b", "c"));
-  EXPECT_THAT(Picked({kPut, {b}}), UnorderedElementsAre("a", "c"));
-  EXPECT_THAT(Picked({kRange, {a, b, c}}), UnorderedElementsAre());
+  EXPECT_THAT(PickedBackends({kRange, {a}}), UnorderedElementsAre("b", "c"));
+  EXPECT_THAT(PickedBackends({kPut, {b}}), UnorderedElementsAre("a", "c"));
+  EXPECT_THAT(PickedBackends({kRange, {a, b, c}}), UnorderedElementsAre());
   EXPECT_THAT(Pick({kRange, {a, b, c}}).error, HasSubstr("already tried"));
 }
 
-TEST_F(RouterTest, UsesEjectedBackendsBelowQuorum) {
+TEST_F(RouterTest, UsesEjectedBackendsWhenTooFewAreReady) {
   SetStates(kReady, kReady, kEjected);
-  EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "b"));
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "b"));
   SetStates(kReady, kConnecting, kEjected);  // One ready backend is below the quorum of two.
-  EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "c"));
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "c"));
   SetStates(kEjected, kEjected, kEjected);
-  EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("a", "b", "c"));
-  EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("b"));
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "b", "c"));
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("b"));
 }
 
 TEST_F(RouterTest, RetryFallsBackToEjectedBackend) {
   SetStates(kReady, kReady, kEjected);
-  EXPECT_THAT(Picked({kRange, {view_.backends[0].address, view_.backends[1].address}}),
+  EXPECT_THAT(PickedBackends({kRange, {view_.backends[0].address, view_.backends[1].address}}),
               UnorderedElementsAre("c"));
 }
 
-TEST_F(RouterTest, RejectsOnlyWritesWithoutQuorum) {
+TEST_F(RouterTest, WithoutQuorumRejectsWritesButServesReads) {
   SetStates(kConnecting, kUnhealthy, kConnecting);
-  view_.backends[1].last_resort = true;
-  EXPECT_THAT(Picked({kRange}), UnorderedElementsAre("b"));
-  EXPECT_THAT(Picked({kStatus}), UnorderedElementsAre("b"));
-  EXPECT_THAT(Picked({kPut}), UnorderedElementsAre());
+  view_.backends[1].is_last_resort = true;
+  EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b"));
+  EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("b"));
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre());
   EXPECT_THAT(Pick({kPut}).error, HasSubstr("start the nodes that are down, or wait"));
 }
 
@@ -190,21 +191,21 @@ TEST_F(RouterTest, RejectsOnlyWritesWithoutQuorum) {
 TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
   view_.generic = true;
   SetStates(kConnecting, kConnecting, kDraining);
-  view_.backends[0].last_resort = true;
-  EXPECT_THAT(Picked({kPut}), UnorderedElementsAre("a"));
+  view_.backends[0].is_last_resort = true;
+  EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a"));
 }
 
 // All nodes are running, but one is unresponsive, for example while deleting millions of keys.
 TEST_F(RouterTest, ErrorDoesNotReportBusyNodeAsMissing) {
   SetStates(kUnhealthy, kConnecting, kUnhealthy);
-  view_.backends[0].last_resort = view_.backends[2].last_resort = true;
+  view_.backends[0].is_last_resort = view_.backends[2].is_last_resort = true;
   view_.backends[1].reason = "not responding; reconnecting";
   EXPECT_THAT(Pick({kPut}).error, AllOf(HasSubstr("busy"), Not(HasSubstr("missing"))));
 }
 
 TEST_F(RouterTest, ErrorSuggestsDoctorWhenAllNodesAreReachable) {
   SetStates(kUnhealthy, kUnhealthy, kUnhealthy);
-  for (Backend& backend : view_.backends) backend.last_resort = true;
+  for (Backend& backend : view_.backends) backend.is_last_resort = true;
   EXPECT_THAT(Pick({kPut}).error, AllOf(HasSubstr("doctor"), Not(HasSubstr("missing"))));
 }
 
@@ -224,26 +225,26 @@ TEST_F(RouterTest, ErrorListsBackendStatesAndAdvice) {
   EXPECT_THAT(Pick({kRange}).error, HasSubstr("synodctl lb undrain"));
   router_ = nullptr;
   view_.backends.clear();
-  view_.leader = std::nullopt;
+  view_.leader_index = std::nullopt;
   EXPECT_THAT(Pick({kRange}).error, AllOf(HasSubstr("no known backends"), HasSubstr("--backends")));
 }
 
 TEST_F(RouterTest, KeepsPolicyStateAcrossViewsAndAppliesNewPolicy) {
   const Route first = Pick({kRange});
-  auto next = std::make_shared<View>(view_);
-  next->version = 2;
-  router_->SetView(next);
+  auto next_view = std::make_shared<View>(view_);
+  next_view->version = 2;
+  router_->SetView(next_view);
   const Route second = Pick({kRange});
   EXPECT_NE(second.backend->name, first.backend->name);
   EXPECT_EQ(second.view->version, 2);
   EXPECT_EQ(first.view->version, 0);  // The in-flight call keeps the old view alive.
 
-  auto weighted = std::make_shared<View>(view_);
-  weighted->policy = "weighted";
-  weighted->backends[0].weight = 1;
-  weighted->backends[1].weight = 0;
-  weighted->backends[2].weight = 0;
-  router_->SetView(weighted);
+  auto weighted_view = std::make_shared<View>(view_);
+  weighted_view->policy = "weighted";
+  weighted_view->backends[0].weight = 1;
+  weighted_view->backends[1].weight = 0;
+  weighted_view->backends[2].weight = 0;
+  router_->SetView(weighted_view);
   for (int i = 0; i < 5; ++i) EXPECT_EQ(Pick({kRange}).backend->name, "a");
 }
 
@@ -254,14 +255,14 @@ TEST(MinimumInUseTest, IsQuorumOfVotersOrHalfInGenericMode) {
   for (size_t count = 1; count <= 5; ++count) {
     view.backends = ReadyBackends(count);
     view.generic = false;
-    EXPECT_EQ(MinimumInUse(view), quorum[count - 1]) << count;
+    EXPECT_EQ(MinActiveBackends(view), quorum[count - 1]) << count;
     view.generic = true;
-    EXPECT_EQ(MinimumInUse(view), half[count - 1]) << count;
+    EXPECT_EQ(MinActiveBackends(view), half[count - 1]) << count;
   }
   view.generic = false;
   view.backends[3].role = BackendRole::kNonVoting;
   view.backends[4].role = BackendRole::kNonMember;
-  EXPECT_EQ(MinimumInUse(view), 2);
+  EXPECT_EQ(MinActiveBackends(view), 2);
 }
 
 }  // namespace

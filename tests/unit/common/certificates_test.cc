@@ -8,14 +8,14 @@ namespace {
 TEST(CertificateExpiryTest, ExpiresSoonWithin30DaysAndLastQuarterOfLifetime) {
   using State = CertificateExpiry::State;
   constexpr absl::Duration kDay = absl::Hours(24);
-  const absl::Time end = absl::FromUnixSeconds(2'000'000'000);
-  const CertificateExpiry yearly{"cert-file", end - 365 * kDay, end};
-  EXPECT_EQ(yearly.StateAt(end - 31 * kDay), State::kValid);
-  EXPECT_EQ(yearly.StateAt(end - 29 * kDay), State::kExpiresSoon);
-  EXPECT_EQ(yearly.StateAt(end + absl::Seconds(1)), State::kExpired);
-  const CertificateExpiry daily{"cert-file", end - kDay, end};
-  EXPECT_EQ(daily.StateAt(end - absl::Hours(7)), State::kValid);
-  EXPECT_EQ(daily.StateAt(end - absl::Hours(5)), State::kExpiresSoon);
+  const absl::Time not_after = absl::FromUnixSeconds(2'000'000'000);
+  const CertificateExpiry one_year_cert{"cert-file", not_after - 365 * kDay, not_after};
+  EXPECT_EQ(one_year_cert.StateAt(not_after - 31 * kDay), State::kValid);
+  EXPECT_EQ(one_year_cert.StateAt(not_after - 29 * kDay), State::kExpiresSoon);
+  EXPECT_EQ(one_year_cert.StateAt(not_after + absl::Seconds(1)), State::kExpired);
+  const CertificateExpiry one_day_cert{"cert-file", not_after - kDay, not_after};
+  EXPECT_EQ(one_day_cert.StateAt(not_after - absl::Hours(7)), State::kValid);
+  EXPECT_EQ(one_day_cert.StateAt(not_after - absl::Hours(5)), State::kExpiresSoon);
 }
 
 TEST(CertificateExpiryTest, RoundTripsAndSkipsOtherLines) {

@@ -18,7 +18,7 @@ std::optional<size_t> TxnOverhead(const std::string& wire, size_t limit = kNoOve
 }
 
 template <class Message>
-void ExpectCovered(const Message& original) {
+void ExpectOverheadIsUpperBound(const Message& original) {
   const std::string wire = original.SerializeAsString();
   Message parsed;
   ASSERT_TRUE(parsed.ParseFromString(wire));
@@ -27,21 +27,23 @@ void ExpectCovered(const Message& original) {
   EXPECT_GE(wire.size() + *overhead, parsed.SpaceUsedLong() - sizeof(Message));
 }
 
-TEST(DecodingOverheadTest, CoversParsedMessageMemory) {
-  etcdserverpb::TxnRequest nested;
-  etcdserverpb::TxnRequest unknown;
-  etcdserverpb::WatchRequest packed;
+TEST(DecodingOverheadTest, IsUpperBoundOnParsedMessageMemory) {
+  etcdserverpb::TxnRequest nested_txn;
+  etcdserverpb::TxnRequest txn_with_unknown_fields;
+  etcdserverpb::WatchRequest watch_with_packed_field;
   for (int i = 0; i < 1025; ++i) {
-    nested.add_compare();
-    nested.add_success()->mutable_request_txn()->add_failure()->mutable_request_range();
-    auto* fields = unknown.GetReflection()->MutableUnknownFields(&unknown);
+    nested_txn.add_compare();
+    nested_txn.add_success()->mutable_request_txn()->add_failure()->mutable_request_range();
+    auto* fields =
+        txn_with_unknown_fields.GetReflection()->MutableUnknownFields(&txn_with_unknown_fields);
     fields->AddLengthDelimited(9);
     fields->AddGroup(1)->AddLengthDelimited(2, "not a message");
-    packed.mutable_create_request()->add_filters(etcdserverpb::WatchCreateRequest::NODELETE);
+    watch_with_packed_field.mutable_create_request()->add_filters(
+        etcdserverpb::WatchCreateRequest::NODELETE);
   }
-  ExpectCovered(nested);
-  ExpectCovered(unknown);
-  ExpectCovered(packed);
+  ExpectOverheadIsUpperBound(nested_txn);
+  ExpectOverheadIsUpperBound(txn_with_unknown_fields);
+  ExpectOverheadIsUpperBound(watch_with_packed_field);
 }
 
 TEST(DecodingOverheadTest, IsIndependentOfValueSize) {

@@ -37,7 +37,7 @@ class EndpointsTest : public ::testing::Test {
                return HttpResponse{503, "application/json",
                                    exclude == query.end() ? "{}" : exclude->second};
              }},
-            {"/large", [](const HttpQuery&) { return HttpResponse{.body = Large()}; }}},
+            {"/large", [](const HttpQuery&) { return HttpResponse{.body = LargeBody()}; }}},
         "Test server.");
     auto server = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}, .endpoints = endpoints}, &clock_);
@@ -45,7 +45,7 @@ class EndpointsTest : public ::testing::Test {
     server_ = *std::move(server);
   }
 
-  static std::string Large() { return std::string(20 << 20, 'l'); }
+  static std::string LargeBody() { return std::string(20 << 20, 'l'); }
 
   testing::HttpGetResult Get(const std::string& path) {
     return HttpGet(absl::StrCat("127.0.0.1:", server_->ports().front()), path);
@@ -56,12 +56,12 @@ class EndpointsTest : public ::testing::Test {
     const auto client = ConnectRaw();
     client->WriteRaw(bytes);
     EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-    return client->raw_text();
+    return client->raw_input();
   }
 
   std::unique_ptr<RawPeer> ConnectRaw() {
     auto client = RawPeer::Connect(server_->ports().front());
-    client->parse = false;
+    client->parse_frames = false;
     return client;
   }
 
@@ -74,19 +74,20 @@ TEST_F(EndpointsTest, RoutesByPath) {
   const auto health = Get("/health?a=b&exclude=NO%53PACE+1");
   EXPECT_EQ(health.status, 503);
   EXPECT_EQ(health.body, "NOSPACE 1");
-  EXPECT_TRUE(Get("/large").body == Large());  // EXPECT_EQ would print 20 MiB on failure.
-  const auto missing = Get("/nothing");
-  EXPECT_EQ(missing.status, 404);
-  EXPECT_EQ(missing.body, "not found: /nothing\nTest server.\nendpoints: /health /large\n");
+  EXPECT_TRUE(Get("/large").body == LargeBody());  // EXPECT_EQ would print 20 MiB on failure.
+  const auto not_found_response = Get("/nothing");
+  EXPECT_EQ(not_found_response.status, 404);
+  EXPECT_EQ(not_found_response.body,
+            "not found: /nothing\nTest server.\nendpoints: /health /large\n");
 }
 
 TEST_F(EndpointsTest, HandlesOtherMethodsAndMalformedRequests) {
-  const std::string last = " HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
-  EXPECT_THAT(RoundTrip("GET /health" + last),
+  const std::string request_suffix = " HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n";
+  EXPECT_THAT(RoundTrip("GET /health" + request_suffix),
               ::testing::StartsWith("HTTP/1.1 503 Service Unavailable\r\ncontent-type: "));
   EXPECT_THAT(RoundTrip("GET /health HTTP/1.0\r\n\r\n"), ::testing::EndsWith("\r\n\r\n{}"));
-  EXPECT_THAT(RoundTrip("HEAD /health" + last), ::testing::EndsWith("\r\n\r\n"));
-  EXPECT_THAT(RoundTrip("DELETE /health" + last), HasSubstr("HTTP/1.1 405"));
+  EXPECT_THAT(RoundTrip("HEAD /health" + request_suffix), ::testing::EndsWith("\r\n\r\n"));
+  EXPECT_THAT(RoundTrip("DELETE /health" + request_suffix), HasSubstr("HTTP/1.1 405"));
   EXPECT_THAT(RoundTrip("POST /health HTTP/1.1\r\ncontent-length: 99999\r\n\r\n" +
                         std::string(80'000, 'x')),
               HasSubstr("HTTP/1.1 405"));
@@ -105,13 +106,14 @@ TEST_F(EndpointsTest, ServesPipelinedRequests) {
                                        "HTTP/1.1 405[^}]*HTTP/1.1 503[^{]*\\{\\}HTTP/1.1 400"));
 }
 
-// curl discards a response that is followed by RST_STREAM.
+// The server must not reset the stream right away, because curl discards a response that is
+// followed by RST_STREAM.
 TEST_F(EndpointsTest, RespondsOverHttp2BeforeRequestEnds) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {
       {":method", "POST"}, {":scheme", "http"}, {":path", "/"}, {":authority", "localhost"}};
   const int32_t id = client->Request(headers, "half", /*end=*/false);
-  const int32_t endless = client->Request(headers, "half", /*end=*/false);
+  const int32_t unfinished_id = client->Request(headers, "half", /*end=*/false);
   const test::RawStream& response = client->stream(id);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended; }));
   ASSERT_TRUE(test::SyncWithServer(*client));
@@ -124,7 +126,7 @@ TEST_F(EndpointsTest, RespondsOverHttp2BeforeRequestEnds) {
     clock_.Advance(absl::Seconds(11));
     ASSERT_TRUE(test::SyncWithServer(*client));
   }
-  EXPECT_TRUE(client->stream(endless).reset_code.has_value());
+  EXPECT_TRUE(client->stream(unfinished_id).reset_code.has_value());
 }
 
 TEST_F(EndpointsTest, RespondsOnceDespiteOversizedTrailers) {
@@ -138,17 +140,17 @@ TEST_F(EndpointsTest, RespondsOnceDespiteOversizedTrailers) {
 }
 
 TEST_F(EndpointsTest, IdleConnectionsDoNotBlockRequests) {
-  std::vector<std::unique_ptr<RawPeer>> idle;
+  std::vector<std::unique_ptr<RawPeer>> idle_clients;
   for (int i = 0; i < 50; ++i) {
-    idle.push_back(ConnectRaw());
-    if (i % 2 == 0) idle.back()->WriteRaw("GET /he");
+    idle_clients.push_back(ConnectRaw());
+    if (i % 2 == 0) idle_clients.back()->WriteRaw("GET /he");
   }
   EXPECT_EQ(Get("/health").status, 503);
   for (int i = 0; i < 6; ++i) {
     clock_.Advance(absl::Seconds(11));
     EXPECT_EQ(Get("/health").status, 503);
   }
-  for (const auto& client : idle)
+  for (const auto& client : idle_clients)
     EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
 }
 
@@ -159,7 +161,7 @@ TEST(HttpServerTest, IdleConnectionDoesNotDelayDrain) {
       HttpServer::Start({.listen = {"127.0.0.1:0"}, .header_timeout = absl::Hours(1)}, &clock);
   ASSERT_TRUE(server.ok()) << server.status();
   const auto client = RawPeer::Connect((*server)->ports().front());
-  client->parse = false;
+  client->parse_frames = false;
   while ((*server)->counters().open == 0) std::this_thread::yield();
   (*server)->Drain(absl::Hours(1));
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
@@ -169,11 +171,12 @@ TEST(HttpServerTest, ReportsAddressInUse) {
   const SystemClock clock;
   const auto first = HttpServer::Start({.listen = {"127.0.0.1:0"}}, &clock);
   ASSERT_TRUE(first.ok()) << first.status();
-  const std::string taken = absl::StrCat("127.0.0.1:", (*first)->ports().front());
-  const auto second = HttpServer::Start({.listen = {taken}}, &clock);
+  const std::string address_in_use = absl::StrCat("127.0.0.1:", (*first)->ports().front());
+  const auto second = HttpServer::Start({.listen = {address_in_use}}, &clock);
   EXPECT_EQ(second.status().code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_THAT(std::string(second.status().message()),
-              HasSubstr("cannot listen on " + taken + ": Address already in use; free the port"));
+  EXPECT_THAT(
+      std::string(second.status().message()),
+      HasSubstr("cannot listen on " + address_in_use + ": Address already in use; free the port"));
 }
 
 TEST(MetricsEndpointTest, UsesPrometheusTextFormat) {

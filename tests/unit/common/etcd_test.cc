@@ -17,9 +17,9 @@ TEST(MethodsTest, FindsEveryMethodByPath) {
 }
 
 TEST(MethodsTest, ResolvesEtcdGatewayPaths) {
-  EXPECT_EQ(FindMethod("/v3/kv/range"), &InfoOf(Method::kRange));
-  EXPECT_EQ(FindMethod("/v3beta/watch?a=b"), &InfoOf(Method::kWatch));
-  EXPECT_EQ(FindMethod("/v3/kv/lease/revoke"), &InfoOf(Method::kLeaseRevoke));
+  EXPECT_EQ(FindMethod("/v3/kv/range"), &GetMethodInfo(Method::kRange));
+  EXPECT_EQ(FindMethod("/v3beta/watch?a=b"), &GetMethodInfo(Method::kWatch));
+  EXPECT_EQ(FindMethod("/v3/kv/lease/revoke"), &GetMethodInfo(Method::kLeaseRevoke));
   for (const char* path : {"/v3alpha/watch", "/v3/watch/", "/v3", "/v3/", "watch", ""}) {
     EXPECT_EQ(FindMethod(path), nullptr) << path;
   }
@@ -28,13 +28,13 @@ TEST(MethodsTest, ResolvesEtcdGatewayPaths) {
 }
 
 TEST(MethodsTest, RequestIdMakesOnlyDeduplicatedWritesIdempotent) {
-  EXPECT_TRUE(IsIdempotent(&InfoOf(Method::kRange), false));
-  EXPECT_FALSE(IsIdempotent(&InfoOf(Method::kPut), false));
-  EXPECT_TRUE(IsIdempotent(&InfoOf(Method::kPut), true));
+  EXPECT_TRUE(IsIdempotent(&GetMethodInfo(Method::kRange), false));
+  EXPECT_FALSE(IsIdempotent(&GetMethodInfo(Method::kPut), false));
+  EXPECT_TRUE(IsIdempotent(&GetMethodInfo(Method::kPut), true));
   for (const Method method : {Method::kMemberAdd, Method::kMemberRemove, Method::kMemberUpdate,
                               Method::kMemberPromote, Method::kMoveLeader, Method::kDefragment,
                               Method::kLock, Method::kCampaign, Method::kLeaseKeepAlive}) {
-    EXPECT_FALSE(IsIdempotent(&InfoOf(method), true)) << InfoOf(method).path;
+    EXPECT_FALSE(IsIdempotent(&GetMethodInfo(method), true)) << GetMethodInfo(method).path;
   }
   EXPECT_FALSE(IsIdempotent(nullptr, true));
 }

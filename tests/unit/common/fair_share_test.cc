@@ -20,7 +20,7 @@ size_t AcquireAll(FairShare& shares, ClientFor client_for) {
   return count;
 }
 
-TEST(FairShareTest, OneConnectionLeavesQuarterFree) {
+TEST(FairShareTest, OneConnectionLeavesQuarterOfCapacityFree) {
   FairShare shares(1600);
   EXPECT_EQ(AcquireAll(shares, [](uint64_t) { return ClientId{1, 1}; }), 1200u);
   EXPECT_EQ(shares.HeldBy({1, 1}), 1200u);

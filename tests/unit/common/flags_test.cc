@@ -32,14 +32,14 @@ class FlagsTest : public ::testing::Test {
     return flags_.Parse(static_cast<int>(arguments.size()), arguments.data(), environment);
   }
 
-  std::string Error(const std::vector<const char*>& arguments,
-                    const Environment& environment = {}) {
+  std::string ParseError(const std::vector<const char*>& arguments,
+                         const Environment& environment = {}) {
     const auto outcome = Parse(arguments, environment);
     EXPECT_EQ(outcome.status().code(), absl::StatusCode::kInvalidArgument);
     return std::string(outcome.status().message());
   }
 
-  const char* File(const std::string& content) {
+  const char* WriteConfigFile(const std::string& content) {
     std::ofstream(file_) << content;
     return file_.c_str();
   }
@@ -75,12 +75,12 @@ TEST_F(FlagsTest, AcceptsSpaceAndEqualsSyntax) {
 }
 
 TEST_F(FlagsTest, MissingValueDoesNotConsumeNextFlag) {
-  const std::string no_value = "--name: missing value; use --name=VALUE";
-  EXPECT_EQ(Error({"--name=", "--check-config"}), no_value);
-  EXPECT_EQ(Error({"--name", "--check-config"}), no_value);
-  EXPECT_EQ(Error({"--threads=2", "--name="}), no_value);
-  EXPECT_EQ(Error({"--name"}), no_value);
-  EXPECT_EQ(Error({"--verbose="}), "--verbose: missing value; use --verbose=VALUE");
+  const std::string missing_value_error = "--name: missing value; use --name=VALUE";
+  EXPECT_EQ(ParseError({"--name=", "--check-config"}), missing_value_error);
+  EXPECT_EQ(ParseError({"--name", "--check-config"}), missing_value_error);
+  EXPECT_EQ(ParseError({"--threads=2", "--name="}), missing_value_error);
+  EXPECT_EQ(ParseError({"--name"}), missing_value_error);
+  EXPECT_EQ(ParseError({"--verbose="}), "--verbose: missing value; use --verbose=VALUE");
   ASSERT_TRUE(Parse({"--quota-bytes", "-1", "--name", "a="}).ok());
   EXPECT_EQ(quota_, -1);
   EXPECT_EQ(name_, "a=");
@@ -103,7 +103,7 @@ TEST_F(FlagsTest, LastRepeatedFlagWins) {
 }
 
 TEST_F(FlagsTest, PrecedenceIsFlagEnvironmentFileDefault) {
-  const char* file = File(R"({
+  const char* file = WriteConfigFile(R"({
     // Comments are allowed.
     "name": "file", "threads": 2, "quota-bytes": 7, "verbose": true
   })");
@@ -118,21 +118,22 @@ TEST_F(FlagsTest, PrecedenceIsFlagEnvironmentFileDefault) {
 }
 
 TEST_F(FlagsTest, ReadsConfigFilePathFromEnvironment) {
-  const char* file = File(R"({"election-timeout": "2s"})");
+  const char* file = WriteConfigFile(R"({"election-timeout": "2s"})");
   ASSERT_TRUE(Parse({}, {{"SYNOD_TEST_CONFIG_FILE", file}}).ok());
   EXPECT_EQ(timeout_, absl::Seconds(2));
 }
 
 TEST_F(FlagsTest, ReadFileReturnsCurrentContents) {
-  ASSERT_TRUE(Parse({"--config-file", File(R"({"policy": "random"})")}).ok());
-  File(R"({"policy": "weighted"})");
+  ASSERT_TRUE(Parse({"--config-file", WriteConfigFile(R"({"policy": "random"})")}).ok());
+  WriteConfigFile(R"({"policy": "weighted"})");
   const auto values = flags_.ReadFile();
   ASSERT_TRUE(values.ok());
   EXPECT_EQ(*values, (std::map<std::string, std::string>{{"policy", "weighted"}}));
 }
 
 TEST_F(FlagsTest, ReportsFlagsThatOverrideFile) {
-  ASSERT_TRUE(Parse({"--name=line", "--config-file", File(R"({"policy": "random", "threads": 2})")},
+  ASSERT_TRUE(Parse({"--name=line", "--config-file",
+                     WriteConfigFile(R"({"policy": "random", "threads": 2})")},
                     {{"SYNOD_TEST_THREADS", "3"}})
                   .ok());
   EXPECT_TRUE(flags_.OverridesFile("name"));
@@ -149,18 +150,19 @@ TEST_F(FlagsTest, HelpAndVersionExit) {
   ::testing::internal::CaptureStdout();
   EXPECT_EQ(*Parse({"--help"}), FlagsOutcome::kExit);
   EXPECT_EQ(*Parse({"--version"}), FlagsOutcome::kExit);
-  const std::string printed = ::testing::internal::GetCapturedStdout();
-  EXPECT_THAT(printed, HasSubstr("--election-timeout"));
-  EXPECT_THAT(printed, HasSubstr("random|weighted"));
-  EXPECT_THAT(printed, HasSubstr("synod-test "));
+  const std::string output = ::testing::internal::GetCapturedStdout();
+  EXPECT_THAT(output, HasSubstr("--election-timeout"));
+  EXPECT_THAT(output, HasSubstr("random|weighted"));
+  EXPECT_THAT(output, HasSubstr("synod-test "));
 }
 
 TEST_F(FlagsTest, RejectsUnknownNamesAndListsAllowedOnes) {
-  EXPECT_THAT(Error({"--nmae=a"}), HasSubstr("unknown flag --nmae=a; allowed: --config-file, "));
-  EXPECT_THAT(Error({"stray"}), HasSubstr("unexpected argument \"stray\""));
-  EXPECT_THAT(Error({}, {{"SYNOD_TEST_NMAE", "a"}}),
+  EXPECT_THAT(ParseError({"--nmae=a"}),
+              HasSubstr("unknown flag --nmae=a; allowed: --config-file, "));
+  EXPECT_THAT(ParseError({"stray"}), HasSubstr("unexpected argument \"stray\""));
+  EXPECT_THAT(ParseError({}, {{"SYNOD_TEST_NMAE", "a"}}),
               HasSubstr("unknown environment variable SYNOD_TEST_NMAE; allowed: "));
-  EXPECT_THAT(Error({"--config-file", File(R"({"nmae": "a"})")}),
+  EXPECT_THAT(ParseError({"--config-file", WriteConfigFile(R"({"nmae": "a"})")}),
               HasSubstr("unknown key \"nmae\"; allowed: "));
 }
 
@@ -168,26 +170,29 @@ TEST_F(FlagsTest, IgnoresVariablesWithOtherPrefix) {
   EXPECT_TRUE(Parse({}, {{"SYNOD_TESTS", "5"}, {"SYNOD_OTHER_NAME", "a"}}).ok());
 }
 
-TEST_F(FlagsTest, InvalidValueErrorNamesSource) {
-  EXPECT_THAT(Error({"--threads=many"}), HasSubstr("--threads: \"many\" is not a valid"));
-  EXPECT_THAT(Error({"--threads=5000000000"}), HasSubstr("32-bit integer"));
-  EXPECT_THAT(Error({"--verbose=perhaps"}), HasSubstr("not true or false"));
-  EXPECT_THAT(Error({"--election-timeout=soon"}), HasSubstr("is not a duration"));
-  EXPECT_THAT(Error({"--election-timeout=-1s"}), HasSubstr("negative"));
-  EXPECT_THAT(Error({"--policy=best"}), HasSubstr("is not one of: random, weighted"));
-  EXPECT_THAT(Error({"--name"}), HasSubstr("--name"));
-  EXPECT_THAT(Error({}, {{"SYNOD_TEST_THREADS", "x"}}), HasSubstr("SYNOD_TEST_THREADS: \"x\""));
-  EXPECT_THAT(Error({"--config-file", File(R"({"threads": []})")}), HasSubstr("key \"threads\""));
-  EXPECT_THAT(Error({"--config-file", File(R"({"threads": 1, "threads": 2})")}),
+TEST_F(FlagsTest, InvalidValueErrorMentionsSource) {
+  EXPECT_THAT(ParseError({"--threads=many"}), HasSubstr("--threads: \"many\" is not a valid"));
+  EXPECT_THAT(ParseError({"--threads=5000000000"}), HasSubstr("32-bit integer"));
+  EXPECT_THAT(ParseError({"--verbose=perhaps"}), HasSubstr("not true or false"));
+  EXPECT_THAT(ParseError({"--election-timeout=soon"}), HasSubstr("is not a duration"));
+  EXPECT_THAT(ParseError({"--election-timeout=-1s"}), HasSubstr("negative"));
+  EXPECT_THAT(ParseError({"--policy=best"}), HasSubstr("is not one of: random, weighted"));
+  EXPECT_THAT(ParseError({"--name"}), HasSubstr("--name"));
+  EXPECT_THAT(ParseError({}, {{"SYNOD_TEST_THREADS", "x"}}),
+              HasSubstr("SYNOD_TEST_THREADS: \"x\""));
+  EXPECT_THAT(ParseError({"--config-file", WriteConfigFile(R"({"threads": []})")}),
+              HasSubstr("key \"threads\""));
+  EXPECT_THAT(ParseError({"--config-file", WriteConfigFile(R"({"threads": 1, "threads": 2})")}),
               HasSubstr("duplicate key \"threads\""));
-  EXPECT_THAT(Error({"--config-file", File("{")}), HasSubstr(": parse error at line 1"));
-  EXPECT_THAT(Error({"--config-file", "/"}), HasSubstr("--config-file /: is a directory"));
-  EXPECT_THAT(Error({"--config-file", File("[]")}), HasSubstr("not a JSON object"));
-  EXPECT_THAT(Error({"--config-file", "/no/such/file"}), HasSubstr("cannot be read"));
+  EXPECT_THAT(ParseError({"--config-file", WriteConfigFile("{")}),
+              HasSubstr(": parse error at line 1"));
+  EXPECT_THAT(ParseError({"--config-file", "/"}), HasSubstr("--config-file /: is a directory"));
+  EXPECT_THAT(ParseError({"--config-file", WriteConfigFile("[]")}), HasSubstr("not a JSON object"));
+  EXPECT_THAT(ParseError({"--config-file", "/no/such/file"}), HasSubstr("cannot be read"));
 }
 
 TEST_F(FlagsTest, RejectsInvalidFileValueEvenIfOverridden) {
-  EXPECT_THAT(Error({"--threads=2", "--config-file", File(R"({"threads": "x"})")}),
+  EXPECT_THAT(ParseError({"--threads=2", "--config-file", WriteConfigFile(R"({"threads": "x"})")}),
               HasSubstr("key \"threads\""));
 }
 

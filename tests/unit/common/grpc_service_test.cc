@@ -32,7 +32,7 @@ std::string Frame(absl::string_view message, char compressed_flag = 0) {
 }
 
 // Echoes the last request message when the client half-closes.
-class Unary final : public GrpcCall {
+class UnaryCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -45,7 +45,7 @@ class Unary final : public GrpcCall {
 };
 
 // Echoes each message immediately.
-class Chat final : public GrpcCall {
+class ChatCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -56,7 +56,7 @@ class Chat final : public GrpcCall {
 };
 
 // Sends initial metadata before receiving any message, then fails when the client half-closes.
-class Greet final : public GrpcCall {
+class GreetCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -72,7 +72,7 @@ class Greet final : public GrpcCall {
 };
 
 // Fails with status details after receiving the whole request.
-class FailWithDetails final : public GrpcCall {
+class FailWithDetailsCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -88,11 +88,11 @@ class FailWithDetails final : public GrpcCall {
 };
 
 // Never responds. On cancellation, finishes the call from another thread.
-class Hang final : public GrpcCall {
+class HangingCall final : public GrpcCall {
  public:
-  Hang(const GrpcCallArgs& args, testing::EventCount* cancelled)
+  HangingCall(const GrpcCallArgs& args, testing::EventCount* cancelled)
       : GrpcCall(args), cancelled_(cancelled) {}
-  ~Hang() override { finisher_.join(); }
+  ~HangingCall() override { finisher_.join(); }
 
  private:
   void OnMessage(absl::string_view) override {}
@@ -107,7 +107,7 @@ class Hang final : public GrpcCall {
 };
 
 // Responds with a 64 MiB message.
-class Large final : public GrpcCall {
+class LargeResponseCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -120,24 +120,26 @@ class Large final : public GrpcCall {
 class GrpcServiceTest : public ::testing::Test {
  protected:
   GrpcServiceTest() {
-    limits_.requests = &memory_;
-    limits_.responses = &memory_;
-    limits_.shut_down = absl::UnavailableError("shut down");
+    limits_.request_budget = &memory_;
+    limits_.response_budget = &memory_;
+    limits_.shutdown_error = absl::UnavailableError("shut down");
     methods_["/test/Unary"] = [](const GrpcCallArgs& args) {
-      return std::make_unique<Unary>(args);
+      return std::make_unique<UnaryCall>(args);
     };
-    methods_["/test/Chat"] = [](const GrpcCallArgs& args) { return std::make_unique<Chat>(args); };
+    methods_["/test/Chat"] = [](const GrpcCallArgs& args) {
+      return std::make_unique<ChatCall>(args);
+    };
     methods_["/test/Greet"] = [](const GrpcCallArgs& args) {
-      return std::make_unique<Greet>(args);
+      return std::make_unique<GreetCall>(args);
     };
     methods_["/test/Large"] = [](const GrpcCallArgs& args) {
-      return std::make_unique<Large>(args);
+      return std::make_unique<LargeResponseCall>(args);
     };
     methods_["/test/Fail"] = [](const GrpcCallArgs& args) {
-      return std::make_unique<FailWithDetails>(args);
+      return std::make_unique<FailWithDetailsCall>(args);
     };
     methods_["/test/Hang"] = [this](const GrpcCallArgs& args) {
-      return std::make_unique<Hang>(args, &cancelled_);
+      return std::make_unique<HangingCall>(args, &cancelled_);
     };
     auto server = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}}, &clock_,
@@ -148,7 +150,7 @@ class GrpcServiceTest : public ::testing::Test {
 
   uint16_t port() const { return server_->ports().front(); }
 
-  static test::Headers Request(const std::string& path, test::Headers extra_headers = {}) {
+  static test::Headers RequestHeaders(const std::string& path, test::Headers extra_headers = {}) {
     test::Headers headers = {{":method", "POST"}, {":scheme", "http"},
                              {":path", path},     {":authority", "localhost"},
                              {"te", "trailers"},  {"content-type", "application/grpc"}};
@@ -161,7 +163,7 @@ class GrpcServiceTest : public ::testing::Test {
                          test::Headers extra_headers = {}) {
     const auto client = RawPeer::Connect(port());
     const test::RawStream& response =
-        client->stream(client->Request(Request(path, extra_headers), body));
+        client->stream(client->Request(RequestHeaders(path, extra_headers), body));
     EXPECT_TRUE(RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
     return StatusOf(response);
   }
@@ -198,8 +200,8 @@ TEST_F(GrpcServiceTest, ServesGrpcLibraryClient) {
     EXPECT_EQ(response, message);
   }
   ASSERT_TRUE(chat.WritesDone());
-  std::string none;
-  EXPECT_FALSE(chat.Read(&none));
+  std::string extra_response;
+  EXPECT_FALSE(chat.Read(&extra_response));
   EXPECT_TRUE(chat.Finish().ok());
 }
 
@@ -236,7 +238,7 @@ TEST_F(GrpcServiceTest, DecompressesRequests) {
 TEST_F(GrpcServiceTest, ReassemblesFragmentedMessages) {
   const auto client = RawPeer::Connect(port());
   const std::string body = absl::StrCat(Frame("first"), Frame(""), Frame("third"));
-  const int32_t id = client->Request(Request("/test/Chat"), "", /*end=*/false);
+  const int32_t id = client->Request(RequestHeaders("/test/Chat"), "", /*end=*/false);
   for (size_t i = 0; i < body.size(); ++i) {
     client->Send(id, body.substr(i, 1), i + 1 == body.size());
     client->Step(0);
@@ -248,8 +250,8 @@ TEST_F(GrpcServiceTest, ReassemblesFragmentedMessages) {
 
 TEST_F(GrpcServiceTest, SendsInitialMetadataEarly) {
   const auto client = RawPeer::Connect(port());
-  const int32_t id = client->Request(Request("/test/Greet"), Frame("x"), /*end=*/false);
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).have_headers; }));
+  const int32_t id = client->Request(RequestHeaders("/test/Greet"), Frame("x"), /*end=*/false);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).has_headers; }));
   EXPECT_EQ(client->stream(id).Header("greeting"), "hello");
   EXPECT_FALSE(client->stream(id).ended);
   client->Send(id, "", /*end=*/true);
@@ -288,21 +290,25 @@ TEST_F(GrpcServiceTest, SendsStatusDetails) {
 // The raw client has no deadline timer, so the server must enforce the deadline.
 TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
   const auto client = RawPeer::Connect(port());
-  for (const auto& [path, noticed_after] : {std::pair("/test/Chat", 2), {"/test/Fail", 11}}) {
-    const test::RawStream& call =
-        client->stream(client->Request(Request(path, {{"grpc-timeout", "2S"}}), "", /*end=*/false));
+  for (const auto& [path, detection_delay_seconds] :
+       {std::pair("/test/Chat", 2), {"/test/Fail", 11}}) {
+    const test::RawStream& call = client->stream(
+        client->Request(RequestHeaders(path, {{"grpc-timeout", "2S"}}), "", /*end=*/false));
     ASSERT_TRUE(test::SyncWithServer(*client));
-    clock_.Advance(absl::Seconds(noticed_after));
+    clock_.Advance(absl::Seconds(detection_delay_seconds));
     ASSERT_TRUE(test::SyncWithServer(*client));
     EXPECT_EQ(StatusOf(call), "4 context deadline exceeded") << path;
   }
 }
 
-// Behind a balancer, such a call would tie up a stream on a connection shared by all clients.
+// Behind a balancer, a call whose request never arrives would tie up a stream on a connection
+// shared by all clients.
 TEST_F(GrpcServiceTest, TimesOutUnaryCallWithoutRequest) {
   const auto client = RawPeer::Connect(port());
-  const test::RawStream& unary = client->stream(client->Request(Request("/test/Fail"), "", false));
-  const test::RawStream& stream = client->stream(client->Request(Request("/test/Chat"), "", false));
+  const test::RawStream& unary =
+      client->stream(client->Request(RequestHeaders("/test/Fail"), "", false));
+  const test::RawStream& stream =
+      client->stream(client->Request(RequestHeaders("/test/Chat"), "", false));
   ASSERT_TRUE(test::SyncWithServer(*client));
   clock_.Advance(absl::Seconds(31));
   ASSERT_TRUE(test::SyncWithServer(*client));
@@ -314,7 +320,7 @@ TEST_F(GrpcServiceTest, TimesOutUnaryCallWithoutRequest) {
 TEST_F(GrpcServiceTest, AcceptsAnyAuthority) {
   for (const char* authority : {"#initially=[127.0.0.1:2379]", "a b", "x/y", ""}) {
     const auto client = RawPeer::Connect(port());
-    test::Headers headers = Request("/test/Unary");
+    test::Headers headers = RequestHeaders("/test/Unary");
     headers[3].second = authority;
     const test::RawStream& response = client->stream(client->Request(headers, Frame("x")));
     ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended || response.closed; }));
@@ -324,41 +330,47 @@ TEST_F(GrpcServiceTest, AcceptsAnyAuthority) {
 
 TEST_F(GrpcServiceTest, SharesAndReleasesRequestMemory) {
   const auto client = RawPeer::Connect(port());
-  const std::string large = Frame(std::string(600'000, 'x'));
-  const int32_t half =
-      client->Request(Request("/test/Unary"), large.substr(0, large.size() - 1), /*end=*/false);
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->bytes_unsent(half) == 0; }));
+  const std::string large_message = Frame(std::string(600'000, 'x'));
+  const int32_t incomplete_id =
+      client->Request(RequestHeaders("/test/Unary"),
+                      large_message.substr(0, large_message.size() - 1), /*end=*/false);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->bytes_unsent(incomplete_id) == 0; }));
   ASSERT_TRUE(test::SyncWithServer(*client));
-  EXPECT_EQ(CallStatus("/test/Unary", large), "8 too many requests");
+  EXPECT_EQ(CallStatus("/test/Unary", large_message), "8 too many requests");
   EXPECT_EQ(CallStatus("/test/Unary", Frame("small")), "0 ");
-  client->Send(half, "x", /*end=*/true);
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(half).ended; }));
-  EXPECT_EQ(CallStatus("/test/Unary", large), "0 ");
+  client->Send(incomplete_id, "x", /*end=*/true);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(incomplete_id).ended; }));
+  EXPECT_EQ(CallStatus("/test/Unary", large_message), "0 ");
 }
 
 TEST_F(GrpcServiceTest, ReleasesMemoryOfStalledClients) {
   const auto sender = RawPeer::Connect(port());
-  const std::string large = Frame(std::string(600'000, 'x'));
-  const int32_t half = sender->Request(Request("/test/Unary"), large.substr(0, 500'000), false);
-  ASSERT_TRUE(RunUntil({sender.get()}, [&] { return sender->bytes_unsent(half) == 0; }));
-  const auto reader = RawPeer::Connect(port(), {.auto_window = false, .host = 2});
-  const int32_t unread = reader->Request(Request("/test/Unary"), Frame(std::string(300'000, 'y')));
+  const std::string large_message = Frame(std::string(600'000, 'x'));
+  const int32_t incomplete_id =
+      sender->Request(RequestHeaders("/test/Unary"), large_message.substr(0, 500'000), false);
+  ASSERT_TRUE(RunUntil({sender.get()}, [&] { return sender->bytes_unsent(incomplete_id) == 0; }));
+  const auto reader =
+      RawPeer::Connect(port(), {.auto_window_update = false, .source_host_octet = 2});
+  const int32_t unread_id =
+      reader->Request(RequestHeaders("/test/Unary"), Frame(std::string(300'000, 'y')));
   ASSERT_TRUE(
-      RunUntil({reader.get()}, [&] { return reader->stream(unread).data.size() > 60'000; }));
+      RunUntil({reader.get()}, [&] { return reader->stream(unread_id).data.size() > 60'000; }));
   ASSERT_TRUE(test::SyncWithServer(*sender) && test::SyncWithServer(*reader));
   for (int i = 0; i < 5; ++i) {
     clock_.Advance(absl::Seconds(11));
     ASSERT_TRUE(test::SyncWithServer(*sender) && test::SyncWithServer(*reader));
   }
-  EXPECT_THAT(StatusOf(sender->stream(half)), HasSubstr("4 synod: request was not fully received"));
-  EXPECT_TRUE(reader->stream(unread).reset_code.has_value());
+  EXPECT_THAT(StatusOf(sender->stream(incomplete_id)),
+              HasSubstr("4 synod: request was not fully received"));
+  EXPECT_TRUE(reader->stream(unread_id).reset_code.has_value());
   EXPECT_TRUE(MemoryShare(&memory_, ClientId{}).Resize(1 << 20)) << "all memory is released";
 }
 
 TEST_F(GrpcServiceTest, ActiveStreamDoesNotTimeOut) {
   const auto client = RawPeer::Connect(port());
   const std::string message = Frame("message");
-  const int32_t id = client->Request(Request("/test/Unary"), message.substr(0, 3), /*end=*/false);
+  const int32_t id =
+      client->Request(RequestHeaders("/test/Unary"), message.substr(0, 3), /*end=*/false);
   for (int i = 0; i < 6; ++i) {
     ASSERT_TRUE(test::SyncWithServer(*client));
     clock_.Advance(absl::Seconds(11));
@@ -371,30 +383,31 @@ TEST_F(GrpcServiceTest, ActiveStreamDoesNotTimeOut) {
 
 TEST_F(GrpcServiceTest, EvictsSlowClientsUnderMemoryPressure) {
   const auto sender = RawPeer::Connect(port());
-  const std::string large = Frame(std::string(300'000, 'x'));
-  const int32_t open =
-      sender->Request(Request("/test/Unary"), large.substr(0, 20'000), /*end=*/false);
-  const auto reader = RawPeer::Connect(port(), {.auto_window = false});
-  const int32_t unread = reader->Request(Request("/test/Unary"), large);
+  const std::string large_message = Frame(std::string(300'000, 'x'));
+  const int32_t incomplete_id = sender->Request(RequestHeaders("/test/Unary"),
+                                                large_message.substr(0, 20'000), /*end=*/false);
+  const auto reader = RawPeer::Connect(port(), {.auto_window_update = false});
+  const int32_t unread_id = reader->Request(RequestHeaders("/test/Unary"), large_message);
   ASSERT_TRUE(RunUntil({sender.get(), reader.get()}, [&] {
-    return sender->bytes_unsent(open) == 0 && reader->stream(unread).data.size() > 60'000;
+    return sender->bytes_unsent(incomplete_id) == 0 &&
+           reader->stream(unread_id).data.size() > 60'000;
   }));
-  const auto step = [&] {
+  const auto advance_clock = [&] {
     clock_.Advance(absl::Seconds(2));
     return test::SyncWithServer(*sender) && test::SyncWithServer(*reader);
   };
-  ASSERT_TRUE(step() && step());
-  EXPECT_FALSE(sender->stream(open).ended || reader->stream(unread).reset_code)
+  ASSERT_TRUE(advance_clock() && advance_clock());
+  EXPECT_FALSE(sender->stream(incomplete_id).ended || reader->stream(unread_id).reset_code)
       << "no memory pressure yet";
   EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
-  ASSERT_TRUE(step() && step());
-  EXPECT_EQ(StatusOf(sender->stream(open)), "8 too many requests");
-  EXPECT_TRUE(reader->stream(unread).reset_code.has_value());
+  ASSERT_TRUE(advance_clock() && advance_clock());
+  EXPECT_EQ(StatusOf(sender->stream(incomplete_id)), "8 too many requests");
+  EXPECT_TRUE(reader->stream(unread_id).reset_code.has_value());
 }
 
 TEST_F(GrpcServiceTest, UnreadResponseTimesOutRegardlessOfSize) {
-  const auto reader = RawPeer::Connect(port(), {.auto_window = false});
-  const int32_t id = reader->Request(Request("/test/Large"), Frame(""));
+  const auto reader = RawPeer::Connect(port(), {.auto_window_update = false});
+  const int32_t id = reader->Request(RequestHeaders("/test/Large"), Frame(""));
   ASSERT_TRUE(RunUntil({reader.get()}, [&] { return reader->stream(id).data.size() > 60'000; }));
   EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
   clock_.Advance(absl::Seconds(6));
@@ -405,22 +418,23 @@ TEST_F(GrpcServiceTest, UnreadResponseTimesOutRegardlessOfSize) {
 TEST_F(GrpcServiceTest, IgnoresEarlierMemoryPressure) {
   EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
   const auto client = RawPeer::Connect(port());
-  const std::string large = Frame(std::string(300'000, 'x'));
-  const int32_t id = client->Request(Request("/test/Unary"), large.substr(0, 10'000), false);
+  const std::string large_message = Frame(std::string(300'000, 'x'));
+  const int32_t id =
+      client->Request(RequestHeaders("/test/Unary"), large_message.substr(0, 10'000), false);
   ASSERT_TRUE(test::SyncWithServer(*client));
   clock_.Advance(absl::Seconds(5));
-  client->Send(id, large.substr(10'000, 200'000), /*end=*/false);
+  client->Send(id, large_message.substr(10'000, 200'000), /*end=*/false);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->bytes_unsent(id) == 0; }));
   clock_.Advance(absl::Seconds(5));
   ASSERT_TRUE(test::SyncWithServer(*client));
-  client->Send(id, large.substr(210'000), /*end=*/true);
+  client->Send(id, large_message.substr(210'000), /*end=*/true);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
   EXPECT_EQ(StatusOf(client->stream(id)), "0 ");
 }
 
 TEST_F(GrpcServiceTest, PropagatesCancellationToHandler) {
   const auto client = RawPeer::Connect(port());
-  const int32_t id = client->Request(Request("/test/Hang"), Frame("x"));
+  const int32_t id = client->Request(RequestHeaders("/test/Hang"), Frame("x"));
   ASSERT_TRUE(test::SyncWithServer(*client));
   client->Reset(id, NGHTTP2_CANCEL);
   client->Step(0);
@@ -430,7 +444,7 @@ TEST_F(GrpcServiceTest, PropagatesCancellationToHandler) {
 
 TEST_F(GrpcServiceTest, ShutdownFailsPendingCalls) {
   const auto client = RawPeer::Connect(port());
-  const int32_t id = client->Request(Request("/test/Hang"), Frame("x"));
+  const int32_t id = client->Request(RequestHeaders("/test/Hang"), Frame("x"));
   ASSERT_TRUE(test::SyncWithServer(*client));
   std::thread drain([this] { server_->Drain(absl::Milliseconds(50)); });
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));

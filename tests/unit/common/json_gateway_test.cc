@@ -30,7 +30,7 @@ using ::testing::StartsWith;
 
 // Responds with the requested key. The value is the caller's token, or `limit` bytes if a limit is
 // set. Fails if the call has synod-client metadata.
-class Range final : public GrpcCall {
+class RangeCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
 
@@ -44,7 +44,7 @@ class Range final : public GrpcCall {
     response.add_kvs()->set_key(request_.key());
     response.mutable_kvs(0)->set_value(request_.limit() > 0 ? std::string(request_.limit(), 'v')
                                                             : std::string(Metadata("token")));
-    if (!Metadata("synod-client").empty()) return Finish(absl::AlreadyExistsError("named"));
+    if (!Metadata("synod-client").empty()) return Finish(absl::AlreadyExistsError("has client ID"));
     Finish(absl::OkStatus(), {}, GrpcFrame(response));
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
@@ -53,9 +53,9 @@ class Range final : public GrpcCall {
 };
 
 // Responds to each create request immediately. A cancel request ends the call with UNAVAILABLE.
-class Watch final : public GrpcCall {
+class WatchCall final : public GrpcCall {
  public:
-  Watch(const GrpcCallArgs& args, testing::EventCount* cancelled)
+  WatchCall(const GrpcCallArgs& args, testing::EventCount* cancelled)
       : GrpcCall(args), cancelled_(cancelled) {}
 
  private:
@@ -93,10 +93,10 @@ class JsonGatewayTest : public ::testing::Test {
 
   JsonGatewayTest() {
     methods_["/etcdserverpb.KV/Range"] = [](const GrpcCallArgs& args) {
-      return std::make_unique<Range>(args);
+      return std::make_unique<RangeCall>(args);
     };
     methods_["/etcdserverpb.Watch/Watch"] = [this](const GrpcCallArgs& args) {
-      return std::make_unique<Watch>(args, &cancelled_);
+      return std::make_unique<WatchCall>(args, &cancelled_);
     };
     auto server = HttpServer::Start({.program = "test", .listen = {"127.0.0.1:0"}}, &clock_,
                                     [this](EventLoop*) { return std::make_unique<Service>(this); });
@@ -106,12 +106,12 @@ class JsonGatewayTest : public ::testing::Test {
 
   std::unique_ptr<RawPeer> Connect() {
     auto client = RawPeer::Connect(server_->ports().front());
-    client->parse = false;
+    client->parse_frames = false;
     return client;
   }
 
-  static std::string Post(const std::string& path, const std::string& body,
-                          const std::string& headers = "") {
+  static std::string MakePostRequest(const std::string& path, const std::string& body,
+                                     const std::string& headers = "") {
     return absl::StrCat("POST ", path, " HTTP/1.1\r\nhost: a\r\ncontent-length: ", body.size(),
                         "\r\n", headers, "\r\n", body);
   }
@@ -120,24 +120,25 @@ class JsonGatewayTest : public ::testing::Test {
   std::string RoundTrip(const std::string& path, const std::string& body,
                         std::string headers = "") {
     const auto client = Connect();
-    client->WriteRaw(Post(path, body, headers + "connection: close\r\n"));
+    client->WriteRaw(MakePostRequest(path, body, headers + "connection: close\r\n"));
     EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-    return client->raw_text();
+    return client->raw_input();
   }
 
   static bool WaitForText(RawPeer& client, const std::string& text) {
     return RunUntil({&client},
                     [&] {
-                      return client.closed() || client.raw_text().find(text) != std::string::npos;
+                      return client.closed() || client.raw_input().find(text) != std::string::npos;
                     }) &&
            !client.closed();
   }
 
   testing::SteppedClock clock_;
-  MemoryBudget requests_{2 << 20};
-  MemoryBudget responses_{4 << 20};
-  const GrpcServerLimits limits_{
-      .max_message_bytes = 1 << 20, .requests = &requests_, .responses = &responses_};
+  MemoryBudget request_budget_{2 << 20};
+  MemoryBudget response_budget_{4 << 20};
+  const GrpcServerLimits limits_{.max_message_bytes = 1 << 20,
+                                 .request_budget = &request_budget_,
+                                 .response_budget = &response_budget_};
   testing::EventCount cancelled_;
   GrpcMethods methods_;
   JsonGateway gateway_{&limits_};
@@ -146,24 +147,26 @@ class JsonGatewayTest : public ::testing::Test {
 
 TEST_F(JsonGatewayTest, ServesSequentialAndPipelinedRequests) {
   const auto client = Connect();
-  const std::string request = Post("/v3/kv/range", R"({"key":"Zm9v"})");
-  std::string once;
+  const std::string request = MakePostRequest("/v3/kv/range", R"({"key":"Zm9v"})");
+  std::string first_response;
   for (int i = 0; i < 3; ++i) {
-    const size_t received = client->raw_text().size();
+    const size_t received_bytes = client->raw_input().size();
     client->WriteRaw(request);
     ASSERT_TRUE(RunUntil({client.get()}, [&] {
-      return client->raw_text().size() > received && client->raw_text().ends_with("}]}");
+      return client->raw_input().size() > received_bytes && client->raw_input().ends_with("}]}");
     }));
-    if (i == 0) once = client->raw_text();
-    EXPECT_EQ(client->raw_text().substr(received), once);
+    if (i == 0) first_response = client->raw_input();
+    EXPECT_EQ(client->raw_input().substr(received_bytes), first_response);
   }
-  EXPECT_THAT(once, StartsWith("HTTP/1.1 200 OK\r\n"));
-  EXPECT_THAT(once, EndsWith("\r\n\r\n{\"kvs\":[{\"key\":\"Zm9v\"}]}"));
+  EXPECT_THAT(first_response, StartsWith("HTTP/1.1 200 OK\r\n"));
+  EXPECT_THAT(first_response, EndsWith("\r\n\r\n{\"kvs\":[{\"key\":\"Zm9v\"}]}"));
   // Some clients pipeline requests without waiting for the responses.
   client->WriteRaw(request + request + request.substr(0, 20));
-  ASSERT_TRUE(WaitForText(*client, once + once + once + once + once));
+  ASSERT_TRUE(WaitForText(
+      *client, first_response + first_response + first_response + first_response + first_response));
   client->WriteRaw(request.substr(20));
-  ASSERT_TRUE(WaitForText(*client, once + once + once + once + once + once));
+  ASSERT_TRUE(WaitForText(*client, first_response + first_response + first_response +
+                                       first_response + first_response + first_response));
 }
 
 TEST_F(JsonGatewayTest, ServesHttp2) {
@@ -174,11 +177,11 @@ TEST_F(JsonGatewayTest, ServesHttp2) {
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).closed; }));
   EXPECT_EQ(client->stream(id).Header(":status"), "200");
   EXPECT_EQ(client->stream(id).data, R"({"kvs":[{"key":"Zm9v"}]})");
-  // A proxy uses it to classify the call.
+  // A proxy uses this trailer to classify the call.
   EXPECT_EQ(client->stream(id).Trailer("grpc-status"), "0");
 }
 
-// This allows a proxy to retry the call on another server.
+// A status in the response headers allows a proxy to retry the call on another server.
 TEST_F(JsonGatewayTest, ReportsFailureInResponseHeaders) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {
@@ -208,10 +211,11 @@ TEST_F(JsonGatewayTest, ReadsTokenFromHeader) {
               EndsWith(expected));
 }
 
-// The balancer overwrites the plain header but not the prefixed one, which a client could forge.
+// The balancer overwrites Synod-Client but not Grpc-Metadata-Synod-Client, so a client could forge
+// the latter.
 TEST_F(JsonGatewayTest, IgnoresClientIdInPrefixedMetadata) {
   const std::string key = R"({"key":"Zm9v"})";
-  EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Synod-Client: 7\r\n"), HasSubstr("named"));
+  EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Synod-Client: 7\r\n"), HasSubstr("has client ID"));
   EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Grpc-Metadata-Synod-Client: 7\r\n"),
               StartsWith("HTTP/1.1 200"));
 }
@@ -250,7 +254,7 @@ TEST_F(JsonGatewayTest, StreamsOneLinePerResponse) {
     ASSERT_TRUE(WaitForText(*client, absl::StrCat(R"({"result":{"watch_id":")", id,
                                                   R"(","cancel_reason":"x"}})", "\n")));
   }
-  EXPECT_THAT(client->raw_text(), HasSubstr("transfer-encoding: chunked\r\n"));
+  EXPECT_THAT(client->raw_input(), HasSubstr("transfer-encoding: chunked\r\n"));
   EXPECT_EQ(cancelled_.value(), 0u);
   client->Close();
   EXPECT_TRUE(cancelled_.Await(1));
@@ -270,23 +274,24 @@ TEST_F(JsonGatewayTest, ChargesAndReleasesMemoryForLargeMessages) {
   EXPECT_THAT(RoundTrip("/v3/kv/range", std::string(1, '{') + std::string(1'700'000, ' ')),
               HasSubstr("received message larger than max"));
   server_.reset();
-  EXPECT_TRUE(MemoryShare(&requests_, ClientId{}).Resize(2 << 20));
-  EXPECT_TRUE(MemoryShare(&responses_, ClientId{}).Resize(4 << 20));
+  EXPECT_TRUE(MemoryShare(&request_budget_, ClientId{}).Resize(2 << 20));
+  EXPECT_TRUE(MemoryShare(&response_budget_, ClientId{}).Resize(4 << 20));
 }
 
 TEST_F(JsonGatewayTest, EvictsUnreadResponseUnderMemoryPressure) {
-  const auto slow_reader = RawPeer::Connect(server_->ports().front(), {.auto_window = false});
+  const auto slow_reader =
+      RawPeer::Connect(server_->ports().front(), {.auto_window_update = false});
   const int32_t id =
       slow_reader->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
                            R"({"limit":2500000,"key":"Zm9v"})");
-  ASSERT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).have_headers; }));
-  int rejected = 0;
+  ASSERT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).has_headers; }));
+  int rejections = 0;
   while (!absl::StartsWith(RoundTrip("/v3/kv/range", R"({"limit":1000000,"key":"Zm9v"})"),
                            "HTTP/1.1 200")) {
-    ASSERT_LT(++rejected, 10);
+    ASSERT_LT(++rejections, 10);
     clock_.Advance(absl::Seconds(1));
   }
-  EXPECT_GT(rejected, 1);
+  EXPECT_GT(rejections, 1);
   EXPECT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).closed; }));
   EXPECT_EQ(slow_reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
@@ -312,7 +317,7 @@ TEST_F(JsonGatewayTest, TimesOutIncompleteRequest) {
     clock_.Advance(absl::Seconds(11));
   }
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 504 "));
+  EXPECT_THAT(client->raw_input(), StartsWith("HTTP/1.1 504 "));
 }
 
 }  // namespace

@@ -15,9 +15,9 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-std::string Read(const std::string& json) {
-  const JsonCodec messages;
-  const auto bytes = messages.Parse(*etcdserverpb::RangeRequest::descriptor(), json);
+std::string ParseRangeRequest(const std::string& json) {
+  const JsonCodec codec;
+  const auto bytes = codec.Parse(*etcdserverpb::RangeRequest::descriptor(), json);
   if (!bytes.ok()) return std::string(bytes.status().message());
   etcdserverpb::RangeRequest request;
   EXPECT_TRUE(request.ParseFromString(*bytes));
@@ -43,7 +43,7 @@ TEST(JsonCodecTest, ParsesLikeEtcd) {
       {R"({"sort_order":"NOPE"})", ""},
       {R"({"nothing":{"a":[1]},"key":"Zm9v"})", R"(key: "foo")"},
   };
-  for (const auto& c : kCases) EXPECT_EQ(Read(c.json), c.message) << c.json;
+  for (const auto& c : kCases) EXPECT_EQ(ParseRangeRequest(c.json), c.message) << c.json;
 }
 
 TEST(JsonCodecTest, DescribesParseErrors) {
@@ -59,8 +59,8 @@ TEST(JsonCodecTest, DescribesParseErrors) {
       {"[]", "must be a message"},
   };
   for (const auto& c : kCases) {
-    EXPECT_THAT(Read(c.json), StartsWith("invalid JSON: ")) << c.json;
-    EXPECT_THAT(Read(c.json), HasSubstr(c.error));
+    EXPECT_THAT(ParseRangeRequest(c.json), StartsWith("invalid JSON: ")) << c.json;
+    EXPECT_THAT(ParseRangeRequest(c.json), HasSubstr(c.error));
   }
 }
 
@@ -85,18 +85,18 @@ TEST(JsonCodecTest, PrintRespectsMemoryBudget) {
   etcdserverpb::RangeResponse response;
   for (int i = 0; i < 10'000; ++i) response.add_kvs()->set_mod_revision(i + 1);
   const std::string bytes = response.SerializeAsString();
-  const JsonCodec messages;
+  const JsonCodec codec;
   MemoryBudget budget(300'000);
-  for (const bool enough : {true, false}) {
+  for (const bool has_enough_memory : {true, false}) {
     MemoryShare memory(&budget, ClientId{1}, 1'000);
     std::string json;
-    const absl::Status status = messages.Print(*response.GetDescriptor(), bytes, memory, json);
-    EXPECT_EQ(status.ok(), enough) << status;
-    if (!enough) {
+    const absl::Status status = codec.Print(*response.GetDescriptor(), bytes, memory, json);
+    EXPECT_EQ(status.ok(), has_enough_memory) << status;
+    if (!has_enough_memory) {
       EXPECT_THAT(std::string(status.message()), HasSubstr("request less data"));
       break;
     }
-    EXPECT_EQ(memory.taken(), json.size());
+    EXPECT_EQ(memory.charged_bytes(), json.size());
     EXPECT_TRUE(budget.Resize(ClientId{2}, 0, 300'000 - json.size()));
   }
 }
@@ -106,27 +106,27 @@ TEST(JsonObjectSplitterTest, SplitsAtObjectBoundaries) {
       {"c":"\\"}  )";
   const std::vector<std::string> expected = {R"({"a":"}\"{","b":[{}]})", "{}", R"({"c":"\\"})"};
   for (size_t chunk_size = 1; chunk_size <= text.size(); ++chunk_size) {
-    JsonObjectSplitter objects;
+    JsonObjectSplitter splitter;
     std::vector<std::string> actual;
-    for (size_t at = 0; at < text.size(); at += chunk_size) {
-      objects.Add(absl::string_view(text).substr(at, chunk_size));
+    for (size_t offset = 0; offset < text.size(); offset += chunk_size) {
+      splitter.Add(absl::string_view(text).substr(offset, chunk_size));
       while (true) {
-        const auto next = objects.Next();
+        const auto next = splitter.Next();
         ASSERT_TRUE(next.ok()) << next.status();
         if (!next->has_value()) break;
         actual.push_back(**next);
       }
     }
     EXPECT_EQ(actual, expected) << chunk_size;
-    EXPECT_EQ(objects.buffered_bytes(), 0u);
+    EXPECT_EQ(splitter.buffered_bytes(), 0u);
   }
 }
 
 TEST(JsonObjectSplitterTest, RejectsNonObjects) {
   for (const char* text : {"null", "[]", "\"x\"", " 1", "}"}) {
-    JsonObjectSplitter objects;
-    objects.Add(text);
-    EXPECT_EQ(objects.Next().status().code(), absl::StatusCode::kInvalidArgument) << text;
+    JsonObjectSplitter splitter;
+    splitter.Add(text);
+    EXPECT_EQ(splitter.Next().status().code(), absl::StatusCode::kInvalidArgument) << text;
   }
 }
 

@@ -23,7 +23,7 @@ class FakeClock final : public Clock {
 };
 
 // Collects the lines written to the sink. `lines` is complete once the logger is destroyed.
-struct Collected {
+struct LineCollector {
   Logger::Sink sink() {
     return [this](absl::string_view line) { lines.emplace_back(line); };
   }
@@ -32,26 +32,26 @@ struct Collected {
 
 TEST(LogTest, TextLineHasTimeLevelEventAndFields) {
   FakeClock clock;
-  Collected collected;
+  LineCollector collector;
   {
-    Logger logger({}, &clock, collected.sink());
+    Logger logger({}, &clock, collector.sink());
     logger.Info("became leader").With("node", NodeId(7)).With("error", "no space").With("ok", true);
   }
-  EXPECT_THAT(collected.lines,
+  EXPECT_THAT(collector.lines,
               ElementsAre(MatchesRegex("[0-9-]+T[0-9:]+\\.[0-9]+Z INFO  became leader node=7 "
                                        "error=\"no space\" ok=true\n")));
 }
 
 TEST(LogTest, JsonLineIsEscaped) {
   FakeClock clock;
-  Collected collected;
+  LineCollector collector;
   {
     LogOptions options;
     options.format = LogFormat::kJson;
-    Logger logger(options, &clock, collected.sink());
+    Logger logger(options, &clock, collector.sink());
     logger.Warn("odd \"path\"").With("path", "a\nb\x01").With("key", "\xc3\xa9\xff");
   }
-  EXPECT_THAT(collected.lines,
+  EXPECT_THAT(collector.lines,
               ElementsAre(MatchesRegex("\\{\"ts\":\"[^\"]+Z\",\"level\":\"warn\",\"msg\":\"odd "
                                        "\\\\\"path\\\\\"\",\"path\":\"a\\\\nb\\\\u0001\",\"key\":"
                                        "\"\xc3\xa9\xef\xbf\xbd\"\\}\n")));
@@ -59,15 +59,15 @@ TEST(LogTest, JsonLineIsEscaped) {
 
 TEST(LogTest, DropsLinesBelowLevel) {
   FakeClock clock;
-  Collected collected;
+  LineCollector collector;
   {
     LogOptions options;
     options.level = LogLevel::kWarn;
-    Logger logger(options, &clock, collected.sink());
+    Logger logger(options, &clock, collector.sink());
     logger.Info("quiet");
     logger.Error("loud");
   }
-  EXPECT_THAT(collected.lines, ElementsAre(HasSubstr("ERROR loud")));
+  EXPECT_THAT(collector.lines, ElementsAre(HasSubstr("ERROR loud")));
 }
 
 TEST(LogTest, BlockedSinkDropsLinesWithoutBlockingWriter) {
@@ -75,8 +75,8 @@ TEST(LogTest, BlockedSinkDropsLinesWithoutBlockingWriter) {
   absl::Notification release;
   std::vector<std::string> lines;
   LogOptions options;
-  options.queue_lines = 16;
-  options.repeat_lines = 1'000'000;
+  options.max_queued_lines = 16;
+  options.max_lines_per_interval = 1'000'000;
   {
     Logger logger(options, &clock, [&](absl::string_view line) {
       release.WaitForNotification();

@@ -11,7 +11,7 @@ namespace {
 
 using Fields = std::vector<std::pair<std::string, std::string>>;
 
-HeaderList Section(const Fields& fields) {
+HeaderList MakeHeaderList(const Fields& fields) {
   HeaderList headers;
   for (const auto& [name, value] : fields) headers.Add(name, value);
   return headers;
@@ -22,7 +22,7 @@ const Fields kRequest = {{":method", "POST"}, {":scheme", "http"}, {":path", "/a
 HeaderList RequestWith(const std::string& name, const std::string& value) {
   Fields fields = kRequest;
   fields.emplace_back(name, value);
-  return Section(fields);
+  return MakeHeaderList(fields);
 }
 
 TEST(RequestValidationTest, AllowsAnyAuthority) {
@@ -30,46 +30,46 @@ TEST(RequestValidationTest, AllowsAnyAuthority) {
        {"#initially=[127.0.0.1:2379]", "a b", "x/y", "", " ", "h:1,h:2", "\xc3\xa9", "%2Fsocket"}) {
     EXPECT_TRUE(AreValidRequestHeaders(RequestWith(":authority", authority))) << authority;
   }
-  EXPECT_TRUE(AreValidRequestHeaders(Section(kRequest))) << "none";
+  EXPECT_TRUE(AreValidRequestHeaders(MakeHeaderList(kRequest))) << "without :authority";
 }
 
 TEST(RequestValidationTest, AllowsValidMetadata) {
-  const Fields allowed = {{"x", ""},         {"x", " a "},         {"x", "\ta"},
-                          {"x", "\xc3\xa9"}, {"te", "trailers"},   {"te", "Trailers"},
-                          {"host", "a b"},   {"x-data-bin", "/w"}, {"content-length", "0"}};
-  for (const auto& [name, value] : allowed) {
+  const Fields valid_fields = {{"x", ""},         {"x", " a "},         {"x", "\ta"},
+                               {"x", "\xc3\xa9"}, {"te", "trailers"},   {"te", "Trailers"},
+                               {"host", "a b"},   {"x-data-bin", "/w"}, {"content-length", "0"}};
+  for (const auto& [name, value] : valid_fields) {
     EXPECT_TRUE(AreValidRequestHeaders(RequestWith(name, value))) << name << ": " << value;
-    EXPECT_TRUE(AreValidRequestTrailers(Section({{name, value}}))) << name << ": " << value;
+    EXPECT_TRUE(AreValidRequestTrailers(MakeHeaderList({{name, value}}))) << name << ": " << value;
   }
 }
 
 TEST(RequestValidationTest, RejectsInvalidFields) {
-  const Fields invalid = {{"x", "a\nb"},
-                          {"x", "a\r"},
-                          {"x", std::string("a\0b", 3)},
-                          {"x", "\x1b[2J"},
-                          {"x", "\x7f"},
-                          {"X", "a"},
-                          {"x y", "a"},
-                          {"x\n", "a"},
-                          {"", "a"},
-                          {"connection", "close"},
-                          {"keep-alive", "5"},
-                          {"proxy-connection", "close"},
-                          {"transfer-encoding", "chunked"},
-                          {"upgrade", "h2c"},
-                          {"te", "gzip"},
-                          {"content-length", "-1"},
-                          {"content-length", "1, 1"},
-                          {":status", "200"},
-                          {":protocol", "websocket"},
-                          {":", "a"}};
-  for (const auto& [name, value] : invalid) {
+  const Fields invalid_fields = {{"x", "a\nb"},
+                                 {"x", "a\r"},
+                                 {"x", std::string("a\0b", 3)},
+                                 {"x", "\x1b[2J"},
+                                 {"x", "\x7f"},
+                                 {"X", "a"},
+                                 {"x y", "a"},
+                                 {"x\n", "a"},
+                                 {"", "a"},
+                                 {"connection", "close"},
+                                 {"keep-alive", "5"},
+                                 {"proxy-connection", "close"},
+                                 {"transfer-encoding", "chunked"},
+                                 {"upgrade", "h2c"},
+                                 {"te", "gzip"},
+                                 {"content-length", "-1"},
+                                 {"content-length", "1, 1"},
+                                 {":status", "200"},
+                                 {":protocol", "websocket"},
+                                 {":", "a"}};
+  for (const auto& [name, value] : invalid_fields) {
     EXPECT_FALSE(AreValidRequestHeaders(RequestWith(name, value))) << name << ": " << value;
-    EXPECT_FALSE(AreValidRequestTrailers(Section({{name, value}}))) << name << ": " << value;
+    EXPECT_FALSE(AreValidRequestTrailers(MakeHeaderList({{name, value}}))) << name << ": " << value;
   }
   EXPECT_FALSE(AreValidRequestHeaders(RequestWith(":authority", "a\nb")));
-  EXPECT_FALSE(AreValidRequestTrailers(Section({{":authority", "a"}})));
+  EXPECT_FALSE(AreValidRequestTrailers(MakeHeaderList({{":authority", "a"}})));
 }
 
 TEST(RequestValidationTest, RequiresEachPseudoHeaderOnceAndFirst) {
@@ -77,21 +77,23 @@ TEST(RequestValidationTest, RequiresEachPseudoHeaderOnceAndFirst) {
   for (size_t i = 0; i < kRequest.size(); ++i) {
     Fields fields = kRequest;
     fields.push_back(kRequest[i]);
-    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << kRequest[i].first << " twice";
+    EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList(fields))) << kRequest[i].first << " twice";
     fields = kRequest;
     fields.erase(fields.begin() + static_cast<ptrdiff_t>(i));
-    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << "without " << kRequest[i].first;
+    EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList(fields))) << "without " << kRequest[i].first;
     fields.emplace_back("x", "a");
     fields.push_back(kRequest[i]);
-    EXPECT_FALSE(AreValidRequestHeaders(Section(fields))) << kRequest[i].first << " after others";
+    EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList(fields)))
+        << kRequest[i].first << " after a regular header";
   }
   for (const char* path : {"", "a", "/a b", "/a\n"}) {
     EXPECT_FALSE(AreValidRequestHeaders(
-        Section({{":method", "POST"}, {":scheme", "http"}, {":path", path}})))
+        MakeHeaderList({{":method", "POST"}, {":scheme", "http"}, {":path", path}})))
         << path;
   }
-  EXPECT_TRUE(AreValidRequestHeaders(Section({{":method", "CONNECT"}, {":authority", "a:1"}})));
-  EXPECT_FALSE(AreValidRequestHeaders(Section({{":method", "CONNECT"}, {":path", "/"}})));
+  EXPECT_TRUE(
+      AreValidRequestHeaders(MakeHeaderList({{":method", "CONNECT"}, {":authority", "a:1"}})));
+  EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList({{":method", "CONNECT"}, {":path", "/"}})));
 }
 
 }  // namespace

@@ -37,14 +37,14 @@ class ServerLimitsTest : public ::testing::Test {
     headers.insert(headers.end(), extra_headers.begin(), extra_headers.end());
     const test::RawStream& stream = client.stream(client.Request(headers));
     EXPECT_TRUE(test::RunUntil(
-        {&client}, [&] { return stream.have_headers || stream.closed || client.closed(); }));
+        {&client}, [&] { return stream.has_headers || stream.closed || client.closed(); }));
     return stream.Header(":status");
   }
 
   // Returns options for a client with a zero flow control window, which never receives a response
   // body.
-  static test::RawOptions NotReading(uint8_t host = 1) {
-    return {.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 0}}, .host = host};
+  static test::RawOptions ZeroWindowOptions(uint8_t host = 1) {
+    return {.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 0}}, .source_host_octet = host};
   }
 
   const SystemClock clock_;
@@ -53,7 +53,7 @@ class ServerLimitsTest : public ::testing::Test {
 
 TEST_F(ServerLimitsTest, FullControlListenerEvictsLeastRecentlyUsedConnection) {
   Start({.max_connections = 2});
-  const auto first = Connect(NotReading());
+  const auto first = Connect(ZeroWindowOptions());
   ASSERT_EQ(Get(*first), "200");
   const auto second = Connect();
   ASSERT_EQ(Get(*second), "200");
@@ -64,18 +64,18 @@ TEST_F(ServerLimitsTest, FullControlListenerEvictsLeastRecentlyUsedConnection) {
 
 TEST_F(ServerLimitsTest, HostCannotEvictHostWithFewerConnections) {
   Start({.max_connections = 3});
-  const auto other = Connect({.host = 2});
-  ASSERT_EQ(Get(*other), "200");
-  std::vector<std::unique_ptr<test::RawPeer>> flood;
-  for (int i = 0; i < 5; ++i) ASSERT_EQ(Get(*flood.emplace_back(Connect())), "200");
-  EXPECT_EQ(Get(*other), "200");
+  const auto other_host_client = Connect({.source_host_octet = 2});
+  ASSERT_EQ(Get(*other_host_client), "200");
+  std::vector<std::unique_ptr<test::RawPeer>> flooding_clients;
+  for (int i = 0; i < 5; ++i) ASSERT_EQ(Get(*flooding_clients.emplace_back(Connect())), "200");
+  EXPECT_EQ(Get(*other_host_client), "200");
 }
 
 TEST_F(ServerLimitsTest, FullClientListenerEvictsOnlyNonHttp2Connections) {
   Start({.role = ListenerRole::kClients, .max_connections = 2});
   const auto first = Connect();
   ASSERT_EQ(Get(*first), "200");
-  const auto silent = Connect();
+  const auto silent_client = Connect();
   const auto second = Connect();
   EXPECT_EQ(Get(*second), "200");
   EXPECT_EQ(Get(*Connect()), "");
@@ -84,7 +84,7 @@ TEST_F(ServerLimitsTest, FullClientListenerEvictsOnlyNonHttp2Connections) {
 
 TEST_F(ServerLimitsTest, BoundsUnreadResponsesAndLargeHeadersPerClient) {
   Start({.exchange_memory_bytes = 200'000});
-  const auto hog = Connect(NotReading());
+  const auto hog = Connect(ZeroWindowOptions());
   std::vector<std::string> statuses;
   for (int i = 0; i < 50; ++i) statuses.push_back(Get(*hog, {{"x", std::string(3'000, 'x')}}));
   EXPECT_LT(std::count(statuses.begin(), statuses.end(), "200"), 10);
@@ -96,11 +96,11 @@ TEST_F(ServerLimitsTest, OneHostCannotExhaustExchangeMemory) {
   Start({.exchange_memory_bytes = 2'000'000});
   std::vector<std::unique_ptr<test::RawPeer>> hogs;
   for (int i = 0; i < 40; ++i) {
-    hogs.push_back(Connect(NotReading()));
+    hogs.push_back(Connect(ZeroWindowOptions()));
     while (Get(*hogs.back()) == "200") continue;
   }
-  const auto other = Connect(NotReading(/*host=*/2));
-  for (int i = 0; i < 5; ++i) EXPECT_EQ(Get(*other), "200") << i;
+  const auto other_host_client = Connect(ZeroWindowOptions(/*host=*/2));
+  for (int i = 0; i < 5; ++i) EXPECT_EQ(Get(*other_host_client), "200") << i;
 }
 
 }  // namespace

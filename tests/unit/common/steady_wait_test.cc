@@ -1,5 +1,5 @@
-// A test cannot change the system clock, so these tests check only that waits end at the right
-// time.
+// Tests waits that are based on the monotonic clock. A test cannot change the system clock, so
+// these tests check only that waits end at the right time.
 #include "common/base/steady_wait.h"
 
 #include <thread>
@@ -10,52 +10,52 @@
 namespace synod {
 namespace {
 
-constexpr absl::Duration kShort = absl::Milliseconds(20);
+constexpr absl::Duration kShortTimeout = absl::Milliseconds(20);
 
 TEST(SteadyCondVarTest, WaitsAtLeastForTimeout) {
   const SystemClock clock;
   absl::Mutex mutex;
-  SteadyCondVar never;
+  SteadyCondVar never_signaled;
   const absl::Duration start = clock.Monotonic();
   absl::MutexLock lock(&mutex);
-  while (!never.WaitWithTimeout(&mutex, kShort)) {
+  while (!never_signaled.WaitWithTimeout(&mutex, kShortTimeout)) {
   }
-  EXPECT_GE(clock.Monotonic() - start, kShort);
+  EXPECT_GE(clock.Monotonic() - start, kShortTimeout);
   mutex.AssertHeld();
 }
 
 TEST(SteadyCondVarTest, AcceptsZeroNegativeAndInfiniteTimeouts) {
   absl::Mutex mutex;
   SteadyCondVar changed;
-  for (const absl::Duration none : {absl::ZeroDuration(), -absl::InfiniteDuration()}) {
+  for (const absl::Duration timeout : {absl::ZeroDuration(), -absl::InfiniteDuration()}) {
     absl::MutexLock lock(&mutex);
-    EXPECT_TRUE(changed.WaitWithTimeout(&mutex, none));
+    EXPECT_TRUE(changed.WaitWithTimeout(&mutex, timeout));
   }
-  bool set = false;
-  std::thread other([&] {
+  bool is_signaled = false;
+  std::thread signaling_thread([&] {
     absl::MutexLock lock(&mutex);
-    set = true;
+    is_signaled = true;
     changed.Signal();
   });
   {
     absl::MutexLock lock(&mutex);
-    while (!set) EXPECT_FALSE(changed.WaitWithTimeout(&mutex, absl::InfiniteDuration()));
+    while (!is_signaled) EXPECT_FALSE(changed.WaitWithTimeout(&mutex, absl::InfiniteDuration()));
   }
-  other.join();
+  signaling_thread.join();
 }
 
 TEST(EventTest, WakesAllWaitersAndStaysNotified) {
   Event event;
   EXPECT_FALSE(event.HasBeenNotified());
   const auto start = std::chrono::steady_clock::now();
-  EXPECT_FALSE(event.WaitWithTimeout(kShort));
-  EXPECT_GE(std::chrono::steady_clock::now() - start, absl::ToChronoNanoseconds(kShort));
+  EXPECT_FALSE(event.WaitWithTimeout(kShortTimeout));
+  EXPECT_GE(std::chrono::steady_clock::now() - start, absl::ToChronoNanoseconds(kShortTimeout));
   const auto wait = [&] { EXPECT_TRUE(event.WaitWithTimeout(absl::InfiniteDuration())); };
-  std::thread one(wait);
-  std::thread two(wait);
+  std::thread first_waiter(wait);
+  std::thread second_waiter(wait);
   event.Notify();
-  one.join();
-  two.join();
+  first_waiter.join();
+  second_waiter.join();
   EXPECT_TRUE(event.HasBeenNotified());
   EXPECT_TRUE(event.WaitWithTimeout(absl::ZeroDuration()));
 }

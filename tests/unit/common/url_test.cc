@@ -35,10 +35,10 @@ TEST(HostPortTest, DescribesParseErrors) {
       {"a b:1", "invalid character"},
       {"", "has no port"},
   };
-  for (const auto& [text, problem] : cases) {
+  for (const auto& [text, expected_error] : cases) {
     const auto parsed = ParseHostPort(text);
     EXPECT_EQ(parsed.status().code(), absl::StatusCode::kInvalidArgument) << text;
-    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr(problem)) << text;
+    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr(expected_error)) << text;
   }
 }
 
@@ -58,10 +58,10 @@ TEST(UrlTest, DescribesParseErrors) {
       {"http://a:1,", "is not a URL"},
       {"", "is not a URL"},
   };
-  for (const auto& [text, problem] : cases) {
+  for (const auto& [text, expected_error] : cases) {
     const auto parsed = ParseUrlList(text);
     EXPECT_EQ(parsed.status().code(), absl::StatusCode::kInvalidArgument) << text;
-    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr(problem)) << text;
+    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr(expected_error)) << text;
   }
 }
 
@@ -110,10 +110,10 @@ TEST(ClusterTest, DescribesParseErrors) {
       {"n1=a:1", "is not a URL"},
       {"n1=http://a:1,n2=http://a:1", "listed more than once"},
   };
-  for (const auto& [text, problem] : cases) {
+  for (const auto& [text, expected_error] : cases) {
     const auto parsed = ParseCluster(text);
     EXPECT_EQ(parsed.status().code(), absl::StatusCode::kInvalidArgument) << text;
-    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr(problem)) << text;
+    EXPECT_THAT(std::string(parsed.status().message()), HasSubstr(expected_error)) << text;
   }
 }
 

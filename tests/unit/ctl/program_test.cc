@@ -52,9 +52,9 @@ class FakeNode final : public pb::KV::Service,
     absl::MutexLock lock(&mutex_);
     return last_range_;
   }
-  int deletes() {
+  int delete_count() {
     absl::MutexLock lock(&mutex_);
-    return deletes_;
+    return delete_count_;
   }
 
  private:
@@ -67,7 +67,7 @@ class FakeNode final : public pb::KV::Service,
   grpc::Status DeleteRange(grpc::ServerContext*, const pb::DeleteRangeRequest*,
                            pb::DeleteRangeResponse*) override {
     absl::MutexLock lock(&mutex_);
-    ++deletes_;
+    ++delete_count_;
     return grpc::Status::OK;
   }
   grpc::Status Status(grpc::ServerContext*, const pb::StatusRequest*,
@@ -93,7 +93,7 @@ class FakeNode final : public pb::KV::Service,
   cluster::v1::View view_ ABSL_GUARDED_BY(mutex_);
   pb::RangeRequest last_range_ ABSL_GUARDED_BY(mutex_);
   grpc::Status range_status_ ABSL_GUARDED_BY(mutex_);
-  int deletes_ ABSL_GUARDED_BY(mutex_) = 0;
+  int delete_count_ ABSL_GUARDED_BY(mutex_) = 0;
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
 };
@@ -129,9 +129,10 @@ struct Outcome {
 
 class ProgramTest : public ::testing::Test {
  protected:
-  static Outcome RunAt(const std::string& endpoints, const std::vector<std::string>& arguments) {
-    const std::string flag = absl::StrCat("--endpoints=", endpoints);
-    std::vector<const char*> argv = {"synodctl", flag.c_str()};
+  static Outcome RunWithEndpoints(const std::string& endpoints,
+                                  const std::vector<std::string>& arguments) {
+    const std::string endpoints_flag = absl::StrCat("--endpoints=", endpoints);
+    std::vector<const char*> argv = {"synodctl", endpoints_flag.c_str()};
     for (const std::string& argument : arguments) argv.push_back(argument.c_str());
     ::testing::internal::CaptureStdout();
     ::testing::internal::CaptureStderr();
@@ -140,7 +141,7 @@ class ProgramTest : public ::testing::Test {
             ::testing::internal::GetCapturedStdout() + ::testing::internal::GetCapturedStderr()};
   }
   Outcome RunOnNode(const std::vector<std::string>& arguments) {
-    return RunAt(node.address(), arguments);
+    return RunWithEndpoints(node.address(), arguments);
   }
 
   FakeNode node;
@@ -152,9 +153,9 @@ TEST_F(ProgramTest, RejectsRangeEndWithPrefixOrFromKey) {
     EXPECT_EQ(RunOnNode({"get", "p1", "p2", flag}).code, kBadArguments);
   }
   EXPECT_EQ(RunOnNode({"get", "p1", "--prefix", "--from-key"}).code, kBadArguments);
-  EXPECT_EQ(node.deletes(), 0);
+  EXPECT_EQ(node.delete_count(), 0);
   EXPECT_EQ(RunOnNode({"del", "p1", "--prefix"}).code, kOk);
-  EXPECT_EQ(node.deletes(), 1);
+  EXPECT_EQ(node.delete_count(), 1);
 }
 
 TEST_F(ProgramTest, SortFlagsAreCaseInsensitive) {
@@ -167,11 +168,11 @@ TEST_F(ProgramTest, SortFlagsAreCaseInsensitive) {
   EXPECT_EQ(RunOnNode({"get", "a", "--order=up"}).code, kBadArguments);
 }
 
-TEST_F(ProgramTest, RejectsUnsupportedOutputFormatBeforeWriting) {
+TEST_F(ProgramTest, RejectsUnsupportedOutputFormatBeforeSendingRequest) {
   const Outcome outcome = RunOnNode({"del", "a", "-w", "table"});
   EXPECT_EQ(outcome.code, kInvalidInput);
   EXPECT_THAT(outcome.output, HasSubstr("simple or json"));
-  EXPECT_EQ(node.deletes(), 0);
+  EXPECT_EQ(node.delete_count(), 0);
 }
 
 // Like etcdctl, synodctl exits with 1 for any request that the server rejects.
@@ -191,32 +192,34 @@ TEST_F(ProgramTest, ExitCodesMatchEtcdctl) {
       {grpc::StatusCode::UNIMPLEMENTED, kServerError},
   };
   for (const auto& [status, code] : cases) {
-    node.SetRangeStatus({status, "why"});
+    node.SetRangeStatus({status, "injected error"});
     EXPECT_EQ(RunOnNode({"get", "a"}).code, code) << status;
   }
-  EXPECT_EQ(RunOnNode({"member", "remove", "invalid"}).code, kInvalidInput) << "never sent";
+  EXPECT_EQ(RunOnNode({"member", "remove", "invalid"}).code, kInvalidInput)
+      << "the request must be rejected before it is sent";
   EXPECT_EQ(RunOnNode({"get"}).code, kBadArguments);
-  EXPECT_EQ(RunAt("127.0.0.1:1", {"get", "a", "--dial-timeout=100ms"}).code, kBadConnection);
+  EXPECT_EQ(RunWithEndpoints("127.0.0.1:1", {"get", "a", "--dial-timeout=100ms"}).code,
+            kBadConnection);
 }
 
 TEST_F(ProgramTest, ReportsUnknownCommand) {
-  const auto error = [this](const std::vector<std::string>& arguments) {
+  const auto error_output = [this](const std::vector<std::string>& arguments) {
     const Outcome outcome = RunOnNode(arguments);
     EXPECT_EQ(outcome.code, kBadArguments);
     return outcome.output;
   };
-  EXPECT_THAT(error({"frobnicate", "a"}),
+  EXPECT_THAT(error_output({"frobnicate", "a"}),
               HasSubstr("unknown command \"frobnicate\" for synodctl; available commands: "));
-  EXPECT_THAT(error({"frobnicate", "a"}), HasSubstr(", put, "));
+  EXPECT_THAT(error_output({"frobnicate", "a"}), HasSubstr(", put, "));
   EXPECT_EQ(
-      error({"lb", "stop"}),
+      error_output({"lb", "stop"}),
       "Error: unknown command \"stop\" for lb; available commands: status, policy, weights, drain, "
       "undrain, adopt\n");
-  EXPECT_EQ(error({"lb", "polcy"}),
+  EXPECT_EQ(error_output({"lb", "polcy"}),
             "Error: unknown command \"polcy\" for lb; did you mean \"policy\"?\n");
-  EXPECT_THAT(error({"member"}),
+  EXPECT_THAT(error_output({"member"}),
               HasSubstr("member requires a subcommand; available commands: list, "));
-  EXPECT_THAT(error({"put"}), HasSubstr("key is required"));
+  EXPECT_THAT(error_output({"put"}), HasSubstr("key is required"));
 }
 
 TEST_F(ProgramTest, HelpCommandMatchesHelpFlag) {
@@ -229,8 +232,8 @@ TEST_F(ProgramTest, HelpCommandMatchesHelpFlag) {
 }
 
 TEST_F(ProgramTest, EndpointStatusPrintsJsonArray) {
-  const Outcome outcome = RunAt(absl::StrCat(node.address(), ",", node.address()),
-                                {"endpoint", "status", "-w", "json"});
+  const Outcome outcome = RunWithEndpoints(absl::StrCat(node.address(), ",", node.address()),
+                                           {"endpoint", "status", "-w", "json"});
   EXPECT_EQ(outcome.code, kOk);
   const std::string entry =
       absl::StrCat("{\"Endpoint\":\"", node.address(), "\",\"Status\":{\"version\":\"3.6\"}}");
@@ -239,10 +242,11 @@ TEST_F(ProgramTest, EndpointStatusPrintsJsonArray) {
 
 TEST_F(ProgramTest, EndpointHashKvQueriesEachEndpointAtRevision) {
   const std::string endpoints = absl::StrCat(node.address(), ",127.0.0.1:1");
-  const Outcome rows = RunAt(endpoints, {"endpoint", "hashkv", "--rev=5", "--dial-timeout=100ms"});
-  EXPECT_EQ(rows.code, kBadConnection);
-  EXPECT_THAT(rows.output, StartsWith(absl::StrCat(node.address(), ", 77, 5\n")));
-  EXPECT_THAT(rows.output, HasSubstr("Failed to get the hashkv of endpoint 127.0.0.1:1 ("));
+  const Outcome text_outcome =
+      RunWithEndpoints(endpoints, {"endpoint", "hashkv", "--rev=5", "--dial-timeout=100ms"});
+  EXPECT_EQ(text_outcome.code, kBadConnection);
+  EXPECT_THAT(text_outcome.output, StartsWith(absl::StrCat(node.address(), ", 77, 5\n")));
+  EXPECT_THAT(text_outcome.output, HasSubstr("Failed to get the hashkv of endpoint 127.0.0.1:1 ("));
   EXPECT_EQ(RunOnNode({"endpoint", "hashkv", "--rev=5", "-w", "json"}).output,
             absl::StrCat("[{\"Endpoint\":\"", node.address(),
                          "\",\"HashKV\":{\"hash\":77,\"compact_revision\":2,"
@@ -251,14 +255,14 @@ TEST_F(ProgramTest, EndpointHashKvQueriesEachEndpointAtRevision) {
 
 TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
   FakeBalancer balancer;
-  const std::string admin = "--admin=" + balancer.address();
+  const std::string admin_flag = "--admin=" + balancer.address();
   balancer.state.set_policy("random");
   balancer.state.set_write_routing("leader");
   auto* backend = balancer.state.add_backends();
   backend->set_name("n1");
   backend->set_read_latency_us(0);
   backend->set_write_latency_us(1500);
-  const std::string status = RunOnNode({"lb", "status", admin}).output;
+  const std::string status = RunOnNode({"lb", "status", admin_flag}).output;
   EXPECT_THAT(status, HasSubstr("policy random, writes to leader, leader unknown\n"));
   EXPECT_THAT(status, Not(HasSubstr("0.00 ms")));
   EXPECT_THAT(status, HasSubstr("1.50 ms"));
@@ -266,20 +270,20 @@ TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
   EXPECT_THAT(status, Not(HasSubstr("weights")));
   backend->set_state("ready");
   backend->set_weight(5);
-  const std::string weighted = RunOnNode({"lb", "status", admin}).output;
-  EXPECT_THAT(weighted, HasSubstr("1 of 1 backends ready\nweights have no effect"));
+  const std::string weighted_status = RunOnNode({"lb", "status", admin_flag}).output;
+  EXPECT_THAT(weighted_status, HasSubstr("1 of 1 backends ready\nweights have no effect"));
   balancer.state.set_policy("weighted");
-  EXPECT_THAT(RunOnNode({"lb", "status", admin}).output, Not(HasSubstr("no effect")));
+  EXPECT_THAT(RunOnNode({"lb", "status", admin_flag}).output, Not(HasSubstr("no effect")));
   balancer.state.set_policy("random");
   balancer.state.set_generic(true);
-  EXPECT_THAT(RunOnNode({"lb", "status", admin}).output,
+  EXPECT_THAT(RunOnNode({"lb", "status", admin_flag}).output,
               HasSubstr("policy random, generic mode (all requests are routed by the policy)\n"));
 }
 
 TEST_F(ProgramTest, RepeatedEndpointsFlagsAccumulate) {
-  EXPECT_EQ(RunAt("127.0.0.1:1", {"del", "a", "--endpoints", node.address()}).code, kOk);
+  EXPECT_EQ(RunWithEndpoints("127.0.0.1:1", {"del", "a", "--endpoints", node.address()}).code, kOk);
   EXPECT_EQ(RunOnNode({"del", "a", "--endpoints=127.0.0.1:1"}).code, kOk);
-  EXPECT_EQ(node.deletes(), 2);
+  EXPECT_EQ(node.delete_count(), 2);
 }
 
 TEST_F(ProgramTest, IgnoresHttpProxyEnvironment) {
@@ -299,7 +303,7 @@ class DoctorTest : public ProgramTest {
  protected:
   // Sets up two healthy members whose views list both members.
   DoctorTest() {
-    for (FakeNode* fake : {&node, &other}) fake->SetView(ViewOf(fake));
+    for (FakeNode* fake : {&node, &other_node}) fake->SetView(ViewOf(fake));
   }
 
   cluster::v1::View ViewOf(FakeNode* self) const {
@@ -310,7 +314,7 @@ class DoctorTest : public ProgramTest {
     view.set_name(self == &node ? "n1" : "n2");
     view.set_leader_id(1);
     AddMember(view, 1, "n1", node.address());
-    AddMember(view, 2, "n2", other.address());
+    AddMember(view, 2, "n2", other_node.address());
     return view;
   }
   static void AddMember(cluster::v1::View& view, uint64_t id, const std::string& name,
@@ -321,13 +325,13 @@ class DoctorTest : public ProgramTest {
     if (!address.empty()) member->add_client_urls("http://" + address);
   }
 
-  Outcome Doctor() { return RunOnNode({"doctor"}); }
+  Outcome RunDoctor() { return RunOnNode({"doctor"}); }
 
-  FakeNode other;
+  FakeNode other_node;
 };
 
 TEST_F(DoctorTest, ReportsHealthyCluster) {
-  const Outcome outcome = Doctor();
+  const Outcome outcome = RunDoctor();
   EXPECT_EQ(outcome.code, kOk) << outcome.output;
   EXPECT_EQ(outcome.output, "healthy: 2 of 2 members are reachable and in sync\n");
 }
@@ -336,7 +340,7 @@ TEST_F(DoctorTest, ReportsMemberWithoutClientUrls) {
   cluster::v1::View view = ViewOf(&node);
   AddMember(view, 3, "n3", "");
   node.SetView(view);
-  const Outcome outcome = Doctor();
+  const Outcome outcome = RunDoctor();
   EXPECT_EQ(outcome.code, kUnhealthy);
   EXPECT_THAT(outcome.output, HasSubstr("n3 has not published its client URLs"));
 }
@@ -345,15 +349,17 @@ TEST_F(DoctorTest, MergesClientUrlsFromAllEndpoints) {
   cluster::v1::View view = ViewOf(&node);
   view.mutable_members(1)->clear_client_urls();
   node.SetView(view);
-  EXPECT_EQ(RunAt(absl::StrCat(node.address(), ",", other.address()), {"doctor"}).code, kOk);
+  EXPECT_EQ(
+      RunWithEndpoints(absl::StrCat(node.address(), ",", other_node.address()), {"doctor"}).code,
+      kOk);
 }
 
 TEST_F(DoctorTest, ReportsEachProblem) {
-  const auto diagnose = [&](auto&& change) {
-    cluster::v1::View view = ViewOf(&other);
-    change(view);
-    other.SetView(view);
-    const Outcome outcome = Doctor();
+  const auto diagnose = [&](auto&& mutate_view) {
+    cluster::v1::View view = ViewOf(&other_node);
+    mutate_view(view);
+    other_node.SetView(view);
+    const Outcome outcome = RunDoctor();
     EXPECT_EQ(outcome.code, kUnhealthy);
     return outcome.output;
   };
@@ -374,10 +380,11 @@ TEST_F(DoctorTest, ReportsEachProblem) {
               HasSubstr("n1 (" + node.address() + ") is 5000 slots behind"));
 
   node.SetView(cluster::v1::View());
-  EXPECT_THAT(Doctor().output, HasSubstr("no endpoint returned a member list"));
-  const Outcome unreachable = RunAt("127.0.0.1:1", {"doctor", "--dial-timeout=100ms"});
-  EXPECT_EQ(unreachable.code, kUnhealthy);
-  EXPECT_THAT(unreachable.output, HasSubstr("127.0.0.1:1 is unreachable"));
+  EXPECT_THAT(RunDoctor().output, HasSubstr("no endpoint returned a member list"));
+  const Outcome unreachable_outcome =
+      RunWithEndpoints("127.0.0.1:1", {"doctor", "--dial-timeout=100ms"});
+  EXPECT_EQ(unreachable_outcome.code, kUnhealthy);
+  EXPECT_THAT(unreachable_outcome.output, HasSubstr("127.0.0.1:1 is unreachable"));
 }
 
 }  // namespace

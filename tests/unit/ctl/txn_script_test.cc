@@ -13,13 +13,13 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 
-absl::StatusOr<etcdserverpb::TxnRequest> Read(const std::string& text) {
+absl::StatusOr<etcdserverpb::TxnRequest> ParseScript(const std::string& text) {
   std::istringstream input(text);
   return ReadTxn(input);
 }
 
 TEST(TxnScriptTest, ParsesComparesAndBothBranches) {
-  const auto txn = Read(
+  const auto txn = ParseScript(
       "mod(\"a\") > \"0\"\nvalue(b) = \"two words\"\n\nput a 1\nget a --prefix\n\ndel a b\n\n");
   ASSERT_TRUE(txn.ok()) << txn.status();
   ASSERT_EQ(txn->compare_size(), 2);
@@ -34,7 +34,8 @@ TEST(TxnScriptTest, ParsesComparesAndBothBranches) {
 }
 
 TEST(TxnScriptTest, AllowsParenthesesInKeysAndOperands) {
-  const auto txn = Read("value(\"k\") = \"f(x)\"\nvalue( \"a\\\")b\" ) = \"1\"\nmod(k) > 1\n");
+  const auto txn =
+      ParseScript("value(\"k\") = \"f(x)\"\nvalue( \"a\\\")b\" ) = \"1\"\nmod(k) > 1\n");
   ASSERT_TRUE(txn.ok()) << txn.status();
   EXPECT_EQ(txn->compare(0).key(), "k");
   EXPECT_EQ(txn->compare(0).value(), "f(x)");
@@ -44,38 +45,38 @@ TEST(TxnScriptTest, AllowsParenthesesInKeysAndOperands) {
 }
 
 TEST(TxnScriptTest, ParsesLeaseIdAsHex) {
-  const auto txn = Read("lease(\"k\") = \"1f\"\n");
+  const auto txn = ParseScript("lease(\"k\") = \"1f\"\n");
   ASSERT_TRUE(txn.ok()) << txn.status();
   EXPECT_EQ(txn->compare(0).lease(), 0x1f);
-  EXPECT_FALSE(Read("lease(\"k\") = \"1g\"\n").ok());
+  EXPECT_FALSE(ParseScript("lease(\"k\") = \"1g\"\n").ok());
 }
 
 TEST(TxnScriptTest, EmptyPrefixMatchesAllKeys) {
-  const auto txn = Read("\nget \"\" --prefix\ndel \"\" --prefix\n");
+  const auto txn = ParseScript("\nget \"\" --prefix\ndel \"\" --prefix\n");
   ASSERT_TRUE(txn.ok()) << txn.status();
-  const std::string zero(1, '\0');
-  EXPECT_EQ(txn->success(0).request_range().key(), zero);
-  EXPECT_EQ(txn->success(0).request_range().range_end(), zero);
-  EXPECT_EQ(txn->success(1).request_delete_range().key(), zero);
+  const std::string nul_key(1, '\0');
+  EXPECT_EQ(txn->success(0).request_range().key(), nul_key);
+  EXPECT_EQ(txn->success(0).request_range().range_end(), nul_key);
+  EXPECT_EQ(txn->success(1).request_delete_range().key(), nul_key);
 }
 
 TEST(TxnScriptTest, EofTerminatesAllSections) {
-  const auto txn = Read("\nput a 1");
+  const auto txn = ParseScript("\nput a 1");
   ASSERT_TRUE(txn.ok());
   EXPECT_EQ(txn->success_size(), 1);
 }
 
-TEST(TxnScriptTest, ErrorQuotesInvalidLine) {
+TEST(TxnScriptTest, ErrorMessageIncludesInvalidLine) {
   for (const std::string line : {"mod(a) ~ 1", "size(a) = 1", "mod(a) = x", "mod a = 1"}) {
-    const auto txn = Read(line);
+    const auto txn = ParseScript(line);
     EXPECT_EQ(txn.status().code(), absl::StatusCode::kInvalidArgument) << line;
     EXPECT_THAT(std::string(txn.status().message()), HasSubstr(line));
   }
-  EXPECT_THAT(std::string(Read("valu(\"a\") = \"x\"").status().message()),
+  EXPECT_THAT(std::string(ParseScript("valu(\"a\") = \"x\"").status().message()),
               HasSubstr("invalid comparison"));
   for (const std::string line : {"put a", "move a b", "get", "get a --limit 3", "put \"a b",
                                  "del a b --prefix", "put a b --prefix"}) {
-    const auto txn = Read("\n" + line);
+    const auto txn = ParseScript("\n" + line);
     EXPECT_EQ(txn.status().code(), absl::StatusCode::kInvalidArgument) << line;
     EXPECT_THAT(std::string(txn.status().message()), HasSubstr(line));
   }

@@ -47,11 +47,11 @@ class KubernetesTest : public ::testing::Test {
     ASSERT_NE(kubectl, "") << "kubectl is missing: run deploy/packages.sh test";
     const auto rendered = RunKubectl({kubectl, "kustomize", SYNOD_SOURCE_DIR "/deploy/kubernetes"});
     ASSERT_EQ(rendered.exit_code, 0) << rendered.error;
-    const auto printed = RunKubectl(
+    const auto as_json = RunKubectl(
         {kubectl, "label", "--local", "-f", "-", "synod-test=1", "-o", "json", "--dry-run=client"},
         rendered.output);
-    ASSERT_EQ(printed.exit_code, 0) << printed.error;
-    for (json& object : ParseObjects(printed.output)) {
+    ASSERT_EQ(as_json.exit_code, 0) << as_json.error;
+    for (json& object : ParseObjects(as_json.output)) {
       const std::string kind = object["kind"];
       const std::string name = object["metadata"]["name"];
       objects_[kind + "/" + name] = std::move(object);
@@ -61,13 +61,13 @@ class KubernetesTest : public ::testing::Test {
   void SetUp() override { ASSERT_THAT(objects_, SizeIs(10)); }
 
   static const json& Object(const std::string& name) {
-    static const json none;
+    static const json null_object;
     const auto found = objects_.find(name);
     EXPECT_NE(found, objects_.end()) << name;
-    return found == objects_.end() ? none : found->second;
+    return found == objects_.end() ? null_object : found->second;
   }
 
-  static const json& PodOf(const std::string& workload) {
+  static const json& PodSpecOf(const std::string& workload) {
     return Object(workload)["spec"]["template"]["spec"];
   }
 
@@ -97,9 +97,9 @@ TEST_F(KubernetesTest, AllObjectsAreInRestrictedNamespace) {
   }
 }
 
-TEST_F(KubernetesTest, PodsAreRestrictedWithReadOnlyRoot) {
+TEST_F(KubernetesTest, PodsAreUnprivilegedWithReadOnlyRootFilesystem) {
   for (const char* workload : kWorkloads) {
-    const json& pod = PodOf(workload);
+    const json& pod = PodSpecOf(workload);
     EXPECT_EQ(pod["securityContext"]["runAsNonRoot"], true) << workload;
     EXPECT_GT(pod["securityContext"]["runAsUser"], 0) << workload;
     EXPECT_EQ(pod["securityContext"]["seccompProfile"]["type"], "RuntimeDefault") << workload;
@@ -119,63 +119,63 @@ TEST_F(KubernetesTest, PodsAreRestrictedWithReadOnlyRoot) {
 // unknown settings.
 TEST_F(KubernetesTest, ServiceLinksAreOff) {
   for (const char* workload : kWorkloads) {
-    EXPECT_EQ(PodOf(workload)["enableServiceLinks"], false) << workload;
+    EXPECT_EQ(PodSpecOf(workload)["enableServiceLinks"], false) << workload;
   }
 }
 
 TEST_F(KubernetesTest, ContainersHaveThreeHttpProbes) {
   for (const char* workload : kWorkloads) {
-    for (const json& container : PodOf(workload)["containers"]) {
+    for (const json& container : PodSpecOf(workload)["containers"]) {
       for (const char* probe : {"startupProbe", "livenessProbe", "readinessProbe"}) {
         EXPECT_THAT(container[probe]["httpGet"]["port"].get<std::string>(), HasSubstr("http-"))
             << workload << " " << probe;
       }
       EXPECT_NE(container["livenessProbe"]["httpGet"]["path"],
                 container["readinessProbe"]["httpGet"]["path"])
-          << workload << ": losing the quorum must not restart anything";
+          << workload << ": quorum loss must not cause a pod restart";
     }
   }
 }
 
 // Removing a terminating pod from its service takes time, so the pod must keep accepting
 // connections in the meantime.
-TEST_F(KubernetesTest, BalancersOutliveTheirEndpoints) {
-  const json& pod = PodOf("Deployment/synod-balancer");
+TEST_F(KubernetesTest, BalancersKeepServingUntilRemovedFromService) {
+  const json& pod = PodSpecOf("Deployment/synod-balancer");
   const json& command = pod["containers"][0]["lifecycle"]["preStop"]["exec"]["command"];
   ASSERT_THAT(command, SizeIs(2));
   EXPECT_EQ(command[0], "sleep");
   EXPECT_GE(std::stoi(command[1].get<std::string>()), 3);
   EXPECT_LT(std::stoi(command[1].get<std::string>()) + 10, pod["terminationGracePeriodSeconds"])
-      << "no time is left to drain";
+      << "the grace period must leave time to drain connections";
 }
 
 TEST_F(KubernetesTest, NodesAreDiscoverableBeforeReady) {
-  const json& set = Object("StatefulSet/synod-node")["spec"];
-  const json& service = Object("Service/" + set["serviceName"].get<std::string>())["spec"];
+  const json& stateful_set = Object("StatefulSet/synod-node")["spec"];
+  const json& service = Object("Service/" + stateful_set["serviceName"].get<std::string>())["spec"];
   EXPECT_EQ(service["clusterIP"], "None");
   EXPECT_EQ(service["publishNotReadyAddresses"], true);
-  EXPECT_EQ(set["podManagementPolicy"], "Parallel");
-  EXPECT_THAT(set["volumeClaimTemplates"], SizeIs(1));
+  EXPECT_EQ(stateful_set["podManagementPolicy"], "Parallel");
+  EXPECT_THAT(stateful_set["volumeClaimTemplates"], SizeIs(1));
 }
 
 TEST_F(KubernetesTest, InitialClusterMatchesReplicas) {
-  const json& set = Object("StatefulSet/synod-node")["spec"];
+  const json& stateful_set = Object("StatefulSet/synod-node")["spec"];
   std::vector<std::string> expected;
-  for (int i = 0; i < set["replicas"].get<int>(); ++i) {
+  for (int i = 0; i < stateful_set["replicas"].get<int>(); ++i) {
     const std::string name = absl::StrCat("synod-node-", i);
     expected.push_back(
         absl::StrCat(name, "=http://", name, ".synod-node.$(POD_NAMESPACE).svc:2380"));
   }
   const std::string members =
-      ArgumentOf(PodOf("StatefulSet/synod-node")["containers"][0], "--initial-cluster");
+      ArgumentOf(PodSpecOf("StatefulSet/synod-node")["containers"][0], "--initial-cluster");
   EXPECT_THAT(std::vector<std::string>(absl::StrSplit(members, ',')),
               ::testing::ElementsAreArray(expected));
 }
 
 TEST_F(KubernetesTest, NodesHaveHostAntiAffinity) {
   const json& terms =
-      PodOf("StatefulSet/synod-node")["affinity"]["podAntiAffinity"]
-                                     ["requiredDuringSchedulingIgnoredDuringExecution"];
+      PodSpecOf("StatefulSet/synod-node")["affinity"]["podAntiAffinity"]
+                                         ["requiredDuringSchedulingIgnoredDuringExecution"];
   ASSERT_THAT(terms, SizeIs(1));
   EXPECT_EQ(terms[0]["topologyKey"], "kubernetes.io/hostname");
   EXPECT_EQ(terms[0]["labelSelector"]["matchLabels"],
@@ -183,26 +183,26 @@ TEST_F(KubernetesTest, NodesHaveHostAntiAffinity) {
 }
 
 TEST_F(KubernetesTest, DisruptionBudgetsPreserveQuorumAndOneBalancer) {
-  const json& nodes = Object("PodDisruptionBudget/synod-node")["spec"];
-  const json& set = Object("StatefulSet/synod-node")["spec"];
-  EXPECT_LE(nodes["maxUnavailable"], (set["replicas"].get<int>() - 1) / 2);
-  EXPECT_EQ(nodes["selector"], set["selector"]);
-  const json& balancers = Object("PodDisruptionBudget/synod-balancer")["spec"];
+  const json& node_budget = Object("PodDisruptionBudget/synod-node")["spec"];
+  const json& stateful_set = Object("StatefulSet/synod-node")["spec"];
+  EXPECT_LE(node_budget["maxUnavailable"], (stateful_set["replicas"].get<int>() - 1) / 2);
+  EXPECT_EQ(node_budget["selector"], stateful_set["selector"]);
+  const json& balancer_budget = Object("PodDisruptionBudget/synod-balancer")["spec"];
   const json& deployment = Object("Deployment/synod-balancer")["spec"];
-  EXPECT_GE(balancers["minAvailable"], 1);
-  EXPECT_LT(balancers["minAvailable"], deployment["replicas"]);
-  EXPECT_EQ(balancers["selector"], deployment["selector"]);
+  EXPECT_GE(balancer_budget["minAvailable"], 1);
+  EXPECT_LT(balancer_budget["minAvailable"], deployment["replicas"]);
+  EXPECT_EQ(balancer_budget["selector"], deployment["selector"]);
 }
 
 // A selector that matches no pod causes no error. The service or policy silently has no effect.
 TEST_F(KubernetesTest, SelectorsMatchIntendedPods) {
-  const std::map<std::string, std::string> selected_by = {
+  const std::map<std::string, std::string> workload_by_selector = {
       {"Service/synod-node", "StatefulSet/synod-node"},
       {"Service/synod", "Deployment/synod-balancer"},
       {"NetworkPolicy/synod-node", "StatefulSet/synod-node"},
       {"NetworkPolicy/synod-balancer", "Deployment/synod-balancer"},
   };
-  for (const auto& [name, workload] : selected_by) {
+  for (const auto& [name, workload] : workload_by_selector) {
     const json& spec = Object(name)["spec"];
     const json& selector =
         spec.contains("podSelector") ? spec["podSelector"]["matchLabels"] : spec["selector"];
@@ -212,11 +212,11 @@ TEST_F(KubernetesTest, SelectorsMatchIntendedPods) {
   }
 }
 
-TEST_F(KubernetesTest, OnlyNodesReachPeerPort) {
-  const json& deny = Object("NetworkPolicy/synod-default-deny")["spec"];
-  EXPECT_TRUE(deny["podSelector"].empty());
-  EXPECT_THAT(deny["policyTypes"], Contains("Ingress"));
-  EXPECT_FALSE(deny.contains("ingress"));
+TEST_F(KubernetesTest, OnlyNodesCanReachPeerPort) {
+  const json& default_deny = Object("NetworkPolicy/synod-default-deny")["spec"];
+  EXPECT_TRUE(default_deny["podSelector"].empty());
+  EXPECT_THAT(default_deny["policyTypes"], Contains("Ingress"));
+  EXPECT_FALSE(default_deny.contains("ingress"));
 
   const json node_labels = PodLabels("StatefulSet/synod-node");
   for (const auto& [name, object] : objects_) {

@@ -23,11 +23,11 @@ using ::testing::Not;
 class LocalScriptsTest : public ::testing::Test {
  protected:
   LocalScriptsTest() {
-    const std::string copy = directory_.path() + "/deploy";
-    std::filesystem::copy(SYNOD_SOURCE_DIR "/deploy", copy,
+    const std::string deploy_copy = directory_.path() + "/deploy";
+    std::filesystem::copy(SYNOD_SOURCE_DIR "/deploy", deploy_copy,
                           std::filesystem::copy_options::recursive);
     for (const char* step : {"/packages.sh", "/build.sh"}) {
-      testing::WriteFile(copy + step, "#!/bin/bash\n");
+      testing::WriteFile(deploy_copy + step, "#!/bin/bash\n");
     }
   }
 
@@ -42,24 +42,25 @@ class LocalScriptsTest : public ::testing::Test {
 
 TEST_F(LocalScriptsTest, HelpHasNoSideEffects) {
   for (const char* script : {"up.sh", "down.sh"}) {
-    const auto finished = Run(script, {"--help"});
-    EXPECT_EQ(finished.exit_code, 0) << finished.error;
-    EXPECT_THAT(finished.output, HasSubstr(std::string("deploy/local/") + script));
-    EXPECT_THAT(finished.output, Not(HasSubstr("set -e")));
+    const auto result = Run(script, {"--help"});
+    EXPECT_EQ(result.exit_code, 0) << result.error;
+    EXPECT_THAT(result.output, HasSubstr(std::string("deploy/local/") + script));
+    EXPECT_THAT(result.output, Not(HasSubstr("set -e")));
   }
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build"));
 }
 
 TEST_F(LocalScriptsTest, RejectsUnknownArguments) {
   for (const char* script : {"up.sh", "down.sh"}) {
-    const auto finished = Run(script, {"--fast"});
-    EXPECT_EQ(finished.exit_code, 1);
-    EXPECT_THAT(finished.error, HasSubstr("unknown argument '--fast'; allowed: --"));
+    const auto result = Run(script, {"--fast"});
+    EXPECT_EQ(result.exit_code, 1);
+    EXPECT_THAT(result.error, HasSubstr("unknown argument '--fast'; allowed: --"));
   }
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build"));
 }
 
-// Occupies a port of the balancer, because the balancer is the last process to start.
+// Occupies one of the balancer's ports. The balancer starts last, so a late check would leave the
+// nodes running.
 TEST_F(LocalScriptsTest, DetectsPortInUseBeforeStarting) {
   const int fd = socket(AF_INET, SOCK_STREAM, 0);
   const int on = 1;
@@ -71,22 +72,22 @@ TEST_F(LocalScriptsTest, DetectsPortInUseBeforeStarting) {
   // If bind() fails, the port is already in use, which works for this test too.
   bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof(address));
   listen(fd, 1);
-  const auto finished = Run("up.sh");
+  const auto result = Run("up.sh");
   close(fd);
-  EXPECT_EQ(finished.exit_code, 1);
-  EXPECT_THAT(finished.error, HasSubstr("is already in use"));
-  EXPECT_THAT(finished.output, Not(HasSubstr("started")));
+  EXPECT_EQ(result.exit_code, 1);
+  EXPECT_THAT(result.error, HasSubstr("is already in use"));
+  EXPECT_THAT(result.output, Not(HasSubstr("started")));
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build/local/nodes"));
 }
 
 TEST_F(LocalScriptsTest, RejectsInvalidPorts) {
   for (const char* port : {"80", "60000", "http"}) {
-    const auto finished =
+    const auto result =
         testing::RunToCompletion({.argv = {"/usr/bin/env", std::string("SYNOD_PORT=") + port,
                                            directory_.path() + "/deploy/local/up.sh"}},
                                  absl::Seconds(60));
-    EXPECT_EQ(finished.exit_code, 1);
-    EXPECT_THAT(finished.error, HasSubstr(std::string("SYNOD_PORT is '") + port + "'; expected"));
+    EXPECT_EQ(result.exit_code, 1);
+    EXPECT_THAT(result.error, HasSubstr(std::string("SYNOD_PORT is '") + port + "'; expected"));
   }
 }
 

@@ -42,31 +42,31 @@ class CompactorTest : public ::testing::Test {
   std::optional<Compactor> compactor_;
 };
 
-TEST_F(CompactorTest, RetainsConfiguredPeriod) {
-  StartCompactor({.time = absl::Minutes(10)});
+TEST_F(CompactorTest, RetainsHistoryForConfiguredPeriod) {
+  StartCompactor({.period = absl::Minutes(10)});
   AdvanceMinutes(9);
   EXPECT_EQ(compact_revision(), -1);
   AdvanceMinutes(2);
   EXPECT_GT(compact_revision(), 0);
   for (int round = 0; round < 5; ++round) {
-    const kv::Revision before = compact_revision();
+    const kv::Revision previous_revision = compact_revision();
     AdvanceMinutes(11);
-    EXPECT_GT(compact_revision(), before);
+    EXPECT_GT(compact_revision(), previous_revision);
     EXPECT_LE(compact_revision(), revision() - 10) << "the last ten minutes must remain readable";
   }
 }
 
 TEST_F(CompactorTest, CompactsHourlyWithLongRetention) {
-  StartCompactor({.time = absl::Hours(5)});
+  StartCompactor({.period = absl::Hours(5)});
   AdvanceMinutes(5 * 60 - 1);
   EXPECT_EQ(compact_revision(), -1);
   AdvanceMinutes(10);
-  const kv::Revision first = compact_revision();
-  EXPECT_GT(first, 0);
+  const kv::Revision first_compact_revision = compact_revision();
+  EXPECT_GT(first_compact_revision, 0);
   AdvanceMinutes(50);
-  EXPECT_EQ(compact_revision(), first);
+  EXPECT_EQ(compact_revision(), first_compact_revision);
   AdvanceMinutes(20);
-  EXPECT_GT(compact_revision(), first);
+  EXPECT_GT(compact_revision(), first_compact_revision);
   EXPECT_LE(compact_revision(), revision() - 5 * 60);
 }
 

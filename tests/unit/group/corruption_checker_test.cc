@@ -25,37 +25,36 @@ MemberHash Hash(uint64_t member, uint32_t hash, kv::Revision compact_revision = 
 }
 
 TEST(FindDivergentMembersTest, ReturnsMembersThatDifferFromMajority) {
-  const NodeId one(1), two(2), three(3);
+  const NodeId node1(1), node2(2), node3(3);
   EXPECT_THAT(FindDivergentMembers({}, 3), IsEmpty());
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7)}, 3), IsEmpty());
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 7)}, 3), IsEmpty());
-  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 7)}, 3), ElementsAre(two));
-  EXPECT_THAT(FindDivergentMembers({Hash(1, 8), Hash(2, 7), Hash(3, 7)}, 3), ElementsAre(one))
-      << "the leader";
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 7)}, 3), ElementsAre(node2));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 8), Hash(2, 7), Hash(3, 7)}, 3), ElementsAre(node1))
+      << "the leader itself diverges";
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8), Hash(4, 9), Hash(5, 7)}, 5),
-              ElementsAre(three, NodeId(4)));
+              ElementsAre(node3, NodeId(4)));
 }
 
-TEST(FindDivergentMembersTest, ReturnsAllMembersWithoutMajority) {
-  const NodeId one(1), two(2), three(3);
-  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 2), ElementsAre(one, two));
-  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 3), ElementsAre(one, two))
+TEST(FindDivergentMembersTest, ReturnsAllMembersIfNoMajorityAgrees) {
+  const NodeId node1(1), node2(2), node3(3);
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 2), ElementsAre(node1, node2));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 3), ElementsAre(node1, node2))
       << "one member is unreachable";
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 9)}, 3),
-              ElementsAre(one, two, three));
+              ElementsAre(node1, node2, node3));
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8)}, 5),
-              ElementsAre(one, two, three));
+              ElementsAre(node1, node2, node3));
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8), Hash(4, 8)}, 4),
-              ElementsAre(one, two, three, NodeId(4)));
+              ElementsAre(node1, node2, node3, NodeId(4)));
 }
 
-TEST(FindDivergentMembersTest, ChecksNonVotersWithoutCountingThem) {
-  MemberHash non_voting = Hash(4, 8);
-  non_voting.is_voter = false;
-  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), non_voting}, 3),
-              ElementsAre(NodeId(4)));
-  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), non_voting}, 1), ElementsAre(NodeId(4)));
-  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), non_voting}, 3),
+TEST(FindDivergentMembersTest, ChecksNonVotersButExcludesThemFromMajority) {
+  MemberHash non_voter = Hash(4, 8);
+  non_voter.is_voter = false;
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), non_voter}, 3), ElementsAre(NodeId(4)));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), non_voter}, 1), ElementsAre(NodeId(4)));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), non_voter}, 3),
               ElementsAre(NodeId(1), NodeId(2), NodeId(4)));
 }
 
@@ -129,7 +128,7 @@ TEST_F(CorruptionCheckerTest, RaisesAlarmForDivergentMember) {
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kAlarm));
 }
 
-TEST_F(CorruptionCheckerTest, SkipsMemberWhoseHashFails) {
+TEST_F(CorruptionCheckerTest, SkipsMemberWhoseHashRequestFails) {
   responders_[NodeId(3)] = [] { return absl::DataLossError("failed to read the local store"); };
   group_.AdvanceTime(kCheckInterval);
   EXPECT_EQ(queries_.size(), 3u);
@@ -151,12 +150,12 @@ TEST_F(CorruptionCheckerTest, AbortsOnLeaderChange) {
 
 TEST_F(CorruptionCheckerTest, RetriesRejectedAlarm) {
   responders_[NodeId(3)] = [this] {
-    group_.Hold(Task::kLog);
+    group_.Hold(WorkerKind::kLog);
     Put(std::string(5'000, 'v'));  // The backlog causes further commands to be rejected.
     return MismatchedHash();
   };
   group_.AdvanceTime(kCheckInterval);
-  group_.Release(Task::kLog);
+  group_.Release(WorkerKind::kLog);
   group_.Run();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
   group_.AdvanceTime(absl::Milliseconds(500));

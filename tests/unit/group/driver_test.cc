@@ -15,8 +15,8 @@ namespace synod::group {
 namespace {
 
 constexpr NodeId kLeader(2);
-constexpr size_t kRejectAbove = 5'000;
-constexpr size_t kDropAbove = 12'000;
+constexpr size_t kRejectThresholdBytes = 5'000;
+constexpr size_t kDropThresholdBytes = 12'000;
 
 paxos::Ballot BallotOf(uint64_t round, NodeId node) {
   return {round, node};
@@ -28,7 +28,7 @@ paxos::Command CommandOf(size_t bytes) {
 
 class DriverTest : public ::testing::Test {
  protected:
-  // Makes the replica follow the owner of `ballot`.
+  // Makes the replica a follower of `ballot.node`.
   void Follow(paxos::Ballot ballot) {
     group_.Receive(ballot.node, {paxos::Heartbeat{ballot, Slot(), 1, Slot()}});
     group_.Run();
@@ -38,14 +38,15 @@ class DriverTest : public ::testing::Test {
   // Stalls the log writer with `bytes` of pending data.
   void BuildLogBacklog(size_t bytes) {
     Follow(ballot_);
-    group_.Hold(Task::kLog);
-    group_.Receive(kLeader, {paxos::Accept{ballot_, Slot(1),
-                                           paxos::Value::OfCommands({CommandOf(bytes)}), Slot()}});
+    group_.Hold(WorkerKind::kLog);
+    group_.Receive(
+        kLeader,
+        {paxos::Accept{ballot_, Slot(1), paxos::Value::FromCommands({CommandOf(bytes)}), Slot()}});
     group_.Run();
   }
 
   // Delivers one message of each relevant type in a single batch.
-  void ReceiveOneOfEach() {
+  void ReceiveOneMessageOfEachType() {
     group_.Receive(
         kLeader,
         {paxos::PreVote{ballot_, Slot()}, paxos::Accept{ballot_, Slot(2), paxos::Value(), Slot()},
@@ -63,17 +64,17 @@ class DriverTest : public ::testing::Test {
   }
 
   const paxos::Ballot ballot_ = BallotOf(5, kLeader);
-  GroupHarness group_{nullptr, kRejectAbove, kDropAbove};
+  GroupHarness group_{nullptr, kRejectThresholdBytes, kDropThresholdBytes};
 };
 
 TEST_F(DriverTest, RepliesOnlyAfterLogSync) {
-  group_.Hold(Task::kLog);
+  group_.Hold(WorkerKind::kLog);
   group_.Receive(kLeader, {paxos::Prepare{ballot_, Slot()},
                            paxos::Accept{ballot_, Slot(1), paxos::Value(), Slot()}});
   group_.Run();
   EXPECT_TRUE(group_.TakeSent<paxos::Promise>().empty());
   EXPECT_TRUE(group_.TakeSent<paxos::Accepted>().empty());
-  group_.Release(Task::kLog);
+  group_.Release(WorkerKind::kLog);
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Promise>().size(), 1u);
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u);
@@ -81,122 +82,124 @@ TEST_F(DriverTest, RepliesOnlyAfterLogSync) {
 
 TEST_F(DriverTest, DropsNothingWithoutBacklog) {
   Follow(ballot_);
-  ReceiveOneOfEach();
+  ReceiveOneMessageOfEachType();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u);
-  EXPECT_EQ(group_.dropped(), 0u);
+  EXPECT_EQ(group_.dropped_messages(), 0u);
 }
 
 TEST_F(DriverTest, RejectsCommandsUnderBacklog) {
-  BuildLogBacklog(kRejectAbove);
-  ReceiveOneOfEach();
+  BuildLogBacklog(kRejectThresholdBytes);
+  ReceiveOneMessageOfEachType();
   EXPECT_EQ(group_.TakeSent<paxos::HeartbeatReply>().size(), 1u);
-  EXPECT_EQ(group_.dropped(), 0u);
-  const auto rejected = Propose();
+  EXPECT_EQ(group_.dropped_messages(), 0u);
+  const auto rejected_result = Propose();
   group_.Run();
-  EXPECT_EQ(*rejected, Failure::kOverloaded);
+  EXPECT_EQ(*rejected_result, Failure::kOverloaded);
 
-  group_.Release(Task::kLog);
+  group_.Release(WorkerKind::kLog);
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 2u);
-  const auto admitted = Propose();
+  const auto admitted_result = Propose();
   group_.Run();
-  EXPECT_EQ(*admitted, std::nullopt);
+  EXPECT_EQ(*admitted_result, std::nullopt);
   EXPECT_EQ(group_.TakeSent<paxos::Forward>().size(), 1u);
 }
 
 // Heartbeats and votes must still get through, or overload would turn into an outage.
-TEST_F(DriverTest, DropsPeerValuesUnderLargeBacklog) {
-  BuildLogBacklog(kDropAbove);
-  ReceiveOneOfEach();
+TEST_F(DriverTest, DropsMessagesCarryingValuesUnderLargeBacklog) {
+  BuildLogBacklog(kDropThresholdBytes);
+  ReceiveOneMessageOfEachType();
   EXPECT_EQ(group_.TakeSent<paxos::PreVoteReply>().size(), 1u);
   EXPECT_EQ(group_.TakeSent<paxos::HeartbeatReply>().size(), 1u);
-  EXPECT_EQ(group_.dropped(), 2u);
-  group_.Release(Task::kLog);
+  EXPECT_EQ(group_.dropped_messages(), 2u);
+  group_.Release(WorkerKind::kLog);
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u)
       << "only the Accept sent before the backlog is acknowledged";
 }
 
-// Otherwise, the client would have to wait until its deadline.
-TEST_F(DriverTest, FailsCommandRejectedByLeaderImmediately) {
+// The failure must be reported at once, or the client would have to wait until its deadline.
+TEST_F(DriverTest, FailsCommandImmediatelyIfLeaderRejectsIt) {
   Follow(ballot_);
-  const auto rejected = Propose();
-  const auto admitted = Propose();
+  const auto rejected_result = Propose();
+  const auto admitted_result = Propose();
   group_.Run();
   const auto forwards = group_.TakeSent<paxos::Forward>();
   ASSERT_EQ(forwards.size(), 1u);
   group_.Receive(kLeader, {paxos::Rejection{{forwards[0].commands[0].id.sequence}}});
   group_.Run();
-  EXPECT_EQ(*rejected, Failure::kOverloaded);
-  EXPECT_EQ(*admitted, std::nullopt);
+  EXPECT_EQ(*rejected_result, Failure::kOverloaded);
+  EXPECT_EQ(*admitted_result, std::nullopt);
 }
 
 // Losing the old leader must not fail a command that was forwarded to the new leader.
 TEST_F(DriverTest, LeaderChangeFailsOnlyCommandsSentToOldLeader) {
   const NodeId new_leader(3);
-  const paxos::Ballot newer = BallotOf(6, new_leader);
+  const paxos::Ballot new_ballot = BallotOf(6, new_leader);
   Follow(ballot_);
-  const auto lost = Propose();
+  const auto lost_command_result = Propose();
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Forward>().size(), 1u);
 
   // The new leader's first heartbeat and the next command are processed in the same batch.
-  group_.Receive(new_leader, {paxos::Heartbeat{newer, Slot(), 1, Slot()}});
-  const auto kept = Propose();
+  group_.Receive(new_leader, {paxos::Heartbeat{new_ballot, Slot(), 1, Slot()}});
+  const auto new_command_result = Propose();
   group_.Run();
   const auto read_requests = group_.TakeSent<paxos::ReadRequest>();
   ASSERT_EQ(read_requests.size(), 1u);
-  EXPECT_EQ(read_requests[0].ballot, newer);
+  EXPECT_EQ(read_requests[0].ballot, new_ballot);
   group_.Receive(new_leader, {paxos::ReadReply{read_requests[0].read_id, Slot()}});
   group_.Run();
-  EXPECT_EQ(*lost, Failure::kTimeoutLeaderFailed);
-  EXPECT_EQ(*kept, std::nullopt);
+  EXPECT_EQ(*lost_command_result, Failure::kTimeoutLeaderFailed);
+  EXPECT_EQ(*new_command_result, std::nullopt);
 }
 
 TEST_F(DriverTest, FailsLostCommandWhenBarrierReadTimesOut) {
   Follow(ballot_);
-  const auto lost = Propose();
+  const auto lost_command_result = Propose();
   group_.Run();
   for (int i = 0; i < 150; ++i) {
     Follow(BallotOf(6, NodeId(3)));
     group_.AdvanceTime(absl::Milliseconds(100));
   }
-  EXPECT_EQ(*lost, Failure::kTimeoutLeaderFailed);
+  EXPECT_EQ(*lost_command_result, Failure::kTimeoutLeaderFailed);
 }
 
 TEST_F(DriverTest, RejectsCallsAfterNoLeaderTimeout) {
-  const auto write = Propose();
-  std::optional<Failure> read;
-  group_->AwaitReadable(absl::InfiniteDuration(), [&read](Failure failure) { read = failure; });
+  const auto write_result = Propose();
+  std::optional<Failure> read_result;
+  group_->AwaitReadable(absl::InfiniteDuration(),
+                        [&read_result](Failure failure) { read_result = failure; });
   group_.Run();
-  EXPECT_EQ(*write, std::nullopt);
+  EXPECT_EQ(*write_result, std::nullopt);
   group_.AdvanceTime(absl::Seconds(4));
-  EXPECT_EQ(*write, Failure::kNoLeader);
-  EXPECT_EQ(read, Failure::kNoLeader);
-  const auto next = Propose();
+  EXPECT_EQ(*write_result, Failure::kNoLeader);
+  EXPECT_EQ(read_result, Failure::kNoLeader);
+  const auto next_result = Propose();
   group_.Run();
-  EXPECT_EQ(*next, Failure::kNoLeader) << "must fail immediately";
+  EXPECT_EQ(*next_result, Failure::kNoLeader) << "must fail immediately";
 }
 
 TEST_F(DriverTest, CompletesFailedReadsOnCompletionWorker) {
   constexpr int kReads = 20'000;
-  int completed = 0;
-  group_.Hold(Task::kComplete);
+  int completed_reads = 0;
+  group_.Hold(WorkerKind::kCompletion);
   for (int i = 0; i < kReads; ++i) {
-    group_->AwaitReadable(absl::InfiniteDuration(), [&completed](Failure) { ++completed; });
+    group_->AwaitReadable(absl::InfiniteDuration(),
+                          [&completed_reads](Failure) { ++completed_reads; });
   }
   group_.AdvanceTime(absl::Seconds(4));
-  EXPECT_EQ(completed, 0);
-  group_.Release(Task::kComplete);
+  EXPECT_EQ(completed_reads, 0);
+  group_.Release(WorkerKind::kCompletion);
   group_.Run();
-  EXPECT_EQ(completed, kReads);
+  EXPECT_EQ(completed_reads, kReads);
 }
 
 TEST_F(DriverTest, StopFailsPendingCalls) {
-  const auto write = Propose();
+  const auto write_result = Propose();
   group_.Run();
   group_->Stop();
-  EXPECT_EQ(*write, Failure::kStopped);
+  EXPECT_EQ(*write_result, Failure::kStopped);
   EXPECT_EQ(*Propose(), Failure::kStopped);
 }
 

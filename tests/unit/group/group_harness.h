@@ -23,25 +23,26 @@ class GroupHarness final {
  public:
   static constexpr NodeId kSelf{1};
 
-  // If not null, `state` must outlive the harness. `reject_above` and `drop_above` set the backlog
-  // limits in Driver::Options.
+  // If not null, `state` must outlive the harness. The two thresholds are the log backlog sizes at
+  // which the driver starts to reject commands and to drop messages (see Driver::Options).
   explicit GroupHarness(
-      AppliedState* state = nullptr, size_t reject_above = 32 << 20, size_t drop_above = 128 << 20,
+      AppliedState* state = nullptr, size_t reject_threshold_bytes = 32 << 20,
+      size_t drop_threshold_bytes = 128 << 20,
       const paxos::Configuration& members = testing::ConfigurationOf({kSelf, NodeId(2), NodeId(3)}))
       : node_({.id = kSelf,
                .initial_configuration = paxos::ConfigurationHistory(members),
                .may_vote = true,
                .window = 128,
-               .reject_commands_above = reject_above,
-               .drop_messages_above = drop_above,
+               .reject_commands_backlog_bytes = reject_threshold_bytes,
+               .drop_messages_backlog_bytes = drop_threshold_bytes,
                .state = state},
-              {transcript_, network_, others_}) {
+              {transcript_, network_, other_nodes_}) {
     SYNOD_CHECK(node_.Start().ok());
   }
 
   void Run() { node_.workers().Run(); }
-  void Hold(Task task) { node_.workers().Hold(task); }
-  void Release(Task task) { node_.workers().Release(task); }
+  void Hold(WorkerKind task) { node_.workers().Hold(task); }
+  void Release(WorkerKind task) { node_.workers().Release(task); }
   void AdvanceTime(absl::Duration time) {
     node_.clock().Advance(time);
     Run();
@@ -59,13 +60,13 @@ class GroupHarness final {
   // Removes and returns the sent messages of type `Body`, in the order they were sent.
   template <class Body>
   std::vector<Body> TakeSent() {
-    std::vector<Body> found;
+    std::vector<Body> sent_bodies;
     while (auto message = network_.TakeFirst([](const paxos::Message& sent) {
       return std::holds_alternative<Body>(sent.body);
     })) {
-      found.push_back(std::get<Body>(std::move(message->body)));
+      sent_bodies.push_back(std::get<Body>(std::move(message->body)));
     }
-    return found;
+    return sent_bodies;
   }
 
   void SetResultObserver(std::function<void(absl::Span<const kv::Result>)> observer) {
@@ -74,7 +75,7 @@ class GroupHarness final {
 
   Group& operator*() { return node_.group(); }
   Group* operator->() { return &node_.group(); }
-  uint64_t dropped() {
+  uint64_t dropped_messages() {
     node_.group().UpdateMetrics();
     return static_cast<uint64_t>(
         testing::NullTelemetry::ForThisThread().metrics.messages_dropped.Value());
@@ -83,7 +84,7 @@ class GroupHarness final {
  private:
   scenarios::Transcript transcript_;
   scenarios::Network network_;
-  const std::map<NodeId, std::unique_ptr<scenarios::Node>> others_;
+  const std::map<NodeId, std::unique_ptr<scenarios::Node>> other_nodes_;
   scenarios::Node node_;
 };
 

@@ -13,38 +13,38 @@ paxos::Command CommandWithBytes(size_t bytes) {
   return {{NodeId(1), 1}, std::string(bytes, 'x')};
 }
 
-paxos::Message AcceptOf(size_t bytes) {
+paxos::Message AcceptWithBytes(size_t bytes) {
   paxos::Accept accept;
-  accept.value = paxos::Value::OfCommands({CommandWithBytes(bytes)});
+  accept.value = paxos::Value::FromCommands({CommandWithBytes(bytes)});
   return {GroupId(1), NodeId(2), NodeId(1), accept};
 }
 
 class InboxTest : public ::testing::Test {
  protected:
   testing::ManualWorkers workers_;
-  const std::unique_ptr<Worker> driver_ = workers_.New(Task::kDrive);
+  const std::unique_ptr<Worker> driver_ = workers_.New(WorkerKind::kDriver);
 };
 
 TEST_F(InboxTest, TakeDrainsAllInputs) {
   Inbox inbox({}, driver_.get());
   Inputs inputs;
   EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(1)));
-  inbox.PostMessages({AcceptOf(1)});
-  inbox.PostMessages({AcceptOf(1), AcceptOf(1)});
+  inbox.PostMessages({AcceptWithBytes(1)});
+  inbox.PostMessages({AcceptWithBytes(1), AcceptWithBytes(1)});
   inbox.PostPersisted(3);
   inbox.PostPersisted(2);
-  inbox.PostDurable(Slot(8));
+  inbox.PostDurableSlot(Slot(8));
   inbox.Take(inputs);
   EXPECT_EQ(inputs.commands.size(), 1u);
   EXPECT_EQ(inputs.messages.size(), 3u);
-  EXPECT_EQ(inputs.persisted, 3u) << "the highest token wins";
-  EXPECT_EQ(inputs.durable_applied, Slot(8));
+  EXPECT_EQ(inputs.persisted_token, 3u) << "the highest token wins";
+  EXPECT_EQ(inputs.durable_applied_slot, Slot(8));
   inbox.Take(inputs);
   EXPECT_TRUE(inputs.empty());
 }
 
 TEST_F(InboxTest, RejectsCommandsOverLimit) {
-  Inbox inbox({.command_bytes = 1000, .message_bytes = 1000}, driver_.get());
+  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_.get());
   EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700)));
   EXPECT_FALSE(inbox.PostCommand(CommandWithBytes(700)));
   Inputs inputs;
@@ -53,9 +53,9 @@ TEST_F(InboxTest, RejectsCommandsOverLimit) {
 }
 
 TEST_F(InboxTest, DropsAndCountsMessagesOverLimit) {
-  Inbox inbox({.command_bytes = 1000, .message_bytes = 1000}, driver_.get());
-  inbox.PostMessages({AcceptOf(700)});
-  inbox.PostMessages({AcceptOf(700), AcceptOf(1)});
+  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_.get());
+  inbox.PostMessages({AcceptWithBytes(700)});
+  inbox.PostMessages({AcceptWithBytes(700), AcceptWithBytes(1)});
   EXPECT_EQ(inbox.messages_dropped_total(), 2u);
   Inputs inputs;
   inbox.Take(inputs);
@@ -63,9 +63,9 @@ TEST_F(InboxTest, DropsAndCountsMessagesOverLimit) {
 }
 
 TEST_F(InboxTest, AcceptsOversizedMessageWhenEmpty) {
-  Inbox inbox({.command_bytes = 1000, .message_bytes = 1000}, driver_.get());
-  inbox.PostMessages({AcceptOf(5000)});
-  inbox.PostMessages({AcceptOf(1)});
+  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_.get());
+  inbox.PostMessages({AcceptWithBytes(5000)});
+  inbox.PostMessages({AcceptWithBytes(1)});
   EXPECT_EQ(inbox.messages_dropped_total(), 1u);
   Inputs inputs;
   inbox.Take(inputs);
@@ -81,7 +81,7 @@ TEST_F(InboxTest, PostPersistedWakesDriverButPostDurableDoesNot) {
   });
   workers_.Run();
   runs = 0;
-  inbox.PostDurable(Slot(1));
+  inbox.PostDurableSlot(Slot(1));
   workers_.Run();
   EXPECT_EQ(runs, 0);
   inbox.PostPersisted(1);

@@ -18,8 +18,8 @@ using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
 constexpr absl::Duration kInterval = absl::Seconds(1);
-constexpr Ballot kFirst{1, NodeId(1)};
-constexpr Ballot kLater{3, NodeId(1)};
+constexpr Ballot kFirstBallot{1, NodeId(1)};
+constexpr Ballot kLaterBallot{3, NodeId(1)};
 
 class LeaderTasksTest : public ::testing::Test {
  protected:
@@ -27,15 +27,15 @@ class LeaderTasksTest : public ::testing::Test {
     tasks_.RunEvery(kInterval,
                     [this](const paxos::ReplicaStatus& status, std::function<void()> done) {
                       run_ballots_.push_back(status.leader_ballot);
-                      done_ = std::move(done);
+                      done_callback_ = std::move(done);
                     });
     tasks_.Start();
   }
 
-  void BecomeLeader(Ballot ballot, bool serves = true) {
+  void BecomeLeader(Ballot ballot, bool is_serving = true) {
     paxos::ReplicaStatus status;
     status.leader_ballot = ballot;
-    status.leader_serving = serves;
+    status.leader_serving = is_serving;
     tasks_.OnStatus(status);
   }
 
@@ -47,30 +47,30 @@ class LeaderTasksTest : public ::testing::Test {
 
   testing::ManualClock clock_;
   testing::ManualWorkers workers_;
-  LeaderTasks tasks_{&clock_, workers_.New(Task::kLead)};
+  LeaderTasks tasks_{&clock_, workers_.New(WorkerKind::kLeaderTasks)};
   std::vector<Ballot> run_ballots_;
-  std::function<void()> done_;
+  std::function<void()> done_callback_;
 };
 
 TEST_F(LeaderTasksTest, RunsOnlyOnServingLeader) {
-  BecomeLeader(kFirst, /*serves=*/false);
+  BecomeLeader(kFirstBallot, /*is_serving=*/false);
   AdvanceTime(kInterval);
   EXPECT_THAT(run_ballots_, IsEmpty());
-  EXPECT_FALSE(tasks_.IsLeaderAt(kFirst));
-  BecomeLeader(kFirst);
+  EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot));
+  BecomeLeader(kFirstBallot);
   AdvanceTime(kInterval);
-  EXPECT_THAT(run_ballots_, ElementsAre(kFirst));
-  EXPECT_TRUE(tasks_.IsLeaderAt(kFirst));
-  BecomeLeader(kLater);
-  EXPECT_FALSE(tasks_.IsLeaderAt(kFirst)) << "the old ballot stays invalid after reelection";
+  EXPECT_THAT(run_ballots_, ElementsAre(kFirstBallot));
+  EXPECT_TRUE(tasks_.IsLeaderAt(kFirstBallot));
+  BecomeLeader(kLaterBallot);
+  EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot)) << "the old ballot stays invalid after reelection";
 }
 
 TEST_F(LeaderTasksTest, ReschedulesOneIntervalAfterCompletion) {
-  BecomeLeader(kFirst);
+  BecomeLeader(kFirstBallot);
   AdvanceTime(kInterval);
   AdvanceTime(5 * kInterval);
   EXPECT_EQ(run_ballots_.size(), 1u);
-  done_();
+  done_callback_();
   AdvanceTime(kInterval - absl::Nanoseconds(1));
   EXPECT_EQ(run_ballots_.size(), 1u);
   AdvanceTime(absl::Nanoseconds(1));
@@ -78,13 +78,13 @@ TEST_F(LeaderTasksTest, ReschedulesOneIntervalAfterCompletion) {
 }
 
 TEST_F(LeaderTasksTest, ShutdownRunsScheduledWorkAndRejectsNewWork) {
-  BecomeLeader(kFirst);
+  BecomeLeader(kFirstBallot);
   int runs = 0;
   EXPECT_TRUE(tasks_.RunAfter(absl::Hours(1), [&] { ++runs; }));
   tasks_.Shutdown();
   EXPECT_EQ(runs, 1);
   EXPECT_FALSE(tasks_.RunAfter(absl::ZeroDuration(), [&] { ++runs; }));
-  EXPECT_FALSE(tasks_.IsLeaderAt(kFirst));
+  EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot));
   AdvanceTime(2 * kInterval);
   EXPECT_EQ(runs, 1);
   EXPECT_THAT(run_ballots_, IsEmpty());

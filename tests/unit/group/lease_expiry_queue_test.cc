@@ -16,7 +16,7 @@ constexpr absl::Duration kNow = absl::Hours(1);
 constexpr int64_t kLowestLeaseId = std::numeric_limits<int64_t>::min();
 
 GrantRef Ref(int64_t id) {
-  return {.id = id, .grant = id};
+  return {.id = id, .grant_id = id};
 }
 
 TEST(LeaseExpiryQueueTest, ExpiresLeasesInDeadlineOrder) {
@@ -59,7 +59,7 @@ TEST(LeaseExpiryQueueTest, RetryExpiryRequeuesLease) {
 TEST(LeaseExpiryQueueTest, TakeOverExtendsRemainingTtl) {
   LeaseExpiryQueue queue;
   queue.TakeOver({.id = 1, .ttl = 60, .grant = 1}, kNow, absl::Seconds(1));
-  queue.TakeOver({.id = 2, .ttl = 60, .remaining = 25, .grant = 2}, kNow, absl::Seconds(1));
+  queue.TakeOver({.id = 2, .ttl = 60, .remaining_ttl = 25, .grant = 2}, kNow, absl::Seconds(1));
   EXPECT_EQ(queue.Find(1)->expiry, kNow + absl::Seconds(61));
   EXPECT_EQ(queue.Find(2)->expiry, kNow + absl::Seconds(26));
   queue.Renew(1, kNow + absl::Seconds(30));
@@ -69,10 +69,10 @@ TEST(LeaseExpiryQueueTest, TakeOverExtendsRemainingTtl) {
 
 TEST(LeaseExpiryQueueTest, IgnoresStaleGrantRef) {
   LeaseExpiryQueue queue;
-  queue.Grant({.id = 1, .grant = 1}, 10, kNow);
-  queue.Grant({.id = 1, .grant = 2}, 60, kNow);
-  queue.SetCheckpointState({.id = 1, .grant = 1}, LeaseExpiryQueue::CheckpointState::kStored);
-  queue.Remove({.id = 1, .grant = 1});
+  queue.Grant({.id = 1, .grant_id = 1}, 10, kNow);
+  queue.Grant({.id = 1, .grant_id = 2}, 60, kNow);
+  queue.SetCheckpointState({.id = 1, .grant_id = 1}, LeaseExpiryQueue::CheckpointState::kStored);
+  queue.Remove({.id = 1, .grant_id = 1});
   EXPECT_EQ(queue.Find(1)->checkpoint_state, LeaseExpiryQueue::CheckpointState::kNone);
   EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(59), 9), IsEmpty());
   EXPECT_THAT(queue.TakeExpired(kNow + absl::Seconds(60), 9), ElementsAre(GrantRef{1, 2}));
@@ -80,10 +80,10 @@ TEST(LeaseExpiryQueueTest, IgnoresStaleGrantRef) {
 
 TEST(LeaseExpiryQueueTest, CheckpointsUnrenewedLeaseOnce) {
   LeaseExpiryQueue queue;
-  const auto due_after = [&](int seconds) {
+  const auto checkpoints_due_after = [&](int seconds) {
     std::vector<GrantRef> refs;
     for (const auto& due :
-         queue.TakeCheckpoints(kLowestLeaseId, kNow + absl::Seconds(seconds)).due) {
+         queue.TakeCheckpoints(kLowestLeaseId, kNow + absl::Seconds(seconds)).due_leases) {
       refs.push_back(due.ref);
       queue.SetCheckpointState(due.ref, LeaseExpiryQueue::CheckpointState::kStored);
     }
@@ -93,25 +93,25 @@ TEST(LeaseExpiryQueueTest, CheckpointsUnrenewedLeaseOnce) {
   queue.Grant(Ref(2), 300, kNow);
   queue.Grant(Ref(3), 300, kNow);
   queue.Renew(3, kNow);
-  EXPECT_THAT(due_after(0), ElementsAre(Ref(1)));
-  EXPECT_THAT(due_after(2), ElementsAre(Ref(2)));
-  EXPECT_THAT(due_after(149), IsEmpty());
-  EXPECT_THAT(due_after(150), ElementsAre(Ref(3)));
-  EXPECT_THAT(due_after(299), IsEmpty());
+  EXPECT_THAT(checkpoints_due_after(0), ElementsAre(Ref(1)));
+  EXPECT_THAT(checkpoints_due_after(2), ElementsAre(Ref(2)));
+  EXPECT_THAT(checkpoints_due_after(149), IsEmpty());
+  EXPECT_THAT(checkpoints_due_after(150), ElementsAre(Ref(3)));
+  EXPECT_THAT(checkpoints_due_after(299), IsEmpty());
   EXPECT_EQ(queue.TakeCheckpoints(kLowestLeaseId, kNow).earliest_expiry, kNow + absl::Seconds(300));
 }
 
 TEST(LeaseExpiryQueueTest, PaginatesCheckpoints) {
   LeaseExpiryQueue queue;
   for (int64_t id = 1; id <= 2500; ++id) queue.Grant(Ref(id), 3600, kNow);
-  std::optional<int64_t> from = kLowestLeaseId;
+  std::optional<int64_t> start_id = kLowestLeaseId;
   for (const size_t size : {1000, 1000, 500}) {
-    ASSERT_TRUE(from.has_value());
-    const auto page = queue.TakeCheckpoints(*from, kNow + absl::Minutes(5));
-    EXPECT_THAT(page.due, SizeIs(size));
-    from = page.next;
+    ASSERT_TRUE(start_id.has_value());
+    const auto page = queue.TakeCheckpoints(*start_id, kNow + absl::Minutes(5));
+    EXPECT_THAT(page.due_leases, SizeIs(size));
+    start_id = page.next_page_id;
   }
-  EXPECT_FALSE(from.has_value());
+  EXPECT_FALSE(start_id.has_value());
 }
 
 }  // namespace

@@ -32,8 +32,8 @@ class LessorTest : public ::testing::Test {
     group_.SetResultObserver([this](absl::Span<const kv::Result> results) {
       lessor_.OnApplied(results);
       const auto is_final_revocation = [](const kv::Result& result) {
-        const auto* revoked = std::get_if<kv::LeaseRevokeResponse>(&result.response);
-        return revoked != nullptr && !revoked->more;
+        const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
+        return revoke_response != nullptr && !revoke_response->more;
       };
       const auto count = std::count_if(results.begin(), results.end(), is_final_revocation);
       max_revocations_per_batch_ = std::max(max_revocations_per_batch_, static_cast<size_t>(count));
@@ -45,7 +45,7 @@ class LessorTest : public ::testing::Test {
   void AwaitLeadership() {
     while (Query(kUnknownLease).kind == Kind::kRetry) group_.AdvanceTime(absl::Milliseconds(100));
   }
-  void Depose() {
+  void DeposeLeader() {
     group_.Receive(NodeId(2), {paxos::Heartbeat{{round_ += 100, NodeId(2)}, Slot(), 1, Slot()}});
     group_.Run();
   }
@@ -80,19 +80,19 @@ class LessorTest : public ::testing::Test {
   bool HasKey(int64_t id) {
     return state_.View()->Range({.key = std::to_string(id)}).response.count == 1;
   }
-  kv::Lease Stored(int64_t id) { return state_.View()->FindLease(id).response.value(); }
+  kv::Lease StoredLease(int64_t id) { return state_.View()->FindLease(id).response.value(); }
 
-  LeaseResult Query(int64_t id, bool renew = false, int64_t grant = 0) {
+  LeaseResult Query(int64_t id, bool renew = false, int64_t grant_id = 0) {
     std::vector<LeaseResult> results;
-    lessor_.Query({{id, renew, grant}}, absl::InfiniteDuration(),
+    lessor_.Query({{id, renew, grant_id}}, absl::InfiniteDuration(),
                   [&](std::vector<LeaseResult> received) { results = std::move(received); });
     while (results.empty()) group_.AdvanceTime(absl::Milliseconds(10));
     return results.front();
   }
   // Tries twice, because the first attempt may only clear a checkpoint.
   LeaseResult Renew(int64_t id) {
-    const LeaseResult first = Query(id, /*renew=*/true);
-    return first.kind == Kind::kRetry ? Query(id, /*renew=*/true) : first;
+    const LeaseResult first_result = Query(id, /*renew=*/true);
+    return first_result.kind == Kind::kRetry ? Query(id, /*renew=*/true) : first_result;
   }
 
   static constexpr int64_t kUnknownLease = 9999;
@@ -112,50 +112,50 @@ TEST_F(LessorTest, ExpiryDeletesLeaseAndKeys) {
   EXPECT_TRUE(HasKey(1));
   group_.AdvanceTime(2 * kExpirySlack);
   EXPECT_FALSE(HasKey(1));
-  EXPECT_EQ(Query(1), (LeaseResult{Kind::kNoLease, 0}));
+  EXPECT_EQ(Query(1), (LeaseResult{Kind::kNotFound, 0}));
 }
 
 TEST_F(LessorTest, RenewRestartsTtl) {
   Grant(1, 10);
   for (int i = 0; i < 3; ++i) {
     group_.AdvanceTime(absl::Seconds(4));
-    EXPECT_EQ(Query(1), (LeaseResult{Kind::kSeconds, 5}));
-    EXPECT_EQ(Renew(1), (LeaseResult{Kind::kSeconds, 10}));
+    EXPECT_EQ(Query(1), (LeaseResult{Kind::kOk, 5}));
+    EXPECT_EQ(Renew(1), (LeaseResult{Kind::kOk, 10}));
   }
   group_.AdvanceTime(absl::Seconds(10) - kExpirySlack);
   EXPECT_TRUE(HasKey(1));
   group_.AdvanceTime(2 * kExpirySlack);
   EXPECT_FALSE(HasKey(1));
-  EXPECT_EQ(Renew(1), (LeaseResult{Kind::kNoLease, 0}));
+  EXPECT_EQ(Renew(1), (LeaseResult{Kind::kNotFound, 0}));
 }
 
 TEST_F(LessorTest, RenewBypassesLog) {
   Grant(1, 10);
   Renew(1);
-  const Slot applied = state_.View()->applied();
+  const Slot applied_slot = state_.View()->applied();
   for (int i = 0; i < 100; ++i) {
     group_.AdvanceTime(absl::Seconds(4));
     Renew(1);
   }
-  EXPECT_EQ(state_.View()->applied(), applied);
+  EXPECT_EQ(state_.View()->applied(), applied_slot);
 }
 
 TEST_F(LessorTest, CannotRenewExpiredLeaseBeforeRevocation) {
   Grant(1, 10);
-  group_.Hold(Task::kLead);
+  group_.Hold(WorkerKind::kLeaderTasks);
   group_.AdvanceTime(absl::Seconds(11));
   EXPECT_EQ(Renew(1).kind, Kind::kRetry);
   EXPECT_TRUE(HasKey(1));
-  group_.Release(Task::kLead);
+  group_.Release(WorkerKind::kLeaderTasks);
   group_.Run();
-  EXPECT_EQ(Renew(1).kind, Kind::kNoLease);
+  EXPECT_EQ(Renew(1).kind, Kind::kNotFound);
 }
 
 TEST_F(LessorTest, NewLeaderRestartsTtlOfRenewedLease) {
   Grant(1, 10);
   Renew(1);
   group_.AdvanceTime(absl::Seconds(4));
-  Depose();
+  DeposeLeader();
   AwaitLeadership();
   group_.AdvanceTime(absl::Seconds(9));
   EXPECT_TRUE(HasKey(1));
@@ -168,85 +168,86 @@ TEST_F(LessorTest, NewLeaderRestoresRemainingTtl) {
   group_.AdvanceTime(absl::Minutes(50) - absl::Seconds(20));
   Grant(2, 30);
   group_.AdvanceTime(absl::Seconds(20));
-  Depose();
+  DeposeLeader();
   AwaitLeadership();
-  EXPECT_NEAR(Query(1).seconds, 601, 2);
-  EXPECT_NEAR(Query(2).seconds, 11, 1);
+  EXPECT_NEAR(Query(1).ttl_seconds, 601, 2);
+  EXPECT_NEAR(Query(2).ttl_seconds, 11, 1);
 }
 
 TEST_F(LessorTest, FrequentLeaderChangesDoNotKeepLeaseAlive) {
   Grant(1, 20);
-  const absl::Duration granted = Now();
-  absl::Duration without_leader;
-  int changes = 0;
-  for (absl::Duration next_change = granted + absl::Seconds(8); HasKey(1);) {
-    ASSERT_LT(Now() - granted, absl::Seconds(60));
+  const absl::Duration grant_time = Now();
+  absl::Duration leaderless_time;
+  int leader_changes = 0;
+  for (absl::Duration next_change_time = grant_time + absl::Seconds(8); HasKey(1);) {
+    ASSERT_LT(Now() - grant_time, absl::Seconds(60));
     AdvanceInSteps(absl::Milliseconds(100));
-    if (Now() < next_change) continue;
-    const absl::Duration deposed = Now();
-    Depose();
+    if (Now() < next_change_time) continue;
+    const absl::Duration depose_time = Now();
+    DeposeLeader();
     AwaitLeadership();
-    without_leader += Now() - deposed;
-    next_change += absl::Seconds(8);
-    ++changes;
+    leaderless_time += Now() - depose_time;
+    next_change_time += absl::Seconds(8);
+    ++leader_changes;
   }
-  const absl::Duration lifetime = Now() - granted - without_leader;
-  EXPECT_GE(lifetime, absl::Seconds(20) + changes * kElectionTimeout);
-  // Each change also loses the time since the last checkpoint.
-  EXPECT_LE(lifetime, absl::Seconds(21) + changes * (kElectionTimeout + absl::Seconds(1)));
+  const absl::Duration lifetime = Now() - grant_time - leaderless_time;
+  EXPECT_GE(lifetime, absl::Seconds(20) + leader_changes * kElectionTimeout);
+  // The time between the last checkpoint and each leader change is not counted against the lease
+  // either.
+  EXPECT_LE(lifetime, absl::Seconds(21) + leader_changes * (kElectionTimeout + absl::Seconds(1)));
 }
 
-TEST_F(LessorTest, StableLeaderRarelyCheckpointsLongLease) {
+TEST_F(LessorTest, StableLeaderRarelyCheckpointsLeaseWithLongTtl) {
   Grant(1, 3600);
   AdvanceInSteps(absl::Minutes(5));
-  const Slot applied = state_.View()->applied();
+  const Slot applied_slot = state_.View()->applied();
   AdvanceInSteps(absl::Minutes(1));
-  EXPECT_LE(state_.View()->applied() - applied, 4u);
+  EXPECT_LE(state_.View()->applied() - applied_slot, 4u);
 }
 
 TEST_F(LessorTest, InFlightExpiryIgnoresReusedLeaseId) {
   Grant(500, 2);
   group_.AdvanceTime(absl::Milliseconds(1600));
-  group_.Hold(Task::kApply);
+  group_.Hold(WorkerKind::kApply);
   Submit(kv::LeaseRevokeRequest{500});
   Submit(kv::LeaseGrantRequest{500, 600});
   Submit(kv::PutRequest{.key = "500", .lease = 500});
   AdvanceInSteps(absl::Seconds(1));
-  group_.Release(Task::kApply);
+  group_.Release(WorkerKind::kApply);
   AdvanceInSteps(absl::Seconds(5));
   EXPECT_TRUE(HasKey(500));
-  EXPECT_NEAR(Query(500).seconds, 595, 1);
+  EXPECT_NEAR(Query(500).ttl_seconds, 595, 1);
 }
 
 TEST_F(LessorTest, InFlightCheckpointIgnoresReusedLeaseId) {
   Grant(500, 10);
-  group_.Hold(Task::kApply);
+  group_.Hold(WorkerKind::kApply);
   Submit(kv::LeaseRevokeRequest{500});
   Submit(kv::LeaseGrantRequest{500, 600});
   AdvanceInSteps(absl::Seconds(7));
-  group_.Release(Task::kApply);
+  group_.Release(WorkerKind::kApply);
   group_.Run();
-  EXPECT_EQ(Stored(500).remaining, 0);
+  EXPECT_EQ(StoredLease(500).remaining_ttl, 0);
 }
 
 TEST_F(LessorTest, RenewOfStaleGrantDoesNotRenewNewGrant) {
   Grant(1, 10);
-  const int64_t old_grant = Stored(1).grant;
+  const int64_t old_grant_id = StoredLease(1).grant;
   Apply(kv::LeaseRevokeRequest{1});
   Grant(1, 10);
-  EXPECT_EQ(Query(1, /*renew=*/true, old_grant).kind, Kind::kNoLease);
-  EXPECT_EQ(Query(1, /*renew=*/true, Stored(1).grant).kind, Kind::kSeconds);
+  EXPECT_EQ(Query(1, /*renew=*/true, old_grant_id).kind, Kind::kNotFound);
+  EXPECT_EQ(Query(1, /*renew=*/true, StoredLease(1).grant).kind, Kind::kOk);
 }
 
-// Otherwise, the next leader would expire the lease before the TTL returned to the client has
-// elapsed.
+// A renewal must clear the checkpoint before it succeeds. Otherwise, the next leader would expire
+// the lease before the TTL returned to the client has elapsed.
 TEST_F(LessorTest, RenewClearsCheckpointFirst) {
   Grant(1, 3600);
   group_.AdvanceTime(absl::Minutes(50));
   EXPECT_EQ(Query(1, /*renew=*/true).kind, Kind::kRetry);
   group_.Run();
-  EXPECT_EQ(Stored(1).remaining, 0);
-  EXPECT_EQ(Renew(1), (LeaseResult{Kind::kSeconds, 3600}));
+  EXPECT_EQ(StoredLease(1).remaining_ttl, 0);
+  EXPECT_EQ(Renew(1), (LeaseResult{Kind::kOk, 3600}));
 }
 
 TEST_F(LessorTest, LimitsConcurrentRevocations) {
@@ -258,7 +259,7 @@ TEST_F(LessorTest, LimitsConcurrentRevocations) {
   EXPECT_LE(max_revocations_per_batch_, 64u);
 }
 
-// Revoking a large lease is expensive and delays other commands.
+// Revoking a lease with many keys is expensive and delays other commands.
 TEST_F(LessorTest, RevokesLargeLeasesOneAtATime) {
   for (int64_t id = 1; id <= 4; ++id) {
     Apply(kv::LeaseGrantRequest{id, 10});
@@ -275,7 +276,7 @@ TEST_F(LessorTest, RevokesLargeLeasesOneAtATime) {
 
 TEST_F(LessorTest, TakeoverLoadsAllLeasePages) {
   for (int64_t id = 1; id <= 2500; ++id) Apply(kv::LeaseGrantRequest{id, 10});
-  Depose();
+  DeposeLeader();
   AwaitLeadership();
   group_.AdvanceTime(absl::Seconds(11) + kExpirySlack);
   EXPECT_TRUE(state_.View()->Leases(0, 1).response.empty());

@@ -14,14 +14,15 @@ class PendingTableTest : public ::testing::Test {
   // Adds a proposal that records its outcome in `outcomes_`. Returns its sequence number, or 0 if
   // the table is full.
   uint64_t Add(absl::Duration deadline) {
-    const uint64_t expected = next_++;
-    ProposeDone done = [this, expected](ProposeOutcome outcome) {
-      EXPECT_TRUE(outcomes_.emplace(expected, std::move(outcome)).second) << "completed twice";
+    const uint64_t expected_sequence = next_sequence_++;
+    ProposeCallback done = [this, expected_sequence](ProposeOutcome outcome) {
+      EXPECT_TRUE(outcomes_.emplace(expected_sequence, std::move(outcome)).second)
+          << "completed twice";
     };
     const auto id = table_.Add(deadline, done, [](paxos::CommandId) { return true; });
     if (!id) return 0;
     EXPECT_EQ(id->origin, NodeId(7));
-    EXPECT_EQ(id->sequence, expected);
+    EXPECT_EQ(id->sequence, expected_sequence);
     return id->sequence;
   }
 
@@ -30,7 +31,7 @@ class PendingTableTest : public ::testing::Test {
   void SetUp() override { completions_.Start(); }
   Failure FailureOf(uint64_t sequence) { return outcomes_.at(sequence).failure; }
 
-  uint64_t next_ = 100;
+  uint64_t next_sequence_ = 100;
   testing::ManualWorkers workers_;
   CompletionPool completions_{workers_, 1};
   PendingTable table_{NodeId(7), 100, /*max_pending=*/3, &completions_};
@@ -50,27 +51,28 @@ TEST_F(PendingTableTest, ResolveDeliversResult) {
   EXPECT_EQ(table_.size(), 1u);
   table_.Resolve({{second, result}});
   Run();
-  EXPECT_EQ(outcomes_.size(), 1u) << "applied again after a restart";
+  EXPECT_EQ(outcomes_.size(), 1u)
+      << "a command that is reapplied after a restart must not complete twice";
   table_.Fail({first, second}, Failure::kOverloaded);
   Run();
   EXPECT_EQ(FailureOf(first), Failure::kOverloaded);
 }
 
 TEST_F(PendingTableTest, LimitsMemoryOfUndeliveredResults) {
-  constexpr size_t kLimit = PendingTable::kMaxMemory;
-  const uint64_t pending = Add(absl::Seconds(1));
+  constexpr size_t kLimit = PendingTable::kMaxResultBytes;
+  const uint64_t sequence = Add(absl::Seconds(1));
   EXPECT_TRUE(table_.ReserveMemory(kLimit));
   EXPECT_FALSE(table_.ReserveMemory(1));
-  table_.Resolve({{pending, {}, kLimit}});
+  table_.Resolve({{sequence, {}, kLimit}});
   EXPECT_FALSE(table_.ReserveMemory(1)) << "the result has not been delivered yet";
   Run();
   EXPECT_TRUE(table_.ReserveMemory(kLimit));
-  table_.Resolve({{pending, {}, kLimit}});
+  table_.Resolve({{sequence, {}, kLimit}});
   EXPECT_TRUE(table_.ReserveMemory(kLimit)) << "a result without a waiter releases its memory";
 }
 
 TEST_F(PendingTableTest, RejectsProposalsOverLimit) {
-  ProposeDone done = [](const ProposeOutcome&) {};
+  ProposeCallback done = [](const ProposeOutcome&) {};
   const auto reject = [](paxos::CommandId) { return false; };
   EXPECT_EQ(table_.Add(absl::Seconds(1), done, reject), std::nullopt);
   for (int i = 0; i < 3; ++i) EXPECT_NE(Add(absl::Seconds(1)), 0u);
@@ -80,18 +82,18 @@ TEST_F(PendingTableTest, RejectsProposalsOverLimit) {
 }
 
 TEST_F(PendingTableTest, ExpiresExactlyAtDeadline) {
-  const uint64_t late = Add(absl::Seconds(3));
-  const uint64_t early = Add(absl::Seconds(1));
+  const uint64_t late_proposal = Add(absl::Seconds(3));
+  const uint64_t early_proposal = Add(absl::Seconds(1));
   table_.Expire(absl::Seconds(1) - absl::Nanoseconds(1));
   Run();
   EXPECT_TRUE(outcomes_.empty());
   table_.Expire(absl::Seconds(1));
   Run();
-  EXPECT_EQ(FailureOf(early), Failure::kTimeout);
-  EXPECT_EQ(outcomes_.count(late), 0u);
+  EXPECT_EQ(FailureOf(early_proposal), Failure::kTimeout);
+  EXPECT_EQ(outcomes_.count(late_proposal), 0u);
   table_.Expire(absl::Seconds(3));
   Run();
-  EXPECT_EQ(FailureOf(late), Failure::kTimeout);
+  EXPECT_EQ(FailureOf(late_proposal), Failure::kTimeout);
   EXPECT_EQ(table_.failed_total(), 2u);
 }
 

@@ -10,13 +10,13 @@
 namespace synod::group {
 namespace {
 
-using Added = ReadBatcher::Added;
+using AddResult = ReadBatcher::AddResult;
 
 class ReadBatcherTest : public ::testing::Test {
  protected:
-  Added Add(int id, absl::Duration deadline = absl::Seconds(10)) {
-    ReadableDone done = [this, id](Failure failure) {
-      EXPECT_TRUE(completed_.emplace(id, failure).second) << id << " completed twice";
+  AddResult Add(int id, absl::Duration deadline = absl::Seconds(10)) {
+    ReadCallback done = [this, id](Failure failure) {
+      EXPECT_TRUE(completed_reads_.emplace(id, failure).second) << id << " completed twice";
     };
     return reads_.Add(deadline, done);
   }
@@ -26,25 +26,25 @@ class ReadBatcherTest : public ::testing::Test {
   // Returns the reads that have completed since the last call.
   std::map<int, Failure> TakeCompleted() {
     workers_.Run();
-    return std::exchange(completed_, {});
+    return std::exchange(completed_reads_, {});
   }
 
   testing::ManualWorkers workers_;
   CompletionPool completions_{workers_, 1};
   ReadBatcher reads_{/*max_reads=*/4, /*applied=*/Slot(10), &completions_};
-  std::map<int, Failure> completed_;
+  std::map<int, Failure> completed_reads_;
 };
 
-using Map = std::map<int, Failure>;
+using CompletedReads = std::map<int, Failure>;
 constexpr auto kOk = Failure::kNone;
 
 TEST_F(ReadBatcherTest, BatchesReadsIntoOneRound) {
-  EXPECT_EQ(Add(1), Added::kFirst);
-  EXPECT_EQ(Add(2), Added::kJoined);
+  EXPECT_EQ(Add(1), AddResult::kFirst);
+  EXPECT_EQ(Add(2), AddResult::kJoined);
   const auto round = reads_.StartRound();
   ASSERT_TRUE(round);
-  reads_.Confirmed(*round, Slot(10));
-  EXPECT_EQ(TakeCompleted(), (Map{{1, kOk}, {2, kOk}}));
+  reads_.OnConfirmed(*round, Slot(10));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}, {2, kOk}}));
   EXPECT_EQ(reads_.size(), 0u);
 }
 
@@ -52,83 +52,84 @@ TEST_F(ReadBatcherTest, BatchesReadsIntoOneRound) {
 TEST_F(ReadBatcherTest, DefersReadArrivingMidRoundToNextRound) {
   Add(1);
   const auto first = reads_.StartRound();
-  EXPECT_EQ(Add(2), Added::kJoined);
-  EXPECT_EQ(reads_.StartRound(), std::nullopt) << "one round at a time";
-  reads_.Confirmed(*first, Slot(10));
-  EXPECT_EQ(TakeCompleted(), (Map{{1, kOk}}));
+  EXPECT_EQ(Add(2), AddResult::kJoined);
+  EXPECT_EQ(reads_.StartRound(), std::nullopt) << "only one round may be in flight";
+  reads_.OnConfirmed(*first, Slot(10));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}}));
   const auto second = reads_.StartRound();
   ASSERT_TRUE(second);
   EXPECT_NE(*second, *first);
-  reads_.Confirmed(*second, Slot(10));
-  EXPECT_EQ(TakeCompleted(), (Map{{2, kOk}}));
+  reads_.OnConfirmed(*second, Slot(10));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{2, kOk}}));
 }
 
 TEST_F(ReadBatcherTest, WaitsUntilSlotIsApplied) {
   Add(1);
-  reads_.Confirmed(*reads_.StartRound(), Slot(12));
-  EXPECT_EQ(TakeCompleted(), Map{});
-  reads_.Applied(Slot(11));
-  EXPECT_EQ(TakeCompleted(), Map{});
-  reads_.Applied(Slot(13));
-  EXPECT_EQ(TakeCompleted(), (Map{{1, kOk}}));
+  reads_.OnConfirmed(*reads_.StartRound(), Slot(12));
+  EXPECT_EQ(TakeCompleted(), CompletedReads{});
+  reads_.OnApplied(Slot(11));
+  EXPECT_EQ(TakeCompleted(), CompletedReads{});
+  reads_.OnApplied(Slot(13));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}}));
 }
 
 TEST_F(ReadBatcherTest, IgnoresStaleRounds) {
   Add(1);
   const auto failed_round = reads_.StartRound();
   reads_.FailUnconfirmed(Failure::kNoLeader);
-  EXPECT_EQ(TakeCompleted(), (Map{{1, Failure::kNoLeader}}));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, Failure::kNoLeader}}));
   Add(2);
-  reads_.Confirmed(*failed_round, Slot(1));
-  EXPECT_EQ(TakeCompleted(), Map{});
+  reads_.OnConfirmed(*failed_round, Slot(1));
+  EXPECT_EQ(TakeCompleted(), CompletedReads{});
   const auto round = reads_.StartRound();
-  reads_.Confirmed(*failed_round, Slot(1));
-  EXPECT_EQ(TakeCompleted(), Map{}) << "a stale round must not confirm a later read";
-  reads_.Confirmed(*round, Slot(1));
-  EXPECT_EQ(TakeCompleted(), (Map{{2, kOk}}));
+  reads_.OnConfirmed(*failed_round, Slot(1));
+  EXPECT_EQ(TakeCompleted(), CompletedReads{}) << "a stale round must not confirm a later read";
+  reads_.OnConfirmed(*round, Slot(1));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{2, kOk}}));
 }
 
-TEST_F(ReadBatcherTest, RestartsAbandonedRoundWithAllReads) {
+TEST_F(ReadBatcherTest, RestartsRequeuedRoundWithAllReads) {
   Add(1);
-  reads_.Abandon(*reads_.StartRound());
-  EXPECT_EQ(Add(2), Added::kJoined);
-  reads_.Confirmed(*reads_.StartRound(), Slot(1));
-  EXPECT_EQ(TakeCompleted(), (Map{{1, kOk}, {2, kOk}}));
+  reads_.RequeueRound(*reads_.StartRound());
+  EXPECT_EQ(Add(2), AddResult::kJoined);
+  reads_.OnConfirmed(*reads_.StartRound(), Slot(1));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}, {2, kOk}}));
 }
 
 TEST_F(ReadBatcherTest, EnforcesDeadlinesInEveryState) {
   Add(1, absl::Seconds(1));
-  reads_.Confirmed(*reads_.StartRound(), Slot(99));
+  reads_.OnConfirmed(*reads_.StartRound(), Slot(99));
   Add(2, absl::Seconds(1));
   const auto round = reads_.StartRound();
   Add(3, absl::Seconds(1));
   Add(4, absl::Seconds(2));
   reads_.Expire(absl::Milliseconds(999));
-  EXPECT_EQ(TakeCompleted(), Map{});
+  EXPECT_EQ(TakeCompleted(), CompletedReads{});
   reads_.Expire(absl::Seconds(1));
-  EXPECT_EQ(
-      TakeCompleted(),
-      (Map{{1, Failure::kTimeoutNotApplied}, {2, Failure::kTimeout}, {3, Failure::kTimeout}}));
+  EXPECT_EQ(TakeCompleted(),
+            (CompletedReads{
+                {1, Failure::kTimeoutNotApplied}, {2, Failure::kTimeout}, {3, Failure::kTimeout}}));
   EXPECT_EQ(reads_.size(), 1u);
-  reads_.Confirmed(*round, Slot(1));
-  reads_.Applied(Slot(99));
-  EXPECT_EQ(TakeCompleted(), Map{});
+  reads_.OnConfirmed(*round, Slot(1));
+  reads_.OnApplied(Slot(99));
+  EXPECT_EQ(TakeCompleted(), CompletedReads{});
   reads_.Expire(absl::Seconds(2));
-  EXPECT_EQ(TakeCompleted(), (Map{{4, Failure::kTimeout}}));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{4, Failure::kTimeout}}));
 }
 
 TEST_F(ReadBatcherTest, RejectsReadsOverLimitAndFailsPendingReads) {
   Add(1);
-  reads_.Confirmed(*reads_.StartRound(), Slot(99));
+  reads_.OnConfirmed(*reads_.StartRound(), Slot(99));
   Add(2);
   reads_.StartRound();
   Add(3);
   Add(4);
-  EXPECT_EQ(Add(5), Added::kFull);
+  EXPECT_EQ(Add(5), AddResult::kFull);
   reads_.FailUnconfirmed(Failure::kNoLeader);
-  EXPECT_EQ(TakeCompleted().size(), 3u) << "a confirmed read only waits for the applier";
+  EXPECT_EQ(TakeCompleted().size(), 3u)
+      << "the confirmed read must keep waiting for its slot to be applied";
   reads_.FailAll(Failure::kStopped);
-  EXPECT_EQ(TakeCompleted(), (Map{{1, Failure::kStopped}}));
+  EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, Failure::kStopped}}));
   EXPECT_EQ(reads_.size(), 0u);
 }
 

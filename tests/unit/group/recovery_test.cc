@@ -11,25 +11,26 @@ namespace {
 using paxos::AcceptedValue;
 using paxos::Ballot;
 
-const Ballot kLearned;
-const Ballot kOld{1, NodeId(1)};
-const Ballot kNew{5, NodeId(2)};
+const Ballot kLearnedBallot;
+const Ballot kOldBallot{1, NodeId(1)};
+const Ballot kNewBallot{5, NodeId(2)};
 
-AcceptedValue At(uint64_t slot, Ballot ballot) {
+AcceptedValue ValueAt(uint64_t slot, Ballot ballot) {
   return {Slot(slot), ballot,
-          paxos::Value::OfCommands({{{NodeId(1), slot}, "v" + std::to_string(slot)}})};
+          paxos::Value::FromCommands({{{NodeId(1), slot}, "v" + std::to_string(slot)}})};
 }
 
-storage::GroupLogState LogOf(Ballot promised, Slot hint, Slot truncated = Slot()) {
+storage::GroupLogState MakeLogState(Ballot promised, Slot chosen_hint,
+                                    Slot truncated_through = Slot()) {
   storage::GroupLogState log;
   log.promised = promised;
-  log.chosen_hint = hint;
-  log.truncated_through = truncated;
+  log.chosen_hint = chosen_hint;
+  log.truncated_through = truncated_through;
   return log;
 }
 
-paxos::RecoveredState Recovered(const storage::GroupLogState& log, Slot applied,
-                                std::vector<AcceptedValue> values) {
+paxos::RecoveredState RecoverState(const storage::GroupLogState& log, Slot applied,
+                                   std::vector<AcceptedValue> values) {
   return Recover(log, 7, applied,
                  paxos::ConfigurationHistory(testing::ConfigurationOf({NodeId(1)})),
                  std::move(values));
@@ -50,83 +51,89 @@ std::vector<uint64_t> AcceptedSlots(const paxos::RecoveredState& state) {
 using Slots = std::vector<uint64_t>;
 
 TEST(RecoveryTest, EmptyLogYieldsFreshReplica) {
-  const auto state = Recovered(LogOf(Ballot(), Slot()), Slot(), {});
+  const auto state = RecoverState(MakeLogState(Ballot(), Slot()), Slot(), {});
   EXPECT_TRUE(state.chosen.empty());
   EXPECT_EQ(state.incarnation, 7u);
   EXPECT_FALSE(state.may_vote);
   EXPECT_FALSE(state.promised);
 }
 
-TEST(RecoveryTest, SplitsChosenAndAcceptedAtHint) {
-  const auto state = Recovered(LogOf(kNew, /*chosen_hint=*/Slot(5), Slot()), Slot(3),
-                               {At(4, kOld), At(5, kNew), At(6, kNew), At(8, kOld)});
+TEST(RecoveryTest, TreatsValuesThroughChosenHintAsChosen) {
+  const auto state =
+      RecoverState(MakeLogState(kNewBallot, /*chosen_hint=*/Slot(5), Slot()), Slot(3),
+                   {ValueAt(4, kOldBallot), ValueAt(5, kNewBallot), ValueAt(6, kNewBallot),
+                    ValueAt(8, kOldBallot)});
   EXPECT_EQ(state.applied, Slot(3));
   EXPECT_EQ(ChosenSlots(state), (Slots{4, 5}));
   EXPECT_EQ(AcceptedSlots(state), (Slots{6, 8}));
-  EXPECT_EQ(state.accepted[0].ballot, kNew);
+  EXPECT_EQ(state.accepted[0].ballot, kNewBallot);
 }
 
 TEST(RecoveryTest, TreatsValueInReopenedSlotAsAccepted) {
-  storage::GroupLogState log = LogOf(kNew, /*chosen_hint=*/Slot(4));
-  log.reopened = {Slot(2)};
-  const auto state = Recovered(log, Slot(), {At(1, kOld), At(2, kNew), At(3, kLearned)});
+  storage::GroupLogState log = MakeLogState(kNewBallot, /*chosen_hint=*/Slot(4));
+  log.reopened_slots = {Slot(2)};
+  const auto state = RecoverState(
+      log, Slot(), {ValueAt(1, kOldBallot), ValueAt(2, kNewBallot), ValueAt(3, kLearnedBallot)});
   EXPECT_EQ(ChosenSlots(state), (Slots{1, 3}));
   EXPECT_EQ(AcceptedSlots(state), (Slots{2}));
-  EXPECT_TRUE(state.unknown.empty());
+  EXPECT_TRUE(state.lost_votes.empty());
 }
 
-TEST(RecoveryTest, AllowsEngineAheadOfHint) {
-  const auto state =
-      Recovered(LogOf(kNew, /*chosen_hint=*/Slot(2), Slot()), Slot(7), {At(8, kNew)});
+TEST(RecoveryTest, AllowsAppliedSlotBeyondChosenHint) {
+  const auto state = RecoverState(MakeLogState(kNewBallot, /*chosen_hint=*/Slot(2), Slot()),
+                                  Slot(7), {ValueAt(8, kNewBallot)});
   EXPECT_THAT(state.chosen, ::testing::IsEmpty());
   EXPECT_EQ(AcceptedSlots(state), (Slots{8}));
 }
 
 TEST(RecoveryTest, TreatsLearnedValuesAsChosen) {
-  const auto state = Recovered(LogOf(kNew, /*chosen_hint=*/Slot(2), Slot()), Slot(),
-                               {At(1, kOld), At(2, kLearned)});
+  const auto state = RecoverState(MakeLogState(kNewBallot, /*chosen_hint=*/Slot(2), Slot()), Slot(),
+                                  {ValueAt(1, kOldBallot), ValueAt(2, kLearnedBallot)});
   EXPECT_EQ(ChosenSlots(state), (Slots{1, 2}));
 }
 
 TEST(RecoveryTest, VoteImpliesPromise) {
-  const auto state = Recovered(LogOf(kOld, Slot(), Slot()), Slot(), {At(1, kNew)});
-  EXPECT_EQ(state.promised, kNew);
+  const auto state =
+      RecoverState(MakeLogState(kOldBallot, Slot(), Slot()), Slot(), {ValueAt(1, kNewBallot)});
+  EXPECT_EQ(state.promised, kNewBallot);
 }
 
 // The engine state was lost. Chosen values are recovered from the log, but the truncated slots must
 // come from a snapshot.
-TEST(RecoveryTest, WaitsForSnapshotIfLogIsTruncatedAboveEngine) {
-  const auto state =
-      Recovered(LogOf(kNew, Slot(6), /*truncated=*/Slot(5)), Slot(4), {At(6, kNew), At(7, kNew)});
+TEST(RecoveryTest, WaitsForSnapshotIfLogIsTruncatedPastAppliedSlot) {
+  const auto state = RecoverState(MakeLogState(kNewBallot, Slot(6), /*truncated_through=*/Slot(5)),
+                                  Slot(4), {ValueAt(6, kNewBallot), ValueAt(7, kNewBallot)});
   EXPECT_EQ(state.vote_floor, Slot(5));
   EXPECT_EQ(ChosenSlots(state), (Slots{6}));
   EXPECT_EQ(AcceptedSlots(state), (Slots{7}));
 }
 
-TEST(RecoveryTest, DoesNotChooseOlderVoteIfNewestIsLost) {
-  storage::GroupLogState log = LogOf(kNew, Slot(3));
-  log.unknown = {{Slot(2), kNew}};
-  const auto state = Recovered(log, Slot(), {At(1, kNew), At(2, kOld), At(3, kNew)});
+TEST(RecoveryTest, DoesNotTreatOlderVoteAsChosenIfNewestIsLost) {
+  storage::GroupLogState log = MakeLogState(kNewBallot, Slot(3));
+  log.unknown_votes = {{Slot(2), kNewBallot}};
+  const auto state = RecoverState(
+      log, Slot(), {ValueAt(1, kNewBallot), ValueAt(2, kOldBallot), ValueAt(3, kNewBallot)});
   EXPECT_EQ(ChosenSlots(state), (Slots{1, 3}));
   EXPECT_EQ(AcceptedSlots(state), (Slots{2}));
-  ASSERT_EQ(state.unknown.size(), 1u);
-  EXPECT_EQ(state.unknown[0].slot, Slot(2));
+  ASSERT_EQ(state.lost_votes.size(), 1u);
+  EXPECT_EQ(state.lost_votes[0].slot, Slot(2));
 }
 
 TEST(RecoveryTest, IgnoresUnknownVotesInAppliedSlots) {
-  storage::GroupLogState log = LogOf(kNew, Slot(3));
-  log.unknown = {{Slot(2), kNew}};
-  const auto state = Recovered(log, Slot(2), {At(3, kNew)});
-  EXPECT_TRUE(state.unknown.empty());
+  storage::GroupLogState log = MakeLogState(kNewBallot, Slot(3));
+  log.unknown_votes = {{Slot(2), kNewBallot}};
+  const auto state = RecoverState(log, Slot(2), {ValueAt(3, kNewBallot)});
+  EXPECT_TRUE(state.lost_votes.empty());
 }
 
-TEST(RecoveryTest, ChoosesOnlyNewestAndLearnedValuesAfterVoteLoss) {
-  storage::GroupLogState log = LogOf(kNew, Slot(5));
-  log.lost_through = kNew;
-  const auto state = Recovered(log, Slot(), {At(1, kOld), At(2, kLearned), At(5, kNew)});
+TEST(RecoveryTest, TreatsOnlyNewestAndLearnedValuesAsChosenAfterVoteLoss) {
+  storage::GroupLogState log = MakeLogState(kNewBallot, Slot(5));
+  log.lost_through = kNewBallot;
+  const auto state = RecoverState(
+      log, Slot(), {ValueAt(1, kOldBallot), ValueAt(2, kLearnedBallot), ValueAt(5, kNewBallot)});
   EXPECT_EQ(ChosenSlots(state), (Slots{2, 5}));
   EXPECT_EQ(AcceptedSlots(state), (Slots{1}));
-  EXPECT_EQ(state.lost_through, kNew);
+  EXPECT_EQ(state.lost_through, kNewBallot);
 }
 
 }  // namespace

@@ -58,8 +58,8 @@ TEST_F(SnapshotStoreTest, OpenIsCancelledAfterStop) {
   EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-// The requesting member may have timed out while the snapshot was being created. It tries the other
-// members before retrying this one.
+// The requesting member may have timed out while the snapshot was being created. It then tries all
+// other members before it retries, so the snapshot must be kept until then.
 TEST_F(SnapshotStoreTest, RetainsUnreadSnapshotLonger) {
   ASSERT_TRUE(store_.Open(kSlot, 0).ok());
   AdvanceTime(absl::Minutes(9));
@@ -68,7 +68,7 @@ TEST_F(SnapshotStoreTest, RetainsUnreadSnapshotLonger) {
   EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-TEST_F(SnapshotStoreTest, RemovesReadSnapshotAfterIdleTimeout) {
+TEST_F(SnapshotStoreTest, RemovesSnapshotThatWasReadAfterIdleTimeout) {
   auto reader = store_.Open(kSlot, 0);
   ASSERT_TRUE(reader.ok() && (*reader)->Read(0, 0).ok());
   for (int minute = 0; minute < 40; ++minute) AdvanceTime(absl::Minutes(1));

@@ -5,35 +5,35 @@
 namespace synod::group {
 namespace {
 
-TEST(TicksTest, ElectionTimeoutIsUpperBound) {
+TEST(TicksTest, RandomizedTimeoutNeverExceedsElectionTimeout) {
   const Ticks ticks(absl::Milliseconds(100), absl::Seconds(1));
   EXPECT_EQ(ticks.tick(), absl::Milliseconds(25));
   // The randomized election timeout is at most 1.5 times election_ticks, rounded up (see
   // replica.h).
-  const int longest = ticks.election_ticks() + (ticks.election_ticks() + 1) / 2;
-  EXPECT_LE(longest * ticks.tick(), absl::Seconds(1));
+  const int max_election_ticks = ticks.election_ticks() + (ticks.election_ticks() + 1) / 2;
+  EXPECT_LE(max_election_ticks * ticks.tick(), absl::Seconds(1));
   EXPECT_GE(ticks.election_ticks() * ticks.tick(), absl::Milliseconds(600));
 }
 
 TEST(TicksTest, MinimumTimeoutsTolerateLostHeartbeats) {
   const Ticks ticks(absl::Milliseconds(1), absl::Milliseconds(5));
-  EXPECT_GE(ticks.election_ticks(), 3 * Ticks::kPerHeartbeat);
+  EXPECT_GE(ticks.election_ticks(), 3 * Ticks::kTicksPerHeartbeat);
 }
 
 TEST(TicksTest, CarriesOverPartialTicks) {
   const Ticks ticks(absl::Milliseconds(100), absl::Seconds(1));
-  absl::Duration last = absl::Seconds(10);
-  EXPECT_EQ(ticks.TakeDue(absl::Milliseconds(10'024), last), 0);
-  EXPECT_EQ(ticks.TakeDue(absl::Milliseconds(10'060), last), 2);
-  EXPECT_EQ(last, absl::Milliseconds(10'050));
-  EXPECT_EQ(ticks.TakeDue(absl::Milliseconds(10'076), last), 1);
+  absl::Duration last_tick_time = absl::Seconds(10);
+  EXPECT_EQ(ticks.TakeDueTicks(absl::Milliseconds(10'024), last_tick_time), 0);
+  EXPECT_EQ(ticks.TakeDueTicks(absl::Milliseconds(10'060), last_tick_time), 2);
+  EXPECT_EQ(last_tick_time, absl::Milliseconds(10'050));
+  EXPECT_EQ(ticks.TakeDueTicks(absl::Milliseconds(10'076), last_tick_time), 1);
 }
 
 TEST(TicksTest, LongPauseDoesNotCountAsElectionTimeout) {
   const Ticks ticks(absl::Milliseconds(100), absl::Seconds(1));
-  absl::Duration last;
-  EXPECT_EQ(ticks.TakeDue(absl::Hours(1), last), ticks.election_ticks() / 2);
-  EXPECT_EQ(last, absl::Hours(1));
+  absl::Duration last_tick_time;
+  EXPECT_EQ(ticks.TakeDueTicks(absl::Hours(1), last_tick_time), ticks.election_ticks() / 2);
+  EXPECT_EQ(last_tick_time, absl::Hours(1));
 }
 
 }  // namespace

@@ -43,31 +43,32 @@ class UndecodableCommandsTest : public ::testing::Test {
 
 TEST_F(UndecodableCommandsTest, RejectsLocalRequestBeforeProposing) {
   ASSERT_EQ(Propose(kv::PutRequest{.key = "k"}), kv::Error::kNone);
-  const Slot applied = state_.View()->applied();
+  const Slot applied_slot = state_.View()->applied();
 
   const kv::Compare unknown_target{.target = static_cast<kv::CompareTarget>(99), .key = "k"};
   EXPECT_EQ(Propose(kv::TxnRequest{.compare = {unknown_target}}), kv::Error::kUndecodable);
-  kv::TxnRequest too_deep;
-  for (int i = 0; i < kv::kMaxTxnDepth; ++i) too_deep = kv::TxnRequest{.success = {too_deep}};
-  EXPECT_EQ(Propose(too_deep), kv::Error::kUndecodable);
+  kv::TxnRequest deeply_nested_txn;
+  for (int i = 0; i < kv::kMaxTxnDepth; ++i)
+    deeply_nested_txn = kv::TxnRequest{.success = {deeply_nested_txn}};
+  EXPECT_EQ(Propose(deeply_nested_txn), kv::Error::kUndecodable);
 
-  EXPECT_EQ(state_.View()->applied(), applied);
+  EXPECT_EQ(state_.View()->applied(), applied_slot);
 }
 
 TEST_F(UndecodableCommandsTest, DropsUndecodableForwardedCommands) {
   ASSERT_EQ(Propose(kv::PutRequest{.key = "k"}), kv::Error::kNone);
-  size_t results = 0;
+  size_t result_count = 0;
   group_.SetResultObserver(
-      [&](absl::Span<const kv::Result> applied) { results += applied.size(); });
+      [&](absl::Span<const kv::Result> batch) { result_count += batch.size(); });
 
   const NodeId follower(2);
   const paxos::Ballot first_ballot{1, GroupHarness::kSelf};
-  const paxos::Command undecodable{{follower, 1}, "nonsense"};
+  const paxos::Command undecodable_command{{follower, 1}, "nonsense"};
   const paxos::Command put{{follower, 2}, kv::EncodeCommand(kv::PutRequest{.key = "k"})};
-  group_.Receive(follower, {paxos::Forward{first_ballot, 1, 1, {undecodable, put}}});
+  group_.Receive(follower, {paxos::Forward{first_ballot, 1, 1, {undecodable_command, put}}});
   group_.Run();
 
-  EXPECT_EQ(results, 1u);
+  EXPECT_EQ(result_count, 1u);
   EXPECT_EQ(state_.View()->revision(), 3);
 }
 

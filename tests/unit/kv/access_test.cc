@@ -27,12 +27,12 @@ constexpr uint64_t kFutureAuthRevision = 1'000'000;
 class AuthEnabledStore {
  public:
   AuthEnabledStore() {
-    Change(AddUser{"root", "hash"});
-    Change(GrantRole{"root", "root"});
-    Change(EnableAuth{"secret"});
+    ChangeAuth(AddUser{"root", "hash"});
+    ChangeAuth(GrantRole{"root", "root"});
+    ChangeAuth(EnableAuth{"secret"});
   }
 
-  Error Change(AuthChange change) { return ApplyAs("root", AuthRequest{std::move(change)}); }
+  Error ChangeAuth(AuthChange change) { return ApplyAs("root", AuthRequest{std::move(change)}); }
   Error ApplyAs(const std::string& user, const Request& request) {
     return store.Apply(request, {.principal = {user, kFutureAuthRevision}}).error;
   }
@@ -42,11 +42,11 @@ class AuthEnabledStore {
                                              [] { return false; });
   }
   // Adds a user and grants it `permissions` through a role of the same name.
-  void AddUserWith(const std::string& name, const std::vector<Permission>& permissions) {
-    Change(AddUser{name, "hash"});
-    Change(AddRole{name});
-    Change(GrantRole{name, name});
-    for (const Permission& item : permissions) Change(GrantPermission{name, item});
+  void AddUserWithPermissions(const std::string& name, const std::vector<Permission>& permissions) {
+    ChangeAuth(AddUser{name, "hash"});
+    ChangeAuth(AddRole{name});
+    ChangeAuth(GrantRole{name, name});
+    for (const Permission& permission : permissions) ChangeAuth(GrantPermission{name, permission});
   }
 
   Store store;
@@ -54,7 +54,7 @@ class AuthEnabledStore {
 
 TEST(AccessTest, RequiresAuthenticationAfterPasswordChange) {
   AuthEnabledStore fixture;
-  fixture.AddUserWith("u", {{PermissionType::kReadWrite, "k"}});
+  fixture.AddUserWithPermissions("u", {{PermissionType::kReadWrite, "k"}});
   const PutRequest put{.key = "k"};
   const uint64_t credential_revision =
       fixture.store.machine().View()->auth().FindUser("u")->credential_revision;
@@ -64,13 +64,13 @@ TEST(AccessTest, RequiresAuthenticationAfterPasswordChange) {
   EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision}}).error,
             Error::kNone);
   // Changes to other users do not require reauthentication.
-  fixture.AddUserWith("v", {});
+  fixture.AddUserWithPermissions("v", {});
   EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision}}).error,
             Error::kNone);
-  fixture.Change(ChangePassword{"u", "new"});
+  fixture.ChangeAuth(ChangePassword{"u", "new"});
   EXPECT_EQ(fixture.store.Apply(put, {.principal = {"u", credential_revision}}).error,
             Error::kAuthOldRevision);
-  fixture.Change(DeleteUser{"u"});
+  fixture.ChangeAuth(DeleteUser{"u"});
   EXPECT_EQ(fixture.ApplyAs("u", put), Error::kPermissionDenied);
   EXPECT_EQ(fixture.ApplyAs("u", CompactRequest{1}), Error::kUserNotFound);
 }
@@ -88,7 +88,8 @@ TEST(AccessTest, InternalCommandsBypassAuthorization) {
 // all of them.
 TEST(AccessTest, LeaseAccessRequiresAccessToAttachedKeys) {
   AuthEnabledStore fixture;
-  fixture.AddUserWith("u", {{PermissionType::kReadWrite, "a", "b"}, {PermissionType::kRead, "b"}});
+  fixture.AddUserWithPermissions(
+      "u", {{PermissionType::kReadWrite, "a", "b"}, {PermissionType::kRead, "b"}});
   fixture.ApplyAs("root", LeaseGrantRequest{1, 60});
   EXPECT_EQ(fixture.ApplyAs("u", LeaseGrantRequest{2, 60}), Error::kNone);
   EXPECT_EQ(fixture.ApplyAs("u", PutRequest{.key = "a1", .lease = 1}), Error::kNone);
@@ -97,42 +98,44 @@ TEST(AccessTest, LeaseAccessRequiresAccessToAttachedKeys) {
   EXPECT_EQ(fixture.ApplyAs("u", PutRequest{.key = "a2", .lease = 1}), Error::kPermissionDenied);
   EXPECT_EQ(fixture.ApplyAs("u", LeaseRevokeRequest{1}), Error::kPermissionDenied);
   EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(RenewLease{1})), Error::kPermissionDenied);
-  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLease{1, /*keys=*/true})), Error::kNone);
-  fixture.ApplyAs("root", PutRequest{.key = "c", .lease = 2});
-  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLease{2, /*keys=*/true})),
-            Error::kPermissionDenied);
-  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLease{2, /*keys=*/false})),
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(GetLeaseAction{1, /*keys=*/true})),
             Error::kNone);
-  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ShowLeases())), Error::kPermissionDenied);
+  fixture.ApplyAs("root", PutRequest{.key = "c", .lease = 2});
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(GetLeaseAction{2, /*keys=*/true})),
+            Error::kPermissionDenied);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(GetLeaseAction{2, /*keys=*/false})),
+            Error::kNone);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(ListLeasesAction())),
+            Error::kPermissionDenied);
   // Deleted keys are ignored, even though a bulk delete leaves them in the lease index.
-  fixture.ApplyAs("root", DeleteRangeRequest{.key = "b", .range_end = FromKey()});
+  fixture.ApplyAs("root", DeleteRangeRequest{.key = "b", .range_end = NulKey()});
   EXPECT_EQ(fixture.ApplyAs("u", LeaseRevokeRequest{1}), Error::kNone);
 }
 
 TEST(AccessTest, RangeWatchRequiresRangePermission) {
   AuthEnabledStore fixture;
-  fixture.AddUserWith("u", {{PermissionType::kRead, "k"}});
-  fixture.AddUserWith("all", {{PermissionType::kRead, FromKey(), FromKey()}});
+  fixture.AddUserWithPermissions("u", {{PermissionType::kRead, "k"}});
+  fixture.AddUserWithPermissions("all", {{PermissionType::kRead, NulKey(), NulKey()}});
   const auto may_watch = [&](const char* user, const WatchKeys& keys) {
     return fixture.AuthorizeAs(user, RequiredAccessFor(keys)) == Error::kNone;
   };
   EXPECT_TRUE(may_watch("u", {"k", ""}));
-  EXPECT_FALSE(may_watch("u", {"k", FromKey()}));
+  EXPECT_FALSE(may_watch("u", {"k", NulKey()}));
   EXPECT_FALSE(may_watch("u", {"k", "l"}));
   EXPECT_FALSE(may_watch("u", {"", ""}));
-  EXPECT_TRUE(may_watch("all", {"k", FromKey()}));
-  EXPECT_TRUE(may_watch("all", {"", FromKey()}));
+  EXPECT_TRUE(may_watch("all", {"k", NulKey()}));
+  EXPECT_TRUE(may_watch("all", {"", NulKey()}));
 }
 
-TEST(AccessTest, UsersCanViewOwnUserAndRoles) {
+TEST(AccessTest, UsersCanViewOnlyThemselvesAndTheirRoles) {
   AuthEnabledStore fixture;
-  fixture.AddUserWith("u", {});
-  fixture.AddUserWith("v", {});
+  fixture.AddUserWithPermissions("u", {});
+  fixture.AddUserWithPermissions("v", {});
   const std::pair<RequiredAccess, std::string> table[] = {
-      {RequiredAccessFor(ShowUser{"u"}), "u root"},
-      {RequiredAccessFor(ShowRole{"v"}), "v root"},
-      {RequiredAccessFor(ShowMembers()), "u v root"},
-      {RequiredAccessFor(ShowAuthStatus()), "nobody u v root"},
+      {RequiredAccessFor(GetUserAction{"u"}), "u root"},
+      {RequiredAccessFor(GetRoleAction{"v"}), "v root"},
+      {RequiredAccessFor(ListMembersAction()), "u v root"},
+      {RequiredAccessFor(AuthStatusAction()), "nobody u v root"},
       {RequiredAccessFor(AdminAction()), "root"},
   };
   for (const auto& [access, expected] : table) {
@@ -170,8 +173,8 @@ class ReferenceAuthorizer {
     if (std::count(roles.begin(), roles.end(), "root") > 0) return Error::kNone;
     if (accessed.root_only) return Error::kPermissionDenied;
     for (const Permission& range : accessed.ranges) {
-      for (const std::string& key : KeysIn(range)) {
-        if (!Allows(roles, range.type, key)) return Error::kPermissionDenied;
+      for (const std::string& key : RepresentativeKeys(range)) {
+        if (!IsAllowed(roles, range.type, key)) return Error::kPermissionDenied;
       }
     }
     return Error::kNone;
@@ -181,8 +184,8 @@ class ReferenceAuthorizer {
     AccessedKeys accessed;
     if (const auto* put = std::get_if<PutRequest>(&request)) {
       Collect(*put, accessed);
-    } else if (const auto* erase = std::get_if<DeleteRangeRequest>(&request)) {
-      Collect(*erase, accessed);
+    } else if (const auto* delete_range = std::get_if<DeleteRangeRequest>(&request)) {
+      Collect(*delete_range, accessed);
     } else if (const auto* txn = std::get_if<TxnRequest>(&request)) {
       Collect(*txn, accessed);
     } else if (const auto* revoke = std::get_if<LeaseRevokeRequest>(&request)) {
@@ -197,11 +200,11 @@ class ReferenceAuthorizer {
     accessed.Add(PermissionType::kRead, range.key, range.range_end);
   }
   void Collect(const TxnRequest& txn, AccessedKeys& accessed) const {
-    for (const Compare& item : txn.compare)
-      accessed.Add(PermissionType::kRead, item.key, item.range_end);
+    for (const Compare& compare : txn.compare)
+      accessed.Add(PermissionType::kRead, compare.key, compare.range_end);
     for (const auto& branch : {txn.success, txn.failure}) {
-      for (const Operation& item : branch) {
-        std::visit([&](const auto& inner) { Collect(inner, accessed); }, item);
+      for (const Operation& operation : branch) {
+        std::visit([&](const auto& inner) { Collect(inner, accessed); }, operation);
       }
     }
   }
@@ -212,39 +215,42 @@ class ReferenceAuthorizer {
     if (put.prev_kv) accessed.Add(PermissionType::kRead, put.key);
     if (put.lease != 0) CollectLease(put.lease, accessed);
   }
-  void Collect(const DeleteRangeRequest& erase, AccessedKeys& accessed) const {
-    accessed.Add(PermissionType::kWrite, erase.key, erase.range_end);
-    if (erase.prev_kv) accessed.Add(PermissionType::kRead, erase.key, erase.range_end);
+  void Collect(const DeleteRangeRequest& delete_range, AccessedKeys& accessed) const {
+    accessed.Add(PermissionType::kWrite, delete_range.key, delete_range.range_end);
+    if (delete_range.prev_kv)
+      accessed.Add(PermissionType::kRead, delete_range.key, delete_range.range_end);
   }
   void CollectLease(int64_t id, AccessedKeys& accessed) const {
     const auto keys = view_.KeysOfLease(id, {[] { return false; }});
     for (const std::string& key : keys.response) accessed.Add(PermissionType::kWrite, key);
   }
 
-  static bool IsIn(const std::string& key, const Permission& range) {
+  static bool IsInRange(const std::string& key, const Permission& range) {
     if (range.range_end.empty()) return key == range.key;
-    return key >= range.key && (range.range_end == FromKey() || key < range.range_end);
+    return key >= range.key && (range.range_end == NulKey() || key < range.range_end);
   }
 
   // Returns representative keys of `range`. Access rights are constant between two adjacent
-  // permission bounds, so the first key of each interval is sufficient.
-  std::vector<std::string> KeysIn(const Permission& range) const {
+  // permission bounds, so it is enough to check the first key of each such interval.
+  std::vector<std::string> RepresentativeKeys(const Permission& range) const {
     std::vector<std::string> keys = {range.key};
     for (const auto& [name, role] : view_.auth().roles()) {
-      for (const Permission& item : role) {
-        for (const std::string& bound : {item.key, item.key + '\0', item.range_end}) {
-          if (!bound.empty() && IsIn(bound, range)) keys.push_back(bound);
+      for (const Permission& permission : role) {
+        for (const std::string& bound :
+             {permission.key, permission.key + '\0', permission.range_end}) {
+          if (!bound.empty() && IsInRange(bound, range)) keys.push_back(bound);
         }
       }
     }
     return keys;
   }
 
-  bool Allows(const std::vector<std::string>& roles, PermissionType type,
-              const std::string& key) const {
+  bool IsAllowed(const std::vector<std::string>& roles, PermissionType type,
+                 const std::string& key) const {
     for (const std::string& name : roles) {
-      for (const Permission& item : view_.auth().roles().at(name)) {
-        if ((item.type == type || item.type == PermissionType::kReadWrite) && IsIn(key, item))
+      for (const Permission& permission : view_.auth().roles().at(name)) {
+        if ((permission.type == type || permission.type == PermissionType::kReadWrite) &&
+            IsInRange(key, permission))
           return true;
       }
     }
@@ -258,15 +264,15 @@ class RandomAuthChanges {
  public:
   explicit RandomAuthChanges(Random random) : random_(random) {}
 
-  std::string User() {
+  std::string RandomUser() {
     const char* const users[] = {"", "nobody", "root", "u0", "u1", "u2"};
     return users[random_.Below(std::size(users))];
   }
-  AuthChange Change() {
+  AuthChange NextChange() {
     const std::string role = absl::StrCat("r", random_.Below(3));
     const std::string user = absl::StrCat("u", random_.Below(3));
     if (random_.Chance(0.6)) return GrantPermission{role, RandomPermission()};
-    if (random_.Chance(0.3)) return RevokePermission{role, Key(), RangeEnd()};
+    if (random_.Chance(0.3)) return RevokePermission{role, RandomKey(), RandomRangeEnd()};
     if (random_.Chance(0.5)) return GrantRole{user, role};
     if (random_.Chance(0.3)) return RevokeRole{user, role};
     if (random_.Chance(0.3)) return DeleteRole{role};
@@ -275,17 +281,17 @@ class RandomAuthChanges {
 
  private:
   Permission RandomPermission() {
-    return {static_cast<PermissionType>(random_.Below(3)), Key(), RangeEnd()};
+    return {static_cast<PermissionType>(random_.Below(3)), RandomKey(), RandomRangeEnd()};
   }
-  std::string Key() {
-    if (random_.Chance(0.1)) return FromKey();
+  std::string RandomKey() {
+    if (random_.Chance(0.1)) return NulKey();
     std::string key(1, static_cast<char>('a' + random_.Below(6)));
     if (random_.Chance(0.3)) key += static_cast<char>('a' + random_.Below(3));
     return key;
   }
-  std::string RangeEnd() {
+  std::string RandomRangeEnd() {
     if (random_.Chance(0.3)) return "";
-    return random_.Chance(0.2) ? FromKey() : Key();
+    return random_.Chance(0.2) ? NulKey() : RandomKey();
   }
 
   Random random_;
@@ -304,16 +310,17 @@ TEST(AccessTest, RandomRequestsMatchReferenceAuthorizer) {
     RandomAuthChanges auth_changes(random.Fork());
     RandomRequests requests(random.Fork());
     AuthEnabledStore fixture;
-    for (const char* user : {"u0", "u1", "u2"}) fixture.Change(AddUser{user});
+    for (const char* user : {"u0", "u1", "u2"}) fixture.ChangeAuth(AddUser{user});
     for (int step = 0; step < 150; ++step) {
-      if (random.Chance(0.4)) fixture.Change(auth_changes.Change());
+      if (random.Chance(0.4)) fixture.ChangeAuth(auth_changes.NextChange());
       const auto view = fixture.store.machine().View();
       const ReferenceAuthorizer reference(*view);
-      const std::string user = auth_changes.User();
+      const std::string user = auth_changes.RandomUser();
       SCOPED_TRACE(absl::StrCat("seed ", seed, " step ", step, " user ", user));
 
       Request request = requests.Command(view->revision());
-      if (std::holds_alternative<AlarmRequest>(request)) request = AlarmRequest();  // no type
+      // Use an alarm without a type, which has no effect.
+      if (std::holds_alternative<AlarmRequest>(request)) request = AlarmRequest();
       const Error expected = reference.Authorize(user, reference.KeysAccessedBy(request));
       const Error error = fixture.ApplyAs(user, request);
       EXPECT_EQ(IsAuthError(error) ? error : Error::kNone, expected) << request.index();

@@ -40,10 +40,10 @@ std::vector<Alarm> ListAlarms(Store& store, AlarmType type = AlarmType::kNone) {
 const PutRequest kPut{.key = "a", .value = "1"};
 
 // Returns a transaction with `operation` in its success branch, nested `depth` levels deep.
-TxnRequest Nested(Operation operation, int depth = 1) {
+TxnRequest WrapInTxn(Operation operation, int depth = 1) {
   TxnRequest txn;
   txn.success.push_back(depth == 1 ? std::move(operation)
-                                   : Nested(std::move(operation), depth - 1));
+                                   : WrapInTxn(std::move(operation), depth - 1));
   return txn;
 }
 
@@ -51,12 +51,12 @@ TEST(AlarmsTest, ReturnsActivatedOrDeactivatedAlarm) {
   Store store;
   EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), IsEmpty());
   EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1));
-  EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1)) << "again";
+  EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1)) << "already active";
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(1), AlarmType::kNone})), IsEmpty());
   EXPECT_THAT(ApplyAlarm(store, Deactivate({NodeId(1), AlarmType::kNone})), IsEmpty());
   EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace2)), IsEmpty()) << "alarm of another member";
   EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), ElementsAre(kNoSpace1));
-  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), IsEmpty()) << "again";
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), IsEmpty()) << "already deactivated";
   EXPECT_EQ(store.revision(), 1);
 }
 
@@ -76,10 +76,10 @@ TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
   store.Apply(Activate(kNoSpace1));
   store.Apply(Activate(kNoSpace2));
 
-  TxnRequest failure_branch;
-  failure_branch.failure.emplace_back(kPut);
-  for (const Request& request :
-       {Request(kPut), Request(Nested(kPut)), Request(Nested(kPut, 3)), Request(failure_branch)}) {
+  TxnRequest put_in_failure_branch;
+  put_in_failure_branch.failure.emplace_back(kPut);
+  for (const Request& request : {Request(kPut), Request(WrapInTxn(kPut)),
+                                 Request(WrapInTxn(kPut, 3)), Request(put_in_failure_branch)}) {
     const Result result = store.Apply(request);
     EXPECT_EQ(result.error, Error::kNoSpace) << request.index();
     EXPECT_EQ(result.revision, 3);
@@ -87,8 +87,8 @@ TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
   }
   EXPECT_EQ(store.Get("a")[0].value, "0");
   EXPECT_EQ(store.Delete("a").deleted, 1);
-  EXPECT_EQ(store.Apply(Nested(DeleteRangeRequest{.key = "b"})).revision, 5);
-  EXPECT_EQ(store.Apply(Nested(RangeRequest{.key = "b"})).error, Error::kNone);
+  EXPECT_EQ(store.Apply(WrapInTxn(DeleteRangeRequest{.key = "b"})).revision, 5);
+  EXPECT_EQ(store.Apply(WrapInTxn(RangeRequest{.key = "b"})).error, Error::kNone);
   EXPECT_EQ(store.Compact(4), Error::kNone);
   EXPECT_EQ(store.machine().Precheck(DeleteRangeRequest{.key = "a"}, {}), Error::kNone);
 
@@ -106,8 +106,9 @@ TEST(AlarmsTest, CorruptAlarmRejectsAllWrites) {
   store.Apply(Activate(kNoSpace1));
   store.Apply(Activate(kCorrupt1));
   for (const Request& request :
-       {Request(kPut), Request(DeleteRangeRequest{.key = "a"}), Request(Nested(kPut)),
-        Request(Nested(DeleteRangeRequest{.key = "a"})), Request(CompactRequest{.revision = 2})}) {
+       {Request(kPut), Request(DeleteRangeRequest{.key = "a"}), Request(WrapInTxn(kPut)),
+        Request(WrapInTxn(DeleteRangeRequest{.key = "a"})),
+        Request(CompactRequest{.revision = 2})}) {
     EXPECT_EQ(store.Apply(request).error, Error::kCorrupt) << request.index();
     EXPECT_EQ(store.machine().Precheck(request, {}), Error::kCorrupt);
   }
@@ -116,12 +117,12 @@ TEST(AlarmsTest, CorruptAlarmRejectsAllWrites) {
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
 }
 
-TEST(AlarmsTest, TakesEffectWithinSlot) {
+TEST(AlarmsTest, TakesEffectForLaterCommandsInSameSlot) {
   Store store;
   const std::string put = EncodeCommand(kPut);
   const std::string activate = EncodeCommand(Activate(kNoSpace1));
-  const std::string disarm = EncodeCommand(Deactivate(kNoSpace1));
-  const auto results = store.ApplyBytes({put, activate, put, disarm, put});
+  const std::string deactivate = EncodeCommand(Deactivate(kNoSpace1));
+  const auto results = store.ApplyEncoded({put, activate, put, deactivate, put});
   EXPECT_EQ(results[0].error, Error::kNone);
   EXPECT_EQ(results[2].error, Error::kNoSpace);
   EXPECT_EQ(results[4].error, Error::kNone);
@@ -135,7 +136,7 @@ TEST(AlarmsTest, RecoversToLastFlushedSlot) {
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Apply(Deactivate(kNoSpace2));
   store.Apply(Activate(kCorrupt1));
-  store.Reopen();  // Reverts to the last flush.
+  store.Reopen();  // Discards all writes since the last flush.
   EXPECT_THAT(ListAlarms(store), ElementsAre(kNoSpace2));
   EXPECT_EQ(store.machine().Precheck(kPut, {}), Error::kNoSpace);
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
@@ -168,9 +169,9 @@ TEST(AlarmsTest, LimitsNumberOfAlarms) {
 }
 
 TEST(AlarmsTest, CorruptRecordReturnsDataLoss) {
-  const Alarms empty;
-  Alarms one;
-  one.Activate(kNoSpace1);
+  const Alarms no_alarms;
+  Alarms one_alarm;
+  one_alarm.Activate(kNoSpace1);
   const auto load = [](const std::string& bytes) {
     const auto engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
     const auto batch = engine->NewBatch();
@@ -178,14 +179,15 @@ TEST(AlarmsTest, CorruptRecordReturnsDataLoss) {
     SYNOD_CHECK(engine->Write(*batch).ok());
     return Alarms::Load(*engine);
   };
-  const std::string bytes = one.Encode();
+  const std::string bytes = one_alarm.Encode();
   ASSERT_TRUE(load(bytes).ok());
   EXPECT_THAT(load(bytes)->List(AlarmType::kNone), ElementsAre(kNoSpace1));
-  EXPECT_THAT(load(empty.Encode())->List(AlarmType::kNone), IsEmpty());
+  EXPECT_THAT(load(no_alarms.Encode())->List(AlarmType::kNone), IsEmpty());
   const std::string member = bytes.substr(0, 8);
-  for (const std::string& bad : {bytes.substr(1), bytes + "x", bytes + bytes,
-                                 member + std::string(1, '\0'), member + '\x03'}) {
-    EXPECT_EQ(load(bad).status().code(), absl::StatusCode::kDataLoss) << bad.size();
+  for (const std::string& corrupt_record : {bytes.substr(1), bytes + "x", bytes + bytes,
+                                            member + std::string(1, '\0'), member + '\x03'}) {
+    EXPECT_EQ(load(corrupt_record).status().code(), absl::StatusCode::kDataLoss)
+        << corrupt_record.size();
   }
 }
 

@@ -8,7 +8,7 @@
 namespace synod::kv {
 namespace {
 
-TxnRequest Repeated(size_t count, const Operation& operation) {
+TxnRequest TxnWithCopiesOf(size_t count, const Operation& operation) {
   return {.success = std::vector<Operation>(count, operation)};
 }
 
@@ -21,16 +21,18 @@ TEST(ApplyCostTest, GrowsWithOperationsAndBytes) {
                                     .success = {PutRequest{.key = "a"}},
                                     .failure = {RangeRequest{.key = "a"}}};
   EXPECT_EQ(EstimateApplyCost(compare_and_swap), 4);
-  EXPECT_EQ(EstimateApplyCost(Repeated(128, PutRequest{.key = "a"})), 129);
-  EXPECT_EQ(EstimateApplyCost(Repeated(64, Repeated(64, PutRequest{.key = "a"}))), kMaxApplyCost);
+  EXPECT_EQ(EstimateApplyCost(TxnWithCopiesOf(128, PutRequest{.key = "a"})), 129);
+  EXPECT_EQ(EstimateApplyCost(TxnWithCopiesOf(64, TxnWithCopiesOf(64, PutRequest{.key = "a"}))),
+            kMaxApplyCost);
   EXPECT_EQ(EstimateApplyCost(LeaseRevokeRequest{.id = 1}), 16);
   EXPECT_EQ(EstimateApplyCost(DeleteRangeRequest{.key = "a", .range_end = "b"}), kMaxApplyCost / 4);
 }
 
-TEST(ApplyCostTest, IsMaximalWhenWorkDependsOnStore) {
+TEST(ApplyCostTest, IsMaximalWhenWorkDependsOnStoreContents) {
   const Request requests[] = {
-      Repeated(1, Repeated(1, RangeRequest{.key = "a", .range_end = "b", .count_only = true})),
-      Repeated(5, RangeRequest{.key = "a"}),
+      TxnWithCopiesOf(
+          1, TxnWithCopiesOf(1, RangeRequest{.key = "a", .range_end = "b", .count_only = true})),
+      TxnWithCopiesOf(5, RangeRequest{.key = "a"}),
       TxnRequest{.compare = {{.key = "a", .range_end = "b"}}},
       DeleteRangeRequest{.key = "a", .range_end = "b", .prev_kv = true},
       LeaseRevokeRequest{.id = 1, .large = true},

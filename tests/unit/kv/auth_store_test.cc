@@ -18,18 +18,19 @@ using ::testing::ElementsAre;
 class AuthStoreTest : public ::testing::Test {
  protected:
   // Applies `change` as the root user.
-  Error Change(AuthChange change) {
-    const uint64_t now = auth().revision();
-    return store.Apply(AuthRequest{std::move(change)}, {.principal = {"root", now}}).error;
+  Error ChangeAuth(AuthChange change) {
+    const uint64_t auth_revision = auth().revision();
+    return store.Apply(AuthRequest{std::move(change)}, {.principal = {"root", auth_revision}})
+        .error;
   }
   const AuthStore& auth() {
     view = store.machine().View();
     return view->auth();
   }
-  void Enable() {
-    ASSERT_EQ(Change(AddUser{"root", "hash"}), Error::kNone);
-    ASSERT_EQ(Change(GrantRole{"root", "root"}), Error::kNone);
-    ASSERT_EQ(Change(EnableAuth{"secret"}), Error::kNone);
+  void EnableAuthentication() {
+    ASSERT_EQ(ChangeAuth(AddUser{"root", "hash"}), Error::kNone);
+    ASSERT_EQ(ChangeAuth(GrantRole{"root", "root"}), Error::kNone);
+    ASSERT_EQ(ChangeAuth(EnableAuth{"secret"}), Error::kNone);
   }
 
   Store store;
@@ -38,99 +39,101 @@ class AuthStoreTest : public ::testing::Test {
 
 TEST_F(AuthStoreTest, EnableRequiresRootUserWithRootRole) {
   EXPECT_EQ(auth().revision(), 1u);
-  EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kRootUserNotFound);
-  EXPECT_EQ(Change(AddUser{"root", "hash"}), Error::kNone);
-  EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kRootRoleNotGranted);
-  EXPECT_EQ(Change(GrantRole{"root", "root"}), Error::kNone) << "the root role is implicit";
+  EXPECT_EQ(ChangeAuth(EnableAuth{"secret"}), Error::kRootUserNotFound);
+  EXPECT_EQ(ChangeAuth(AddUser{"root", "hash"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(EnableAuth{"secret"}), Error::kRootRoleNotGranted);
+  EXPECT_EQ(ChangeAuth(GrantRole{"root", "root"}), Error::kNone) << "the root role is implicit";
   EXPECT_EQ(auth().revision(), 3u);
-  EXPECT_EQ(Change(EnableAuth{"secret"}), Error::kNone);
-  EXPECT_EQ(Change(EnableAuth{"another"}), Error::kNone) << "already enabled";
+  EXPECT_EQ(ChangeAuth(EnableAuth{"secret"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(EnableAuth{"another"}), Error::kNone) << "already enabled";
   EXPECT_TRUE(auth().enabled());
   EXPECT_EQ(auth().token_key(), "secret");
   EXPECT_EQ(auth().revision(), 3u);
 
-  EXPECT_EQ(Change(DeleteUser{"root"}), Error::kInvalidAuthManagement);
-  EXPECT_EQ(Change(RevokeRole{"root", "root"}), Error::kInvalidAuthManagement);
-  EXPECT_EQ(Change(DeleteRole{"root"}), Error::kInvalidAuthManagement);
+  EXPECT_EQ(ChangeAuth(DeleteUser{"root"}), Error::kInvalidAuthManagement);
+  EXPECT_EQ(ChangeAuth(RevokeRole{"root", "root"}), Error::kInvalidAuthManagement);
+  EXPECT_EQ(ChangeAuth(DeleteRole{"root"}), Error::kInvalidAuthManagement);
 
-  EXPECT_EQ(Change(DisableAuth()), Error::kNone);
-  EXPECT_EQ(Change(DisableAuth()), Error::kNone);
+  EXPECT_EQ(ChangeAuth(DisableAuth()), Error::kNone);
+  EXPECT_EQ(ChangeAuth(DisableAuth()), Error::kNone);
   EXPECT_FALSE(auth().enabled());
   EXPECT_EQ(auth().token_key(), "");
   EXPECT_EQ(auth().revision(), 4u);
-  EXPECT_EQ(Change(DeleteUser{"root"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(DeleteUser{"root"}), Error::kNone);
 }
 
-TEST_F(AuthStoreTest, AddsDeletesAndChangesPasswordOfUsers) {
-  EXPECT_EQ(Change(AddUser{""}), Error::kUserEmpty);
-  EXPECT_EQ(Change(AddUser{"a", "one"}), Error::kNone);
-  EXPECT_EQ(Change(AddUser{"a", "two"}), Error::kUserExists);
+TEST_F(AuthStoreTest, AddsUsersChangesPasswordsAndDeletesUsers) {
+  EXPECT_EQ(ChangeAuth(AddUser{""}), Error::kUserEmpty);
+  EXPECT_EQ(ChangeAuth(AddUser{"a", "one"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(AddUser{"a", "two"}), Error::kUserExists);
   EXPECT_EQ(auth().FindUser("a")->password_hash, "one");
   EXPECT_EQ(auth().FindUser("a")->credential_revision, 2u);
-  EXPECT_EQ(Change(ChangePassword{"a", "two"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(ChangePassword{"a", "two"}), Error::kNone);
   EXPECT_EQ(auth().FindUser("a")->password_hash, "two");
   EXPECT_EQ(auth().FindUser("a")->credential_revision, 3u);
-  EXPECT_EQ(Change(ChangePassword{"b", "two"}), Error::kUserNotFound);
+  EXPECT_EQ(ChangeAuth(ChangePassword{"b", "two"}), Error::kUserNotFound);
 
-  EXPECT_EQ(Change(AddUser{"certificate", "one", /*no_password=*/true}), Error::kNone);
-  EXPECT_EQ(Change(ChangePassword{"certificate", "two"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(AddUser{"certificate", "one", /*no_password=*/true}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(ChangePassword{"certificate", "two"}), Error::kNone);
   EXPECT_EQ(auth().FindUser("certificate")->password_hash, "");
 
-  EXPECT_EQ(Change(DeleteUser{"a"}), Error::kNone);
-  EXPECT_EQ(Change(DeleteUser{"a"}), Error::kUserNotFound);
+  EXPECT_EQ(ChangeAuth(DeleteUser{"a"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(DeleteUser{"a"}), Error::kUserNotFound);
   EXPECT_EQ(auth().FindUser("a"), nullptr);
   EXPECT_EQ(auth().revision(), 6u);
 }
 
 TEST_F(AuthStoreTest, KeepsRolesSortedAndRevokesDeletedRoles) {
-  EXPECT_EQ(Change(AddRole{""}), Error::kRoleEmpty);
-  for (const char* role : {"z", "m", "a"}) EXPECT_EQ(Change(AddRole{role}), Error::kNone);
-  EXPECT_EQ(Change(AddRole{"m"}), Error::kRoleExists);
-  EXPECT_EQ(Change(GrantRole{"u", "m"}), Error::kUserNotFound);
-  EXPECT_EQ(Change(AddUser{"u"}), Error::kNone);
-  EXPECT_EQ(Change(GrantRole{"u", "x"}), Error::kRoleNotFound);
-  for (const char* role : {"z", "a", "m"}) EXPECT_EQ(Change(GrantRole{"u", role}), Error::kNone);
-  const uint64_t before = auth().revision();
-  EXPECT_EQ(Change(GrantRole{"u", "m"}), Error::kNone) << "already granted";
-  EXPECT_EQ(auth().revision(), before);
+  EXPECT_EQ(ChangeAuth(AddRole{""}), Error::kRoleEmpty);
+  for (const char* role : {"z", "m", "a"}) EXPECT_EQ(ChangeAuth(AddRole{role}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(AddRole{"m"}), Error::kRoleExists);
+  EXPECT_EQ(ChangeAuth(GrantRole{"u", "m"}), Error::kUserNotFound);
+  EXPECT_EQ(ChangeAuth(AddUser{"u"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(GrantRole{"u", "x"}), Error::kRoleNotFound);
+  for (const char* role : {"z", "a", "m"})
+    EXPECT_EQ(ChangeAuth(GrantRole{"u", role}), Error::kNone);
+  const uint64_t revision_before = auth().revision();
+  EXPECT_EQ(ChangeAuth(GrantRole{"u", "m"}), Error::kNone) << "already granted";
+  EXPECT_EQ(auth().revision(), revision_before);
   EXPECT_THAT(auth().FindUser("u")->roles, ElementsAre("a", "m", "z"));
 
-  EXPECT_EQ(Change(RevokeRole{"u", "a"}), Error::kNone);
-  EXPECT_EQ(Change(RevokeRole{"u", "a"}), Error::kRoleNotGranted);
-  EXPECT_EQ(Change(RevokeRole{"v", "a"}), Error::kUserNotFound);
-  EXPECT_EQ(Change(DeleteRole{"m"}), Error::kNone);
-  EXPECT_EQ(Change(DeleteRole{"m"}), Error::kRoleNotFound);
+  EXPECT_EQ(ChangeAuth(RevokeRole{"u", "a"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(RevokeRole{"u", "a"}), Error::kRoleNotGranted);
+  EXPECT_EQ(ChangeAuth(RevokeRole{"v", "a"}), Error::kUserNotFound);
+  EXPECT_EQ(ChangeAuth(DeleteRole{"m"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(DeleteRole{"m"}), Error::kRoleNotFound);
   EXPECT_THAT(auth().FindUser("u")->roles, ElementsAre("z"));
 }
 
 TEST_F(AuthStoreTest, PermissionsAreSortedByKeyAndReplaced) {
   const auto grant = [&](PermissionType type, const char* key, const std::string& range_end) {
-    return Change(GrantPermission{"r", {type, key, range_end}});
+    return ChangeAuth(GrantPermission{"r", {type, key, range_end}});
   };
   EXPECT_EQ(grant(PermissionType::kRead, "k", ""), Error::kRoleNotFound);
   EXPECT_EQ(grant(PermissionType::kRead, "", ""), Error::kInvalidAuthManagement);
   EXPECT_EQ(grant(PermissionType::kRead, "k", "a"), Error::kInvalidAuthManagement)
-      << "an empty range";
-  EXPECT_EQ(Change(AddRole{"r"}), Error::kNone);
+      << "the range is empty";
+  EXPECT_EQ(ChangeAuth(AddRole{"r"}), Error::kNone);
   EXPECT_EQ(grant(PermissionType::kRead, "k", ""), Error::kNone);
   EXPECT_EQ(grant(PermissionType::kReadWrite, "k", "z"), Error::kNone);
-  EXPECT_EQ(grant(PermissionType::kWrite, "a", FromKey()), Error::kNone);
-  EXPECT_EQ(grant(PermissionType::kRead, "k", "z"), Error::kNone) << "narrowed";
-  const Permission from_a{PermissionType::kWrite, "a", FromKey()};
-  const Permission to_z{PermissionType::kRead, "k", "z"};
+  EXPECT_EQ(grant(PermissionType::kWrite, "a", NulKey()), Error::kNone);
+  EXPECT_EQ(grant(PermissionType::kRead, "k", "z"), Error::kNone)
+      << "replaces the read-write permission";
+  const Permission write_from_a{PermissionType::kWrite, "a", NulKey()};
+  const Permission read_k_to_z{PermissionType::kRead, "k", "z"};
   EXPECT_THAT(auth().roles().at("r"),
-              ElementsAre(from_a, Permission{PermissionType::kRead, "k"}, to_z));
+              ElementsAre(write_from_a, Permission{PermissionType::kRead, "k"}, read_k_to_z));
 
-  EXPECT_EQ(Change(RevokePermission{"x", "k"}), Error::kRoleNotFound);
-  EXPECT_EQ(Change(RevokePermission{"r", "k", "y"}), Error::kPermissionNotGranted);
-  EXPECT_EQ(Change(RevokePermission{"r", "k"}), Error::kNone);
-  EXPECT_THAT(auth().roles().at("r"), ElementsAre(from_a, to_z));
+  EXPECT_EQ(ChangeAuth(RevokePermission{"x", "k"}), Error::kRoleNotFound);
+  EXPECT_EQ(ChangeAuth(RevokePermission{"r", "k", "y"}), Error::kPermissionNotGranted);
+  EXPECT_EQ(ChangeAuth(RevokePermission{"r", "k"}), Error::kNone);
+  EXPECT_THAT(auth().roles().at("r"), ElementsAre(write_from_a, read_k_to_z));
 }
 
 // A command sees the changes of earlier commands in the same Apply() call. Older views do not.
-TEST_F(AuthStoreTest, ChangesTakeEffectFromNextCommand) {
-  Enable();
-  const auto before = store.machine().View();
+TEST_F(AuthStoreTest, ChangesTakeEffectForNextCommand) {
+  EnableAuthentication();
+  const auto old_view = store.machine().View();
   const CommandHeader user{.principal = {"u", 100}};
   const CommandHeader root{.principal = {"root", 100}};
   const std::string put = EncodeCommand(PutRequest{.key = "k"}, user);
@@ -145,21 +148,21 @@ TEST_F(AuthStoreTest, ChangesTakeEffectFromNextCommand) {
       EncodeCommand(AuthRequest{DeleteRole{"r"}}, root),
       put};
   std::vector<Error> errors;
-  for (const Result& result : store.ApplyBytes({std::begin(commands), std::end(commands)})) {
+  for (const Result& result : store.ApplyEncoded({std::begin(commands), std::end(commands)})) {
     errors.push_back(result.error);
   }
   using enum Error;
   EXPECT_THAT(errors, ElementsAre(kPermissionDenied, kNone, kNone, kNone, kPermissionDenied, kNone,
                                   kNone, kNone, kPermissionDenied));
-  EXPECT_EQ(before->auth().FindUser("u"), nullptr);
+  EXPECT_EQ(old_view->auth().FindUser("u"), nullptr);
 }
 
 TEST_F(AuthStoreTest, SurvivesRestart) {
-  Enable();
-  Change(AddRole{"r"});
-  Change(GrantPermission{"r", {PermissionType::kReadWrite, "a", "c"}});
-  Change(AddUser{"u", "hash"});
-  Change(GrantRole{"u", "r"});
+  EnableAuthentication();
+  ChangeAuth(AddRole{"r"});
+  ChangeAuth(GrantPermission{"r", {PermissionType::kReadWrite, "a", "c"}});
+  ChangeAuth(AddUser{"u", "hash"});
+  ChangeAuth(GrantRole{"u", "r"});
   const std::string bytes = auth().Encode();
   view.reset();
   ASSERT_TRUE(store.engine().Flush().ok());
@@ -173,17 +176,18 @@ TEST_F(AuthStoreTest, SurvivesRestart) {
 
 TEST_F(AuthStoreTest, LimitsEncodedSize) {
   const std::string name(1 << 20, 'n');
-  for (const char* last : {"a", "b", "c"}) EXPECT_EQ(Change(AddRole{name + last}), Error::kNone);
-  EXPECT_EQ(Change(AddRole{name}), Error::kAuthStoreTooLarge);
+  for (const char* suffix : {"a", "b", "c"})
+    EXPECT_EQ(ChangeAuth(AddRole{name + suffix}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(AddRole{name}), Error::kAuthStoreTooLarge);
   EXPECT_EQ(auth().roles().size(), 3u);
-  EXPECT_EQ(Change(DeleteRole{name + "a"}), Error::kNone);
-  EXPECT_EQ(Change(AddRole{name}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(DeleteRole{name + "a"}), Error::kNone);
+  EXPECT_EQ(ChangeAuth(AddRole{name}), Error::kNone);
 }
 
 TEST_F(AuthStoreTest, DetectsCorruptRecord) {
-  Enable();
-  Change(AddRole{"r"});
-  Change(GrantPermission{"r", {PermissionType::kRead, "a", "c"}});
+  EnableAuthentication();
+  ChangeAuth(AddRole{"r"});
+  ChangeAuth(GrantPermission{"r", {PermissionType::kRead, "a", "c"}});
   const std::string bytes = auth().Encode();
   const auto load = [&](const std::string& record) {
     const auto batch = store.engine().NewBatch();

@@ -21,23 +21,23 @@ using ::testing::IsEmpty;
 
 class ChangesTest : public ::testing::Test {
  protected:
-  std::vector<std::string> From(Revision revision) {
+  std::vector<std::string> ChangesFrom(Revision revision) {
     ChangeList list;
-    return From(revision, list);
+    return ChangesFrom(revision, list);
   }
-  std::vector<std::string> From(Revision revision, ChangeList& list) {
-    const auto end = store_.machine().View()->Changes({{revision, 0}, {}}, list);
-    error_ = end.error;
+  std::vector<std::string> ChangesFrom(Revision revision, ChangeList& list) {
+    const auto result = store_.machine().View()->Changes({{revision, 0}, {}}, list);
+    error_ = result.error;
     return list.changes;
   }
 
   void PurgeCompactedHistory() {
     ASSERT_TRUE(store_.engine().Flush().ok());
-    ASSERT_TRUE(store_.machine().DurableApplied().ok());
+    ASSERT_TRUE(store_.machine().DurableAppliedSlot().ok());
     store_.SweepAll();
   }
 
-  Store store_{{.bucket_keys = 4}};
+  Store store_{{.max_bucket_keys = 4}};
   Error error_ = Error::kNone;
 };
 
@@ -45,12 +45,14 @@ TEST_F(ChangesTest, ReportsPutsAndDeletes) {
   store_.Put("a", "1");
   store_.Put("a", "2");
   store_.Delete("a");
-  EXPECT_THAT(From(2), ElementsAre("put a=1@2/c2/v1/l0", "put a=2@3/c2/v2/l0 was a=1@2/c2/v1/l0",
-                                   "delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0"));
+  EXPECT_THAT(ChangesFrom(2),
+              ElementsAre("put a=1@2/c2/v1/l0", "put a=2@3/c2/v2/l0 was a=1@2/c2/v1/l0",
+                          "delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0"));
   ChangeList without_previous;
-  without_previous.previous = false;
-  EXPECT_THAT(From(3, without_previous), ElementsAre("put a=2@3/c2/v2/l0", "delete a=@4/c0/v0/l0"));
-  EXPECT_THAT(From(5), IsEmpty());
+  without_previous.wants_previous = false;
+  EXPECT_THAT(ChangesFrom(3, without_previous),
+              ElementsAre("put a=2@3/c2/v2/l0", "delete a=@4/c0/v0/l0"));
+  EXPECT_THAT(ChangesFrom(5), IsEmpty());
 }
 
 TEST_F(ChangesTest, BulkDeleteIsExpandedOrSkipped) {
@@ -60,15 +62,16 @@ TEST_F(ChangesTest, BulkDeleteIsExpandedOrSkipped) {
   }
   store_.Apply(puts);
   store_.Delete("b", "y");  // revision 3
-  ChangeList all;
-  all.previous = false;
-  const std::vector<std::string> deletes = From(3, all);
+  ChangeList with_bulk_deletes;
+  with_bulk_deletes.wants_previous = false;
+  const std::vector<std::string> deletes = ChangesFrom(3, with_bulk_deletes);
   ASSERT_EQ(deletes.size(), 23u);
   EXPECT_EQ(deletes.front(), "delete b=@3/c0/v0/l0");
   EXPECT_EQ(deletes.back(), "delete x=@3/c0/v0/l0");
   ChangeList without_bulk_deletes;
   without_bulk_deletes.wants_bulk_deletes = false;
-  EXPECT_LT(From(3, without_bulk_deletes).size(), 10u) << "only keys outside fully covered buckets";
+  EXPECT_LT(ChangesFrom(3, without_bulk_deletes).size(), 10u)
+      << "only keys in partially covered buckets are reported";
 }
 
 // Regression test for etcd#18089. A delete at the compact revision must be delivered before the put
@@ -81,13 +84,13 @@ TEST_F(ChangesTest, KeepsChangesAtCompactRevision) {
   store_.Put("k", "4");
   ASSERT_EQ(store_.Compact(5), Error::kNone);
   PurgeCompactedHistory();
-  EXPECT_THAT(From(5), ElementsAre("delete k=@5/c0/v0/l0", "put k=4@6/c6/v1/l0"));
-  From(4);
+  EXPECT_THAT(ChangesFrom(5), ElementsAre("delete k=@5/c0/v0/l0", "put k=4@6/c6/v1/l0"));
+  ChangesFrom(4);
   EXPECT_EQ(error_, Error::kCompacted);
   // Older revisions are also reported as compacted after a restart.
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
-  From(4);
+  ChangesFrom(4);
   EXPECT_EQ(error_, Error::kCompacted);
 }
 
@@ -96,14 +99,15 @@ TEST_F(ChangesTest, OmitsPreviousVersionBelowCompactRevision) {
   store_.Put("k", "2");
   store_.Put("k", "3");
   ASSERT_EQ(store_.Compact(3), Error::kNone);
-  EXPECT_THAT(From(3), ElementsAre("put k=2@3/c2/v2/l0", "put k=3@4/c2/v3/l0 was k=2@3/c2/v2/l0"));
+  EXPECT_THAT(ChangesFrom(3),
+              ElementsAre("put k=2@3/c2/v2/l0", "put k=3@4/c2/v3/l0 was k=2@3/c2/v2/l0"));
 }
 
 TEST_F(ChangesTest, CompactedHistoryIsReadableUntilDropped) {
   store_.Put("k", "1");
   store_.Put("k", "2");
   ASSERT_EQ(store_.Compact(3), Error::kNone);
-  EXPECT_THAT(From(2), ElementsAre("put k=1@2/c2/v1/l0", "put k=2@3/c2/v2/l0"));
+  EXPECT_THAT(ChangesFrom(2), ElementsAre("put k=1@2/c2/v1/l0", "put k=2@3/c2/v2/l0"));
 }
 
 TEST_F(ChangesTest, SweptHistoryReturnsCompacted) {
@@ -111,17 +115,17 @@ TEST_F(ChangesTest, SweptHistoryReturnsCompacted) {
   store_.Delete("k");
   ASSERT_EQ(store_.Compact(3), Error::kNone);
   store_.SweepAll();
-  EXPECT_THAT(From(2), IsEmpty());
+  EXPECT_THAT(ChangesFrom(2), IsEmpty());
   EXPECT_EQ(error_, Error::kCompacted);
 }
 
 TEST_F(ChangesTest, IncludesLargeValues) {
-  const std::string large(10'000, 'x');
-  store_.Put("k", large);
+  const std::string large_value(10'000, 'x');
+  store_.Put("k", large_value);
   store_.Put("k", "small");
-  EXPECT_THAT(From(2),
-              ElementsAre(absl::StrCat("put k=", large, "@2/c2/v1/l0"),
-                          absl::StrCat("put k=small@3/c2/v2/l0 was k=", large, "@2/c2/v1/l0")));
+  EXPECT_THAT(ChangesFrom(2), ElementsAre(absl::StrCat("put k=", large_value, "@2/c2/v1/l0"),
+                                          absl::StrCat("put k=small@3/c2/v2/l0 was k=", large_value,
+                                                       "@2/c2/v1/l0")));
 }
 
 }  // namespace

@@ -21,9 +21,9 @@ void ExpectRoundTrip(const Request& request) {
   EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), bytes);
 }
 
-TxnRequest Nested(int depth) {
+TxnRequest NestedTxn(int depth) {
   TxnRequest txn;
-  if (depth > 1) txn.success.emplace_back(Nested(depth - 1));
+  if (depth > 1) txn.success.emplace_back(NestedTxn(depth - 1));
   return txn;
 }
 
@@ -72,49 +72,52 @@ TEST(CommandTest, AllFieldsRoundTrip) {
 
   const auto decoded = DecodeCommand(EncodeCommand(txn));
   ASSERT_TRUE(decoded.ok());
-  const auto& copy = std::get<TxnRequest>(decoded->request);
-  EXPECT_EQ(copy.compare[0].number, -7);
-  EXPECT_EQ(copy.compare[0].value, binary);
-  EXPECT_EQ(copy.compare[0].target, CompareTarget::kLease);
-  const auto& got = std::get<RangeRequest>(copy.success[0]);
-  EXPECT_EQ(got.key, binary);
-  EXPECT_EQ(got.limit, -1);
-  EXPECT_EQ(got.revision, INT64_MAX);
-  EXPECT_EQ(got.min_create_revision, INT64_MIN);
-  EXPECT_EQ(got.max_create_revision, 16384);
-  EXPECT_EQ(got.sort_target, SortTarget::kValue);
-  EXPECT_TRUE(got.serializable && !got.keys_only && got.count_only);
-  EXPECT_TRUE(std::get<PutRequest>(copy.success[1]).prev_kv);
-  EXPECT_EQ(std::get<DeleteRangeRequest>(copy.failure[0]).range_end, "e");
-  EXPECT_TRUE(std::holds_alternative<TxnRequest>(copy.failure[1]));
+  const auto& decoded_txn = std::get<TxnRequest>(decoded->request);
+  EXPECT_EQ(decoded_txn.compare[0].number, -7);
+  EXPECT_EQ(decoded_txn.compare[0].value, binary);
+  EXPECT_EQ(decoded_txn.compare[0].target, CompareTarget::kLease);
+  const auto& decoded_range = std::get<RangeRequest>(decoded_txn.success[0]);
+  EXPECT_EQ(decoded_range.key, binary);
+  EXPECT_EQ(decoded_range.limit, -1);
+  EXPECT_EQ(decoded_range.revision, INT64_MAX);
+  EXPECT_EQ(decoded_range.min_create_revision, INT64_MIN);
+  EXPECT_EQ(decoded_range.max_create_revision, 16384);
+  EXPECT_EQ(decoded_range.sort_target, SortTarget::kValue);
+  EXPECT_TRUE(decoded_range.serializable && !decoded_range.keys_only && decoded_range.count_only);
+  EXPECT_TRUE(std::get<PutRequest>(decoded_txn.success[1]).prev_kv);
+  EXPECT_EQ(std::get<DeleteRangeRequest>(decoded_txn.failure[0]).range_end, "e");
+  EXPECT_TRUE(std::holds_alternative<TxnRequest>(decoded_txn.failure[1]));
 }
 
 TEST(CommandTest, HeaderPrecedesRequest) {
   const PutRequest put{.key = "k"};
-  const std::string plain = EncodeCommand(put);
+  const std::string without_header = EncodeCommand(put);
   const std::string with_id = EncodeCommand(put, {.request_id = "id"});
-  EXPECT_EQ(with_id, "\x04" + std::string("\x81\x02\0\0\0id", 7) + plain.substr(1));
+  EXPECT_EQ(with_id, "\x04" + std::string("\x81\x02\0\0\0id", 7) + without_header.substr(1));
   EXPECT_EQ(DecodeCommand(with_id)->header.request_id, "id");
-  const CommandHeader full{.request_id = "id",
-                           .ballot_round = 5,
-                           .ballot_node = NodeId(3),
-                           .principal = {"alice", 7},
-                           .member = NodeId(4),
-                           .session = SessionWrite{1, -2, 4, 3},
-                           .client_hash = 200};
-  EXPECT_EQ(DecodeCommand(EncodeCommand(put, full))->header, full);
+  const CommandHeader full_header{.request_id = "id",
+                                  .ballot_round = 5,
+                                  .ballot_node = NodeId(3),
+                                  .principal = {"alice", 7},
+                                  .member = NodeId(4),
+                                  .session = SessionWrite{1, -2, 4, 3},
+                                  .client_hash = 200};
+  EXPECT_EQ(DecodeCommand(EncodeCommand(put, full_header))->header, full_header);
 
   // An unknown header field from a later release is ignored.
   const std::string unknown_field("\xff\x01\0\0\0x", 6);
-  const auto decoded = DecodeCommand(with_id.substr(0, 8) + unknown_field + plain.substr(1));
+  const auto decoded =
+      DecodeCommand(with_id.substr(0, 8) + unknown_field + without_header.substr(1));
   ASSERT_TRUE(decoded.ok());
   EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), with_id);
 
   const std::string field = with_id.substr(1, 7);
-  EXPECT_FALSE(DecodeCommand("\x04" + field + field + plain.substr(1)).ok()) << "duplicate field";
-  EXPECT_FALSE(DecodeCommand("\x04" + unknown_field + field + plain.substr(1)).ok())
+  EXPECT_FALSE(DecodeCommand("\x04" + field + field + without_header.substr(1)).ok())
+      << "duplicate field";
+  EXPECT_FALSE(DecodeCommand("\x04" + unknown_field + field + without_header.substr(1)).ok())
       << "fields out of order";
-  EXPECT_FALSE(DecodeCommand("\x04" + std::string("\x81\0\0\0\0", 5) + plain.substr(1)).ok())
+  EXPECT_FALSE(
+      DecodeCommand("\x04" + std::string("\x81\0\0\0\0", 5) + without_header.substr(1)).ok())
       << "empty field";
 }
 
@@ -146,9 +149,9 @@ TEST(CommandTest, RandomRequestsRoundTrip) {
 }
 
 TEST(CommandTest, LimitsTxnNestingDepth) {
-  EXPECT_TRUE(DecodeCommand(EncodeCommand(Nested(kMaxTxnDepth))).ok());
-  EXPECT_FALSE(DecodeCommand(EncodeCommand(Nested(kMaxTxnDepth + 1))).ok());
-  EXPECT_FALSE(DecodeCommand(EncodeCommand(Nested(5000))).ok());
+  EXPECT_TRUE(DecodeCommand(EncodeCommand(NestedTxn(kMaxTxnDepth))).ok());
+  EXPECT_FALSE(DecodeCommand(EncodeCommand(NestedTxn(kMaxTxnDepth + 1))).ok());
+  EXPECT_FALSE(DecodeCommand(EncodeCommand(NestedTxn(5000))).ok());
 }
 
 TEST(CommandTest, RejectsTruncatedOrTrailingBytes) {
@@ -162,9 +165,9 @@ TEST(CommandTest, RejectsTruncatedOrTrailingBytes) {
 
 TEST(CommandTest, RejectsNonCanonicalEncodings) {
   const std::string put = EncodeCommand(PutRequest{.key = "k"});
-  const auto decodes_with = [&](size_t at, char byte) {
+  const auto decodes_with = [&](size_t offset, char byte) {
     std::string bytes = put;
-    bytes[at] = byte;
+    bytes[offset] = byte;
     return DecodeCommand(bytes).ok();
   };
   EXPECT_TRUE(decodes_with(0, 4));
@@ -183,7 +186,7 @@ TEST(CommandTest, RejectsNonCanonicalEncodings) {
       << "more than 64 bits";
 }
 
-TEST(CommandTest, CorruptedCommandIsRejectedOrCanonical) {
+TEST(CommandTest, CorruptedCommandIsRejectedOrRoundTrips) {
   Random random(3);
   for (const std::string& command : RandomCommands(4, 3000)) {
     std::string bytes = command;

@@ -48,7 +48,8 @@ TEST(CompactionTest, CompactRevisionAndLaterStayReadable) {
   store.Put("b", "y");
   ASSERT_EQ(store.Compact(5), Error::kNone);
   EXPECT_EQ(store.TryRange({.key = "a", .revision = 4}).error, Error::kCompacted);
-  for (Revision at = 5; at <= 9; ++at) EXPECT_EQ(store.Get("a", at)[0].value, absl::StrCat(at));
+  for (Revision revision = 5; revision <= 9; ++revision)
+    EXPECT_EQ(store.Get("a", revision)[0].value, absl::StrCat(revision));
   EXPECT_EQ(store.Get("gone", 10).size(), 1u);
   EXPECT_THAT(store.Get("gone", 11), IsEmpty());
 }
@@ -56,36 +57,37 @@ TEST(CompactionTest, CompactRevisionAndLaterStayReadable) {
 TEST(CompactionTest, DropsHistoryOnlyAfterCompactionIsDurable) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
-  const auto history = [&] { return store.RecordsIn(storage::Column::kHistory); };
+  const auto count_history_records = [&] { return store.CountRecords(storage::Column::kHistory); };
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_EQ(store.Compact(5), Error::kNone);
-  ASSERT_TRUE(store.machine().DurableApplied().ok());
-  EXPECT_EQ(history(), 8u);
-  store.Reopen();  // Reverts the compaction.
+  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
+  EXPECT_EQ(count_history_records(), 8u);
+  store.Reopen();  // Discards the unflushed compaction.
   EXPECT_EQ(store.Get("a", 2)[0].value, "2");
 
   ASSERT_EQ(store.Compact(5), Error::kNone);
   ASSERT_TRUE(store.engine().Flush().ok());
-  ASSERT_TRUE(store.machine().DurableApplied().ok());
-  EXPECT_EQ(history(), 5u) << "watches may start at the compact revision";
-  for (Revision at = 5; at <= 9; ++at) EXPECT_EQ(store.Get("a", at)[0].value, absl::StrCat(at));
+  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
+  EXPECT_EQ(count_history_records(), 5u) << "watches may start at the compact revision";
+  for (Revision revision = 5; revision <= 9; ++revision)
+    EXPECT_EQ(store.Get("a", revision)[0].value, absl::StrCat(revision));
 }
 
-TEST(CompactionTest, KeepsOnlyHistoryAtCompactRevision) {
+TEST(CompactionTest, RetainsOnlyHistoryRecordAtCompactRevision) {
   Store store;
   store.Put("a", "1");
   store.Put("a", "2");
   ASSERT_EQ(store.Compact(3), Error::kNone);
   ASSERT_TRUE(store.engine().Flush().ok());
-  ASSERT_TRUE(store.machine().DurableApplied().ok());
+  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
   ASSERT_TRUE(store.engine().Flush().ok());
-  EXPECT_EQ(store.RecordsIn(storage::Column::kHistory), 1u);
+  EXPECT_EQ(store.CountRecords(storage::Column::kHistory), 1u);
   store.Reopen();
   EXPECT_EQ(store.Put("a", "3").revision, 4);
   EXPECT_EQ(Text(store.Get("a", 3)[0]), "a=2@3/c2/v2/l0");
 }
 
-TEST(CompactionTest, SweepsDeletedKeysIncrementallyAndInvisibly) {
+TEST(CompactionTest, SweepsDeletedKeysIncrementallyWithoutAffectingReads) {
   constexpr int kKeys = 5000;
   Store store;
   TxnRequest puts;
@@ -94,19 +96,21 @@ TEST(CompactionTest, SweepsDeletedKeysIncrementallyAndInvisibly) {
   }
   store.Apply(puts);
   store.Delete("k", "l");  // revision 3
-  const auto records = [&] { return store.RecordsIn(storage::Column::kCurrent); };
+  const auto count_current_records = [&] { return store.CountRecords(storage::Column::kCurrent); };
   ASSERT_EQ(store.Compact(2), Error::kNone);
   store.SweepAll();
-  EXPECT_EQ(records(), 5000u) << "keys deleted after the compact revision are still needed";
+  EXPECT_EQ(count_current_records(), 5000u)
+      << "keys deleted after the compact revision are still needed";
   EXPECT_EQ(store.Range({.key = "k", .range_end = "l", .revision = 2}).count, kKeys);
 
   ASSERT_EQ(store.Compact(3), Error::kNone);
   const uint32_t hash = *store.machine().Hash();
   const auto view = store.machine().View();
-  for (size_t left = records(); left > 0; left = records()) {
+  for (size_t remaining = count_current_records(); remaining > 0;
+       remaining = count_current_records()) {
     ASSERT_TRUE(store.machine().Sweep().ok());
-    ASSERT_LT(records(), left);
-    ASSERT_LE(left - records(), 1024u);
+    ASSERT_LT(count_current_records(), remaining);
+    ASSERT_LE(remaining - count_current_records(), 1024u);
     ASSERT_EQ(*store.machine().Hash(), hash);
     ASSERT_EQ(store.Range({.key = "k", .range_end = "l"}).count, 0);
   }
@@ -123,14 +127,14 @@ TEST(CompactionTest, DoesNotSweepRecreatedKey) {
   EXPECT_EQ(Text(store.Get("a")[0]), "a=2@4/c4/v1/l0");
 }
 
-TEST(CompactionTest, SweepsKeyPutDeletedAndCompactedInOneApply) {
+TEST(CompactionTest, SweepsKeyThatIsPutDeletedAndCompactedInOneSlot) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const std::string del = EncodeCommand(DeleteRangeRequest{.key = "a"});
   const std::string compact = EncodeCommand(CompactRequest{.revision = 3});
-  store.ApplyBytes({put, del, compact});
+  store.ApplyEncoded({put, del, compact});
   store.SweepAll();
-  EXPECT_EQ(store.RecordsIn(storage::Column::kCurrent), 0u);
+  EXPECT_EQ(store.CountRecords(storage::Column::kCurrent), 0u);
 }
 
 TEST(CompactionTest, OldViewReturnsCompactedAfterHistoryIsDropped) {
@@ -142,13 +146,13 @@ TEST(CompactionTest, OldViewReturnsCompactedAfterHistoryIsDropped) {
   batch->Delete(storage::Column::kHistory, HistoryKey({7, 0}, "a"));
   ASSERT_TRUE(store.engine().Write(*batch).ok());
   const auto view = store.machine().View();
-  const RangeRequest at_six{.key = "a", .revision = 6};
-  EXPECT_EQ(view->Range(at_six).error, Error::kCorrupt);
+  const RangeRequest read_at_revision_6{.key = "a", .revision = 6};
+  EXPECT_EQ(view->Range(read_at_revision_6).error, Error::kCorrupt);
 
   ASSERT_EQ(store.Compact(8), Error::kNone);
   ASSERT_TRUE(store.engine().Flush().ok());
-  ASSERT_TRUE(store.machine().DurableApplied().ok());
-  EXPECT_EQ(view->Range(at_six).error, Error::kCompacted);
+  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
+  EXPECT_EQ(view->Range(read_at_revision_6).error, Error::kCompacted);
   EXPECT_EQ(view->Range({.key = "a", .revision = 8}).response.kvs[0].value, "8");
 }
 

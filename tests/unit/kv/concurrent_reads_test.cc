@@ -15,37 +15,38 @@ namespace {
 // Each slot writes the same value to two keys with two commands, so a view taken between the
 // commands would see different values.
 TEST(ConcurrentReadsTest, ViewsAreAtomicAndMonotonic) {
-  constexpr int kApplies = 2000;
+  constexpr int kSlots = 2000;
   Store store;
-  std::atomic<uint64_t> acknowledged{0};
+  std::atomic<uint64_t> acknowledged_slot{0};
   std::atomic<bool> done{false};
-  const auto read = [&] {
-    Slot last;
+  const auto run_reader = [&] {
+    Slot last_applied;
     do {
-      const uint64_t at_least = acknowledged.load();
+      const uint64_t min_slot = acknowledged_slot.load();
       const auto view = store.machine().View();
-      ASSERT_GE(view->applied(), last);
-      ASSERT_GE(view->applied().value(), at_least);
-      last = view->applied();
-      ASSERT_EQ(view->revision(), 1 + 2 * static_cast<Revision>(last.value()));
-      const auto both = view->Range({.key = "a", .range_end = "c"});
-      ASSERT_EQ(both.error, Error::kNone);
-      if (!last) continue;
-      ASSERT_EQ(both.response.count, 2);
-      ASSERT_EQ(both.response.kvs[0].value, both.response.kvs[1].value);
-      ASSERT_EQ(both.response.kvs[0].value, std::to_string(last.value()));
+      ASSERT_GE(view->applied(), last_applied);
+      ASSERT_GE(view->applied().value(), min_slot);
+      last_applied = view->applied();
+      ASSERT_EQ(view->revision(), 1 + 2 * static_cast<Revision>(last_applied.value()));
+      const auto both_keys = view->Range({.key = "a", .range_end = "c"});
+      ASSERT_EQ(both_keys.error, Error::kNone);
+      if (!last_applied) continue;
+      ASSERT_EQ(both_keys.response.count, 2);
+      ASSERT_EQ(both_keys.response.kvs[0].value, both_keys.response.kvs[1].value);
+      ASSERT_EQ(both_keys.response.kvs[0].value, std::to_string(last_applied.value()));
       // A point read uses the version cache, which may be ahead of the view.
-      ASSERT_EQ(view->Range({.key = "a"}).response.kvs.at(0).value, both.response.kvs[0].value);
+      ASSERT_EQ(view->Range({.key = "a"}).response.kvs.at(0).value,
+                both_keys.response.kvs[0].value);
     } while (!done);
   };
   std::vector<std::thread> readers;
-  for (int i = 0; i < 3; ++i) readers.emplace_back(read);
-  for (int i = 1; i <= kApplies; ++i) {
+  for (int i = 0; i < 3; ++i) readers.emplace_back(run_reader);
+  for (int i = 1; i <= kSlots; ++i) {
     const std::string value = std::to_string(i);
     const std::string a = EncodeCommand(PutRequest{.key = "a", .value = value});
     const std::string b = EncodeCommand(PutRequest{.key = "b", .value = value});
-    store.ApplyBytes({a, b});
-    acknowledged = static_cast<uint64_t>(i);
+    store.ApplyEncoded({a, b});
+    acknowledged_slot = static_cast<uint64_t>(i);
   }
   done = true;
   for (std::thread& reader : readers) reader.join();

@@ -42,9 +42,9 @@ TEST(HashTest, ReportsRevisionAndCompactRevision) {
   Store store;
   WriteHistory(store);
   ASSERT_EQ(store.Compact(3), Error::kNone);
-  const HashResponse newest = TryHash(store).response;
-  EXPECT_EQ(newest.revision, 6);
-  EXPECT_EQ(newest.compact_revision, 3);
+  const HashResponse latest_hash = TryHash(store).response;
+  EXPECT_EQ(latest_hash.revision, 6);
+  EXPECT_EQ(latest_hash.compact_revision, 3);
   EXPECT_EQ(TryHash(store, 4).response.revision, 4);
   EXPECT_EQ(TryHash(store, 2).error, Error::kCompacted);
   EXPECT_EQ(TryHash(store, 3).error, Error::kNone) << "the compact revision is readable";
@@ -53,35 +53,36 @@ TEST(HashTest, ReportsRevisionAndCompactRevision) {
 
 // Members compute their hashes at different times, so later revisions must not affect the result.
 TEST(HashTest, IsUnaffectedByLaterRevisions) {
-  Store early;
-  WriteHistory(early);
-  Store late;
-  WriteHistory(late);
-  for (int i = 0; i < 20; ++i) late.Put(absl::StrCat("key", i % 3), std::string(100, 'x'));
-  late.Delete("a", "d");
+  Store short_history;
+  WriteHistory(short_history);
+  Store long_history;
+  WriteHistory(long_history);
+  for (int i = 0; i < 20; ++i) long_history.Put(absl::StrCat("key", i % 3), std::string(100, 'x'));
+  long_history.Delete("a", "d");
   for (Revision revision = 1; revision <= 6; ++revision) {
-    EXPECT_EQ(HashOf(late, revision), HashOf(early, revision)) << revision;
+    EXPECT_EQ(HashOf(long_history, revision), HashOf(short_history, revision)) << revision;
   }
-  EXPECT_NE(HashOf(late), HashOf(early));
+  EXPECT_NE(HashOf(long_history), HashOf(short_history));
 }
 
 // A replica that applies the log with its own random batching, flushes and history cleanup.
-class PacedReplica {
+class RandomlyPacedReplica {
  public:
-  PacedReplica(const std::vector<std::string>& log, uint64_t seed) : log_(log), random_(seed) {}
+  RandomlyPacedReplica(const std::vector<std::string>& log, uint64_t seed)
+      : log_(log), random_(seed) {}
 
   bool done() const { return next_ == log_.size(); }
 
   void Step() {
     std::vector<SlotCommands> slots;
-    for (uint64_t batch = random_.Between(1, 20); batch > 0 && !done(); --batch) {
+    for (uint64_t slots_left = random_.Between(1, 20); slots_left > 0 && !done(); --slots_left) {
       slots.push_back({Slot(next_ + 1), {log_[next_]}});
       ++next_;
     }
-    const auto applied = store_.machine().Apply(slots);
-    SYNOD_CHECK(applied.ok()) << applied.status();
+    const auto results = store_.machine().Apply(slots);
+    SYNOD_CHECK(results.ok()) << results.status();
     if (random_.Below(4) == 0) SYNOD_CHECK(store_.engine().Flush().ok());
-    if (random_.Below(4) == 0) SYNOD_CHECK(store_.machine().DurableApplied().ok());
+    if (random_.Below(4) == 0) SYNOD_CHECK(store_.machine().DurableAppliedSlot().ok());
   }
 
   Store& store() { return store_; }
@@ -93,11 +94,11 @@ class PacedReplica {
   size_t next_ = 0;
 };
 
-// A mismatch would make the corruption check report false positives.
+// A mismatch between healthy replicas would make the corruption check report false positives.
 TEST(HashTest, MatchesAcrossReplicasOfSameLog) {
   constexpr int kLogs = 20;
   constexpr int kCommands = 500;
-  int compared = 0;
+  int comparisons = 0;
   for (uint64_t seed = 1; seed <= kLogs; ++seed) {
     Store reference;
     RandomRequests requests{Random(seed)};
@@ -107,22 +108,23 @@ TEST(HashTest, MatchesAcrossReplicasOfSameLog) {
       log.push_back(EncodeCommand(request));
       reference.Apply(request);
     }
-    PacedReplica a(log, seed);
-    PacedReplica b(log, seed + kLogs);
+    RandomlyPacedReplica a(log, seed);
+    RandomlyPacedReplica b(log, seed + kLogs);
     Random random(seed);
     while (!a.done() || !b.done()) {
-      PacedReplica& chosen = random.Below(2) == 0 ? a : b;
-      (chosen.done() ? a.done() ? b : a : chosen).Step();
+      RandomlyPacedReplica& replica = random.Below(2) == 0 ? a : b;
+      (replica.done() ? a.done() ? b : a : replica).Step();
       const Revision revision = std::min(a.store().revision(), b.store().revision());
-      const ReadResult<HashResponse> ours = TryHash(a.store(), revision);
-      const ReadResult<HashResponse> theirs = TryHash(b.store(), revision);
-      if (ours.error != Error::kNone || theirs.error != Error::kNone) continue;
-      if (ours.response.compact_revision != theirs.response.compact_revision) continue;
-      ASSERT_EQ(ours.response.hash, theirs.response.hash) << "seed " << seed << " at " << revision;
-      ++compared;
+      const ReadResult<HashResponse> hash_a = TryHash(a.store(), revision);
+      const ReadResult<HashResponse> hash_b = TryHash(b.store(), revision);
+      if (hash_a.error != Error::kNone || hash_b.error != Error::kNone) continue;
+      if (hash_a.response.compact_revision != hash_b.response.compact_revision) continue;
+      ASSERT_EQ(hash_a.response.hash, hash_b.response.hash)
+          << "seed " << seed << " at " << revision;
+      ++comparisons;
     }
   }
-  EXPECT_GT(compared, 10 * kLogs);
+  EXPECT_GT(comparisons, 10 * kLogs);
 }
 
 TEST(HashTest, DetectsEveryObservableDifference) {
@@ -131,7 +133,7 @@ TEST(HashTest, DetectsEveryObservableDifference) {
     fill(store);
     return HashOf(store);
   };
-  const std::vector<std::function<void(Store&)>> different = {
+  const std::vector<std::function<void(Store&)>> distinct_histories = {
       [](Store&) {},
       [](Store& store) { WriteHistory(store); },
       [](Store& store) { store.Put("a", "1"); },
@@ -164,8 +166,9 @@ TEST(HashTest, DetectsEveryObservableDifference) {
                                            PutRequest{.key = "a", .value = "1"}}});
       },
   };
-  for (size_t i = 0; i < different.size(); ++i) {
-    for (size_t j = 0; j < i; ++j) EXPECT_NE(hash(different[i]), hash(different[j])) << i << j;
+  for (size_t i = 0; i < distinct_histories.size(); ++i) {
+    for (size_t j = 0; j < i; ++j)
+      EXPECT_NE(hash(distinct_histories[i]), hash(distinct_histories[j])) << i << j;
   }
 }
 
@@ -173,21 +176,21 @@ TEST(HashTest, DetectsEveryObservableDifference) {
 TEST(HashTest, DetectsCorruptedVersion) {
   Store store;
   WriteHistory(store);
-  const uint32_t intact = HashOf(store);
+  const uint32_t intact_hash = HashOf(store);
   std::string bytes;
   const std::string key = HistoryKey({4, 0}, "a");  // Holds the replaced version.
   ASSERT_TRUE(*store.engine().Get(storage::Column::kHistory, key, &bytes));
-  const size_t value = bytes.rfind('1');
-  ASSERT_NE(value, std::string::npos);
-  bytes[value] ^= 2;
+  const size_t value_offset = bytes.rfind('1');
+  ASSERT_NE(value_offset, std::string::npos);
+  bytes[value_offset] ^= 2;
   const auto batch = store.engine().NewBatch();
   batch->Put(storage::Column::kHistory, key, bytes);
   ASSERT_TRUE(store.engine().Write(*batch).ok());
-  store.ApplyBytes({});  // Publishes a new view.
-  EXPECT_NE(HashOf(store), intact);
+  store.ApplyEncoded({});  // Publishes a new view.
+  EXPECT_NE(HashOf(store), intact_hash);
 }
 
-TEST(HashTest, ReturnsCompactedAfterConcurrentCompaction) {
+TEST(HashTest, ReturnsCompactedErrorAfterConcurrentCompaction) {
   Store store;
   WriteHistory(store);
   const auto view = store.machine().View();
@@ -195,17 +198,17 @@ TEST(HashTest, ReturnsCompactedAfterConcurrentCompaction) {
   EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kNone)
       << "history has not been dropped yet";
   ASSERT_TRUE(store.engine().Flush().ok());
-  ASSERT_TRUE(store.machine().DurableApplied().ok());
+  ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
   EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kCompacted);
   EXPECT_EQ(TryHash(store).error, Error::kNone);
 }
 
 TEST(HashTest, StopsWhenCancelled) {
-  Store keys;
-  for (int i = 0; i < 300; ++i) keys.Put(absl::StrCat("k", i), "v");
-  Store history;
-  for (int i = 0; i < 300; ++i) history.Put("k", absl::StrCat(i));
-  for (Store* store : {&keys, &history}) {
+  Store many_keys;
+  for (int i = 0; i < 300; ++i) many_keys.Put(absl::StrCat("k", i), "v");
+  Store many_versions;
+  for (int i = 0; i < 300; ++i) many_versions.Put("k", absl::StrCat(i));
+  for (Store* store : {&many_keys, &many_versions}) {
     EXPECT_EQ(store->machine().View()->Hash(0, [] { return true; }).error, Error::kCancelled);
   }
 }

@@ -1,5 +1,5 @@
-// Leases with many keys: the cost of permission checks and revocations, and what readers see of a
-// revocation that does not rewrite the keys.
+// Tests leases with many keys. Covers the cost of permission checks and revocations, and what
+// readers observe after a bulk revocation, which does not write a tombstone per key.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -37,17 +37,17 @@ class LargeLeasesTest : public ::testing::Test {
       puts.push_back(
           EncodeCommand(PutRequest{.key = NumberedKey(i), .value = "v", .lease = 1 + i % 2}));
     }
-    store_.ApplyBytes({puts.begin(), puts.end()});
+    store_.ApplyEncoded({puts.begin(), puts.end()});
   }
 
   LeaseRevokeResponse Revoke(const LeaseRevokeRequest& request) {
     return std::get<LeaseRevokeResponse>(store_.Apply(request).response);
   }
-  int64_t Count(Revision revision = 0) {
+  int64_t CountKeys(Revision revision = 0) {
     return store_.Range({.key = "k/", .range_end = "k0", .revision = revision, .count_only = true})
         .count;
   }
-  std::vector<std::string> KeysOf(int64_t lease) {
+  std::vector<std::string> KeysOfLease(int64_t lease) {
     return store_.machine().View()->KeysOfLease(lease, {[] { return false; }}).response;
   }
 
@@ -62,7 +62,7 @@ class LargeLeasesTest : public ::testing::Test {
     }
   }
   // Returns whether "u" may renew the lease, and counts the seeks in `seeks_`.
-  bool MayRenew(int64_t lease) {
+  bool CanRenew(int64_t lease) {
     seeks_ = 0;
     const auto count_seek = [this] { return ++seeks_ < 0; };
     const auto view = store_.machine().View();
@@ -74,12 +74,12 @@ class LargeLeasesTest : public ::testing::Test {
   int seeks_ = 0;
 };
 
-TEST_F(LargeLeasesTest, PermissionCheckSeeksOncePerGap) {
+TEST_F(LargeLeasesTest, PermissionCheckSeeksOncePerForbiddenRange) {
   AddWriter({{"k/", "k0"}});
-  EXPECT_TRUE(MayRenew(1));
+  EXPECT_TRUE(CanRenew(1));
   EXPECT_EQ(seeks_, 2);
   store_.Apply(PutRequest{.key = "k0", .lease = 1});
-  EXPECT_FALSE(MayRenew(1));
+  EXPECT_FALSE(CanRenew(1));
   EXPECT_EQ(seeks_, 2);
 }
 
@@ -90,46 +90,46 @@ TEST_F(LargeLeasesTest, PermissionCheckNeverSearchesAllowedRanges) {
   }
   AddWriter(ranges);
   store_.Apply(PutRequest{.key = "r050/a", .lease = 1});
-  EXPECT_TRUE(MayRenew(1));
+  EXPECT_TRUE(CanRenew(1));
   EXPECT_EQ(seeks_, 102);
   store_.Apply(PutRequest{.key = "r070", .lease = 1});
-  EXPECT_FALSE(MayRenew(1));
+  EXPECT_FALSE(CanRenew(1));
 }
 
 TEST_F(LargeLeasesTest, PermissionCheckSkipsDeletedKeys) {
   AddWriter({{"a", "b"}});
-  EXPECT_FALSE(MayRenew(1));
+  EXPECT_FALSE(CanRenew(1));
   Revoke({.id = 1, .large = true});
   store_.Apply(LeaseGrantRequest{1, 60});
-  EXPECT_TRUE(MayRenew(1));
-  EXPECT_EQ(seeks_, 2) << "the keys of an earlier grant";
+  EXPECT_TRUE(CanRenew(1));
+  EXPECT_EQ(seeks_, 2) << "keys of an earlier grant are skipped";
   store_.Delete("k/", "k0");
-  EXPECT_TRUE(MayRenew(2));
-  EXPECT_LE(seeks_, 3) << "the keys of a deleted range";
+  EXPECT_TRUE(CanRenew(2));
+  EXPECT_LE(seeks_, 3) << "keys in a deleted range are skipped";
 }
 
-TEST_F(LargeLeasesTest, PlainRevocationOnlyReportsGrant) {
-  const Revision before = store_.revision();
+TEST_F(LargeLeasesTest, RevocationWithoutLargeFlagOnlyReturnsGrantId) {
+  const Revision revision_before = store_.revision();
   const LeaseRevokeResponse response = Revoke({.id = 2});
   EXPECT_TRUE(response.more);
   EXPECT_EQ(response.grant, 2);
-  EXPECT_EQ(store_.revision(), before);
-  EXPECT_THAT(KeysOf(2), SizeIs(kKeysPerLease));
+  EXPECT_EQ(store_.revision(), revision_before);
+  EXPECT_THAT(KeysOfLease(2), SizeIs(kKeysPerLease));
 }
 
-TEST_F(LargeLeasesTest, RevocationWritesNoRecordPerKey) {
-  const size_t history = store_.RecordsIn(storage::Column::kHistory);
-  const Revision before = store_.revision();
+TEST_F(LargeLeasesTest, RevocationWritesNoPerKeyRecords) {
+  const size_t history_records = store_.CountRecords(storage::Column::kHistory);
+  const Revision revision_before = store_.revision();
   EXPECT_EQ(Revoke({.id = 1, .large = true}).keys, kKeysPerLease);
-  EXPECT_LT(store_.RecordsIn(storage::Column::kHistory), history + 10);
+  EXPECT_LT(store_.CountRecords(storage::Column::kHistory), history_records + 10);
 
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
-  EXPECT_EQ(store_.revision(), before + 1);
-  EXPECT_EQ(Count(), kKeysPerLease);
-  EXPECT_EQ(Count(before), 2 * kKeysPerLease);
+  EXPECT_EQ(store_.revision(), revision_before + 1);
+  EXPECT_EQ(CountKeys(), kKeysPerLease);
+  EXPECT_EQ(CountKeys(revision_before), 2 * kKeysPerLease);
   EXPECT_THAT(store_.Get(NumberedKey(1000)), IsEmpty());
-  EXPECT_THAT(store_.Get(NumberedKey(1000), before), SizeIs(1));
+  EXPECT_THAT(store_.Get(NumberedKey(1000), revision_before), SizeIs(1));
   EXPECT_THAT(store_.Get(NumberedKey(1001)), SizeIs(1));
   store_.Put(NumberedKey(1000), "again");
   EXPECT_EQ(store_.Get(NumberedKey(1000))[0].version, 1);
@@ -144,7 +144,7 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
   const auto expect_changes = [&] {
     ChangeList list;
     for (ChangeCursor cursor{{revision, 0}, {}}; cursor.position.revision == revision;) {
-      list.remaining = 700;
+      list.remaining_changes = 700;
       const auto end = store_.machine().View()->Changes(cursor, list);
       ASSERT_EQ(end.error, Error::kNone);
       cursor = end.response;
@@ -157,27 +157,27 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
 
   store_.Compact(revision);
   store_.SweepAll();
-  EXPECT_EQ(store_.RecordsIn(storage::Column::kMeta, AttachedKey(1, 1)), 0u);
-  for (Change& change : expected) change.previous.reset();
+  EXPECT_EQ(store_.CountRecords(storage::Column::kMeta, LeaseIndexKey(1, 1)), 0u);
+  for (Change& change : expected) change.prev_kv.reset();
   expect_changes();
 }
 
 TEST_F(LargeLeasesTest, LeaseAboveLimitsIsRevokedInBatches) {
-  const std::atomic<Revision> dropped{-1};
+  const std::atomic<Revision> dropped_revision{-1};
   Buckets buckets = *Buckets::Load(store_.engine());
-  const EngineVersions stored(store_.engine(), buckets, dropped, {});
-  WriteSet writes(store_.engine(), stored, buckets, 4096);
+  const EngineVersions stored_versions(store_.engine(), buckets, dropped_revision, {});
+  WriteSet writes(store_.engine(), stored_versions, buckets, 4096);
   Revision revision = store_.revision();
   const auto revoke = [&](RevocationLimits limits) {
     Mutation mutation(writes, {.revision = revision++});
     return **RevokeLease(writes, mutation, {.id = 1, .large = true}, limits);
   };
   RequestBudget budget(kMaxResultBytes);
-  const auto count = [&] { return *CountLive(writes, {"k/", "k0"}, kNewest, budget); };
+  const auto count = [&] { return *CountLiveKeys(writes, {"k/", "k0"}, kNewest, budget); };
 
-  EXPECT_TRUE(revoke({.keys = 1111}).more);
+  EXPECT_TRUE(revoke({.max_keys = 1111}).more);
   EXPECT_EQ(count(), 2 * kKeysPerLease - 1111);
-  EXPECT_EQ(revoke({.key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
+  EXPECT_EQ(revoke({.max_key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
   // A key that is attached between two batches may sort before the remaining keys.
   Mutation put(writes, {.revision = revision++});
   ASSERT_TRUE(put.Put({.key = NumberedKey(0), .lease = 1}, budget).ok());
@@ -186,11 +186,11 @@ TEST_F(LargeLeasesTest, LeaseAboveLimitsIsRevokedInBatches) {
   EXPECT_FALSE(FindLease(writes, 1)->has_value());
 }
 
-// Small buckets and a `large_value` of zero make one replica delete every lease in bulk, while the
-// other one writes tombstones.
+// Small buckets and a `large_value_threshold` of zero make one replica delete the keys of every
+// lease in bulk, while the other replica writes a tombstone per key.
 TEST(BulkRevocationTest, MatchesPerKeyRevocation) {
-  Store bulk({.bucket_keys = 8, .large_value = 0});
-  Store plain;
+  Store bulk_store({.max_bucket_keys = 8, .large_value_threshold = 0});
+  Store per_key_store;
   Random random(1);
   const auto key = [&] { return NumberedKey(static_cast<int>(random.Below(100))); };
   const auto lease = [&] { return static_cast<int64_t>(random.Between(1, 3)); };
@@ -199,17 +199,19 @@ TEST(BulkRevocationTest, MatchesPerKeyRevocation) {
     if (random.Chance(0.6)) return LeaseGrantRequest{lease(), 60};
     if (random.Chance(0.6)) return LeaseRevokeRequest{.id = lease(), .large = true};
     if (random.Chance(0.5)) return DeleteRangeRequest{.key = key(), .range_end = key()};
-    return CompactRequest{plain.revision() - 10};
+    return CompactRequest{per_key_store.revision() - 10};
   };
   for (int step = 0; step < 2000; ++step) {
     const Request request = random_request();
-    ASSERT_EQ(Text(bulk.Apply(request)), Text(plain.Apply(request))) << "step " << step;
+    ASSERT_EQ(Text(bulk_store.Apply(request)), Text(per_key_store.Apply(request)))
+        << "step " << step;
     if (step % 20 != 0) continue;
-    bulk.SweepAll();
-    ASSERT_EQ(*bulk.machine().Hash(), *plain.machine().Hash()) << "step " << step;
+    bulk_store.SweepAll();
+    ASSERT_EQ(*bulk_store.machine().Hash(), *per_key_store.machine().Hash()) << "step " << step;
     const RangeRequest page{
-        .key = key(), .range_end = "k0", .limit = 1, .revision = plain.revision() - 5};
-    ASSERT_EQ(Text(bulk.TryRange(page)), Text(plain.TryRange(page))) << "step " << step;
+        .key = key(), .range_end = "k0", .limit = 1, .revision = per_key_store.revision() - 5};
+    ASSERT_EQ(Text(bulk_store.TryRange(page)), Text(per_key_store.TryRange(page)))
+        << "step " << step;
   }
 }
 

@@ -19,7 +19,8 @@ using ::testing::IsEmpty;
 
 constexpr int kKeys = 20'000;
 constexpr uint32_t kBucketKeys = 64;
-// Upper bound on the keys in the two edge buckets of a range, which are processed individually.
+// Upper bound on the number of keys in the partially covered buckets at both ends of a range. These
+// keys are processed individually.
 constexpr int kEdgeKeys = 2 * kBucketKeys;
 
 std::string KeyOf(int i) {
@@ -39,50 +40,52 @@ class LargeRangesTest : public ::testing::Test {
     SYNOD_CHECK(store_.Apply(txn).error == Error::kNone);
   }
 
-  RangeResponse All(Revision revision = 0) {
+  RangeResponse ReadAll(Revision revision = 0) {
     return store_.Range({.key = "k/", .range_end = "k0", .revision = revision});
   }
 
-  Store store_{{.bucket_keys = kBucketKeys}};
+  Store store_{{.max_bucket_keys = kBucketKeys}};
 };
 
-// A read checks for cancellation every 256 records, so the number of checks measures the scan.
-TEST_F(LargeRangesTest, PageAndCountScanFewKeys) {
+// A read checks for cancellation every 256 records, so the number of checks indicates how many
+// records were scanned.
+TEST_F(LargeRangesTest, PagedAndCountOnlyReadsScanFewKeys) {
   const auto view = store_.machine().View();
-  int checks = 0;
-  const auto count_checks = [&] { return ++checks > 2; };
+  int cancellation_checks = 0;
+  const auto count_checks = [&] { return ++cancellation_checks > 2; };
   const RangeRequest page{.key = KeyOf(100), .range_end = "k0", .limit = 100};
   const auto result = view->Range(page, {count_checks});
   ASSERT_EQ(result.error, Error::kNone);
   EXPECT_EQ(result.response.count, kKeys - 100);
   EXPECT_EQ(result.response.kvs.size(), 100u);
   EXPECT_TRUE(result.response.more);
-  checks = 0;
+  cancellation_checks = 0;
   const RangeRequest count{.key = KeyOf(1), .range_end = KeyOf(kKeys - 1), .count_only = true};
   EXPECT_EQ(view->Range(count, {count_checks}).response.count, kKeys - 2);
 }
 
 // A paginated list reads all pages at the revision of the first page while other clients write.
-TEST_F(LargeRangesTest, PageAtRecentRevisionScansFewKeys) {
+TEST_F(LargeRangesTest, PagedReadAtRecentRevisionScansFewKeys) {
   store_.Delete(KeyOf(1));
   store_.Put(KeyOf(2), "new");
   store_.Put("k/new", "new");
   store_.Delete(KeyOf(500), KeyOf(700));
-  int checks = 0;
+  int cancellation_checks = 0;
   const RangeRequest page{.key = KeyOf(3), .range_end = "k0", .limit = 10, .revision = 2};
-  const auto result = store_.machine().View()->Range(page, {[&] { return ++checks > 5; }});
+  const auto result =
+      store_.machine().View()->Range(page, {[&] { return ++cancellation_checks > 5; }});
   ASSERT_EQ(result.error, Error::kNone);
   EXPECT_EQ(result.response.count, kKeys - 3);
 }
 
 TEST_F(LargeRangesTest, DeleteUsesOneRevisionAndFewRecords) {
-  const size_t history = store_.RecordsIn(Column::kHistory);
+  const size_t history_records = store_.CountRecords(Column::kHistory);
   EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeys - 1)).deleted, kKeys - 2);
   EXPECT_EQ(store_.revision(), 3);
-  EXPECT_LE(store_.RecordsIn(Column::kHistory) - history, kEdgeKeys + 1);
-  EXPECT_EQ(All().count, 2);
-  EXPECT_EQ(All(2).count, kKeys);
-  EXPECT_EQ(All(2).kvs[77].value, "old");
+  EXPECT_LE(store_.CountRecords(Column::kHistory) - history_records, kEdgeKeys + 1);
+  EXPECT_EQ(ReadAll().count, 2);
+  EXPECT_EQ(ReadAll(2).count, kKeys);
+  EXPECT_EQ(ReadAll(2).kvs[77].value, "old");
   EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeys - 1)).deleted, 0);
   EXPECT_EQ(store_.revision(), 3);
 }
@@ -93,7 +96,7 @@ TEST_F(LargeRangesTest, RecreatingKeyLeavesOthersDeleted) {
   EXPECT_EQ(Text(store_.Get(KeyOf(500))[0]), KeyOf(500) + "=new@4/c4/v1/l0");
   EXPECT_THAT(store_.Get(KeyOf(500), 3), IsEmpty());
   EXPECT_EQ(Text(store_.Get(KeyOf(500), 2)[0]), KeyOf(500) + "=old@2/c2/v1/l0");
-  EXPECT_EQ(All().count, 1);
+  EXPECT_EQ(ReadAll().count, 1);
   EXPECT_EQ(store_.Apply(PutRequest{.key = KeyOf(501), .ignore_value = true}).error,
             Error::kKeyNotFound);
 }
@@ -106,16 +109,16 @@ TEST_F(LargeRangesTest, RepeatedDeletesPreserveEveryRevision) {
   }
   // Revision 2 fills the range. Revisions 3, 5, 8 and 12 delete it, and all others are puts.
   const int counts[] = {0, kKeys, 0, 1, 0, 1, 2, 0, 1, 2, 3, 0, 1, 2, 3, 4};
-  for (Revision at = 1; at <= store_.revision(); ++at) {
-    EXPECT_EQ(All(at).count, counts[at - 1]) << "at revision " << at;
+  for (Revision revision = 1; revision <= store_.revision(); ++revision) {
+    EXPECT_EQ(ReadAll(revision).count, counts[revision - 1]) << "at revision " << revision;
   }
 }
 
 TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   const TxnRequest txn{
-      .success = {DeleteRangeRequest{.key = "k/", .range_end = FromKey()},
+      .success = {DeleteRangeRequest{.key = "k/", .range_end = NulKey()},
                   PutRequest{.key = KeyOf(7), .value = "new"},
-                  RangeRequest{.key = "a", .range_end = FromKey()},
+                  RangeRequest{.key = "a", .range_end = NulKey()},
                   RangeRequest{.key = "k/", .range_end = "k0", .revision = 2, .count_only = true}}};
   const Result result = store_.Apply(txn);
   EXPECT_EQ(result.revision, 3);
@@ -137,93 +140,95 @@ TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
 
 TEST_F(LargeRangesTest, FailedComparesAreChargedForValuesRead) {
   store_.Put("large", std::string(1'400'000, 'x'));
-  const TxnRequest fails{.compare = {{.target = CompareTarget::kValue, .key = "large"}}};
+  const TxnRequest failing_txn{.compare = {{.target = CompareTarget::kValue, .key = "large"}}};
   TxnRequest txn{.success = {PutRequest{.key = "a"}}};
-  txn.success.insert(txn.success.end(), 120, fails);
+  txn.success.insert(txn.success.end(), 120, failing_txn);
   EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
 }
 
 // Without a limit, a 130-byte command could block all writes for minutes, on every replica and on
 // every replay.
 TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
-  const RangeRequest none{.key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
-  const Compare always{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
-  TxnRequest filters{.success = {PutRequest{.key = "a"}, none, none}};
-  EXPECT_EQ(store_.Apply(filters).error, Error::kNone);
-  const Revision before = store_.revision();
-  filters.success.insert(filters.success.end(), 100, none);
-  EXPECT_EQ(store_.Apply(filters).error, Error::kTooManyKeys);
-  TxnRequest compares{.compare = {always, always}, .success = {PutRequest{.key = "a"}}};
-  EXPECT_EQ(store_.Apply(compares).error, Error::kNone);
-  compares.compare.insert(compares.compare.end(), 100, always);
-  EXPECT_EQ(store_.Apply(compares).error, Error::kTooManyKeys);
+  const RangeRequest unmatched_range{.key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
+  const Compare true_compare{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
+  TxnRequest filtered_txn{.success = {PutRequest{.key = "a"}, unmatched_range, unmatched_range}};
+  EXPECT_EQ(store_.Apply(filtered_txn).error, Error::kNone);
+  const Revision revision_before = store_.revision();
+  filtered_txn.success.insert(filtered_txn.success.end(), 100, unmatched_range);
+  EXPECT_EQ(store_.Apply(filtered_txn).error, Error::kTooManyKeys);
+  TxnRequest compare_txn{.compare = {true_compare, true_compare},
+                         .success = {PutRequest{.key = "a"}}};
+  EXPECT_EQ(store_.Apply(compare_txn).error, Error::kNone);
+  compare_txn.compare.insert(compare_txn.compare.end(), 100, true_compare);
+  EXPECT_EQ(store_.Apply(compare_txn).error, Error::kTooManyKeys);
   // The range is empty at the requested revision, but each current key must still be looked up.
   store_.Delete("k/", "k0");
   Fill("new");
-  const RangeRequest old{.key = "k/", .range_end = "k0", .revision = store_.revision() - 1};
-  RangeRequest count = old;
+  const RangeRequest historical{.key = "k/", .range_end = "k0", .revision = store_.revision() - 1};
+  RangeRequest count = historical;
   count.count_only = true;
-  for (const RangeRequest& range : {old, count}) {
+  for (const RangeRequest& range : {historical, count}) {
     TxnRequest txn{.success = {PutRequest{.key = "a"}}};
     txn.success.insert(txn.success.end(), 20, range);
     EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
   }
-  EXPECT_EQ(store_.revision(), before + 3);
-  EXPECT_EQ(store_.machine().View()->Txn({.success = {100, none}}).error, Error::kNone)
+  EXPECT_EQ(store_.revision(), revision_before + 3);
+  EXPECT_EQ(store_.machine().View()->Txn({.success = {100, unmatched_range}}).error, Error::kNone)
       << "read-only transactions have no key limit";
 }
 
 TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
   store_.Delete("k/", "k0");
   store_.Put(KeyOf(5), "new");
-  EXPECT_GT(store_.RecordsIn(Column::kMeta, "kv.bucket."), kKeys / kBucketKeys);
+  EXPECT_GT(store_.CountRecords(Column::kMeta, "kv.bucket."), kKeys / kBucketKeys);
   ASSERT_EQ(store_.Compact(3), Error::kNone);
   const uint32_t hash = *store_.machine().Hash();
   store_.SweepAll();
-  EXPECT_EQ(store_.RecordsIn(Column::kCurrent), 3u);
-  EXPECT_LE(store_.RecordsIn(Column::kMeta, "kv.bucket."), 10u);
+  EXPECT_EQ(store_.CountRecords(Column::kCurrent), 3u);
+  EXPECT_LE(store_.CountRecords(Column::kMeta, "kv.bucket."), 10u);
   EXPECT_EQ(*store_.machine().Hash(), hash);
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
   EXPECT_EQ(*store_.machine().Hash(), hash);
-  EXPECT_EQ(All().count, 1);
+  EXPECT_EQ(ReadAll().count, 1);
 }
 
 TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Delete("k/", "k0");
-  store_.Reopen();  // Reverts the delete.
-  EXPECT_EQ(All().count, kKeys);
+  store_.Reopen();  // Discards the unflushed delete.
+  EXPECT_EQ(ReadAll().count, kKeys);
   store_.Delete("k/", "k0");
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
-  EXPECT_EQ(All().count, 0);
-  EXPECT_EQ(All(2).count, kKeys);
+  EXPECT_EQ(ReadAll().count, 0);
+  EXPECT_EQ(ReadAll(2).count, kKeys);
 }
 
-// Many deletes that are each smaller than a bucket must not copy all values into the history.
+// A transaction with many deletes, each smaller than a bucket, must not copy all deleted values
+// into the history.
 TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
   constexpr int kRanges = 120;
   constexpr int kKeysPerRange = 50;
   const std::string value(4000, 'v');
   Store store;
   for (int i = 0; i < kRanges * kKeysPerRange; ++i) store.Put(KeyOf(i), value);
-  const Revision before = store.revision();
+  const Revision revision_before = store.revision();
   TxnRequest deletes;
   for (int i = 0; i < kRanges * kKeysPerRange; i += kKeysPerRange) {
     deletes.success.emplace_back(
         DeleteRangeRequest{.key = KeyOf(i + 1), .range_end = KeyOf(i + kKeysPerRange)});
   }
   RangeRequest all{.key = "k/", .range_end = "k0"};
-  TxnRequest rejected = deletes;
-  all.revision = before;
-  rejected.success.emplace_back(all);
-  ASSERT_EQ(store.Apply(rejected).error, Error::kResponseTooLarge);
+  TxnRequest rejected_txn = deletes;
+  all.revision = revision_before;
+  rejected_txn.success.emplace_back(all);
+  ASSERT_EQ(store.Apply(rejected_txn).error, Error::kResponseTooLarge);
   EXPECT_EQ(store.Range({.key = "k/", .range_end = "k0", .limit = 1}).count,
             kRanges * kKeysPerRange);
 
   ASSERT_EQ(store.Apply(deletes).error, Error::kNone);
-  const size_t records = store.RecordsIn(Column::kHistory) - kRanges * kKeysPerRange;
+  const size_t records = store.CountRecords(Column::kHistory) - kRanges * kKeysPerRange;
   EXPECT_LT(records * value.size(), 5u << 20);
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Reopen();
@@ -232,12 +237,13 @@ TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
   EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges);
 }
 
-// The key budget of a command must not depend on the storage layout of a replica. Otherwise the
-// replicas would diverge.
+// The number of keys that a command is charged for must not depend on the storage layout of a
+// replica. Otherwise the replicas would diverge.
 TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   constexpr int kKeysPerFill = 3000;
-  Store replicas[] = {Store({.bucket_keys = 64}),
-                      Store({.cache_bytes = 0, .bucket_keys = 1000, .large_value = 0})};
+  Store replicas[] = {
+      Store({.max_bucket_keys = 64}),
+      Store({.cache_bytes = 0, .max_bucket_keys = 1000, .large_value_threshold = 0})};
   const auto apply = [&](const Request& request) {
     const Result first = replicas[0].Apply(request);
     const Result second = replicas[1].Apply(request);
@@ -255,7 +261,7 @@ TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   apply(DeleteRangeRequest{.key = KeyOf(100), .range_end = KeyOf(900)});
   apply(CompactRequest{.revision = replicas[0].revision()});
   replicas[1].SweepAll();
-  const Revision old = replicas[0].revision();
+  const Revision old_revision = replicas[0].revision();
   fill(500, 700);
   apply(DeleteRangeRequest{.key = KeyOf(650), .range_end = KeyOf(1501)});
   fill(kKeysPerFill, 2 * kKeysPerFill);
@@ -265,19 +271,20 @@ TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   RangeRequest filtered = all;
   filtered.min_create_revision = 1'000'000;
   RangeRequest historical = all;
-  historical.revision = old;
+  historical.revision = old_revision;
   RangeRequest historical_count = historical;
   historical_count.count_only = true;
-  for (const RangeRequest& shape : {filtered, historical, historical_count}) {
-    size_t accepted = 0;
-    size_t rejected = 0;
-    while (rejected != accepted + 1) {
-      const size_t middle = rejected == 0 ? 2 * accepted + 1 : (accepted + rejected) / 2;
+  for (const RangeRequest& range_request : {filtered, historical, historical_count}) {
+    size_t max_accepted = 0;
+    size_t min_rejected = 0;
+    while (min_rejected != max_accepted + 1) {
+      const size_t range_count =
+          min_rejected == 0 ? 2 * max_accepted + 1 : (max_accepted + min_rejected) / 2;
       TxnRequest txn{.success = {PutRequest{.key = "a"}}};
-      txn.success.insert(txn.success.end(), middle, shape);
+      txn.success.insert(txn.success.end(), range_count, range_request);
       const Error error = apply(txn).error;
       ASSERT_TRUE(error == Error::kNone || error == Error::kTooManyKeys);
-      (error == Error::kNone ? accepted : rejected) = middle;
+      (error == Error::kNone ? max_accepted : min_rejected) = range_count;
     }
   }
   EXPECT_EQ(*replicas[0].machine().Hash(), *replicas[1].machine().Hash());

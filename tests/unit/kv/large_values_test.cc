@@ -17,18 +17,18 @@ namespace {
 using storage::Column;
 using ::testing::IsEmpty;
 
-constexpr size_t kLarge = 1'000'000;
+constexpr size_t kLargeValueBytes = 1'000'000;
 
-std::string Large(char letter) {
-  return std::string(kLarge, letter);
+std::string LargeValue(char letter) {
+  return std::string(kLargeValueBytes, letter);
 }
 
-size_t Values(Store& store) {
-  return store.RecordsIn(Column::kValues);
+size_t CountValueRecords(Store& store) {
+  return store.CountRecords(Column::kValues);
 }
 
 // Returns the total size of all columns other than the values column.
-size_t OtherBytes(Store& store) {
+size_t BytesInOtherColumns(Store& store) {
   size_t bytes = 0;
   for (const Column column : {Column::kMeta, Column::kCurrent, Column::kHistory}) {
     const auto it = store.engine().NewIterator(column, "", "");
@@ -37,29 +37,30 @@ size_t OtherBytes(Store& store) {
   return bytes;
 }
 
-// Otherwise a 20-byte command could copy a megabyte, on every replica and on every replay.
+// If values were copied, a 20-byte command could copy a megabyte on every replica and on every
+// replay.
 TEST(LargeValuesTest, OverwriteDeleteAndIgnoreValueDoNotCopy) {
   Store store;
-  for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), Large('x'));  // revision 11
+  for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), LargeValue('x'));  // revision 11
   for (int i = 0; i < 20; ++i) {
     ASSERT_EQ(store.Apply(PutRequest{.key = "big/0", .ignore_value = true}).error, Error::kNone);
   }
   store.Put("big/1", "small");
   store.Delete("big/2");
   store.Delete("big/", "big0");
-  EXPECT_EQ(Values(store), 10u);
-  EXPECT_LT(OtherBytes(store), 10'000u);
-  EXPECT_EQ(store.Get("big/0", 20)[0].value, Large('x'));
-  EXPECT_EQ(store.Get("big/1", 11)[0].value, Large('x'));
-  EXPECT_EQ(store.Get("big/2", 11)[0].value, Large('x'));
-  EXPECT_EQ(store.Get("big/3", 33)[0].value, Large('x'));
+  EXPECT_EQ(CountValueRecords(store), 10u);
+  EXPECT_LT(BytesInOtherColumns(store), 10'000u);
+  EXPECT_EQ(store.Get("big/0", 20)[0].value, LargeValue('x'));
+  EXPECT_EQ(store.Get("big/1", 11)[0].value, LargeValue('x'));
+  EXPECT_EQ(store.Get("big/2", 11)[0].value, LargeValue('x'));
+  EXPECT_EQ(store.Get("big/3", 33)[0].value, LargeValue('x'));
   EXPECT_THAT(store.Get("big/3"), IsEmpty());
 }
 
 TEST(LargeValuesTest, AreReadLikeInlineValues) {
   Store store;
-  store.Put("a", Large('a'));
-  store.Put("b", Large('b'));
+  store.Put("a", LargeValue('a'));
+  store.Put("b", LargeValue('b'));
   EXPECT_EQ(store
                 .Range({.key = "a",
                         .range_end = "c",
@@ -69,50 +70,50 @@ TEST(LargeValuesTest, AreReadLikeInlineValues) {
                 .kvs[0]
                 .key,
             "b");
-  const Result put = store.Apply(PutRequest{.key = "a", .value = Large('A'), .prev_kv = true});
-  EXPECT_EQ(std::get<PutResponse>(put.response).prev_kv->value, Large('a'));
-  const Result txn = store.Apply(
-      TxnRequest{.compare = {{.target = CompareTarget::kValue, .key = "a", .value = Large('A')}},
-                 .success = {DeleteRangeRequest{.key = "a", .range_end = "c", .prev_kv = true}}});
+  const Result put = store.Apply(PutRequest{.key = "a", .value = LargeValue('A'), .prev_kv = true});
+  EXPECT_EQ(std::get<PutResponse>(put.response).prev_kv->value, LargeValue('a'));
+  const Result txn = store.Apply(TxnRequest{
+      .compare = {{.target = CompareTarget::kValue, .key = "a", .value = LargeValue('A')}},
+      .success = {DeleteRangeRequest{.key = "a", .range_end = "c", .prev_kv = true}}});
   const auto& response = std::get<TxnResponse>(txn.response);
   ASSERT_TRUE(response.succeeded);
-  const auto& erased = std::get<DeleteRangeResponse>(response.responses[0]);
-  EXPECT_EQ(erased.prev_kvs[0].value, Large('A'));
-  EXPECT_EQ(erased.prev_kvs[1].value, Large('b'));
+  const auto& delete_response = std::get<DeleteRangeResponse>(response.responses[0]);
+  EXPECT_EQ(delete_response.prev_kvs[0].value, LargeValue('A'));
+  EXPECT_EQ(delete_response.prev_kvs[1].value, LargeValue('b'));
 }
 
 TEST(LargeValuesTest, ReplacedValueIsSweptAfterCompaction) {
   Store store;
-  store.Put("a", Large('1'));  // revision 2
+  store.Put("a", LargeValue('1'));  // revision 2
   store.Apply(PutRequest{.key = "a", .ignore_value = true});
-  store.Put("a", Large('2'));  // revision 4
+  store.Put("a", LargeValue('2'));  // revision 4
   const auto view = store.machine().View();
   ASSERT_EQ(store.Compact(3), Error::kNone);
   store.SweepAll();
-  EXPECT_EQ(store.Get("a", 3)[0].value, Large('1'));
+  EXPECT_EQ(store.Get("a", 3)[0].value, LargeValue('1'));
   ASSERT_EQ(store.Compact(4), Error::kNone);
   store.SweepAll();
-  EXPECT_EQ(Values(store), 1u);
-  EXPECT_EQ(store.Get("a")[0].value, Large('2'));
-  EXPECT_EQ(view->Range({.key = "a", .revision = 3}).response.kvs[0].value, Large('1'));
+  EXPECT_EQ(CountValueRecords(store), 1u);
+  EXPECT_EQ(store.Get("a")[0].value, LargeValue('2'));
+  EXPECT_EQ(view->Range({.key = "a", .revision = 3}).response.kvs[0].value, LargeValue('1'));
 }
 
 TEST(LargeValuesTest, RejectedCommandLeavesNoValue) {
   Store store;
-  store.Put("a", Large('1'));
-  TxnRequest txn{.success = {PutRequest{.key = "a", .value = Large('2')}}};
+  store.Put("a", LargeValue('1'));
+  TxnRequest txn{.success = {PutRequest{.key = "a", .value = LargeValue('2')}}};
   txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
   ASSERT_EQ(store.Apply(txn).error, Error::kResponseTooLarge);
-  EXPECT_EQ(Values(store), 1u);
+  EXPECT_EQ(CountValueRecords(store), 1u);
   ASSERT_EQ(store.Compact(2), Error::kNone);
   store.SweepAll();
-  EXPECT_EQ(store.Get("a")[0].value, Large('1'));
+  EXPECT_EQ(store.Get("a")[0].value, LargeValue('1'));
 }
 
 // After any history, including crashes, exactly the reachable values must remain.
 TEST(LargeValuesTest, RandomHistoriesNeitherLoseNorLeakValues) {
   for (uint64_t seed = 1; seed <= 100; ++seed) {
-    Store store({.cache_bytes = 500, .bucket_keys = 3, .large_value = 0});
+    Store store({.cache_bytes = 500, .max_bucket_keys = 3, .large_value_threshold = 0});
     Random random(seed);
     RandomRequests requests{random.Fork()};
     for (int i = 0; i < 300; ++i) {
@@ -125,12 +126,12 @@ TEST(LargeValuesTest, RandomHistoriesNeitherLoseNorLeakValues) {
     store.Put("last", "");
     ASSERT_EQ(store.Compact(store.revision()), Error::kNone) << "seed " << seed;
     store.SweepAll();
-    size_t live = 0;
-    for (const KeyValue& kv : store.Range({.key = FromKey(), .range_end = FromKey()}).kvs) {
-      live += kv.value.empty() ? 0 : 1;
+    size_t live_values = 0;
+    for (const KeyValue& kv : store.Range({.key = NulKey(), .range_end = NulKey()}).kvs) {
+      live_values += kv.value.empty() ? 0 : 1;
     }
-    ASSERT_EQ(Values(store), live) << "seed " << seed;
-    ASSERT_EQ(store.RecordsIn(Column::kMeta, "kv.replaced."), 0u) << "seed " << seed;
+    ASSERT_EQ(CountValueRecords(store), live_values) << "seed " << seed;
+    ASSERT_EQ(store.CountRecords(Column::kMeta, "kv.replaced."), 0u) << "seed " << seed;
   }
 }
 

@@ -32,15 +32,15 @@ class LeasesTest : public ::testing::Test {
   // Applies `request` as an internal command proposed by `leader`.
   Result ApplyAsLeader(const CommandHeader& leader, const Request& request) {
     const std::string command = EncodeCommand(request, leader);
-    return store_.ApplyBytes({command})[0];
+    return store_.ApplyEncoded({command})[0];
   }
 
   std::vector<Lease> Leases() { return store_.machine().View()->Leases(0, 100).response; }
-  std::vector<std::string> KeysOf(int64_t lease) {
+  std::vector<std::string> KeysOfLease(int64_t lease) {
     return store_.machine().View()->KeysOfLease(lease, {[] { return false; }}).response;
   }
-  size_t IndexRecords(int64_t lease, int64_t grant = 1) {
-    return store_.RecordsIn(storage::Column::kMeta, AttachedKey(lease, grant));
+  size_t CountIndexRecords(int64_t lease, int64_t grant = 1) {
+    return store_.CountRecords(storage::Column::kMeta, LeaseIndexKey(lease, grant));
   }
 
   Store store_;
@@ -64,21 +64,21 @@ TEST_F(LeasesTest, RevokeDeletesAllKeysInOneRevision) {
   for (const char* key : {"c", "a", "b"}) EXPECT_EQ(Put(key, 7), Error::kNone);
   Put("other", 8);
   Put("free", 0);
-  EXPECT_THAT(KeysOf(7), ElementsAre("a", "b", "c"));
-  const Revision before = store_.revision();
+  EXPECT_THAT(KeysOfLease(7), ElementsAre("a", "b", "c"));
+  const Revision revision_before = store_.revision();
 
   const Result result = Revoke(7);
   EXPECT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.revision, before + 1);
+  EXPECT_EQ(result.revision, revision_before + 1);
   EXPECT_THAT(store_.Get("a"), IsEmpty());
-  EXPECT_EQ(store_.Get("a", before).size(), 1u);
-  EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 2);
+  EXPECT_EQ(store_.Get("a", revision_before).size(), 1u);
+  EXPECT_EQ(store_.Range({.key = NulKey(), .range_end = NulKey()}).count, 2);
   EXPECT_THAT(Leases(), ElementsAre(Lease{8, 60, 0, 2}));
-  EXPECT_EQ(IndexRecords(7), 0u);
+  EXPECT_EQ(CountIndexRecords(7), 0u);
   EXPECT_EQ(Put("a", 7), Error::kLeaseNotFound);
   EXPECT_EQ(Revoke(7).error, Error::kLeaseNotFound);
   Grant(9);
-  EXPECT_EQ(Revoke(9).revision, before + 1)
+  EXPECT_EQ(Revoke(9).revision, revision_before + 1)
       << "revoking an empty lease does not advance the revision";
 }
 
@@ -87,25 +87,25 @@ TEST_F(LeasesTest, RevokeDeletesHundredThousandKeysInOneRevision) {
   constexpr int kLeasedKeys = 100'000;
   Grant(7);
   store_.Put("free", "v");
-  for (int first = 0; first < kLeasedKeys; first += 1000) {
+  for (int batch_start = 0; batch_start < kLeasedKeys; batch_start += 1000) {
     std::vector<std::string> puts;
-    for (int i = first; i < first + 1000; ++i) {
+    for (int i = batch_start; i < batch_start + 1000; ++i) {
       puts.push_back(EncodeCommand(PutRequest{.key = absl::StrCat("k", i), .lease = 7}));
     }
-    store_.ApplyBytes({puts.begin(), puts.end()});
+    store_.ApplyEncoded({puts.begin(), puts.end()});
   }
-  const Revision before = store_.revision();
+  const Revision revision_before = store_.revision();
   const Result result = Revoke(7);
-  EXPECT_EQ(result.revision, before + 1);
+  EXPECT_EQ(result.revision, revision_before + 1);
   EXPECT_EQ(std::get<LeaseRevokeResponse>(result.response).keys, kLeasedKeys);
-  EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
+  EXPECT_EQ(store_.Range({.key = NulKey(), .range_end = NulKey()}).count, 1);
 }
 
 TEST_F(LeasesTest, RevokeKeepsInterleavedUnleasedKey) {
   Grant(7);
   for (int i = 0; i < 2000; ++i) Put(absl::StrCat("k", i), i == 500 ? 0 : 7);
   EXPECT_EQ(std::get<LeaseRevokeResponse>(Revoke(7).response).keys, 1999);
-  EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
+  EXPECT_EQ(store_.Range({.key = NulKey(), .range_end = NulKey()}).count, 1);
 }
 
 TEST_F(LeasesTest, KeyBelongsToLeaseOfNewestVersion) {
@@ -116,23 +116,23 @@ TEST_F(LeasesTest, KeyBelongsToLeaseOfNewestVersion) {
   Put("freed", 0);
   store_.Delete("deleted");
   store_.Apply(PutRequest{.key = "kept", .value = "new", .ignore_lease = true});
-  EXPECT_THAT(KeysOf(7), ElementsAre("kept"));
+  EXPECT_THAT(KeysOfLease(7), ElementsAre("kept"));
   Revoke(7);
   EXPECT_THAT(store_.Get("kept"), IsEmpty());
-  EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 2);
+  EXPECT_EQ(store_.Range({.key = NulKey(), .range_end = NulKey()}).count, 2);
   EXPECT_EQ(store_.Get("moved")[0].lease, 8);
 }
 
 TEST_F(LeasesTest, RolledBackTxnAttachesNoKeys) {
   Grant(7);
-  const std::string half(kMaxResultBytes / 2, 'v');
-  for (const char* key : {"x", "y"}) store_.Put(key, half);
+  const std::string large_value(kMaxResultBytes / 2, 'v');
+  for (const char* key : {"x", "y"}) store_.Put(key, large_value);
   TxnRequest txn;
   txn.success = {PutRequest{.key = "a", .lease = 7}, RangeRequest{.key = "x"},
                  RangeRequest{.key = "y"}};
   EXPECT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
-  EXPECT_THAT(KeysOf(7), IsEmpty());
-  EXPECT_EQ(IndexRecords(7), 0u);
+  EXPECT_THAT(KeysOfLease(7), IsEmpty());
+  EXPECT_EQ(CountIndexRecords(7), 0u);
 }
 
 // A bulk delete does not visit individual keys and leaves stale entries in the lease index. A new
@@ -141,16 +141,16 @@ TEST_F(LeasesTest, BulkDeletedKeysAreDetached) {
   Grant(7);
   for (int i = 0; i < 3000; ++i) Put(absl::StrCat("k", i), 7);
   store_.Delete("k", "l");
-  EXPECT_THAT(KeysOf(7), IsEmpty());
-  const Revision before = store_.revision();
-  EXPECT_EQ(Revoke(7).revision, before);
+  EXPECT_THAT(KeysOfLease(7), IsEmpty());
+  const Revision revision_before = store_.revision();
+  EXPECT_EQ(Revoke(7).revision, revision_before);
   Grant(7);
-  EXPECT_EQ(IndexRecords(7, /*grant=*/2), 0u);
+  EXPECT_EQ(CountIndexRecords(7, /*grant=*/2), 0u);
   store_.Put("k1", "free");
   Put("k2", 7);
-  EXPECT_THAT(KeysOf(7), ElementsAre("k2"));
+  EXPECT_THAT(KeysOfLease(7), ElementsAre("k2"));
   Revoke(7);
-  EXPECT_EQ(store_.Range({.key = FromKey(), .range_end = FromKey()}).count, 1);
+  EXPECT_EQ(store_.Range({.key = NulKey(), .range_end = NulKey()}).count, 1);
 }
 
 TEST_F(LeasesTest, SweepRemovesIndexRecordsOfBulkDeletedKeys) {
@@ -159,7 +159,7 @@ TEST_F(LeasesTest, SweepRemovesIndexRecordsOfBulkDeletedKeys) {
   store_.Delete("k", "l");
   store_.Compact(store_.revision());
   store_.SweepAll();
-  EXPECT_EQ(IndexRecords(7), 0u);
+  EXPECT_EQ(CountIndexRecords(7), 0u);
 }
 
 TEST_F(LeasesTest, RecoversToLastFlushedSlot) {
@@ -168,9 +168,9 @@ TEST_F(LeasesTest, RecoversToLastFlushedSlot) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   Put("b", 7);
   Revoke(7);
-  store_.Reopen();  // Reverts to the last flush.
+  store_.Reopen();  // Discards all writes since the last flush.
   EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 0, 1}));
-  EXPECT_THAT(KeysOf(7), ElementsAre("a"));
+  EXPECT_THAT(KeysOfLease(7), ElementsAre("a"));
   EXPECT_EQ(Revoke(7).error, Error::kNone);
   EXPECT_THAT(store_.Get("a"), IsEmpty());
 }
@@ -193,22 +193,22 @@ TEST_F(LeasesTest, NewLeaderFencesOffPreviousLeader) {
   EXPECT_EQ(Revoke(8).error, Error::kNone) << "client revocations are never fenced";
 }
 
-TEST_F(LeasesTest, CheckpointedLeasesLoseTtlAsLeaseTimeAdvances) {
+TEST_F(LeasesTest, CheckpointedTtlDecreasesAsLeaseClockAdvances) {
   Grant(7);
   Grant(8);
   ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{7, 1, 25'000}, {9, 3, 5'000}}});
   EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 25, 1}, Lease{8, 60, 0, 2}));
   ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{.time_ms = 10'900});
-  EXPECT_EQ(Leases()[0].remaining, 15) << "rounded up";
+  EXPECT_EQ(Leases()[0].remaining_ttl, 15) << "rounded up";
   const Result takeover = ApplyAsLeader(kNextLeader, LeaseCheckpointRequest());
   EXPECT_EQ(std::get<LeaseCheckpointResponse>(takeover.response).time_ms, 10'900);
   ApplyAsLeader(kNextLeader, LeaseCheckpointRequest{.time_ms = 99'000});
-  EXPECT_EQ(Leases()[0].remaining, 1) << "zero would mean the full TTL";
+  EXPECT_EQ(Leases()[0].remaining_ttl, 1) << "zero would mean the full TTL";
   ApplyAsLeader(kNextLeader, LeaseCheckpointRequest{{{7, 1, 0}}});
   EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 0, 1}, Lease{8, 60, 0, 2}));
 }
 
-TEST_F(LeasesTest, StaleGrantCommandsDoNotAffectReusedId) {
+TEST_F(LeasesTest, CommandsForEarlierGrantDoNotAffectReusedId) {
   ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest());
   Grant(500, 2);
   Revoke(500);
@@ -218,7 +218,7 @@ TEST_F(LeasesTest, StaleGrantCommandsDoNotAffectReusedId) {
   EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{.id = 500, .grant = 1}).error,
             Error::kNone);
   EXPECT_THAT(Leases(), ElementsAre(Lease{500, 600, 0, 2}));
-  EXPECT_THAT(KeysOf(500), ElementsAre("a"));
+  EXPECT_THAT(KeysOfLease(500), ElementsAre("a"));
 }
 
 TEST_F(LeasesTest, NoSpaceAlarmRejectsGrant) {

@@ -41,7 +41,7 @@ class RangeTest : public ::testing::Test {
     store_.Delete("d");
   }
 
-  RangeRequest All() const { return {.key = FromKey(), .range_end = FromKey()}; }
+  RangeRequest AllKeysRequest() const { return {.key = NulKey(), .range_end = NulKey()}; }
 
   Store store_;
 };
@@ -53,19 +53,19 @@ TEST_F(RangeTest, InterpretsRangeEndLikeEtcd) {
   EXPECT_THAT(keys("b", ""), ElementsAre("b"));
   EXPECT_THAT(keys("d", ""), IsEmpty());
   EXPECT_THAT(keys("a", "c"), ElementsAre("a", "b"));
-  EXPECT_THAT(keys("b", FromKey()), ElementsAre("b", "c"));
-  EXPECT_THAT(keys(FromKey(), FromKey()), ElementsAre("a", "b", "c"));
+  EXPECT_THAT(keys("b", NulKey()), ElementsAre("b", "c"));
+  EXPECT_THAT(keys(NulKey(), NulKey()), ElementsAre("a", "b", "c"));
   EXPECT_THAT(keys("a", "a"), IsEmpty());
   EXPECT_THAT(keys("c", "a"), IsEmpty());
 }
 
 TEST_F(RangeTest, LimitDoesNotAffectCount) {
-  RangeRequest range = All();
+  RangeRequest range = AllKeysRequest();
   range.limit = 2;
-  const RangeResponse two = store_.Range(range);
-  EXPECT_THAT(Keys(two), ElementsAre("a", "b"));
-  EXPECT_TRUE(two.more);
-  EXPECT_EQ(two.count, 3);
+  const RangeResponse limited_response = store_.Range(range);
+  EXPECT_THAT(Keys(limited_response), ElementsAre("a", "b"));
+  EXPECT_TRUE(limited_response.more);
+  EXPECT_EQ(limited_response.count, 3);
   for (const int64_t limit : {int64_t{3}, int64_t{4}, int64_t{0}, int64_t{-1}, INT64_MAX}) {
     range.limit = limit;
     const RangeResponse all = store_.Range(range);
@@ -76,7 +76,7 @@ TEST_F(RangeTest, LimitDoesNotAffectCount) {
 }
 
 TEST_F(RangeTest, CountOnlyReturnsOnlyCount) {
-  RangeRequest range = All();
+  RangeRequest range = AllKeysRequest();
   range.count_only = true;
   range.limit = 1;
   const RangeResponse response = store_.Range(range);
@@ -93,7 +93,7 @@ TEST_F(RangeTest, KeysOnlyKeepsMetadata) {
 }
 
 TEST_F(RangeTest, KeysOnlyCanStillSortByValue) {
-  RangeRequest range = All();
+  RangeRequest range = AllKeysRequest();
   range.keys_only = true;
   range.sort_target = SortTarget::kValue;
   range.sort_order = SortOrder::kAscend;
@@ -104,7 +104,7 @@ TEST_F(RangeTest, KeysOnlyCanStillSortByValue) {
 
 TEST_F(RangeTest, SortsByEveryTarget) {
   const auto keys = [&](SortTarget target, SortOrder order) {
-    RangeRequest range = All();
+    RangeRequest range = AllKeysRequest();
     range.sort_target = target;
     range.sort_order = order;
     return Keys(store_.Range(range));
@@ -123,7 +123,7 @@ TEST_F(RangeTest, SortsByEveryTarget) {
 }
 
 TEST_F(RangeTest, SortsBeforeApplyingLimit) {
-  RangeRequest range = All();
+  RangeRequest range = AllKeysRequest();
   range.limit = 1;
   range.sort_target = SortTarget::kMod;
   range.sort_order = SortOrder::kDescend;
@@ -135,7 +135,7 @@ TEST_F(RangeTest, SortsBeforeApplyingLimit) {
 
 TEST_F(RangeTest, SortTargetWithoutOrderSortsAfterLimit) {
   // As in etcd, limit + 1 pairs are fetched in key order, sorted, and then truncated to the limit.
-  RangeRequest range = All();
+  RangeRequest range = AllKeysRequest();
   range.limit = 1;
   range.sort_target = SortTarget::kValue;
   const RangeResponse response = store_.Range(range);
@@ -143,21 +143,25 @@ TEST_F(RangeTest, SortTargetWithoutOrderSortsAfterLimit) {
   EXPECT_TRUE(response.more);
 }
 
-TEST_F(RangeTest, RevisionFiltersPrecedeLimitAndDoNotAffectCount) {
+TEST_F(RangeTest, RevisionFiltersApplyBeforeLimitAndDoNotAffectCount) {
   struct Case {
     RangeRequest range;
     std::vector<std::string> keys;
     bool more;
   };
-  const std::string z = FromKey();
+  const std::string nul_key = NulKey();
   const std::vector<Case> cases = {
-      {{.key = z, .range_end = z, .min_mod_revision = 7}, {"a", "c"}, false},
-      {{.key = z, .range_end = z, .max_mod_revision = 7}, {"a", "b"}, false},
-      {{.key = z, .range_end = z, .min_create_revision = 3}, {"b", "c"}, false},
-      {{.key = z, .range_end = z, .max_create_revision = 3}, {"a", "b"}, false},
-      {{.key = z, .range_end = z, .min_mod_revision = 4, .max_create_revision = 3}, {"a"}, false},
-      {{.key = z, .range_end = z, .limit = 1, .min_mod_revision = 7}, {"a"}, true},
-      {{.key = z, .range_end = z, .limit = 2, .min_mod_revision = 7}, {"a", "c"}, false},
+      {{.key = nul_key, .range_end = nul_key, .min_mod_revision = 7}, {"a", "c"}, false},
+      {{.key = nul_key, .range_end = nul_key, .max_mod_revision = 7}, {"a", "b"}, false},
+      {{.key = nul_key, .range_end = nul_key, .min_create_revision = 3}, {"b", "c"}, false},
+      {{.key = nul_key, .range_end = nul_key, .max_create_revision = 3}, {"a", "b"}, false},
+      {{.key = nul_key, .range_end = nul_key, .min_mod_revision = 4, .max_create_revision = 3},
+       {"a"},
+       false},
+      {{.key = nul_key, .range_end = nul_key, .limit = 1, .min_mod_revision = 7}, {"a"}, true},
+      {{.key = nul_key, .range_end = nul_key, .limit = 2, .min_mod_revision = 7},
+       {"a", "c"},
+       false},
   };
   for (const Case& test_case : cases) {
     const RangeResponse response = store_.Range(test_case.range);
@@ -171,7 +175,7 @@ TEST_F(RangeTest, EveryRevisionIsReadable) {
   const std::vector<std::string> states = {"",         "a0",       "a0b2",     "a0b2c0", "a0b2c0d4",
                                            "a0b2c0d4", "a3b2c0d4", "a3b2c1d4", "a3b2c1"};
   for (Revision revision = 1; revision <= 9; ++revision) {
-    RangeRequest range = All();
+    RangeRequest range = AllKeysRequest();
     range.revision = revision;
     const RangeResponse response = store_.Range(range);
     std::string state;
@@ -184,7 +188,7 @@ TEST_F(RangeTest, EveryRevisionIsReadable) {
 }
 
 TEST_F(RangeTest, RejectsCompactedAndFutureRevisions) {
-  RangeRequest range = All();
+  RangeRequest range = AllKeysRequest();
   range.revision = 10;
   EXPECT_EQ(store_.TryRange(range).error, Error::kFutureRevision);
   range.revision = -5;  // etcd treats this as the latest revision.
@@ -243,25 +247,28 @@ TEST(RangeCostTest, HistoryReadsOfHotKeyAreLogarithmic) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "hot", .value = "v"});
   for (Revision i = 0; i < kVersions; i += 100) {
-    store.ApplyBytes(std::vector<absl::string_view>(100, put));
+    store.ApplyEncoded(std::vector<absl::string_view>(100, put));
   }
-  const std::atomic<Revision> dropped{-1};
+  const std::atomic<Revision> dropped_revision{-1};
   const Buckets buckets;
-  const EngineVersions stored(store.engine(), buckets, dropped, {});
-  const CountingVersions counting(stored);
-  const Revision newest = store.revision();
+  const EngineVersions stored_versions(store.engine(), buckets, dropped_revision, {});
+  const CountingVersions counting_versions(stored_versions);
+  const Revision latest_revision = store.revision();
   RequestBudget budget(1 << 20);
-  int worst = 0;
-  for (Revision at = 1; at <= newest; at += 97) {
-    const auto response = ExecuteRange(counting, {.key = "hot", .revision = at}, newest, budget);
+  int max_history_reads = 0;
+  for (Revision revision = 1; revision <= latest_revision; revision += 97) {
+    const auto response = ExecuteRange(counting_versions, {.key = "hot", .revision = revision},
+                                       latest_revision, budget);
     ASSERT_TRUE(response.ok());
-    ASSERT_EQ(response->count, at == 1 ? 0 : 1);
-    ASSERT_EQ(at == 1 ? at : response->kvs[0].mod_revision, at);
-    worst = std::max(worst, counting.TakeHistoryReads());
+    ASSERT_EQ(response->count, revision == 1 ? 0 : 1);
+    ASSERT_EQ(revision == 1 ? revision : response->kvs[0].mod_revision, revision);
+    max_history_reads = std::max(max_history_reads, counting_versions.TakeHistoryReads());
   }
-  EXPECT_LE(worst, 45) << "of " << kVersions;
-  ASSERT_TRUE(ExecuteRange(counting, {.key = "a", .range_end = FromKey()}, newest, budget).ok());
-  EXPECT_EQ(counting.TakeHistoryReads(), 0);
+  EXPECT_LE(max_history_reads, 45) << "versions: " << kVersions;
+  ASSERT_TRUE(
+      ExecuteRange(counting_versions, {.key = "a", .range_end = NulKey()}, latest_revision, budget)
+          .ok());
+  EXPECT_EQ(counting_versions.TakeHistoryReads(), 0);
 }
 
 // Tests that a read checks for cancellation periodically, counting all keys that it scans.
@@ -274,8 +281,8 @@ class CancelledReadTest : public ::testing::Test {
     for (int i = 0; i < kKeys; ++i) {
       puts.push_back(EncodeCommand(PutRequest{.key = absl::StrCat("k", i), .value = "v"}));
     }
-    store_.ApplyBytes({puts.begin(), puts.end()});
-    store_.ApplyBytes({puts.begin(), puts.end()});
+    store_.ApplyEncoded({puts.begin(), puts.end()});
+    store_.ApplyEncoded({puts.begin(), puts.end()});
   }
 
   // Returns a callback that reports cancellation on its n-th call, counting from 1.
@@ -289,20 +296,20 @@ class CancelledReadTest : public ::testing::Test {
 
 TEST_F(CancelledReadTest, ChecksPeriodicallyAndStopsImmediately) {
   const auto view = store_.machine().View();
-  RangeRequest first{.key = "k", .range_end = "l"};
-  EXPECT_EQ(view->Range(first, {CancelOnCheck(2)}).error, Error::kCancelled);
+  RangeRequest request{.key = "k", .range_end = "l"};
+  EXPECT_EQ(view->Range(request, {CancelOnCheck(2)}).error, Error::kCancelled);
   EXPECT_EQ(checks_, 2);
 
   checks_ = 0;
-  first.limit = 1;
-  first.revision = 1 + kKeys;  // Forces a history lookup for every key.
-  EXPECT_EQ(view->Range(first, {CancelOnCheck(3)}).error, Error::kCancelled);
+  request.limit = 1;
+  request.revision = 1 + kKeys;  // Forces a history lookup for every key.
+  EXPECT_EQ(view->Range(request, {CancelOnCheck(3)}).error, Error::kCancelled);
   EXPECT_EQ(checks_, 3);
 
   checks_ = 0;
-  const auto complete = view->Range(first, {CancelOnCheck(kKeys)});
-  EXPECT_EQ(complete.error, Error::kNone);
-  EXPECT_EQ(complete.response.count, kKeys);
+  const auto completed_read = view->Range(request, {CancelOnCheck(kKeys)});
+  EXPECT_EQ(completed_read.error, Error::kNone);
+  EXPECT_EQ(completed_read.response.count, kKeys);
   EXPECT_GE(checks_, kKeys / 500);
 }
 

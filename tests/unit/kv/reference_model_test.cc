@@ -35,11 +35,11 @@ class Replica {
   // already applied.
   void CatchUp(const Log& log) {
     while (applied() < log.slots.size()) {
-      const size_t first = applied() - random_.Below(std::min<size_t>(applied(), 3) + 1);
-      const size_t last = applied() + 1 + random_.Below(log.slots.size() - applied());
+      const size_t begin = applied() - random_.Below(std::min<size_t>(applied(), 3) + 1);
+      const size_t end = applied() + 1 + random_.Below(log.slots.size() - applied());
       std::vector<SlotCommands> slots;
       std::vector<std::string> expected;
-      for (size_t i = first; i < last; ++i) {
+      for (size_t i = begin; i < end; ++i) {
         slots.push_back({Slot(i + 1), {log.slots[i].begin(), log.slots[i].end()}});
         if (i >= applied()) {
           expected.insert(expected.end(), log.results[i].begin(), log.results[i].end());
@@ -57,7 +57,7 @@ class Replica {
       ASSERT_TRUE(store_.engine().Flush().ok());
     }
     if (random_.Chance(0.2)) {
-      ASSERT_TRUE(store_.machine().DurableApplied().ok());
+      ASSERT_TRUE(store_.machine().DurableAppliedSlot().ok());
     }
     if (random_.Chance(0.2)) {
       ASSERT_TRUE(store_.machine().Sweep().ok());
@@ -88,7 +88,7 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
 
   void CompareReads(const ReadView& view) {
     ASSERT_EQ(view.revision(), model_.revision());
-    ASSERT_EQ(view.compact_revision(), model_.floor());
+    ASSERT_EQ(view.compact_revision(), model_.compact_revision());
     ASSERT_EQ(view.applied().value(), log_.slots.size());
     for (int i = 0; i < 6; ++i) {
       const RangeRequest range = requests_.Range(model_.revision());
@@ -96,7 +96,7 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
     }
     ASSERT_EQ(Text(view.Alarms(AlarmType::kNone)), Text(model_.AllAlarms()));
     ASSERT_EQ(view.Leases(0, 100).response, model_.Leases());
-    for (int64_t lease = 1; lease <= RandomRequests::kLeases; ++lease) {
+    for (int64_t lease = 1; lease <= RandomRequests::kMaxLeaseId; ++lease) {
       ASSERT_EQ(view.KeysOfLease(lease, {[] { return false; }}).response,
                 model_.KeysOfLease(lease));
     }
@@ -105,27 +105,28 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
   }
 
   // Compares the entire key space at every readable revision.
-  void CompareAll(const ReadView& view) {
-    for (Revision at = std::max<Revision>(1, model_.floor()); at <= model_.revision(); ++at) {
-      const RangeRequest all{.key = FromKey(), .range_end = FromKey(), .revision = at};
-      ASSERT_EQ(Text(view.Range(all)), Text(model_.Range(all))) << "at revision " << at;
+  void CompareAllRevisions(const ReadView& view) {
+    for (Revision revision = std::max<Revision>(1, model_.compact_revision());
+         revision <= model_.revision(); ++revision) {
+      const RangeRequest all{.key = NulKey(), .range_end = NulKey(), .revision = revision};
+      ASSERT_EQ(Text(view.Range(all)), Text(model_.Range(all))) << "at revision " << revision;
     }
   }
 
   // Compares all changes that a watch can request, reading them in pages of random size.
   void CompareChanges(const ReadView& view) {
     std::vector<std::string> expected;
-    const Revision first = std::max<Revision>(1, model_.floor() + 1);
-    for (Revision at = first; at <= model_.revision(); ++at) {
-      for (const Change& change : model_.ChangesOf(at)) expected.push_back(Text(change));
+    const Revision first_revision = std::max<Revision>(1, model_.compact_revision() + 1);
+    for (Revision revision = first_revision; revision <= model_.revision(); ++revision) {
+      for (const Change& change : model_.ChangesAt(revision)) expected.push_back(Text(change));
     }
     ChangeList list;
-    ChangeCursor cursor{{first, 0}, {}};
+    ChangeCursor cursor{{first_revision, 0}, {}};
     while (cursor.position.revision <= model_.revision()) {
-      list.remaining = 1 + random_.Below(8);
-      const auto end = view.Changes(cursor, list);
-      ASSERT_EQ(end.error, Error::kNone);
-      cursor = end.response;
+      list.remaining_changes = 1 + random_.Below(8);
+      const auto result = view.Changes(cursor, list);
+      ASSERT_EQ(result.error, Error::kNone);
+      cursor = result.response;
     }
     ASSERT_EQ(list.changes, expected);
   }
@@ -133,11 +134,12 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
   // A view may outlive a compaction. It must then return either the same result as before or
   // kCompacted.
   void CompareOldView(const ReadView& view, const ReferenceModel& model) {
-    for (Revision at = std::max<Revision>(1, model.floor()); at <= model.revision(); ++at) {
-      const RangeRequest all{.key = FromKey(), .range_end = FromKey(), .revision = at};
+    for (Revision revision = std::max<Revision>(1, model.compact_revision());
+         revision <= model.revision(); ++revision) {
+      const RangeRequest all{.key = NulKey(), .range_end = NulKey(), .revision = revision};
       const auto result = view.Range(all);
       if (result.error == Error::kCompacted) continue;
-      ASSERT_EQ(Text(result), Text(model.Range(all))) << "at revision " << at;
+      ASSERT_EQ(Text(result), Text(model.Range(all))) << "at revision " << revision;
     }
   }
 
@@ -149,8 +151,9 @@ class ReferenceModelTest : public ::testing::TestWithParam<uint64_t> {
 
 TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
   Replica replicas[] = {
-      Replica({.cache_bytes = 0, .bucket_keys = 1, .large_value = 0}, random_.Fork()),
-      Replica({.cache_bytes = 700, .bucket_keys = 4, .large_value = 1}, random_.Fork()),
+      Replica({.cache_bytes = 0, .max_bucket_keys = 1, .large_value_threshold = 0}, random_.Fork()),
+      Replica({.cache_bytes = 700, .max_bucket_keys = 4, .large_value_threshold = 1},
+              random_.Fork()),
       Replica({.cache_bytes = 1 << 20}, random_.Fork()),
   };
   std::shared_ptr<const ReadView> old_view = replicas[0].machine().View();
@@ -173,7 +176,7 @@ TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
     ASSERT_EQ(*hash, *replicas[2].machine().Hash()) << "step " << step;
   }
   for (Replica& replica : replicas) {
-    ASSERT_NO_FATAL_FAILURE(CompareAll(*replica.machine().View()));
+    ASSERT_NO_FATAL_FAILURE(CompareAllRevisions(*replica.machine().View()));
     ASSERT_NO_FATAL_FAILURE(CompareChanges(*replica.machine().View()));
   }
 }

@@ -20,7 +20,7 @@ using ::testing::IsEmpty;
 
 constexpr int kValues = 20;
 constexpr size_t kValueBytes = 100'000;
-const RangeRequest kBig{.key = "big/", .range_end = "big0"};
+const RangeRequest kBigRange{.key = "big/", .range_end = "big0"};
 
 void Fill(Store& store) {
   for (int i = 0; i < kValues; ++i) {
@@ -28,32 +28,34 @@ void Fill(Store& store) {
   }
 }
 
-ReadLimits Bytes(size_t bytes) {
-  // Static because ReadLimits does not own it.
-  static constexpr auto kNever = [] { return false; };
-  return {kNever, bytes};
+ReadLimits ByteLimit(size_t bytes) {
+  // Static, because ReadLimits does not own the callback.
+  static constexpr auto kNeverCancelled = [] { return false; };
+  return {kNeverCancelled, bytes};
 }
 
 TEST(ResponseSizeTest, ReadFailsWhenResponseIsTooLarge) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
-  EXPECT_EQ(view->Range(kBig, Bytes(kValues * kValueBytes)).error, Error::kResponseTooLarge);
-  EXPECT_EQ(view->Range(kBig, Bytes(kValues * (kValueBytes + 200))).error, Error::kNone);
-  TxnRequest twice{.success = {kBig, kBig}};
-  EXPECT_EQ(view->Txn(twice, Bytes(kValues * (kValueBytes + 200))).error, Error::kResponseTooLarge);
+  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kValues * kValueBytes)).error,
+            Error::kResponseTooLarge);
+  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kValues * (kValueBytes + 200))).error, Error::kNone);
+  TxnRequest two_range_txn{.success = {kBigRange, kBigRange}};
+  EXPECT_EQ(view->Txn(two_range_txn, ByteLimit(kValues * (kValueBytes + 200))).error,
+            Error::kResponseTooLarge);
 }
 
 TEST(ResponseSizeTest, KeysOnlyAndCountOnlyFitSmallLimit) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
-  RangeRequest keys = kBig;
-  keys.keys_only = true;
-  EXPECT_EQ(view->Range(keys, Bytes(kValueBytes)).response.kvs.size(), kValues);
-  RangeRequest count = kBig;
-  count.count_only = true;
-  EXPECT_EQ(view->Range(count, Bytes(0)).response.count, kValues);
+  RangeRequest keys_only_range = kBigRange;
+  keys_only_range.keys_only = true;
+  EXPECT_EQ(view->Range(keys_only_range, ByteLimit(kValueBytes)).response.kvs.size(), kValues);
+  RangeRequest count_only_range = kBigRange;
+  count_only_range.count_only = true;
+  EXPECT_EQ(view->Range(count_only_range, ByteLimit(0)).response.count, kValues);
 }
 
 // The read scans all keys but returns only two.
@@ -61,11 +63,11 @@ TEST(ResponseSizeTest, SortedRangeIsChargedOnlyForReturnedKeys) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
-  RangeRequest newest = kBig;
-  newest.limit = 2;
-  newest.sort_target = SortTarget::kMod;
-  newest.sort_order = SortOrder::kDescend;
-  const auto result = view->Range(newest, Bytes(5 * kValueBytes));
+  RangeRequest sorted_range = kBigRange;
+  sorted_range.limit = 2;
+  sorted_range.sort_target = SortTarget::kMod;
+  sorted_range.sort_order = SortOrder::kDescend;
+  const auto result = view->Range(sorted_range, ByteLimit(5 * kValueBytes));
   ASSERT_EQ(result.error, Error::kNone);
   EXPECT_EQ(result.response.count, kValues);
   EXPECT_TRUE(result.response.more);
@@ -74,32 +76,34 @@ TEST(ResponseSizeTest, SortedRangeIsChargedOnlyForReturnedKeys) {
   EXPECT_EQ(result.response.kvs[1].key, "big/28");
 }
 
-// A transaction that also writes is subject to the limit when it is applied from the log.
+// For a transaction that writes, the response size limit is enforced when it is applied from the
+// log.
 TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
   Store store;
   Fill(store);
-  const Revision before = store.revision();
+  const Revision revision_before = store.revision();
   const uint32_t hash = *store.machine().Hash();
   TxnRequest txn{.success = {PutRequest{.key = "a", .value = "txn"}, PutRequest{.key = "new"},
                              DeleteRangeRequest{.key = "big/10"}}};
-  txn.success.insert(txn.success.end(), 125, kBig);
-  const std::string first = EncodeCommand(PutRequest{.key = "a", .value = "first"});
-  const std::string rejected = EncodeCommand(txn);
-  const std::string last = EncodeCommand(PutRequest{.key = "a", .value = "last", .prev_kv = true});
-  const auto results = store.ApplyBytes({rejected, first, rejected, last});
+  txn.success.insert(txn.success.end(), 125, kBigRange);
+  const std::string first_put = EncodeCommand(PutRequest{.key = "a", .value = "first"});
+  const std::string rejected_txn = EncodeCommand(txn);
+  const std::string last_put =
+      EncodeCommand(PutRequest{.key = "a", .value = "last", .prev_kv = true});
+  const auto results = store.ApplyEncoded({rejected_txn, first_put, rejected_txn, last_put});
   EXPECT_EQ(results[0].error, Error::kResponseTooLarge);
-  EXPECT_EQ(results[0].revision, before);
+  EXPECT_EQ(results[0].revision, revision_before);
   EXPECT_EQ(results[2].error, Error::kResponseTooLarge);
-  EXPECT_EQ(results[2].revision, before + 1);
+  EXPECT_EQ(results[2].revision, revision_before + 1);
   EXPECT_EQ(std::get<PutResponse>(results[3].response).prev_kv->value, "first");
   EXPECT_THAT(store.Get("new"), IsEmpty());
-  EXPECT_EQ(store.Range(kBig).count, kValues);
+  EXPECT_EQ(store.Range(kBigRange).count, kValues);
 
-  Store other;
-  Fill(other);
-  EXPECT_EQ(*other.machine().Hash(), hash);
-  other.ApplyBytes({first, last});
-  EXPECT_EQ(*other.machine().Hash(), *store.machine().Hash());
+  Store reference_store;
+  Fill(reference_store);
+  EXPECT_EQ(*reference_store.machine().Hash(), hash);
+  reference_store.ApplyEncoded({first_put, last_put});
+  EXPECT_EQ(*reference_store.machine().Hash(), *store.machine().Hash());
 }
 
 TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffect) {
@@ -111,13 +115,13 @@ TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffect) {
         PutRequest{.key = absl::StrCat("big/x", i), .value = std::string(kValueBytes, 'x')});
   }
   store.Apply(fill);
-  const auto erase = [&](bool prev_kv) {
-    return store.Apply(
-        DeleteRangeRequest{.key = kBig.key, .range_end = kBig.range_end, .prev_kv = prev_kv});
+  const auto delete_all = [&](bool prev_kv) {
+    return store.Apply(DeleteRangeRequest{
+        .key = kBigRange.key, .range_end = kBigRange.range_end, .prev_kv = prev_kv});
   };
-  EXPECT_EQ(erase(true).error, Error::kResponseTooLarge);
-  EXPECT_EQ(store.Range(kBig).count, 200 + kValues);
-  EXPECT_EQ(std::get<DeleteRangeResponse>(erase(false).response).deleted, 200 + kValues);
+  EXPECT_EQ(delete_all(true).error, Error::kResponseTooLarge);
+  EXPECT_EQ(store.Range(kBigRange).count, 200 + kValues);
+  EXPECT_EQ(std::get<DeleteRangeResponse>(delete_all(false).response).deleted, 200 + kValues);
 }
 
 TEST(ResponseSizeTest, DropsResponsesThatCallerDoesNotKeep) {

@@ -18,7 +18,7 @@ TEST(StateMachineTest, EmptyStoreHasRevisionOneAndNothingCompacted) {
   EXPECT_EQ(store.revision(), 1);
   EXPECT_EQ(store.machine().View()->compact_revision(), -1);
   EXPECT_EQ(store.machine().applied(), Slot());
-  EXPECT_EQ(store.Range({.key = "a", .range_end = FromKey()}).count, 0);
+  EXPECT_EQ(store.Range({.key = "a", .range_end = NulKey()}).count, 0);
 }
 
 TEST(StateMachineTest, PutIncrementsVersionAndKeepsCreateRevision) {
@@ -67,7 +67,7 @@ TEST(StateMachineTest, DeleteRangeUsesOneRevisionAndReturnsPrevKvs) {
   ASSERT_EQ(response.prev_kvs.size(), 2u);
   EXPECT_EQ(response.prev_kvs[0].value, "1");
   EXPECT_EQ(response.prev_kvs[1].value, "2");
-  EXPECT_EQ(store.Range({.key = "a", .range_end = FromKey()}).count, 1);
+  EXPECT_EQ(store.Range({.key = "a", .range_end = NulKey()}).count, 1);
 }
 
 TEST(StateMachineTest, PutReturnsPrevKvOnlyWhenRequested) {
@@ -106,7 +106,7 @@ TEST(StateMachineTest, FailsOnUndecodableCommandWithoutApplyingSlot) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const SlotCommands slot{Slot(1), {put, "nonsense"}};
-  // DataLoss would make the node discard its state, which is intact.
+  // The error must not be DataLoss, which would make the node discard its intact state.
   EXPECT_EQ(
       store.machine().Apply({&slot, 1}).status(),
       absl::FailedPreconditionError("cannot decode a command of 8 bytes in slot 1; if a newer "
@@ -117,10 +117,11 @@ TEST(StateMachineTest, FailsOnUndecodableCommandWithoutApplyingSlot) {
 
 TEST(StateMachineTest, CommandsSeeEarlierCommandsInSameApply) {
   Store store;
-  const std::string one = EncodeCommand(PutRequest{.key = "a", .value = "1"});
-  const std::string two = EncodeCommand(PutRequest{.key = "a", .value = "2", .prev_kv = true});
+  const std::string first_put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
+  const std::string second_put =
+      EncodeCommand(PutRequest{.key = "a", .value = "2", .prev_kv = true});
   const std::string del = EncodeCommand(DeleteRangeRequest{.key = "a", .range_end = "z"});
-  const auto results = store.ApplyBytes({one, two, del, one});
+  const auto results = store.ApplyEncoded({first_put, second_put, del, first_put});
   EXPECT_EQ(std::get<PutResponse>(results[1].response).prev_kv->value, "1");
   EXPECT_EQ(std::get<DeleteRangeResponse>(results[2].response).deleted, 1);
   EXPECT_EQ(results[3].revision, 5);
@@ -158,23 +159,23 @@ TEST(StateMachineTest, LargeSlotsAreWrittenInSeparateBatches) {
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = std::string(9 << 20, 'v')});
   const std::string get = EncodeCommand(TxnRequest{.success = {RangeRequest{.key = "a"}}});
   const SlotCommands slots[] = {{Slot(1), {put}}, {Slot(2), {get}}};
-  Slot visible;
-  const auto results = store.machine().Apply(slots, [&](size_t result, size_t) {
-    EXPECT_EQ(result, 1u);
-    visible = store.machine().View()->applied();
+  Slot visible_slot;
+  const auto results = store.machine().Apply(slots, [&](size_t result_index, size_t) {
+    EXPECT_EQ(result_index, 1u);
+    visible_slot = store.machine().View()->applied();
     return true;
   });
   EXPECT_EQ(results->size(), 2u);
-  EXPECT_EQ(visible, Slot(1)) << "slot 1 is visible while slot 2 is applied";
+  EXPECT_EQ(visible_slot, Slot(1)) << "slot 1 is visible while slot 2 is applied";
 }
 
 TEST(StateMachineTest, CrashRecoversToFlushedSlot) {
   Store store;
   store.Put("a", "1");
-  EXPECT_EQ(*store.machine().DurableApplied(), Slot());
+  EXPECT_EQ(*store.machine().DurableAppliedSlot(), Slot());
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Put("a", "2");
-  EXPECT_EQ(*store.machine().DurableApplied(), Slot(1));
+  EXPECT_EQ(*store.machine().DurableAppliedSlot(), Slot(1));
   store.Reopen();
   EXPECT_EQ(store.machine().applied(), Slot(1));
   EXPECT_EQ(store.Get("a")[0].value, "1");
@@ -183,21 +184,21 @@ TEST(StateMachineTest, CrashRecoversToFlushedSlot) {
 TEST(StateMachineTest, PersistsConfigurationsAtomicallyWithSlot) {
   Store store;
   EXPECT_EQ(store.machine().configurations(), "");
-  const std::vector<SlotCommands> first = {{Slot(1), {}, "one"}, {Slot(2), {}}};
-  ASSERT_TRUE(store.machine().Apply(first).ok());
+  const std::vector<SlotCommands> first_slots = {{Slot(1), {}, "one"}, {Slot(2), {}}};
+  ASSERT_TRUE(store.machine().Apply(first_slots).ok());
   EXPECT_EQ(store.machine().configurations(), "one");
   ASSERT_TRUE(store.engine().Flush().ok());
   // The last configuration in an Apply() call wins. Replayed slots are ignored.
-  const std::vector<SlotCommands> more = {
+  const std::vector<SlotCommands> later_slots = {
       {Slot(2), {}, "old"}, {Slot(3), {}, "two"}, {Slot(4), {}, "three"}, {Slot(5), {}}};
-  ASSERT_TRUE(store.machine().Apply(more).ok());
+  ASSERT_TRUE(store.machine().Apply(later_slots).ok());
   EXPECT_EQ(store.machine().configurations(), "three");
   store.Reopen();
   EXPECT_EQ(store.machine().applied(), Slot(2));
   EXPECT_EQ(store.machine().configurations(), "one");
 }
 
-TEST(StateMachineTest, OpenRejectsOtherFormat) {
+TEST(StateMachineTest, OpenRejectsUnsupportedFormatVersion) {
   Store store;
   auto batch = store.engine().NewBatch();
   batch->Put(storage::Column::kMeta, kFormatKey, std::string("\1\0\0\0", 4));

@@ -27,13 +27,14 @@ TxnRequest Then(std::vector<Operation> success) {
 TxnRequest If(Compare compare, std::vector<Operation> success, std::vector<Operation> failure) {
   return {.compare = {compare}, .success = std::move(success), .failure = std::move(failure)};
 }
-Compare Number(CompareTarget target, const std::string& key, CompareResult result, int64_t number) {
+Compare CompareNumber(CompareTarget target, const std::string& key, CompareResult result,
+                      int64_t number) {
   return {.result = result, .target = target, .key = key, .number = number};
 }
-Compare Value(const std::string& key, CompareResult result, const std::string& value) {
+Compare CompareValue(const std::string& key, CompareResult result, const std::string& value) {
   return {.result = result, .target = CompareTarget::kValue, .key = key, .value = value};
 }
-Compare Over(Compare compare, const std::string& range_end) {
+Compare WithRangeEnd(Compare compare, const std::string& range_end) {
   compare.range_end = range_end;
   return compare;
 }
@@ -64,41 +65,41 @@ TEST_F(TxnTest, ComparesAllTargetsAndOperators) {
   };
   using T = CompareTarget;
   const std::vector<Case> cases = {
-      {Number(T::kVersion, "a", kEqual, 2), true},
-      {Number(T::kVersion, "a", kEqual, 1), false},
-      {Number(T::kVersion, "a", kNotEqual, 1), true},
-      {Number(T::kVersion, "a", kGreater, 1), true},
-      {Number(T::kVersion, "a", kGreater, 2), false},
-      {Number(T::kVersion, "a", kLess, 3), true},
-      {Number(T::kVersion, "a", kLess, 2), false},
-      {Number(T::kCreate, "a", kEqual, 2), true},
-      {Number(T::kCreate, "a", kLess, 2), false},
-      {Number(T::kMod, "a", kEqual, 4), true},
-      {Number(T::kMod, "a", kGreater, 4), false},
-      {Number(T::kLease, "a", kEqual, 0), true},
-      {Number(T::kLease, "a", kGreater, 0), false},
-      {Value("a", kEqual, "y"), true},
-      {Value("a", kNotEqual, "y"), false},
-      {Value("a", kGreater, "x"), true},
-      {Value("a", kLess, "yy"), true},
+      {CompareNumber(T::kVersion, "a", kEqual, 2), true},
+      {CompareNumber(T::kVersion, "a", kEqual, 1), false},
+      {CompareNumber(T::kVersion, "a", kNotEqual, 1), true},
+      {CompareNumber(T::kVersion, "a", kGreater, 1), true},
+      {CompareNumber(T::kVersion, "a", kGreater, 2), false},
+      {CompareNumber(T::kVersion, "a", kLess, 3), true},
+      {CompareNumber(T::kVersion, "a", kLess, 2), false},
+      {CompareNumber(T::kCreate, "a", kEqual, 2), true},
+      {CompareNumber(T::kCreate, "a", kLess, 2), false},
+      {CompareNumber(T::kMod, "a", kEqual, 4), true},
+      {CompareNumber(T::kMod, "a", kGreater, 4), false},
+      {CompareNumber(T::kLease, "a", kEqual, 0), true},
+      {CompareNumber(T::kLease, "a", kGreater, 0), false},
+      {CompareValue("a", kEqual, "y"), true},
+      {CompareValue("a", kNotEqual, "y"), false},
+      {CompareValue("a", kGreater, "x"), true},
+      {CompareValue("a", kLess, "yy"), true},
       // For a missing key, numeric targets are zero and value compares always fail.
-      {Number(T::kVersion, "q", kEqual, 0), true},
-      {Number(T::kVersion, "q", kGreater, 0), false},
-      {Number(T::kCreate, "q", kEqual, 0), true},
-      {Number(T::kMod, "q", kLess, 1), true},
-      {Number(T::kLease, "q", kEqual, 0), true},
-      {Value("q", kEqual, ""), false},
-      {Value("q", kNotEqual, "z"), false},
-      {Value("q", kLess, "z"), false},
+      {CompareNumber(T::kVersion, "q", kEqual, 0), true},
+      {CompareNumber(T::kVersion, "q", kGreater, 0), false},
+      {CompareNumber(T::kCreate, "q", kEqual, 0), true},
+      {CompareNumber(T::kMod, "q", kLess, 1), true},
+      {CompareNumber(T::kLease, "q", kEqual, 0), true},
+      {CompareValue("q", kEqual, ""), false},
+      {CompareValue("q", kNotEqual, "z"), false},
+      {CompareValue("q", kLess, "z"), false},
       // A range compare must hold for every key. An empty range is treated as a missing key.
-      {Over(Number(T::kVersion, "a", kGreater, 0), "c"), true},
-      {Over(Number(T::kVersion, "a", kGreater, 1), "c"), false},
-      {Over(Number(T::kMod, "a", kGreater, 2), FromKey()), true},
-      {Over(Value("a", kGreater, "a"), "c"), true},
-      {Over(Value("a", kGreater, "n"), "c"), false},
-      {Over(Number(T::kVersion, "m", kEqual, 0), "z"), true},
-      {Over(Value("m", kNotEqual, "v"), "z"), false},
-      {Over(Number(T::kVersion, "b", kEqual, 0), "a"), true},
+      {WithRangeEnd(CompareNumber(T::kVersion, "a", kGreater, 0), "c"), true},
+      {WithRangeEnd(CompareNumber(T::kVersion, "a", kGreater, 1), "c"), false},
+      {WithRangeEnd(CompareNumber(T::kMod, "a", kGreater, 2), NulKey()), true},
+      {WithRangeEnd(CompareValue("a", kGreater, "a"), "c"), true},
+      {WithRangeEnd(CompareValue("a", kGreater, "n"), "c"), false},
+      {WithRangeEnd(CompareNumber(T::kVersion, "m", kEqual, 0), "z"), true},
+      {WithRangeEnd(CompareValue("m", kNotEqual, "v"), "z"), false},
+      {WithRangeEnd(CompareNumber(T::kVersion, "b", kEqual, 0), "a"), true},
   };
   for (size_t i = 0; i < cases.size(); ++i) {
     EXPECT_EQ(Run(If(cases[i].compare, {}, {})), cases[i].holds ? "then {} at 4" : "else {} at 4")
@@ -107,8 +108,8 @@ TEST_F(TxnTest, ComparesAllTargetsAndOperators) {
 }
 
 TEST_F(TxnTest, AllComparesMustHold) {
-  TxnRequest txn = If(Value("a", kEqual, "y"), {}, {});
-  txn.compare.push_back(Value("b", kEqual, "n"));
+  TxnRequest txn = If(CompareValue("a", kEqual, "y"), {}, {});
+  txn.compare.push_back(CompareValue("b", kEqual, "n"));
   EXPECT_EQ(Run(txn), "else {} at 4");
   txn.compare.back().value = "m";
   EXPECT_EQ(Run(txn), "then {} at 4");
@@ -123,10 +124,10 @@ TEST_F(TxnTest, OneRevisionForAllWrites) {
   EXPECT_EQ(store_.Get("a", 4).size(), 1u);
 }
 
-TEST_F(TxnTest, NoRevisionWithoutEffectiveWrite) {
+TEST_F(TxnTest, DoesNotAdvanceRevisionIfNothingChanges) {
   EXPECT_EQ(Run(Then({Del("q", "z"), Get("b")})),
             "then {deleted 0 []; range [b=m@3/c3/v1/l0] count 1} at 4");
-  EXPECT_EQ(Run(If(Value("a", kEqual, "no"), {Put("k", "1")}, {})), "else {} at 4");
+  EXPECT_EQ(Run(If(CompareValue("a", kEqual, "no"), {Put("k", "1")}, {})), "else {} at 4");
   EXPECT_EQ(store_.revision(), 4);
 }
 
@@ -137,7 +138,7 @@ TEST_F(TxnTest, ReadsSeeEarlierWrites) {
 }
 
 TEST_F(TxnTest, OpenEndedDeleteRemovesEarlierPut) {
-  EXPECT_EQ(Run(Then({Put("k", "1"), Del("k", FromKey())})),
+  EXPECT_EQ(Run(Then({Put("k", "1"), Del("k", NulKey())})),
             "then {put prev none; deleted 1 []} at 5");
   EXPECT_TRUE(store_.Get("k").empty());
   EXPECT_TRUE(store_.Get("k", 4).empty());
@@ -147,7 +148,7 @@ TEST_F(TxnTest, OpenEndedDeleteRemovesEarlierPut) {
 }
 
 TEST_F(TxnTest, PutAfterOpenEndedDeleteRecreatesKey) {
-  EXPECT_EQ(Run(Then({Del("a", FromKey()), Put("a", "new")})),
+  EXPECT_EQ(Run(Then({Del("a", NulKey()), Put("a", "new")})),
             "then {deleted 2 []; put prev none} at 5");
   EXPECT_EQ(Text(store_.Get("a")[0]), "a=new@5/c5/v1/l0");
   EXPECT_EQ(Text(store_.Get("a", 4)[0]), "a=y@4/c2/v2/l0");
@@ -155,7 +156,7 @@ TEST_F(TxnTest, PutAfterOpenEndedDeleteRecreatesKey) {
 
 TEST_F(TxnTest, NestedComparesUseStateBeforeTxn) {
   const TxnRequest txn = Then({Put("k", "1"),
-                               If(Number(CompareTarget::kVersion, "k", kEqual, 0),
+                               If(CompareNumber(CompareTarget::kVersion, "k", kEqual, 0),
                                   {Put("nested", "then")}, {Put("nested", "else")}),
                                Get("nested")});
   EXPECT_EQ(Run(txn),
@@ -164,84 +165,86 @@ TEST_F(TxnTest, NestedComparesUseStateBeforeTxn) {
 }
 
 TEST_F(TxnTest, NestedTxnsChooseBranchesIndependently) {
-  const auto pick = [](const std::string& key) {
-    return If(Number(CompareTarget::kVersion, key, kGreater, 0), {Get("a")}, {Get("b")});
+  const auto branch_on_existence = [](const std::string& key) {
+    return If(CompareNumber(CompareTarget::kVersion, key, kGreater, 0), {Get("a")}, {Get("b")});
   };
-  EXPECT_EQ(Run(Then({Then({pick("q"), pick("a")}), pick("q"), Put("k", "1"), pick("b")})),
+  EXPECT_EQ(Run(Then({Then({branch_on_existence("q"), branch_on_existence("a")}),
+                      branch_on_existence("q"), Put("k", "1"), branch_on_existence("b")})),
             "then {then {else {range [b=m@3/c3/v1/l0] count 1}; then {range [a=y@4/c2/v2/l0] "
             "count 1}}; else {range [b=m@3/c3/v1/l0] count 1}; put prev none; then {range "
             "[a=y@4/c2/v2/l0] count 1}} at 5");
 }
 
 TEST_F(TxnTest, ReadsHistoricalRevisions) {
-  RangeRequest old = Get("a");
-  old.revision = 2;
-  RangeRequest newest = Get("a");
-  newest.revision = 4;
-  EXPECT_EQ(Run(Then({Put("a", "z"), old, newest, Get("a")})),
+  RangeRequest old_read = Get("a");
+  old_read.revision = 2;
+  RangeRequest latest_read = Get("a");
+  latest_read.revision = 4;
+  EXPECT_EQ(Run(Then({Put("a", "z"), old_read, latest_read, Get("a")})),
             "then {put prev none; range [a=x@2/c2/v1/l0] count 1; range [a=y@4/c2/v2/l0] count 1; "
             "range [a=z@5/c2/v3/l0] count 1} at 5");
 }
 
 TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
   ASSERT_EQ(store_.Compact(3), Error::kNone);
-  RangeRequest compacted = Get("a");
-  compacted.revision = 2;
-  RangeRequest negative = Get("a");
-  negative.revision = -1;
-  RangeRequest future = Get("a");
-  future.revision = 5;  // The transaction's own revision is also in the future.
+  RangeRequest compacted_read = Get("a");
+  compacted_read.revision = 2;
+  RangeRequest negative_read = Get("a");
+  negative_read.revision = -1;
+  RangeRequest future_read = Get("a");
+  future_read.revision = 5;  // The transaction's own revision is also in the future.
   struct Case {
     Operation operation;
     Error error;
   };
   const std::vector<Case> cases = {
-      {compacted, Error::kCompacted},
-      {negative, Error::kCompacted},
-      {future, Error::kFutureRevision},
+      {compacted_read, Error::kCompacted},
+      {negative_read, Error::kCompacted},
+      {future_read, Error::kFutureRevision},
       {PutRequest{.key = "q", .lease = 9}, Error::kLeaseNotFound},
       {PutRequest{.key = "q", .ignore_value = true}, Error::kKeyNotFound},
       {PutRequest{.key = "q", .ignore_lease = true}, Error::kKeyNotFound},
   };
-  const uint32_t before = *store_.machine().Hash();
+  const uint32_t hash_before = *store_.machine().Hash();
   for (const Case& test_case : cases) {
     EXPECT_EQ(store_.Apply(Then({Put("k", "1"), Del("b"), test_case.operation})).error,
               test_case.error);
     EXPECT_EQ(store_.Apply(Then({Put("k", "1"), Then({test_case.operation})})).error,
               test_case.error);
     EXPECT_EQ(store_.revision(), 4);
-    EXPECT_EQ(*store_.machine().Hash(), before);
+    EXPECT_EQ(*store_.machine().Hash(), hash_before);
     // Operations in the branch that is not taken are not checked.
     EXPECT_EQ(store_.Apply(TxnRequest{.failure = {test_case.operation}}).error, Error::kNone);
   }
 }
 
 TEST_F(TxnTest, ReportsFirstError) {
-  RangeRequest future = Get("a");
-  future.revision = 50;
-  EXPECT_EQ(store_.Apply(Then({PutRequest{.key = "q", .lease = 9}, future})).error,
+  RangeRequest future_read = Get("a");
+  future_read.revision = 50;
+  EXPECT_EQ(store_.Apply(Then({PutRequest{.key = "q", .lease = 9}, future_read})).error,
             Error::kLeaseNotFound);
-  EXPECT_EQ(store_.Apply(Then({future, PutRequest{.key = "q", .lease = 9}})).error,
+  EXPECT_EQ(store_.Apply(Then({future_read, PutRequest{.key = "q", .lease = 9}})).error,
             Error::kFutureRevision);
 }
 
 TEST_F(TxnTest, RejectsIgnoreValueOnKeyDeletedInTxn) {
-  const PutRequest keep{.key = "b", .ignore_value = true};
-  EXPECT_EQ(store_.Apply(Then({Del("a", FromKey()), keep})).error, Error::kKeyNotFound);
-  EXPECT_EQ(store_.Apply(Then({Then({Del("a", FromKey())}), keep})).error, Error::kKeyNotFound);
+  const PutRequest ignore_value_put{.key = "b", .ignore_value = true};
+  EXPECT_EQ(store_.Apply(Then({Del("a", NulKey()), ignore_value_put})).error, Error::kKeyNotFound);
+  EXPECT_EQ(store_.Apply(Then({Then({Del("a", NulKey())}), ignore_value_put})).error,
+            Error::kKeyNotFound);
   EXPECT_EQ(store_.revision(), 4);
-  EXPECT_EQ(store_.Apply(Then({keep, Del("a", FromKey())})).error, Error::kNone);
+  EXPECT_EQ(store_.Apply(Then({ignore_value_put, Del("a", NulKey())})).error, Error::kNone);
 }
 
 TEST_F(TxnTest, ReadOnlyTxnRunsOnView) {
-  const TxnRequest txn =
-      If(Value("a", kEqual, "y"), {Get("b"), If(Value("q", kEqual, ""), {}, {Get("a")})}, {});
+  const TxnRequest txn = If(CompareValue("a", kEqual, "y"),
+                            {Get("b"), If(CompareValue("q", kEqual, ""), {}, {Get("a")})}, {});
   const auto view = store_.machine().View();
   EXPECT_EQ(Text(view->Txn(txn)),
             "then {range [b=m@3/c3/v1/l0] count 1; else {range [a=y@4/c2/v2/l0] count 1}}");
-  TxnRequest future = Then({Get("a")});
-  std::get<RangeRequest>(future.success[0]).revision = 9;
-  EXPECT_EQ(view->Txn(future).error, Error::kFutureRevision);
+  TxnRequest future_txn = Then({Get("a")});
+  std::get<RangeRequest>(future_txn.success[0]).revision = 9;
+  EXPECT_EQ(view->Txn(future_txn).error, Error::kFutureRevision);
 }
 
 }  // namespace

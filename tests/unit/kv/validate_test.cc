@@ -12,15 +12,15 @@ namespace synod::kv {
 namespace {
 
 constexpr int kMaxOps = 128;
-const std::string kAllFrom(1, '\0');
+const std::string kOpenRangeEnd(1, '\0');
 
 PutRequest Put(const std::string& key) {
   return {.key = key};
 }
-DeleteRangeRequest DeleteOf(const std::string& key, const std::string& range_end = "") {
+DeleteRangeRequest DeleteOp(const std::string& key, const std::string& range_end = "") {
   return {.key = key, .range_end = range_end};
 }
-RangeRequest GetOf(const std::string& key) {
+RangeRequest GetOp(const std::string& key) {
   return {.key = key};
 }
 TxnRequest TxnOf(std::vector<Operation> success) {
@@ -31,12 +31,12 @@ TxnRequest ThenElse(std::vector<Operation> success, std::vector<Operation> failu
 }
 
 TEST(ValidateTest, Range) {
-  EXPECT_EQ(Validate(GetOf("a")), Error::kNone);
-  EXPECT_EQ(Validate(GetOf("")), Error::kEmptyKey);
-  RangeRequest range = GetOf("a");
+  EXPECT_EQ(Validate(GetOp("a")), Error::kNone);
+  EXPECT_EQ(Validate(GetOp("")), Error::kEmptyKey);
+  RangeRequest range = GetOp("a");
   range.sort_order = static_cast<SortOrder>(3);
   EXPECT_EQ(Validate(range), Error::kInvalidSortOption);
-  range = GetOf("a");
+  range = GetOp("a");
   range.sort_target = static_cast<SortTarget>(5);
   EXPECT_EQ(Validate(range), Error::kInvalidSortOption);
   range.key = "";
@@ -50,26 +50,26 @@ TEST(ValidateTest, Put) {
             Error::kValueProvided);
   EXPECT_EQ(Validate(PutRequest{.key = "a", .lease = 1, .ignore_lease = true}),
             Error::kLeaseProvided);
-  const PutRequest both{
+  const PutRequest doubly_invalid_put{
       .key = "a", .value = "v", .lease = 1, .ignore_value = true, .ignore_lease = true};
-  EXPECT_EQ(Validate(both), Error::kValueProvided) << "the value is checked first";
+  EXPECT_EQ(Validate(doubly_invalid_put), Error::kValueProvided) << "the value is checked first";
   EXPECT_EQ(Validate(PutRequest{.key = "a", .ignore_value = true, .ignore_lease = true}),
             Error::kNone);
 }
 
 TEST(ValidateTest, DeleteRange) {
-  EXPECT_EQ(Validate(DeleteOf("a", kAllFrom)), Error::kNone);
-  EXPECT_EQ(Validate(DeleteOf("", "b")), Error::kEmptyKey);
+  EXPECT_EQ(Validate(DeleteOp("a", kOpenRangeEnd)), Error::kNone);
+  EXPECT_EQ(Validate(DeleteOp("", "b")), Error::kEmptyKey);
 }
 
-TEST(ValidateTest, TxnChecksEveryPart) {
+TEST(ValidateTest, TxnChecksComparesAndBothBranches) {
   EXPECT_EQ(Validate(TxnRequest(), kMaxOps), Error::kNone);
   TxnRequest empty_compare;
   empty_compare.compare.emplace_back();
   EXPECT_EQ(Validate(empty_compare, kMaxOps), Error::kEmptyKey);
   EXPECT_EQ(Validate(TxnOf({Put("")}), kMaxOps), Error::kEmptyKey);
-  EXPECT_EQ(Validate(ThenElse({}, {GetOf("")}), kMaxOps), Error::kEmptyKey);
-  EXPECT_EQ(Validate(TxnOf({TxnOf({DeleteOf("")})}), kMaxOps), Error::kEmptyKey);
+  EXPECT_EQ(Validate(ThenElse({}, {GetOp("")}), kMaxOps), Error::kEmptyKey);
+  EXPECT_EQ(Validate(TxnOf({TxnOf({DeleteOp("")})}), kMaxOps), Error::kEmptyKey);
   EXPECT_EQ(Validate(TxnOf({PutRequest{.key = "a", .value = "v", .ignore_value = true}}), kMaxOps),
             Error::kValueProvided);
 }
@@ -78,29 +78,29 @@ TEST(ValidateTest, ChecksTxnFieldsBeforeOverlaps) {
   EXPECT_EQ(Validate(ThenElse({Put("a"), Put("a")}, {Put("")}), kMaxOps), Error::kEmptyKey);
 }
 
-TEST(ValidateTest, MaxOpsAppliesToEachPart) {
+TEST(ValidateTest, MaxOpsAppliesSeparatelyToComparesAndEachBranch) {
   const auto gets = [](int count) {
-    return std::vector<Operation>(static_cast<size_t>(count), GetOf("a"));
+    return std::vector<Operation>(static_cast<size_t>(count), GetOp("a"));
   };
-  TxnRequest full = ThenElse(gets(kMaxOps), gets(kMaxOps));
-  full.compare.resize(kMaxOps, Compare{.key = "a"});
-  EXPECT_EQ(Validate(full, kMaxOps), Error::kNone);
+  TxnRequest full_txn = ThenElse(gets(kMaxOps), gets(kMaxOps));
+  full_txn.compare.resize(kMaxOps, Compare{.key = "a"});
+  EXPECT_EQ(Validate(full_txn, kMaxOps), Error::kNone);
   EXPECT_EQ(Validate(TxnOf(gets(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
   EXPECT_EQ(Validate(ThenElse({}, gets(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
-  full.compare.resize(kMaxOps + 1, Compare{.key = "a"});
-  EXPECT_EQ(Validate(full, kMaxOps), Error::kTooManyOps);
+  full_txn.compare.resize(kMaxOps + 1, Compare{.key = "a"});
+  EXPECT_EQ(Validate(full_txn, kMaxOps), Error::kTooManyOps);
 }
 
 TEST(ValidateTest, NestedTxnsShareRemainingOps) {
-  const auto nested = [](size_t inner, size_t compares) {
-    TxnRequest txn = TxnOf({TxnOf(std::vector<Operation>(inner, GetOf("a")))});
+  const auto nested_txn = [](size_t inner_ops, size_t compares) {
+    TxnRequest txn = TxnOf({TxnOf(std::vector<Operation>(inner_ops, GetOp("a")))});
     txn.compare.resize(compares, Compare{.key = "a"});
     return txn;
   };
-  EXPECT_EQ(Validate(nested(127, 0), 128), Error::kNone);
-  EXPECT_EQ(Validate(nested(128, 0), 128), Error::kTooManyOps);
-  EXPECT_EQ(Validate(nested(28, 100), 128), Error::kNone);
-  EXPECT_EQ(Validate(nested(29, 100), 128), Error::kTooManyOps);
+  EXPECT_EQ(Validate(nested_txn(127, 0), 128), Error::kNone);
+  EXPECT_EQ(Validate(nested_txn(128, 0), 128), Error::kTooManyOps);
+  EXPECT_EQ(Validate(nested_txn(28, 100), 128), Error::kNone);
+  EXPECT_EQ(Validate(nested_txn(29, 100), 128), Error::kTooManyOps);
 }
 
 TEST(ValidateTest, RejectsExcessiveNesting) {
@@ -110,81 +110,82 @@ TEST(ValidateTest, RejectsExcessiveNesting) {
   EXPECT_EQ(Validate(TxnOf({std::move(txn)}), kMaxOps), Error::kTooManyOps);
 }
 
-struct Overlap {
+struct OverlapCase {
   const char* name;
   TxnRequest txn;
-  bool duplicate;
+  bool has_duplicate_key;
 };
 
-TEST(ValidateTest, Overlaps) {
-  const std::vector<Overlap> cases = {
+TEST(ValidateTest, DetectsOverlappingWrites) {
+  const std::vector<OverlapCase> cases = {
       {"two keys", TxnOf({Put("a"), Put("b")}), false},
       {"put twice", TxnOf({Put("a"), Put("a")}), true},
-      {"put twice in the other branch", ThenElse({}, {Put("a"), Put("a")}), true},
-      {"once in each branch", ThenElse({Put("a")}, {Put("a")}), false},
-      {"deleted twice", TxnOf({DeleteOf("a"), DeleteOf("a", "c")}), false},
-      {"read and put", TxnOf({GetOf("a"), Put("a"), GetOf("a")}), false},
-      {"put and deleted", TxnOf({Put("a"), DeleteOf("a")}), true},
-      {"deleted and put", TxnOf({DeleteOf("a"), Put("a")}), true},
-      {"deleted next to it", TxnOf({DeleteOf("a"), Put(std::string("a\0", 2))}), false},
-      {"deleted range begins at it", TxnOf({Put("a"), DeleteOf("a", "b")}), true},
-      {"deleted range around it", TxnOf({Put("ab"), DeleteOf("a", "b")}), true},
-      {"deleted range ends before it", TxnOf({Put("b"), DeleteOf("a", "b")}), false},
+      {"put twice in the failure branch", ThenElse({}, {Put("a"), Put("a")}), true},
+      {"put once in each branch", ThenElse({Put("a")}, {Put("a")}), false},
+      {"deleted twice", TxnOf({DeleteOp("a"), DeleteOp("a", "c")}), false},
+      {"read and put", TxnOf({GetOp("a"), Put("a"), GetOp("a")}), false},
+      {"put and deleted", TxnOf({Put("a"), DeleteOp("a")}), true},
+      {"deleted and put", TxnOf({DeleteOp("a"), Put("a")}), true},
+      {"adjacent key deleted", TxnOf({DeleteOp("a"), Put(std::string("a\0", 2))}), false},
+      {"deleted range starts at put key", TxnOf({Put("a"), DeleteOp("a", "b")}), true},
+      {"deleted range contains put key", TxnOf({Put("ab"), DeleteOp("a", "b")}), true},
+      {"deleted range ends at put key", TxnOf({Put("b"), DeleteOp("a", "b")}), false},
       {"several deleted ranges",
-       TxnOf({DeleteOf("a", "c"), DeleteOf("x", "z"), DeleteOf("b", "e"), Put("d")}), true},
-      {"between deleted ranges", TxnOf({DeleteOf("a", "c"), DeleteOf("x", "z"), Put("d")}), false},
-      {"inverted range deletes nothing", TxnOf({Put("b"), DeleteOf("b", "a")}), false},
-      // etcd compares a range end of "\0" literally here, so the range counts as inverted.
-      {"deleted from a key on", TxnOf({Put("b"), DeleteOf("a", kAllFrom)}), false},
-      {"put here and nested", TxnOf({Put("a"), TxnOf({Put("a")})}), true},
-      {"put nested and here", TxnOf({ThenElse({}, {Put("a")}), Put("a")}), true},
-      {"put in both nested branches", TxnOf({ThenElse({Put("a")}, {Put("a")})}), false},
-      {"put in two nested", TxnOf({TxnOf({Put("a")}), ThenElse({}, {Put("a")})}), true},
-      {"put nested, deleted here", TxnOf({TxnOf({Put("a")}), DeleteOf("a")}), true},
-      {"deleted nested, put here", TxnOf({Put("a"), TxnOf({DeleteOf("a")})}), true},
-      {"deleted nested, then put nested", TxnOf({TxnOf({DeleteOf("a")}), TxnOf({Put("a")})}), true},
-      // Nested transactions are checked in order, and earlier puts are not rechecked.
-      {"put nested, then deleted nested", TxnOf({TxnOf({Put("a")}), TxnOf({DeleteOf("a")})}),
+       TxnOf({DeleteOp("a", "c"), DeleteOp("x", "z"), DeleteOp("b", "e"), Put("d")}), true},
+      {"put between deleted ranges", TxnOf({DeleteOp("a", "c"), DeleteOp("x", "z"), Put("d")}),
        false},
-      {"put or deleted nested", TxnOf({ThenElse({Put("a")}, {DeleteOf("a")})}), false},
-      {"two levels down", TxnOf({TxnOf({TxnOf({Put("a")})}), Put("a")}), true},
-      {"inside a nested branch", TxnOf({ThenElse({}, {Put("a"), Put("a")})}), true},
+      {"inverted range deletes nothing", TxnOf({Put("b"), DeleteOp("b", "a")}), false},
+      // etcd compares a range end of "\0" literally here, so the range counts as inverted.
+      {"open-ended delete", TxnOf({Put("b"), DeleteOp("a", kOpenRangeEnd)}), false},
+      {"outer put, then nested put", TxnOf({Put("a"), TxnOf({Put("a")})}), true},
+      {"nested put, then outer put", TxnOf({ThenElse({}, {Put("a")}), Put("a")}), true},
+      {"put in both nested branches", TxnOf({ThenElse({Put("a")}, {Put("a")})}), false},
+      {"put in two nested txns", TxnOf({TxnOf({Put("a")}), ThenElse({}, {Put("a")})}), true},
+      {"nested put, outer delete", TxnOf({TxnOf({Put("a")}), DeleteOp("a")}), true},
+      {"outer put, nested delete", TxnOf({Put("a"), TxnOf({DeleteOp("a")})}), true},
+      {"nested delete, then nested put", TxnOf({TxnOf({DeleteOp("a")}), TxnOf({Put("a")})}), true},
+      // Nested transactions are checked in order, and earlier puts are not rechecked.
+      {"nested put, then nested delete", TxnOf({TxnOf({Put("a")}), TxnOf({DeleteOp("a")})}), false},
+      {"put and delete in different nested branches",
+       TxnOf({ThenElse({Put("a")}, {DeleteOp("a")})}), false},
+      {"doubly nested put, outer put", TxnOf({TxnOf({TxnOf({Put("a")})}), Put("a")}), true},
+      {"put twice in a nested branch", TxnOf({ThenElse({}, {Put("a"), Put("a")})}), true},
   };
-  for (const Overlap& test_case : cases) {
+  for (const OverlapCase& test_case : cases) {
     EXPECT_EQ(Validate(test_case.txn, kMaxOps),
-              test_case.duplicate ? Error::kDuplicateKey : Error::kNone)
+              test_case.has_duplicate_key ? Error::kDuplicateKey : Error::kNone)
         << test_case.name;
   }
 }
 
 TEST(ValidateTest, ReadOnlyChecksBothBranchesAtAnyDepth) {
   EXPECT_TRUE(IsReadOnly(TxnRequest()));
-  EXPECT_TRUE(IsReadOnly(ThenElse({GetOf("a"), TxnOf({GetOf("b")})}, {GetOf("c")})));
+  EXPECT_TRUE(IsReadOnly(ThenElse({GetOp("a"), TxnOf({GetOp("b")})}, {GetOp("c")})));
   EXPECT_FALSE(IsReadOnly(ThenElse({}, {Put("a")})));
-  EXPECT_FALSE(IsReadOnly(TxnOf({DeleteOf("a")})));
+  EXPECT_FALSE(IsReadOnly(TxnOf({DeleteOp("a")})));
   EXPECT_FALSE(IsReadOnly(TxnOf({ThenElse({}, {Put("a")})})));
 }
 
 TEST(ValidateTest, SerializableRequiresAllRangesSerializable) {
-  RangeRequest serializable = GetOf("a");
+  RangeRequest serializable = GetOp("a");
   serializable.serializable = true;
   EXPECT_TRUE(IsSerializable(TxnRequest()));
   EXPECT_TRUE(IsSerializable(ThenElse({serializable, TxnOf({serializable})}, {serializable})));
-  EXPECT_FALSE(IsSerializable(ThenElse({serializable}, {GetOf("a")})));
-  EXPECT_FALSE(IsSerializable(TxnOf({serializable, TxnOf({GetOf("a")})})));
+  EXPECT_FALSE(IsSerializable(ThenElse({serializable}, {GetOp("a")})));
+  EXPECT_FALSE(IsSerializable(TxnOf({serializable, TxnOf({GetOp("a")})})));
   EXPECT_FALSE(IsSerializable(TxnOf({Put("a")})));
 }
 
 TEST(ValidateTest, PointReadHasNoRangeEnd) {
-  RangeRequest range = GetOf("a");
+  RangeRequest range = GetOp("a");
   EXPECT_TRUE(IsPointRead(range));
   range.range_end = "b";
   EXPECT_FALSE(IsPointRead(range));
   EXPECT_TRUE(IsPointRead(TxnRequest()));
-  EXPECT_TRUE(IsPointRead(ThenElse({GetOf("a"), TxnOf({GetOf("b")})}, {GetOf("c")})));
-  EXPECT_FALSE(IsPointRead(ThenElse({GetOf("a")}, {range})));
-  EXPECT_FALSE(IsPointRead(TxnOf({GetOf("a"), TxnOf({range})})));
-  EXPECT_FALSE(IsPointRead(TxnOf(std::vector<Operation>(9, GetOf("a"))))) << "too many lookups";
+  EXPECT_TRUE(IsPointRead(ThenElse({GetOp("a"), TxnOf({GetOp("b")})}, {GetOp("c")})));
+  EXPECT_FALSE(IsPointRead(ThenElse({GetOp("a")}, {range})));
+  EXPECT_FALSE(IsPointRead(TxnOf({GetOp("a"), TxnOf({range})})));
+  EXPECT_FALSE(IsPointRead(TxnOf(std::vector<Operation>(9, GetOp("a"))))) << "too many lookups";
   EXPECT_FALSE(IsPointRead(TxnRequest{.compare = {{.key = "a", .range_end = "b"}}}));
 }
 

@@ -47,7 +47,7 @@ TEST(VersionCacheTest, RetainsFrequentlyWrittenKey) {
   EXPECT_EQ(Find(cache, "once", 1), std::nullopt);
 }
 
-// Some values are larger than the cache.
+// Some of the inserted values are larger than the entire cache.
 TEST(VersionCacheTest, StaysWithinCapacityAndNeverReturnsStaleValue) {
   Random random(1);
   VersionCache cache(5000);

@@ -5,7 +5,7 @@ synod_test(node_test
     membership_test.cc options_test.cc snapshot_fetch_test.cc disk_space_monitor_test.cc threads_test.cc
   DEPS synod::fault_env synod::node synod::scenarios synod::api_test_node synod::test_support
   SLOW DataDirTest.*)
-# Starts a node several hundred times, and the engine syncs on every open.
+# Slow because it starts a node several hundred times and the engine syncs on every open.
 synod_test(node_install_crash_test
   SOURCES install_crash_test.cc DEPS synod::node synod::scenarios synod::test_support
   TIMEOUT 400

@@ -22,19 +22,19 @@ namespace synod::node {
 namespace {
 
 TEST_F(ClusterTest, EveryNodeServesWritesAndLinearizableReads) {
-  Define(3);
+  DefineCluster(3);
   StartAll();
-  kv::Revision last = 1;
+  kv::Revision last_revision = 1;
   for (size_t writer = 0; writer < 3; ++writer) {
     const std::string value = absl::StrCat("by ", writer);
     const kv::Revision revision = MustPut(writer, "key", value);
-    EXPECT_GT(revision, std::exchange(last, revision));
+    EXPECT_GT(revision, std::exchange(last_revision, revision));
     for (size_t reader = 0; reader < 3; ++reader) EXPECT_EQ(Get(reader, "key"), value);
   }
 }
 
 TEST_F(ClusterTest, ReplicatesRequestIdToEveryLog) {
-  Define(3);
+  DefineCluster(3);
   StartAll();
   const kv::Command put{kv::PutRequest{.key = "key"}, {.request_id = "order-17"}};
   group::Failure failure = group::Failure::kNone;
@@ -57,12 +57,13 @@ TEST_F(ClusterTest, ReplicatesRequestIdToEveryLog) {
 }
 
 TEST_F(ClusterTest, MembersLearnPeerClientUrls) {
-  Define(3);
+  DefineCluster(3);
   for (size_t i = 0; i < 3; ++i) {
     options_[i].advertise_client_urls = *ParseUrlList(absl::StrCat("http://clients-of-n", i, ":1"));
   }
   StartAll();
-  // A peer's introduction precedes its first message, so the leader's URLs must be known by now.
+  // A peer sends its client URLs before its first Paxos message, so the leader's URLs are known
+  // once a write has succeeded.
   MustPut(0, "key", "value");
   const api::NodeStatus status = nodes_[0]->Status();
   for (const group::Member& member : status.members) {
@@ -73,19 +74,19 @@ TEST_F(ClusterTest, MembersLearnPeerClientUrls) {
 }
 
 TEST_F(ClusterTest, SingleNodeClusterServesRequests) {
-  Define(1);
+  DefineCluster(1);
   StartAll();
   EXPECT_EQ(MustPut(0, "key", "value"), 2);
   EXPECT_EQ(Get(0, "key"), "value");
 }
 
 TEST_F(ClusterTest, WritesContinueAfterLeaderStops) {
-  Define(3);
+  DefineCluster(3);
   StartAll();
-  const size_t leader = Leader();
+  const size_t leader = AwaitLeader();
   MustPut(leader, "before", "1");
   nodes_[leader].reset();
-  const size_t survivor = FirstRunning();
+  const size_t survivor = FirstRunningNode();
   MustPut(survivor, "after", "2");
   for (size_t i = 0; i < 3; ++i) {
     if (nodes_[i] == nullptr) continue;
@@ -95,21 +96,21 @@ TEST_F(ClusterTest, WritesContinueAfterLeaderStops) {
 }
 
 TEST_F(ClusterTest, StoppedNodeCatchesUp) {
-  Define(3);
+  DefineCluster(3);
   StartAll();
-  const size_t leader = Leader();
-  const size_t stopped = (leader + 1) % 3;
-  nodes_[stopped].reset();
+  const size_t leader = AwaitLeader();
+  const size_t stopped_node = (leader + 1) % 3;
+  nodes_[stopped_node].reset();
   for (int i = 0; i < 50; ++i) {
     MustPut(leader, absl::StrCat("k", i), "v");
   }
-  Start(stopped);
-  EXPECT_EQ(Get(stopped, "k49"), "v");
-  EXPECT_EQ(Get(stopped, "k0"), "v");
+  Start(stopped_node);
+  EXPECT_EQ(Get(stopped_node, "k49"), "v");
+  EXPECT_EQ(Get(stopped_node, "k0"), "v");
 }
 
 TEST_F(ClusterTest, FullRestartPreservesAcknowledgedWrites) {
-  Define(3);
+  DefineCluster(3);
   StartAll();
   for (int i = 0; i < 20; ++i) {
     MustPut(i % 3, absl::StrCat("k", i), absl::StrCat(i));
@@ -124,16 +125,17 @@ TEST_F(ClusterTest, FullRestartPreservesAcknowledgedWrites) {
 }
 
 TEST_F(ClusterTest, OnlyLocalReadsSucceedWithoutQuorum) {
-  Define(3);
+  DefineCluster(3);
   StartAll();
   MustPut(0, "key", "value");
   ASSERT_EQ(Get(2, "key"), "value");
   nodes_[0].reset();
   nodes_[1].reset();
   // The first write may still be forwarded to the old leader, in which case its outcome is unknown.
-  const group::Failure first = Put(2, "key", "lost").failure;
-  EXPECT_TRUE(first == group::Failure::kNoLeader || first == group::Failure::kTimeoutLeaderFailed)
-      << static_cast<int>(first);
+  const group::Failure first_failure = Put(2, "key", "lost").failure;
+  EXPECT_TRUE(first_failure == group::Failure::kNoLeader ||
+              first_failure == group::Failure::kTimeoutLeaderFailed)
+      << static_cast<int>(first_failure);
   EXPECT_EQ(AwaitReadable(2), group::Failure::kNoLeader);
   EXPECT_EQ(Put(2, "key", "lost").failure, group::Failure::kNoLeader);
   EXPECT_EQ(LocalGet(2, "key"), "value");
@@ -141,21 +143,22 @@ TEST_F(ClusterTest, OnlyLocalReadsSucceedWithoutQuorum) {
 }
 
 TEST_F(ClusterTest, ResignTransfersLeadership) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t leader = Leader();
+  const size_t leader = AwaitLeader();
   // Retry, because the leader transfers only to a responsive member and an attempt may time out on
   // a busy machine.
-  const absl::Duration until = clock_.Monotonic() + kLongTimeout;
-  while (nodes_[leader]->Status().leading && clock_.Monotonic() < until) nodes_[leader]->Resign();
+  const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
+  while (nodes_[leader]->Status().is_leader && clock_.Monotonic() < deadline)
+    nodes_[leader]->Resign();
   EXPECT_TRUE(AwaitStatus(leader, [](const api::NodeStatus& status) {
-    return !status.leading && status.leader && status.leader != status.self;
+    return !status.is_leader && status.leader && status.leader != status.self;
   }));
   MustPut(leader, "k", "v");
 }
 
 TEST_F(ClusterTest, ShutdownFailsPendingRequests) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(Start(0));  // Without a quorum, nothing is ever chosen.
   group::Failure failure = group::Failure::kNone;
   absl::Notification done;
@@ -172,7 +175,7 @@ TEST_F(ClusterTest, ShutdownFailsPendingRequests) {
 }
 
 TEST_F(ClusterTest, HonorsDeadlineWithoutLeader) {
-  Define(3);
+  DefineCluster(3);
   options_[0].election_timeout = absl::Seconds(40);
   ASSERT_NO_FATAL_FAILURE(Start(0));
   EXPECT_EQ(Put(0, "key", "value", absl::Milliseconds(50)).failure, group::Failure::kTimeout);
@@ -180,47 +183,47 @@ TEST_F(ClusterTest, HonorsDeadlineWithoutLeader) {
 }
 
 TEST_F(ClusterTest, OnChangeNotifiesUntilCleared) {
-  Define(1);
+  DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(Start(0));
   auto notified = std::make_shared<absl::Notification>();
-  nodes_[0]->OnChange([notified, node = nodes_[0].get()] {
-    if (node->Status().leading && !notified->HasBeenNotified()) notified->Notify();
+  nodes_[0]->SetStatusChangeCallback([notified, node = nodes_[0].get()] {
+    if (node->Status().is_leader && !notified->HasBeenNotified()) notified->Notify();
   });
-  if (!nodes_[0]->Status().leading) {
+  if (!nodes_[0]->Status().is_leader) {
     EXPECT_TRUE(notified->WaitForNotificationWithTimeout(kLongTimeout));
   }
-  nodes_[0]->OnChange(nullptr);
+  nodes_[0]->SetStatusChangeCallback(nullptr);
   EXPECT_EQ(notified.use_count(), 1) << "the callback must be released";
 }
 
 TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
   constexpr size_t kValueBytes = 1 << 20;
-  Define(1);
+  DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   Random random(7);
-  kv::Revision newest = 0;
+  kv::Revision last_revision = 0;
   for (int i = 0; i < 4; ++i) {
-    std::string incompressible(kValueBytes, '\0');
-    for (char& byte : incompressible) byte = static_cast<char>(random.Next());
-    newest = MustPut(0, "k", incompressible);
+    std::string random_value(kValueBytes, '\0');
+    for (char& byte : random_value) byte = static_cast<char>(random.Next());
+    last_revision = MustPut(0, "k", random_value);
   }
   ASSERT_GT(nodes_[0]->Size().bytes, 4 * kValueBytes);
 
-  EXPECT_EQ(Propose(0, kv::CompactRequest{newest}).failure, group::Failure::kNone);
-  const auto defragmented = AwaitResult<absl::Status>(
+  EXPECT_EQ(Propose(0, kv::CompactRequest{last_revision}).failure, group::Failure::kNone);
+  const auto defragment_status = AwaitResult<absl::Status>(
       [&](auto done) { nodes_[0]->Defragment(std::make_shared<std::atomic<bool>>(false), done); });
-  EXPECT_TRUE(defragmented.ok()) << defragmented;
+  EXPECT_TRUE(defragment_status.ok()) << defragment_status;
   EXPECT_LT(nodes_[0]->Size().bytes, 2 * kValueBytes);
 }
 
 // RocksDB opens successfully despite corrupt blocks. The corruption surfaces when the log is
 // applied, and would recur on every start.
 TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
-  Define(3);
+  DefineCluster(3);
   StartAll();
-  const std::string long_name(1000, 'k');  // Long enough for the keys alone to fill entire blocks.
+  const std::string long_key(1000, 'k');  // Long enough for the keys alone to fill entire blocks.
   const auto put_all = [&](const std::string& value) {
-    for (int i = 0; i < 10; ++i) MustPut(0, absl::StrCat(i, long_name), value);
+    for (int i = 0; i < 10; ++i) MustPut(0, absl::StrCat(i, long_key), value);
   };
   put_all(std::string(2000, 'v'));
   AwaitServing(2);
@@ -232,20 +235,21 @@ TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   EXPECT_TRUE(absl::IsDataLoss(TakeExitStatus(2)));
   nodes_[2].reset();
   Start(2);
-  EXPECT_EQ(Get(2, "0" + long_name), "new");
-  EXPECT_EQ(Get(2, "9" + long_name), "new");
+  EXPECT_EQ(Get(2, "0" + long_key), "new");
+  EXPECT_EQ(Get(2, "9" + long_key), "new");
   EXPECT_TRUE(std::filesystem::exists(options_[2].data_dir + "/state.damaged-1"));
 }
 
 TEST_F(ClusterTest, RejectsDataDirOfAnotherMember) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(Start(0));
-  const auto in_use = Node::Start(options_[0], &log_, &clock_, {});
-  EXPECT_THAT(std::string(in_use.status().message()), ::testing::HasSubstr("another process"));
+  const auto in_use_result = Node::Start(options_[0], &log_, &clock_, {});
+  EXPECT_THAT(std::string(in_use_result.status().message()),
+              ::testing::HasSubstr("another process"));
   nodes_[0].reset();
-  NodeOptions other = options_[1];
-  other.data_dir = options_[0].data_dir;
-  EXPECT_EQ(Node::Start(other, &log_, &clock_, {}).status().code(),
+  NodeOptions other_member = options_[1];
+  other_member.data_dir = options_[0].data_dir;
+  EXPECT_EQ(Node::Start(other_member, &log_, &clock_, {}).status().code(),
             absl::StatusCode::kFailedPrecondition);
   NodeOptions other_cluster = options_[0];
   other_cluster.initial_cluster_token = "another";
@@ -255,7 +259,7 @@ TEST_F(ClusterTest, RejectsDataDirOfAnotherMember) {
 }
 
 TEST_F(ClusterTest, ExistingMemberRequiresDataDir) {
-  Define(1);
+  DefineCluster(1);
   options_[0].join_existing = true;
   EXPECT_EQ(Node::Start(options_[0], &log_, &clock_, {}).status().code(),
             absl::StatusCode::kFailedPrecondition);
@@ -269,13 +273,13 @@ TEST_F(ClusterTest, ExistingMemberRequiresDataDir) {
 }
 
 TEST_F(ClusterTest, ReportsPeerPortInUse) {
-  Define(1);
+  DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(Start(0));
   NodeOptions second = options_[0];
   second.data_dir += "-second";
-  const auto started = Node::Start(second, &log_, &clock_, {});
-  EXPECT_EQ(started.status().code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_THAT(std::string(started.status().message()),
+  const auto start_result = Node::Start(second, &log_, &clock_, {});
+  EXPECT_EQ(start_result.status().code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_THAT(std::string(start_result.status().message()),
               ::testing::HasSubstr(second.listen_peer_url.address.ToString()));
 }
 

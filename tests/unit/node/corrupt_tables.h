@@ -15,7 +15,7 @@ namespace synod::node {
 inline void CorruptTables(const std::string& dir) {
   constexpr uint64_t kMinTableBytes = 4096;
   constexpr std::streamoff kFirstBlockOffset = 40;
-  int corrupted = 0;
+  int corrupted_files = 0;
   for (const auto& entry : std::filesystem::directory_iterator(dir)) {
     if (entry.path().extension() != ".sst" || entry.file_size() < kMinTableBytes) continue;
     std::fstream table(entry.path(), std::ios::in | std::ios::out | std::ios::binary);
@@ -24,9 +24,9 @@ inline void CorruptTables(const std::string& dir) {
     table.seekp(kFirstBlockOffset);
     table.put(static_cast<char>(original ^ 1));
     ASSERT_TRUE(table.good());
-    ++corrupted;
+    ++corrupted_files;
   }
-  ASSERT_GT(corrupted, 0) << "no SST file is large enough to corrupt";
+  ASSERT_GT(corrupted_files, 0) << "no SST file is large enough to corrupt";
 }
 
 }  // namespace synod::node

@@ -27,7 +27,7 @@ class CorruptionTest : public ClusterTest {
 };
 
 TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
-  Define(3);
+  DefineCluster(3);
   for (NodeOptions& options : options_) options.corrupt_check_time = absl::Milliseconds(100);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "right");

@@ -57,43 +57,43 @@ class DataDirTest : public ::testing::Test {
     storage::Env* const env = storage::Env::Posix();
     const auto snapshot = *storage::DescribeSnapshot(env, dir_ / "snapshot", kOwnCluster, Slot(10));
     const auto directories = *storage::StateDirectories::Open(env, dir_.path());
-    EXPECT_TRUE(directories->Begin(snapshot).ok());
+    EXPECT_TRUE(directories->BeginDownload(snapshot).ok());
     fs::remove_all(directories->incoming_dir());
     fs::rename(dir_ / "snapshot", directories->incoming_dir());
-    EXPECT_TRUE(directories->Complete().ok());
+    EXPECT_TRUE(directories->MarkComplete().ok());
     return directories->incoming_dir();
   }
 
-  static Slot AppliedOf(const DataDir& dir) { return dir.state()->Get()->machine->applied(); }
+  static Slot AppliedSlotOf(const DataDir& dir) { return dir.state()->Get()->machine->applied(); }
 
   const testing::TempDir dir_;
 };
 
 TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
   {
-    const auto opened = Open();
-    ASSERT_TRUE(opened.ok()) << opened.status();
-    Fill(*(*opened)->state()->Get());
-    ASSERT_TRUE(MarkCorrupt(*(*opened)->state()->Get(), "block 7 is corrupt").ok());
+    const auto data_dir = Open();
+    ASSERT_TRUE(data_dir.ok()) << data_dir.status();
+    Fill(*(*data_dir)->state()->Get());
+    ASSERT_TRUE(MarkCorrupt(*(*data_dir)->state()->Get(), "block 7 is corrupt").ok());
   }
   {
-    const auto opened = Open();
-    ASSERT_TRUE(opened.ok()) << opened.status();
-    EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("block 7 is corrupt")));
-    EXPECT_EQ(AppliedOf(**opened), Slot());
+    const auto data_dir = Open();
+    ASSERT_TRUE(data_dir.ok()) << data_dir.status();
+    EXPECT_THAT((*data_dir)->warnings(), ElementsAre(HasSubstr("block 7 is corrupt")));
+    EXPECT_EQ(AppliedSlotOf(**data_dir), Slot());
     EXPECT_TRUE(fs::exists(dir_ / "state.damaged-1/CURRENT"));
-    Fill(*(*opened)->state()->Get());
+    Fill(*(*data_dir)->state()->Get());
   }
-  const auto opened = Open();
-  ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_THAT((*opened)->warnings(), IsEmpty());
-  EXPECT_EQ(AppliedOf(**opened), Slot(10));
+  const auto data_dir = Open();
+  ASSERT_TRUE(data_dir.ok()) << data_dir.status();
+  EXPECT_THAT((*data_dir)->warnings(), IsEmpty());
+  EXPECT_EQ(AppliedSlotOf(**data_dir), Slot(10));
 }
 
 // Repeated corruption must not fill the disk, but a quarantined state is kept while it may be the
 // only copy of the data.
 TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
-  const auto damaged = [&] {
+  const auto list_quarantined_dirs = [&] {
     std::vector<std::string> names;
     for (const auto& entry : fs::directory_iterator(dir_.path())) {
       const std::string name = entry.path().filename();
@@ -102,30 +102,31 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
     std::sort(names.begin(), names.end());
     return names;
   };
-  const auto damage = [&](bool log_is_truncated) {
-    const auto opened = Open();
-    ASSERT_TRUE(opened.ok()) << opened.status();
+  const auto mark_state_corrupt = [&](bool log_is_truncated) {
+    const auto data_dir = Open();
+    ASSERT_TRUE(data_dir.ok()) << data_dir.status();
     if (log_is_truncated) {
-      storage::AcceptorLog* const log = (*opened)->log();
+      storage::AcceptorLog* const log = (*data_dir)->log();
       ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(10), storage::TruncationKind::kDurable).ok());
     }
-    ASSERT_TRUE(MarkCorrupt(*(*opened)->state()->Get(), "a block is corrupt").ok());
+    ASSERT_TRUE(MarkCorrupt(*(*data_dir)->state()->Get(), "a block is corrupt").ok());
   };
-  for (int i = 0; i < 3; ++i) ASSERT_NO_FATAL_FAILURE(damage(/*log_is_truncated=*/false));
-  EXPECT_THAT(damaged(), ElementsAre("state.damaged-1", "state.damaged-2"));
-  ASSERT_NO_FATAL_FAILURE(damage(/*log_is_truncated=*/true));
-  EXPECT_THAT(damaged(), ElementsAre("state.damaged-2", "state.damaged-3"));
+  for (int i = 0; i < 3; ++i)
+    ASSERT_NO_FATAL_FAILURE(mark_state_corrupt(/*log_is_truncated=*/false));
+  EXPECT_THAT(list_quarantined_dirs(), ElementsAre("state.damaged-1", "state.damaged-2"));
+  ASSERT_NO_FATAL_FAILURE(mark_state_corrupt(/*log_is_truncated=*/true));
+  EXPECT_THAT(list_quarantined_dirs(), ElementsAre("state.damaged-2", "state.damaged-3"));
   // From here on, the log is truncated and the state is empty.
-  ASSERT_NO_FATAL_FAILURE(damage(/*log_is_truncated=*/true));
+  ASSERT_NO_FATAL_FAILURE(mark_state_corrupt(/*log_is_truncated=*/true));
   ASSERT_TRUE(Open().ok());
-  EXPECT_THAT(damaged(), ElementsAre("state.damaged-2", "state.damaged-3", "state.damaged-4",
-                                     "state.damaged-5"));
+  EXPECT_THAT(list_quarantined_dirs(), ElementsAre("state.damaged-2", "state.damaged-3",
+                                                   "state.damaged-4", "state.damaged-5"));
   ReceiveSnapshot();
-  const auto opened = Open();
-  ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_EQ(AppliedOf(**opened), Slot(10));
-  EXPECT_THAT(damaged(), ElementsAre("state.damaged-4", "state.damaged-5"));
-  EXPECT_THAT((*opened)->warnings(),
+  const auto data_dir = Open();
+  ASSERT_TRUE(data_dir.ok()) << data_dir.status();
+  EXPECT_EQ(AppliedSlotOf(**data_dir), Slot(10));
+  EXPECT_THAT(list_quarantined_dirs(), ElementsAre("state.damaged-4", "state.damaged-5"));
+  EXPECT_THAT((*data_dir)->warnings(),
               Contains(HasSubstr("state.damaged-2; the current state is intact")));
 }
 
@@ -134,9 +135,9 @@ TEST_F(DataDirTest, RejectsStateWithoutLog) {
   ASSERT_TRUE(Open().ok());
   fs::rename(dir_ / "log", dir_ / "log-moved");
   for (int i = 0; i < 2; ++i) {
-    const auto opened = Open();
-    EXPECT_TRUE(absl::IsDataLoss(opened.status())) << opened.status();
-    EXPECT_THAT(std::string(opened.status().message()), HasSubstr("log/ is missing"));
+    const auto data_dir = Open();
+    EXPECT_TRUE(absl::IsDataLoss(data_dir.status())) << data_dir.status();
+    EXPECT_THAT(std::string(data_dir.status().message()), HasSubstr("log/ is missing"));
   }
   EXPECT_FALSE(fs::exists(dir_ / "log"));
   fs::rename(dir_ / "log-moved", dir_ / "log");
@@ -163,26 +164,26 @@ TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
   ASSERT_TRUE(Open().ok());
   CorruptTables(ReceiveSnapshot());
 
-  const auto opened = Open();
-  ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_THAT((*opened)->warnings(), ElementsAre(HasSubstr("snapshot corrupt")));
-  EXPECT_EQ(AppliedOf(**opened), Slot());
-  EXPECT_EQ((*opened)->log()->State(kGroup).truncated_through, Slot());
-  EXPECT_FALSE((*opened)->state_directories()->incoming());
+  const auto data_dir = Open();
+  ASSERT_TRUE(data_dir.ok()) << data_dir.status();
+  EXPECT_THAT((*data_dir)->warnings(), ElementsAre(HasSubstr("snapshot corrupt")));
+  EXPECT_EQ(AppliedSlotOf(**data_dir), Slot());
+  EXPECT_EQ((*data_dir)->log()->State(kGroup).truncated_through, Slot());
+  EXPECT_FALSE((*data_dir)->state_directories()->incoming());
 }
 
 // Verifying a snapshot can take minutes, so it must be cancelable.
 TEST_F(DataDirTest, CancelledOpenDefersSnapshotInstall) {
   ASSERT_TRUE(Open().ok());
   ReceiveSnapshot();
-  const auto stopped =
+  const auto cancelled_open =
       DataDir::Open({dir_.path(), kOwnCluster, kOwner, std::nullopt, 7, [] { return true; }});
-  EXPECT_TRUE(absl::IsCancelled(stopped.status())) << stopped.status();
-  const auto opened = Open();
-  ASSERT_TRUE(opened.ok()) << opened.status();
-  EXPECT_THAT((*opened)->warnings(),
+  EXPECT_TRUE(absl::IsCancelled(cancelled_open.status())) << cancelled_open.status();
+  const auto data_dir = Open();
+  ASSERT_TRUE(data_dir.ok()) << data_dir.status();
+  EXPECT_THAT((*data_dir)->warnings(),
               ElementsAre(HasSubstr("installation of the snapshot at slot 10")));
-  EXPECT_EQ(AppliedOf(**opened), Slot(10));
+  EXPECT_EQ(AppliedSlotOf(**data_dir), Slot(10));
 }
 
 }  // namespace

@@ -20,13 +20,14 @@ class DiskSpaceMonitorTest : public ::testing::Test {
  protected:
   // TestNode reports a database size of 4096 bytes.
   DiskSpaceMonitor MakeMonitor(DiskSpaceMonitor::Limits limits) {
-    return {limits, {[this] { return free_; }, [this] { return log_space_low_; }}, &node_, &log_};
+    return {
+        limits, {[this] { return free_bytes_; }, [this] { return log_space_low_; }}, &node_, &log_};
   }
 
   std::vector<kv::Alarm> ActiveAlarms() {
     return node_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
   }
-  Slot applied() { return node_.Status().applied; }
+  Slot applied_slot() { return node_.Status().applied; }
 
   void Disarm() {
     node_.Apply(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate, .alarm = kOwnAlarm});
@@ -35,7 +36,7 @@ class DiskSpaceMonitorTest : public ::testing::Test {
   static constexpr kv::Alarm kOwnAlarm{NodeId(0xa1), kv::AlarmType::kNoSpace};
 
   SystemClock clock_;
-  absl::StatusOr<uint64_t> free_ = 100;
+  absl::StatusOr<uint64_t> free_bytes_ = 100;
   bool log_space_low_ = false;
   api::TestNode node_;
   Logger log_{{}, &clock_, [](absl::string_view) {}};
@@ -45,17 +46,17 @@ TEST_F(DiskSpaceMonitorTest, RaisesAlarmBelowReserve) {
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 100});
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
-  free_ = 99;
+  free_bytes_ = 99;
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
 TEST_F(DiskSpaceMonitorTest, RaisesAlarmAtQuota) {
-  DiskSpaceMonitor below = MakeMonitor({.quota_bytes = 4097});
-  below.Poll();
+  DiskSpaceMonitor below_quota_monitor = MakeMonitor({.quota_bytes = 4097});
+  below_quota_monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
-  DiskSpaceMonitor at = MakeMonitor({.quota_bytes = 4096});
-  at.Poll();
+  DiskSpaceMonitor at_quota_monitor = MakeMonitor({.quota_bytes = 4096});
+  at_quota_monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
@@ -68,7 +69,7 @@ TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenLogSpaceIsLow) {
 
 TEST_F(DiskSpaceMonitorTest, NeverRaisesAlarmWithoutLimits) {
   DiskSpaceMonitor monitor = MakeMonitor({});
-  free_ = 0;
+  free_bytes_ = 0;
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
@@ -77,7 +78,7 @@ TEST_F(DiskSpaceMonitorTest, RaisesAlarmOnceAndAgainAfterEarlyDisarm) {
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
   for (int i = 0; i < 5; ++i) monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
-  EXPECT_EQ(applied(), Slot(1));
+  EXPECT_EQ(applied_slot(), Slot(1));
   Disarm();
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
@@ -87,14 +88,16 @@ TEST_F(DiskSpaceMonitorTest, LaggingMemberDoesNotRaiseDuplicateAlarm) {
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
   node_.ApplyOnNextSync(kv::AlarmRequest{.alarm = kOwnAlarm});
   monitor.Poll();
-  EXPECT_EQ(applied(), Slot(1));
+  EXPECT_EQ(applied_slot(), Slot(1));
 }
 
 TEST_F(DiskSpaceMonitorTest, RechecksFreeSpaceBeforeRaisingAlarm) {
-  // The first reading predates the alarm being disarmed. The second reading is current.
+  // The first reading is stale: it was taken before space was freed and the alarm was disarmed. The
+  // second reading is current.
   int probes = 0;
-  const auto free = [&] { return ++probes == 1 ? 100 : 5000; };
-  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {free, [] { return false; }}, &node_, &log_);
+  const auto free_bytes = [&] { return ++probes == 1 ? 100 : 5000; };
+  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {free_bytes, [] { return false; }}, &node_,
+                           &log_);
   monitor.Poll();
   EXPECT_EQ(probes, 2);
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
@@ -104,7 +107,7 @@ TEST_F(DiskSpaceMonitorTest, NeverClearsAlarm) {
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
-  free_ = 5000;
+  free_bytes_ = 5000;
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
   Disarm();
@@ -131,18 +134,18 @@ TEST_F(DiskSpaceMonitorTest, RetriesAfterFailure) {
 
 TEST_F(DiskSpaceMonitorTest, RaisesNoAlarmWhenFreeSpaceQueryFails) {
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
-  free_ = absl::InternalError("free space of /x: I/O error");
+  free_bytes_ = absl::InternalError("free space of /x: I/O error");
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
 TEST(FreeBytesTest, ReportsFreeSpaceOrNotFound) {
-  const auto free = FreeBytes("/");
-  ASSERT_TRUE(free.ok()) << free.status();
-  EXPECT_GT(*free, 0u);
-  const absl::Status absent = FreeBytes("/no such place").status();
-  EXPECT_EQ(absent.code(), absl::StatusCode::kNotFound);
-  EXPECT_THAT(std::string(absent.message()), HasSubstr("/no such place"));
+  const auto free_bytes = FreeBytes("/");
+  ASSERT_TRUE(free_bytes.ok()) << free_bytes.status();
+  EXPECT_GT(*free_bytes, 0u);
+  const absl::Status missing_path_status = FreeBytes("/no such place").status();
+  EXPECT_EQ(missing_path_status.code(), absl::StatusCode::kNotFound);
+  EXPECT_THAT(std::string(missing_path_status.message()), HasSubstr("/no such place"));
 }
 
 }  // namespace

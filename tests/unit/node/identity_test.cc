@@ -18,20 +18,20 @@ TEST(IdentityTest, DerivesSameIdsAsEtcd) {
 }
 
 TEST(IdentityTest, IdsAreIndependentOfMemberOrder) {
-  const Identity one =
+  const Identity first_identity =
       DeriveIdentity("n1", Members("n1=http://a:1,n2=http://b:1,n3=http://c:1,n3=http://d:1"), "t");
-  const Identity other =
+  const Identity second_identity =
       DeriveIdentity("n3", Members("n3=http://d:1,n2=http://b:1,n3=http://c:1,n1=http://a:1"), "t");
-  EXPECT_EQ(one.cluster, other.cluster);
-  ASSERT_EQ(one.members.size(), 3u);
+  EXPECT_EQ(first_identity.cluster, second_identity.cluster);
+  ASSERT_EQ(first_identity.members.size(), 3u);
   for (size_t i = 0; i < 3; ++i) {
-    EXPECT_EQ(one.members[i].id, other.members[i].id);
-    EXPECT_EQ(one.members[i].name, other.members[i].name);
+    EXPECT_EQ(first_identity.members[i].id, second_identity.members[i].id);
+    EXPECT_EQ(first_identity.members[i].name, second_identity.members[i].name);
     if (i > 0) {
-      EXPECT_LT(one.members[i - 1].id, one.members[i].id);
+      EXPECT_LT(first_identity.members[i - 1].id, first_identity.members[i].id);
     }
   }
-  EXPECT_NE(one.self, other.self);
+  EXPECT_NE(first_identity.self, second_identity.self);
 }
 
 TEST(IdentityTest, ClusterIdDependsOnTokenAndUrls) {

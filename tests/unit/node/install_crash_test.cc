@@ -40,14 +40,14 @@ const paxos::Ballot kOldBallot{1, NodeId(2)};
 const paxos::Ballot kBallot{2, NodeId(3)};
 const paxos::Configuration kMembers = testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)});
 
-// State and log before the installation: the last flushed slot, the last applied slot, and later
-// votes. The vote in kStaleVote is for a value that was not chosen. Two more votes are for slots
-// after the snapshot.
-constexpr Slot kDurable(3);
-constexpr Slot kApplied(5);
-constexpr Slot kLastVote(8);
-constexpr Slot kStaleVote(7);
-constexpr Slot kSnapshot(10);
+// Before the installation, the state is flushed through kDurableSlot and applied through
+// kAppliedSlot. The log has votes through kLastVoteSlot and in kVotesAfterSnapshot. The vote in
+// kStaleVoteSlot is for a value that was not chosen.
+constexpr Slot kDurableSlot(3);
+constexpr Slot kAppliedSlot(5);
+constexpr Slot kLastVoteSlot(8);
+constexpr Slot kStaleVoteSlot(7);
+constexpr Slot kInstalledSlot(10);
 const std::vector<uint64_t> kVotesAfterSnapshot = {11, 12};
 
 // A POSIX Env that skips syncs, since this test does not simulate power loss. Calls `before_change`
@@ -65,16 +65,16 @@ class HookedEnv final : public storage::Env {
     return WrapFile(posix_->CreateZeroed(path, size));
   }
   absl::Status Rename(const std::string& from, const std::string& to) override {
-    return Change([&] { return posix_->Rename(from, to); });
+    return RunWithHook([&] { return posix_->Rename(from, to); });
   }
   absl::Status Remove(const std::string& path) override {
-    return Change([&] { return posix_->Remove(path); });
+    return RunWithHook([&] { return posix_->Remove(path); });
   }
   absl::Status SyncDir(const std::string&) override {
-    return Change([] { return absl::OkStatus(); });
+    return RunWithHook([] { return absl::OkStatus(); });
   }
   absl::Status CreateDirs(const std::string& dir) override {
-    return Change([&] { return posix_->CreateDirs(dir); });
+    return RunWithHook([&] { return posix_->CreateDirs(dir); });
   }
   absl::StatusOr<std::vector<std::string>> List(const std::string& dir) override {
     return posix_->List(dir);
@@ -86,10 +86,10 @@ class HookedEnv final : public storage::Env {
     HookedFile(HookedEnv* env, std::unique_ptr<storage::File> file)
         : env_(env), file_(std::move(file)) {}
     absl::Status WriteAt(uint64_t offset, absl::string_view data) override {
-      return env_->Change([&] { return file_->WriteAt(offset, data); });
+      return env_->RunWithHook([&] { return file_->WriteAt(offset, data); });
     }
     absl::Status Sync() override {
-      return env_->Change([] { return absl::OkStatus(); });
+      return env_->RunWithHook([] { return absl::OkStatus(); });
     }
     absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
       return file_->ReadAt(offset, size);
@@ -101,7 +101,7 @@ class HookedEnv final : public storage::Env {
     const std::unique_ptr<storage::File> file_;
   };
 
-  absl::Status Change(const std::function<absl::Status()>& change) {
+  absl::Status RunWithHook(const std::function<absl::Status()>& change) {
     before_change();
     return change();
   }
@@ -132,9 +132,9 @@ std::string ValueOf(Slot slot) {
   return absl::StrCat("value ", slot.value());
 }
 
-void Apply(group::State& state, Slot through) {
+void Apply(group::State& state, Slot last_slot) {
   const std::string members = paxos::ConfigurationHistory(kMembers).Encode();
-  for (Slot slot = state.machine->applied().next(); slot <= through; ++slot) {
+  for (Slot slot = state.machine->applied().next(); slot <= last_slot; ++slot) {
     kv::PutRequest put;
     put.key = absl::StrCat("key", slot.value());
     put.value = ValueOf(slot);
@@ -146,13 +146,13 @@ void Apply(group::State& state, Slot through) {
 // Checks that `state` contains exactly the keys written in the slots up to `applied`.
 void ExpectStateAt(const group::State& state, Slot applied) {
   const auto view = state.machine->View();
-  kv::RangeRequest all;
-  all.key = "key";
-  all.range_end = "kez";
-  const auto found = view->Range(all);
-  ASSERT_EQ(found.error, kv::Error::kNone);
-  EXPECT_EQ(found.response.kvs.size(), applied.value());
-  for (const auto& kv : found.response.kvs) EXPECT_EQ("key" + kv.value.substr(6), kv.key);
+  kv::RangeRequest range_request;
+  range_request.key = "key";
+  range_request.range_end = "kez";
+  const auto range_result = view->Range(range_request);
+  ASSERT_EQ(range_result.error, kv::Error::kNone);
+  EXPECT_EQ(range_result.response.kvs.size(), applied.value());
+  for (const auto& kv : range_result.response.kvs) EXPECT_EQ("key" + kv.value.substr(6), kv.key);
 }
 
 DataDir::Options OptionsFor(const std::string& path, storage::Env* env) {
@@ -187,19 +187,19 @@ class InstallCrashTest : public ::testing::Test {
 
   void MakeOldState(DataDir& node) {
     group::State& state = *node.state()->Get();
-    Apply(state, kDurable);
+    Apply(state, kDurableSlot);
     ASSERT_TRUE(state.engine->Flush().ok());
-    Apply(state, kApplied);
+    Apply(state, kAppliedSlot);
     std::vector<paxos::Record> records = {{kGroup, paxos::PromiseRecord{kBallot}},
                                           {kGroup, paxos::MayVoteRecord{}}};
     const auto vote = [&](Slot slot, paxos::Ballot ballot) {
-      const std::string payload = slot == kStaleVote ? "not chosen" : ValueOf(slot);
+      const std::string payload = slot == kStaleVoteSlot ? "not chosen" : ValueOf(slot);
       records.push_back({kGroup, paxos::AcceptedRecord{slot, ballot,
-                                                       paxos::Value::OfCommands(
+                                                       paxos::Value::FromCommands(
                                                            {{{NodeId(2), slot.value()}, payload}}),
-                                                       std::min(slot, kApplied)}});
+                                                       std::min(slot, kAppliedSlot)}});
     };
-    for (Slot slot(1); slot <= kLastVote; ++slot) vote(slot, kOldBallot);
+    for (Slot slot(1); slot <= kLastVoteSlot; ++slot) vote(slot, kOldBallot);
     for (const uint64_t slot : kVotesAfterSnapshot) vote(Slot(slot), kBallot);
     ASSERT_TRUE(node.log()->Append(records).ok());
     ASSERT_TRUE(node.log()->Sync().ok());
@@ -209,27 +209,27 @@ class InstallCrashTest : public ::testing::Test {
   void ReceiveSnapshot(storage::StateDirectories& directories) {
     {
       const auto sender = *OpenState(dir_ / "sender");
-      Apply(*sender, kSnapshot);
+      Apply(*sender, kInstalledSlot);
       ASSERT_TRUE(sender->engine->Flush().ok());
       ASSERT_TRUE(sender->engine->Checkpoint(dir_ / "snapshot").ok());
     }
-    descriptor_ = *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kSnapshot);
-    ASSERT_TRUE(directories.Begin(descriptor_).ok());
+    descriptor_ = *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kInstalledSlot);
+    ASSERT_TRUE(directories.BeginDownload(descriptor_).ok());
     fs::remove_all(directories.incoming_dir());
     fs::rename(dir_ / "snapshot", directories.incoming_dir());
   }
 
   // Finishes the download and installs the snapshot, as Node does.
   void FinishAndInstall(DataDir& node) {
-    const auto fatal = [](absl::string_view what, const absl::Status& status) {
+    const auto on_fatal_error = [](absl::string_view what, const absl::Status& status) {
       ADD_FAILURE() << what << ": " << status;
     };
     group::GroupHarness group(node.state());
     testing::ManualWorkers workers;
-    group::LogWriter log({node.log(), &metrics_, &log_, &clock_}, workers.New(group::Task::kLog),
-                         fatal);
+    group::LogWriter log({node.log(), &metrics_, &log_, &clock_},
+                         workers.New(group::WorkerKind::kLog), on_fatal_error);
     log.Start();
-    SnapshotReceiver fetch(
+    SnapshotReceiver receiver(
         kCluster, {node.state_directories(), node.state(), &group->applier(), &log_, &clock_},
         [&](Slot slot) {
           bool truncated = false;
@@ -238,57 +238,58 @@ class InstallCrashTest : public ::testing::Test {
           EXPECT_TRUE(truncated);
           return absl::OkStatus();
         },
-        fatal);
+        on_fatal_error);
     {
       const auto download =
           *storage::SnapshotDownload::Start(&env_, node.state_directories(), descriptor_);
       ASSERT_FALSE(download->next());
       ASSERT_TRUE(download->Finish().ok());
     }
-    const auto installed = fetch.Fetch({nullptr, NodeId()}, kSnapshot);  // The files are complete.
-    ASSERT_TRUE(installed.ok()) << installed.status();
+    const auto installed_slot =
+        receiver.Fetch({nullptr, NodeId()}, kInstalledSlot);  // The files are complete.
+    ASSERT_TRUE(installed_slot.ok()) << installed_slot.status();
   }
 
   // Starts from the crash image twice. Returns the applied slot of the recovered state.
   Slot RecoverTwice(const std::string& image, bool* finished_installing) {
-    Slot applied = Start(image, finished_installing);
-    bool again = false;
-    EXPECT_EQ(Start(image, &again), applied);
-    EXPECT_FALSE(again);
+    Slot applied = RecoverAndVerify(image, finished_installing);
+    bool installed_again = false;
+    EXPECT_EQ(RecoverAndVerify(image, &installed_again), applied);
+    EXPECT_FALSE(installed_again);
     return applied;
   }
 
-  Slot Start(const std::string& image, bool* finished_installing) {
-    const auto opened = DataDir::Open(OptionsFor(image, &env_));
-    if (!opened.ok()) {
-      ADD_FAILURE() << opened.status();
+  Slot RecoverAndVerify(const std::string& image, bool* finished_installing) {
+    const auto open_result = DataDir::Open(OptionsFor(image, &env_));
+    if (!open_result.ok()) {
+      ADD_FAILURE() << open_result.status();
       return Slot();
     }
-    DataDir& node = **opened;
+    DataDir& node = **open_result;
     *finished_installing = !node.warnings().empty();
     if (*finished_installing) {
       EXPECT_THAT(node.warnings(), ElementsAre(HasSubstr("completed interrupted installation")));
     }
     const Slot applied = node.state()->Get()->machine->applied();
     ExpectStateAt(*node.state()->Get(), applied);
-    const paxos::RecoveredState recovered = node.TakeRecovered();
+    const paxos::RecoveredState recovered = node.TakeRecoveredState();
     EXPECT_EQ(recovered.promised, kBallot);
     EXPECT_TRUE(recovered.may_vote);
     EXPECT_EQ(recovered.configurations.size(), 1);
-    if (applied == kSnapshot) {
+    if (applied == kInstalledSlot) {
       EXPECT_FALSE(node.state_directories()->incoming());
       EXPECT_FALSE(fs::exists(node.state_directories()->incoming_dir()));
-      EXPECT_EQ(recovered.vote_floor, kSnapshot);
+      EXPECT_EQ(recovered.vote_floor, kInstalledSlot);
       EXPECT_THAT(recovered.chosen, IsEmpty());
       EXPECT_EQ(SlotsOf(recovered.accepted), kVotesAfterSnapshot);
-      EXPECT_TRUE(
-          absl::IsOutOfRange(node.log()->ReadValues(kGroup, kStaleVote, kStaleVote, 1000).status()))
+      EXPECT_TRUE(absl::IsOutOfRange(
+          node.log()->ReadValues(kGroup, kStaleVoteSlot, kStaleVoteSlot, 1000).status()))
           << "the stale vote is still readable for catch-up";
     } else {
-      EXPECT_EQ(applied, kDurable);
+      EXPECT_EQ(applied, kDurableSlot);
       EXPECT_EQ(recovered.vote_floor, Slot())
           << "the log was truncated although the old state was kept";
-      EXPECT_EQ(recovered.chosen.size(), kApplied - kDurable);
+      EXPECT_EQ(recovered.chosen.size(), kAppliedSlot - kDurableSlot);
       EXPECT_THAT(SlotsOf(recovered.accepted), ElementsAre(6, 7, 8, 11, 12));
     }
     return applied;
@@ -317,35 +318,37 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   }
   ASSERT_FALSE(HasFatalFailure());
 
-  Slot reached = kDurable;
+  Slot latest_slot = kDurableSlot;
   // Copies of images whose recovery had to finish the installation.
-  std::vector<std::string> finished;
-  int kept = 0;
+  std::vector<std::string> mid_install_images;
+  int old_state_count = 0;
   for (const std::string& image : crash_images) {
     SCOPED_TRACE(image);
     const std::string copy = image + "-again";
     CopyTree(image, copy);
-    bool finishes = false;
-    const Slot applied = RecoverTwice(image, &finishes);
-    EXPECT_GE(applied, reached) << "regressed to the old state";
-    reached = applied;
-    kept += applied == kDurable;
-    if (finishes) finished.push_back(copy);
+    bool completed_install = false;
+    const Slot applied = RecoverTwice(image, &completed_install);
+    EXPECT_GE(applied, latest_slot) << "regressed to the old state";
+    latest_slot = applied;
+    old_state_count += applied == kDurableSlot;
+    if (completed_install) mid_install_images.push_back(copy);
     if (HasFailure()) return;
   }
-  EXPECT_EQ(reached, kSnapshot);
-  EXPECT_GE(kept, 3) << "too few crashes before the snapshot was complete";
-  ASSERT_GE(finished.size(), 5) << "too few crashes between completion and the directory swap";
+  EXPECT_EQ(latest_slot, kInstalledSlot);
+  EXPECT_GE(old_state_count, 3) << "too few crashes before the snapshot was complete";
+  ASSERT_GE(mid_install_images.size(), 5)
+      << "too few crashes between completion and the directory swap";
 
   // In the first image, the snapshot is complete but the log is not yet truncated. In the last, the
   // log is truncated but the directories are not yet swapped.
-  for (const std::string& interrupted : {finished.front(), finished.back()}) {
-    CaptureBeforeEveryChange(interrupted);
-    { const auto node = *DataDir::Open(OptionsFor(interrupted, &env_)); }
-    for (const std::string& image : FinishCapturing(interrupted)) {
+  for (const std::string& interrupted_image :
+       {mid_install_images.front(), mid_install_images.back()}) {
+    CaptureBeforeEveryChange(interrupted_image);
+    { const auto node = *DataDir::Open(OptionsFor(interrupted_image, &env_)); }
+    for (const std::string& image : FinishCapturing(interrupted_image)) {
       SCOPED_TRACE(image);
-      bool finishes = false;
-      EXPECT_EQ(Start(image, &finishes), kSnapshot);
+      bool completed_install = false;
+      EXPECT_EQ(RecoverAndVerify(image, &completed_install), kInstalledSlot);
       if (HasFailure()) return;
     }
   }

@@ -49,11 +49,11 @@ class JoiningTest : public ::testing::Test {
     options_.join_existing = true;
   }
 
-  JoinCallbacks MakeJoinDeps() {
+  JoinCallbacks MakeJoinCallbacks() {
     return {[this](const Url& url, const std::vector<std::string>& peer_urls) {
               const std::string address = url.address.ToString();
               absl::MutexLock lock(&mutex_);
-              contacted_.push_back(address);
+              contacted_addresses_.push_back(address);
               own_urls_ = peer_urls;
               return responses_.at(address);
             },
@@ -64,16 +64,16 @@ class JoiningTest : public ::testing::Test {
             [this] { return stopped_; }};
   }
   absl::StatusOr<RunningCluster> QueryCluster() {
-    return DiscoverCluster(options_, MakeJoinDeps());
+    return DiscoverCluster(options_, MakeJoinCallbacks());
   }
-  absl::StatusOr<NodeIdentity> RunBootstrap() { return Bootstrap(options_, MakeJoinDeps()); }
+  absl::StatusOr<NodeIdentity> RunBootstrap() { return Bootstrap(options_, MakeJoinCallbacks()); }
 
   void WriteDataDirIdentity(ClusterId cluster, NodeId node) {
     storage::Env* const env = storage::Env::Posix();
     ASSERT_TRUE(env->CreateDirs(options_.data_dir + "/log").ok());
     ASSERT_TRUE(storage::WriteIdentity(env, options_.data_dir + "/log", {cluster, node}).ok());
   }
-  Identity Founder() const {
+  Identity IdentityFromFlags() const {
     return DeriveIdentity(options_.name, options_.initial_cluster, options_.initial_cluster_token);
   }
 
@@ -85,57 +85,58 @@ class JoiningTest : public ::testing::Test {
   bool stopped_ = false;
   std::function<void()> on_retry_ = [] {};
   absl::Mutex mutex_;  // Guards the two fields below during concurrent join requests.
-  std::vector<std::string> contacted_;
+  std::vector<std::string> contacted_addresses_;
   std::vector<std::string> own_urls_;
 };
 
 TEST_F(JoiningTest, AdoptsIdentityReportedByPeers) {
   responses_["a:1"] = MakeJoinResponse(7, 3);
-  const auto running = QueryCluster();
-  ASSERT_TRUE(running.ok()) << running.status();
-  EXPECT_EQ(running->cluster, ClusterId(0xc1));
-  EXPECT_EQ(running->self, NodeId(7));
-  EXPECT_EQ(running->configuration_version, 3u);
-  EXPECT_THAT(running->peers, ElementsAre(Pair(NodeId(1), *ParseUrlList("http://a:1")),
-                                          Pair(NodeId(2), *ParseUrlList("http://b:1,http://b:2"))));
-  EXPECT_THAT(contacted_, UnorderedElementsAre("a:1", "b:1"))
+  const auto discovery = QueryCluster();
+  ASSERT_TRUE(discovery.ok()) << discovery.status();
+  EXPECT_EQ(discovery->cluster, ClusterId(0xc1));
+  EXPECT_EQ(discovery->self, NodeId(7));
+  EXPECT_EQ(discovery->configuration_version, 3u);
+  EXPECT_THAT(discovery->peers,
+              ElementsAre(Pair(NodeId(1), *ParseUrlList("http://a:1")),
+                          Pair(NodeId(2), *ParseUrlList("http://b:1,http://b:2"))));
+  EXPECT_THAT(contacted_addresses_, UnorderedElementsAre("a:1", "b:1"))
       << "must contact every member except itself";
   EXPECT_THAT(own_urls_, ElementsAre("http://c:1", "http://c:2"));
 }
 
 TEST_F(JoiningTest, QueriesMembersConcurrently) {
   Event second_called;
-  JoinCallbacks deps = MakeJoinDeps();
-  deps.request_join = [&](const Url& url, const std::vector<std::string>&) -> JoinResponseOr {
+  JoinCallbacks callbacks = MakeJoinCallbacks();
+  callbacks.request_join = [&](const Url& url, const std::vector<std::string>&) -> JoinResponseOr {
     if (url.address.host == "b") second_called.Notify();
     EXPECT_TRUE(second_called.WaitWithTimeout(absl::Seconds(20)));
     return MakeJoinResponse(7, 3);
   };
-  EXPECT_TRUE(DiscoverCluster(options_, deps).ok());
+  EXPECT_TRUE(DiscoverCluster(options_, callbacks).ok());
 }
 
 TEST_F(JoiningTest, PrefersNewestConfiguration) {
-  for (const bool first : {true, false}) {
-    responses_["a:1"] = first ? MakeJoinResponse(8, 5) : MakeJoinResponse(7, 3);
-    responses_["b:1"] = first ? MakeJoinResponse(7, 3) : MakeJoinResponse(8, 5);
-    const auto running = QueryCluster();
-    ASSERT_TRUE(running.ok()) << running.status();
-    EXPECT_EQ(running->self, NodeId(8));
+  for (const bool a_is_newer : {true, false}) {
+    responses_["a:1"] = a_is_newer ? MakeJoinResponse(8, 5) : MakeJoinResponse(7, 3);
+    responses_["b:1"] = a_is_newer ? MakeJoinResponse(7, 3) : MakeJoinResponse(8, 5);
+    const auto discovery = QueryCluster();
+    ASSERT_TRUE(discovery.ok()) << discovery.status();
+    EXPECT_EQ(discovery->self, NodeId(8));
   }
 }
 
 TEST_F(JoiningTest, RejectsResponsesFromTwoClusters) {
-  const ClusterUuid own(1, 1);
+  const ClusterUuid own_uuid(1, 1);
   responses_["a:1"] = MakeJoinResponse(7, 3);
-  responses_["a:1"]->cluster_uuid = own;
+  responses_["a:1"]->cluster_uuid = own_uuid;
   responses_["b:1"] = MakeJoinResponse(8, 5);
   responses_["b:1"]->cluster_uuid = ClusterUuid(2, 2);
   EXPECT_THAT(std::string(QueryCluster().status().message()), HasSubstr("different clusters"));
 
-  const auto running = DiscoverCluster(options_, MakeJoinDeps(), own);
-  ASSERT_TRUE(running.ok()) << running.status();
-  EXPECT_EQ(running->self, NodeId(7));
-  EXPECT_EQ(running->cluster_uuid, own);
+  const auto discovery = DiscoverCluster(options_, MakeJoinCallbacks(), own_uuid);
+  ASSERT_TRUE(discovery.ok()) << discovery.status();
+  EXPECT_EQ(discovery->self, NodeId(7));
+  EXPECT_EQ(discovery->cluster_uuid, own_uuid);
 }
 
 TEST_F(JoiningTest, IgnoresNotFoundFromLaggingMember) {
@@ -158,20 +159,21 @@ TEST_F(JoiningTest, RetriesUntilMemberResponds) {
     if (retries_left_ == 2) responses_["b:1"] = MakeJoinResponse(7, 3);
   };
   EXPECT_TRUE(QueryCluster().ok());
-  EXPECT_EQ(contacted_.size(), 6u);
+  EXPECT_EQ(contacted_addresses_.size(), 6u);
 }
 
 TEST_F(JoiningTest, FailsAfterMaxRetries) {
   const absl::Status status = QueryCluster().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kUnavailable);
   EXPECT_THAT(std::string(status.message()), HasSubstr("b at http://b:1: connection refused"));
-  EXPECT_EQ(contacted_.size(), 8u) << "one attempt plus three retries";
+  EXPECT_EQ(contacted_addresses_.size(), 8u) << "one attempt plus three retries";
 }
 
 TEST_F(JoiningTest, StopsWhenCancelled) {
   on_retry_ = [this] { stopped_ = true; };
   EXPECT_EQ(QueryCluster().status().code(), absl::StatusCode::kCancelled);
-  EXPECT_THAT(contacted_, UnorderedElementsAre("a:1", "b:1")) << "once";
+  EXPECT_THAT(contacted_addresses_, UnorderedElementsAre("a:1", "b:1"))
+      << "each member must be contacted only once";
 }
 
 TEST_F(JoiningTest, DoesNotRetryOnProtocolMismatch) {
@@ -189,49 +191,49 @@ TEST_F(JoiningTest, RequiresAnotherMemberInInitialCluster) {
   EXPECT_THAT(std::string(status.message()), HasSubstr("--initial-cluster-state=new"));
 }
 
-TEST_F(JoiningTest, FounderDerivesIdentityFromFlags) {
+TEST_F(JoiningTest, BootstrapMemberDerivesIdentityFromFlags) {
   options_.join_existing = false;
-  const auto self = RunBootstrap();
-  ASSERT_TRUE(self.ok()) << self.status();
-  EXPECT_EQ(self->cluster, Founder().cluster);
-  EXPECT_EQ(self->self, Founder().self);
-  ASSERT_TRUE(self->initial_configuration);
-  EXPECT_EQ(self->initial_configuration->voters().size(), 3u);
-  EXPECT_THAT(contacted_, IsEmpty());
+  const auto identity = RunBootstrap();
+  ASSERT_TRUE(identity.ok()) << identity.status();
+  EXPECT_EQ(identity->cluster, IdentityFromFlags().cluster);
+  EXPECT_EQ(identity->self, IdentityFromFlags().self);
+  ASSERT_TRUE(identity->initial_configuration);
+  EXPECT_EQ(identity->initial_configuration->voters().size(), 3u);
+  EXPECT_THAT(contacted_addresses_, IsEmpty());
 }
 
 TEST_F(JoiningTest, EmptyDataDirQueriesPeers) {
   responses_["a:1"] = MakeJoinResponse(7, 3);
-  const auto self = RunBootstrap();
-  ASSERT_TRUE(self.ok()) << self.status();
-  EXPECT_EQ(self->cluster, ClusterId(0xc1));
-  EXPECT_EQ(self->self, NodeId(7));
-  EXPECT_FALSE(self->initial_configuration) << "a joining member is not a founder";
-  ASSERT_TRUE(self->running);
-  EXPECT_EQ(self->running->configuration_version, 3u);
+  const auto identity = RunBootstrap();
+  ASSERT_TRUE(identity.ok()) << identity.status();
+  EXPECT_EQ(identity->cluster, ClusterId(0xc1));
+  EXPECT_EQ(identity->self, NodeId(7));
+  EXPECT_FALSE(identity->initial_configuration) << "a joining member has no initial configuration";
+  ASSERT_TRUE(identity->running_cluster);
+  EXPECT_EQ(identity->running_cluster->configuration_version, 3u);
 }
 
 TEST_F(JoiningTest, FailsImmediatelyOnStateWithoutLog) {
   ASSERT_TRUE(storage::Env::Posix()->CreateDirs(options_.data_dir + "/state").ok());
   EXPECT_TRUE(absl::IsDataLoss(RunBootstrap().status()));
-  EXPECT_THAT(contacted_, IsEmpty());
+  EXPECT_THAT(contacted_addresses_, IsEmpty());
 }
 
 TEST_F(JoiningTest, UsesIdentityStoredInDataDir) {
   WriteDataDirIdentity(ClusterId(0xc1), NodeId(7));
-  const auto self = RunBootstrap();
-  ASSERT_TRUE(self.ok()) << self.status();
-  EXPECT_EQ(self->cluster, ClusterId(0xc1));
-  EXPECT_EQ(self->self, NodeId(7));
-  EXPECT_FALSE(self->initial_configuration);
-  EXPECT_THAT(contacted_, IsEmpty());
+  const auto identity = RunBootstrap();
+  ASSERT_TRUE(identity.ok()) << identity.status();
+  EXPECT_EQ(identity->cluster, ClusterId(0xc1));
+  EXPECT_EQ(identity->self, NodeId(7));
+  EXPECT_FALSE(identity->initial_configuration);
+  EXPECT_THAT(contacted_addresses_, IsEmpty());
 }
 
-TEST_F(JoiningTest, FounderIgnoresClusterStateFlagOnRestart) {
-  WriteDataDirIdentity(Founder().cluster, Founder().self);
-  const auto self = RunBootstrap();
-  ASSERT_TRUE(self.ok()) << self.status();
-  EXPECT_TRUE(self->initial_configuration);
+TEST_F(JoiningTest, BootstrapMemberIgnoresClusterStateFlagOnRestart) {
+  WriteDataDirIdentity(IdentityFromFlags().cluster, IdentityFromFlags().self);
+  const auto identity = RunBootstrap();
+  ASSERT_TRUE(identity.ok()) << identity.status();
+  EXPECT_TRUE(identity->initial_configuration);
 }
 
 // The flags define a different cluster than the one in the data directory. The mismatch is reported
@@ -239,9 +241,9 @@ TEST_F(JoiningTest, FounderIgnoresClusterStateFlagOnRestart) {
 TEST_F(JoiningTest, NewClusterDoesNotAdoptForeignDataDirIdentity) {
   WriteDataDirIdentity(ClusterId(0xc1), NodeId(7));
   options_.join_existing = false;
-  const auto self = RunBootstrap();
-  ASSERT_TRUE(self.ok()) << self.status();
-  EXPECT_EQ(self->cluster, Founder().cluster);
+  const auto identity = RunBootstrap();
+  ASSERT_TRUE(identity.ok()) << identity.status();
+  EXPECT_EQ(identity->cluster, IdentityFromFlags().cluster);
 }
 
 }  // namespace

@@ -27,47 +27,47 @@ class LeasesTest : public ClusterTest {
 
 // etcd issue 13675: a follower that had not yet applied a grant reported the lease as expired.
 TEST_F(LeasesTest, GrantedLeaseIsImmediatelyVisibleOnAllMembers) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   for (int64_t id = 1; id <= 60; ++id) {
-    const size_t granted_at = static_cast<size_t>(id) % 3;
-    const size_t renewed_at = static_cast<size_t>(id / 3) % 3;
-    ASSERT_NO_FATAL_FAILURE(MustGrant(granted_at, id, 60));
-    const group::LeaseOutcome renewed = QueryLease(renewed_at, id, /*renew=*/true);
-    ASSERT_EQ(renewed.failure, group::Failure::kNone);
-    ASSERT_EQ(renewed.result, (group::LeaseResult{Kind::kSeconds, 60})) << id;
+    const size_t granting_node = static_cast<size_t>(id) % 3;
+    const size_t renewing_node = static_cast<size_t>(id / 3) % 3;
+    ASSERT_NO_FATAL_FAILURE(MustGrant(granting_node, id, 60));
+    const group::LeaseOutcome renewal = QueryLease(renewing_node, id, /*renew=*/true);
+    ASSERT_EQ(renewal.failure, group::Failure::kNone);
+    ASSERT_EQ(renewal.result, (group::LeaseResult{Kind::kOk, 60})) << id;
   }
   for (size_t i = 0; i < 3; ++i) {
-    EXPECT_EQ(QueryLease(i, 4711, /*renew=*/true).result.kind, Kind::kNoLease);
-    const group::LeaseResult remaining = QueryLease(i, 1, /*renew=*/false).result;
-    EXPECT_EQ(remaining.kind, Kind::kSeconds);
-    EXPECT_LE(remaining.seconds, 60);
+    EXPECT_EQ(QueryLease(i, 4711, /*renew=*/true).result.kind, Kind::kNotFound);
+    const group::LeaseResult ttl_result = QueryLease(i, 1, /*renew=*/false).result;
+    EXPECT_EQ(ttl_result.kind, Kind::kOk);
+    EXPECT_LE(ttl_result.ttl_seconds, 60);
   }
 }
 
 TEST_F(LeasesTest, RenewalsContinueAfterLeaderFailure) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t leader = Leader();
-  const size_t other = (leader + 1) % 3;
-  ASSERT_NO_FATAL_FAILURE(MustGrant(other, 1, 60));
-  EXPECT_EQ(QueryLease(other, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kSeconds, 60}));
+  const size_t leader = AwaitLeader();
+  const size_t follower = (leader + 1) % 3;
+  ASSERT_NO_FATAL_FAILURE(MustGrant(follower, 1, 60));
+  EXPECT_EQ(QueryLease(follower, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kOk, 60}));
   nodes_[leader].reset();
   // The renewal waits for a new leader.
-  EXPECT_EQ(QueryLease(other, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kSeconds, 60}));
+  EXPECT_EQ(QueryLease(follower, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kOk, 60}));
 }
 
 TEST_F(LeasesTest, LeaseExpiresAfterLeaderFailure) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t leader = Leader();
-  const size_t other = (leader + 1) % 3;
+  const size_t leader = AwaitLeader();
+  const size_t follower = (leader + 1) % 3;
   ASSERT_NO_FATAL_FAILURE(MustGrant(leader, 1, 1));
   const kv::PutRequest put{.key = "k", .value = "v", .lease = 1};
   ASSERT_EQ(Propose(leader, put).result.error, kv::Error::kNone);
   nodes_[leader].reset();
-  EXPECT_TRUE(testing::Await(kLongTimeout, [&] { return Get(other, "k") == "<absent>"; }));
-  EXPECT_EQ(QueryLease(other, 1, /*renew=*/true).result.kind, Kind::kNoLease);
+  EXPECT_TRUE(testing::Await(kLongTimeout, [&] { return Get(follower, "k") == "<absent>"; }));
+  EXPECT_EQ(QueryLease(follower, 1, /*renew=*/true).result.kind, Kind::kNotFound);
 }
 
 }  // namespace

@@ -11,7 +11,7 @@ TEST(LoadMeterTest, ReportsRatesOverLastFullInterval) {
   const LoadMeter::Totals totals{absl::Seconds(2), 3000, 20};
   EXPECT_LT(meter.Report(absl::Seconds(100.5), totals).cpu_utilization, 0) << "interval too short";
   const api::LoadReport report = meter.Report(absl::Seconds(102), totals);
-  EXPECT_DOUBLE_EQ(report.cpu_utilization, 0.5) << "one of two cores";
+  EXPECT_DOUBLE_EQ(report.cpu_utilization, 0.5) << "one of the two cores is busy";
   EXPECT_DOUBLE_EQ(report.requests_per_second, 1500);
   EXPECT_DOUBLE_EQ(report.errors_per_second, 10);
   EXPECT_DOUBLE_EQ(meter.Report(absl::Seconds(103), totals).requests_per_second, 0);

@@ -51,27 +51,27 @@ class MemberChangesTest : public ::testing::Test {
     status.leader = leader;
     status.leader_ballot = {++round_, leader};
     status.leader_serving = leader == kSelf;
-    status.chosen_through = chosen_;
+    status.chosen_through = chosen_through_;
     status_cache_.Publish(status, clock_.Monotonic());
     tasks_.OnStatus(status);
   }
 
   // Chooses and applies the last proposed change, and advances to the slot where it takes effect.
-  void Apply() {
+  void ApplyLastProposal() {
     ConfigurationHistory history = members_.Get();
-    chosen_ = chosen_.next();
-    ASSERT_TRUE(history.Choose(chosen_,
-                               paxos::Value::OfCommands({{{kSelf, chosen_.value()},
-                                                          proposed_.back().Encode(),
-                                                          paxos::CommandKind::kConfiguration}}),
+    chosen_through_ = chosen_through_.next();
+    ASSERT_TRUE(history.Choose(chosen_through_,
+                               paxos::Value::FromCommands({{{kSelf, chosen_through_.value()},
+                                                            proposals_.back().Encode(),
+                                                            paxos::CommandKind::kConfiguration}}),
                                kWindow));
     members_.Set(std::move(history));
-    chosen_ = chosen_ + kWindow;
+    chosen_through_ = chosen_through_ + kWindow;
     SetLeader(kSelf);
   }
 
-  void AdvanceTime(absl::Duration time) {
-    clock_.Advance(time);
+  void AdvanceTime(absl::Duration duration) {
+    clock_.Advance(duration);
     tasks_.RunAfter(absl::ZeroDuration(), [] {});  // Wakes the task worker.
     workers_.Run();
   }
@@ -101,39 +101,39 @@ class MemberChangesTest : public ::testing::Test {
   testing::ManualClock clock_;
   Logger log_{{}, &clock_, [](absl::string_view) {}};
   testing::ManualWorkers workers_;
-  group::LeaderTasks tasks_{&clock_, workers_.New(group::Task::kLead)};
-  Slot chosen_{100};
+  group::LeaderTasks tasks_{&clock_, workers_.New(group::WorkerKind::kLeaderTasks)};
+  Slot chosen_through_{100};
   uint64_t round_ = 0;
   StatusCache status_cache_{api::NodeStatus()};
   group::AppliedMembers members_{
       kSelf, ConfigurationHistory(Configuration({Voter(1), Voter(2), Voter(3)})), 0};
 
-  std::function<void(const group::ReadableDone&)> on_read_ = [](const group::ReadableDone& done) {
+  std::function<void(const group::ReadCallback&)> on_read_ = [](const group::ReadCallback& done) {
     done(Failure::kNone);
   };
   std::function<Failure()> on_propose_ = [this] {
-    Apply();
+    ApplyLastProposal();
     return Failure::kNone;
   };
   std::function<void(NodeId)> on_transfer_ = [this](NodeId to) { SetLeader(to); };
   std::function<absl::StatusOr<MemberOutcome>()> on_forward_ = [] { return MemberOutcome(); };
-  std::vector<ConfigurationChange> proposed_;
-  std::vector<NodeId> transferred_to_;
-  std::vector<NodeId> forwarded_to_;
+  std::vector<ConfigurationChange> proposals_;
+  std::vector<NodeId> transfer_targets_;
+  std::vector<NodeId> forward_targets_;
   MemberChanges changes_{
       {kSelf, kTestElectionTimeout, 10},
       {&tasks_, &members_, &status_cache_, &log_, &clock_},
-      {[this](absl::Duration, const group::ReadableDone& done) { on_read_(done); },
-       [this](const std::string& payload, absl::Duration, const group::ProposeDone& done) {
-         proposed_.push_back(*ConfigurationChange::Parse(payload));
+      {[this](absl::Duration, const group::ReadCallback& done) { on_read_(done); },
+       [this](const std::string& payload, absl::Duration, const group::ProposeCallback& done) {
+         proposals_.push_back(*ConfigurationChange::Parse(payload));
          done({on_propose_(), {}});
        },
        [this](NodeId to) {
-         transferred_to_.push_back(to);
+         transfer_targets_.push_back(to);
          on_transfer_(to);
        },
        [this](NodeId leader, const MemberChange&, absl::Duration, const auto& done) {
-         forwarded_to_.push_back(leader);
+         forward_targets_.push_back(leader);
          done(on_forward_());
        }}};
 };
@@ -142,16 +142,16 @@ TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {
   const MemberOutcome outcome = Change(AddMember{{UrlOf(4)}, false});
   EXPECT_EQ(outcome.failure, Failure::kNone);
   EXPECT_EQ(outcome.rejection, MemberRejection::kNone);
-  ASSERT_EQ(proposed_.size(), 1u);
-  EXPECT_EQ(proposed_[0].based_on, Slot());
-  EXPECT_TRUE(proposed_[0].next.Contains(outcome.added));
-  EXPECT_FALSE(proposed_[0].next.IsVoter(outcome.added));
-  EXPECT_THAT(forwarded_to_, IsEmpty());
+  ASSERT_EQ(proposals_.size(), 1u);
+  EXPECT_EQ(proposals_[0].base_slot, Slot());
+  EXPECT_TRUE(proposals_[0].next.Contains(outcome.added_id));
+  EXPECT_FALSE(proposals_[0].next.IsVoter(outcome.added_id));
+  EXPECT_THAT(forward_targets_, IsEmpty());
 }
 
 TEST_F(MemberChangesTest, RejectsInvalidChangeWithoutProposing) {
   EXPECT_EQ(Change(RemoveMember{NodeId(9)}).rejection, MemberRejection::kNotFound);
-  EXPECT_THAT(proposed_, IsEmpty());
+  EXPECT_THAT(proposals_, IsEmpty());
 }
 
 // Matches etcd, which requires a connection to have been up for five seconds.
@@ -167,8 +167,8 @@ TEST_F(MemberChangesTest, RecentlyReconnectedVoterCountsAsUnhealthy) {
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kNone);
 }
 
-// A new leader measures a member's silence only from the election, so a dead member still appears
-// responsive. Like etcd, allow removing a member that is not connected.
+// A new leader has tracked responses only since its election, so a dead member still appears
+// responsive. As in etcd, a member that is not connected can be removed anyway.
 TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
   status_cache_.PublishProgress({{NodeId(2), 0, Slot(), 3}, {NodeId(3), 73, Slot(95), 0}});
   status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
@@ -177,39 +177,39 @@ TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
 
 // Even a rejection must not be based on stale state.
 TEST_F(MemberChangesTest, RequiresLinearizableReadBeforeDeciding) {
-  on_read_ = [](const group::ReadableDone& done) { done(Failure::kTimeout); };
+  on_read_ = [](const group::ReadCallback& done) { done(Failure::kTimeout); };
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kTimeout);
   EXPECT_EQ(Change(RemoveMember{NodeId(9)}).failure, Failure::kTimeout);
-  EXPECT_THAT(proposed_, IsEmpty());
+  EXPECT_THAT(proposals_, IsEmpty());
 }
 
 TEST_F(MemberChangesTest, FollowerForwardsChangeAtMostOneHop) {
   SetLeader(NodeId(3));
   on_forward_ = [] { return MemberOutcome{{}, MemberRejection::kUnhealthy, {}, {}}; };
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
-  EXPECT_THAT(forwarded_to_, ElementsAre(NodeId(3)));
+  EXPECT_THAT(forward_targets_, ElementsAre(NodeId(3)));
   // A forwarded change is not forwarded again. The originating node locates the leader itself.
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}, /*forwarded=*/true).failure, Failure::kNoLeader);
-  EXPECT_EQ(forwarded_to_.size(), 1u);
-  EXPECT_THAT(proposed_, IsEmpty());
+  EXPECT_EQ(forward_targets_.size(), 1u);
+  EXPECT_THAT(proposals_, IsEmpty());
 }
 
 TEST_F(MemberChangesTest, RetriesWhenForwardedToNonLeader) {
   SetLeader(NodeId(3));
   on_forward_ = [this]() -> absl::StatusOr<MemberOutcome> {
-    if (forwarded_to_.size() == 1) return absl::FailedPreconditionError("not the leader");
-    if (forwarded_to_.size() == 2) return MemberOutcome{Failure::kNoLeader, {}, {}, {}};
+    if (forward_targets_.size() == 1) return absl::FailedPreconditionError("not the leader");
+    if (forward_targets_.size() == 2) return MemberOutcome{Failure::kNoLeader, {}, {}, {}};
     return MemberOutcome();
   };
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kNone);
-  EXPECT_EQ(forwarded_to_.size(), 3u);
+  EXPECT_EQ(forward_targets_.size(), 3u);
 }
 
 TEST_F(MemberChangesTest, DoesNotRetryAfterLostResponse) {
   SetLeader(NodeId(3));
   on_forward_ = [] { return absl::UnavailableError("connection reset"); };
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kTimeoutLeaderFailed);
-  EXPECT_EQ(forwarded_to_.size(), 1u);
+  EXPECT_EQ(forward_targets_.size(), 1u);
 }
 
 TEST_F(MemberChangesTest, ReportsStoppedWhenShutdownCancelsForwarding) {
@@ -227,53 +227,55 @@ TEST_F(MemberChangesTest, WaitsForLeaderUntilDeadline) {
 
 TEST_F(MemberChangesTest, RecomputesSupersededChange) {
   on_propose_ = [this] {
-    if (proposed_.size() == 1) {
-      const ConfigurationChange ours = proposed_[0];
-      proposed_[0] = {Slot(), Configuration({Voter(1), Voter(3)})};
-      Apply();
-      proposed_[0] = ours;
+    if (proposals_.size() == 1) {
+      const ConfigurationChange original_change = proposals_[0];
+      proposals_[0] = {Slot(), Configuration({Voter(1), Voter(3)})};
+      ApplyLastProposal();
+      proposals_[0] = original_change;
       return Failure::kSuperseded;
     }
-    Apply();
+    ApplyLastProposal();
     return Failure::kNone;
   };
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kNone);
-  ASSERT_EQ(proposed_.size(), 2u);
-  EXPECT_EQ(proposed_[1].based_on, Slot(101));
-  EXPECT_FALSE(proposed_[1].next.Contains(NodeId(2))) << "the other change is kept";
+  ASSERT_EQ(proposals_.size(), 2u);
+  EXPECT_EQ(proposals_[1].base_slot, Slot(101));
+  EXPECT_FALSE(proposals_[1].next.Contains(NodeId(2)))
+      << "the concurrent removal of member 2 must be preserved";
 }
 
 TEST_F(MemberChangesTest, WaitsForPreviousChangeToTakeEffect) {
   // The previous change is chosen in slot 101 and takes effect in slot 105.
-  proposed_ = {{Slot(), Configuration({Voter(1), Voter(3)})}};
-  Apply();
-  proposed_.clear();
-  chosen_ = Slot(103);
+  proposals_ = {{Slot(), Configuration({Voter(1), Voter(3)})}};
+  ApplyLastProposal();
+  proposals_.clear();
+  chosen_through_ = Slot(103);
   SetLeader(kSelf);
   int reads = 0;
-  on_read_ = [&](const group::ReadableDone& done) {
+  on_read_ = [&](const group::ReadCallback& done) {
     if (++reads == 3) {
-      EXPECT_THAT(proposed_, IsEmpty());
-      chosen_ = Slot(104);
+      EXPECT_THAT(proposals_, IsEmpty());
+      chosen_through_ = Slot(104);
       SetLeader(kSelf);
     }
     done(Failure::kNone);
   };
   EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kNone);
-  EXPECT_EQ(proposed_.size(), 1u);
+  EXPECT_EQ(proposals_.size(), 1u);
 }
 
 TEST_F(MemberChangesTest, LeaderTransfersLeadershipBeforeOwnRemoval) {
   EXPECT_EQ(Change(RemoveMember{kSelf}).failure, Failure::kNone);
-  EXPECT_THAT(transferred_to_, ElementsAre(NodeId(3))) << "the most up-to-date voter";
-  EXPECT_THAT(forwarded_to_, ElementsAre(NodeId(3)));
-  EXPECT_THAT(proposed_, IsEmpty());
+  EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(3)))
+      << "must transfer to the most up-to-date voter";
+  EXPECT_THAT(forward_targets_, ElementsAre(NodeId(3)));
+  EXPECT_THAT(proposals_, IsEmpty());
 }
 
 TEST_F(MemberChangesTest, DoesNotTransferToUnresponsiveMember) {
   status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 11}});
   Resign();
-  EXPECT_THAT(transferred_to_, ElementsAre(NodeId(2)));
+  EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(2)));
 }
 
 TEST_F(MemberChangesTest, ResignSkipsTransferWithoutResponsiveVoter) {
@@ -281,37 +283,37 @@ TEST_F(MemberChangesTest, ResignSkipsTransferWithoutResponsiveVoter) {
   Resign();
   SetLeader(NodeId(2));
   Resign();
-  EXPECT_THAT(transferred_to_, IsEmpty());
+  EXPECT_THAT(transfer_targets_, IsEmpty());
 }
 
 TEST_F(MemberChangesTest, LeaderRemovesItselfWhenTransferFails) {
   on_transfer_ = [this](NodeId) { clock_.Advance(kTestElectionTimeout); };
   EXPECT_EQ(Change(RemoveMember{kSelf}).failure, Failure::kNone);
-  EXPECT_EQ(transferred_to_.size(), 1u);
-  ASSERT_EQ(proposed_.size(), 1u);
-  EXPECT_FALSE(proposed_[0].next.Contains(kSelf));
+  EXPECT_EQ(transfer_targets_.size(), 1u);
+  ASSERT_EQ(proposals_.size(), 1u);
+  EXPECT_FALSE(proposals_[0].next.Contains(kSelf));
 }
 
 TEST_F(MemberChangesTest, AutoPromotesCaughtUpLearner) {
-  proposed_ = {{Slot(), Configuration({Voter(1), Voter(2), Voter(3),
-                                       NonVoting(4, /*votes_when_ready=*/true)})}};
-  Apply();
-  proposed_.clear();
+  proposals_ = {{Slot(), Configuration({Voter(1), Voter(2), Voter(3),
+                                        NonVotingMember(4, /*auto_promote=*/true)})}};
+  ApplyLastProposal();
+  proposals_.clear();
   status_cache_.SetIntroduction(NodeId(4), {"n4", {}});
   status_cache_.SetLink(NodeId(4), true, clock_.Monotonic());
-  status_cache_.PublishProgress({{NodeId(4), 74, chosen_, 0}});
+  status_cache_.PublishProgress({{NodeId(4), 74, chosen_through_, 0}});
   AdvanceTime(kTestElectionTimeout / 4);
-  ASSERT_EQ(proposed_.size(), 1u);
-  EXPECT_TRUE(proposed_[0].next.IsVoter(NodeId(4)));
-  EXPECT_EQ(proposed_[0].next.Find(NodeId(4))->incarnation, 74u);
+  ASSERT_EQ(proposals_.size(), 1u);
+  EXPECT_TRUE(proposals_[0].next.IsVoter(NodeId(4)));
+  EXPECT_EQ(proposals_[0].next.Find(NodeId(4))->incarnation, 74u);
 }
 
 TEST_F(MemberChangesTest, MovesLeader) {
   EXPECT_EQ(MoveLeader(NodeId(9)), TransferOutcome::kBadTransferee);
   EXPECT_EQ(MoveLeader(kSelf), TransferOutcome::kDone);
-  EXPECT_THAT(transferred_to_, IsEmpty());
+  EXPECT_THAT(transfer_targets_, IsEmpty());
   EXPECT_EQ(MoveLeader(NodeId(2)), TransferOutcome::kDone);
-  EXPECT_THAT(transferred_to_, ElementsAre(NodeId(2)));
+  EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(2)));
   EXPECT_EQ(MoveLeader(NodeId(3)), TransferOutcome::kNotLeader);
 }
 
@@ -344,7 +346,7 @@ TEST_F(MemberChangesTest, RejectsTooManyPendingChanges) {
   AdvanceTime(kTestRequestTimeout);
   EXPECT_EQ(results.size(), 257);
   change();
-  EXPECT_EQ(results.size(), 257) << "the queue accepts changes again";
+  EXPECT_EQ(results.size(), 257) << "a new change must be queued, not rejected";
   AdvanceTime(kTestRequestTimeout);
 }
 

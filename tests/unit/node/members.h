@@ -18,8 +18,8 @@ inline paxos::ConfigMember Voter(uint64_t id, std::string name = "n") {
   return {NodeId(id), true, 0, MemberAttributes{std::move(name), {UrlOf(id)}, false}.Encode()};
 }
 
-inline paxos::ConfigMember NonVoting(uint64_t id, bool votes_when_ready) {
-  return {NodeId(id), false, 0, MemberAttributes{"", {UrlOf(id)}, votes_when_ready}.Encode()};
+inline paxos::ConfigMember NonVotingMember(uint64_t id, bool auto_promote) {
+  return {NodeId(id), false, 0, MemberAttributes{"", {UrlOf(id)}, auto_promote}.Encode()};
 }
 
 }  // namespace synod::node

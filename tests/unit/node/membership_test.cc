@@ -28,7 +28,7 @@ Configuration Voters(const std::vector<uint64_t>& ids) {
   return Configuration(std::move(members));
 }
 
-// Returns an observation in which node 1 is the leader and all members are started and connected.
+// Returns a cluster state in which node 1 is the leader and all members are started and connected.
 ObservedMembers AllHealthy(const Configuration& configuration) {
   ObservedMembers observed;
   observed.self = NodeId(1);
@@ -37,9 +37,9 @@ ObservedMembers AllHealthy(const Configuration& configuration) {
     observed.names[member.id] = "n" + std::to_string(member.id.value());
     if (member.id != observed.self) {
       observed.connected.insert(member.id);
-      observed.steady.insert(member.id);
+      observed.stably_connected.insert(member.id);
     }
-    if (!member.voter) observed.non_voting[member.id] = {77, observed.chosen_through};
+    if (!member.voter) observed.non_voting_progress[member.id] = {77, observed.chosen_through};
   }
   return observed;
 }
@@ -66,12 +66,12 @@ TEST(MembershipTest, AttributesRoundTripAndRejectMalformedInput) {
 TEST(MembershipTest, AllInitialMembersAreVoters) {
   const Identity identity =
       DeriveIdentity("a", *ParseCluster("a=http://a:2,a=http://a:1,b=http://b:1"), "token");
-  const Configuration first = InitialConfiguration(identity);
-  EXPECT_EQ(first.voters().size(), 2u);
-  EXPECT_EQ(FindByPeerUrls(first, {"http://a:2", "http://a:1"}), identity.self);
-  EXPECT_EQ(FindByPeerUrls(first, {"http://a:1"}), NodeId());
-  EXPECT_EQ(AttributesOf(first, identity.self.value()).name, "a");
-  EXPECT_THAT(PeerUrlsOf(paxos::ConfigurationHistory(first)),
+  const Configuration initial_config = InitialConfiguration(identity);
+  EXPECT_EQ(initial_config.voters().size(), 2u);
+  EXPECT_EQ(FindByPeerUrls(initial_config, {"http://a:2", "http://a:1"}), identity.self);
+  EXPECT_EQ(FindByPeerUrls(initial_config, {"http://a:1"}), NodeId());
+  EXPECT_EQ(AttributesOf(initial_config, identity.self.value()).name, "a");
+  EXPECT_THAT(PeerUrlsOf(paxos::ConfigurationHistory(initial_config)),
               ::testing::Contains(Pair(identity.self, *ParseUrlList("http://a:1,http://a:2"))));
 }
 
@@ -80,19 +80,19 @@ TEST(MembershipTest, AddedMemberIsLearnerUntilCaughtUp) {
   const NextConfiguration next =
       ApplyChange(current, AddMember{{UrlOf(4)}, false}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
-  EXPECT_EQ(next.added, NodeId(kNewMemberId));
-  EXPECT_FALSE(next.configuration->IsVoter(next.added));
+  EXPECT_EQ(next.added_id, NodeId(kNewMemberId));
+  EXPECT_FALSE(next.configuration->IsVoter(next.added_id));
   EXPECT_TRUE(AttributesOf(*next.configuration, kNewMemberId).auto_promote);
 
   ObservedMembers observed = AllHealthy(*next.configuration);
-  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), next.added);
-  observed.non_voting[next.added].chosen_through = Slot(5'000);
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), next.added_id);
+  observed.non_voting_progress[next.added_id].chosen_through = Slot(5'000);
   EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "far behind";
   observed = AllHealthy(*next.configuration);
-  observed.connected.erase(next.added);
+  observed.connected.erase(next.added_id);
   EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "not connected";
   observed = AllHealthy(*next.configuration);
-  observed.non_voting[next.added].incarnation = 0;
+  observed.non_voting_progress[next.added_id].incarnation = 0;
   EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "unknown incarnation";
 }
 
@@ -105,7 +105,7 @@ TEST(MembershipTest, ExplicitLearnerIsNotAutoPromoted) {
 }
 
 TEST(MembershipTest, PromotionRecordsIncarnation) {
-  const Configuration current({Voter(1), NonVoting(2, true)});
+  const Configuration current({Voter(1), NonVotingMember(2, true)});
   const NextConfiguration next =
       ApplyChange(current, PromoteMember{NodeId(2)}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
@@ -116,7 +116,7 @@ TEST(MembershipTest, PromotionRecordsIncarnation) {
 }
 
 TEST(MembershipTest, UpdateChangesOnlyPeerUrls) {
-  const Configuration current({Voter(1), Voter(2), NonVoting(3, true)});
+  const Configuration current({Voter(1), Voter(2), NonVotingMember(3, true)});
   const NextConfiguration next = ApplyChange(current, UpdateMember{NodeId(3), {"http://new:1"}},
                                              AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
@@ -145,60 +145,65 @@ struct RejectionCase {
 };
 
 TEST(MembershipTest, RejectsSameChangesAsEtcd) {
-  const auto down2 = [](ObservedMembers& observed) {
+  const auto node2_down = [](ObservedMembers& observed) {
     observed.connected.erase(NodeId(2));
-    observed.steady.erase(NodeId(2));
+    observed.stably_connected.erase(NodeId(2));
   };
-  const auto reconnected2 = [](ObservedMembers& observed) { observed.steady.erase(NodeId(2)); };
+  const auto node2_reconnected = [](ObservedMembers& observed) {
+    observed.stably_connected.erase(NodeId(2));
+  };
   const auto others_never_started = [](ObservedMembers& observed) {
     observed.names = {{NodeId(1), "n1"}};
   };
-  const Configuration three = Voters({1, 2, 3});
-  const Configuration unstarted({Voter(1), Voter(2, ""), Voter(3, "")});
-  const Configuration with_learner({Voter(1), Voter(2), NonVoting(3, false)});
+  const Configuration three_voters = Voters({1, 2, 3});
+  const Configuration with_unstarted_voters({Voter(1), Voter(2, ""), Voter(3, "")});
+  const Configuration with_learner({Voter(1), Voter(2), NonVotingMember(3, false)});
   const RejectionCase cases[] = {
-      {"add a URL that is taken", three, AddMember{{"http://x:1", UrlOf(2)}, false},
+      {"add a URL that is taken", three_voters, AddMember{{"http://x:1", UrlOf(2)}, false},
        MemberRejection::kPeerUrlExists},
-      {"add while a voter is down", three, AddMember{{UrlOf(4)}, false},
-       MemberRejection::kUnhealthy, down2},
-      {"add a non-voting member while a voter is down", three, AddMember{{UrlOf(4)}, true},
-       MemberRejection::kUnhealthy, down2},
-      {"add while a voter has just reconnected", three, AddMember{{UrlOf(4)}, false},
-       MemberRejection::kUnhealthy, reconnected2},
+      {"add while a voter is down", three_voters, AddMember{{UrlOf(4)}, false},
+       MemberRejection::kUnhealthy, node2_down},
+      {"add a non-voting member while a voter is down", three_voters, AddMember{{UrlOf(4)}, true},
+       MemberRejection::kUnhealthy, node2_down},
+      {"add while a voter has just reconnected", three_voters, AddMember{{UrlOf(4)}, false},
+       MemberRejection::kUnhealthy, node2_reconnected},
       {"add a second non-voting member", with_learner, AddMember{{UrlOf(4)}, true},
        MemberRejection::kTooManyNonVoting},
-      {"add to voters that never started", unstarted, AddMember{{UrlOf(4)}, false},
+      {"add while most voters have never started", with_unstarted_voters,
+       AddMember{{UrlOf(4)}, false}, MemberRejection::kNotEnoughStarted, others_never_started},
+      {"add a third member before the second has started",
+       Configuration({Voter(1), NonVotingMember(2, true)}), AddMember{{UrlOf(3)}, false},
        MemberRejection::kNotEnoughStarted, others_never_started},
-      {"add a third while the second has not started",
-       Configuration({Voter(1), NonVoting(2, true)}), AddMember{{UrlOf(3)}, false},
-       MemberRejection::kNotEnoughStarted, others_never_started},
-      {"remove an unknown member", three, RemoveMember{NodeId(9)}, MemberRejection::kNotFound},
+      {"remove an unknown member", three_voters, RemoveMember{NodeId(9)},
+       MemberRejection::kNotFound},
       {"remove the last voter", Voters({1}), RemoveMember{NodeId(1)},
        MemberRejection::kNotEnoughStarted},
       {"remove the last voter while a non-voting member remains",
-       Configuration({Voter(1), NonVoting(2, false)}), RemoveMember{NodeId(1)},
+       Configuration({Voter(1), NonVotingMember(2, false)}), RemoveMember{NodeId(1)},
        MemberRejection::kNotEnoughStarted},
-      {"remove a working voter while another is down", three, RemoveMember{NodeId(3)},
-       MemberRejection::kUnhealthy, down2},
-      {"remove a working voter while another has just reconnected", three, RemoveMember{NodeId(3)},
-       MemberRejection::kUnhealthy, reconnected2},
-      {"remove a voter that has just reconnected", three, RemoveMember{NodeId(2)},
-       MemberRejection::kUnhealthy, reconnected2},
-      {"remove a voter while a majority never started", unstarted, RemoveMember{NodeId(3)},
-       MemberRejection::kNotEnoughStarted, others_never_started},
-      {"update an unknown member", three, UpdateMember{NodeId(9), {UrlOf(9)}},
+      {"remove a working voter while another is down", three_voters, RemoveMember{NodeId(3)},
+       MemberRejection::kUnhealthy, node2_down},
+      {"remove a working voter while another has just reconnected", three_voters,
+       RemoveMember{NodeId(3)}, MemberRejection::kUnhealthy, node2_reconnected},
+      {"remove a voter that has just reconnected", three_voters, RemoveMember{NodeId(2)},
+       MemberRejection::kUnhealthy, node2_reconnected},
+      {"remove a voter while a majority never started", with_unstarted_voters,
+       RemoveMember{NodeId(3)}, MemberRejection::kNotEnoughStarted, others_never_started},
+      {"update an unknown member", three_voters, UpdateMember{NodeId(9), {UrlOf(9)}},
        MemberRejection::kNotFound},
-      {"update to a URL that is taken", three, UpdateMember{NodeId(2), {UrlOf(3)}},
+      {"update to a URL that is taken", three_voters, UpdateMember{NodeId(2), {UrlOf(3)}},
        MemberRejection::kPeerUrlExists},
-      {"promote an unknown member", three, PromoteMember{NodeId(9)}, MemberRejection::kNotFound},
-      {"promote a voter", three, PromoteMember{NodeId(2)}, MemberRejection::kIsVoter},
-      {"promote a non-voting member far behind", with_learner, PromoteMember{NodeId(3)},
+      {"promote an unknown member", three_voters, PromoteMember{NodeId(9)},
+       MemberRejection::kNotFound},
+      {"promote a voter", three_voters, PromoteMember{NodeId(2)}, MemberRejection::kIsVoter},
+      {"promote a non-voting member that is far behind", with_learner, PromoteMember{NodeId(3)},
        MemberRejection::kNotReady,
        [](ObservedMembers& observed) {
-         observed.non_voting[NodeId(3)].chosen_through = Slot(8'999);
+         observed.non_voting_progress[NodeId(3)].chosen_through = Slot(8'999);
        }},
       {"promote a non-voting member with unknown progress", with_learner, PromoteMember{NodeId(3)},
-       MemberRejection::kNotReady, [](ObservedMembers& observed) { observed.non_voting.clear(); }},
+       MemberRejection::kNotReady,
+       [](ObservedMembers& observed) { observed.non_voting_progress.clear(); }},
   };
   for (const RejectionCase& test_case : cases) {
     ObservedMembers observed = AllHealthy(test_case.current);
@@ -211,19 +216,20 @@ TEST(MembershipTest, RejectsSameChangesAsEtcd) {
 }
 
 TEST(MembershipTest, AllowsRemovingDeadMemberAndGrowingSingleNode) {
-  const Configuration three = Voters({1, 2, 3});
-  ObservedMembers observed = AllHealthy(three);
+  const Configuration three_voters = Voters({1, 2, 3});
+  ObservedMembers observed = AllHealthy(three_voters);
   observed.connected.erase(NodeId(2));
-  observed.steady.erase(NodeId(2));
-  EXPECT_TRUE(ApplyChange(three, RemoveMember{NodeId(2)}, observed, 0).configuration);
-  const Configuration one = Voters({1});
-  EXPECT_TRUE(
-      ApplyChange(one, AddMember{{UrlOf(2)}, false}, AllHealthy(one), kNewMemberId).configuration);
+  observed.stably_connected.erase(NodeId(2));
+  EXPECT_TRUE(ApplyChange(three_voters, RemoveMember{NodeId(2)}, observed, 0).configuration);
+  const Configuration single_voter = Voters({1});
+  EXPECT_TRUE(ApplyChange(single_voter, AddMember{{UrlOf(2)}, false}, AllHealthy(single_voter),
+                          kNewMemberId)
+                  .configuration);
 }
 
 TEST(MembershipTest, NewIdIsUniqueAndNonZero) {
   const Configuration current = Voters({1, 2, 3});
-  EXPECT_EQ(ApplyChange(current, AddMember{{UrlOf(4)}, false}, AllHealthy(current), 0).added,
+  EXPECT_EQ(ApplyChange(current, AddMember{{UrlOf(4)}, false}, AllHealthy(current), 0).added_id,
             NodeId(4));
 }
 

@@ -72,7 +72,7 @@ TEST(NodeOptionsTest, NegativeQuotaDisablesQuota) {
 TEST(NodeOptionsTest, ParsesRetentionLikeEtcd) {
   const struct {
     std::vector<const char*> arguments;
-    absl::Duration time;
+    absl::Duration period;
     int64_t revisions;
   } cases[] = {
       {{}, absl::ZeroDuration(), 0},
@@ -87,12 +87,12 @@ TEST(NodeOptionsTest, ParsesRetentionLikeEtcd) {
   for (const auto& test_case : cases) {
     const auto parsed = Parse(test_case.arguments);
     ASSERT_TRUE(parsed.ok()) << parsed.status();
-    EXPECT_EQ(parsed->options.retention_period, test_case.time);
+    EXPECT_EQ(parsed->options.retention_period, test_case.period);
     EXPECT_EQ(parsed->options.retention_revisions, test_case.revisions);
   }
 }
 
-TEST(NodeOptionsTest, ErrorNamesInvalidFlag) {
+TEST(NodeOptionsTest, ErrorMentionsInvalidFlag) {
   const struct {
     std::vector<const char*> arguments;
     const char* expected_error;

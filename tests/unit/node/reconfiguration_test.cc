@@ -21,25 +21,26 @@ using ::testing::HasSubstr;
 
 class ReconfigurationTest : public ClusterTest {
  protected:
-  void Remove(size_t via, NodeId id) {
-    const group::MemberOutcome outcome = ChangeWhenHealthy(via, RemoveMember{id});
+  void Remove(size_t via_node, NodeId id) {
+    const group::MemberOutcome outcome = ChangeMembershipWhenHealthy(via_node, RemoveMember{id});
     ASSERT_EQ(outcome.failure, Failure::kNone);
     ASSERT_EQ(outcome.rejection, MemberRejection::kNone);
   }
 
-  api::TransferOutcome Move(size_t via, NodeId to) {
-    return AwaitResult<api::TransferOutcome>(
-        [&](auto done) { nodes_[via]->MoveLeader(to, nodes_[via]->Now() + kLongTimeout, done); });
+  api::TransferOutcome MoveLeader(size_t via_node, NodeId transferee) {
+    return AwaitResult<api::TransferOutcome>([&](auto done) {
+      nodes_[via_node]->MoveLeader(transferee, nodes_[via_node]->Now() + kLongTimeout, done);
+    });
   }
 };
 
 TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
-  Define(1);
+  DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "first", "1");
-  ASSERT_NO_FATAL_FAILURE(Grow());
+  ASSERT_NO_FATAL_FAILURE(AddVoter());
   MustPut(1, "second", "2");
-  ASSERT_NO_FATAL_FAILURE(Grow());
+  ASSERT_NO_FATAL_FAILURE(AddVoter());
   MustPut(2, "third", "3");
   for (size_t i = 0; i < 3; ++i) {
     EXPECT_EQ(Get(i, "first"), "1");
@@ -59,44 +60,44 @@ TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
 }
 
 TEST_F(ReconfigurationTest, RemovedLeaderTransfersLeadershipFirst) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "v");
-  const size_t leader = Leader();
+  const size_t leader = AwaitLeader();
   ASSERT_NO_FATAL_FAILURE(Remove(leader, nodes_[leader]->Status().self));
   ASSERT_TRUE(AwaitExit(leader));
   EXPECT_TRUE(TakeExitStatus(leader).ok());
   nodes_[leader].reset();
-  const size_t other = (leader + 1) % 3;
-  MustPut(other, "k", "w");
-  EXPECT_EQ(Get(other, "k"), "w");
+  const size_t other_node = (leader + 1) % 3;
+  MustPut(other_node, "k", "w");
+  EXPECT_EQ(Get(other_node, "k"), "w");
 }
 
 TEST_F(ReconfigurationTest, MemberRemovedWhileOfflineStopsOnRestart) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t offline = (Leader() + 1) % 3;
-  const NodeId id = nodes_[offline]->Status().self;
-  nodes_[offline].reset();
-  ASSERT_NO_FATAL_FAILURE(Remove(FirstRunning(), id));
-  ASSERT_NO_FATAL_FAILURE(Start(offline));
-  ASSERT_TRUE(AwaitExit(offline));
-  EXPECT_TRUE(TakeExitStatus(offline).ok());
+  const size_t offline_node = (AwaitLeader() + 1) % 3;
+  const NodeId id = nodes_[offline_node]->Status().self;
+  nodes_[offline_node].reset();
+  ASSERT_NO_FATAL_FAILURE(Remove(FirstRunningNode(), id));
+  ASSERT_NO_FATAL_FAILURE(Start(offline_node));
+  ASSERT_TRUE(AwaitExit(offline_node));
+  EXPECT_TRUE(TakeExitStatus(offline_node).ok());
 }
 
 TEST_F(ReconfigurationTest, NonMemberErrorSuggestsMemberAdd) {
-  Define(1);
+  DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t non_member = DefineJoining();
-  const auto started = Node::Start(options_[non_member], &log_, &clock_, {});
-  EXPECT_EQ(started.status().code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_THAT(std::string(started.status().message()), HasSubstr("etcdctl member add n1"));
+  const size_t non_member = DefineJoiningNode();
+  const auto start_result = Node::Start(options_[non_member], &log_, &clock_, {});
+  EXPECT_EQ(start_result.status().code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_THAT(std::string(start_result.status().message()), HasSubstr("etcdctl member add n1"));
   EXPECT_FALSE(std::filesystem::exists(options_[non_member].data_dir))
       << "the data directory must not be created";
 }
 
 TEST_F(ReconfigurationTest, WipedMemberDoesNotVote) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "v");
   nodes_[1].reset();
@@ -108,10 +109,10 @@ TEST_F(ReconfigurationTest, WipedMemberDoesNotVote) {
 }
 
 TEST_F(ReconfigurationTest, ClusterUuidSurvivesStateLoss) {
-  Define(1);
+  DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const ClusterUuid uuid = AwaitClusterUuid(0);
-  ASSERT_NO_FATAL_FAILURE(Grow());
+  ASSERT_NO_FATAL_FAILURE(AddVoter());
   EXPECT_EQ(nodes_[1]->Status().cluster_uuid, uuid);
   nodes_[1].reset();
   std::filesystem::remove_all(options_[1].data_dir + "/state");
@@ -121,7 +122,7 @@ TEST_F(ReconfigurationTest, ClusterUuidSurvivesStateLoss) {
 }
 
 TEST_F(ReconfigurationTest, RejectsStateFromAnotherClusterWithSameFlags) {
-  Define(1);
+  DefineCluster(1);
   const std::string data_dir = options_[0].data_dir;
   for (const char* copy : {"/first", "/second"}) {
     ASSERT_NO_FATAL_FAILURE(StartAll());
@@ -137,7 +138,7 @@ TEST_F(ReconfigurationTest, RejectsStateFromAnotherClusterWithSameFlags) {
 }
 
 TEST_F(ReconfigurationTest, RebuildsLostStateFromLog) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "v");
   EXPECT_EQ(Get(1, "k"), "v");
@@ -148,54 +149,56 @@ TEST_F(ReconfigurationTest, RebuildsLostStateFromLog) {
 }
 
 TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
-  Define(3);
+  DefineCluster(3);
   for (NodeOptions& options : options_) {
     options.snapshot_count = 5;
     options.max_log_bytes = 1;  // Truncate every entry that is durable in the state.
   }
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t offline = (Leader() + 1) % 3;
+  const size_t offline_node = (AwaitLeader() + 1) % 3;
   // This file is written when a snapshot is received. Members check for truncatable entries about
   // once per second.
-  const std::string control = options_[offline].data_dir + "/state-control";
+  const std::string control_file = options_[offline_node].data_dir + "/state-control";
   int round = 0;
   do {
-    nodes_[offline].reset();
+    nodes_[offline_node].reset();
     ++round;
-    const absl::Duration until = clock_.Monotonic() + absl::Seconds(4);
-    while (clock_.Monotonic() < until) MustPut(FirstRunning(), "k0", absl::StrCat(round));
-    ASSERT_NO_FATAL_FAILURE(Start(offline));
-    EXPECT_EQ(Get(offline, "k0"), absl::StrCat(round));
+    const absl::Duration deadline = clock_.Monotonic() + absl::Seconds(4);
+    while (clock_.Monotonic() < deadline) MustPut(FirstRunningNode(), "k0", absl::StrCat(round));
+    ASSERT_NO_FATAL_FAILURE(Start(offline_node));
+    EXPECT_EQ(Get(offline_node, "k0"), absl::StrCat(round));
     ASSERT_LT(round, 5) << "no member truncated its log";
-  } while (!std::filesystem::exists(control));
-  EXPECT_EQ(Get(offline, "k0"), absl::StrCat(round));
-  MustPut(offline, "k0", "after");
-  EXPECT_EQ(LocalGet(offline, "k0"), "after");
+  } while (!std::filesystem::exists(control_file));
+  EXPECT_EQ(Get(offline_node, "k0"), absl::StrCat(round));
+  MustPut(offline_node, "k0", "after");
+  EXPECT_EQ(LocalGet(offline_node, "k0"), "after");
 
   // The installed snapshot survives a restart.
-  nodes_[offline].reset();
-  ASSERT_NO_FATAL_FAILURE(Start(offline));
-  EXPECT_EQ(Get(offline, "k0"), "after");
+  nodes_[offline_node].reset();
+  ASSERT_NO_FATAL_FAILURE(Start(offline_node));
+  EXPECT_EQ(Get(offline_node, "k0"), "after");
 }
 
 TEST_F(ReconfigurationTest, OnlyLeaderAcceptsMoveLeader) {
-  Define(3);
+  DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  const size_t leader = Leader();
-  const size_t other = (leader + 1) % 3;
-  EXPECT_EQ(Move(other, nodes_[other]->Status().self), api::TransferOutcome::kNotLeader);
-  EXPECT_EQ(Move(leader, NodeId(12345)), api::TransferOutcome::kBadTransferee);
-  EXPECT_EQ(Move(leader, nodes_[other]->Status().self), api::TransferOutcome::kDone);
-  EXPECT_TRUE(AwaitStatus(other, [](const api::NodeStatus& status) { return status.leading; }));
+  const size_t leader = AwaitLeader();
+  const size_t other_node = (leader + 1) % 3;
+  EXPECT_EQ(MoveLeader(other_node, nodes_[other_node]->Status().self),
+            api::TransferOutcome::kNotLeader);
+  EXPECT_EQ(MoveLeader(leader, NodeId(12345)), api::TransferOutcome::kBadTransferee);
+  EXPECT_EQ(MoveLeader(leader, nodes_[other_node]->Status().self), api::TransferOutcome::kDone);
+  EXPECT_TRUE(
+      AwaitStatus(other_node, [](const api::NodeStatus& status) { return status.is_leader; }));
 }
 
-TEST_F(ReconfigurationTest, LeadershipTransferFailsNoWrites) {
+TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
   constexpr size_t kWritersPerNode = 8;
-  Define(3);
-  // A busy machine must not add elections of its own.
+  DefineCluster(3);
+  // Use a long election timeout so that a busy machine does not trigger extra elections.
   for (NodeOptions& options : options_) options.election_timeout = absl::Seconds(5);
   ASSERT_NO_FATAL_FAILURE(StartAll());
-  size_t leader = Leader();
+  size_t leader = AwaitLeader();
   std::atomic<bool> stop{false};
   std::atomic<int> acknowledged{0};
   std::atomic<int> failed{0};
@@ -209,20 +212,21 @@ TEST_F(ReconfigurationTest, LeadershipTransferFailsNoWrites) {
     });
   }
   for (int moves = 0; moves < 20; ++moves) {
-    const int before = acknowledged;
-    EXPECT_TRUE(testing::Await(kLongTimeout, [&] { return acknowledged > before + 200; }));
-    const NodeId next = nodes_[(leader + 1) % 3]->Status().self;
+    const int acknowledged_before = acknowledged;
+    EXPECT_TRUE(
+        testing::Await(kLongTimeout, [&] { return acknowledged > acknowledged_before + 200; }));
+    const NodeId transferee_id = nodes_[(leader + 1) % 3]->Status().self;
     if (moves % 2 == 0) {
-      EXPECT_EQ(Move(leader, next), api::TransferOutcome::kDone);
+      EXPECT_EQ(MoveLeader(leader, transferee_id), api::TransferOutcome::kDone);
     } else {
       nodes_[leader]->Resign();
     }
-    const size_t previous_leader = std::exchange(leader, Leader());
+    const size_t previous_leader = std::exchange(leader, AwaitLeader());
     EXPECT_NE(leader, previous_leader);
   }
   stop = true;
   for (std::thread& writer : writers) writer.join();
-  EXPECT_EQ(failed, 0) << "of " << acknowledged;
+  EXPECT_EQ(failed, 0) << "acknowledged writes: " << acknowledged;
 }
 
 }  // namespace

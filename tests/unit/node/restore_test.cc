@@ -22,9 +22,9 @@ using ::testing::HasSubstr;
 
 class RestoreTest : public ClusterTest {
  protected:
-  RestoreTest() { Save("saved"); }
+  RestoreTest() { CreateBackup("saved"); }
 
-  void Save(const std::string& value) {
+  void CreateBackup(const std::string& value) {
     backup_.clear();
     kv::Store store;
     store.Put("k", value);
@@ -52,7 +52,7 @@ class RestoreTest : public ClusterTest {
 };
 
 TEST_F(RestoreTest, RestoredClusterServesAndRecoversMembers) {
-  Define(3);
+  DefineCluster(3);
   for (size_t i = 0; i < 3; ++i) ASSERT_TRUE(Restore(i).ok());
   ASSERT_NO_FATAL_FAILURE(StartAll());
   for (size_t i = 0; i < 3; ++i) EXPECT_EQ(Get(i, "k"), "saved");
@@ -64,7 +64,7 @@ TEST_F(RestoreTest, RestoredClusterServesAndRecoversMembers) {
   std::filesystem::remove_all(options_[1].data_dir + "/state");
   ASSERT_NO_FATAL_FAILURE(Start(1));
   EXPECT_EQ(Get(1, "k"), "saved");
-  ASSERT_NO_FATAL_FAILURE(Grow());
+  ASSERT_NO_FATAL_FAILURE(AddVoter());
   EXPECT_EQ(Get(3, "k"), "saved");
 
   nodes_[0].reset();
@@ -73,7 +73,7 @@ TEST_F(RestoreTest, RestoredClusterServesAndRecoversMembers) {
 }
 
 TEST_F(RestoreTest, MemberWithoutBackupGetsDifferentClusterId) {
-  Define(2);
+  DefineCluster(2);
   ASSERT_TRUE(Restore(0).ok());
   ASSERT_NO_FATAL_FAILURE(Start(0));
   ASSERT_NO_FATAL_FAILURE(Start(1));
@@ -81,9 +81,9 @@ TEST_F(RestoreTest, MemberWithoutBackupGetsDifferentClusterId) {
 }
 
 TEST_F(RestoreTest, MemberWithDifferentBackupGetsDifferentClusterId) {
-  Define(2);
+  DefineCluster(2);
   ASSERT_TRUE(Restore(0).ok());
-  Save("other");
+  CreateBackup("other");
   ASSERT_TRUE(Restore(1).ok());
   ASSERT_NO_FATAL_FAILURE(Start(0));
   ASSERT_NO_FATAL_FAILURE(Start(1));
@@ -91,7 +91,7 @@ TEST_F(RestoreTest, MemberWithDifferentBackupGetsDifferentClusterId) {
 }
 
 TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
-  Define(2);
+  DefineCluster(2);
   std::set<ClusterUuid> uuids;
   for (size_t restores = 1; restores <= 2; ++restores) {
     for (size_t i = 0; i < 2; ++i) {
@@ -106,15 +106,15 @@ TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
 }
 
 TEST_F(RestoreTest, RequiresEmptyDataDir) {
-  Define(1);
+  DefineCluster(1);
   ASSERT_TRUE(Restore(0).ok());
   EXPECT_THAT(Restore(0).message(), HasSubstr("is not empty"));
 }
 
 TEST_F(RestoreTest, CorruptBackupLeavesDataDirEmpty) {
-  Define(1);
-  const size_t leaf = size_t{6} * 4096;  // First page after the user and role pages.
-  backup_[leaf + 16 + 4] ^= 1;           // Corrupts the offset of the first key.
+  DefineCluster(1);
+  const size_t leaf_offset = size_t{6} * 4096;  // First page after the user and role pages.
+  backup_[leaf_offset + 16 + 4] ^= 1;           // Corrupts the offset of the first key.
   EXPECT_THAT(Restore(0).message(), HasSubstr("backup: corrupt snapshot"));
   EXPECT_TRUE(std::filesystem::is_empty(options_[0].data_dir));
 }

@@ -61,7 +61,7 @@ class HookedSource final : public group::SnapshotSource {
   HookedSource(std::shared_ptr<const SnapshotSource> source, OnRead on_read)
       : source_(std::move(source)), on_read_(std::move(on_read)) {}
   std::string descriptor() const override { return source_->descriptor(); }
-  uint32_t files() const override { return source_->files(); }
+  uint32_t file_count() const override { return source_->file_count(); }
   uint64_t FileBytes(uint32_t file) const override { return source_->FileBytes(file); }
   absl::StatusOr<std::string> Read(uint32_t file, uint64_t offset) const override {
     if (auto status = on_read_(file, offset); !status.ok()) return status;
@@ -88,8 +88,8 @@ peers::PeerTransportOptions TransportOptions(NodeId self) {
   options.self = self;
   options.listen = "127.0.0.1:0";
   options.configuration_version = [] { return 1; };
-  options.peer_introduced = [](NodeId, const peers::PeerIntroduction&) {};
-  options.link_changed = [](NodeId, const absl::Status&) {};
+  options.on_peer_introduced = [](NodeId, const peers::PeerIntroduction&) {};
+  options.on_link_changed = [](NodeId, const absl::Status&) {};
   return options;
 }
 
@@ -99,18 +99,19 @@ class TestSender {
       : state_(*OpenState(dir + "/state")),
         store_(
             {dir + "/snapshots", config.cluster}, storage::Env::Posix(),
-            [this, config](const std::string& to) -> absl::StatusOr<Slot> {
+            [this, config](const std::string& checkpoint_dir) -> absl::StatusOr<Slot> {
               if (auto status = state_->engine->Flush(); !status.ok()) return status;
-              if (auto status = state_->engine->Checkpoint(to); !status.ok()) return status;
-              config.on_created(to);
+              if (auto status = state_->engine->Checkpoint(checkpoint_dir); !status.ok())
+                return status;
+              config.on_created(checkpoint_dir);
               return config.reported_slot;
             },
             clock) {
     Fill(*state_, config.value_bytes);
     peers::PeerTransportOptions options = TransportOptions(kSenderId);
-    options.open_snapshot = [this, on_read = config.on_read](Slot at_least, uint64_t id)
+    options.open_snapshot = [this, on_read = config.on_read](Slot min_slot, uint64_t id)
         -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
-      auto source = store_.Open(at_least, id);
+      auto source = store_.Open(min_slot, id);
       if (!source.ok()) return source.status();
       return std::make_shared<HookedSource>(*std::move(source), on_read);
     };
@@ -147,18 +148,18 @@ class SnapshotFetchTest : public ::testing::Test {
 
   std::unique_ptr<peers::PeerTransport> StartTransport() {
     peers::PeerTransportOptions options = TransportOptions(kReceiverId);
-    options.link_changed = [this](NodeId, const absl::Status& status) {
+    options.on_link_changed = [this](NodeId, const absl::Status& status) {
       if (status.ok()) connected_.Notify();
     };
     return *peers::PeerTransport::Start(options, [](std::vector<paxos::Message>) {});
   }
 
-  absl::StatusOr<Slot> Fetch(Slot at_least = Slot(1)) {
-    return fetch_.Fetch({transport_.get(), kSenderId}, at_least);
+  absl::StatusOr<Slot> Fetch(Slot min_slot = Slot(1)) {
+    return receiver_.Fetch({transport_.get(), kSenderId}, min_slot);
   }
 
-  Slot applied() { return state_.Get()->machine->applied(); }
-  bool incoming() const { return directories_->incoming().has_value(); }
+  Slot applied_slot() { return state_.Get()->machine->applied(); }
+  bool has_incoming_snapshot() const { return directories_->incoming().has_value(); }
 
   const testing::TempDir dir_;
   const testing::ManualClock sender_clock_;
@@ -170,13 +171,13 @@ class SnapshotFetchTest : public ::testing::Test {
 
   const std::unique_ptr<storage::StateDirectories> directories_ =
       *storage::StateDirectories::Open(storage::Env::Posix(), dir_ / "receiver");
-  const std::string first_dir_ = directories_->current();
-  group::AppliedState state_{*OpenState(first_dir_)};
+  const std::string initial_dir_ = directories_->active_dir();
+  group::AppliedState state_{*OpenState(initial_dir_)};
   group::GroupHarness group_{&state_};
 
   std::vector<std::string> steps_;
   absl::Status truncate_status_;
-  SnapshotReceiver fetch_{
+  SnapshotReceiver receiver_{
       kCluster,
       {directories_.get(), &state_, &group_->applier(), &log_, &clock_},
       [this](Slot slot) {
@@ -194,10 +195,10 @@ TEST_F(SnapshotFetchTest, TruncatesLogThenReplacesStateAndDirectory) {
   ASSERT_TRUE(slot.ok()) << slot.status();
   EXPECT_EQ(*slot, kSnapshotSlot);
   EXPECT_THAT(steps_, ElementsAre("truncate 10"));
-  EXPECT_EQ(applied(), kSnapshotSlot);
+  EXPECT_EQ(applied_slot(), kSnapshotSlot);
   EXPECT_EQ(group_->applier().applied(), kSnapshotSlot);
-  EXPECT_NE(directories_->current(), first_dir_);
-  EXPECT_FALSE(incoming());
+  EXPECT_NE(directories_->active_dir(), initial_dir_);
+  EXPECT_FALSE(has_incoming_snapshot());
 }
 
 TEST_F(SnapshotFetchTest, ChangesNothingWhenNoSnapshotIsAvailable) {
@@ -206,15 +207,15 @@ TEST_F(SnapshotFetchTest, ChangesNothingWhenNoSnapshotIsAvailable) {
   EXPECT_TRUE(absl::IsFailedPrecondition(Fetch(kSnapshotSlot.next()).status()))
       << "the sender's snapshot is too old";
   EXPECT_THAT(steps_, IsEmpty());
-  EXPECT_EQ(applied(), Slot());
-  EXPECT_FALSE(incoming());
+  EXPECT_EQ(applied_slot(), Slot());
+  EXPECT_FALSE(has_incoming_snapshot());
 }
 
 TEST_F(SnapshotFetchTest, RejectsSnapshotFromAnotherCluster) {
   StartSender({.cluster = ClusterId(0xbad)});
   EXPECT_TRUE(absl::IsInvalidArgument(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
-  EXPECT_FALSE(incoming());
+  EXPECT_FALSE(has_incoming_snapshot());
 }
 
 // The log may lack values chosen before the snapshot slot. Without truncation, it could serve stale
@@ -224,24 +225,24 @@ TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationFails) {
   truncate_status_ = absl::CancelledError("shutting down");
   EXPECT_TRUE(absl::IsCancelled(Fetch().status()));
   EXPECT_THAT(steps_, ElementsAre("truncate 10"));
-  EXPECT_EQ(applied(), Slot());
-  EXPECT_EQ(directories_->current(), first_dir_);
+  EXPECT_EQ(applied_slot(), Slot());
+  EXPECT_EQ(directories_->active_dir(), initial_dir_);
   // The download is kept, so the next attempt does not need the sender.
   ASSERT_TRUE(directories_->incoming()->complete);
   sender_.reset();
   truncate_status_ = absl::OkStatus();
   EXPECT_TRUE(Fetch().ok());
-  EXPECT_EQ(applied(), kSnapshotSlot);
+  EXPECT_EQ(applied_slot(), kSnapshotSlot);
 }
 
 TEST_F(SnapshotFetchTest, DiscardsOutdatedDownload) {
   StartSender();
   truncate_status_ = absl::CancelledError("shutting down");
   EXPECT_FALSE(Fetch().ok());
-  ASSERT_TRUE(incoming());
+  ASSERT_TRUE(has_incoming_snapshot());
   truncate_status_ = absl::OkStatus();
   EXPECT_TRUE(absl::IsFailedPrecondition(Fetch(kSnapshotSlot.next()).status()));
-  EXPECT_FALSE(incoming());
+  EXPECT_FALSE(has_incoming_snapshot());
 }
 
 // Slots applied after the snapshot may exist only in memtables. The log holds their only durable
@@ -258,8 +259,8 @@ TEST_F(SnapshotFetchTest, SkipsInstallWhenStateHasCaughtUp) {
   group_.Run();
   EXPECT_TRUE(absl::IsFailedPrecondition(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
-  EXPECT_FALSE(incoming());
-  EXPECT_EQ(directories_->current(), first_dir_);
+  EXPECT_FALSE(has_incoming_snapshot());
+  EXPECT_EQ(directories_->active_dir(), initial_dir_);
 }
 
 TEST_F(SnapshotFetchTest, UnreadableSnapshotLeavesStateAndLogIntact) {
@@ -268,8 +269,8 @@ TEST_F(SnapshotFetchTest, UnreadableSnapshotLeavesStateAndLogIntact) {
   }});
   EXPECT_TRUE(absl::IsDataLoss(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
-  EXPECT_FALSE(incoming());
-  EXPECT_EQ(directories_->current(), first_dir_);
+  EXPECT_FALSE(has_incoming_snapshot());
+  EXPECT_EQ(directories_->active_dir(), initial_dir_);
 }
 
 // The transfer checksums match because the file was already corrupt on the sender's disk.
@@ -277,15 +278,16 @@ TEST_F(SnapshotFetchTest, RejectsSnapshotCorruptedOnSender) {
   StartSender({.on_created = CorruptTables});
   EXPECT_TRUE(absl::IsDataLoss(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
-  EXPECT_FALSE(incoming());
+  EXPECT_FALSE(has_incoming_snapshot());
 }
 
-// Otherwise, log truncation and catch-up would use a different slot than the installed state.
+// If the snapshot were accepted, log truncation and catch-up would use a slot that does not match
+// the installed state.
 TEST_F(SnapshotFetchTest, RejectsSnapshotWithMismatchedSlot) {
   StartSender({.reported_slot = kSnapshotSlot.next()});
   EXPECT_TRUE(absl::IsDataLoss(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
-  EXPECT_FALSE(incoming());
+  EXPECT_FALSE(has_incoming_snapshot());
 }
 
 TEST_F(SnapshotFetchTest, RemovesOldStateAfterReadersFinish) {
@@ -293,42 +295,43 @@ TEST_F(SnapshotFetchTest, RemovesOldStateAfterReadersFinish) {
   std::shared_ptr<const kv::ReadView> reader = state_.View();
   int polls = 0;
   clock_.SetCallback([&] {
-    if (applied() == kSnapshotSlot && ++polls == 4) {  // The new state is already serving.
-      EXPECT_EQ(directories_->current(), first_dir_);
+    if (applied_slot() == kSnapshotSlot && ++polls == 4) {  // The new state is already serving.
+      EXPECT_EQ(directories_->active_dir(), initial_dir_);
       reader.reset();
     }
     return absl::ZeroDuration();
   });
   EXPECT_TRUE(Fetch().ok());
   EXPECT_GE(polls, 4);
-  EXPECT_NE(directories_->current(), first_dir_);
+  EXPECT_NE(directories_->active_dir(), initial_dir_);
 }
 
 TEST_F(SnapshotFetchTest, StuckReaderDoesNotBlockInstall) {
   StartSender();
   const std::shared_ptr<const kv::ReadView> reader = state_.View();
   absl::Duration now;
-  clock_.SetCallback([&] { return applied() == kSnapshotSlot ? now += absl::Seconds(20) : now; });
+  clock_.SetCallback(
+      [&] { return applied_slot() == kSnapshotSlot ? now += absl::Seconds(20) : now; });
   EXPECT_TRUE(Fetch().ok());
-  EXPECT_NE(directories_->current(), first_dir_);
+  EXPECT_NE(directories_->active_dir(), initial_dir_);
 }
 
 // The transfer resumes at the exact offset where it failed, without rereading completed files.
 TEST_F(SnapshotFetchTest, ResumesAfterConnectionFailure) {
   using Position = std::pair<uint32_t, uint64_t>;
-  std::optional<Position> broken_at;
-  std::optional<Position> resumed_at;
+  std::optional<Position> failure_position;
+  std::optional<Position> resume_position;
   StartSender({.value_bytes = 300'000,  // Large enough for several chunks per file.
                .on_read = [&](uint32_t file, uint64_t offset) {
-                 if (broken_at && !resumed_at) resumed_at = {file, offset};
-                 if (broken_at || offset == 0) return absl::OkStatus();
-                 broken_at = {file, offset};
+                 if (failure_position && !resume_position) resume_position = {file, offset};
+                 if (failure_position || offset == 0) return absl::OkStatus();
+                 failure_position = {file, offset};
                  return absl::UnavailableError("connection reset");
                }});
   const auto slot = Fetch();
   ASSERT_TRUE(slot.ok()) << slot.status();
-  EXPECT_TRUE(broken_at);
-  EXPECT_EQ(resumed_at, broken_at);
+  EXPECT_TRUE(failure_position);
+  EXPECT_EQ(resume_position, failure_position);
 }
 
 // The fetch must time out so that it can be retried on a member with a working disk.
@@ -371,7 +374,7 @@ TEST_F(SnapshotFetchTest, WaitsForSlowSender) {
 
 TEST_F(SnapshotFetchTest, CancelFailsSubsequentFetches) {
   StartSender();
-  fetch_.Cancel();
+  receiver_.Cancel();
   EXPECT_TRUE(absl::IsCancelled(Fetch().status()));
   EXPECT_THAT(steps_, IsEmpty());
 }
@@ -383,9 +386,9 @@ TEST_F(SnapshotFetchTest, CancelPreventsInstall) {
   EXPECT_FALSE(Fetch().ok());
   ASSERT_TRUE(directories_->incoming()->complete);
   truncate_status_ = absl::OkStatus();
-  fetch_.Cancel();
+  receiver_.Cancel();
   EXPECT_TRUE(absl::IsCancelled(Fetch().status()));
-  EXPECT_EQ(applied(), Slot());
+  EXPECT_EQ(applied_slot(), Slot());
   EXPECT_TRUE(directories_->incoming()->complete);
 }
 

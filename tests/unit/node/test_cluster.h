@@ -33,7 +33,7 @@ inline int FreePort() {
 // Nodes are numbered from 0. A node that exits fails the test unless TakeExitStatus() is called.
 class ClusterTest : public ::testing::Test {
  protected:
-  ClusterTest() : log_(QuietLog(), &clock_) {
+  ClusterTest() : log_(QuietLogOptions(), &clock_) {
     std::string pattern = ::testing::TempDir() + "synod_cluster_XXXXXX";
     dir_ = mkdtemp(pattern.data());
   }
@@ -46,7 +46,7 @@ class ClusterTest : public ::testing::Test {
       ADD_FAILURE() << "node " << i << " exited unexpectedly: " << status;
   }
 
-  void Define(size_t size) {
+  void DefineCluster(size_t size) {
     std::string cluster;
     for (size_t i = 0; i < size; ++i) {
       absl::StrAppend(&cluster, i == 0 ? "" : ",", "n", i, "=http://127.0.0.1:", FreePort());
@@ -57,7 +57,7 @@ class ClusterTest : public ::testing::Test {
   }
 
   // Defines a node that joins the previously defined nodes. Returns its index.
-  size_t DefineJoining() {
+  size_t DefineJoiningNode() {
     std::vector<ClusterMember> members = options_.back().initial_cluster;
     members.push_back(
         (*ParseCluster(absl::StrCat("n", members.size(), "=http://127.0.0.1:", FreePort())))[0]);
@@ -80,35 +80,36 @@ class ClusterTest : public ::testing::Test {
 
   std::string PeerUrl(size_t i) const { return options_[i].listen_peer_url.ToString(); }
 
-  group::MemberOutcome Change(size_t i, group::MemberChange change,
-                              absl::Duration timeout = kLongTimeout) {
+  group::MemberOutcome ChangeMembership(size_t i, group::MemberChange change,
+                                        absl::Duration timeout = kLongTimeout) {
     return AwaitResult<group::MemberOutcome>([&](auto done) {
       nodes_[i]->ChangeMembers(std::move(change), nodes_[i]->Now() + timeout, done);
     });
   }
 
   // Retries the change while the leader considers the cluster unhealthy, such as after an election.
-  group::MemberOutcome ChangeWhenHealthy(size_t i, const group::MemberChange& change) {
+  group::MemberOutcome ChangeMembershipWhenHealthy(size_t i, const group::MemberChange& change) {
     group::MemberOutcome outcome;
     testing::Await(kLongTimeout, [&] {
-      outcome = Change(i, change);
+      outcome = ChangeMembership(i, change);
       return outcome.rejection != group::MemberRejection::kUnhealthy;
     });
     return outcome;
   }
 
   // Adds and starts a new member, then waits until it is a voter.
-  void Grow() {
-    const size_t via = FirstRunning();
-    const size_t joining = DefineJoining();
+  void AddVoter() {
+    const size_t via_node = FirstRunningNode();
+    const size_t joining_node = DefineJoiningNode();
     const group::MemberOutcome outcome =
-        ChangeWhenHealthy(via, group::AddMember{{PeerUrl(joining)}, false});
+        ChangeMembershipWhenHealthy(via_node, group::AddMember{{PeerUrl(joining_node)}, false});
     ASSERT_EQ(outcome.failure, group::Failure::kNone);
     ASSERT_EQ(outcome.rejection, group::MemberRejection::kNone);
-    ASSERT_NO_FATAL_FAILURE(Start(joining));
-    ASSERT_TRUE(AwaitStatus(
-        via, [&](const api::NodeStatus& status) { return IsVoter(status, outcome.added); }));
-    AwaitServing(joining);
+    ASSERT_NO_FATAL_FAILURE(Start(joining_node));
+    ASSERT_TRUE(AwaitStatus(via_node, [&](const api::NodeStatus& status) {
+      return IsVoter(status, outcome.added_id);
+    }));
+    AwaitServing(joining_node);
   }
 
   static bool IsVoter(const api::NodeStatus& status, NodeId id) {
@@ -126,20 +127,20 @@ class ClusterTest : public ::testing::Test {
       uint64_t count = 0;
     };
     const auto changes = std::make_shared<Changes>();
-    nodes_[i]->OnChange([changes] {
+    nodes_[i]->SetStatusChangeCallback([changes] {
       absl::MutexLock lock(&changes->mutex);
       ++changes->count;
     });
     const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
-    uint64_t seen = 0;
+    uint64_t seen_count = 0;
     while (!condition(nodes_[i]->Status())) {
-      const auto changed = [&] { return changes->count != seen; };
+      const auto changed = [&] { return changes->count != seen_count; };
       absl::MutexLock lock(&changes->mutex);
       if (!changes->mutex.AwaitWithTimeout(absl::Condition(&changed),
                                            deadline - clock_.Monotonic())) {
         return false;
       }
-      seen = changes->count;
+      seen_count = changes->count;
     }
     return true;
   }
@@ -207,12 +208,12 @@ class ClusterTest : public ::testing::Test {
   // election.
   kv::Revision MustPut(size_t i, const std::string& key, const std::string& value) {
     const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
-    group::ProposeOutcome write;
+    group::ProposeOutcome outcome;
     do {
-      write = Put(i, key, value);
-    } while (write.failure != group::Failure::kNone && clock_.Monotonic() < deadline);
-    EXPECT_EQ(write.failure, group::Failure::kNone);
-    return write.result.revision;
+      outcome = Put(i, key, value);
+    } while (outcome.failure != group::Failure::kNone && clock_.Monotonic() < deadline);
+    EXPECT_EQ(outcome.failure, group::Failure::kNone);
+    return outcome.result.revision;
   }
 
   group::Failure AwaitReadable(size_t i, absl::Duration timeout = kLongTimeout) {
@@ -235,23 +236,23 @@ class ClusterTest : public ::testing::Test {
   }
 
   // Waits until a node reports itself as the serving leader, and returns its index.
-  size_t Leader() {
+  size_t AwaitLeader() {
     for (;;) {
-      MustPut(FirstRunning(), "leader-probe", "x");
+      MustPut(FirstRunningNode(), "leader-probe", "x");
       for (size_t i = 0; i < nodes_.size(); ++i) {
-        if (nodes_[i] != nullptr && nodes_[i]->Status().leading) return i;
+        if (nodes_[i] != nullptr && nodes_[i]->Status().is_leader) return i;
       }
     }
   }
 
-  size_t FirstRunning() {
+  size_t FirstRunningNode() {
     for (size_t i = 0; i < nodes_.size(); ++i) {
       if (nodes_[i] != nullptr) return i;
     }
     return 0;
   }
 
-  static LogOptions QuietLog() {
+  static LogOptions QuietLogOptions() {
     LogOptions options;
     options.level = LogLevel::kError;
     return options;

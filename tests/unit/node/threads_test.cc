@@ -20,20 +20,21 @@ constexpr absl::Duration kWorkerTestTimeout = absl::Seconds(20);
 // The parameter selects workers on an event loop (true) or on a dedicated thread (false).
 class ThreadsTest : public ::testing::TestWithParam<bool> {
  protected:
-  ThreadsTest() : runner_([this] { loop_.Run(); }) {}
+  ThreadsTest() : loop_thread_([this] { loop_.Run(); }) {}
   ~ThreadsTest() override {
     loop_.Stop();
-    runner_.join();
+    loop_thread_.join();
   }
 
   std::unique_ptr<group::Worker> NewWorker() {
-    return (GetParam() ? Threads(&loop_) : Threads()).New(group::Task::kDrive);
+    return (GetParam() ? ThreadWorkerFactory(&loop_) : ThreadWorkerFactory())
+        .New(group::WorkerKind::kDriver);
   }
 
  private:
   const SystemClock clock_;
   EventLoop loop_{&clock_};
-  std::thread runner_;
+  std::thread loop_thread_;
 };
 std::string WorkerKindName(const ::testing::TestParamInfo<bool>& param_info) {
   return param_info.param ? "EventLoop" : "DedicatedThread";
@@ -45,80 +46,83 @@ TEST_P(ThreadsTest, DeliversAllPostedItems) {
   constexpr int kPosters = 3;
   constexpr int kItems = 20'000;
   const auto worker = NewWorker();
-  group::Mailbox<int> box(worker.get());
-  std::atomic<int> taken{0};
-  absl::Notification all;
+  group::Mailbox<int> mailbox(worker.get());
+  std::atomic<int> items_taken{0};
+  absl::Notification all_taken;
   worker->Start([&] {
-    taken += static_cast<int>(box.Take().size());
+    items_taken += static_cast<int>(mailbox.Take().size());
     // The worker may run again with an empty mailbox, so avoid notifying twice.
-    if (taken == kPosters * kItems && !all.HasBeenNotified()) all.Notify();
+    if (items_taken == kPosters * kItems && !all_taken.HasBeenNotified()) all_taken.Notify();
     return absl::InfiniteDuration();
   });
   std::vector<std::thread> posters;
   for (int i = 0; i < kPosters; ++i) {
-    posters.emplace_back([&box] {
-      for (int item = 0; item < kItems; ++item) box.Post(item);
+    posters.emplace_back([&mailbox] {
+      for (int item = 0; item < kItems; ++item) mailbox.Post(item);
     });
   }
   for (std::thread& poster : posters) poster.join();
-  EXPECT_TRUE(all.WaitForNotificationWithTimeout(kWorkerTestTimeout)) << "taken: " << taken;
+  EXPECT_TRUE(all_taken.WaitForNotificationWithTimeout(kWorkerTestTimeout))
+      << "taken: " << items_taken;
   worker->Stop();
 }
 
 // Records the mailbox's backlog at the moment the probe is moved into the mailbox.
 struct BacklogProbe {
-  BacklogProbe(const group::Mailbox<BacklogProbe>* to, size_t* seen) : box(to), backlog(seen) {}
-  BacklogProbe(BacklogProbe&& other) : BacklogProbe(other.box, other.backlog) {
-    *backlog = box->backlog();
+  BacklogProbe(const group::Mailbox<BacklogProbe>* target, size_t* observed_backlog)
+      : mailbox(target), backlog(observed_backlog) {}
+  BacklogProbe(BacklogProbe&& other) : BacklogProbe(other.mailbox, other.backlog) {
+    *backlog = mailbox->backlog();
   }
-  const group::Mailbox<BacklogProbe>* box;
+  const group::Mailbox<BacklogProbe>* mailbox;
   size_t* backlog;
 };
 
-// Otherwise, the worker could process the item immediately and underflow the backlog.
+// If an item were visible before it is counted, the worker could process it immediately and
+// underflow the backlog.
 TEST_P(ThreadsTest, BacklogCountsItemBeforeItIsVisible) {
   const auto worker = NewWorker();
-  group::Mailbox<BacklogProbe> box(worker.get());
+  group::Mailbox<BacklogProbe> mailbox(worker.get());
   size_t backlog = 0;
-  box.Post(BacklogProbe(&box, &backlog), 7);
+  mailbox.Post(BacklogProbe(&mailbox, &backlog), 7);
   EXPECT_EQ(backlog, 7u);
 }
 
 TEST_P(ThreadsTest, RunsAgainAfterReturnedDelay) {
   const auto worker = NewWorker();
   int runs = 0;
-  absl::Notification third;
+  absl::Notification third_run;
   worker->Start([&] {
-    if (++runs == 3) third.Notify();
+    if (++runs == 3) third_run.Notify();
     return runs < 3 ? absl::Milliseconds(runs) : absl::InfiniteDuration();
   });
-  EXPECT_TRUE(third.WaitForNotificationWithTimeout(kWorkerTestTimeout));
+  EXPECT_TRUE(third_run.WaitForNotificationWithTimeout(kWorkerTestTimeout));
   worker->Stop();
   EXPECT_EQ(runs, 3);
 }
 
 TEST_P(ThreadsTest, StopsSelfWakingWorker) {
   const auto worker = NewWorker();
-  absl::Notification third;
+  absl::Notification third_run;
   int runs = 0;
   worker->Start([&] {
     worker->Wake();
-    if (++runs == 3) third.Notify();
+    if (++runs == 3) third_run.Notify();
     return absl::InfiniteDuration();
   });
-  EXPECT_TRUE(third.WaitForNotificationWithTimeout(kWorkerTestTimeout));
+  EXPECT_TRUE(third_run.WaitForNotificationWithTimeout(kWorkerTestTimeout));
   worker->Stop();
 }
 
 TEST_P(ThreadsTest, StopInterruptsSleepWithoutRunningAgain) {
   const auto worker = NewWorker();
   std::atomic<int> runs{0};
-  absl::Notification first;
+  absl::Notification first_run;
   worker->Start([&] {
-    if (++runs == 1) first.Notify();
+    if (++runs == 1) first_run.Notify();
     return absl::InfiniteDuration();
   });
-  first.WaitForNotification();
+  first_run.WaitForNotification();
   worker->Stop();
   worker->Wake();
   EXPECT_EQ(runs, 1);

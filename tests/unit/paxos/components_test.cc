@@ -22,22 +22,22 @@ using ::testing::IsEmpty;
 using ::testing::SizeIs;
 
 TEST(TallyTest, RequiresMajorityOfDistinctVoters) {
-  for (uint64_t voters = 1; voters <= 7; ++voters) {
+  for (uint64_t num_voters = 1; num_voters <= 7; ++num_voters) {
     std::vector<NodeId> ids;
-    for (uint64_t id = 1; id <= voters; ++id) ids.push_back(NodeId(id));
+    for (uint64_t id = 1; id <= num_voters; ++id) ids.push_back(NodeId(id));
     const Configuration configuration = testing::ConfigurationOf(ids);
     Tally tally;
-    for (uint64_t id = 1; id <= voters; ++id) {
-      EXPECT_EQ(tally.IsQuorum(configuration), (id - 1) * 2 > voters) << voters;
+    for (uint64_t id = 1; id <= num_voters; ++id) {
+      EXPECT_EQ(tally.IsQuorum(configuration), (id - 1) * 2 > num_voters) << num_voters;
       tally.Add(NodeId(id));
       tally.Add(NodeId(id));
     }
   }
 }
 
-// After a restart, logged values at or below the recorded watermark are treated as chosen. This is
-// only safe with the acceptor's own watermark. The leader's watermark may cover a slot in which
-// this node accepted a value that was not chosen.
+// Each log record stores a watermark (chosen_through). After a restart, logged values at or below
+// it are treated as chosen. This is only safe with the acceptor's own watermark. The leader's
+// watermark may cover a slot in which this node accepted a value that was not chosen.
 TEST(AcceptorTest, RecordsLocalWatermark) {
   Acceptor acceptor(Ballot(), {}, 100);
   const auto result =
@@ -53,7 +53,7 @@ TEST(AcceptorTest, IgnoresAcceptBelowWatermarkOrBeyondHorizon) {
   EXPECT_TRUE(acceptor.OnAccept({{1, NodeId(1)}, Slot(103), Value(), Slot()}, Slot(3)));
 }
 
-TEST(ElectionTest, PreparesAbovePromisesSeenInPreVote) {
+TEST(ElectionTest, PrepareBallotExceedsPromisesSeenInPreVote) {
   const ConfigurationHistory configurations(kThreeVoters);
   Election election(&configurations, NodeId(1), 10, Ballot(), Random(1));
   const PreVote pre_vote = election.StartPreVote(Slot());
@@ -64,7 +64,7 @@ TEST(ElectionTest, PreparesAbovePromisesSeenInPreVote) {
   EXPECT_GT(election.StartPrepare(), (Ballot{7, NodeId(3)}));
 }
 
-TEST(CatchUpTest, SendsOneRequestAtATimeToFurthestPeer) {
+TEST(CatchUpTest, SendsOneRequestAtATimeToMostUpToDatePeer) {
   CatchUp catch_up(2);
   catch_up.SetPeers({NodeId(1), NodeId(2)});
   EXPECT_FALSE(catch_up.PeerToQuery(Slot(), 0));
@@ -82,12 +82,12 @@ TEST(CatchUpTest, RotatesThroughPeersOnTimeout) {
   catch_up.SetPeers({NodeId(1), NodeId(2), NodeId(3)});
   catch_up.ObservePeer(NodeId(2), Slot(9));
   EXPECT_EQ(catch_up.PeerToQuery(Slot(), 0), NodeId(2));
-  std::set<NodeId> queried;
+  std::set<NodeId> queried_peers;
   for (uint64_t now = 2; now <= 6; now += 2) {
     catch_up.ObservePeer(NodeId(2), Slot(9));  // reachable, but sends no catch-up response
-    queried.insert(*catch_up.PeerToQuery(Slot(), now));
+    queried_peers.insert(*catch_up.PeerToQuery(Slot(), now));
   }
-  EXPECT_EQ(queried, (std::set<NodeId>{NodeId(1), NodeId(2), NodeId(3)}));
+  EXPECT_EQ(queried_peers, (std::set<NodeId>{NodeId(1), NodeId(2), NodeId(3)}));
   catch_up.OnResponse();
   EXPECT_EQ(catch_up.PeerToQuery(Slot(3), 7), NodeId(2));
 }
@@ -106,9 +106,9 @@ TEST(CommandQueueTest, KeepOnlyFromDropsOtherOrigins) {
   queue.Push({{NodeId(1), 1}, "a"});
   queue.Push({{NodeId(2), 1}, "b"});
   queue.KeepOnlyFrom(NodeId(1));
-  const auto rest = queue.Take(1000);
-  ASSERT_THAT(rest, SizeIs(1));
-  EXPECT_EQ(rest[0].payload, "a");
+  const auto remaining_commands = queue.Take(1000);
+  ASSERT_THAT(remaining_commands, SizeIs(1));
+  EXPECT_EQ(remaining_commands[0].payload, "a");
   EXPECT_EQ(queue.bytes(), 0u);
 }
 
@@ -118,10 +118,10 @@ TEST(OutboxTest, DeliversSelfMessageAfterSync) {
   outbox.SendAfterSync(NodeId(1), Accepted{{1, NodeId(1)}, Slot(1)});
   const Ready ready = outbox.Take(0);
   EXPECT_NE(ready.token, 0u);
-  EXPECT_FALSE(outbox.TakeDelivered());
+  EXPECT_FALSE(outbox.TakeSelfMessage());
   outbox.OnPersisted(ready.token);
-  EXPECT_TRUE(outbox.TakeDelivered());
-  EXPECT_FALSE(outbox.TakeDelivered());
+  EXPECT_TRUE(outbox.TakeSelfMessage());
+  EXPECT_FALSE(outbox.TakeSelfMessage());
 }
 
 TEST(OutboxTest, RepeatedResponseWaitsForPendingSync) {
@@ -145,26 +145,27 @@ TEST(ProposerTest, LimitsBytesInFlightButAllowsOneValue) {
   proposer.OnPromise(NodeId(1), {{1, NodeId(1)}, Slot(), {}}, Slot());
   proposer.OnPromise(NodeId(2), {{1, NodeId(1)}, Slot(), {}}, Slot());
   proposer.Repropose(Slot(), 0);
-  const Slot large =
-      proposer.Propose(Value::OfCommands({{{NodeId(1), 1}, std::string(50, 'x')}}), Slot(), 0).slot;
+  const Slot large_value_slot =
+      proposer.Propose(Value::FromCommands({{{NodeId(1), 1}, std::string(50, 'x')}}), Slot(), 0)
+          .slot;
   EXPECT_FALSE(proposer.CanPropose(Slot()));
-  proposer.OnAccepted(NodeId(1), large);
-  EXPECT_TRUE(proposer.OnAccepted(NodeId(2), large));
+  proposer.OnAccepted(NodeId(1), large_value_slot);
+  EXPECT_TRUE(proposer.OnAccepted(NodeId(2), large_value_slot));
   EXPECT_TRUE(proposer.CanPropose(Slot()));
 }
 
 TEST(OutboxTest, TracksOldestPendingSync) {
   Outbox outbox(GroupId(1), NodeId(1));
-  EXPECT_FALSE(outbox.SyncingSince());
+  EXPECT_FALSE(outbox.OldestPendingSyncTick());
   outbox.Persist(PromiseRecord{});
   const Ready first = outbox.Take(5);
   outbox.Persist(PromiseRecord{});
   const Ready second = outbox.Take(9);
-  EXPECT_EQ(outbox.SyncingSince(), 5u);
+  EXPECT_EQ(outbox.OldestPendingSyncTick(), 5u);
   outbox.OnPersisted(first.token);
-  EXPECT_EQ(outbox.SyncingSince(), 9u);
+  EXPECT_EQ(outbox.OldestPendingSyncTick(), 9u);
   outbox.OnPersisted(second.token);
-  EXPECT_FALSE(outbox.Syncing());
+  EXPECT_FALSE(outbox.IsSyncing());
 }
 
 TEST(ReadRoundsTest, DefersNewReadsToNextRound) {
@@ -172,28 +173,28 @@ TEST(ReadRoundsTest, DefersNewReadsToNextRound) {
   ReadRounds rounds(10);
   rounds.Add({NodeId(1), 1});
   rounds.Start(Slot(4), configuration);
-  const uint64_t first = rounds.round();
+  const uint64_t first_round = rounds.round();
   rounds.Add({NodeId(1), 2});
-  EXPECT_FALSE(rounds.OnAck(NodeId(1), first));
-  const auto confirmed = rounds.OnAck(NodeId(2), first);
+  EXPECT_FALSE(rounds.OnAck(NodeId(1), first_round));
+  const auto confirmed = rounds.OnAck(NodeId(2), first_round);
   ASSERT_TRUE(confirmed);
   EXPECT_EQ(confirmed->slot, Slot(4));
   ASSERT_THAT(confirmed->readers, SizeIs(1));
   ASSERT_TRUE(rounds.ShouldStart());
   rounds.Start(Slot(6), configuration);
-  EXPECT_FALSE(rounds.OnAck(NodeId(1), first));
-  EXPECT_FALSE(rounds.OnAck(NodeId(2), first));  // late ack for the first round
+  EXPECT_FALSE(rounds.OnAck(NodeId(1), first_round));
+  EXPECT_FALSE(rounds.OnAck(NodeId(2), first_round));  // late ack for the first round
 }
 
 TEST(ReadRequestsTest, ClosesEachRequestOnce) {
   ReadRequests requests(1000, 2);
-  const auto id = requests.Open(7);
+  const auto id = requests.Register(7);
   ASSERT_TRUE(id);
-  requests.Open(8);
-  EXPECT_FALSE(requests.Open(9));
-  EXPECT_EQ(requests.Close(*id), 7u);
-  EXPECT_FALSE(requests.Close(*id));
-  EXPECT_FALSE(requests.Close(1));
+  requests.Register(8);
+  EXPECT_FALSE(requests.Register(9));
+  EXPECT_EQ(requests.Complete(*id), 7u);
+  EXPECT_FALSE(requests.Complete(*id));
+  EXPECT_FALSE(requests.Complete(1));
 }
 
 }  // namespace

@@ -10,8 +10,8 @@
 namespace synod::paxos {
 namespace {
 
-// During a snapshot transfer, the node learns the same slots and one more. They are not delivered
-// before the snapshot is installed, because the log has not synced them.
+// While a snapshot is being transferred, the node learns the slots that it covers and one more. The
+// values are not delivered before the snapshot is installed, because the log has not synced them.
 TEST(SnapshotTest, SkipsChosenValuesCoveredBySnapshot) {
   ReplicaHarness replica(1);
   for (uint64_t slot = 1; slot <= 4; ++slot) {
@@ -19,26 +19,28 @@ TEST(SnapshotTest, SkipsChosenValuesCoveredBySnapshot) {
   }
   const Ready ready = replica->TakeReady();
   ASSERT_TRUE(ready.chosen.empty());
-  replica->Installed(Slot(3), ConfigurationHistory(kThreeVoters));
-  replica->Persisted(ready.token);
+  replica->OnSnapshotInstalled(Slot(3), ConfigurationHistory(kThreeVoters));
+  replica->OnPersisted(ready.token);
   const std::vector<ChosenValue> chosen = replica->TakeReady().chosen;
   ASSERT_EQ(chosen.size(), 1u);
   EXPECT_EQ(chosen[0].slot, Slot(4));
 }
 
 TEST(IncarnationsTest, DetectsWipedLogByIncarnationMismatch) {
-  const ConfigurationHistory first(testing::ConfigurationOf({NodeId(1), NodeId(2)}));
+  const ConfigurationHistory initial_configuration(
+      testing::ConfigurationOf({NodeId(1), NodeId(2)}));
   Incarnations incarnations(NodeId(1), /*incarnation=*/7, /*may_vote=*/false, {});
   incarnations.OnGreeting(NodeId(2), {20, /*may_vote=*/true, /*your_incarnation=*/6, false});
   EXPECT_TRUE(incarnations.wiped());
-  EXPECT_FALSE(incarnations.TryEnableVoting(first));
-  Incarnations known(NodeId(1), /*incarnation=*/7, /*may_vote=*/false, {});
-  known.OnGreeting(NodeId(2), {20, /*may_vote=*/true, /*your_incarnation=*/7, false});
-  EXPECT_FALSE(known.wiped());
-  EXPECT_TRUE(known.TryEnableVoting(first));
+  EXPECT_FALSE(incarnations.TryEnableVoting(initial_configuration));
+  Incarnations matching_incarnations(NodeId(1), /*incarnation=*/7, /*may_vote=*/false, {});
+  matching_incarnations.OnGreeting(NodeId(2),
+                                   {20, /*may_vote=*/true, /*your_incarnation=*/7, false});
+  EXPECT_FALSE(matching_incarnations.wiped());
+  EXPECT_TRUE(matching_incarnations.TryEnableVoting(initial_configuration));
 }
 
-TEST(IncarnationsTest, NonVotingLogDoesNotConfirmReads) {
+TEST(IncarnationsTest, ReplicaThatMayNotVoteDoesNotConfirmReads) {
   RecoveredState recovered = VoterState();
   recovered.may_vote = false;
   recovered.incarnation = 7;

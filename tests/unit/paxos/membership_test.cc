@@ -1,4 +1,5 @@
-// Tests for reconfiguration with the α window.
+// Tests for reconfiguration. A change takes effect one window (α slots) after the slot in which it
+// is chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -13,7 +14,7 @@ namespace {
 using ::testing::ElementsAre;
 
 Value ChangeOf(Slot based_on, const std::vector<NodeId>& voters) {
-  return Value::OfCommands(
+  return Value::FromCommands(
       {{{NodeId(1), 1},
         ConfigurationChange{based_on, testing::ConfigurationOf(voters)}.Encode(),
         CommandKind::kConfiguration}});
@@ -33,17 +34,18 @@ TEST(ConfigurationTest, RoundTripsAndRejectsMalformedInput) {
 }
 
 TEST(ConfigurationHistoryTest, KeepsFirstChosenClusterUuid) {
-  const Configuration first = testing::ConfigurationOf({NodeId(1)});
-  const auto change = [&](Slot based_on, ClusterUuid uuid) {
-    const ConfigurationChange next{based_on, Configuration(first.members(), uuid)};
-    return Value::OfCommands({{{NodeId(1), 1}, next.Encode(), CommandKind::kConfiguration}});
+  const Configuration initial_configuration = testing::ConfigurationOf({NodeId(1)});
+  const auto make_change = [&](Slot based_on, ClusterUuid uuid) {
+    const ConfigurationChange change{based_on,
+                                     Configuration(initial_configuration.members(), uuid)};
+    return Value::FromCommands({{{NodeId(1), 1}, change.Encode(), CommandKind::kConfiguration}});
   };
-  ConfigurationHistory history(first);
-  EXPECT_TRUE(history.Choose(Slot(2), change(Slot(), {1, 2}), 8));
-  EXPECT_FALSE(history.Choose(Slot(3), change(Slot(), {3, 4}), 8))
-      << "concurrent proposal from another leader";
-  EXPECT_TRUE(history.Choose(Slot(20), change(Slot(2), {}), 8));
-  EXPECT_TRUE(history.Choose(Slot(30), change(Slot(20), {5, 6}), 8));
+  ConfigurationHistory history(initial_configuration);
+  EXPECT_TRUE(history.Choose(Slot(2), make_change(Slot(), {1, 2}), 8));
+  EXPECT_FALSE(history.Choose(Slot(3), make_change(Slot(), {3, 4}), 8))
+      << "a concurrent change from another leader must be ignored";
+  EXPECT_TRUE(history.Choose(Slot(20), make_change(Slot(2), {}), 8));
+  EXPECT_TRUE(history.Choose(Slot(30), make_change(Slot(20), {5, 6}), 8));
   const auto parsed = ConfigurationHistory::Parse(history.Encode());
   ASSERT_TRUE(parsed.ok());
   EXPECT_EQ(parsed->latest().configuration->cluster_uuid(), ClusterUuid(1, 2));
@@ -55,12 +57,12 @@ TEST(ConfigurationHistoryTest, ChangeTakesEffectAfterOneWindow) {
   EXPECT_EQ(history.At(Slot(12)).voters().size(), 1u);
   EXPECT_EQ(history.At(Slot(13)).voters().size(), 2u);
   // Both configurations need a quorum until all slots of the old configuration are chosen.
-  Tally one;
-  one.Add(NodeId(1));
-  EXPECT_FALSE(history.IsQuorumOfAll(one, Slot(5)));
-  EXPECT_THAT(history.MembersAbove(Slot(11)), ElementsAre(NodeId(1), NodeId(2)));
+  Tally single_vote;
+  single_vote.Add(NodeId(1));
+  EXPECT_FALSE(history.IsQuorumInAllConfigurations(single_vote, Slot(5)));
+  EXPECT_THAT(history.MembersAfterSlot(Slot(11)), ElementsAre(NodeId(1), NodeId(2)));
   history.Choose(Slot(12), Value(), 8);
-  EXPECT_THAT(history.MembersAbove(Slot(12)), ElementsAre(NodeId(1), NodeId(2)));
+  EXPECT_THAT(history.MembersAfterSlot(Slot(12)), ElementsAre(NodeId(1), NodeId(2)));
   // The previous configuration is retained until the next change.
   EXPECT_EQ(history.size(), 2u);
 }
@@ -68,10 +70,10 @@ TEST(ConfigurationHistoryTest, ChangeTakesEffectAfterOneWindow) {
 TEST(ConfigurationHistoryTest, RequiresOldQuorumUntilChangeTakesEffect) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)}));
   ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1)}), 8));
-  Tally one;
-  one.Add(NodeId(1));
-  EXPECT_FALSE(history.IsQuorumOfAll(one, Slot(11)));
-  EXPECT_TRUE(history.IsQuorumOfAll(one, Slot(12)));
+  Tally single_vote;
+  single_vote.Add(NodeId(1));
+  EXPECT_FALSE(history.IsQuorumInAllConfigurations(single_vote, Slot(11)));
+  EXPECT_TRUE(history.IsQuorumInAllConfigurations(single_vote, Slot(12)));
 }
 
 TEST(ConfigurationHistoryTest, IgnoresChangeBasedOnStaleConfiguration) {
@@ -117,16 +119,16 @@ TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   ASSERT_TRUE(proposer.OnPromise(NodeId(2), {ballot, Slot(4), {}}, Slot(4)));
   proposer.Repropose(Slot(4), 0);  // the barrier
   proposer.DiscardThrough(Slot(5));
-  ASSERT_TRUE(proposer.RecoveryComplete(Slot(5)));
+  ASSERT_TRUE(proposer.IsRecoveryComplete(Slot(5)));
   proposer.Propose(Value(), Slot(5), 0);
   ASSERT_TRUE(history.Choose(Slot(6), ChangeOf(Slot(), {NodeId(3), NodeId(4), NodeId(5)}), 8));
   proposer.DiscardThrough(Slot(6));
-  EXPECT_FALSE(proposer.RecoveryComplete(Slot(6)));
+  EXPECT_FALSE(proposer.IsRecoveryComplete(Slot(6)));
   EXPECT_THAT(proposer.VotersToPrepare(Slot(6)), ElementsAre(NodeId(3), NodeId(4), NodeId(5)));
   proposer.OnPromise(NodeId(3), {ballot, Slot(4), {}}, Slot(6));
-  EXPECT_FALSE(proposer.RecoveryComplete(Slot(6)));
+  EXPECT_FALSE(proposer.IsRecoveryComplete(Slot(6)));
   proposer.OnPromise(NodeId(4), {ballot, Slot(4), {}}, Slot(6));
-  EXPECT_TRUE(proposer.RecoveryComplete(Slot(6)));
+  EXPECT_TRUE(proposer.IsRecoveryComplete(Slot(6)));
 }
 
 // A new member may restart with a state that predates its addition. If it then learns that a later
@@ -139,7 +141,7 @@ TEST(MembershipTest, LaggingMemberDoesNotReportRemoved) {
   heartbeat.chosen_through = Slot(9);
   heartbeat.sealed = Slot(7);
   replica.Receive(1, heartbeat);
-  EXPECT_EQ(replica->status().sealed, Slot(7));
+  EXPECT_EQ(replica->status().sealed_slot, Slot(7));
   EXPECT_FALSE(replica->status().removed);
 }
 

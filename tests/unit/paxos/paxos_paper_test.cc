@@ -15,7 +15,7 @@ namespace {
 using ::testing::IsEmpty;
 using ::testing::SizeIs;
 
-constexpr uint64_t kHorizon = 100;
+constexpr uint64_t kHorizonSlots = 100;
 constexpr size_t kWindowBytes = 1 << 20;
 constexpr size_t kMaxPromiseBytes = 1 << 20;
 
@@ -29,13 +29,13 @@ Promise PromiseOf(Ballot ballot, uint64_t chosen_through,
 }
 
 Acceptor NewAcceptor() {
-  return Acceptor(Ballot(), {}, kHorizon);
+  return Acceptor(Ballot(), {}, kHorizonSlots);
 }
 
 // PMS 2.2, P1: "An acceptor must accept the first proposal that it receives."
 TEST(PaxosPaperTest, P1AcceptsFirstProposal) {
   Acceptor acceptor = NewAcceptor();
-  const auto result = acceptor.OnAccept(AcceptOf(At(1), 1, "a"), Slot());
+  const auto result = acceptor.OnAccept(AcceptOf(BallotOf(1), 1, "a"), Slot());
   ASSERT_TRUE(result);
   EXPECT_TRUE(std::holds_alternative<Accepted>(result->reply));
 }
@@ -43,27 +43,27 @@ TEST(PaxosPaperTest, P1AcceptsFirstProposal) {
 // PMS 2.2, P1a: an acceptor accepts a proposal iff it has not responded to a higher prepare.
 TEST(PaxosPaperTest, P1aRejectsAcceptBelowPromise) {
   Acceptor acceptor = NewAcceptor();
-  acceptor.OnPrepare({At(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
-  const auto below = acceptor.OnAccept(AcceptOf(At(4), 1, "a"), Slot());
-  ASSERT_TRUE(below);
-  EXPECT_EQ(std::get<Reject>(below->reply).promised, At(5));
-  EXPECT_FALSE(below->record);
-  const auto equal = acceptor.OnAccept(AcceptOf(At(5), 1, "a"), Slot());
-  ASSERT_TRUE(equal);
-  EXPECT_TRUE(std::holds_alternative<Accepted>(equal->reply));
+  acceptor.OnPrepare({BallotOf(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
+  const auto lower_ballot_result = acceptor.OnAccept(AcceptOf(BallotOf(4), 1, "a"), Slot());
+  ASSERT_TRUE(lower_ballot_result);
+  EXPECT_EQ(std::get<Reject>(lower_ballot_result->reply).promised, BallotOf(5));
+  EXPECT_FALSE(lower_ballot_result->record);
+  const auto equal_ballot_result = acceptor.OnAccept(AcceptOf(BallotOf(5), 1, "a"), Slot());
+  ASSERT_TRUE(equal_ballot_result);
+  EXPECT_TRUE(std::holds_alternative<Accepted>(equal_ballot_result->reply));
 }
 
 // PMS 2.2, phase 1b: "a promise not to accept any more proposals numbered less than n and with the
 // highest-numbered proposal (if any) that it has accepted."
 TEST(PaxosPaperTest, Phase1bReportsHighestAcceptedProposalPerSlot) {
   Acceptor acceptor = NewAcceptor();
-  acceptor.OnAccept(AcceptOf(At(1), 1, "old"), Slot());
-  acceptor.OnAccept(AcceptOf(At(2), 1, "new"), Slot());
-  acceptor.OnAccept(AcceptOf(At(2), 4, "later"), Slot());
-  const auto result = acceptor.OnPrepare({At(3), Slot()}, Slot(), {}, kMaxPromiseBytes);
+  acceptor.OnAccept(AcceptOf(BallotOf(1), 1, "old"), Slot());
+  acceptor.OnAccept(AcceptOf(BallotOf(2), 1, "new"), Slot());
+  acceptor.OnAccept(AcceptOf(BallotOf(2), 4, "later"), Slot());
+  const auto result = acceptor.OnPrepare({BallotOf(3), Slot()}, Slot(), {}, kMaxPromiseBytes);
   const auto& promise = std::get<Promise>(result.reply);
   ASSERT_THAT(promise.accepted, SizeIs(2));
-  EXPECT_EQ(promise.accepted[0].ballot, At(2));
+  EXPECT_EQ(promise.accepted[0].ballot, BallotOf(2));
   EXPECT_EQ(promise.accepted[0].value, ValueOf("new"));
   EXPECT_EQ(promise.accepted[1].slot, Slot(4));
 }
@@ -71,20 +71,20 @@ TEST(PaxosPaperTest, Phase1bReportsHighestAcceptedProposalPerSlot) {
 // PMS 2.2, phase 1b: a prepare below the promised ballot does not get a promise.
 TEST(PaxosPaperTest, Phase1bRejectsPrepareBelowPromise) {
   Acceptor acceptor = NewAcceptor();
-  acceptor.OnPrepare({At(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
-  const auto result = acceptor.OnPrepare({At(5, 0), Slot()}, Slot(), {}, kMaxPromiseBytes);
-  EXPECT_EQ(std::get<Reject>(result.reply).promised, At(5));
-  EXPECT_EQ(acceptor.promised(), At(5));
+  acceptor.OnPrepare({BallotOf(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
+  const auto result = acceptor.OnPrepare({BallotOf(5, 0), Slot()}, Slot(), {}, kMaxPromiseBytes);
+  EXPECT_EQ(std::get<Reject>(result.reply).promised, BallotOf(5));
+  EXPECT_EQ(acceptor.promised(), BallotOf(5));
 }
 
 // PMS 2.2, P2c: propose the value of the highest-numbered proposal reported by a majority.
 TEST(PaxosPaperTest, P2cProposesHighestNumberedValue) {
   const ConfigurationHistory configurations(kThreeVoters);
-  Proposer proposer(&configurations, At(9), 10, kWindowBytes);
-  EXPECT_FALSE(
-      proposer.OnPromise(NodeId(1), PromiseOf(At(9), 0, {{Slot(1), At(7), ValueOf("b")}}), Slot()));
-  EXPECT_TRUE(
-      proposer.OnPromise(NodeId(2), PromiseOf(At(9), 0, {{Slot(1), At(3), ValueOf("a")}}), Slot()));
+  Proposer proposer(&configurations, BallotOf(9), 10, kWindowBytes);
+  EXPECT_FALSE(proposer.OnPromise(
+      NodeId(1), PromiseOf(BallotOf(9), 0, {{Slot(1), BallotOf(7), ValueOf("b")}}), Slot()));
+  EXPECT_TRUE(proposer.OnPromise(
+      NodeId(2), PromiseOf(BallotOf(9), 0, {{Slot(1), BallotOf(3), ValueOf("a")}}), Slot()));
   EXPECT_EQ(proposer.Repropose(Slot(), 0).value, ValueOf("b"));
 }
 
@@ -92,54 +92,56 @@ TEST(PaxosPaperTest, P2cProposesHighestNumberedValue) {
 TEST(PaxosPaperTest, Phase2RequiresMajorityOfPromises) {
   const ConfigurationHistory configurations(
       testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3), NodeId(4), NodeId(5)}));
-  Proposer proposer(&configurations, At(1), 10, kWindowBytes);
-  EXPECT_FALSE(proposer.OnPromise(NodeId(1), PromiseOf(At(1), 0), Slot()));
-  EXPECT_FALSE(proposer.OnPromise(NodeId(1), PromiseOf(At(1), 0), Slot()));
-  EXPECT_FALSE(proposer.OnPromise(NodeId(2), PromiseOf(At(1), 0), Slot()));
+  Proposer proposer(&configurations, BallotOf(1), 10, kWindowBytes);
+  EXPECT_FALSE(proposer.OnPromise(NodeId(1), PromiseOf(BallotOf(1), 0), Slot()));
+  EXPECT_FALSE(proposer.OnPromise(NodeId(1), PromiseOf(BallotOf(1), 0), Slot()));
+  EXPECT_FALSE(proposer.OnPromise(NodeId(2), PromiseOf(BallotOf(1), 0), Slot()));
   EXPECT_FALSE(proposer.CanPropose(Slot()));
-  EXPECT_TRUE(proposer.OnPromise(NodeId(3), PromiseOf(At(1), 0), Slot()));
+  EXPECT_TRUE(proposer.OnPromise(NodeId(3), PromiseOf(BallotOf(1), 0), Slot()));
   EXPECT_TRUE(proposer.CanPropose(Slot()));
 }
 
 // PMS 2.3: "a learner must find out that a proposal has been accepted by a majority of acceptors."
 TEST(PaxosPaperTest, ChoosingRequiresMajority) {
   const ConfigurationHistory configurations(kThreeVoters);
-  Proposer proposer(&configurations, At(1), 10, kWindowBytes);
-  proposer.OnPromise(NodeId(1), PromiseOf(At(1), 0), Slot());
-  proposer.OnPromise(NodeId(2), PromiseOf(At(1), 0), Slot());
+  Proposer proposer(&configurations, BallotOf(1), 10, kWindowBytes);
+  proposer.OnPromise(NodeId(1), PromiseOf(BallotOf(1), 0), Slot());
+  proposer.OnPromise(NodeId(2), PromiseOf(BallotOf(1), 0), Slot());
   proposer.Repropose(Slot(), 0);
   EXPECT_FALSE(proposer.OnAccepted(NodeId(2), Slot(1)));
   EXPECT_FALSE(proposer.OnAccepted(NodeId(2), Slot(1)));
   EXPECT_TRUE(proposer.OnAccepted(NodeId(3), Slot(1)));
 }
 
-// PMS 2.3 and P2b: a leader's watermark marks a value as chosen only if the value was accepted at
-// that leader's ballot.
+// PMS 2.3 and P2b: a leader's watermark (chosen_through) marks a value as chosen only if the value
+// was accepted at that leader's ballot.
 TEST(PaxosPaperTest, WatermarkDoesNotChooseValueFromOtherBallot) {
   Acceptor acceptor = NewAcceptor();
-  acceptor.OnAccept(AcceptOf(At(1), 1, "stale"), Slot());
-  acceptor.OnAccept(AcceptOf(At(2), 2, "fresh"), Slot());
+  acceptor.OnAccept(AcceptOf(BallotOf(1), 1, "stale"), Slot());
+  acceptor.OnAccept(AcceptOf(BallotOf(2), 2, "fresh"), Slot());
   Learner learner{Slot()};
-  learner.OnWatermark(Slot(2), At(2), acceptor);
+  learner.OnWatermark(Slot(2), BallotOf(2), acceptor);
   EXPECT_EQ(learner.chosen_through(), Slot());
   learner.Choose(Slot(1), ValueOf("chosen"));
-  learner.OnWatermark(Slot(2), At(2), acceptor);
+  learner.OnWatermark(Slot(2), BallotOf(2), acceptor);
   EXPECT_EQ(learner.chosen_through(), Slot(2));
 }
 
 // PMS 2.5: "different proposers choose their numbers from disjoint sets".
 TEST(PaxosPaperTest, BallotsAreUniquePerNode) {
-  EXPECT_NE(At(3, 1), At(3, 2));
-  EXPECT_LT(At(3, 1), At(3, 2));
-  EXPECT_LT(At(3, 9), At(4, 1));
+  EXPECT_NE(BallotOf(3, 1), BallotOf(3, 2));
+  EXPECT_LT(BallotOf(3, 1), BallotOf(3, 2));
+  EXPECT_LT(BallotOf(3, 9), BallotOf(4, 1));
 }
 
 // PMS 3: a new leader fills the gaps below the highest reported slot "with no-op commands".
 TEST(PaxosPaperTest, FillsGapsWithNoOps) {
   const ConfigurationHistory configurations(kThreeVoters);
-  Proposer proposer(&configurations, At(9), 10, kWindowBytes);
-  proposer.OnPromise(NodeId(1), PromiseOf(At(9), 2, {{Slot(5), At(1), ValueOf("e")}}), Slot());
-  proposer.OnPromise(NodeId(2), PromiseOf(At(9), 1, {{Slot(3), At(1), ValueOf("c")}}), Slot());
+  Proposer proposer(&configurations, BallotOf(9), 10, kWindowBytes);
+  proposer.OnPromise(NodeId(1), PromiseOf(BallotOf(9), 2, {{Slot(5), BallotOf(1), ValueOf("e")}}),
+                     Slot());
+  proposer.OnPromise(NodeId(2), PromiseOf(BallotOf(9), 1, {{Slot(3), BallotOf(1), ValueOf("c")}}),
+                     Slot());
   std::vector<Accept> accepts;
   while (proposer.MustRepropose()) accepts.push_back(proposer.Repropose(Slot(2), 0));
   ASSERT_THAT(accepts, SizeIs(4));  // 3, 4, 5 and the barrier
@@ -151,13 +153,14 @@ TEST(PaxosPaperTest, FillsGapsWithNoOps) {
   EXPECT_EQ(accepts[3].slot, proposer.barrier());
 }
 
-// A slot that one acceptor reports as chosen is not re-proposed, even if another reports a vote in
-// it.
+// A slot that one acceptor reports as chosen is not re-proposed, even if another acceptor reports a
+// vote for that slot.
 TEST(PaxosPaperTest, DoesNotReproposeChosenSlots) {
   const ConfigurationHistory configurations(kThreeVoters);
-  Proposer proposer(&configurations, At(9), 10, kWindowBytes);
-  proposer.OnPromise(NodeId(1), PromiseOf(At(9), 0, {{Slot(1), At(1), ValueOf("stale")}}), Slot());
-  proposer.OnPromise(NodeId(2), PromiseOf(At(9), 1), Slot());
+  Proposer proposer(&configurations, BallotOf(9), 10, kWindowBytes);
+  proposer.OnPromise(NodeId(1),
+                     PromiseOf(BallotOf(9), 0, {{Slot(1), BallotOf(1), ValueOf("stale")}}), Slot());
+  proposer.OnPromise(NodeId(2), PromiseOf(BallotOf(9), 1), Slot());
   EXPECT_EQ(proposer.Repropose(Slot(1), 0).slot, Slot(2));
 }
 
@@ -165,8 +168,8 @@ TEST(PaxosPaperTest, DoesNotReproposeChosenSlots) {
 // are chosen.
 TEST(PaxosPaperTest, LeaderProposesAtMostAlphaSlotsAhead) {
   const ConfigurationHistory configurations(testing::ConfigurationOf({NodeId(1)}));
-  Proposer proposer(&configurations, At(1), 3, kWindowBytes);
-  proposer.OnPromise(NodeId(1), PromiseOf(At(1), 0), Slot());
+  Proposer proposer(&configurations, BallotOf(1), 3, kWindowBytes);
+  proposer.OnPromise(NodeId(1), PromiseOf(BallotOf(1), 0), Slot());
   proposer.Repropose(Slot(), 0);
   proposer.Propose(ValueOf("b"), Slot(), 0);
   proposer.Propose(ValueOf("c"), Slot(), 0);

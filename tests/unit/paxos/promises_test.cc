@@ -16,16 +16,16 @@ namespace synod::paxos {
 namespace {
 
 Promise PromiseWithholding(WithheldVotes votes) {
-  return {At(9), Slot(), {}, Slot(), {votes}, {}};
+  return {BallotOf(9), Slot(), {}, Slot(), {votes}, {}};
 }
 
 TEST(PromisesTest, WithheldVoteDoesNotCountTowardQuorum) {
   Promises promises;
-  promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), At(3)}));
-  promises.Add(NodeId(2), {At(9), Slot(), {}});
+  promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), BallotOf(3)}));
+  promises.Add(NodeId(2), {BallotOf(9), Slot(), {}});
   EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
   EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(2)));
-  promises.Add(NodeId(3), {At(9), Slot(), {}});
+  promises.Add(NodeId(3), {BallotOf(9), Slot(), {}});
   EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
   EXPECT_EQ(promises.ValueToPropose(Slot(1)), nullptr);
 }
@@ -33,8 +33,8 @@ TEST(PromisesTest, WithheldVoteDoesNotCountTowardQuorum) {
 TEST(PromisesTest, EqualOrHigherVoteSupersedesWithheldVote) {
   for (const uint64_t round : {2, 3, 4}) {
     Promises promises;
-    promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), At(3)}));
-    promises.Add(NodeId(2), {At(9), Slot(), {{Slot(1), At(round), ValueOf("a")}}});
+    promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), BallotOf(3)}));
+    promises.Add(NodeId(2), {BallotOf(9), Slot(), {{Slot(1), BallotOf(round), ValueOf("a")}}});
     EXPECT_EQ(promises.HasCompleteQuorum(kThreeVoters, Slot(1)), round >= 3) << round;
   }
 }
@@ -42,28 +42,29 @@ TEST(PromisesTest, EqualOrHigherVoteSupersedesWithheldVote) {
 TEST(PromisesTest, WaitsForWithheldChosenValue) {
   Promises promises;
   promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), Ballot::Max()}));
-  promises.Add(NodeId(2), {At(9), Slot(), {{Slot(1), At(8), ValueOf("a")}}});
+  promises.Add(NodeId(2), {BallotOf(9), Slot(), {{Slot(1), BallotOf(8), ValueOf("a")}}});
   EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
 }
 
 TEST(PromisesTest, LostVotesAffectEverySlot) {
   Promises promises;
-  promises.Add(NodeId(1), {At(9), Slot(), {}, Slot(), {}, At(3)});
-  promises.Add(NodeId(2), {At(9), Slot(), {{Slot(5), At(3), ValueOf("a")}}});
+  promises.Add(NodeId(1), {BallotOf(9), Slot(), {}, Slot(), {}, BallotOf(3)});
+  promises.Add(NodeId(2), {BallotOf(9), Slot(), {{Slot(5), BallotOf(3), ValueOf("a")}}});
   EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
   EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(5)));
   EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(6)));
 }
 
 TEST(PromisesTest, RepeatedPrepareReportsRemainingVotes) {
-  Acceptor acceptor(At(3), {}, 100);
+  Acceptor acceptor(BallotOf(3), {}, 100);
   for (const uint64_t slot : {2, 3, 4, 6}) {
-    ASSERT_TRUE(acceptor.OnAccept({At(4), Slot(slot), ValueOf("a"), Slot()}, Slot()));
+    ASSERT_TRUE(acceptor.OnAccept({BallotOf(4), Slot(slot), ValueOf("a"), Slot()}, Slot()));
   }
   Promises promises;
-  promises.Add(NodeId(2), {At(9), Slot(), {}});
-  const auto prepare = [&](Slot watermark) {
-    const auto result = acceptor.OnPrepare({At(9), watermark}, Slot(), {}, /*max_bytes=*/1);
+  promises.Add(NodeId(2), {BallotOf(9), Slot(), {}});
+  const auto prepare = [&](Slot chosen_through) {
+    const auto result =
+        acceptor.OnPrepare({BallotOf(9), chosen_through}, Slot(), {}, /*max_bytes=*/1);
     promises.Add(NodeId(1), std::get<Promise>(result.reply));
   };
   prepare(Slot());
@@ -77,15 +78,15 @@ TEST(PromisesTest, RepeatedPrepareReportsRemainingVotes) {
   EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(3)));
   EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(4)));
   prepare(Slot(4));
-  EXPECT_TRUE(promises.AllComplete());
+  EXPECT_TRUE(promises.AreAllComplete());
   EXPECT_NE(promises.ValueToPropose(Slot(6)), nullptr);
 }
 
 TEST(PromisesTest, WithholdsChosenSlotWithoutLocalVote) {
-  Acceptor acceptor(At(3), {}, 100);
-  ASSERT_TRUE(acceptor.OnAccept({At(4), Slot(2), ValueOf("a"), Slot()}, Slot()));
-  const std::map<Slot, Value> known = {{Slot(2), ValueOf("a")}, {Slot(3), ValueOf("b")}};
-  const auto result = acceptor.OnPrepare({At(9), Slot()}, Slot(), known, 100);
+  Acceptor acceptor(BallotOf(3), {}, 100);
+  ASSERT_TRUE(acceptor.OnAccept({BallotOf(4), Slot(2), ValueOf("a"), Slot()}, Slot()));
+  const std::map<Slot, Value> chosen_values = {{Slot(2), ValueOf("a")}, {Slot(3), ValueOf("b")}};
+  const auto result = acceptor.OnPrepare({BallotOf(9), Slot()}, Slot(), chosen_values, 100);
   const auto& promise = std::get<Promise>(result.reply);
   ASSERT_EQ(promise.withheld.size(), 1u);
   EXPECT_EQ(promise.withheld[0].first, Slot(3));
@@ -95,72 +96,75 @@ TEST(PromisesTest, WithholdsChosenSlotWithoutLocalVote) {
 
 // A promise stays small no matter how many unknown votes and chosen slots alternate in the log.
 TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
-  Acceptor acceptor(At(3), {}, 100);
-  std::vector<UnknownVote> unknown;
-  std::map<Slot, Value> known;
+  Acceptor acceptor(BallotOf(3), {}, 100);
+  std::vector<UnknownVote> unknown_votes;
+  std::map<Slot, Value> chosen_values;
   for (uint64_t slot = 3; slot <= 20'000; ++slot) {
-    if (slot % 2 == 0) unknown.push_back({Slot(slot), At(3)});
-    if (slot % 2 == 1) known.emplace(slot, ValueOf("a"));
+    if (slot % 2 == 0) unknown_votes.push_back({Slot(slot), BallotOf(3)});
+    if (slot % 2 == 1) chosen_values.emplace(slot, ValueOf("a"));
   }
-  acceptor.SetLostVotes(std::move(unknown), Ballot());
-  const auto result = acceptor.OnPrepare({At(9), Slot()}, Slot(), known, 100);
+  acceptor.SetLostVotes(std::move(unknown_votes), Ballot());
+  const auto result = acceptor.OnPrepare({BallotOf(9), Slot()}, Slot(), chosen_values, 100);
   const auto& promise = std::get<Promise>(result.reply);
   EXPECT_LE(promise.withheld.size(), 1024u);
   EXPECT_EQ(promise.withheld.back().last, Slot(20'000));
   EXPECT_EQ(promise.withheld.back().bound, Ballot::Max());
 }
 
-// A late promise reports a vote that the first quorum did not. The value must be re-proposed, not
-// overwritten.
+// A late promise reports a vote that none of the earlier promises reported. The value must be
+// re-proposed, not overwritten.
 TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
-  const ConfigurationHistory three(kThreeVoters);
-  Proposer proposer(&three, At(9), 128, 1 << 20);
-  proposer.OnPromise(NodeId(1), {At(9), Slot(), {}, Slot(), {}, At(3)}, Slot());
-  ASSERT_TRUE(proposer.OnPromise(NodeId(2), {At(9), Slot(), {}}, Slot()));
+  const ConfigurationHistory configurations(kThreeVoters);
+  Proposer proposer(&configurations, BallotOf(9), 128, 1 << 20);
+  proposer.OnPromise(NodeId(1), {BallotOf(9), Slot(), {}, Slot(), {}, BallotOf(3)}, Slot());
+  ASSERT_TRUE(proposer.OnPromise(NodeId(2), {BallotOf(9), Slot(), {}}, Slot()));
   EXPECT_EQ(proposer.barrier(), Slot(1));
-  proposer.OnPromise(NodeId(3), {At(9), Slot(), {{Slot(2), At(3), ValueOf("a")}}}, Slot());
+  proposer.OnPromise(NodeId(3), {BallotOf(9), Slot(), {{Slot(2), BallotOf(3), ValueOf("a")}}},
+                     Slot());
   EXPECT_EQ(proposer.barrier(), Slot(3));
-  std::vector<Value> proposed;
-  while (proposer.MustRepropose()) proposed.push_back(proposer.Repropose(Slot(), 0).value);
-  EXPECT_EQ(proposed, (std::vector<Value>{Value(), ValueOf("a"), Value()}));
+  std::vector<Value> proposed_values;
+  while (proposer.MustRepropose()) proposed_values.push_back(proposer.Repropose(Slot(), 0).value);
+  EXPECT_EQ(proposed_values, (std::vector<Value>{Value(), ValueOf("a"), Value()}));
 }
 
-// No promise would cover the slots between the proposer's watermark and the first reported slot.
+// The promise reports votes only for slots after 5. While the proposer's chosen_through is 4,
+// accepting the promise would leave slot 5 unreported.
 TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
-  const ConfigurationHistory three(kThreeVoters);
-  Proposer proposer(&three, At(9), 128, 1 << 20);
-  const Promise skipping{At(9), Slot(3), {}, Slot(5), {}, {}};
-  proposer.OnPromise(NodeId(1), skipping, Slot(4));
-  proposer.OnPromise(NodeId(2), skipping, Slot(4));
+  const ConfigurationHistory configurations(kThreeVoters);
+  Proposer proposer(&configurations, BallotOf(9), 128, 1 << 20);
+  const Promise skipping_promise{BallotOf(9), Slot(3), {}, Slot(5), {}, {}};
+  proposer.OnPromise(NodeId(1), skipping_promise, Slot(4));
+  proposer.OnPromise(NodeId(2), skipping_promise, Slot(4));
   EXPECT_FALSE(proposer.is_leader());
-  proposer.OnPromise(NodeId(1), skipping, Slot(5));
-  proposer.OnPromise(NodeId(2), skipping, Slot(5));
+  proposer.OnPromise(NodeId(1), skipping_promise, Slot(5));
+  proposer.OnPromise(NodeId(2), skipping_promise, Slot(5));
   EXPECT_TRUE(proposer.is_leader());
   EXPECT_EQ(proposer.next_slot(), Slot(6));
 }
 
-// The proposer learns more slots between the Prepare and the last promise of the quorum, which
-// comes from an acceptor with lost votes.
+// The proposer learns more slots after it sends the Prepare and before the quorum is complete. The
+// last promise comes from an acceptor with lost votes.
 TEST(PromisesTest, PlacesBarrierAboveSlotsLearnedSincePrepare) {
   const ConfigurationHistory history(kThreeVoters);
   const Ballot ballot{9, NodeId(1)};
   Proposer proposer(&history, ballot, 8, 1000);
   proposer.OnPromise(NodeId(1), {ballot, Slot(1), {}}, Slot(1));
   proposer.DiscardThrough(Slot(3));
-  Promise lossy{ballot, Slot(1), {}};
-  lossy.lost_through = {5, NodeId(2)};
-  ASSERT_TRUE(proposer.OnPromise(NodeId(2), lossy, Slot(3)));
+  Promise promise_with_lost_votes{ballot, Slot(1), {}};
+  promise_with_lost_votes.lost_through = {5, NodeId(2)};
+  ASSERT_TRUE(proposer.OnPromise(NodeId(2), promise_with_lost_votes, Slot(3)));
   EXPECT_EQ(proposer.barrier(), Slot(4));
-  EXPECT_FALSE(proposer.RecoveryComplete(Slot(3)));
+  EXPECT_FALSE(proposer.IsRecoveryComplete(Slot(3)));
 }
 
-// No reachable node knows which slots are chosen. Then the proposer learns some of them, including
-// its barrier slot, through catch-up.
+// Initially, no reachable node knows which slots are chosen. The proposer then learns through
+// catch-up that some are chosen, including its barrier slot.
 TEST(PromisesTest, AdvancesBarrierChosenByAnotherBallot) {
-  const ConfigurationHistory three(kThreeVoters);
-  Proposer proposer(&three, At(9), 8, 1000);
-  proposer.OnPromise(NodeId(1), {At(9), Slot(), {}}, Slot());
-  ASSERT_TRUE(proposer.OnPromise(NodeId(2), {At(9), Slot(), {}, Slot(), {}, At(5)}, Slot()));
+  const ConfigurationHistory configurations(kThreeVoters);
+  Proposer proposer(&configurations, BallotOf(9), 8, 1000);
+  proposer.OnPromise(NodeId(1), {BallotOf(9), Slot(), {}}, Slot());
+  ASSERT_TRUE(
+      proposer.OnPromise(NodeId(2), {BallotOf(9), Slot(), {}, Slot(), {}, BallotOf(5)}, Slot()));
   EXPECT_EQ(proposer.barrier(), Slot(1));
   proposer.DiscardThrough(Slot(2));
   EXPECT_EQ(proposer.barrier(), Slot(3));
@@ -169,26 +173,26 @@ TEST(PromisesTest, AdvancesBarrierChosenByAnotherBallot) {
 // The acceptor's votes do not fit in one promise. The leader requests the rest as it makes
 // progress, without waiting for a tick.
 TEST(PromisesTest, LeaderRequestsWithheldVotes) {
-  constexpr int kVotes = 50;
-  RecoveredState voted = VoterState(At(1, 3));
-  for (uint64_t slot = 1; slot <= kVotes; ++slot) {
-    voted.accepted.push_back({Slot(slot), At(1, 3), ValueOf("a")});
+  constexpr int kNumVotes = 50;
+  RecoveredState state_with_votes = VoterState(BallotOf(1, 3));
+  for (uint64_t slot = 1; slot <= kNumVotes; ++slot) {
+    state_with_votes.accepted.push_back({Slot(slot), BallotOf(1, 3), ValueOf("a")});
   }
   ReplicaOptions one_vote_per_promise;
   one_vote_per_promise.max_promise_bytes = 1;
-  ReplicaHarness voter(2, std::move(voted), one_vote_per_promise);
-  ReplicaHarness leader(1, VoterState(At(1, 3)));
+  ReplicaHarness voter(2, std::move(state_with_votes), one_vote_per_promise);
+  ReplicaHarness leader(1, VoterState(BallotOf(1, 3)));
   while (leader->status().role != Role::kPreVoting) leader->Tick();
 
   // The pre-vote takes one round trip and each vote takes two. The barrier is sent with the last
   // vote.
-  for (int trip = 0; trip < 1 + 2 * kVotes; ++trip) {
-    ASSERT_FALSE(leader->status().leader_serving) << trip;
+  for (int round_trip = 0; round_trip < 1 + 2 * kNumVotes; ++round_trip) {
+    ASSERT_FALSE(leader->status().leader_serving) << round_trip;
     for (Message& message : leader.ProcessReady()) voter->Step(std::move(message));
     for (Message& message : voter.ProcessReady()) leader->Step(std::move(message));
   }
   EXPECT_TRUE(leader->status().leader_serving);
-  EXPECT_EQ(leader->status().chosen_through, Slot(kVotes + 1));
+  EXPECT_EQ(leader->status().chosen_through, Slot(kNumVotes + 1));
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
 // Tests for a single replica with a corrupt log. The rules are those of Alagappan et al.,
 // "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018), section 3, adapted to ballots.
-// tests/scenarios and the corruption matrix cover whole clusters.
+// Whole clusters are covered by tests/scenarios and tests/sim/corruption.
 #include <gtest/gtest.h>
 
 #include <utility>
@@ -14,27 +14,28 @@ namespace {
 
 // A late Accept from a deposed leader must not overwrite a chosen value above a gap in the log.
 TEST(RepairTest, IgnoresConflictingAcceptForChosenSlotAboveGap) {
-  for (const bool same : {true, false}) {
-    RecoveredState recovered = VoterState(At(3));
-    recovered.unknown = {{Slot(1), Ballot()}};
+  for (const bool is_same_value : {true, false}) {
+    RecoveredState recovered = VoterState(BallotOf(3));
+    recovered.lost_votes = {{Slot(1), Ballot()}};
     recovered.chosen = {{Slot(2), ValueOf("x")}};
     ReplicaHarness replica(1, std::move(recovered));
-    replica.Receive(2, Accept{{7, NodeId(2)}, Slot(2), ValueOf(same ? "x" : "y"), Slot()});
-    EXPECT_EQ(replica->TakeReady().records.empty(), !same);
+    replica.Receive(2, Accept{{7, NodeId(2)}, Slot(2), ValueOf(is_same_value ? "x" : "y"), Slot()});
+    EXPECT_EQ(replica->TakeReady().records.empty(), !is_same_value);
   }
 }
 
-// The watermark proves that the value is chosen, but the log still marks the slot as lost. Without
-// a new record, the slot would be unknown after the next restart and unavailable for catch-up.
+// The leader's watermark (chosen_through) proves that the value is chosen, but the log still marks
+// the slot as lost. Without a new record, the slot would be unknown after the next restart and
+// unavailable for catch-up.
 TEST(RepairTest, RelearnsSuspectSlotDespiteWatermark) {
-  for (const bool suspect : {false, true}) {
-    RecoveredState recovered = VoterState(At(3));
-    recovered.accepted = {{Slot(1), At(3), ValueOf("x")}};
-    if (suspect) recovered.unknown = {{Slot(1), Ballot()}};
+  for (const bool is_suspect : {false, true}) {
+    RecoveredState recovered = VoterState(BallotOf(3));
+    recovered.accepted = {{Slot(1), BallotOf(3), ValueOf("x")}};
+    if (is_suspect) recovered.lost_votes = {{Slot(1), Ballot()}};
     ReplicaHarness replica(2, std::move(recovered));
-    replica.Receive(1, Heartbeat{At(3), Slot(1), 0, Slot(), false});
-    EXPECT_EQ(replica->status().chosen_through, suspect ? Slot() : Slot(1));
-    if (!suspect) continue;
+    replica.Receive(1, Heartbeat{BallotOf(3), Slot(1), 0, Slot(), false});
+    EXPECT_EQ(replica->status().chosen_through, is_suspect ? Slot() : Slot(1));
+    if (!is_suspect) continue;
     replica.Receive(1, Learned{{{Slot(1), ValueOf("x")}}, Slot(1)});
     const Ready ready = replica->TakeReady();
     ASSERT_EQ(ready.records.size(), 1u);
@@ -43,10 +44,10 @@ TEST(RepairTest, RelearnsSuspectSlotDespiteWatermark) {
 }
 
 TEST(RepairTest, NewVoteReplacesLostVote) {
-  Acceptor acceptor(At(3), {}, 100);
-  acceptor.SetLostVotes({{Slot(1), At(3)}, {Slot(2), At(3)}}, Ballot());
-  ASSERT_TRUE(acceptor.OnAccept({At(5), Slot(1), ValueOf("a"), Slot()}, Slot()));
-  const auto response = acceptor.OnPrepare({At(9), Slot()}, Slot(), {}, 100);
+  Acceptor acceptor(BallotOf(3), {}, 100);
+  acceptor.SetLostVotes({{Slot(1), BallotOf(3)}, {Slot(2), BallotOf(3)}}, Ballot());
+  ASSERT_TRUE(acceptor.OnAccept({BallotOf(5), Slot(1), ValueOf("a"), Slot()}, Slot()));
+  const auto response = acceptor.OnPrepare({BallotOf(9), Slot()}, Slot(), {}, 100);
   const auto& promise = std::get<Promise>(response.reply);
   ASSERT_EQ(promise.withheld.size(), 1u);
   EXPECT_EQ(promise.withheld[0].first, Slot(2));
@@ -55,8 +56,8 @@ TEST(RepairTest, NewVoteReplacesLostVote) {
 // A lost vote may have helped choose a value that only the leader still knows. If the replica
 // stopped reporting the loss and the leader failed, that value could be overwritten.
 TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
-  RecoveredState recovered = VoterState(At(3));
-  recovered.lost_through = At(3);
+  RecoveredState recovered = VoterState(BallotOf(3));
+  recovered.lost_through = BallotOf(3);
   ReplicaHarness replica(1, std::move(recovered));
   uint64_t round = 5;
   const auto lost_through = [&] {
@@ -64,8 +65,9 @@ TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
     return std::get<Promise>(replica.ProcessReady().back().body).lost_through;
   };
   replica.Receive(2, Heartbeat{{5, NodeId(2)}, Slot(2), 1, Slot(), /*serves=*/true});
-  EXPECT_EQ(lost_through(), At(3));
-  // Slots chosen later are not required. Otherwise the replica might never catch up under load.
+  EXPECT_EQ(lost_through(), BallotOf(3));
+  // The replica need not learn slots that are chosen later. Otherwise it might never catch up under
+  // load.
   replica.Receive(3, Heartbeat{{round, NodeId(3)}, Slot(9), 1, Slot(), /*serves=*/true});
   replica.Receive(2, Learned{{{Slot(1), ValueOf("a")}, {Slot(2), ValueOf("b")}}, Slot(2)});
   EXPECT_EQ(lost_through(), Ballot());
@@ -73,18 +75,19 @@ TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
 
 // A leader at the same ballot has not run phase 1 since the votes were lost.
 TEST(RepairTest, LeaderAtSameBallotDoesNotClearLostVotes) {
-  RecoveredState recovered = VoterState(At(3));
-  recovered.lost_through = At(3);
+  RecoveredState recovered = VoterState(BallotOf(3));
+  recovered.lost_through = BallotOf(3);
   ReplicaHarness replica(2, std::move(recovered));
-  replica.Receive(1, Heartbeat{At(3), Slot(), 1, Slot(), /*serves=*/true});
-  EXPECT_EQ(std::get<HeartbeatReply>(replica.ProcessReady().back().body).lost_through, At(3));
+  replica.Receive(1, Heartbeat{BallotOf(3), Slot(), 1, Slot(), /*serves=*/true});
+  EXPECT_EQ(std::get<HeartbeatReply>(replica.ProcessReady().back().body).lost_through, BallotOf(3));
 }
 
-// Otherwise the log would still hold the older vote and serve it to peers after the next restart.
+// The learned value must be logged. Otherwise the log would still hold the older vote and serve it
+// to peers after the next restart.
 TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
-  RecoveredState recovered = VoterState(At(3));
-  recovered.accepted = {{Slot(1), At(1), ValueOf("a")}};
-  recovered.unknown = {{Slot(1), At(3)}};
+  RecoveredState recovered = VoterState(BallotOf(3));
+  recovered.accepted = {{Slot(1), BallotOf(1), ValueOf("a")}};
+  recovered.lost_votes = {{Slot(1), BallotOf(3)}};
   ReplicaHarness replica(1, std::move(recovered));
   replica.Receive(2, Learned{{{Slot(1), ValueOf("a")}}, Slot(1)});
   const Ready ready = replica->TakeReady();
@@ -92,8 +95,8 @@ TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
   EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0].body));
 }
 
-// The state engine is lost, and the log is intact but truncated. The node still votes, reports the
-// truncated slots as chosen and waits for a snapshot.
+// The state machine's data is lost, and the log is intact but truncated. The node still votes,
+// reports the truncated slots as chosen and waits for a snapshot.
 TEST(RepairTest, PromiseReportsVoteFloorAfterStateLoss) {
   RecoveredState recovered = VoterState();
   recovered.vote_floor = Slot(10);

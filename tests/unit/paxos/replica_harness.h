@@ -41,7 +41,7 @@ class ReplicaHarness {
       for (auto* messages : {&ready.messages, &ready.messages_after_sync}) {
         for (Message& message : *messages) sent.push_back(std::move(message));
       }
-      if (ready.token != 0) replica_->Persisted(ready.token);
+      if (ready.token != 0) replica_->OnPersisted(ready.token);
     }
     return sent;
   }

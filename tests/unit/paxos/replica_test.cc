@@ -15,13 +15,13 @@ namespace synod::paxos {
 namespace {
 
 template <class Body>
-std::vector<Body> Sent(const std::vector<Message>& messages, NodeId to) {
-  std::vector<Body> found;
+std::vector<Body> MessagesSentTo(const std::vector<Message>& messages, NodeId to) {
+  std::vector<Body> matches;
   for (const Message& message : messages) {
     const auto* body = std::get_if<Body>(&message.body);
-    if (body != nullptr && message.to == to) found.push_back(*body);
+    if (body != nullptr && message.to == to) matches.push_back(*body);
   }
-  return found;
+  return matches;
 }
 
 TEST(ReplicaTest, RejectsRequestsWithoutLeader) {
@@ -44,28 +44,29 @@ TEST(ReplicaTest, RejectsRequestsOverLimits) {
 
 TEST(ReplicaTest, IgnoresBallotThatDoesNotMatchSender) {
   ReplicaHarness replica(1);
-  const Ballot own{1000, NodeId(1)};
-  replica.Receive(2, Prepare{own, Slot()});
-  replica.Receive(2, Accept{own, Slot(9), Value(), Slot(8)});
-  replica.Receive(2, Heartbeat{own, Slot(9), 0, Slot(), false});
+  const Ballot receiver_ballot{1000, NodeId(1)};
+  replica.Receive(2, Prepare{receiver_ballot, Slot()});
+  replica.Receive(2, Accept{receiver_ballot, Slot(9), Value(), Slot(8)});
+  replica.Receive(2, Heartbeat{receiver_ballot, Slot(9), 0, Slot(), false});
   EXPECT_EQ(replica->status().promised, Ballot());
   EXPECT_EQ(replica->status().leader_ballot, Ballot());
 }
 
-// The state may be lost after all members listed in the flags have left the cluster.
+// A node may lose its state after all members listed in its command-line flags have left the
+// cluster. It must then catch up from a node that contacts it.
 TEST(ReplicaTest, AddsSenderToContactsWhenStateIsMissing) {
-  RecoveredState lost;
-  lost.contacts = {NodeId(2)};
-  ReplicaHarness replica(1, std::move(lost));
+  RecoveredState empty_state;
+  empty_state.contacts = {NodeId(2)};
+  ReplicaHarness replica(1, std::move(empty_state));
   replica.Receive(5, Heartbeat{{2, NodeId(5)}, Slot(9), 0, Slot(), false});
-  std::set<NodeId> queried;
+  std::set<NodeId> queried_peers;
   for (int tick = 0; tick < 20; ++tick) {
     replica->Tick();
     for (const Message& message : replica.ProcessReady()) {
-      if (std::holds_alternative<LearnRequest>(message.body)) queried.insert(message.to);
+      if (std::holds_alternative<LearnRequest>(message.body)) queried_peers.insert(message.to);
     }
   }
-  EXPECT_EQ(queried, (std::set{NodeId(2), NodeId(5)}));
+  EXPECT_EQ(queried_peers, (std::set{NodeId(2), NodeId(5)}));
 }
 
 TEST(ReplicaTest, DropsMessagesForOtherGroups) {
@@ -82,16 +83,17 @@ TEST(ReplicaTest, ReportsAndNeverProposesRejectedForwards) {
   const Forward forward{ballot, 1, 1, {{{NodeId(2), 7}, "a"}, {{NodeId(2), 8}, "b"}}};
   replica->SetRejectCommands(true);
   replica.Receive(2, forward);
-  const std::vector<Rejection> rejections = Sent<Rejection>(replica.ProcessReady(), NodeId(2));
+  const std::vector<Rejection> rejections =
+      MessagesSentTo<Rejection>(replica.ProcessReady(), NodeId(2));
   ASSERT_EQ(rejections.size(), 1u);
   EXPECT_EQ(rejections[0].sequences, (std::vector<uint64_t>{7, 8}));
 
   replica->SetRejectCommands(false);
   replica.Receive(2, forward);
   replica.Receive(2, Forward{ballot, 1, 2, {{{NodeId(2), 9}, "c"}}});
-  const std::vector<Accept> accepts = Sent<Accept>(replica.ProcessReady(), NodeId(2));
+  const std::vector<Accept> accepts = MessagesSentTo<Accept>(replica.ProcessReady(), NodeId(2));
   ASSERT_EQ(accepts.size(), 1u);
-  EXPECT_EQ(accepts[0].value, Value::OfCommands({{{NodeId(2), 9}, "c"}}));
+  EXPECT_EQ(accepts[0].value, Value::FromCommands({{{NodeId(2), 9}, "c"}}));
 }
 
 TEST(ReplicaTest, FollowerReadRequestConfirmsLeadership) {
@@ -101,11 +103,11 @@ TEST(ReplicaTest, FollowerReadRequestConfirmsLeadership) {
   replica.Receive(2, Accepted{ballot, Slot(1)});
   const auto count_replies = [&](uint64_t from, const ReadRequest& request) {
     replica.Receive(from, request);
-    return Sent<ReadReply>(replica.ProcessReady(), NodeId(from)).size();
+    return MessagesSentTo<ReadReply>(replica.ProcessReady(), NodeId(from)).size();
   };
   EXPECT_EQ(count_replies(2, {ballot, 1, true}), 1u);
   EXPECT_EQ(count_replies(2, {ballot, 2, false}), 0u) << "the follower may have lost a promise";
-  EXPECT_EQ(count_replies(2, {At(ballot.round + 1, 3), 3, true}), 0u)
+  EXPECT_EQ(count_replies(2, {BallotOf(ballot.round + 1, 3), 3, true}), 0u)
       << "the follower has a different leader";
   EXPECT_EQ(count_replies(4, {ballot, 4, true}), 0u) << "the sender is not a voter";
 }

@@ -15,12 +15,12 @@ namespace synod::paxos {
 inline const Configuration kThreeVoters =
     testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)});
 
-inline Ballot At(uint64_t round, uint64_t node = 1) {
+inline Ballot BallotOf(uint64_t round, uint64_t node = 1) {
   return {round, NodeId(node)};
 }
 
 inline Value ValueOf(const std::string& payload) {
-  return Value::OfCommands({{{NodeId(1), 1}, payload}});
+  return Value::FromCommands({{{NodeId(1), 1}, payload}});
 }
 
 }  // namespace synod::paxos

@@ -9,7 +9,7 @@ namespace synod::paxos {
 namespace {
 
 TEST(ValueTest, CommandsRoundTrip) {
-  const Value value = Value::OfCommands({{{NodeId(1), 7}, "a"}, {{NodeId(2), 8}, ""}});
+  const Value value = Value::FromCommands({{{NodeId(1), 7}, "a"}, {{NodeId(2), 8}, ""}});
   const auto parsed = Value::Parse(std::string(value.bytes().data(), value.bytes().size()));
   ASSERT_TRUE(parsed.ok());
   const std::vector<CommandView> commands = parsed->Commands();
@@ -33,7 +33,7 @@ TEST(ValueTest, RejectsMalformedInput) {
 }
 
 TEST(ValueTest, RejectsTruncatedInput) {
-  const Value value = Value::OfCommands({{{NodeId(1), 7}, "abc"}, {{NodeId(2), 8}, "de"}});
+  const Value value = Value::FromCommands({{{NodeId(1), 7}, "abc"}, {{NodeId(2), 8}, "de"}});
   const std::string bytes(value.bytes().data(), value.bytes().size());
   for (size_t size = 1; size < bytes.size(); ++size) {
     const auto parsed = Value::Parse(bytes.substr(0, size));

@@ -17,7 +17,7 @@ using Kind = LeaseResult::Kind;
 
 std::future<LeaseResult> Query(LeaseLink& link, NodeId leader, int64_t id) {
   const auto result = std::make_shared<std::promise<LeaseResult>>();
-  link.Query(leader, {.id = id, .renew = true, .grant = 3},
+  link.Query(leader, {.id = id, .renew = true, .grant_id = 3},
              [result](LeaseResult received) { result->set_value(received); });
   return result->get_future();
 }
@@ -31,17 +31,17 @@ TEST(LeaseLinkTest, BatchesQueriesQueuedDuringCall) {
   ASSERT_EQ(call.queries.size(), 1u);
   EXPECT_EQ(call.queries[0].id, -7);
   EXPECT_TRUE(call.queries[0].renew);
-  EXPECT_EQ(call.queries[0].grant, 3);
+  EXPECT_EQ(call.queries[0].grant_id, 3);
   auto second = Query(link, leader.id(), 8);
   auto third = Query(link, leader.id(), 9);
-  call.done({{Kind::kSeconds, 60}});
-  EXPECT_EQ(first.get(), (LeaseResult{Kind::kSeconds, 60}));
+  call.done({{Kind::kOk, 60}});
+  EXPECT_EQ(first.get(), (LeaseResult{Kind::kOk, 60}));
 
-  const PeerNode::LeaseCall next = leader.TakeLeaseCall();
-  ASSERT_EQ(next.queries.size(), 2u);
-  EXPECT_EQ(next.queries[1].id, 9);
-  next.done({{Kind::kNoLease, 0}, {Kind::kRetry, 0}});
-  EXPECT_EQ(second.get(), (LeaseResult{Kind::kNoLease, 0}));
+  const PeerNode::LeaseCall next_call = leader.TakeLeaseCall();
+  ASSERT_EQ(next_call.queries.size(), 2u);
+  EXPECT_EQ(next_call.queries[1].id, 9);
+  next_call.done({{Kind::kNotFound, 0}, {Kind::kRetry, 0}});
+  EXPECT_EQ(second.get(), (LeaseResult{Kind::kNotFound, 0}));
   EXPECT_EQ(third.get(), LeaseResult());
 }
 
@@ -56,7 +56,7 @@ TEST(LeaseLinkTest, ReturnsRetryOnFailedCall) {
   const PeerNode::LeaseCall call = leader->TakeLeaseCall();
   leader.reset();
   EXPECT_EQ(result.get(), LeaseResult()) << "the connection ended";
-  call.done({{Kind::kSeconds, 60}});  // Must be safe after the transport is destroyed.
+  call.done({{Kind::kOk, 60}});  // Must be safe after the transport is destroyed.
 }
 
 TEST(LeaseLinkTest, ReturnsRetryOnTimeout) {

@@ -24,22 +24,22 @@ const group::MemberChange kAddMember = group::AddMember{{"http://new:1"}, false}
 
 TEST(JoinCallTest, ReturnsIdsOfKnownMember) {
   PeerNode a(1);
-  const auto known = RequestJoin(a.url(), nullptr, {"http://known:1"}, kPeerTestTimeout);
-  ASSERT_TRUE(known.ok()) << known.status();
-  EXPECT_EQ(known->cluster, kCluster);
-  EXPECT_EQ(known->member, NodeId(77));
-  EXPECT_EQ(known->configuration_version, 5u);
-  ASSERT_EQ(known->members.size(), 1u);
-  EXPECT_EQ(known->members[0].peer_urls, std::vector<std::string>{"http://a:1"});
+  const auto join_result = RequestJoin(a.url(), nullptr, {"http://known:1"}, kPeerTestTimeout);
+  ASSERT_TRUE(join_result.ok()) << join_result.status();
+  EXPECT_EQ(join_result->cluster, kCluster);
+  EXPECT_EQ(join_result->member, NodeId(77));
+  EXPECT_EQ(join_result->configuration_version, 5u);
+  ASSERT_EQ(join_result->members.size(), 1u);
+  EXPECT_EQ(join_result->members[0].peer_urls, std::vector<std::string>{"http://a:1"});
   EXPECT_TRUE(absl::IsNotFound(
       RequestJoin(a.url(), nullptr, {"http://other:1"}, kPeerTestTimeout).status()));
 }
 
 TEST(JoinCallTest, ResolvesNamesAndReportsConnectErrors) {
   PeerNode a(1);
-  const Url by_name{"http", {"localhost", a.transport().port()}};
-  EXPECT_TRUE(RequestJoin(by_name, nullptr, {"http://known:1"}, kPeerTestTimeout).ok());
-  EXPECT_EQ(RequestJoin(kDeadUrl, nullptr, {"http://known:1"}, kPeerTestTimeout).status(),
+  const Url hostname_url{"http", {"localhost", a.transport().port()}};
+  EXPECT_TRUE(RequestJoin(hostname_url, nullptr, {"http://known:1"}, kPeerTestTimeout).ok());
+  EXPECT_EQ(RequestJoin(kUnreachableUrl, nullptr, {"http://known:1"}, kPeerTestTimeout).status(),
             absl::UnavailableError("Connection refused"));
 }
 
@@ -61,17 +61,17 @@ INSTANTIATE_TEST_SUITE_P(, PeerCallsTest, ::testing::Bool(),
 
 TEST_P(PeerCallsTest, SendsSnapshotFromAnyPosition) {
   std::string files;
-  const auto fetch = [&](group::SnapshotPosition from) {
+  const auto fetch = [&](group::SnapshotPosition start_position) {
     files.clear();
-    bool begun = false;
-    return FetchSnapshot(callee(), {Slot(3), from},
+    bool descriptor_received = false;
+    return FetchSnapshot(callee(), {Slot(3), start_position},
                          {[&](absl::string_view descriptor) {
                             EXPECT_EQ(descriptor, "three files");
-                            EXPECT_FALSE(std::exchange(begun, true));
+                            EXPECT_FALSE(std::exchange(descriptor_received, true));
                             return absl::OkStatus();
                           },
                           [&](uint32_t file, uint64_t offset, absl::string_view data) {
-                            EXPECT_TRUE(begun);
+                            EXPECT_TRUE(descriptor_received);
                             EXPECT_EQ(kSnapshotFiles[file].substr(offset, data.size()), data);
                             absl::StrAppend(&files, data);
                             return absl::OkStatus();
@@ -111,18 +111,18 @@ TEST_P(PeerCallsTest, StalledSnapshotReceiverThrottlesSenderButNotHeartbeats) {
 }
 
 TEST_P(PeerCallsTest, HashesStore) {
-  const auto hash = FetchHash(callee(), kHashed.revision, kPeerTestTimeout, kNeverCancelled);
+  const auto hash = FetchHash(callee(), kStoreHash.revision, kPeerTestTimeout, kNeverCancelled);
   ASSERT_TRUE(hash.ok()) << hash.status();
-  EXPECT_EQ(hash->hash, kHashed.hash);
-  EXPECT_EQ(hash->compact_revision, kHashed.compact_revision);
-  EXPECT_EQ(hash->revision, kHashed.revision);
+  EXPECT_EQ(hash->hash, kStoreHash.hash);
+  EXPECT_EQ(hash->compact_revision, kStoreHash.compact_revision);
+  EXPECT_EQ(hash->revision, kStoreHash.revision);
   EXPECT_TRUE(
       absl::IsOutOfRange(FetchHash(callee(), 9, kPeerTestTimeout, kNeverCancelled).status()));
 }
 
 TEST_P(PeerCallsTest, RejectsHashFormatMismatch) {
   paxos::v1::Request request;
-  request.mutable_hash_store()->set_revision(kHashed.revision);
+  request.mutable_hash_store()->set_revision(kStoreHash.revision);
   request.mutable_hash_store()->set_form(kv::kHashVersion + 1);
   const auto result = std::make_shared<std::promise<absl::Status>>();
   caller_.transport().Call(callee_.id(), request, [result](const auto& response) {
@@ -146,7 +146,7 @@ TEST_P(PeerCallsTest, OnlyLeaderAcceptsMembershipChange) {
   callee_.BecomeLeader();
   const auto outcome = ForwardMemberChange(callee(), kAddMember, kPeerTestTimeout, kNeverCancelled);
   ASSERT_TRUE(outcome.ok()) << outcome.status();
-  EXPECT_EQ(outcome->added, NodeId(9));
+  EXPECT_EQ(outcome->added_id, NodeId(9));
   ASSERT_EQ(outcome->members.size(), 1u);
   EXPECT_EQ(outcome->members[0].peer_urls, std::vector<std::string>{"http://new:1"});
   EXPECT_TRUE(outcome->members[0].non_voting);
@@ -161,9 +161,9 @@ TEST_P(PeerCallsTest, LeaderValidatesUrlsOfForwardedChange) {
 }
 
 TEST_P(PeerCallsTest, UnsentChangeFailsWithFailedPrecondition) {
-  const Callee unknown{&caller_.transport(), NodeId(7)};
+  const Callee unknown_callee{&caller_.transport(), NodeId(7)};
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      ForwardMemberChange(unknown, kAddMember, kPeerTestTimeout, kNeverCancelled).status()));
+      ForwardMemberChange(unknown_callee, kAddMember, kPeerTestTimeout, kNeverCancelled).status()));
 }
 
 // Shutdown must not wait for an unresponsive leader.
@@ -183,12 +183,13 @@ TEST_P(PeerCallsTest, RemovedMemberReceivesRemovalResponse) {
     return ForwardMemberChange(callee(), group::RemoveMember{caller_.id()}, kPeerTestTimeout,
                                kNeverCancelled);
   });
-  const group::MembersDone respond = callee_.TakeHeldChange();
+  const group::MemberChangeCallback respond = callee_.TakeHeldChange();
   ASSERT_TRUE(respond);
   callee_.transport().SetPeers({}, 2);
   respond({});
   EXPECT_TRUE(outcome.get().ok());
-  EXPECT_TRUE(testing::Await(kPeerTestTimeout, [&] { return !caller_.link(callee_.id()).ok(); }));
+  EXPECT_TRUE(
+      testing::Await(kPeerTestTimeout, [&] { return !caller_.link_status(callee_.id()).ok(); }));
 }
 
 }  // namespace

@@ -20,13 +20,13 @@ const NodeId kFrom(11);
 const NodeId kTo(22);
 const Ballot kBallot{7, NodeId(11)};
 
-Value Batch() {
-  return Value::OfCommands(
+Value MakeBatch() {
+  return Value::FromCommands(
       {{{NodeId(5), 6}, std::string("put\0a", 5)}, {{NodeId(5), 7}, std::string(3000, 'x')}});
 }
 
 // Returns at least one message of each type, covering every field.
-std::vector<MessageBody> AllKinds() {
+std::vector<MessageBody> AllMessageTypes() {
   return {
       paxos::PreVote{kBallot, Slot(3)},
       paxos::PreVoteReply{kBallot, true, Ballot{6, NodeId(22)}, Slot(4)},
@@ -41,12 +41,12 @@ std::vector<MessageBody> AllKinds() {
                      Ballot{3, NodeId(9)}},
       paxos::Promise{kBallot,
                      Slot(6),
-                     {{Slot(7), Ballot{2, NodeId(9)}, Batch()}, {Slot(9), kBallot, Value()}},
+                     {{Slot(7), Ballot{2, NodeId(9)}, MakeBatch()}, {Slot(9), kBallot, Value()}},
                      Slot(6)},
       paxos::Reject{kBallot, Ballot{9, NodeId(22)}},
-      paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)},
+      paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)},
       paxos::Accept{kBallot, Slot(8),
-                    Value::OfCommands({{{NodeId(5), 9}, "change", CommandKind::kConfiguration}}),
+                    Value::FromCommands({{{NodeId(5), 9}, "change", CommandKind::kConfiguration}}),
                     Slot()},
       paxos::Accepted{kBallot, Slot(8)},
       paxos::Heartbeat{kBallot, Slot(9), 77, Slot(2), true, Slot(3), true},
@@ -62,11 +62,11 @@ std::vector<MessageBody> AllKinds() {
       paxos::SnapshotOffer{Slot(9)},
       paxos::TakeOver{kBallot},
       paxos::Greeting{~uint64_t{5}, true, 6, true},
-      paxos::Learned{{{Slot(1), Value()}, {Slot(2), Batch()}}, Slot(30)},
+      paxos::Learned{{{Slot(1), Value()}, {Slot(2), MakeBatch()}}, Slot(30)},
   };
 }
 
-Message With(MessageBody body) {
+Message MakeMessage(MessageBody body) {
   return {GroupId(1), kFrom, kTo, std::move(body)};
 }
 
@@ -82,11 +82,11 @@ absl::StatusOr<Message> Parse(const std::string& bytes) {
   return DecodeMessage(in, kFrom, kTo);
 }
 
-TEST(PeerCodecTest, EveryKindRoundTrips) {
+TEST(PeerCodecTest, EveryMessageTypeRoundTrips) {
   std::vector<bool> seen(std::variant_size_v<MessageBody>, false);
-  for (const MessageBody& body : AllKinds()) {
+  for (const MessageBody& body : AllMessageTypes()) {
     seen[body.index()] = true;
-    const std::string bytes = Serialize(With(body));
+    const std::string bytes = Serialize(MakeMessage(body));
     const absl::StatusOr<Message> decoded = Parse(bytes);
     ASSERT_TRUE(decoded.ok()) << body.index() << ": " << decoded.status();
     EXPECT_EQ(decoded->group, GroupId(1));
@@ -96,20 +96,22 @@ TEST(PeerCodecTest, EveryKindRoundTrips) {
     // Encoding again gives the same bytes, so no field was lost or changed.
     EXPECT_EQ(Serialize(*decoded), bytes) << body.index();
   }
-  EXPECT_EQ(seen, std::vector<bool>(seen.size(), true)) << "AllKinds() is missing a message type";
+  EXPECT_EQ(seen, std::vector<bool>(seen.size(), true))
+      << "AllMessageTypes() is missing a message type";
 }
 
 TEST(PeerCodecTest, PreservesAcceptFields) {
-  const auto decoded = Parse(Serialize(With(paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)})));
+  const auto decoded =
+      Parse(Serialize(MakeMessage(paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)})));
   ASSERT_TRUE(decoded.ok());
   const auto& accept = std::get<paxos::Accept>(decoded->body);
   EXPECT_EQ(accept.ballot, kBallot);
   EXPECT_EQ(accept.slot, Slot(8));
   EXPECT_EQ(accept.chosen_through, Slot(7));
-  EXPECT_EQ(accept.value, Batch());
+  EXPECT_EQ(accept.value, MakeBatch());
 }
 
-struct BadCase {
+struct InvalidMessageCase {
   const char* name;
   MessageBody body;                                  // A valid message body.
   std::function<void(paxos::v1::Message&)> corrupt;  // Makes the encoded message invalid.
@@ -117,14 +119,14 @@ struct BadCase {
 
 TEST(PeerCodecTest, RejectsInvalidMessages) {
   constexpr uint64_t kHuge = uint64_t{1} << 62;
-  const MessageBody accept = paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)};
+  const MessageBody accept = paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)};
   const MessageBody promise = paxos::Promise{
       kBallot, Slot(6), {{Slot(8), kBallot, Value()}, {Slot(10), kBallot, Value()}}, Slot(7)};
-  const MessageBody repair = paxos::Promise{
+  const MessageBody promise_with_withheld = paxos::Promise{
       kBallot, Slot(6), {}, Slot(7), {{Slot(8), Slot(9), kBallot}, {Slot(10), Slot(10), kBallot}}};
   const MessageBody learned = paxos::Learned{{{Slot(1), Value()}, {Slot(2), Value()}}, Slot(3)};
   const MessageBody forward = paxos::Forward{kBallot, 1, 3, {Command{{NodeId(5), 8}, "p"}}};
-  const BadCase cases[] = {
+  const InvalidMessageCase cases[] = {
       {"no group", accept, [](auto& m) { m.set_group(0); }},
       {"no body", accept, [](auto& m) { m.clear_body(); }},
       {"no ballot", accept, [](auto& m) { m.mutable_accept()->clear_ballot(); }},
@@ -134,7 +136,8 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
        [](auto& m) { m.mutable_accept()->mutable_ballot()->set_round(kHuge); }},
       {"no slot", accept, [](auto& m) { m.mutable_accept()->set_slot(0); }},
       {"huge slot", accept, [](auto& m) { m.mutable_accept()->set_slot(kHuge); }},
-      {"huge watermark", accept, [](auto& m) { m.mutable_accept()->set_chosen_through(~0ull); }},
+      {"huge chosen_through", accept,
+       [](auto& m) { m.mutable_accept()->set_chosen_through(~0ull); }},
       {"no value", accept, [](auto& m) { m.mutable_accept()->clear_value(); }},
       {"bad value kind", accept, [](auto& m) { m.mutable_accept()->set_value("\x7f"); }},
       {"truncated value", accept, [](auto& m) { m.mutable_accept()->mutable_value()->pop_back(); }},
@@ -144,7 +147,7 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
        [](auto& m) { m.mutable_reject()->clear_promised(); }},
       {"promise with a vote below the reported range", promise,
        [](auto& m) { m.mutable_promise()->set_reported_above(8); }},
-      {"promise with a reported range below its watermark", promise,
+      {"promise with a reported range below chosen_through", promise,
        [](auto& m) { m.mutable_promise()->set_reported_above(5); }},
       {"promise out of order", promise,
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->set_slot(8); }},
@@ -152,13 +155,13 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->clear_ballot(); }},
       {"promise with bad value", promise,
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->set_value(""); }},
-      {"promise with overlapping withheld ranges", repair,
+      {"promise with overlapping withheld ranges", promise_with_withheld,
        [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_first(9); }},
-      {"promise with an inverted withheld range", repair,
+      {"promise with an inverted withheld range", promise_with_withheld,
        [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_last(9); }},
-      {"promise with an unbounded withheld range", repair,
+      {"promise with an unbounded withheld range", promise_with_withheld,
        [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_last(kHuge); }},
-      {"promise with a withheld vote below the reported range", repair,
+      {"promise with a withheld vote below the reported range", promise_with_withheld,
        [](auto& m) { m.mutable_promise()->mutable_withheld(0)->set_first(7); }},
       {"learned with a gap", learned,
        [](auto& m) { m.mutable_learned()->mutable_values(1)->set_slot(3); }},
@@ -171,38 +174,39 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
       {"greeting without incarnation", paxos::Greeting{5, true, 6, true},
        [](auto& m) { m.mutable_greeting()->set_incarnation(0); }},
   };
-  for (const BadCase& bad : cases) {
+  for (const InvalidMessageCase& test_case : cases) {
     paxos::v1::Message encoded;
-    EncodeMessage(With(bad.body), encoded);
-    paxos::v1::Message intact = encoded;
-    EXPECT_TRUE(DecodeMessage(intact, kFrom, kTo).ok()) << bad.name;
-    bad.corrupt(encoded);
+    EncodeMessage(MakeMessage(test_case.body), encoded);
+    paxos::v1::Message valid_message = encoded;
+    EXPECT_TRUE(DecodeMessage(valid_message, kFrom, kTo).ok()) << test_case.name;
+    test_case.corrupt(encoded);
     EXPECT_EQ(DecodeMessage(encoded, kFrom, kTo).status().code(),
               absl::StatusCode::kInvalidArgument)
-        << bad.name;
+        << test_case.name;
   }
 }
 
 TEST(PeerCodecTest, RejectsTruncatedAndUnknownMessages) {
   // Truncation at any point must be rejected.
-  const std::string encoded = Serialize(With(paxos::Accept{kBallot, Slot(8), Batch(), Slot(7)}));
+  const std::string encoded =
+      Serialize(MakeMessage(paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)}));
   for (size_t size = 0; size < encoded.size(); size += 7) {
     EXPECT_EQ(Parse(encoded.substr(0, size)).status().code(), absl::StatusCode::kInvalidArgument)
         << size;
   }
   // A message type from a future release: field 99, length 1.
-  const std::string unknown("\x08\x01\x9a\x06\x01x", 6);
-  const absl::Status status = Parse(unknown).status();
+  const std::string unknown_message("\x08\x01\x9a\x06\x01x", 6);
+  const absl::Status status = Parse(unknown_message).status();
   EXPECT_EQ(status.code(), absl::StatusCode::kInvalidArgument);
   EXPECT_NE(status.message().find("unknown kind"), absl::string_view::npos) << status;
 }
 
 TEST(PeerCodecTest, SizeOfApproximatesWireSize) {
-  for (const MessageBody& body : AllKinds()) {
-    const size_t exact = Serialize(With(body)).size();
-    const size_t estimate = SizeOf(With(body));
-    EXPECT_GE(estimate, exact) << body.index();
-    EXPECT_LE(estimate, exact + 200) << body.index();
+  for (const MessageBody& body : AllMessageTypes()) {
+    const size_t exact_bytes = Serialize(MakeMessage(body)).size();
+    const size_t estimated_bytes = SizeOf(MakeMessage(body));
+    EXPECT_GE(estimated_bytes, exact_bytes) << body.index();
+    EXPECT_LE(estimated_bytes, exact_bytes + 200) << body.index();
   }
 }
 

@@ -32,10 +32,10 @@ TEST(PeerLinkTest, ReconnectsToRestartedPeerPromptly) {
   a.transport().Send({Heartbeat(a.id(), NodeId(2), 1)});  // Dropped.
 
   b = std::make_unique<PeerNode>(2, [&](auto& options) { options.listen = address; });
-  const absl::Time restarted = absl::Now();
-  b->transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
+  const absl::Time restart_time = absl::Now();
+  b->transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kOk));
-  EXPECT_LT(absl::Now() - restarted, absl::Seconds(3));  // 1 s plus slack for a loaded machine.
+  EXPECT_LT(absl::Now() - restart_time, absl::Seconds(3));  // 1 s plus slack for a loaded machine.
   a.transport().Send({Heartbeat(a.id(), NodeId(2), 2)});
   ASSERT_TRUE(b->AwaitReceived(1));
   EXPECT_EQ(RoundOf(b->received()[0]), 2u);
@@ -46,8 +46,10 @@ TEST(PeerLinkTest, RejectsClusterIdMismatch) {
   ConnectBothWays(a, b);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kFailedPrecondition));
   ASSERT_TRUE(b.AwaitLink(a.id(), absl::StatusCode::kFailedPrecondition));
-  EXPECT_TRUE(absl::StrContains(a.link(b.id()).message(), "cluster c1")) << a.link(b.id());
-  EXPECT_TRUE(absl::StrContains(a.link(b.id()).message(), "belongs to bad")) << a.link(b.id());
+  EXPECT_TRUE(absl::StrContains(a.link_status(b.id()).message(), "cluster c1"))
+      << a.link_status(b.id());
+  EXPECT_TRUE(absl::StrContains(a.link_status(b.id()).message(), "belongs to bad"))
+      << a.link_status(b.id());
   a.transport().Send({Heartbeat(a.id(), b.id(), 1)});
   EXPECT_TRUE(b.received().empty());
 }
@@ -56,12 +58,12 @@ TEST(PeerLinkTest, RejectsUnknownPeersAndMisdirectedStreams) {
   PeerNode a(1), b(2), c(3);
   // Node b does not list c as a member, and node a has b's address configured for node 9.
   a.transport().SetPeers({{NodeId(9), {b.url()}}}, 1);
-  b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
+  b.transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
   c.transport().SetPeers({{b.id(), {b.url()}}}, 1);
   ASSERT_TRUE(c.AwaitLink(b.id(), absl::StatusCode::kFailedPrecondition));
-  EXPECT_TRUE(absl::StrContains(c.link(b.id()).message(), "node 3 is not a known member"));
+  EXPECT_TRUE(absl::StrContains(c.link_status(b.id()).message(), "node 3 is not a known member"));
   ASSERT_TRUE(a.AwaitLink(NodeId(9), absl::StatusCode::kFailedPrecondition));
-  EXPECT_TRUE(absl::StrContains(a.link(NodeId(9)).message(), "meant for node 9"));
+  EXPECT_TRUE(absl::StrContains(a.link_status(NodeId(9)).message(), "meant for node 9"));
 }
 
 TEST(PeerLinkTest, ClosesStreamsOfRemovedMembers) {
@@ -70,7 +72,7 @@ TEST(PeerLinkTest, ClosesStreamsOfRemovedMembers) {
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
   b.transport().SetPeers({}, 2);
   ASSERT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kNotFound));
-  EXPECT_TRUE(absl::StrContains(a.link(b.id()).message(), "node 1 has been removed"));
+  EXPECT_TRUE(absl::StrContains(a.link_status(b.id()).message(), "node 1 has been removed"));
 }
 
 // A lagging node cannot determine whether an unknown peer was removed or has just been added.
@@ -107,7 +109,7 @@ bool ExchangeHeartbeats(PeerNode& a, PeerNode& b) {
   });
 }
 
-bool AwaitReason(PeerNode& node, NodeId peer, absl::string_view text) {
+bool AwaitLinkError(PeerNode& node, NodeId peer, absl::string_view text) {
   return testing::Await(kPeerTestTimeout, [&] {
     for (const absl::Status& report : node.link_reports(peer)) {
       if (absl::StrContains(report.message(), text)) return true;
@@ -119,102 +121,102 @@ bool AwaitReason(PeerNode& node, NodeId peer, absl::string_view text) {
 TEST(PeerLinkTest, ConnectsOnSimultaneousDial) {
   for (int round = 0; round < 50; ++round) {
     PeerNode a(1), b(2);
-    std::thread other([&] { b.transport().SetPeers({{a.id(), {a.url()}}}, 1); });
+    std::thread dial_thread([&] { b.transport().SetPeers({{a.id(), {a.url()}}}, 1); });
     a.transport().SetPeers({{b.id(), {b.url()}}}, 1);
-    other.join();
+    dial_thread.join();
     ASSERT_TRUE(ExchangeHeartbeats(a, b));
   }
 }
 
-// `stale` simulates an old process that disappeared without closing its socket.
+// `stale_node` simulates an old process that disappeared without closing its socket.
 TEST(PeerLinkTest, MovedMemberReplacesStaleConnection) {
   for (const uint64_t moved_id : {1, 3}) {
-    PeerNode stationary(2), stale(moved_id), moved(moved_id);
-    stale.transport().SetPeers({{stationary.id(), {kDeadUrl}}}, 1);
-    stationary.transport().SetPeers({{stale.id(), {stale.url()}}}, 1);
-    ASSERT_TRUE(stationary.AwaitLink(stale.id(), absl::StatusCode::kOk));
+    PeerNode local_node(2), stale_node(moved_id), moved_node(moved_id);
+    stale_node.transport().SetPeers({{local_node.id(), {kUnreachableUrl}}}, 1);
+    local_node.transport().SetPeers({{stale_node.id(), {stale_node.url()}}}, 1);
+    ASSERT_TRUE(local_node.AwaitLink(stale_node.id(), absl::StatusCode::kOk));
 
-    moved.transport().SetPeers({{stationary.id(), {stationary.url()}}}, 1);
-    EXPECT_TRUE(ExchangeHeartbeats(stationary, moved));
-    EXPECT_TRUE(AwaitReason(stationary, moved.id(), "replaced"));
+    moved_node.transport().SetPeers({{local_node.id(), {local_node.url()}}}, 1);
+    EXPECT_TRUE(ExchangeHeartbeats(local_node, moved_node));
+    EXPECT_TRUE(AwaitLinkError(local_node, moved_node.id(), "replaced"));
   }
 }
 
-TEST(PeerLinkTest, BothSidesDetectSilentConnection) {
+TEST(PeerLinkTest, BothSidesDetectUnresponsiveConnection) {
   PeerNode dialer(1), acceptor(2);
   const int port = testing::FreePorts(1)[0];
   testing::DelayProxy proxy(port, acceptor.transport().port());
-  acceptor.transport().SetPeers({{dialer.id(), {kDeadUrl}}}, 1);
+  acceptor.transport().SetPeers({{dialer.id(), {kUnreachableUrl}}}, 1);
   dialer.transport().SetPeers({{acceptor.id(), {*ParseUrl("http://" + testing::Loopback(port))}}},
                               1);
   ASSERT_TRUE(acceptor.AwaitLink(dialer.id(), absl::StatusCode::kOk));
   // Keep the existing connection but prevent reconnects.
-  dialer.transport().SetPeers({{acceptor.id(), {kDeadUrl}}}, 2);
+  dialer.transport().SetPeers({{acceptor.id(), {kUnreachableUrl}}}, 2);
   proxy.Freeze();
-  EXPECT_TRUE(AwaitReason(dialer, acceptor.id(), "PING"));
-  EXPECT_TRUE(AwaitReason(acceptor, dialer.id(), "PING"));
+  EXPECT_TRUE(AwaitLinkError(dialer, acceptor.id(), "PING"));
+  EXPECT_TRUE(AwaitLinkError(acceptor, dialer.id(), "PING"));
 }
 
 TEST(PeerLinkTest, KeepsConnectionWhenPeerUrlChanges) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
-  a.transport().SetPeers({{b.id(), {kDeadUrl}}}, 2);
+  a.transport().SetPeers({{b.id(), {kUnreachableUrl}}}, 2);
   EXPECT_TRUE(ExchangeHeartbeats(a, b));
 }
 
 TEST(PeerLinkTest, TriesEveryPeerUrl) {
   PeerNode a(1), b(2);
-  b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
-  a.transport().SetPeers({{b.id(), {kDeadUrl, b.url()}}}, 1);
+  b.transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
+  a.transport().SetPeers({{b.id(), {kUnreachableUrl, b.url()}}}, 1);
   EXPECT_TRUE(a.AwaitLink(b.id(), absl::StatusCode::kOk));
 }
 
 TEST(PeerLinkTest, NeverDialsHttpsUrlInPlaintext) {
   PeerNode a(1), b(2);
-  b.transport().SetPeers({{a.id(), {kDeadUrl}}}, 1);
+  b.transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
   a.transport().SetPeers({{b.id(), {Url{"https", b.url().address}}}}, 1);
-  EXPECT_TRUE(AwaitReason(a, b.id(), "--peer-trusted-ca-file"));
+  EXPECT_TRUE(AwaitLinkError(a, b.id(), "--peer-trusted-ca-file"));
 }
 
 TEST(PeerLinkTest, HungLookupDoesNotBlockOtherPeersOrShutdown) {
-  const auto release = std::make_shared<Event>();
+  const auto unblock_lookup = std::make_shared<Event>();
   const auto hung_lookups = std::make_shared<std::atomic<int>>(0);
   PeerNode c(3);
   auto a = std::make_unique<PeerNode>(1, [&](PeerTransportOptions& options) {
     options.resolver = [=, address = c.address()](const std::string& name) {
       if (name == "hung:1") {
         ++*hung_lookups;
-        release->WaitWithTimeout(absl::InfiniteDuration());
+        unblock_lookup->WaitWithTimeout(absl::InfiniteDuration());
       }
       return Resolve(address, /*numeric_only=*/true);
     };
   });
-  c.transport().SetPeers({{a->id(), {kDeadUrl}}}, 1);
+  c.transport().SetPeers({{a->id(), {kUnreachableUrl}}}, 1);
   a->transport().SetPeers(
       {{NodeId(2), {*ParseUrl("http://hung:1")}}, {c.id(), {*ParseUrl("http://fine:1")}}}, 1);
   EXPECT_TRUE(a->AwaitLink(c.id(), absl::StatusCode::kOk));
-  EXPECT_TRUE(AwaitReason(*a, NodeId(2), "http://hung:1: name resolution has not finished"));
+  EXPECT_TRUE(AwaitLinkError(*a, NodeId(2), "http://hung:1: name resolution has not finished"));
   EXPECT_EQ(hung_lookups->load(), 1);
   a.reset();
-  release->Notify();
+  unblock_lookup->Notify();
 }
 
-TEST(PeerLinkTest, ReportsNewReasonWithSameCode) {
-  const auto resolves = std::make_shared<std::atomic<bool>>(true);
+TEST(PeerLinkTest, ReportsChangedErrorMessageWithSameStatusCode) {
+  const auto lookup_succeeds = std::make_shared<std::atomic<bool>>(true);
   PeerNode a(1, [&](PeerTransportOptions& options) {
     options.resolver = [=](const std::string&) -> NameLookup::Result {
-      if (!resolves->load()) return absl::UnavailableError("no such name");
-      return Resolve(kDeadUrl.address.ToString(), /*numeric_only=*/true);
+      if (!lookup_succeeds->load()) return absl::UnavailableError("no such name");
+      return Resolve(kUnreachableUrl.address.ToString(), /*numeric_only=*/true);
     };
   });
   a.transport().SetPeers({{NodeId(2), {*ParseUrl("http://b:1")}}}, 1);
-  ASSERT_TRUE(AwaitReason(a, NodeId(2), "Connection refused"));
-  resolves->store(false);
-  EXPECT_TRUE(AwaitReason(a, NodeId(2), "no such name"));
+  ASSERT_TRUE(AwaitLinkError(a, NodeId(2), "Connection refused"));
+  lookup_succeeds->store(false);
+  EXPECT_TRUE(AwaitLinkError(a, NodeId(2), "no such name"));
   EXPECT_EQ(a.link_reports(NodeId(2)).size(), 2u);
 }
 
-TEST(LinkReporterTest, ReportsEveryTransitionButLimitsAlternatingReasons) {
+TEST(LinkReporterTest, ReportsEveryTransitionButRateLimitsAlternatingErrors) {
   const absl::Status up;
   const absl::Status unreachable = absl::UnavailableError("unreachable");
   const absl::Status expired = absl::UnavailableError("expired");

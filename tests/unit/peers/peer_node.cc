@@ -17,7 +17,7 @@ namespace {
 class Snapshot final : public group::SnapshotSource {
  public:
   std::string descriptor() const override { return "three files"; }
-  uint32_t files() const override { return static_cast<uint32_t>(kSnapshotFiles.size()); }
+  uint32_t file_count() const override { return static_cast<uint32_t>(kSnapshotFiles.size()); }
   uint64_t FileBytes(uint32_t file) const override { return kSnapshotFiles[file].size(); }
   absl::StatusOr<std::string> Read(uint32_t file, uint64_t offset) const override {
     return kSnapshotFiles[file].substr(offset, 3);
@@ -38,7 +38,7 @@ Message Accept(NodeId from, NodeId to, size_t bytes) {
   return {GroupId(1), from, to,
           paxos::Accept{{1, from},
                         Slot(1),
-                        paxos::Value::OfCommands({{{from, 1}, std::string(bytes, 'v')}}),
+                        paxos::Value::FromCommands({{{from, 1}, std::string(bytes, 'v')}}),
                         Slot()}};
 }
 
@@ -50,7 +50,7 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
   options.listen = "127.0.0.1:0";
   options.introduction = {absl::StrCat("n", id), {absl::StrCat("http://n", id, ":2379")}};
   options.configuration_version = [] { return 1; };
-  options.peer_introduced = [this](NodeId peer, PeerIntroduction introduction) {
+  options.on_peer_introduced = [this](NodeId peer, PeerIntroduction introduction) {
     absl::MutexLock lock(&mutex_);
     introductions_[peer] = std::move(introduction);
   };
@@ -61,26 +61,26 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
     return absl::NotFoundError("no such member");
   };
   options.open_snapshot =
-      [](Slot at_least,
-         uint64_t snapshot) -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
-    if (snapshot != 0 && snapshot != 5) return absl::NotFoundError("no such snapshot");
-    EXPECT_EQ(at_least, Slot(3));
+      [](Slot min_slot,
+         uint64_t snapshot_id) -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
+    if (snapshot_id != 0 && snapshot_id != 5) return absl::NotFoundError("no such snapshot");
+    EXPECT_EQ(min_slot, Slot(3));
     return std::make_shared<const Snapshot>();
   };
   options.hash_store = [this](kv::Revision revision,
                               kv::IsCancelled is_cancelled) -> absl::StatusOr<kv::HashResponse> {
-    if (revision > kHashed.revision) {
-      hashing_.Notify();
-      const Event never;
-      while (!is_cancelled()) never.WaitWithTimeout(absl::Milliseconds(1));
+    if (revision > kStoreHash.revision) {
+      hash_started_.Notify();
+      const Event never_notified;
+      while (!is_cancelled()) never_notified.WaitWithTimeout(absl::Milliseconds(1));
       hash_cancelled_.Notify();
       return absl::CancelledError("cancelled");
     }
-    if (revision < kHashed.revision) return absl::OutOfRangeError("compacted");
-    return kHashed;
+    if (revision < kStoreHash.revision) return absl::OutOfRangeError("compacted");
+    return kStoreHash;
   };
   options.change_members = [this](group::MemberChange change, absl::Duration timeout,
-                                  group::MembersDone done) {
+                                  group::MemberChangeCallback done) {
     absl::MutexLock lock(&mutex_);
     if (!is_leader_) return false;
     change_timeout_ = timeout;
@@ -89,24 +89,24 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
       return true;
     }
     group::MemberOutcome outcome;
-    outcome.added = NodeId(9);
+    outcome.added_id = NodeId(9);
     outcome.members = {{NodeId(9), "n9", std::get<group::AddMember>(change).peer_urls, {}, true}};
     done(outcome);
     return true;
   };
   options.query_leases = [this](std::vector<group::LeaseQuery> queries, absl::Duration,
-                                group::LeaseResultsDone done) {
+                                group::LeaseResultsCallback done) {
     absl::MutexLock lock(&mutex_);
     lease_calls_.push_back({std::move(queries), std::move(done)});
   };
-  options.link_changed = [this](NodeId peer, const absl::Status& status) {
+  options.on_link_changed = [this](NodeId peer, const absl::Status& status) {
     absl::MutexLock lock(&mutex_);
-    links_[peer].push_back(status);
+    link_reports_[peer].push_back(status);
   };
   if (configure) configure(options);
   auto transport = PeerTransport::Start(options, [this](std::vector<Message> messages) {
     absl::MutexLock lock(&mutex_);
-    const auto released = [this] { return !blocked_; };
+    const auto released = [this] { return !receive_blocked_; };
     mutex_.Await(absl::Condition(&released));
     for (Message& message : messages) received_.push_back(std::move(message));
   });
@@ -115,14 +115,14 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
 }
 
 PeerNode::~PeerNode() {
-  Block(false);
-  std::vector<group::MembersDone> held;
+  SetReceiveBlocked(false);
+  std::vector<group::MemberChangeCallback> held_callbacks;
   {
     absl::MutexLock lock(&mutex_);
     holds_changes_ = false;
-    held.swap(held_changes_);
+    held_callbacks.swap(held_changes_);
   }
-  for (const group::MembersDone& done : held) done({});
+  for (const group::MemberChangeCallback& done : held_callbacks) done({});
 }
 
 void ConnectBothWays(PeerNode& a, PeerNode& b) {
@@ -131,7 +131,7 @@ void ConnectBothWays(PeerNode& a, PeerNode& b) {
 }
 
 bool ConnectOneWay(PeerNode& dialer, PeerNode& acceptor) {
-  acceptor.transport().SetPeers({{dialer.id(), {kDeadUrl}}}, 1);
+  acceptor.transport().SetPeers({{dialer.id(), {kUnreachableUrl}}}, 1);
   dialer.transport().SetPeers({{acceptor.id(), {acceptor.url()}}}, 1);
   return dialer.AwaitLink(acceptor.id(), absl::StatusCode::kOk) &&
          acceptor.AwaitLink(dialer.id(), absl::StatusCode::kOk);

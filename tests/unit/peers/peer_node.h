@@ -24,7 +24,7 @@ constexpr absl::Duration kPeerTestTimeout = absl::Seconds(20);
 constexpr ClusterId kCluster(0xc1);
 
 // A URL on which nothing is listening.
-inline const Url kDeadUrl{"http", {"127.0.0.1", 1}};
+inline const Url kUnreachableUrl{"http", {"127.0.0.1", 1}};
 
 paxos::Message Heartbeat(NodeId from, NodeId to, uint64_t round);
 uint64_t RoundOf(const paxos::Message& heartbeat);
@@ -37,7 +37,7 @@ inline const std::vector<std::string> kSnapshotFiles = {"abcdef", "", "ghij"};
 class HugeSnapshot final : public group::SnapshotSource {
  public:
   std::string descriptor() const override { return "huge"; }
-  uint32_t files() const override { return 1; }
+  uint32_t file_count() const override { return 1; }
   uint64_t FileBytes(uint32_t) const override { return uint64_t{1} << 40; }
   absl::StatusOr<std::string> Read(uint32_t, uint64_t) const override {
     ++reads;
@@ -49,7 +49,7 @@ class HugeSnapshot final : public group::SnapshotSource {
 
 // Result of hashing a PeerNode's store at revision 10. Older revisions are reported as compacted.
 // Hashing a newer revision blocks until the call is canceled.
-inline constexpr kv::HashResponse kHashed{.hash = 123, .compact_revision = 4, .revision = 10};
+inline constexpr kv::HashResponse kStoreHash{.hash = 123, .compact_revision = 4, .revision = 10};
 
 // A peer with fake call handlers. It accepts joins from http://known:1, serves the default
 // snapshot, hashes its store, and adds members while it is the leader.
@@ -67,16 +67,16 @@ class PeerNode {
   Callee callee(const PeerNode& peer) { return {transport_.get(), peer.id()}; }
 
   // Blocks or unblocks the receive callback. Production callbacks must never block.
-  void Block(bool blocked) {
+  void SetReceiveBlocked(bool blocked) {
     absl::MutexLock lock(&mutex_);
-    blocked_ = blocked;
+    receive_blocked_ = blocked;
   }
 
   bool AwaitLink(NodeId peer, absl::StatusCode code) {
     absl::MutexLock lock(&mutex_);
     const auto reached = [&] {
-      const auto found = links_.find(peer);
-      return found != links_.end() && found->second.back().code() == code;
+      const auto found = link_reports_.find(peer);
+      return found != link_reports_.end() && found->second.back().code() == code;
     };
     return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPeerTestTimeout);
   }
@@ -87,8 +87,8 @@ class PeerNode {
     return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPeerTestTimeout);
   }
 
-  // Wait until a blocking hash has started or has been canceled, respectively.
-  bool AwaitHashing() const { return hashing_.WaitWithTimeout(kPeerTestTimeout); }
+  // Wait until a blocking hash call has started or has been canceled, respectively.
+  bool AwaitHashing() const { return hash_started_.WaitWithTimeout(kPeerTestTimeout); }
   bool AwaitHashCancelled() const { return hash_cancelled_.WaitWithTimeout(kPeerTestTimeout); }
 
   void BecomeLeader() {
@@ -103,7 +103,7 @@ class PeerNode {
   // The lease queries received in one call. The test must call `done` with a result for each.
   struct LeaseCall {
     std::vector<group::LeaseQuery> queries;
-    group::LeaseResultsDone done;
+    group::LeaseResultsCallback done;
   };
   LeaseCall TakeLeaseCall() {
     absl::MutexLock lock(&mutex_);
@@ -122,16 +122,17 @@ class PeerNode {
     return introductions_[peer];
   }
   // Waits until the leader holds a change, and returns its callback, which the test must call.
-  group::MembersDone TakeHeldChange() {
+  group::MemberChangeCallback TakeHeldChange() {
     absl::MutexLock lock(&mutex_);
-    const auto held = [this] { return !held_changes_.empty(); };
-    if (!mutex_.AwaitWithTimeout(absl::Condition(&held), kPeerTestTimeout)) return nullptr;
+    const auto has_held_change = [this] { return !held_changes_.empty(); };
+    if (!mutex_.AwaitWithTimeout(absl::Condition(&has_held_change), kPeerTestTimeout))
+      return nullptr;
     return std::exchange(held_changes_, {}).front();
   }
-  absl::Status link(NodeId peer) { return link_reports(peer).back(); }
+  absl::Status link_status(NodeId peer) { return link_reports(peer).back(); }
   std::vector<absl::Status> link_reports(NodeId peer) {
     absl::MutexLock lock(&mutex_);
-    return links_[peer];
+    return link_reports_[peer];
   }
   std::vector<paxos::Message> received() {
     absl::MutexLock lock(&mutex_);
@@ -140,16 +141,16 @@ class PeerNode {
 
  private:
   const NodeId id_;
-  Event hashing_;
+  Event hash_started_;
   Event hash_cancelled_;
   absl::Mutex mutex_;
-  std::map<NodeId, std::vector<absl::Status>> links_;
+  std::map<NodeId, std::vector<absl::Status>> link_reports_;
   std::vector<paxos::Message> received_;
   std::map<NodeId, PeerIntroduction> introductions_;
-  bool blocked_ = false;
+  bool receive_blocked_ = false;
   bool is_leader_ = false;
   bool holds_changes_ = false;
-  std::vector<group::MembersDone> held_changes_;
+  std::vector<group::MemberChangeCallback> held_changes_;
   std::deque<LeaseCall> lease_calls_;
   absl::Duration change_timeout_;
   // Must be last because its callbacks use the other fields.

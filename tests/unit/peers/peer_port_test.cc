@@ -19,7 +19,7 @@ namespace {
 
 class PeerPortTest : public ::testing::Test {
  protected:
-  PeerPortTest() { node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1); }
+  PeerPortTest() { node_.transport().SetPeers({{kCaller, {kUnreachableUrl}}}, 1); }
 
   static paxos::v1::Envelope Hello() {
     paxos::v1::Envelope envelope;
@@ -39,33 +39,33 @@ class PeerPortTest : public ::testing::Test {
   }
 
   int32_t Open(const std::string& path, const std::string& body, bool end = false) {
-    return raw_->Request({{":method", "POST"},
-                          {":scheme", "http"},
-                          {":path", path},
-                          {":authority", "peer"},
-                          {"content-type", "application/grpc"}},
-                         body, end);
+    return raw_client_->Request({{":method", "POST"},
+                                 {":scheme", "http"},
+                                 {":path", path},
+                                 {":authority", "peer"},
+                                 {"content-type", "application/grpc"}},
+                                body, end);
   }
 
   // Completes the handshake and returns the Exchange stream.
   int32_t Handshake() {
-    const int32_t exchange = Open(kExchangePath, GrpcFrame(Hello()));
-    EXPECT_TRUE(RunUntil([&] { return !raw_->stream(exchange).data.empty(); }));
-    snapshots_ = Open(kSnapshotsPath, "");
-    EXPECT_TRUE(test::SyncWithServer(*raw_));
+    const int32_t exchange_stream = Open(kExchangePath, GrpcFrame(Hello()));
+    EXPECT_TRUE(RunUntil([&] { return !raw_client_->stream(exchange_stream).data.empty(); }));
+    snapshot_stream_ = Open(kSnapshotsPath, "");
+    EXPECT_TRUE(test::SyncWithServer(*raw_client_));
     EXPECT_TRUE(node_.AwaitLink(kCaller, absl::StatusCode::kOk));
-    return exchange;
+    return exchange_stream;
   }
 
   absl::Status AwaitStatus(int32_t id) {
-    const test::RawStream& stream = raw_->stream(id);
+    const test::RawStream& stream = raw_client_->stream(id);
     if (!RunUntil([&] { return stream.ended; })) return absl::UnknownError("the stream is open");
     const auto field = [&](const char* name) { return stream.Header(name) + stream.Trailer(name); };
     return {static_cast<absl::StatusCode>(std::stoi(field("grpc-status"))), field("grpc-message")};
   }
 
   bool RunUntil(const std::function<bool()>& done) {
-    return test::RunUntil({raw_.get()}, done, kPeerTestTimeout);
+    return test::RunUntil({raw_client_.get()}, done, kPeerTestTimeout);
   }
 
   static constexpr NodeId kCaller{1};
@@ -73,8 +73,9 @@ class PeerPortTest : public ::testing::Test {
   PeerNode node_{2, [this](PeerTransportOptions& options) {
                    options.open_snapshot = [this](Slot, uint64_t) { return snapshot_; };
                  }};
-  int32_t snapshots_ = 0;  // ID of the snapshot stream. Set by Handshake().
-  const std::unique_ptr<test::RawPeer> raw_ = test::RawPeer::Connect(node_.transport().port());
+  int32_t snapshot_stream_ = 0;  // ID of the snapshot stream. Set by Handshake().
+  const std::unique_ptr<test::RawPeer> raw_client_ =
+      test::RawPeer::Connect(node_.transport().port());
 };
 
 TEST_F(PeerPortTest, RejectsOversizedMessageBeforeHello) {
@@ -89,16 +90,16 @@ TEST_F(PeerPortTest, ClosesOnlyConnectionsWithIncompleteHandshake) {
   Handshake();
   const auto idle = test::RawPeer::Connect(node_.transport().port());
   EXPECT_TRUE(test::RunUntil(
-      {raw_.get(), idle.get()}, [&] { return idle->closed(); }, kPeerTestTimeout));
-  EXPECT_TRUE(test::SyncWithServer(*raw_));
-  EXPECT_TRUE(node_.link(kCaller).ok());
+      {raw_client_.get(), idle.get()}, [&] { return idle->closed(); }, kPeerTestTimeout));
+  EXPECT_TRUE(test::SyncWithServer(*raw_client_));
+  EXPECT_TRUE(node_.link_status(kCaller).ok());
 }
 
 TEST_F(PeerPortTest, HelloAloneDoesNotReplaceOpenConnection) {
   PeerNode member(kCaller.value());
   ASSERT_TRUE(ConnectOneWay(member, node_));
-  const int32_t exchange = Open(kExchangePath, GrpcFrame(Hello()));
-  ASSERT_TRUE(RunUntil([&] { return !raw_->stream(exchange).data.empty(); }));
+  const int32_t exchange_stream = Open(kExchangePath, GrpcFrame(Hello()));
+  ASSERT_TRUE(RunUntil([&] { return !raw_client_->stream(exchange_stream).data.empty(); }));
   node_.transport().Send({Heartbeat(node_.id(), kCaller, 1)});
   EXPECT_TRUE(member.AwaitReceived(1));
 }
@@ -126,66 +127,67 @@ TEST_F(PeerPortTest, RejectsProtocolVersionMismatch) {
 }
 
 TEST_F(PeerPortTest, DiscardsEntireInvalidEnvelope) {
-  const int32_t exchange = Handshake();
-  paxos::v1::Envelope bad;
-  EncodeMessage(Heartbeat(kCaller, node_.id(), 1), *bad.add_messages());
-  bad.add_messages()->set_group(1);  // Invalid because it has no body.
-  raw_->Send(exchange, GrpcFrame(bad), /*end=*/false);
-  EXPECT_TRUE(absl::IsInvalidArgument(AwaitStatus(exchange)));
+  const int32_t exchange_stream = Handshake();
+  paxos::v1::Envelope invalid_envelope;
+  EncodeMessage(Heartbeat(kCaller, node_.id(), 1), *invalid_envelope.add_messages());
+  invalid_envelope.add_messages()->set_group(1);  // Invalid because it has no body.
+  raw_client_->Send(exchange_stream, GrpcFrame(invalid_envelope), /*end=*/false);
+  EXPECT_TRUE(absl::IsInvalidArgument(AwaitStatus(exchange_stream)));
   EXPECT_TRUE(node_.received().empty());
 }
 
 // A client that does not read simulates a slow network.
 TEST_F(PeerPortTest, HeartbeatOvertakesQueuedSnapshotData) {
   constexpr uint64_t kChunks = 8;
-  raw_->Settings({{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 64 << 20}});
-  raw_->GrantConnection(64 << 20);
-  const int32_t exchange = Handshake();
-  const size_t hello_bytes = raw_->stream(exchange).data.size();
+  raw_client_->SendSettings({{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 64 << 20}});
+  raw_client_->IncreaseConnectionWindow(64 << 20);
+  const int32_t exchange_stream = Handshake();
+  const size_t hello_bytes = raw_client_->stream(exchange_stream).data.size();
   paxos::v1::Envelope envelope;
   envelope.mutable_request()->mutable_open_snapshot();
   for (uint64_t id = 1; id <= 1 + kChunks; ++id) {
     envelope.mutable_request()->set_id(id);
-    raw_->Send(snapshots_, GrpcFrame(envelope), /*end=*/false);
+    raw_client_->Send(snapshot_stream_, GrpcFrame(envelope), /*end=*/false);
     envelope.mutable_request()->mutable_read_snapshot();
   }
-  raw_->Step(/*timeout_ms=*/0);
+  raw_client_->Step(/*timeout_ms=*/0);
   ASSERT_TRUE(
       testing::Await(kPeerTestTimeout, [&] { return snapshot_->reads.load() == int{kChunks}; }));
   // SetPeers() synchronizes with the event loop, so the chunks are queued before the heartbeat.
-  node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1);
+  node_.transport().SetPeers({{kCaller, {kUnreachableUrl}}}, 1);
   node_.transport().Send({Heartbeat(node_.id(), kCaller, 1)});
-  node_.transport().SetPeers({{kCaller, {kDeadUrl}}}, 1);
+  node_.transport().SetPeers({{kCaller, {kUnreachableUrl}}}, 1);
 
   // Count the snapshot bytes that arrive before the heartbeat.
-  size_t ahead = 0;
+  size_t bytes_before_heartbeat = 0;
   ASSERT_TRUE(RunUntil([&] {
-    if (raw_->stream(exchange).data.size() > hello_bytes) return true;
-    ahead = raw_->stream(snapshots_).data.size();
+    if (raw_client_->stream(exchange_stream).data.size() > hello_bytes) return true;
+    bytes_before_heartbeat = raw_client_->stream(snapshot_stream_).data.size();
     return false;
   }));
-  EXPECT_LT(ahead, size_t{1} << 20);
+  EXPECT_LT(bytes_before_heartbeat, size_t{1} << 20);
 }
 
 TEST_F(PeerPortTest, LimitsCallsPerPeer) {
   node_.BecomeLeader();
   node_.HoldChanges();
-  const int32_t exchange = Handshake();
+  const int32_t exchange_stream = Handshake();
   for (uint64_t id = 1; id <= 100; ++id) {
-    raw_->Send(exchange, GrpcFrame(AddMemberRequest(id)), /*end=*/false);
+    raw_client_->Send(exchange_stream, GrpcFrame(AddMemberRequest(id)), /*end=*/false);
   }
   EXPECT_TRUE(RunUntil([&] {
-    return raw_->stream(exchange).data.find("too many calls in progress") != std::string::npos;
+    return raw_client_->stream(exchange_stream).data.find("too many calls in progress") !=
+           std::string::npos;
   }));
 }
 
 TEST_F(PeerPortTest, CapsCallTimeout) {
   node_.BecomeLeader();
-  const int32_t exchange = Handshake();
+  const int32_t exchange_stream = Handshake();
   paxos::v1::Envelope request = AddMemberRequest(1);
   request.mutable_request()->set_timeout_ms(~uint64_t{0});
-  raw_->Send(exchange, GrpcFrame(request), /*end=*/false);
-  ASSERT_TRUE(test::SyncWithServer(*raw_));
+  raw_client_->Send(exchange_stream, GrpcFrame(request), /*end=*/false);
+  ASSERT_TRUE(test::SyncWithServer(*raw_client_));
   EXPECT_EQ(node_.change_timeout(), absl::Minutes(5));
 }
 

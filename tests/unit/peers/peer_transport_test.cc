@@ -26,13 +26,13 @@ TEST(PeerTransportTest, DeliversMessagesBothWaysInOrder) {
   }
   ASSERT_TRUE(b.AwaitReceived(kCount));
   ASSERT_TRUE(a.AwaitReceived(kCount));
-  const std::vector<Message> at_a = a.received();
-  const std::vector<Message> at_b = b.received();
+  const std::vector<Message> received_by_a = a.received();
+  const std::vector<Message> received_by_b = b.received();
   for (uint64_t i = 0; i < kCount; ++i) {
-    ASSERT_EQ(RoundOf(at_a[i]), i);
-    ASSERT_EQ(RoundOf(at_b[i]), i);
-    ASSERT_EQ(at_b[i].from, a.id());
-    ASSERT_EQ(at_b[i].to, b.id());
+    ASSERT_EQ(RoundOf(received_by_a[i]), i);
+    ASSERT_EQ(RoundOf(received_by_b[i]), i);
+    ASSERT_EQ(received_by_b[i].from, a.id());
+    ASSERT_EQ(received_by_b[i].to, b.id());
   }
 }
 
@@ -43,7 +43,7 @@ TEST(PeerTransportTest, DeliversMessagesAboveDefaultGrpcLimit) {
   ASSERT_TRUE(b.AwaitReceived(1));
   EXPECT_EQ(std::get<paxos::Accept>(b.received()[0].body).value.Commands()[0].payload.size(),
             20u << 20);
-  // The other direction, with a message that has to wait for the large one to drain.
+  // In the other direction, a small message must wait until the large one has been sent.
   b.transport().Send({Accept(b.id(), a.id(), 20 << 20), Heartbeat(b.id(), a.id(), 1)});
   EXPECT_TRUE(a.AwaitReceived(2));
 }
@@ -57,30 +57,30 @@ TEST(PeerTransportTest, DropsMessagesToUnknownPeers) {
 }
 
 TEST(PeerTransportTest, BoundsQueueOfSlowPeer) {
-  constexpr size_t kQueue = 1 << 20;
-  constexpr size_t kMessage = 64 << 10;
-  PeerNode a(1, [](PeerTransportOptions& options) { options.max_queue_bytes = kQueue; }), b(2);
+  constexpr size_t kQueueBytes = 1 << 20;
+  constexpr size_t kMessageBytes = 64 << 10;
+  PeerNode a(1, [](PeerTransportOptions& options) { options.max_queue_bytes = kQueueBytes; }), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
-  b.Block(true);
+  b.SetReceiveBlocked(true);
   // Send 256 MiB, far more than the queue, one envelope and the connection's buffers can hold.
   constexpr size_t kCount = 4'096;
-  for (size_t i = 0; i < kCount; ++i) a.transport().Send({Accept(a.id(), b.id(), kMessage)});
-  b.Block(false);
+  for (size_t i = 0; i < kCount; ++i) a.transport().Send({Accept(a.id(), b.id(), kMessageBytes)});
+  b.SetReceiveBlocked(false);
 
   // Heartbeats sent now arrive after all messages that were not dropped.
-  uint64_t last = 0;
+  uint64_t last_round = 0;
   std::vector<Message> received = b.received();
   while (received.empty() || !std::holds_alternative<paxos::Heartbeat>(received.back().body)) {
-    a.transport().Send({Heartbeat(a.id(), b.id(), ++last)});
+    a.transport().Send({Heartbeat(a.id(), b.id(), ++last_round)});
     ASSERT_TRUE(b.AwaitReceived(received.size() + 1));
     received = b.received();
   }
-  size_t kept = 0;
+  size_t delivered_accepts = 0;
   for (const Message& message : received) {
-    kept += std::holds_alternative<paxos::Accept>(message.body) ? 1 : 0;
+    delivered_accepts += std::holds_alternative<paxos::Accept>(message.body) ? 1 : 0;
   }
-  EXPECT_GT(kept, 0u);
-  EXPECT_LT(kept, kCount / 2) << "nothing was dropped";
+  EXPECT_GT(delivered_accepts, 0u);
+  EXPECT_LT(delivered_accepts, kCount / 2) << "nothing was dropped";
 }
 
 TEST(PeerTransportTest, ReportsAddressWhenPortIsInUse) {

@@ -19,7 +19,7 @@
 namespace synod::storage {
 namespace {
 
-constexpr uint64_t kGroups = 2;
+constexpr uint64_t kNumGroups = 2;
 
 class CrashingLog {
  public:
@@ -61,12 +61,13 @@ class CrashingLog {
   }
 
   absl::Status Step() {
-    const GroupId group(1 + random_.Below(kGroups));
+    const GroupId group(1 + random_.Below(kNumGroups));
     if (random_.Chance(0.1)) {
-      const Slot through(random_.Below(next_slot_[group] + 1));
-      requested_truncation_[group] = std::max(requested_truncation_[group], through);
+      const Slot truncation_slot(random_.Below(next_slot_[group] + 1));
+      requested_truncation_[group] = std::max(requested_truncation_[group], truncation_slot);
       return log_->TruncateThrough(
-          group, through, random_.Chance(0.3) ? TruncationKind::kDurable : TruncationKind::kLazy);
+          group, truncation_slot,
+          random_.Chance(0.3) ? TruncationKind::kDurable : TruncationKind::kLazy);
     }
     std::vector<paxos::Record> records;
     for (uint64_t i = random_.Below(5); i > 0; --i) records.push_back(RandomRecord());
@@ -74,20 +75,21 @@ class CrashingLog {
     if (absl::Status status = log_->Append(records); !status.ok()) return status;
     if (random_.Chance(0.3)) return absl::OkStatus();
     if (absl::Status status = log_->Sync(); !status.ok()) return status;
-    acknowledged_ = model_.records.size();
+    num_acknowledged_ = model_.records.size();
     return absl::OkStatus();
   }
 
   paxos::Record RandomRecord() {
-    const uint64_t id = 1 + random_.Below(kGroups);
+    const uint64_t id = 1 + random_.Below(kNumGroups);
     uint64_t& next = next_slot_[GroupId(id)];
     round_ += random_.Chance(0.05);
     if (random_.Chance(0.1)) return Promise(id, round_);
-    if (random_.Chance(0.03)) return MayVote(id, {{NodeId(2), ++value_}});
+    if (random_.Chance(0.03)) return MayVote(id, {{NodeId(2), ++last_value_}});
     if (random_.Chance(0.03)) return Repaired(id);
     const uint64_t slot = random_.Chance(0.7) ? ++next : 1 + random_.Below(next + 3);
     next = std::max(next, slot);
-    const paxos::Value value = ValueOf(++value_, random_.Chance(0.1) ? 3000 : random_.Below(300));
+    const paxos::Value value =
+        ValueOf(++last_value_, random_.Chance(0.1) ? 3000 : random_.Below(300));
     if (random_.Chance(0.2)) return Learned(id, slot, value);
     return Accepted(id, slot, round_, value, random_.Below(slot));
   }
@@ -95,45 +97,46 @@ class CrashingLog {
   void Recover() {
     const absl::Status status = Open();
     ASSERT_TRUE(status.ok()) << status;
-    size_t survived = acknowledged_;
-    while (survived <= model_.records.size() && !MatchesThrough(survived)) ++survived;
-    ASSERT_LE(survived, model_.records.size())
+    size_t num_surviving = num_acknowledged_;
+    while (num_surviving <= model_.records.size() && !MatchesModelPrefix(num_surviving))
+      ++num_surviving;
+    ASSERT_LE(num_surviving, model_.records.size())
         << "recovered log is not a prefix that contains all acknowledged records";
-    for (uint64_t id = 1; id <= kGroups; ++id) {
+    for (uint64_t id = 1; id <= kNumGroups; ++id) {
       const GroupLogState state = log_->State(GroupId(id));
-      EXPECT_GE(state.promised, model_.Replay(GroupId(id), acknowledged_).promised);
+      EXPECT_GE(state.promised, model_.Replay(GroupId(id), num_acknowledged_).promised);
       EXPECT_LE(state.promised, model_.Replay(GroupId(id), model_.records.size()).promised);
       EXPECT_LE(state.truncated_through, requested_truncation_[GroupId(id)]);
-      EXPECT_THAT(state.unknown, ::testing::IsEmpty());
+      EXPECT_THAT(state.unknown_votes, ::testing::IsEmpty());
       EXPECT_EQ(state.lost_through, paxos::Ballot());
-      EXPECT_TRUE(state.may_vote || !model_.Replay(GroupId(id), acknowledged_).may_vote);
+      EXPECT_TRUE(state.may_vote || !model_.Replay(GroupId(id), num_acknowledged_).may_vote);
       EXPECT_TRUE(HasValidIncarnations(GroupId(id), state))
-          << "incarnations match no record since the last sync";
+          << "incarnations match neither the last synced record nor a later one";
     }
     EXPECT_THAT(log_->damage(), ::testing::IsEmpty());
     // Drop the lost records, which were never acknowledged. Promises that survived without their
     // records remain in effect.
-    model_.records.resize(survived);
-    for (uint64_t id = 1; id <= kGroups; ++id) {
+    model_.records.resize(num_surviving);
+    for (uint64_t id = 1; id <= kNumGroups; ++id) {
       model_.records.push_back(
           {GroupId(id), paxos::PromiseRecord{log_->State(GroupId(id)).promised}});
       const GroupLogState state = log_->State(GroupId(id));
       if (state.may_vote) model_.records.push_back(MayVote(id, state.incarnations));
     }
-    acknowledged_ = model_.records.size();
+    num_acknowledged_ = model_.records.size();
     log_.reset();
   }
 
   // Returns whether the incarnations match the last acknowledged record or a later one.
   bool HasValidIncarnations(GroupId group, const GroupLogState& state) const {
-    for (size_t count = acknowledged_; count <= model_.records.size(); ++count) {
+    for (size_t count = num_acknowledged_; count <= model_.records.size(); ++count) {
       if (model_.Replay(group, count).incarnations == state.incarnations) return true;
     }
     return false;
   }
 
-  bool MatchesThrough(size_t count) const {
-    for (uint64_t id = 1; id <= kGroups; ++id) {
+  bool MatchesModelPrefix(size_t count) const {
+    for (uint64_t id = 1; id <= kNumGroups; ++id) {
       if (!model_.Matches(*log_, GroupId(id), count)) return false;
     }
     return true;
@@ -143,20 +146,20 @@ class CrashingLog {
   FaultEnv env_;
   std::unique_ptr<AcceptorLog> log_;
   LogModel model_;
-  size_t acknowledged_ = 0;
+  size_t num_acknowledged_ = 0;
   std::map<GroupId, uint64_t> next_slot_;
   std::map<GroupId, Slot> requested_truncation_;
   uint64_t round_ = 1;
-  uint64_t value_ = 0;
+  uint64_t last_value_ = 0;
   uint64_t failures_ = 0;
 };
 
 TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveCrashAtEveryOperation) {
   // Crash the same workload at each of its operations, including those that create the log.
-  for (uint64_t point = 1; point <= 300; ++point) {
-    SCOPED_TRACE(point);
+  for (uint64_t crash_point = 1; crash_point <= 300; ++crash_point) {
+    SCOPED_TRACE(crash_point);
     CrashingLog log(11);
-    log.RunAndCrash(point);
+    log.RunAndCrash(crash_point);
     if (::testing::Test::HasFatalFailure()) return;
   }
 }
@@ -189,25 +192,25 @@ absl::Status PromiseRound(Env& env, uint64_t round) {
   return status.ok() ? (*log)->Sync() : status;
 }
 
-// Kills one process at any operation, then cuts power to the next process at any operation. This
-// could tear both the manifest copy that the first process left in the page cache and the copy that
-// the second process was writing.
+// Kills one process at each possible operation, then cuts power to the next process at each
+// possible operation. This could tear both the manifest copy that the first process left in the
+// page cache and the copy that the second process was writing.
 TEST(AcceptorLogCrashTest, ConsecutiveCrashesCorruptAtMostOneManifestCopy) {
   bool first_finished = false;
-  for (uint64_t first = 1; !first_finished; ++first) {
+  for (uint64_t first_crash_point = 1; !first_finished; ++first_crash_point) {
     bool second_finished = false;
-    for (uint64_t second = 1; !second_finished; ++second) {
+    for (uint64_t second_crash_point = 1; !second_finished; ++second_crash_point) {
       FaultEnv env;
       ASSERT_TRUE(PromiseRound(env, 1).ok());
-      env.FailFrom(first);
+      env.FailFrom(first_crash_point);
       first_finished = PromiseRound(env, 2).ok();
       env.KillProcess();
-      env.FailFrom(second);
+      env.FailFrom(second_crash_point);
       second_finished = PromiseRound(env, 3).ok();
-      Random random(100 * first + second);
+      Random random(100 * first_crash_point + second_crash_point);
       env.LosePower(random);
       const absl::Status status = PromiseRound(env, 4);
-      ASSERT_TRUE(status.ok()) << first << ", " << second << ": " << status;
+      ASSERT_TRUE(status.ok()) << first_crash_point << ", " << second_crash_point << ": " << status;
     }
   }
 }

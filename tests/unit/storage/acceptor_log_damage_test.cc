@@ -26,72 +26,74 @@ using AcceptorLogDamageTest = DamagedLogTest;
 TEST_F(AcceptorLogDamageTest, EveryBitFlipIsHarmlessOrReported) {
   // Drop the manifest padding and the reserve segment, so that testing every byte is fast enough.
   for (const char copy : {'a', 'b'}) env_.Contents(ManifestPath("log", copy)).resize(512);
-  ASSERT_TRUE(env_.Remove(Records(4)).ok());
-  ASSERT_TRUE(env_.Remove(Identifiers(4)).ok());
-  int reported = 0;
-  int rejected = 0;
+  ASSERT_TRUE(env_.Remove(RecordsFile(4)).ok());
+  ASSERT_TRUE(env_.Remove(IdentifiersFile(4)).ok());
+  int num_reported = 0;
+  int num_rejected = 0;
   for (const std::string& path : env_.Paths()) {
     const std::string& contents = env_.Contents(path);
-    for (size_t at = 0; at < contents.size(); ++at) {
-      // Only sample the regions that were never written.
-      const bool blank =
-          contents.find_first_not_of('\0', at) - at > 100 && at % 512 != 0 && at % 61 != 0;
-      if (blank) continue;
+    for (size_t offset = 0; offset < contents.size(); ++offset) {
+      // In regions that were never written, test only a sample of the bytes.
+      const bool is_unwritten = contents.find_first_not_of('\0', offset) - offset > 100 &&
+                                offset % 512 != 0 && offset % 61 != 0;
+      if (is_unwritten) continue;
       const auto image = env_.Clone();
-      image->Contents(path)[at] ^= static_cast<char>(1 << (at % 8));
-      const auto outcome = Inspect(*image, path + " byte " + std::to_string(at));
+      image->Contents(path)[offset] ^= static_cast<char>(1 << (offset % 8));
+      const auto outcome = CheckRecovery(*image, path + " byte " + std::to_string(offset));
       if (!outcome) {
-        ++rejected;
-        EXPECT_EQ(path, IdentityPath("log")) << at;
+        ++num_rejected;
+        EXPECT_EQ(path, IdentityPath("log")) << offset;
       } else {
-        reported += !outcome->intact;
-        EXPECT_TRUE(outcome->intact || outcome->unknown > 0) << path << " byte " << at;
+        num_reported += !outcome->intact;
+        EXPECT_TRUE(outcome->intact || outcome->num_unknown_votes > 0)
+            << path << " byte " << offset;
       }
       if (HasFailure()) return;
     }
   }
-  EXPECT_GT(reported, 16000) << "a flip in any value byte must be reported";
-  EXPECT_GT(rejected, 50);
+  EXPECT_GT(num_reported, 16000) << "a flip in any value byte must be reported";
+  EXPECT_GT(num_rejected, 50);
 }
 
 TEST_F(AcceptorLogDamageTest, ReportIncludesFileOffsetSlotAndBallot) {
-  std::string& records = env_.Contents(Records(1));
-  const size_t at = records.find("5....");
-  ASSERT_NE(at, std::string::npos);
-  records[at + 3] ^= 1;
+  std::string& records = env_.Contents(RecordsFile(1));
+  const size_t offset = records.find("5....");
+  ASSERT_NE(offset, std::string::npos);
+  records[offset + 3] ^= 1;
   const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   ASSERT_EQ(log->damage().size(), 1);
   const std::string line = log->damage()[0];
-  EXPECT_THAT(line, HasSubstr(Records(1)));
+  EXPECT_THAT(line, HasSubstr(RecordsFile(1)));
   EXPECT_THAT(line, HasSubstr("offset "));
   EXPECT_THAT(line, HasSubstr("slot 5 of group 1, accepted at ballot 3.1"));
   const GroupLogState state = log->State(kGroup);
-  ASSERT_EQ(state.unknown.size(), 1);
-  EXPECT_EQ(state.unknown[0].slot, Slot(5));
-  EXPECT_EQ(state.unknown[0].bound, (paxos::Ballot{3, NodeId(1)})) << "the bound must be exact";
+  ASSERT_EQ(state.unknown_votes.size(), 1);
+  EXPECT_EQ(state.unknown_votes[0].slot, Slot(5));
+  EXPECT_EQ(state.unknown_votes[0].bound, (paxos::Ballot{3, NodeId(1)}))
+      << "the bound must be exact";
   EXPECT_EQ(state.lost_through, paxos::Ballot()) << "only one record is lost";
   // The slots before the corrupt record can still be read for catch-up.
   EXPECT_EQ(log->ReadValues(kGroup, Slot(1), Slot(16), 1 << 20).value().size(), 4);
 }
 
 TEST_F(AcceptorLogDamageTest, IdentifiesSlotOfCorruptBatchHeader) {
-  env_.Contents(Records(1))[kSegmentHeaderBytes + 10] ^= 1;
+  env_.Contents(RecordsFile(1))[kSegmentHeaderBytes + 10] ^= 1;
   const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_THAT(log->damage(), Contains(HasSubstr("slot 1 of group 1")));
-  ASSERT_EQ(log->State(kGroup).unknown.size(), 1);
+  ASSERT_EQ(log->State(kGroup).unknown_votes.size(), 1);
   EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot());
 }
 
 // A learned record is not a vote. Any vote in the slot is stored in a separate record.
 TEST_F(AcceptorLogDamageTest, LostLearnedRecordImpliesNoLostVote) {
-  std::string& records = env_.Contents(Records(2));
-  const size_t at = records.find("212....");
-  ASSERT_NE(at, std::string::npos);
-  records[at + 10] ^= 1;
+  std::string& records = env_.Contents(RecordsFile(2));
+  const size_t offset = records.find("212....");
+  ASSERT_NE(offset, std::string::npos);
+  records[offset + 10] ^= 1;
   const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  ASSERT_EQ(log->State(kGroup).unknown.size(), 1);
-  EXPECT_EQ(log->State(kGroup).unknown[0].slot, Slot(12));
-  EXPECT_EQ(log->State(kGroup).unknown[0].bound, paxos::Ballot());
+  ASSERT_EQ(log->State(kGroup).unknown_votes.size(), 1);
+  EXPECT_EQ(log->State(kGroup).unknown_votes[0].slot, Slot(12));
+  EXPECT_EQ(log->State(kGroup).unknown_votes[0].bound, paxos::Ballot());
   // The vote that the learned value replaced must not be treated as chosen, although the hint
   // covers its slot.
   EXPECT_GE(log->State(kGroup).chosen_hint, Slot(12));
@@ -100,24 +102,24 @@ TEST_F(AcceptorLogDamageTest, LostLearnedRecordImpliesNoLostVote) {
 
 // A lost batch may have held a vote for a slot that was learned later.
 TEST_F(AcceptorLogDamageTest, LostLearnedRecordAfterLostBatchesMayHideVote) {
-  ASSERT_TRUE(env_.Remove(Records(1)).ok());
-  ASSERT_TRUE(env_.Remove(Identifiers(1)).ok());
+  ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
+  ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   Write(*log, {Learned(1, 5, ValueOf(505, 500)), Repaired(1), Learned(1, 6, ValueOf(506, 500)),
                Accepted(1, 23, 6, ValueOf(23))});
   ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(2)).ok());
   log.reset();
   for (const uint64_t segment : {3, 4}) {
-    std::string& records = env_.Contents(Records(segment));
-    const size_t at = records.find("505....");
-    if (at != std::string::npos) records[at + 10] ^= 1;
+    std::string& records = env_.Contents(RecordsFile(segment));
+    const size_t offset = records.find("505....");
+    if (offset != std::string::npos) records[offset + 10] ^= 1;
   }
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  const std::vector<paxos::UnknownVote> unknown = log->State(kGroup).unknown;
-  const auto lost = std::find_if(unknown.begin(), unknown.end(),
-                                 [](const auto& vote) { return vote.slot == Slot(5); });
-  ASSERT_NE(lost, unknown.end());
-  EXPECT_EQ(lost->bound, (paxos::Ballot{6, NodeId(1)}));
+  const std::vector<paxos::UnknownVote> unknown = log->State(kGroup).unknown_votes;
+  const auto lost_vote = std::find_if(unknown.begin(), unknown.end(),
+                                      [](const auto& vote) { return vote.slot == Slot(5); });
+  ASSERT_NE(lost_vote, unknown.end());
+  EXPECT_EQ(lost_vote->bound, (paxos::Ballot{6, NodeId(1)}));
 }
 
 TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
@@ -126,54 +128,55 @@ TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
     const auto image = env_.Clone();
     bool found = false;
     for (const uint64_t id : {1, 2, 3}) {
-      std::string& records = image->Contents(Records(id));
+      std::string& records = image->Contents(RecordsFile(id));
       // Include the end of the length prefix, so that "9...." does not match inside "109....".
-      const size_t at = records.find(std::string("\0\0", 2) + value);
-      if (at == std::string::npos) continue;
-      records[at + 8] ^= 1;
+      const size_t offset = records.find(std::string("\0\0", 2) + value);
+      if (offset == std::string::npos) continue;
+      records[offset + 8] ^= 1;
       found = true;
     }
     ASSERT_TRUE(found) << value;
     const auto log = AcceptorLog::Open(image.get(), DamagedLogOptions()).value();
     EXPECT_THAT(log->damage(), Not(IsEmpty())) << value;
-    EXPECT_EQ(log->State(kGroup).unknown.size(), value[0] == '2' ? 1 : 0) << value;
+    EXPECT_EQ(log->State(kGroup).unknown_votes.size(), value[0] == '2' ? 1 : 0) << value;
   }
 }
 
 // A power loss may drop identifiers that were never synced. Later batches then prove that earlier
 // batches were durable. Only a corrupt last batch is indistinguishable from a torn tail.
-TEST_F(AcceptorLogDamageTest, WithoutIdentifiersOnlyLastBatchLossIsUndetected) {
-  std::string& identifiers = env_.Contents(Identifiers(3));
+TEST_F(AcceptorLogDamageTest, OnlyLossOfLastBatchGoesUndetectedWithoutIdentifiers) {
+  std::string& identifiers = env_.Contents(IdentifiersFile(3));
   identifiers.assign(identifiers.size(), '\0');
-  LogModel without_last = model_;
-  without_last.records.pop_back();
-  int torn = 0;
-  for (size_t at = kSegmentHeaderBytes; at < env_.Contents(Records(3)).size(); at += 7) {
+  LogModel model_without_last_batch = model_;
+  model_without_last_batch.records.pop_back();
+  int num_torn_tails = 0;
+  for (size_t offset = kSegmentHeaderBytes; offset < env_.Contents(RecordsFile(3)).size();
+       offset += 7) {
     const auto image = env_.Clone();
-    image->Contents(Records(3))[at] ^= 1;
+    image->Contents(RecordsFile(3))[offset] ^= 1;
     const auto log = AcceptorLog::Open(image.get(), DamagedLogOptions()).value();
-    if (without_last.Matches(*log, kGroup, without_last.records.size())) {
+    if (model_without_last_batch.Matches(*log, kGroup, model_without_last_batch.records.size())) {
       EXPECT_THAT(log->damage(), IsEmpty());
-      ++torn;
+      ++num_torn_tails;
     } else {
-      Inspect(*log);
+      CheckRecovery(*log);
     }
   }
-  EXPECT_GT(torn, 0);
+  EXPECT_GT(num_torn_tails, 0);
 }
 
 TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
   {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-    env_.FailFrom(2);  // written, not synced
+    env_.FailFrom(2);  // The write succeeds, and the sync fails.
     ASSERT_TRUE(log->Append({{Accepted(1, 22, 6, ValueOf(22, 2000))}}).ok());
     ASSERT_FALSE(log->Sync().ok());
   }
   env_.KillProcess();
-  std::string& records = env_.Contents(Records(3));
-  const size_t at = records.find("22....");
-  ASSERT_NE(at, std::string::npos);
-  records.replace(at + 1000, 512, std::string(512, '\0'));  // a sector that was never persisted
+  std::string& records = env_.Contents(RecordsFile(3));
+  const size_t offset = records.find("22....");
+  ASSERT_NE(offset, std::string::npos);
+  records.replace(offset + 1000, 512, std::string(512, '\0'));  // a sector that was never persisted
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_TRUE(model_.Matches(*log, kGroup, model_.records.size()));
   EXPECT_THAT(log->damage(), IsEmpty());
@@ -193,24 +196,25 @@ TEST_F(AcceptorLogDamageTest, TornTailInDamagedSegmentStaysDropped) {
     ASSERT_FALSE(log->Sync().ok());
   }
   env_.KillProcess();
-  std::string& records = env_.Contents(Records(3));
-  const size_t torn = records.find("22....");
-  records[torn + 1000] ^= 1;
+  std::string& records = env_.Contents(RecordsFile(3));
+  const size_t torn_offset = records.find("22....");
+  records[torn_offset + 1000] ^= 1;
   records[records.find("18....") + 10] ^= 1;
-  const std::string before = records;
+  const std::string original_records = records;
   for (int restart = 0; restart < 3; ++restart) {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-    const Outcome outcome = Inspect(*log);
-    EXPECT_EQ(outcome.unknown, 1) << "slot 18";
+    const RecoveryOutcome outcome = CheckRecovery(*log);
+    EXPECT_EQ(outcome.num_unknown_votes, 1) << "only slot 18 is lost";
     EXPECT_EQ(outcome.lost_through, paxos::Ballot());
     Write(*log, {Accepted(1, 22 + restart, 6, ValueOf(30 + restart, 40))});
   }
-  EXPECT_EQ(env_.Contents(Records(3)), before) << "a damaged segment must not be modified";
+  EXPECT_EQ(env_.Contents(RecordsFile(3)), original_records)
+      << "a damaged segment must not be modified";
 }
 
 TEST_F(AcceptorLogDamageTest, ReportsSwappedSegments) {
-  std::swap(env_.Contents(Records(1)), env_.Contents(Records(2)));
-  const auto outcome = Inspect(env_, "swapped segments");
+  std::swap(env_.Contents(RecordsFile(1)), env_.Contents(RecordsFile(2)));
+  const auto outcome = CheckRecovery(env_, "swapped segments");
   ASSERT_TRUE(outcome);
   EXPECT_FALSE(outcome->intact);
   RepairAndVerify(env_, "swapped segments");
@@ -218,12 +222,12 @@ TEST_F(AcceptorLogDamageTest, ReportsSwappedSegments) {
 
 TEST_F(AcceptorLogDamageTest, ReportsMisdirectedWrite) {
   // Overwrite one batch with an intact copy of another batch.
-  std::string& records = env_.Contents(Records(1));
+  std::string& records = env_.Contents(RecordsFile(1));
   const std::string batch = records.substr(kSegmentHeaderBytes, 1024);
   records.replace(kSegmentHeaderBytes + 1024, 1024, batch);
-  const auto outcome = Inspect(env_, "misdirected write");
+  const auto outcome = CheckRecovery(env_, "misdirected write");
   ASSERT_TRUE(outcome);
-  EXPECT_EQ(outcome->unknown, 1);
+  EXPECT_EQ(outcome->num_unknown_votes, 1);
 }
 
 }  // namespace

@@ -20,8 +20,8 @@ using AcceptorLogLossTest = DamagedLogTest;
 
 struct FileDamage {
   const char* name;
-  bool records;  // Damages the records file if true, otherwise the identifiers file.
-  std::optional<uint64_t> truncate;  // New file size. If unset, the file is removed.
+  bool in_records_file;  // Damages the records file if true, otherwise the identifiers file.
+  std::optional<uint64_t> truncated_size;  // New file size. If unset, the file is removed.
 };
 
 TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
@@ -39,17 +39,17 @@ TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
     for (const FileDamage& damage : cases) {
       const std::string label = std::string(damage.name) + " of segment " + std::to_string(id);
       const auto image = env_.Clone();
-      const std::string path = damage.records ? Records(id) : Identifiers(id);
-      if (damage.truncate) {
-        image->Contents(path).resize(*damage.truncate);
+      const std::string path = damage.in_records_file ? RecordsFile(id) : IdentifiersFile(id);
+      if (damage.truncated_size) {
+        image->Contents(path).resize(*damage.truncated_size);
       } else {
         ASSERT_TRUE(image->Remove(path).ok());
       }
-      const auto outcome = Inspect(*image, label);
+      const auto outcome = CheckRecovery(*image, label);
       ASSERT_TRUE(outcome) << label;
       const bool unidentified_loss = id == 3;  // The last segment may have held more batches.
       EXPECT_EQ(outcome->lost_through != paxos::Ballot(), unidentified_loss) << label;
-      if (!damage.records) {
+      if (!damage.in_records_file) {
         EXPECT_TRUE(outcome->intact) << label << ": all batches are intact";
       }
       RepairAndVerify(*image, label);
@@ -58,13 +58,13 @@ TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
   }
 }
 
-TEST_F(AcceptorLogLossTest, MissingSegmentAndIdentifiersSetLostThrough) {
+TEST_F(AcceptorLogLossTest, LosingBothSegmentFilesSetsLostThrough) {
   for (const uint64_t id : {1, 2, 3}) {
     const std::string label = "segment " + std::to_string(id);
     const auto image = env_.Clone();
-    ASSERT_TRUE(image->Remove(Records(id)).ok());
-    ASSERT_TRUE(image->Remove(Identifiers(id)).ok());
-    const auto outcome = Inspect(*image, label);
+    ASSERT_TRUE(image->Remove(RecordsFile(id)).ok());
+    ASSERT_TRUE(image->Remove(IdentifiersFile(id)).ok());
+    const auto outcome = CheckRecovery(*image, label);
     ASSERT_TRUE(outcome) << label;
     EXPECT_EQ(outcome->lost_through, (paxos::Ballot{6, NodeId(1)})) << label;
     RepairAndVerify(*image, label);
@@ -73,8 +73,8 @@ TEST_F(AcceptorLogLossTest, MissingSegmentAndIdentifiersSetLostThrough) {
 }
 
 TEST_F(AcceptorLogLossTest, RepairPersistsUntilNextLoss) {
-  ASSERT_TRUE(env_.Remove(Records(1)).ok());
-  ASSERT_TRUE(env_.Remove(Identifiers(1)).ok());
+  ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
+  ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_EQ(log->State(kGroup).lost_through, (paxos::Ballot{6, NodeId(1)}));
   log.reset();
@@ -88,20 +88,20 @@ TEST_F(AcceptorLogLossTest, RepairPersistsUntilNextLoss) {
       << "the same loss must not be recorded twice";
   log.reset();
   // Corrupt both the header and the identifier of another batch.
-  env_.Contents(Records(2)).replace(kSegmentHeaderBytes, 100, std::string(100, 'x'));
-  env_.Contents(Identifiers(2)).assign(kIdentifierBytes, 'x');
+  env_.Contents(RecordsFile(2)).replace(kSegmentHeaderBytes, 100, std::string(100, 'x'));
+  env_.Contents(IdentifiersFile(2)).assign(kIdentifierBytes, 'x');
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_EQ(log->State(kGroup).lost_through, (paxos::Ballot{7, NodeId(1)}));
 }
 
 // The contents of a lost segment are unknown, so the first truncation may free it. Missing slots
 // above the truncation point must still be reported as unknown.
-TEST_F(AcceptorLogLossTest, TruncatingLostSegmentKeepsHigherSlotsUnknown) {
-  ASSERT_TRUE(env_.Remove(Records(1)).ok());
-  ASSERT_TRUE(env_.Remove(Identifiers(1)).ok());
+TEST_F(AcceptorLogLossTest, SlotsAfterTruncationPointStayUnknownWhenLostSegmentIsFreed) {
+  ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
+  ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  const Slot first = log->ReadAbove(kGroup, Slot()).value().front().slot;
-  ASSERT_GT(first, Slot(3));
+  const Slot first_readable_slot = log->ReadAbove(kGroup, Slot()).value().front().slot;
+  ASSERT_GT(first_readable_slot, Slot(3));
   Write(*log, {Promise(1, 7), Repaired(1)});
   ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(2)).ok());
   log.reset();
@@ -109,31 +109,31 @@ TEST_F(AcceptorLogLossTest, TruncatingLostSegmentKeepsHigherSlotsUnknown) {
   ASSERT_THAT(log->damage(), ::testing::IsEmpty()) << "the segment was freed";
   const GroupLogState state = log->State(kGroup);
   EXPECT_EQ(state.truncated_through, Slot(2));
-  std::vector<Slot> unknown;
-  for (const auto& vote : state.unknown) {
-    unknown.push_back(vote.slot);
+  std::vector<Slot> unknown_slots;
+  for (const auto& vote : state.unknown_votes) {
+    unknown_slots.push_back(vote.slot);
     EXPECT_EQ(vote.bound, (paxos::Ballot{6, NodeId(1)}))
         << "the promised ballot at the time of the loss";
   }
-  std::vector<Slot> missing;
-  for (Slot slot(3); slot < first; ++slot) missing.push_back(slot);
-  EXPECT_THAT(unknown, ::testing::ElementsAreArray(missing));
+  std::vector<Slot> missing_slots;
+  for (Slot slot(3); slot < first_readable_slot; ++slot) missing_slots.push_back(slot);
+  EXPECT_THAT(unknown_slots, ::testing::ElementsAreArray(missing_slots));
 }
 
 TEST_F(AcceptorLogLossTest, UnreadableSectorAffectsOnlyItsBatches) {
   for (const uint64_t id : {1, 2, 3}) {
-    const uint64_t size = env_.Contents(Records(id)).size();
-    for (uint64_t at = 0; at < size; at += 512) {
+    const uint64_t size = env_.Contents(RecordsFile(id)).size();
+    for (uint64_t offset = 0; offset < size; offset += 512) {
       const auto image = env_.Clone();
-      image->MakeUnreadable(Records(id), at, 512);
-      const std::string label = Records(id) + " sector at " + std::to_string(at);
-      const auto outcome = Inspect(*image, label);
+      image->MakeUnreadable(RecordsFile(id), offset, 512);
+      const std::string label = RecordsFile(id) + " sector at " + std::to_string(offset);
+      const auto outcome = CheckRecovery(*image, label);
       ASSERT_TRUE(outcome) << label;
-      EXPECT_TRUE(outcome->unknown <= 3 || outcome->lost_through) << label;
+      EXPECT_TRUE(outcome->num_unknown_votes <= 3 || outcome->lost_through) << label;
       if (id < 3) {
         EXPECT_EQ(outcome->lost_through, paxos::Ballot()) << label;
       }
-      if (at % 4096 == 0) RepairAndVerify(*image, label);
+      if (offset % 4096 == 0) RepairAndVerify(*image, label);
       if (HasFailure()) return;
     }
   }
@@ -145,13 +145,13 @@ TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   {
     const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     Write(*log, {Accepted(1, 22, 6, ValueOf(22)),
-                 Accepted(1, 23, 6, paxos::Value::OfCommands({{{}, std::string(2000, '\0')}}))});
+                 Accepted(1, 23, 6, paxos::Value::FromCommands({{{}, std::string(2000, '\0')}}))});
   }
   const std::string zeros(1100, '\0');
-  const size_t value = env_.Contents(Records(3)).find(zeros);
-  ASSERT_NE(value, std::string::npos);
-  env_.MakeUnreadable(Records(3), (value / 512 + 1) * 512, 512);
-  const auto outcome = Inspect(env_, "zeros");
+  const size_t value_offset = env_.Contents(RecordsFile(3)).find(zeros);
+  ASSERT_NE(value_offset, std::string::npos);
+  env_.MakeUnreadable(RecordsFile(3), (value_offset / 512 + 1) * 512, 512);
+  const auto outcome = CheckRecovery(env_, "zeros");
   ASSERT_TRUE(outcome);
   EXPECT_TRUE(outcome->intact);
 }
@@ -159,67 +159,67 @@ TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
 // The last batch is readable but may not have reached the disk, and a damaged segment is never
 // written again. A later loss of that batch must be detected.
 TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
-  std::string& records = env_.Contents(Records(3));
+  std::string& records = env_.Contents(RecordsFile(3));
   records[records.find("18....") + 10] ^= 1;
-  EXPECT_EQ(Inspect(env_, "damaged")->lost_through, paxos::Ballot());
+  EXPECT_EQ(CheckRecovery(env_, "damaged")->lost_through, paxos::Ballot());
   records[records.find("21....") + 10] ^= 1;
-  EXPECT_EQ(Inspect(env_, "last value lost")->unknown, 2);
-  std::string& identifiers = env_.Contents(Identifiers(3));
+  EXPECT_EQ(CheckRecovery(env_, "last value lost")->num_unknown_votes, 2);
+  std::string& identifiers = env_.Contents(IdentifiersFile(3));
   identifiers.assign(identifiers.size(), '\0');
   records.resize(records.find("21....") / 512 * 512);
   records.resize(16 << 10);
-  EXPECT_EQ(Inspect(env_, "last batch lost")->lost_through, (paxos::Ballot{6, NodeId(1)}));
+  EXPECT_EQ(CheckRecovery(env_, "last batch lost")->lost_through, (paxos::Ballot{6, NodeId(1)}));
 }
 
 // Recovery itself writes to disk. It records losses in the manifest and starts a new segment.
 TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
-  const auto damage = [](FaultEnv& env, int kind) {
+  const auto inject_damage = [](FaultEnv& env, int kind) {
     switch (kind) {
       case 0:  // unidentified loss
-        ASSERT_TRUE(env.Remove(Records(2)).ok());
-        ASSERT_TRUE(env.Remove(Identifiers(2)).ok());
+        ASSERT_TRUE(env.Remove(RecordsFile(2)).ok());
+        ASSERT_TRUE(env.Remove(IdentifiersFile(2)).ok());
         break;
       case 1:  // corrupt vote in the active segment
-        env.Contents(Records(3))[env.Contents(Records(3)).find("18....") + 10] ^= 1;
+        env.Contents(RecordsFile(3))[env.Contents(RecordsFile(3)).find("18....") + 10] ^= 1;
         break;
       case 2:  // truncated tail
-        env.Contents(Records(3)).resize(8 << 10);
+        env.Contents(RecordsFile(3)).resize(8 << 10);
         break;
       default:
-        env.MakeUnreadable(Records(3), 0, 512);
+        env.MakeUnreadable(RecordsFile(3), 0, 512);
     }
     ASSERT_TRUE(env.SyncDir("log").ok());
   };
-  int interrupted = 0;
+  int num_interrupted = 0;
   for (int kind = 0; kind < 4; ++kind) {
     const auto image = env_.Clone();
-    damage(*image, kind);
-    const Outcome baseline = *Inspect(*image->Clone(), "no crash");
+    inject_damage(*image, kind);
+    const RecoveryOutcome baseline = *CheckRecovery(*image->Clone(), "no crash");
     bool finished = false;
-    for (uint64_t point = 1; !finished; ++point) {
+    for (uint64_t crash_point = 1; !finished; ++crash_point) {
       for (uint64_t seed = 0; seed < 4; ++seed) {
         const std::string label = "damage " + std::to_string(kind) + ", operation " +
-                                  std::to_string(point) + ", seed " + std::to_string(seed);
+                                  std::to_string(crash_point) + ", seed " + std::to_string(seed);
         const auto env = image->Clone();
         Random random(seed);
-        env->FailFrom(point);
+        env->FailFrom(crash_point);
         finished = AcceptorLog::Open(env.get(), DamagedLogOptions()).ok();
-        interrupted += !finished;
+        num_interrupted += !finished;
         if (seed % 2 == 0) {
           env->KillProcess();
         } else {
           env->LosePower(random);
         }
-        const auto outcome = Inspect(*env, label);
+        const auto outcome = CheckRecovery(*env, label);
         ASSERT_TRUE(outcome) << label;
         EXPECT_EQ(outcome->lost_through, baseline.lost_through) << label;
-        EXPECT_EQ(outcome->unknown, baseline.unknown) << label;
+        EXPECT_EQ(outcome->num_unknown_votes, baseline.num_unknown_votes) << label;
         RepairAndVerify(*env, label);
         if (HasFailure()) return;
       }
     }
   }
-  EXPECT_GT(interrupted, 100);
+  EXPECT_GT(num_interrupted, 100);
 }
 
 TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
@@ -228,7 +228,7 @@ TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
     return log->ReadValues(kGroup, Slot(first), Slot(8), 1 << 20);
   };
   EXPECT_EQ(read(3)->size(), 6);
-  env_.MakeUnreadable(Records(1), env_.Contents(Records(1)).find("5...."), 1);
+  env_.MakeUnreadable(RecordsFile(1), env_.Contents(RecordsFile(1)).find("5...."), 1);
   EXPECT_EQ(read(3)->size(), 2) << "stops before the unreadable slot";
   EXPECT_TRUE(absl::IsOutOfRange(read(5).status())) << "the caller must fall back to a snapshot";
   EXPECT_EQ(read(6)->size(), 3);
@@ -237,27 +237,28 @@ TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
 // Votes that precede the lost batches may have been superseded in those batches. The votes stay
 // suspect across restarts until a repair, regardless of later promises.
 TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
-  ASSERT_TRUE(env_.Remove(Records(3)).ok());
-  ASSERT_TRUE(env_.Remove(Identifiers(3)).ok());
+  ASSERT_TRUE(env_.Remove(RecordsFile(3)).ok());
+  ASSERT_TRUE(env_.Remove(IdentifiersFile(3)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   const auto bounds = [&] {
     std::map<Slot, paxos::Ballot> by_slot;
-    for (const auto& vote : log->State(kGroup).unknown) by_slot[vote.slot] = vote.bound;
+    for (const auto& vote : log->State(kGroup).unknown_votes) by_slot[vote.slot] = vote.bound;
     return by_slot;
   };
-  const auto first = bounds();
-  EXPECT_EQ(first.at(Slot(16)), (paxos::Ballot{6, NodeId(1)})) << "voted for at ballot 3";
+  const auto initial_bounds = bounds();
+  EXPECT_EQ(initial_bounds.at(Slot(16)), (paxos::Ballot{6, NodeId(1)}))
+      << "the vote at ballot 3 may have been superseded";
   Write(*log, {Promise(1, 9)});
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_EQ(bounds(), first);
+  EXPECT_EQ(bounds(), initial_bounds);
 }
 
 // A repair record depends on the learned records before it. If the repair became durable first, a
 // crash could leave a log that has lost votes but no longer reports the loss.
 TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
-  ASSERT_TRUE(env_.Remove(Records(3)).ok());
-  ASSERT_TRUE(env_.Remove(Identifiers(3)).ok());
+  ASSERT_TRUE(env_.Remove(RecordsFile(3)).ok());
+  ASSERT_TRUE(env_.Remove(IdentifiersFile(3)).ok());
   bool finished = false;
   bool was_repaired = false;
   for (uint64_t operation = 1; !finished; ++operation) {

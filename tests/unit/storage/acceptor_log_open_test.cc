@@ -23,15 +23,15 @@ TEST_F(AcceptorLogOpenTest, RejectsForeignDirectoryWithoutModifyingIt) {
   Write({Accepted(1, 1, 1, ValueOf(1))});
   log_.reset();
   env_.FailFrom(1);  // Any write would fail with an Internal error.
-  AcceptorLogOptions other = Options();
-  other.cluster = ClusterId(0xc2);
-  absl::Status status = OpenStatus(other);
+  AcceptorLogOptions foreign_options = Options();
+  foreign_options.cluster = ClusterId(0xc2);
+  absl::Status status = OpenStatus(foreign_options);
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(status.message()), HasSubstr("node 7 of cluster c1"));
-  other = Options();
-  other.node = NodeId(8);
-  EXPECT_EQ(OpenStatus(other).code(), absl::StatusCode::kFailedPrecondition);
-  WriteFormat(env_.Contents(IdentityPath("log")), "format 7");
+  foreign_options = Options();
+  foreign_options.node = NodeId(8);
+  EXPECT_EQ(OpenStatus(foreign_options).code(), absl::StatusCode::kFailedPrecondition);
+  ReplaceFormatLine(env_.Contents(IdentityPath("log")), "format 7");
   EXPECT_EQ(OpenStatus(Options()).code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_EQ(env_.operations(), 0);
 }
@@ -50,9 +50,9 @@ TEST_F(AcceptorLogOpenTest, DoesNotTreatMissingFilesAsNewLog) {
     }
     ASSERT_TRUE(log.ok()) << path << ": " << log.status();
     EXPECT_EQ((*log)->State(kGroup).promised, (paxos::Ballot{1, NodeId(1)})) << path;
-    const bool manifest = path == ManifestPath("log", 'a') || path == ManifestPath("log", 'b');
-    const bool reserve = path == RecordsPath("log", 3) || path == IdentifiersPath("log", 3);
-    EXPECT_EQ((*log)->damage().empty(), manifest || reserve) << path;
+    const bool is_manifest = path == ManifestPath("log", 'a') || path == ManifestPath("log", 'b');
+    const bool is_reserve = path == RecordsPath("log", 3) || path == IdentifiersPath("log", 3);
+    EXPECT_EQ((*log)->damage().empty(), is_manifest || is_reserve) << path;
   }
 }
 
@@ -60,13 +60,14 @@ TEST_F(AcceptorLogOpenTest, RepairsCorruptManifestCopy) {
   Open();
   Write({Promise(1, 9)});
   log_.reset();
-  for (const char bad : {'a', 'b'}) {
-    env_.Contents(ManifestPath("log", bad)).assign(4096, 'x');
+  for (const char corrupt_copy : {'a', 'b'}) {
+    env_.Contents(ManifestPath("log", corrupt_copy)).assign(4096, 'x');
     Open();
-    EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{9, NodeId(1)})) << bad;
+    EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{9, NodeId(1)})) << corrupt_copy;
   }
   log_.reset();
-  for (const char bad : {'a', 'b'}) env_.Contents(ManifestPath("log", bad))[30] ^= 1;
+  for (const char corrupt_copy : {'a', 'b'})
+    env_.Contents(ManifestPath("log", corrupt_copy))[30] ^= 1;
   const absl::Status status = OpenStatus(Options());
   EXPECT_EQ(status.code(), absl::StatusCode::kDataLoss);
   EXPECT_THAT(std::string(status.message()), HasSubstr("must not vote again"));
@@ -76,13 +77,13 @@ TEST_F(AcceptorLogOpenTest, StaleManifestIsDataLoss) {
   Open();
   Write({Promise(1, 1)});
   log_.reset();
-  const std::string a = env_.Contents(ManifestPath("log", 'a'));
-  const std::string b = env_.Contents(ManifestPath("log", 'b'));
+  const std::string manifest_a = env_.Contents(ManifestPath("log", 'a'));
+  const std::string manifest_b = env_.Contents(ManifestPath("log", 'b'));
   Open();
   Write({Accepted(1, 1, 5, ValueOf(1))});
   log_.reset();
-  env_.Contents(ManifestPath("log", 'a')) = a;
-  env_.Contents(ManifestPath("log", 'b')) = b;
+  env_.Contents(ManifestPath("log", 'a')) = manifest_a;
+  env_.Contents(ManifestPath("log", 'b')) = manifest_b;
   EXPECT_EQ(OpenStatus(Options()).code(), absl::StatusCode::kDataLoss);
 }
 
@@ -109,7 +110,7 @@ TEST_F(AcceptorLogOpenTest, PersistsMayVoteAndIncarnations) {
   EXPECT_FALSE(log_->State(GroupId(2)).may_vote);
 }
 
-TEST_F(AcceptorLogOpenTest, RejectsOtherFormatVersionsAndNamesFile) {
+TEST_F(AcceptorLogOpenTest, RejectsOtherFormatVersionsWithFileNameInError) {
   Open();
   WriteSlots(1, 3);
   log_.reset();
@@ -120,13 +121,13 @@ TEST_F(AcceptorLogOpenTest, RejectsOtherFormatVersionsAndNamesFile) {
     EXPECT_TRUE(absl::IsFailedPrecondition(status)) << status;
     return std::string(status.message());
   };
-  const auto format = [](const char* other) {
-    return [other](std::string& text) { WriteFormat(text, other); };
+  const auto with_format = [](const char* format_line) {
+    return [format_line](std::string& text) { ReplaceFormatLine(text, format_line); };
   };
-  EXPECT_EQ(open_error(IdentityPath("log"), format("format 10")),
+  EXPECT_EQ(open_error(IdentityPath("log"), with_format("format 10")),
             "log/identity: unsupported format version 10 (expected 6); use the newer release "
             "that wrote it");
-  EXPECT_EQ(open_error(IdentityPath("log"), format("format 2")),
+  EXPECT_EQ(open_error(IdentityPath("log"), with_format("format 2")),
             "log/identity: unsupported format version 2 (expected 6); use the older release "
             "that wrote it");
   EXPECT_EQ(open_error(ManifestPath("log", 'b'),
@@ -151,7 +152,7 @@ TEST_F(AcceptorLogOpenTest, CorruptFormatVersionIsDataLoss) {
   EXPECT_TRUE(absl::IsDataLoss(OpenStatus(Options())));
 }
 
-TEST_F(AcceptorLogOpenTest, ReportsFullDiskWithOneSegmentInReserve) {
+TEST_F(AcceptorLogOpenTest, ReportsLowSpaceWhileUsingReserveSegment) {
   Open();
   WriteSlots(1, 20);
   EXPECT_FALSE(log_->low_on_space());
@@ -166,11 +167,11 @@ TEST_F(AcceptorLogOpenTest, ReportsFullDiskWithOneSegmentInReserve) {
     return log_->Sync();
   };
   while (!log_->low_on_space()) ASSERT_TRUE(write().ok());
-  const uint64_t first_of_reserve = slot;
+  const uint64_t first_slot_in_reserve = slot;
   absl::Status status;
   while (status.ok()) status = write();
   EXPECT_TRUE(absl::IsResourceExhausted(status)) << status;
-  EXPECT_EQ(slot - first_of_reserve, 13) << "the capacity of one segment";
+  EXPECT_EQ(slot - first_slot_in_reserve, 13) << "the reserve holds exactly one segment of records";
 
   // The last value was not acknowledged. It remains pending, and no later record may overtake it.
   EXPECT_TRUE(absl::IsResourceExhausted(log_->Append({{Accepted(1, 99, 1, ValueOf(99))}})));
@@ -221,13 +222,13 @@ TEST_F(AcceptorLogOpenTest, OpensOnFullDiskUnlessNewSegmentIsNeeded) {
   EXPECT_TRUE(log_->low_on_space());
   WriteSlots(21, 22);
   log_.reset();
-  // After a damaged segment, the log must start a new segment before it accepts any promise.
+  // If the last segment is damaged, the log must start a new segment before it accepts any promise.
   std::string& records = env_.Contents(RecordsPath("log", 2));
   records[records.find("18....") + 20] ^= 1;
   EXPECT_TRUE(absl::IsResourceExhausted(OpenStatus(Options())));
   env_.SetFull(false);
   Open();
-  EXPECT_EQ(log_->State(kGroup).unknown.size(), 1);
+  EXPECT_EQ(log_->State(kGroup).unknown_votes.size(), 1);
 }
 
 TEST_F(AcceptorLogOpenTest, RejectsInvalidOptions) {

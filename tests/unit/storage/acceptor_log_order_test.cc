@@ -14,43 +14,44 @@
 namespace synod::storage {
 namespace {
 
-constexpr uint64_t kSeeds = 30;
+constexpr uint64_t kNumSeeds = 30;
 
 // Flips one bit and syncs the file, so that the corruption survives a power loss.
-void CorruptByte(FaultEnv& env, const std::string& path, size_t at) {
+void CorruptByte(FaultEnv& env, const std::string& path, size_t offset) {
   const auto file = env.Open(path).value();
-  const char flipped = static_cast<char>(env.Contents(path)[at] ^ 1);
-  ASSERT_TRUE(file->WriteAt(at, absl::string_view(&flipped, 1)).ok());
+  const char flipped = static_cast<char>(env.Contents(path)[offset] ^ 1);
+  ASSERT_TRUE(file->WriteAt(offset, absl::string_view(&flipped, 1)).ok());
   ASSERT_TRUE(file->Sync().ok());
 }
 
-paxos::Ballot Promised(FaultEnv& env) {
+paxos::Ballot ReadPromisedBallot(FaultEnv& env) {
   const auto log = AcceptorLog::Open(&env, Options());
   EXPECT_TRUE(log.ok()) << log.status();
   return log.ok() ? (*log)->State(kGroup).promised : paxos::Ballot();
 }
 
-// After a failed sync, the newer copy may exist only in the page cache. Once a promise has been
-// read, it may have been sent to a peer, so both copies must be durable.
+// After a failed sync, the newer manifest copy may exist only in the page cache. A promise that
+// Open() has read may be sent to a peer, so Open() must make both copies durable.
 TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
-  for (uint64_t seed = 0; seed < kSeeds; ++seed) {
+  for (uint64_t seed = 0; seed < kNumSeeds; ++seed) {
     FaultEnv env;
     auto log = AcceptorLog::Open(&env, Options()).value();
     ASSERT_TRUE(log->Append({{Promise(1, 3)}}).ok());
     ASSERT_TRUE(log->Sync().ok());
     ASSERT_TRUE(log->Append({{Promise(1, 5)}}).ok());
-    env.FailFrom(2);  // the sync of the first copy
+    env.FailFrom(2);  // Fail the sync of the first copy.
     ASSERT_FALSE(log->Sync().ok());
     log.reset();
     env.KillProcess();
-    const paxos::Ballot promised = Promised(env);
+    const paxos::Ballot promised = ReadPromisedBallot(env);
     ASSERT_EQ(promised.round, 5u);
     Random random(seed);
     env.LosePower(random);
     for (const char copy : {'a', 'b'}) {
       const auto image = env.Clone();
       CorruptByte(*image, ManifestPath("log", copy), 10);
-      EXPECT_EQ(Promised(*image), promised) << "without copy " << copy << ", seed " << seed;
+      EXPECT_EQ(ReadPromisedBallot(*image), promised)
+          << "without copy " << copy << ", seed " << seed;
     }
   }
 }
@@ -62,31 +63,32 @@ TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) 
   ASSERT_TRUE(log->Append({{Promise(1, 5)}}).ok());
   ASSERT_TRUE(log->Sync().ok());
   log.reset();
-  for (const auto& [good, bad] : std::map<char, char>{{'a', 'b'}, {'b', 'a'}}) {
-    const std::string good_path = ManifestPath("log", good);
+  for (const auto& [intact_copy, corrupt_copy] : std::map<char, char>{{'a', 'b'}, {'b', 'a'}}) {
+    const std::string intact_path = ManifestPath("log", intact_copy);
     bool opened = false;
-    int touched = 0;
+    int num_rewrites = 0;
     for (uint64_t operation = 1; !opened; ++operation) {
       const auto image = env.Clone();
-      const std::string before = image->Contents(good_path);
-      CorruptByte(*image, ManifestPath("log", bad), 10);
+      const std::string original_contents = image->Contents(intact_path);
+      CorruptByte(*image, ManifestPath("log", corrupt_copy), 10);
       image->FailFrom(operation);
       opened = AcceptorLog::Open(image.get(), Options()).ok();
-      if (image->Contents(good_path) == before) continue;
-      ++touched;
+      if (image->Contents(intact_path) == original_contents) continue;
+      ++num_rewrites;
       Random random(operation);
       image->LosePower(random);
-      CorruptByte(*image, good_path, 10);
-      EXPECT_EQ(Promised(*image).round, 5u) << "operation " << operation;
+      CorruptByte(*image, intact_path, 10);
+      EXPECT_EQ(ReadPromisedBallot(*image).round, 5u) << "operation " << operation;
     }
-    EXPECT_GT(touched, 1) << "must also cover failed opens";
+    EXPECT_GT(num_rewrites, 1)
+        << "the test must also cover an open that fails after rewriting the intact copy";
   }
 }
 
 // Identifiers are synced when their segment is full. From then on, the slot and ballot of an
 // unreadable record are known.
 TEST(AcceptorLogOrderTest, FullSegmentIdentifiersSurvivePowerLoss) {
-  for (uint64_t seed = 0; seed < kSeeds; ++seed) {
+  for (uint64_t seed = 0; seed < kNumSeeds; ++seed) {
     FaultEnv env;
     auto log = AcceptorLog::Open(&env, Options()).value();
     for (uint64_t slot = 1; slot <= 20; ++slot) {
@@ -102,8 +104,8 @@ TEST(AcceptorLogOrderTest, FullSegmentIdentifiersSurvivePowerLoss) {
     log = AcceptorLog::Open(&env, Options()).value();
     const GroupLogState state = log->State(kGroup);
     EXPECT_EQ(state.lost_through, paxos::Ballot()) << "seed " << seed;
-    ASSERT_EQ(state.unknown.size(), 1u) << "seed " << seed;
-    EXPECT_EQ(state.unknown[0].slot, Slot(1));
+    ASSERT_EQ(state.unknown_votes.size(), 1u) << "seed " << seed;
+    EXPECT_EQ(state.unknown_votes[0].slot, Slot(1));
   }
 }
 

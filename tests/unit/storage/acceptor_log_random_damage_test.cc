@@ -20,7 +20,7 @@ namespace synod::storage {
 namespace {
 
 const GroupId kGroup(1);
-constexpr uint64_t kSector = 512;
+constexpr uint64_t kSectorSize = 512;
 
 // Generates records as a real acceptor would. Ballots never decrease, slots are learned in order
 // and receive no further votes, and every slot has one chosen value.
@@ -31,16 +31,16 @@ class RandomDamageScenario {
   void Run() {
     WriteRandomRecords();
     std::string faults;
-    for (int start = 0; start < 3; ++start) {
-      for (uint64_t i = start + random_.Below(3); i > 0; --i) faults += InjectDamage() + "; ";
+    for (int restart = 0; restart < 3; ++restart) {
+      for (uint64_t i = restart + random_.Below(3); i > 0; --i) faults += InjectDamage() + "; ";
       SCOPED_TRACE(faults);
       ASSERT_TRUE(env_.SyncDir("log").ok());
       Check();
     }
   }
 
-  int lost() const { return lost_; }
-  int stale() const { return stale_; }
+  int num_lost() const { return num_lost_; }
+  int num_stale() const { return num_stale_; }
 
  private:
   struct Vote {
@@ -69,25 +69,27 @@ class RandomDamageScenario {
       ASSERT_TRUE(log->Append(records).ok());
       ASSERT_TRUE(log->Sync().ok());
       last_batch_ = records;
-      all_.insert(all_.end(), records.begin(), records.end());
+      all_records_.insert(all_records_.end(), records.begin(), records.end());
     }
   }
 
   paxos::Record NextRecord() {
     round_ += random_.Chance(0.08);
     if (random_.Chance(0.3)) {
-      ++chosen_;
+      ++chosen_through_;
       // Sometimes the node's own vote is chosen, and no learned record is written.
-      const auto vote = votes_.find(chosen_);
-      const bool own = vote != votes_.end() && random_.Chance(0.5);
-      chosen_values_[chosen_] = own ? vote->second.value : ++value_;
-      if (!own) return Learned(1, chosen_, ValueOf(chosen_values_[chosen_], random_.Below(700)));
+      const auto vote = votes_.find(chosen_through_);
+      const bool is_own_vote_chosen = vote != votes_.end() && random_.Chance(0.5);
+      chosen_values_[chosen_through_] = is_own_vote_chosen ? vote->second.value : ++last_value_;
+      if (!is_own_vote_chosen)
+        return Learned(1, chosen_through_,
+                       ValueOf(chosen_values_[chosen_through_], random_.Below(700)));
     }
-    const uint64_t slot = chosen_ + 1 + random_.Below(12);
+    const uint64_t slot = chosen_through_ + 1 + random_.Below(12);
     // One value per slot and ballot.
     Vote& vote = votes_[slot];
-    if (vote.round < round_) vote = {round_, ++value_, random_.Below(700)};
-    return Accepted(1, slot, round_, ValueOf(vote.value, vote.bytes), chosen_);
+    if (vote.round < round_) vote = {round_, ++last_value_, random_.Below(700)};
+    return Accepted(1, slot, round_, ValueOf(vote.value, vote.bytes), chosen_through_);
   }
 
   std::string InjectDamage() {
@@ -97,31 +99,33 @@ class RandomDamageScenario {
     }
     const std::string path = files[random_.Below(files.size())];
     std::string& bytes = env_.Contents(path);
-    const uint64_t at = bytes.empty() ? 0 : random_.Below(bytes.size());
+    const uint64_t offset = bytes.empty() ? 0 : random_.Below(bytes.size());
     switch (random_.Below(6)) {
       case 0:
         EXPECT_TRUE(env_.Remove(path).ok());
         return path + " removed";
       case 1:
-        bytes.resize(at);
+        bytes.resize(offset);
         return path + " truncated";
       case 2:
-        env_.MakeUnreadable(path, at, 1 + random_.Below(4000));
+        env_.MakeUnreadable(path, offset, 1 + random_.Below(4000));
         return path + " unreadable";
       case 3:
-        for (uint64_t i = at; i < std::min<uint64_t>(bytes.size(), at + 3000); ++i)
+        for (uint64_t i = offset; i < std::min<uint64_t>(bytes.size(), offset + 3000); ++i)
           bytes[i] ^= 0x55;
         return path + " overwritten";
       case 4: {
-        const uint64_t from = bytes.empty() ? 0 : random_.Below(bytes.size()) / kSector * kSector;
-        const std::string sectors = bytes.substr(from, 2 * kSector);
-        const uint64_t to = at / kSector * kSector;
-        bytes.replace(to, std::min<uint64_t>(sectors.size(), bytes.size() - to), sectors, 0,
-                      bytes.size() - to);
+        const uint64_t source_offset =
+            bytes.empty() ? 0 : random_.Below(bytes.size()) / kSectorSize * kSectorSize;
+        const std::string sectors = bytes.substr(source_offset, 2 * kSectorSize);
+        const uint64_t target_offset = offset / kSectorSize * kSectorSize;
+        bytes.replace(target_offset,
+                      std::min<uint64_t>(sectors.size(), bytes.size() - target_offset), sectors, 0,
+                      bytes.size() - target_offset);
         return path + " misdirected write";
       }
       default:
-        if (!bytes.empty()) bytes[at] ^= static_cast<char>(1 << random_.Below(8));
+        if (!bytes.empty()) bytes[offset] ^= static_cast<char>(1 << random_.Below(8));
         return path + " bit flip";
     }
   }
@@ -130,47 +134,49 @@ class RandomDamageScenario {
     const auto log = Open(env_);
     ASSERT_NE(log, nullptr);
     const GroupLogState state = log->State(kGroup);
-    std::map<uint64_t, paxos::Ballot> unknown;
-    for (const auto& vote : state.unknown) unknown[vote.slot.value()] = vote.bound;
-    std::map<uint64_t, paxos::AcceptedValue> found;
+    std::map<uint64_t, paxos::Ballot> unknown_bounds;
+    for (const auto& vote : state.unknown_votes) unknown_bounds[vote.slot.value()] = vote.bound;
+    std::map<uint64_t, paxos::AcceptedValue> recovered;
     const std::vector<paxos::AcceptedValue> values = log->ReadAbove(kGroup, Slot()).value();
-    for (const paxos::AcceptedValue& value : values) found[value.slot.value()] = value;
+    for (const paxos::AcceptedValue& value : values) recovered[value.slot.value()] = value;
 
-    for (const auto& [slot, newest] : Newest()) {
-      const auto it = found.find(slot);
-      if (it != found.end() && it->second.ballot == newest.ballot) {
+    for (const auto& [slot, newest] : NewestValues()) {
+      const auto it = recovered.find(slot);
+      if (it != recovered.end() && it->second.ballot == newest.ballot) {
         EXPECT_TRUE(it->second.value == newest.value)
             << "slot " << slot << " at " << newest.ballot << ": value "
             << it->second.value.Commands()[0].id.sequence << ", expected "
             << newest.value.Commands()[0].id.sequence;
         continue;
       }
-      ++lost_;
-      const bool bounded = unknown.contains(slot) && unknown[slot] >= newest.ballot;
+      ++num_lost_;
+      const bool is_reported =
+          unknown_bounds.contains(slot) && unknown_bounds[slot] >= newest.ballot;
       // The only documented exception is the loss of the last batch together with its identifiers.
-      EXPECT_TRUE(bounded || state.lost_through == state.promised || InLastBatch(slot))
+      EXPECT_TRUE(is_reported || state.lost_through == state.promised || IsInLastBatch(slot))
           << "slot " << slot << " was silently lost";
     }
-    for (const auto& [slot, value] : found) {
+    for (const auto& [slot, value] : recovered) {
       // Every value that recovery treats as chosen must be the chosen value.
-      const bool trusted = slot <= state.chosen_hint.value() && !unknown.contains(slot);
-      if (trusted) {
+      const bool is_treated_as_chosen =
+          slot <= state.chosen_hint.value() && !unknown_bounds.contains(slot);
+      if (is_treated_as_chosen) {
         EXPECT_EQ(value.value.Commands()[0].id.sequence, chosen_values_[slot])
             << "slot " << slot << ", hint " << state.chosen_hint;
       }
-      stale_ += !trusted && chosen_values_.contains(slot) &&
-                value.value.Commands()[0].id.sequence != chosen_values_[slot];
+      num_stale_ += !is_treated_as_chosen && chosen_values_.contains(slot) &&
+                    value.value.Commands()[0].id.sequence != chosen_values_[slot];
     }
-    EXPECT_LE(state.chosen_hint.value(), chosen_);
+    EXPECT_LE(state.chosen_hint.value(), chosen_through_);
     // Every slot up to the chosen hint must be either readable or reported as unknown.
     for (uint64_t slot = 1; slot <= state.chosen_hint.value(); ++slot) {
-      EXPECT_TRUE(found.contains(slot) || unknown.contains(slot)) << slot;
+      EXPECT_TRUE(recovered.contains(slot) || unknown_bounds.contains(slot)) << slot;
     }
   }
 
-  std::map<uint64_t, paxos::AcceptedValue> Newest() const {
+  std::map<uint64_t, paxos::AcceptedValue> NewestValues() const {
     std::map<uint64_t, paxos::AcceptedValue> newest;
-    for (const paxos::Record& record : all_) {
+    for (const paxos::Record& record : all_records_) {
       if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
         newest[accepted->slot.value()] = {accepted->slot, accepted->ballot, accepted->value};
       } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
@@ -180,7 +186,7 @@ class RandomDamageScenario {
     return newest;
   }
 
-  bool InLastBatch(uint64_t slot) const {
+  bool IsInLastBatch(uint64_t slot) const {
     return std::any_of(last_batch_.begin(), last_batch_.end(), [slot](const auto& record) {
       const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body);
       const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body);
@@ -190,30 +196,30 @@ class RandomDamageScenario {
 
   Random random_;
   FaultEnv env_;
-  std::vector<paxos::Record> all_;
+  std::vector<paxos::Record> all_records_;
   std::vector<paxos::Record> last_batch_;
   std::map<uint64_t, Vote> votes_;              // slot -> latest vote
   std::map<uint64_t, uint64_t> chosen_values_;  // slot -> number of the chosen value
-  uint64_t chosen_ = 0;
+  uint64_t chosen_through_ = 0;
   uint64_t round_ = 1;
-  uint64_t value_ = 0;
-  int lost_ = 0;
-  int stale_ = 0;
+  uint64_t last_value_ = 0;
+  int num_lost_ = 0;
+  int num_stale_ = 0;
 };
 
 TEST(AcceptorLogRandomDamageTest, ReportsAllLossesUnderCombinedFaults) {
-  int lost = 0;
-  int stale = 0;
+  int total_lost = 0;
+  int total_stale = 0;
   for (uint64_t seed = 1; seed <= 600; ++seed) {
     SCOPED_TRACE(seed);
     RandomDamageScenario scenario(seed);
     scenario.Run();
-    lost += scenario.lost();
-    stale += scenario.stale();
+    total_lost += scenario.num_lost();
+    total_stale += scenario.num_stale();
     if (::testing::Test::HasFailure()) return;
   }
-  EXPECT_GT(lost, 5000);
-  EXPECT_GT(stale, 200) << "too few stale votes were exercised";
+  EXPECT_GT(total_lost, 5000);
+  EXPECT_GT(total_stale, 200) << "too few stale votes were exercised";
 }
 
 }  // namespace

@@ -18,12 +18,12 @@ using ::testing::IsEmpty;
 class ReopenedSlotTest : public AcceptorLogTest {
  protected:
   static paxos::Value ValueNamed(const std::string& name) {
-    return paxos::Value::OfCommands({{{NodeId(3), 1}, name}});
+    return paxos::Value::FromCommands({{{NodeId(3), 1}, name}});
   }
 
-  // Learns slots 1 to 4 and corrupts the value of slot 2. If `head` is set, also corrupts its batch
-  // header and identifier.
-  void LearnAndCorrupt(bool head) {
+  // Learns slots 1 to 4 and corrupts the value of slot 2. If `corrupt_header` is set, also corrupts
+  // the batch header and identifier of that record.
+  void LearnAndCorrupt(bool corrupt_header) {
     Open();
     Write({Promise(1, 3)});
     for (uint64_t slot = 1; slot <= 4; ++slot) {
@@ -31,65 +31,65 @@ class ReopenedSlotTest : public AcceptorLogTest {
     }
     log_.reset();
     std::string& records = env_.Contents(RecordsPath("log", 1));
-    const size_t value = records.find("X2");
-    ASSERT_NE(value, std::string::npos);
-    records[value] ^= 1;
-    if (head) {
-      records[value / 512 * 512 + 9] ^= 1;
+    const size_t value_offset = records.find("X2");
+    ASSERT_NE(value_offset, std::string::npos);
+    records[value_offset] ^= 1;
+    if (corrupt_header) {
+      records[value_offset / 512 * 512 + 9] ^= 1;
       env_.Contents(IdentifiersPath("log", 1))[88 + 3] ^= 1;
     }
     Open();
-    ASSERT_THAT(log_->State(kGroup).reopened, IsEmpty());
-    ASSERT_EQ(log_->State(kGroup).unknown.size(), 1u);
-    ASSERT_EQ(log_->State(kGroup).unknown[0].slot, Slot(2));
+    ASSERT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
+    ASSERT_EQ(log_->State(kGroup).unknown_votes.size(), 1u);
+    ASSERT_EQ(log_->State(kGroup).unknown_votes[0].slot, Slot(2));
   }
 
   void VoteAgain() {
     Write({Accepted(1, 2, 7, ValueNamed("other"))});
     for (int restart = 0; restart < 2; ++restart) {
       EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(4));
-      EXPECT_THAT(log_->State(kGroup).unknown, IsEmpty());
-      EXPECT_THAT(log_->State(kGroup).reopened, ElementsAre(Slot(2)));
+      EXPECT_THAT(log_->State(kGroup).unknown_votes, IsEmpty());
+      EXPECT_THAT(log_->State(kGroup).reopened_slots, ElementsAre(Slot(2)));
       Open();
     }
   }
 };
 
 TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosen) {
-  LearnAndCorrupt(/*head=*/false);
+  LearnAndCorrupt(/*corrupt_header=*/false);
   VoteAgain();
 }
 
 TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosenAfterUnidentifiedLoss) {
-  LearnAndCorrupt(/*head=*/true);
+  LearnAndCorrupt(/*corrupt_header=*/true);
   VoteAgain();
 }
 
-TEST_F(ReopenedSlotTest, LaterHintClosesSlot) {
-  LearnAndCorrupt(/*head=*/false);
+TEST_F(ReopenedSlotTest, LaterChosenHintClearsReopenedSlot) {
+  LearnAndCorrupt(/*corrupt_header=*/false);
   VoteAgain();
   Write({Accepted(1, 5, 9, ValueNamed("X5"), /*chosen_through=*/1)});
-  EXPECT_THAT(log_->State(kGroup).reopened, ElementsAre(Slot(2)));
+  EXPECT_THAT(log_->State(kGroup).reopened_slots, ElementsAre(Slot(2)));
   Write({Accepted(1, 6, 9, ValueNamed("X6"), /*chosen_through=*/4)});
-  EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
+  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
   Open();
-  EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
+  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
 }
 
-TEST_F(ReopenedSlotTest, LearnedRecordClosesSlot) {
-  LearnAndCorrupt(/*head=*/false);
+TEST_F(ReopenedSlotTest, LearnedRecordClearsReopenedSlot) {
+  LearnAndCorrupt(/*corrupt_header=*/false);
   VoteAgain();
   Write({Learned(1, 2, ValueNamed("X2"))});
-  EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
+  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
   Open();
-  EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
+  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
 }
 
 // The learned value is still intact, so the vote does not replace it.
 TEST_F(ReopenedSlotTest, VoteDoesNotReopenIntactSlot) {
-  LearnAndCorrupt(/*head=*/false);
+  LearnAndCorrupt(/*corrupt_header=*/false);
   Write({Accepted(1, 3, 7, ValueNamed("other"))});
-  EXPECT_THAT(log_->State(kGroup).reopened, IsEmpty());
+  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
   EXPECT_EQ(log_->ReadValues(kGroup, Slot(3), Slot(3), 1).value()[0].value, ValueNamed("X3"));
 }
 

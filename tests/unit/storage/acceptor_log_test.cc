@@ -43,17 +43,19 @@ TEST_F(AcceptorLogTest, ReopenRecoversSyncedRecords) {
 
 TEST_F(AcceptorLogTest, PrefersLearnedThenHighestBallotThenNewest) {
   Open();
-  const auto value = [&] { return log_->ReadValues(kGroup, Slot(1), Slot(1), 1).value()[0].value; };
+  const auto read_value = [&] {
+    return log_->ReadValues(kGroup, Slot(1), Slot(1), 1).value()[0].value;
+  };
   Write({Accepted(1, 1, 5, ValueOf(50))});
   Write({Accepted(1, 1, 4, ValueOf(40))});
-  EXPECT_EQ(value(), ValueOf(50));
+  EXPECT_EQ(read_value(), ValueOf(50));
   Write({Accepted(1, 1, 5, ValueOf(51))});
-  EXPECT_EQ(value(), ValueOf(51));
+  EXPECT_EQ(read_value(), ValueOf(51));
   Write({Learned(1, 1, ValueOf(60))});
   Write({Accepted(1, 1, 9, ValueOf(90))});
-  EXPECT_EQ(value(), ValueOf(60));
+  EXPECT_EQ(read_value(), ValueOf(60));
   Open();
-  EXPECT_EQ(value(), ValueOf(60));
+  EXPECT_EQ(read_value(), ValueOf(60));
 }
 
 TEST_F(AcceptorLogTest, LearnedRecordAdvancesChosenHint) {
@@ -74,10 +76,10 @@ TEST_F(AcceptorLogTest, AcceptedRecordImpliesPromise) {
   EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{8, NodeId(1)}));
 }
 
-TEST_F(AcceptorLogTest, BatchesRecordsAndGroupsIntoOneSync) {
+TEST_F(AcceptorLogTest, OneSyncCoversRecordsOfAllGroups) {
   Open();
   Write({Promise(1, 1), Promise(2, 1)});
-  const uint64_t before = env_.file_syncs();
+  const uint64_t syncs_before = env_.file_syncs();
   std::vector<paxos::Record> records;
   for (uint64_t slot = 1; slot <= 20; ++slot) {
     records.push_back(Accepted(1 + slot % 2, slot, 1, ValueOf(slot)));
@@ -85,9 +87,9 @@ TEST_F(AcceptorLogTest, BatchesRecordsAndGroupsIntoOneSync) {
   ASSERT_TRUE(log_->Append(absl::MakeSpan(records).first(10)).ok());
   ASSERT_TRUE(log_->Append(absl::MakeSpan(records).subspan(10)).ok());
   ASSERT_TRUE(log_->Sync().ok());
-  EXPECT_EQ(env_.file_syncs(), before + 1);
+  EXPECT_EQ(env_.file_syncs(), syncs_before + 1);
   ASSERT_TRUE(log_->Sync().ok());
-  EXPECT_EQ(env_.file_syncs(), before + 1) << "no pending records";
+  EXPECT_EQ(env_.file_syncs(), syncs_before + 1) << "no pending records";
 }
 
 TEST_F(AcceptorLogTest, ReadValuesStopsAtGapLimitOrLastSlot) {
@@ -105,9 +107,9 @@ TEST_F(AcceptorLogTest, ReadValuesStopsAtGapLimitOrLastSlot) {
 TEST_F(AcceptorLogTest, TruncateRecyclesOnlyObsoleteSegments) {
   Open();
   WriteSlots(1, 60);
-  const uint64_t full = log_->SizeBytes();
+  const uint64_t size_before = log_->SizeBytes();
   ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(40)).ok());
-  EXPECT_LT(log_->SizeBytes(), full / 2);
+  EXPECT_LT(log_->SizeBytes(), size_before / 2);
   EXPECT_EQ(log_->ReadValues(kGroup, Slot(40), Slot(50), 1).status().code(),
             absl::StatusCode::kOutOfRange);
   EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot(40))).size(), 20);
@@ -118,15 +120,15 @@ TEST_F(AcceptorLogTest, TruncateRecyclesOnlyObsoleteSegments) {
   EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot(40))).size(), 20);
 }
 
-TEST_F(AcceptorLogTest, LaggingGroupRetainsSegments) {
+TEST_F(AcceptorLogTest, LaggingGroupPreventsSegmentRecycling) {
   Open();
   Write({Accepted(2, 1, 1, ValueOf(1))});
   WriteSlots(1, 60);
-  const uint64_t full = log_->SizeBytes();
+  const uint64_t size_before = log_->SizeBytes();
   ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(60)).ok());
-  EXPECT_EQ(log_->SizeBytes(), full);
+  EXPECT_EQ(log_->SizeBytes(), size_before);
   ASSERT_TRUE(log_->TruncateThrough(GroupId(2), Slot(1)).ok());
-  EXPECT_LT(log_->SizeBytes(), full);
+  EXPECT_LT(log_->SizeBytes(), size_before);
 }
 
 TEST_F(AcceptorLogTest, RecycledSegmentsDoNotExposeOldRecords) {
@@ -145,7 +147,7 @@ TEST_F(AcceptorLogTest, RecycledSegmentsDoNotExposeOldRecords) {
 TEST_F(AcceptorLogTest, RecyclingDuringReadReturnsOutOfRange) {
   Open();
   WriteSlots(1, 60);
-  env_.during_read = [&] {
+  env_.on_next_read = [&] {
     ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(60)).ok());
     WriteSlots(61, 120);  // Reuses the freed segments.
   };
@@ -165,14 +167,14 @@ TEST_F(AcceptorLogTest, SyncErrorIsSticky) {
   Write({Accepted(1, 1, 1, ValueOf(1))});
   env_.FailFrom(2);  // the write succeeds, the sync does not
   ASSERT_TRUE(log_->Append({{Accepted(1, 2, 1, ValueOf(2))}}).ok());
-  const absl::Status first = log_->Sync();
-  EXPECT_EQ(first.code(), absl::StatusCode::kInternal);
+  const absl::Status first_error = log_->Sync();
+  EXPECT_EQ(first_error.code(), absl::StatusCode::kInternal);
   env_.KillProcess();  // The disk works again, but its contents are unknown.
-  EXPECT_EQ(log_->Append({}), first);
-  EXPECT_EQ(log_->Sync(), first);
-  EXPECT_EQ(log_->TruncateThrough(kGroup, Slot(1)), first);
-  EXPECT_EQ(log_->ReadValues(kGroup, Slot(1), Slot(1), 1).status(), first);
-  EXPECT_EQ(log_->ReadAbove(kGroup, Slot()).status(), first);
+  EXPECT_EQ(log_->Append({}), first_error);
+  EXPECT_EQ(log_->Sync(), first_error);
+  EXPECT_EQ(log_->TruncateThrough(kGroup, Slot(1)), first_error);
+  EXPECT_EQ(log_->ReadValues(kGroup, Slot(1), Slot(1), 1).status(), first_error);
+  EXPECT_EQ(log_->ReadAbove(kGroup, Slot()).status(), first_error);
 }
 
 TEST_F(AcceptorLogTest, PersistsDurableTruncationThatFreesNoSegment) {
@@ -195,9 +197,9 @@ TEST_F(AcceptorLogTest, SegmentSizeMayChangeBetweenRuns) {
   Open();
   WriteSlots(1, 20);
   log_.reset();
-  AcceptorLogOptions larger = Options();
-  larger.segment_bytes = 256 << 10;
-  log_ = AcceptorLog::Open(&env_, larger).value();
+  AcceptorLogOptions larger_options = Options();
+  larger_options.segment_bytes = 256 << 10;
+  log_ = AcceptorLog::Open(&env_, larger_options).value();
   WriteSlots(21, 60);
   ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(30)).ok());
   WriteSlots(61, 200);
@@ -211,13 +213,13 @@ TEST(AcceptorLogPosixTest, ReadsConcurrentlyWithWritesAndTruncation) {
   AcceptorLogOptions options = Options(dir / "log");
   options.spare_segments = 2;
   auto log = AcceptorLog::Open(Env::Posix(), options).value();
-  std::atomic<uint64_t> synced = 0;
+  std::atomic<uint64_t> last_synced_slot = 0;
   std::atomic<bool> stop = false;
   std::vector<std::thread> readers;
   for (int i = 0; i < 2; ++i) {
     readers.emplace_back([&] {
       while (!stop) {
-        const uint64_t last = synced;
+        const uint64_t last = last_synced_slot;
         const Slot first(last > 20 ? last - 20 : 1);
         const auto values = log->ReadValues(kGroup, first, Slot(last), 1 << 20);
         if (!values.ok()) {
@@ -233,7 +235,7 @@ TEST(AcceptorLogPosixTest, ReadsConcurrentlyWithWritesAndTruncation) {
   for (uint64_t slot = 1; slot <= 600; ++slot) {
     ASSERT_TRUE(log->Append({{Accepted(1, slot, 1, ValueOf(slot, 2000))}}).ok());
     ASSERT_TRUE(log->Sync().ok());
-    synced = slot;
+    last_synced_slot = slot;
     if (slot % 16 == 0) {
       ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(slot - 8)).ok());
     }

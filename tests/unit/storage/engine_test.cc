@@ -49,11 +49,11 @@ Entries Collect(const EngineReader& reader, Column column, absl::string_view low
 }
 
 std::string GetOr(const EngineReader& reader, Column column, absl::string_view key,
-                  std::string absent) {
+                  std::string default_value) {
   std::string value;
   const absl::StatusOr<bool> found = reader.Get(column, key, &value);
   EXPECT_TRUE(found.ok()) << found.status();
-  return found.value_or(false) ? value : absent;
+  return found.value_or(false) ? value : default_value;
 }
 
 class EngineTest : public ::testing::TestWithParam<EngineKind> {
@@ -169,7 +169,7 @@ TEST_P(EngineTest, DropRangeFreesSpaceAndKeepsOtherKeys) {
   for (uint64_t i = 0; i < 3000; ++i) Put(Column::kHistory, Key(i), RandomBytes(random, 1000));
   Put(Column::kCurrent, Key(10), "kept");
   ASSERT_TRUE(engine().Flush().ok());
-  // Files can only be dropped after a background compaction moves them out of the top level.
+  // Files can only be dropped after a background compaction moves them out of level 0.
   const absl::Time deadline = absl::Now() + absl::Seconds(30);
   while (engine().SizeInUseBytes() > 1'500'000 && absl::Now() < deadline) {
     ASSERT_TRUE(engine().DropRange(Column::kHistory, "", Key(2500)).ok());
@@ -218,10 +218,10 @@ TEST_P(EngineTest, CheckpointOpensAsIndependentEngine) {
 }
 
 TEST_P(EngineTest, SizesGrowWithData) {
-  const uint64_t before = engine().SizeBytes();
+  const uint64_t size_before = engine().SizeBytes();
   Random random(1);
   for (uint64_t i = 0; i < 1000; ++i) Put(Column::kCurrent, Key(i), RandomBytes(random, 1000));
-  EXPECT_GE(engine().SizeBytes(), before + 900'000);
+  EXPECT_GE(engine().SizeBytes(), size_before + 900'000);
   EXPECT_GT(engine().SizeInUseBytes(), 900'000);
   EXPECT_LE(engine().SizeInUseBytes(), engine().SizeBytes());
 }
@@ -231,9 +231,9 @@ TEST_P(EngineTest, SizesGrowWithData) {
 TEST_P(EngineTest, MatchesReferenceModel) {
   Random random(20);
   using State = std::map<std::string, std::string>;
-  State live;
-  std::vector<State> since_flush = {live};
-  const auto stored = [&] {
+  State model;
+  std::vector<State> states_since_flush = {model};
+  const auto read_stored_state = [&] {
     const Entries entries = Collect(engine(), Column::kCurrent);
     return State(entries.begin(), entries.end());
   };
@@ -242,25 +242,25 @@ TEST_P(EngineTest, MatchesReferenceModel) {
     for (uint64_t i = random.Below(6); i > 0; --i) {
       const std::string key = Key(random.Below(60));
       if (random.Chance(0.7)) {
-        live[key] = absl::StrCat(step, std::string(random.Below(500), 'v'));
-        batch->Put(Column::kCurrent, key, live[key]);
+        model[key] = absl::StrCat(step, std::string(random.Below(500), 'v'));
+        batch->Put(Column::kCurrent, key, model[key]);
       } else {
-        live.erase(key);
+        model.erase(key);
         batch->Delete(Column::kCurrent, key);
       }
     }
     ASSERT_TRUE(engine().Write(*batch).ok());
-    ASSERT_EQ(stored(), live);
-    since_flush.push_back(live);
+    ASSERT_EQ(read_stored_state(), model);
+    states_since_flush.push_back(model);
     if (random.Chance(0.05)) {
       ASSERT_TRUE(engine().Flush().ok());
-      since_flush = {live};
+      states_since_flush = {model};
     } else if (random.Chance(0.02)) {
       under_test_->Crash();
-      live = stored();
-      ASSERT_THAT(since_flush, ::testing::Contains(live))
+      model = read_stored_state();
+      ASSERT_THAT(states_since_flush, ::testing::Contains(model))
           << "recovered state is not at a batch boundary";
-      since_flush = {live};
+      states_since_flush = {model};
     }
   }
 }

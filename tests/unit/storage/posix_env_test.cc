@@ -36,7 +36,7 @@ TEST_F(PosixEnvTest, CreateZeroedRejectsExistingPath) {
   EXPECT_EQ(env_.CreateZeroed(dir_ / "f", 1).status().code(), absl::StatusCode::kAlreadyExists);
 }
 
-TEST_F(PosixEnvTest, CreateZeroedCleansUpOversizedFile) {
+TEST_F(PosixEnvTest, CreateZeroedRemovesFileIfAllocationFails) {
   EXPECT_FALSE(env_.CreateZeroed(dir_ / "f", uint64_t{1} << 50).ok());
   EXPECT_TRUE(absl::IsNotFound(env_.Open(dir_ / "f").status()));
 }
@@ -50,7 +50,7 @@ TEST_F(PosixEnvTest, RemovesOnlyEmptyDirectories) {
   EXPECT_TRUE(absl::IsNotFound(env_.List(dir_ / "d").status()));
 }
 
-TEST_F(PosixEnvTest, WritesReadBackAfterReopening) {
+TEST_F(PosixEnvTest, WrittenDataIsReadableAfterReopening) {
   {
     const auto file = env_.CreateZeroed(dir_ / "f", 10).value();
     ASSERT_TRUE(file->WriteAt(3, "abc").ok());

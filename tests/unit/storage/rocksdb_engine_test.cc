@@ -32,30 +32,30 @@ TEST_F(RocksdbEngineTest, DefragmentCanBeCancelled) {
 }
 
 TEST_F(RocksdbEngineTest, VerifyReadsEveryTableUnlessCancelled) {
-  constexpr int kTables = 3;
-  for (int i = 0; i < kTables; ++i) {
+  constexpr int kNumTables = 3;
+  for (int i = 0; i < kNumTables; ++i) {
     const auto engine = OpenRocksdbEngine(Options()).value();
     const auto batch = engine->NewBatch();
     batch->Put(Column::kCurrent, absl::StrCat("key", i), "value");
     ASSERT_TRUE(engine->Write(*batch).ok() && engine->Flush().ok());
   }
   RocksdbEngineOptions options = Options();
-  options.verify = true;
+  options.verify_checksums = true;
   int polls = 0;
-  options.cancelled = [&polls] { return ++polls > kTables; };
+  options.is_cancelled = [&polls] { return ++polls > kNumTables; };
   EXPECT_TRUE(OpenRocksdbEngine(options).ok());
-  EXPECT_EQ(polls, kTables);
-  polls = kTables - 1;
+  EXPECT_EQ(polls, kNumTables);
+  polls = kNumTables - 1;
   EXPECT_EQ(OpenRocksdbEngine(options).status().code(), absl::StatusCode::kCancelled);
-  EXPECT_EQ(polls, kTables + 1);
+  EXPECT_EQ(polls, kNumTables + 1);
 }
 
 TEST_F(RocksdbEngineTest, RejectsSecondOpenOfDirectory) {
   const auto engine = OpenRocksdbEngine(Options());
   ASSERT_TRUE(engine.ok()) << engine.status();
-  const absl::Status second = OpenRocksdbEngine(Options()).status();
-  EXPECT_EQ(second.code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_THAT(std::string(second.message()), HasSubstr(Options().dir));
+  const absl::Status second_open = OpenRocksdbEngine(Options()).status();
+  EXPECT_EQ(second_open.code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_THAT(std::string(second_open.message()), HasSubstr(Options().dir));
 }
 
 TEST_F(RocksdbEngineTest, FailsWhenPathIsNotDirectory) {
@@ -83,7 +83,7 @@ TEST_F(RocksdbEngineTest, CorruptionReturnsDataLoss) {
   }
   const auto engine = OpenRocksdbEngine(Options());
   ASSERT_TRUE(engine.ok()) << engine.status();
-  int lost = 0;
+  int num_unreadable = 0;
   for (int i = 0; i < 100; ++i) {
     std::string value;
     const auto found = (*engine)->Get(Column::kCurrent, absl::StrCat("key", i), &value);
@@ -92,10 +92,10 @@ TEST_F(RocksdbEngineTest, CorruptionReturnsDataLoss) {
       EXPECT_EQ(value, std::string(500, 'v'));
     } else {
       EXPECT_EQ(found.status().code(), absl::StatusCode::kDataLoss);
-      ++lost;
+      ++num_unreadable;
     }
   }
-  EXPECT_GT(lost, 0);
+  EXPECT_GT(num_unreadable, 0);
   const auto it = (*engine)->NewIterator(Column::kCurrent, "", "");
   for (it->SeekToFirst(); it->Valid(); it->Next()) EXPECT_EQ(it->value(), std::string(500, 'v'));
   EXPECT_EQ(it->status().code(), absl::StatusCode::kDataLoss);

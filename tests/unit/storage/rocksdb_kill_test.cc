@@ -24,13 +24,13 @@
 namespace synod::storage {
 namespace {
 
-constexpr uint64_t kKeys = 50;
+constexpr uint64_t kNumKeys = 50;
 
-std::string HistoryKeyOf(uint64_t applied) {
-  return absl::StrFormat("%016x", applied);
+std::string HistoryKeyOf(uint64_t applied_index) {
+  return absl::StrFormat("%016x", applied_index);
 }
-std::string CurrentKeyOf(uint64_t applied) {
-  return absl::StrCat("key", applied % kKeys);
+std::string CurrentKeyOf(uint64_t applied_index) {
+  return absl::StrCat("key", applied_index % kNumKeys);
 }
 
 // Assertion for child processes. On failure, prints `message` to stderr and exits with status 1.
@@ -46,55 +46,58 @@ std::unique_ptr<Engine> OpenOrDie(const std::string& dir) {
   return *std::move(engine);
 }
 
-uint64_t AppliedOrZero(const absl::StatusOr<bool>& found, const std::string& value) {
+uint64_t ParseAppliedIndex(const absl::StatusOr<bool>& found, const std::string& value) {
   Require(found.ok(), found.status().message());
-  uint64_t applied = 0;
-  Require(!*found || absl::SimpleAtoi(value, &applied), value);
-  return applied;
+  uint64_t applied_index = 0;
+  Require(!*found || absl::SimpleAtoi(value, &applied_index), value);
+  return applied_index;
 }
 
-uint64_t Applied(const Engine& engine) {
+uint64_t AppliedIndex(const Engine& engine) {
   std::string value;
-  return AppliedOrZero(engine.Get(Column::kMeta, "applied", &value), value);
+  return ParseAppliedIndex(engine.Get(Column::kMeta, "applied", &value), value);
 }
 
-uint64_t DurableApplied(Engine& engine) {
+uint64_t DurableAppliedIndex(Engine& engine) {
   std::string value;
-  return AppliedOrZero(engine.GetDurableMeta("applied", &value), value);
+  return ParseAppliedIndex(engine.GetDurableMeta("applied", &value), value);
 }
 
 // Checks that every column reflects exactly the state after the last applied batch.
 void RequireConsistent(const Engine& engine) {
-  const uint64_t applied = Applied(engine);
+  const uint64_t applied_index = AppliedIndex(engine);
   uint64_t expected = 0;
   const auto history = engine.NewIterator(Column::kHistory, "", "");
   for (history->SeekToFirst(); history->Valid(); history->Next()) {
     Require(history->key() == HistoryKeyOf(++expected), "history has a gap");
   }
-  Require(expected == applied, absl::StrCat("history ends at ", expected, ", meta at ", applied));
-  for (uint64_t i = applied; i + kKeys > applied && i > 0; --i) {
+  Require(expected == applied_index,
+          absl::StrCat("history ends at ", expected, ", meta at ", applied_index));
+  for (uint64_t i = applied_index; i + kNumKeys > applied_index && i > 0; --i) {
     std::string value;
     const auto found = engine.Get(Column::kCurrent, CurrentKeyOf(i), &value);
-    Require(found.ok() && *found && value.substr(0, value.find(' ')) == absl::StrCat(i),
-            absl::StrCat("current is not at ", applied, ": ", value));
+    Require(
+        found.ok() && *found && value.substr(0, value.find(' ')) == absl::StrCat(i),
+        absl::StrCat("current column does not match applied index ", applied_index, ": ", value));
   }
 }
 
-// Writes until killed, relying on background flushes. Periodically reports the result of
-// GetDurableMeta() on `out`.
-void WriteForever(const std::string& dir, int out) {
+// Writes until killed, relying on background flushes. Periodically writes the durable applied index
+// to `report_fd`.
+void WriteForever(const std::string& dir, int report_fd) {
   const auto engine = OpenOrDie(dir);
-  for (uint64_t applied = Applied(*engine) + 1;; ++applied) {
+  for (uint64_t applied_index = AppliedIndex(*engine) + 1;; ++applied_index) {
     const auto batch = engine->NewBatch();
-    batch->Put(Column::kMeta, "applied", absl::StrCat(applied));
-    batch->Put(Column::kCurrent, CurrentKeyOf(applied),
-               absl::StrCat(applied, " ", std::string(400, 'v')));
-    batch->Put(Column::kHistory, HistoryKeyOf(applied), std::string(100, 'h'));
-    Require(engine->Write(*batch).ok(), "write");
-    if (applied % 16 != 0) continue;
-    const uint64_t durable = DurableApplied(*engine);
-    Require(durable <= applied, "durable index exceeds applied index");
-    Require(::write(out, &durable, sizeof durable) == sizeof durable, "pipe");
+    batch->Put(Column::kMeta, "applied", absl::StrCat(applied_index));
+    batch->Put(Column::kCurrent, CurrentKeyOf(applied_index),
+               absl::StrCat(applied_index, " ", std::string(400, 'v')));
+    batch->Put(Column::kHistory, HistoryKeyOf(applied_index), std::string(100, 'h'));
+    Require(engine->Write(*batch).ok(), "engine write failed");
+    if (applied_index % 16 != 0) continue;
+    const uint64_t durable_index = DurableAppliedIndex(*engine);
+    Require(durable_index <= applied_index, "durable index exceeds applied index");
+    Require(::write(report_fd, &durable_index, sizeof durable_index) == sizeof durable_index,
+            "pipe write failed");
   }
 }
 
@@ -112,19 +115,19 @@ TEST(RocksdbKillTest, RecoversConsistentDurableStateAfterKill) {
   testing::TempDir temp;
   const std::string dir = temp / "engine";
   Random random(3);
-  uint64_t advances = 0;
+  uint64_t num_durable_advances = 0;
   for (int boot = 0; boot < 8; ++boot) {
     int pipe[2];
     ASSERT_EQ(::pipe(pipe), 0);
     const pid_t writer = Fork([&] { WriteForever(dir, pipe[1]); });
     ::close(pipe[1]);
-    uint64_t durable = 0;
+    uint64_t durable_index = 0;
     for (uint64_t reports = random.Between(10, 150); reports > 0; --reports) {
-      uint64_t reported = 0;
-      ASSERT_EQ(::read(pipe[0], &reported, sizeof reported), sizeof reported);
-      ASSERT_GE(reported, durable) << "durable state regressed";
-      advances += reported > durable;
-      durable = reported;
+      uint64_t reported_index = 0;
+      ASSERT_EQ(::read(pipe[0], &reported_index, sizeof reported_index), sizeof reported_index);
+      ASSERT_GE(reported_index, durable_index) << "durable state regressed";
+      num_durable_advances += reported_index > durable_index;
+      durable_index = reported_index;
     }
     ::kill(writer, SIGKILL);
     int status = 0;
@@ -134,13 +137,14 @@ TEST(RocksdbKillTest, RecoversConsistentDurableStateAfterKill) {
     const pid_t reader = Fork([&] {
       const auto engine = OpenOrDie(dir);
       RequireConsistent(*engine);
-      Require(Applied(*engine) >= durable, "lost writes that were reported as durable");
-      Require(DurableApplied(*engine) == Applied(*engine), "recovered state is not durable");
+      Require(AppliedIndex(*engine) >= durable_index, "lost writes that were reported as durable");
+      Require(DurableAppliedIndex(*engine) == AppliedIndex(*engine),
+              "recovered state is not durable");
     });
     ASSERT_EQ(::waitpid(reader, &status, 0), reader);
     ASSERT_TRUE(WIFEXITED(status) && WEXITSTATUS(status) == 0) << "boot " << boot;
   }
-  EXPECT_GT(advances, 8) << "too few background flushes occurred";
+  EXPECT_GT(num_durable_advances, 8) << "too few background flushes occurred";
 }
 
 }  // namespace

@@ -46,18 +46,18 @@ TEST(SegmentScanTest, BatchWithoutHeaderNeedsAllIdentifiers) {
   }
   const EncodedBatch encoded = EncodeBatch(segment, kSegmentHeaderBytes, 1, batch);
   const std::string records(16 << 10, '\0');
-  std::string all;
-  for (const RecordDescriptor& record : encoded.head.records) {
-    all +=
-        EncodeIdentifier(segment, all.size() / kIdentifierBytes, {1, kSegmentHeaderBytes, record});
+  std::string all_identifiers;
+  for (const RecordDescriptor& record : encoded.header.records) {
+    all_identifiers += EncodeIdentifier(segment, all_identifiers.size() / kIdentifierBytes,
+                                        {1, kSegmentHeaderBytes, record});
   }
-  for (int lost = -1; lost < 3; ++lost) {
-    std::string identifiers = all;
-    if (lost >= 0) identifiers[static_cast<size_t>(lost) * kIdentifierBytes + 5] ^= 1;
+  for (int lost_index = -1; lost_index < 3; ++lost_index) {
+    std::string identifiers = all_identifiers;
+    if (lost_index >= 0) identifiers[static_cast<size_t>(lost_index) * kIdentifierBytes + 5] ^= 1;
     const SegmentScan scan = ScanSegment(segment, 1, std::nullopt, records, identifiers);
     ASSERT_EQ(scan.batches.size(), 1);
-    EXPECT_EQ(scan.batches[0].complete, lost < 0) << lost;
-    EXPECT_EQ(scan.batches[0].records.size(), lost < 0 ? 3 : 2) << lost;
+    EXPECT_EQ(scan.batches[0].complete, lost_index < 0) << lost_index;
+    EXPECT_EQ(scan.batches[0].records.size(), lost_index < 0 ? 3 : 2) << lost_index;
   }
 }
 

@@ -31,20 +31,22 @@ std::string Get(const Engine& engine, Column column, const std::string& key) {
   return value;
 }
 
-void Fill(Engine& engine, int from, int through) {
-  for (int i = from; i <= through; ++i) {
+void Fill(Engine& engine, int first, int last) {
+  for (int i = first; i <= last; ++i) {
     Put(engine, "key" + std::to_string(i), std::string(1000, static_cast<char>('a' + i % 26)));
   }
 }
 
 // Transfers the checkpoint in `dir` to the incoming directory of `dirs`.
-void Transfer(Env& from, const std::string& dir, Env& to, StateDirectories& dirs, Slot slot) {
-  const auto snapshot = DescribeSnapshot(&from, dir, kEngineCluster, slot).value();
-  auto download = SnapshotDownload::Start(&to, &dirs, snapshot).value();
-  while (const auto at = download->next()) {
-    const auto chunk = ReadSnapshotChunk(&from, dir, snapshot, at->file, at->offset, 4096);
+void Transfer(Env& sender_env, const std::string& dir, Env& receiver_env, StateDirectories& dirs,
+              Slot slot) {
+  const auto snapshot = DescribeSnapshot(&sender_env, dir, kEngineCluster, slot).value();
+  auto download = SnapshotDownload::Start(&receiver_env, &dirs, snapshot).value();
+  while (const auto position = download->next()) {
+    const auto chunk =
+        ReadSnapshotChunk(&sender_env, dir, snapshot, position->file, position->offset, 4096);
     ASSERT_TRUE(chunk.ok()) << chunk.status();
-    const absl::Status status = download->Write(snapshot.id(), *at, *chunk);
+    const absl::Status status = download->Write(snapshot.id(), *position, *chunk);
     ASSERT_TRUE(status.ok()) << status;
   }
   ASSERT_TRUE(download->Finish().ok());
@@ -59,7 +61,7 @@ TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {
 
   const std::string root = dir / "receiver";
   auto dirs = StateDirectories::Open(Env::Posix(), root).value();
-  auto engine = OpenRocksdbEngine({dirs->current()}).value();
+  auto engine = OpenRocksdbEngine({dirs->active_dir()}).value();
   Fill(*engine, 900, 910);
   ASSERT_TRUE(engine->Flush().ok());
   Transfer(*Env::Posix(), dir / "checkpoint", *Env::Posix(), *dirs, Slot(200));
@@ -67,10 +69,11 @@ TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {
   ASSERT_TRUE(dirs->Install().ok());
 
   dirs = StateDirectories::Open(Env::Posix(), root).value();
-  engine = OpenRocksdbEngine({dirs->current()}).value();
+  engine = OpenRocksdbEngine({dirs->active_dir()}).value();
   EXPECT_EQ(Get(*engine, Column::kMeta, "newest"), "key200");
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key77"), std::string(1000, 'a' + 77 % 26));
-  EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "") << "key from the previous state";
+  EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "")
+      << "keys of the previous state must be gone";
   Fill(*engine, 201, 210);
   ASSERT_TRUE(engine->Flush().ok());
   EXPECT_TRUE(absl::IsNotFound(Env::Posix()->List(dirs->incoming_dir()).status()));
@@ -79,8 +82,8 @@ TEST(SnapshotEngineTest, RocksdbOpensDownloadedSnapshot) {
 }
 
 TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
-  FaultEnv from;
-  auto sender = OpenMemoryEngine(std::make_shared<MemoryDisk>(&from), "state").value();
+  FaultEnv sender_env;
+  auto sender = OpenMemoryEngine(std::make_shared<MemoryDisk>(&sender_env), "state").value();
   Fill(*sender, 1, 30);
   ASSERT_TRUE(sender->Checkpoint("out").ok());
   EXPECT_TRUE(absl::IsAlreadyExists(sender->Checkpoint("out")));
@@ -88,19 +91,19 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   FaultEnv env;
   const auto disk = std::make_shared<MemoryDisk>(&env);
   auto dirs = StateDirectories::Open(&env, "data").value();
-  auto engine = OpenMemoryEngine(disk, dirs->current()).value();
+  auto engine = OpenMemoryEngine(disk, dirs->active_dir()).value();
   Fill(*engine, 900, 910);
   ASSERT_TRUE(engine->Flush().ok());
-  Transfer(from, "out", env, *dirs, Slot(30));
+  Transfer(sender_env, "out", env, *dirs, Slot(30));
   ASSERT_TRUE(dirs->Install().ok());
-  engine = OpenMemoryEngine(disk, dirs->current()).value();
+  engine = OpenMemoryEngine(disk, dirs->active_dir()).value();
   EXPECT_EQ(Get(*engine, Column::kMeta, "newest"), "key30");
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "");
 
   // Writes after the installation take precedence over the snapshot files.
   Fill(*engine, 31, 40);
   ASSERT_TRUE(engine->Flush().ok());
-  engine = OpenMemoryEngine(disk, dirs->current()).value();
+  engine = OpenMemoryEngine(disk, dirs->active_dir()).value();
   EXPECT_EQ(Get(*engine, Column::kMeta, "newest"), "key40");
   std::string durable;
   ASSERT_TRUE(engine->GetDurableMeta("newest", &durable).ok());
@@ -109,10 +112,10 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   // A second snapshot is installed into the original directory and replaces its old contents.
   Fill(*sender, 31, 60);
   ASSERT_TRUE(sender->Checkpoint("out2").ok());
-  Transfer(from, "out2", env, *dirs, Slot(60));
+  Transfer(sender_env, "out2", env, *dirs, Slot(60));
   ASSERT_TRUE(dirs->Install().ok());
-  EXPECT_EQ(dirs->current(), "data/state");
-  engine = OpenMemoryEngine(disk, dirs->current()).value();
+  EXPECT_EQ(dirs->active_dir(), "data/state");
+  engine = OpenMemoryEngine(disk, dirs->active_dir()).value();
   EXPECT_EQ(Get(*engine, Column::kMeta, "newest"), "key60");
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "");
 }

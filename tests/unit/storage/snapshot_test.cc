@@ -23,7 +23,7 @@ namespace {
 using ::testing::HasSubstr;
 
 const ClusterId kCluster(7);
-constexpr size_t kChunk = 300;
+constexpr size_t kChunkBytes = 300;
 
 using Files = std::map<std::string, std::string>;
 
@@ -47,7 +47,7 @@ Files ReadFiles(Env& env, const std::string& dir) {
   return files;
 }
 
-std::string Bytes(uint64_t seed, size_t size) {
+std::string SeededBytes(uint64_t seed, size_t size) {
   Random random(seed);
   std::string bytes;
   while (bytes.size() < size) bytes.push_back(static_cast<char>(random.Next()));
@@ -57,20 +57,23 @@ std::string Bytes(uint64_t seed, size_t size) {
 class SnapshotTest : public ::testing::Test {
  protected:
   SnapshotTest() {
-    WriteFiles(sender_, "out", files_);
-    snapshot_ = DescribeSnapshot(&sender_, "out", kCluster, Slot(90)).value();
-    WriteFiles(env_, "data/state", old_);
+    WriteFiles(sender_env_, "out", snapshot_files_);
+    snapshot_ = DescribeSnapshot(&sender_env_, "out", kCluster, Slot(90)).value();
+    WriteFiles(env_, "data/state", old_files_);
   }
 
-  std::string Chunk(const SnapshotPosition& at) {
-    return ReadSnapshotChunk(&sender_, "out", snapshot_, at.file, at.offset, kChunk).value();
+  std::string Chunk(const SnapshotPosition& position) {
+    return ReadSnapshotChunk(&sender_env_, "out", snapshot_, position.file, position.offset,
+                             kChunkBytes)
+        .value();
   }
 
   // Downloads at most `chunks` chunks.
-  absl::Status Fetch(SnapshotDownload& download, int chunks = 1 << 20) {
-    for (; chunks > 0 && download.next(); --chunks) {
-      const SnapshotPosition at = *download.next();
-      if (absl::Status status = download.Write(snapshot_.id(), at, Chunk(at)); !status.ok()) {
+  absl::Status Fetch(SnapshotDownload& download, int max_chunks = 1 << 20) {
+    for (; max_chunks > 0 && download.next(); --max_chunks) {
+      const SnapshotPosition position = *download.next();
+      if (absl::Status status = download.Write(snapshot_.id(), position, Chunk(position));
+          !status.ok()) {
         return status;
       }
     }
@@ -82,9 +85,10 @@ class SnapshotTest : public ::testing::Test {
     auto directories = StateDirectories::Open(&env, "data");
     if (!directories.ok()) return directories.status();
     StateDirectories& dirs = **directories;
-    const Files state = ReadFiles(env, dirs.current());
-    EXPECT_TRUE(state == old_ || state == files_) << "state is neither the old nor the new one";
-    if (state == files_) return absl::OkStatus();
+    const Files state = ReadFiles(env, dirs.active_dir());
+    EXPECT_TRUE(state == old_files_ || state == snapshot_files_)
+        << "state is neither the old nor the new one";
+    if (state == snapshot_files_) return absl::OkStatus();
     if (ChooseIncomingAction(dirs.incoming(), kCluster, Slot(5)) != IncomingAction::kInstall) {
       auto download = SnapshotDownload::Start(&env, &dirs, snapshot_);
       if (!download.ok()) return download.status();
@@ -94,13 +98,13 @@ class SnapshotTest : public ::testing::Test {
     return dirs.Install();
   }
 
-  const Files files_ = {{"000012.sst", Bytes(1, 2000)},
-                        {"000013.sst", Bytes(2, 901)},
-                        {"CURRENT", "MANIFEST-000005\n"},
-                        {"EMPTY", ""},
-                        {"MANIFEST-000005", Bytes(3, 600)}};
-  const Files old_ = {{"000004.sst", Bytes(4, 1500)}, {"CURRENT", "MANIFEST-000001\n"}};
-  FaultEnv sender_;
+  const Files snapshot_files_ = {{"000012.sst", SeededBytes(1, 2000)},
+                                 {"000013.sst", SeededBytes(2, 901)},
+                                 {"CURRENT", "MANIFEST-000005\n"},
+                                 {"EMPTY", ""},
+                                 {"MANIFEST-000005", SeededBytes(3, 600)}};
+  const Files old_files_ = {{"000004.sst", SeededBytes(4, 1500)}, {"CURRENT", "MANIFEST-000001\n"}};
+  FaultEnv sender_env_;
   FaultEnv env_;
   SnapshotDescriptor snapshot_;
 };
@@ -109,11 +113,11 @@ TEST_F(SnapshotTest, DescriptorRoundTripsAndRejectsMalformedInput) {
   const std::string bytes = snapshot_.Encode();
   EXPECT_EQ(SnapshotDescriptor::Parse(bytes).value(), snapshot_);
   EXPECT_EQ(snapshot_.TotalBytes(), 2000 + 901 + 16 + 600);
-  for (size_t at = 0; at < bytes.size(); ++at) {
+  for (size_t offset = 0; offset < bytes.size(); ++offset) {
     std::string flipped = bytes;
-    flipped[at] ^= 1;
-    EXPECT_FALSE(SnapshotDescriptor::Parse(flipped).ok()) << at;
-    EXPECT_FALSE(SnapshotDescriptor::Parse(bytes.substr(0, at)).ok()) << at;
+    flipped[offset] ^= 1;
+    EXPECT_FALSE(SnapshotDescriptor::Parse(flipped).ok()) << offset;
+    EXPECT_FALSE(SnapshotDescriptor::Parse(bytes.substr(0, offset)).ok()) << offset;
   }
   for (const char* name : {"", ".", "..", "../state", "a/b", "a b", ".hidden"}) {
     SnapshotDescriptor malicious = snapshot_;
@@ -140,33 +144,33 @@ TEST_F(SnapshotTest, RejectsNewerFormatVersion) {
 
 TEST_F(SnapshotTest, ChunksRespectSizeLimitAndEndOfFile) {
   const auto read = [&](size_t file, uint64_t offset, size_t max_bytes) {
-    return ReadSnapshotChunk(&sender_, "out", snapshot_, file, offset, max_bytes);
+    return ReadSnapshotChunk(&sender_env_, "out", snapshot_, file, offset, max_bytes);
   };
   EXPECT_EQ(read(0, 0, 300)->size(), 300);
   EXPECT_EQ(read(0, 1900, 300)->size(), 100);
   EXPECT_EQ(read(0, 0, 0)->size(), 1) << "a chunk is never empty";
   EXPECT_TRUE(absl::IsOutOfRange(read(0, 2000, 300).status()));
   EXPECT_TRUE(absl::IsOutOfRange(read(9, 0, 300).status()));
-  sender_.Contents("out/000012.sst").resize(100);
+  sender_env_.Contents("out/000012.sst").resize(100);
   EXPECT_TRUE(absl::IsDataLoss(read(0, 0, 300).status()));
 }
 
 TEST_F(SnapshotTest, InstallReplacesState) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
-  EXPECT_EQ(dirs->current(), "data/state");
+  EXPECT_EQ(dirs->active_dir(), "data/state");
   {
     auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
     ASSERT_TRUE(Fetch(*download, 4).ok());
-    EXPECT_EQ(download->next(), (SnapshotPosition{0, 4 * kChunk}));
+    EXPECT_EQ(download->next(), (SnapshotPosition{0, 4 * kChunkBytes}));
     ASSERT_TRUE(Fetch(*download).ok());
     EXPECT_FALSE(dirs->incoming()->complete);
     ASSERT_TRUE(download->Finish().ok());
   }
-  EXPECT_EQ(ReadFiles(env_, dirs->current()), old_) << "not installed yet";
+  EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), old_files_) << "not installed yet";
   ASSERT_TRUE(dirs->Install().ok());
-  EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
+  EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
   dirs = StateDirectories::Open(&env_, "data").value();
-  EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
+  EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
   EXPECT_EQ(ReadFiles(env_, dirs->incoming_dir()), Files()) << "the old state was removed";
   // The next snapshot is downloaded into the original state directory.
   snapshot_.slot = Slot(100);
@@ -174,28 +178,30 @@ TEST_F(SnapshotTest, InstallReplacesState) {
   ASSERT_TRUE(Fetch(*download).ok());
   ASSERT_TRUE(download->Finish().ok());
   ASSERT_TRUE(dirs->Install().ok());
-  EXPECT_EQ(dirs->current(), "data/state");
-  EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
+  EXPECT_EQ(dirs->active_dir(), "data/state");
+  EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
 }
 
 TEST_F(SnapshotTest, RejectsUnexpectedChunks) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
   ASSERT_TRUE(Fetch(*download, 2).ok());
-  const SnapshotPosition at = *download->next();
-  EXPECT_EQ(at, (SnapshotPosition{0, 2 * kChunk}));
-  const auto rejected = [&](uint64_t id, SnapshotPosition where, const std::string& bytes) {
-    const absl::Status status = download->Write(id, where, bytes);
-    EXPECT_EQ(*download->next(), at);
+  const SnapshotPosition position = *download->next();
+  EXPECT_EQ(position, (SnapshotPosition{0, 2 * kChunkBytes}));
+  const auto is_rejected = [&](uint64_t id, SnapshotPosition chunk_position,
+                               const std::string& bytes) {
+    const absl::Status status = download->Write(id, chunk_position, bytes);
+    EXPECT_EQ(*download->next(), position);
     return absl::IsInvalidArgument(status);
   };
-  EXPECT_TRUE(rejected(snapshot_.id() + 1, at, Chunk(at))) << "wrong snapshot";
-  EXPECT_TRUE(rejected(snapshot_.id(), {0, kChunk}, Chunk({0, kChunk}))) << "duplicate chunk";
-  EXPECT_TRUE(rejected(snapshot_.id(), {0, 3 * kChunk}, Chunk({0, 3 * kChunk})))
+  EXPECT_TRUE(is_rejected(snapshot_.id() + 1, position, Chunk(position))) << "wrong snapshot";
+  EXPECT_TRUE(is_rejected(snapshot_.id(), {0, kChunkBytes}, Chunk({0, kChunkBytes})))
+      << "duplicate chunk";
+  EXPECT_TRUE(is_rejected(snapshot_.id(), {0, 3 * kChunkBytes}, Chunk({0, 3 * kChunkBytes})))
       << "out-of-order chunk";
-  EXPECT_TRUE(rejected(snapshot_.id(), {1, 0}, Chunk({1, 0}))) << "wrong file";
-  EXPECT_TRUE(rejected(snapshot_.id(), at, "")) << "empty chunk";
-  EXPECT_TRUE(rejected(snapshot_.id(), at, std::string(1401, 'x'))) << "oversized chunk";
+  EXPECT_TRUE(is_rejected(snapshot_.id(), {1, 0}, Chunk({1, 0}))) << "wrong file";
+  EXPECT_TRUE(is_rejected(snapshot_.id(), position, "")) << "empty chunk";
+  EXPECT_TRUE(is_rejected(snapshot_.id(), position, std::string(1401, 'x'))) << "oversized chunk";
   ASSERT_TRUE(Fetch(*download).ok());
   ASSERT_TRUE(download->Finish().ok());
 }
@@ -213,7 +219,7 @@ TEST_F(SnapshotTest, RefetchesFileOnChecksumMismatch) {
   ASSERT_TRUE(Fetch(*download).ok());
   ASSERT_TRUE(download->Finish().ok());
   ASSERT_TRUE(dirs->Install().ok());
-  EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
+  EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
 }
 
 TEST_F(SnapshotTest, ResumesInterruptedDownload) {
@@ -221,7 +227,7 @@ TEST_F(SnapshotTest, ResumesInterruptedDownload) {
     auto dirs = StateDirectories::Open(&env_, "data").value();
     auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
     ASSERT_TRUE(Fetch(*download, 8).ok());
-    EXPECT_EQ(*download->next(), (SnapshotPosition{1, kChunk}));
+    EXPECT_EQ(*download->next(), (SnapshotPosition{1, kChunkBytes}));
   }
   auto dirs = StateDirectories::Open(&env_, "data").value();
   ASSERT_EQ(ChooseIncomingAction(dirs->incoming(), kCluster, Slot(5)), IncomingAction::kResume);
@@ -237,16 +243,16 @@ TEST_F(SnapshotTest, ResumesInterruptedDownload) {
   EXPECT_EQ(download->next(), std::nullopt) << "the other files are still valid";
   ASSERT_TRUE(download->Finish().ok());
   ASSERT_TRUE(dirs->Install().ok());
-  EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
+  EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
 }
 
 TEST_F(SnapshotTest, VerifyingExistingFilesCanBeCancelled) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()).ok());
   int polls = 0;
-  const auto cancelled = [&polls] { return ++polls == 2; };
-  EXPECT_TRUE(
-      absl::IsCancelled(SnapshotDownload::Start(&env_, dirs.get(), snapshot_, cancelled).status()));
+  const auto is_cancelled = [&polls] { return ++polls == 2; };
+  EXPECT_TRUE(absl::IsCancelled(
+      SnapshotDownload::Start(&env_, dirs.get(), snapshot_, is_cancelled).status()));
   EXPECT_EQ(polls, 2);
   EXPECT_EQ(SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()->next(), std::nullopt);
 }
@@ -277,8 +283,8 @@ TEST_F(SnapshotTest, RestartingDownloadClearsCompleteFlag) {
 }
 
 TEST_F(SnapshotTest, ChoosesStartupAction) {
-  const auto action = [&](bool complete, uint64_t applied, ClusterId cluster = kCluster) {
-    return ChooseIncomingAction(IncomingSnapshot{snapshot_, complete}, cluster, Slot(applied));
+  const auto action = [&](bool complete, uint64_t applied_slot, ClusterId cluster = kCluster) {
+    return ChooseIncomingAction(IncomingSnapshot{snapshot_, complete}, cluster, Slot(applied_slot));
   };
   EXPECT_EQ(ChooseIncomingAction(std::nullopt, kCluster, Slot(5)), IncomingAction::kNone);
   EXPECT_EQ(action(false, 89), IncomingAction::kResume);
@@ -291,16 +297,16 @@ TEST_F(SnapshotTest, ChoosesStartupAction) {
 TEST_F(SnapshotTest, RejectsCorruptOrMissingControlFile) {
   ASSERT_TRUE(StartAndInstall(env_).ok());
   std::string& control = env_.Contents("data/state-control");
-  for (size_t at = 0; at < control.size(); ++at) {
-    control[at] ^= 1;
+  for (size_t offset = 0; offset < control.size(); ++offset) {
+    control[offset] ^= 1;
     const absl::Status status = StateDirectories::Open(&env_, "data").status();
-    EXPECT_TRUE(absl::IsDataLoss(status)) << at << ": " << status;
-    control[at] ^= 1;
+    EXPECT_TRUE(absl::IsDataLoss(status)) << offset << ": " << status;
+    control[offset] ^= 1;
   }
   EXPECT_TRUE(StateDirectories::Open(&env_, "data").ok());
   ASSERT_TRUE(env_.Remove("data/state-control").ok());
   EXPECT_TRUE(absl::IsDataLoss(StateDirectories::Open(&env_, "data").status()));
-  EXPECT_EQ(ReadFiles(env_, "data/state-2"), files_) << "nothing was removed";
+  EXPECT_EQ(ReadFiles(env_, "data/state-2"), snapshot_files_) << "nothing was removed";
 }
 
 TEST_F(SnapshotTest, ResumesAfterFullDisk) {
@@ -314,24 +320,25 @@ TEST_F(SnapshotTest, ResumesAfterFullDisk) {
   ASSERT_TRUE(Fetch(*download).ok());
   ASSERT_TRUE(download->Finish().ok());
   ASSERT_TRUE(dirs->Install().ok());
-  EXPECT_EQ(ReadFiles(env_, dirs->current()), files_);
+  EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
 }
 
 // Crashes at every operation of the download and installation, and again at a random point after
 // the restart.
 TEST_F(SnapshotTest, InstallIsAtomicAcrossCrashes) {
-  int interrupted = 0;
+  int num_interrupted = 0;
   bool finished = false;
-  for (uint64_t point = 1; !finished; ++point) {
+  for (uint64_t crash_point = 1; !finished; ++crash_point) {
     for (uint64_t seed = 0; seed < 6; ++seed) {
-      SCOPED_TRACE(testing::Message() << "operation " << point << ", seed " << seed);
+      SCOPED_TRACE(testing::Message() << "operation " << crash_point << ", seed " << seed);
       const auto env = env_.Clone();
       Random random(seed);
-      for (const uint64_t fail : {point, 1 + random.Below(40), uint64_t{1} << 40}) {
-        env->FailFrom(fail);
+      for (const uint64_t failing_operation :
+           {crash_point, 1 + random.Below(40), uint64_t{1} << 40}) {
+        env->FailFrom(failing_operation);
         const absl::Status status = StartAndInstall(*env);
-        interrupted += !status.ok();
-        finished = finished || (fail == point && status.ok());
+        num_interrupted += !status.ok();
+        finished = finished || (failing_operation == crash_point && status.ok());
         if (random.Chance(0.5)) {
           env->KillProcess();
         } else {
@@ -339,12 +346,12 @@ TEST_F(SnapshotTest, InstallIsAtomicAcrossCrashes) {
         }
       }
       ASSERT_TRUE(StartAndInstall(*env).ok());
-      EXPECT_EQ(ReadFiles(*env, StateDirectories::Open(env.get(), "data").value()->current()),
-                files_);
+      EXPECT_EQ(ReadFiles(*env, StateDirectories::Open(env.get(), "data").value()->active_dir()),
+                snapshot_files_);
       if (HasFailure()) return;
     }
   }
-  EXPECT_GT(interrupted, 6 * 60);
+  EXPECT_GT(num_interrupted, 6 * 60);
 }
 
 }  // namespace

@@ -28,17 +28,17 @@ class HubTest : public ::testing::Test {
   }
 
   // Runs the hub until it is idle. Returns the number of iterations.
-  int Run() {
+  int RunUntilIdle() {
     int iterations = 1;
     while (hub_.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) ++iterations;
     return iterations;
   }
   std::vector<std::string> RunAndReceive() {
-    Run();
-    return stream_.Take();
+    RunUntilIdle();
+    return stream_.TakeResponses();
   }
 
-  kv::Store store_{{.bucket_keys = 4}};
+  kv::Store store_{{.max_bucket_keys = 4}};
   Hub hub_{EncodeText};
   RecordingStream stream_;
 };
@@ -58,8 +58,8 @@ TEST_F(HubTest, NotifiesMatchingWatchers) {
 
 TEST_F(HubTest, AppliesFiltersAndPrevKv) {
   store_.Put("a", "1");
-  Watch({.id = 1, .key = "a", .previous = true, .puts = false});
-  Watch({.id = 2, .key = "a", .deletes = false});
+  Watch({.id = 1, .key = "a", .prev_kv = true, .include_puts = false});
+  Watch({.id = 2, .key = "a", .include_deletes = false});
   store_.Put("a", "2");
   store_.Delete("a");
   EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0",
@@ -69,9 +69,9 @@ TEST_F(HubTest, AppliesFiltersAndPrevKv) {
 TEST_F(HubTest, StartsAtPastAndFutureRevisions) {
   store_.Put("a", "1");
   store_.Put("a", "2");
-  Watch({.id = 1, .key = "a", .start = 2});
-  Watch({.id = 2, .key = "a", .start = 3});
-  Watch({.id = 3, .key = "a", .start = 5});
+  Watch({.id = 1, .key = "a", .start_revision = 2});
+  Watch({.id = 2, .key = "a", .start_revision = 3});
+  Watch({.id = 3, .key = "a", .start_revision = 5});
   EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0",
                                                     "2: put a=2@3/c2/v2/l0"));
   store_.Put("a", "3");
@@ -94,7 +94,7 @@ TEST_F(HubTest, AssignsUnusedIds) {
   EXPECT_THAT(RunAndReceive(), SizeIs(2));
 }
 
-TEST_F(HubTest, RequestedProgressFollowsEventsAndCoversStream) {
+TEST_F(HubTest, RequestedProgressIsSentAfterEventsForWholeStream) {
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), IsEmpty()) << "the stream has no watchers";
   Watch({.id = 1, .key = "a"});
@@ -104,18 +104,18 @@ TEST_F(HubTest, RequestedProgressFollowsEventsAndCoversStream) {
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), ElementsAre("1: put a=1@2/c2/v1/l0", "-1: progress 2"));
 
-  Watch({.id = 2, .key = "a", .start = 2});
+  Watch({.id = 2, .key = "a", .start_revision = 2});
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), ElementsAre("2: put a=1@2/c2/v1/l0", "-1: progress 2"));
-  Watch({.id = 3, .key = "a", .start = 9});
+  Watch({.id = 3, .key = "a", .start_revision = 9});
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), IsEmpty())
       << "progress would precede the start revision of watcher 3 (etcd#20221)";
 }
 
 TEST_F(HubTest, SendsPeriodicProgressOnlyToIdleWatchers) {
-  Watch({.id = 1, .key = "a", .progress = true});
-  Watch({.id = 2, .key = "b", .progress = true});
+  Watch({.id = 1, .key = "a", .progress_notify = true});
+  Watch({.id = 2, .key = "b", .progress_notify = true});
   Watch({.id = 3, .key = "c"});
   store_.Put("a", "1");
   RunAndReceive();
@@ -126,13 +126,15 @@ TEST_F(HubTest, SendsPeriodicProgressOnlyToIdleWatchers) {
 }
 
 TEST_F(HubTest, FilteredWatchersOfOnePrincipalDoNotDelayOthers) {
-  Hub hub(EncodeText, {.page_visits = 200});
-  RecordingStream expensive;
-  expensive.client.principal = 1;
+  Hub hub(EncodeText, {.max_page_visits = 200});
+  RecordingStream expensive_stream;
+  expensive_stream.client.principal = 1;
   kv::TxnRequest txn;
   for (int i = 0; i < 100; ++i) {
-    hub.Create(&expensive, {.key = "a", .range_end = "b", .puts = false}, store_.revision());
-    hub.Create(&expensive, {.key = "a", .range_end = "b", .start = 1000}, store_.revision());
+    hub.Create(&expensive_stream, {.key = "a", .range_end = "b", .include_puts = false},
+               store_.revision());
+    hub.Create(&expensive_stream, {.key = "a", .range_end = "b", .start_revision = 1000},
+               store_.revision());
     txn.success.push_back(kv::PutRequest{.key = absl::StrCat("a", i)});
   }
   hub.Create(&stream_, {.key = "a", .range_end = "c"}, store_.revision());
@@ -140,38 +142,39 @@ TEST_F(HubTest, FilteredWatchersOfOnePrincipalDoNotDelayOthers) {
   store_.Delete("a7");
   const auto run_once = [&] { return hub.RunOnce(*store_.machine().View()); };
   for (int i = 0; i < 4; ++i) run_once();
-  EXPECT_THAT(stream_.events_of[0], SizeIs(101));
-  EXPECT_THAT(expensive.Take(), IsEmpty()) << "an iteration exceeded its work limit";
+  EXPECT_THAT(stream_.events_by_watcher[0], SizeIs(101));
+  EXPECT_THAT(expensive_stream.TakeResponses(), IsEmpty())
+      << "an iteration exceeded its work limit";
 
-  RecordingStream late;
-  hub.Create(&late, {.key = "a7", .start = 1}, store_.revision());
+  RecordingStream late_stream;
+  hub.Create(&late_stream, {.key = "a7", .start_revision = 1}, store_.revision());
   for (int i = 0; i < 3; ++i) run_once();
-  EXPECT_THAT(late.events_of[0], SizeIs(2));
+  EXPECT_THAT(late_stream.events_by_watcher[0], SizeIs(2));
 
   while (run_once() == Hub::RunResult::kMore) continue;
-  EXPECT_THAT(expensive.Take(), SizeIs(100));
+  EXPECT_THAT(expensive_stream.TakeResponses(), SizeIs(100));
 }
 
 TEST_F(HubTest, FullStreamDoesNotBlockOthers) {
-  RecordingStream fast;
+  RecordingStream fast_stream;
   Watch({.id = 1, .key = "a"});
   Watch({.id = 2, .key = "a"});
-  Watch(fast, {.id = 1, .key = "a"});
+  Watch(fast_stream, {.id = 1, .key = "a"});
   stream_.capacity = 1;
   store_.Put("a", "1");
-  Run();
-  EXPECT_THAT(stream_.Take(), ElementsAre("1: put a=1@2/c2/v1/l0"));
-  EXPECT_THAT(fast.Take(), SizeIs(1));
+  RunUntilIdle();
+  EXPECT_THAT(stream_.TakeResponses(), ElementsAre("1: put a=1@2/c2/v1/l0"));
+  EXPECT_THAT(fast_stream.TakeResponses(), SizeIs(1));
   store_.Put("a", "2");
-  Run();
-  EXPECT_THAT(stream_.Take(), IsEmpty()) << "watcher 1 must wait for watcher 2";
-  EXPECT_THAT(fast.Take(), SizeIs(1));
+  RunUntilIdle();
+  EXPECT_THAT(stream_.TakeResponses(), IsEmpty()) << "watcher 1 must wait for watcher 2";
+  EXPECT_THAT(fast_stream.TakeResponses(), SizeIs(1));
 
   stream_.capacity = 100;
   hub_.Resume(&stream_);
   EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("1: put a=2@3/c2/v2/l0",
                                                     "2: put a=1@2/c2/v1/l0, put a=2@3/c2/v2/l0"));
-  hub_.Close(&fast);
+  hub_.Close(&fast_stream);
 }
 
 // Regression test for etcd#17529. A slow stream accepts 40 responses per round, so each of its 300
@@ -181,16 +184,16 @@ TEST_F(HubTest, ServesWatchersOfSlowStreamFairly) {
   constexpr int kCapacity = 40;
   constexpr int kRoundsPerCycle = (kWatchers + kCapacity - 1) / kCapacity;
   for (int i = 1; i <= kWatchers; ++i) {
-    Watch({.id = i, .key = "a", .range_end = "b", .previous = true});
+    Watch({.id = i, .key = "a", .range_end = "b", .prev_kv = true});
   }
   for (int round = 1; round < 60; ++round) {
     store_.Put(absl::StrCat("a", round % 7), "v");
     stream_.capacity = kCapacity;
     hub_.Resume(&stream_);
-    Run();
+    RunUntilIdle();
     if (round <= kRoundsPerCycle) continue;
-    ASSERT_EQ(stream_.last_delivered.size(), size_t{kWatchers});
-    for (const auto& [id, revision] : stream_.last_delivered) {
+    ASSERT_EQ(stream_.last_delivered_revisions.size(), size_t{kWatchers});
+    for (const auto& [id, revision] : stream_.last_delivered_revisions) {
       ASSERT_GE(revision, store_.revision() - kRoundsPerCycle)
           << "watcher " << id << " in round " << round;
     }
@@ -204,24 +207,24 @@ TEST_F(HubTest, CancelsWatchersBelowCompactRevision) {
   Watch({.id = 1, .key = "a"});
   stream_.capacity = 0;
   store_.Put("a", "4");
-  Run();
+  RunUntilIdle();
   ASSERT_EQ(store_.Compact(4), kv::Error::kNone);
-  RecordingStream late;
-  Watch(late, {.id = 1, .key = "a", .start = 3});
-  Watch(late, {.id = 2, .key = "a", .start = 4});
-  Run();
-  EXPECT_THAT(late.Take(),
+  RecordingStream late_stream;
+  Watch(late_stream, {.id = 1, .key = "a", .start_revision = 3});
+  Watch(late_stream, {.id = 2, .key = "a", .start_revision = 4});
+  RunUntilIdle();
+  EXPECT_THAT(late_stream.TakeResponses(),
               ElementsAre("1: compacted 4", "2: put a=3@4/c2/v3/l0, put a=4@5/c2/v4/l0"));
   store_.Put("a", "5");
   ASSERT_EQ(store_.Compact(6), kv::Error::kNone);
   stream_.capacity = 100;
   hub_.Resume(&stream_);
   EXPECT_THAT(RunAndReceive(), ElementsAre("1: compacted 6"));
-  hub_.Close(&late);
+  hub_.Close(&late_stream);
 }
 
-// The deleted keys span many pages of one revision. They may be swept once that revision is
-// compacted.
+// Reading the deletes of this one revision takes many pages. The deleted keys may be
+// garbage-collected once that revision is compacted.
 TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOthers) {
   constexpr int kKeys = 10'000;
   kv::TxnRequest puts;
@@ -229,28 +232,29 @@ TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOthers) {
     puts.success.emplace_back(kv::PutRequest{.key = absl::StrCat("k", i), .value = "v"});
   }
   store_.Apply(puts);
-  RecordingStream other;
+  RecordingStream other_stream;
   Watch({.id = 1, .key = "k", .range_end = "l"});
-  Watch(other, {.id = 1, .key = "o"});
+  Watch(other_stream, {.id = 1, .key = "o"});
   store_.Delete("k", "l");
   store_.Put("o", "1");
   hub_.RunOnce(*store_.machine().View());
-  EXPECT_THAT(other.Take(), SizeIs(1)) << "in the first iteration";
-  EXPECT_THAT(stream_.received, IsEmpty());
-  EXPECT_GT(Run(), 1);
-  EXPECT_THAT(stream_.Take(), SizeIs(1)) << "one revision is never split";
-  EXPECT_THAT(stream_.events_of[1], SizeIs(kKeys));
+  EXPECT_THAT(other_stream.TakeResponses(), SizeIs(1))
+      << "must be delivered in the first iteration";
+  EXPECT_THAT(stream_.responses, IsEmpty());
+  EXPECT_GT(RunUntilIdle(), 1);
+  EXPECT_THAT(stream_.TakeResponses(), SizeIs(1)) << "a revision is never split across responses";
+  EXPECT_THAT(stream_.events_by_watcher[1], SizeIs(kKeys));
 
   ASSERT_EQ(store_.Compact(3), kv::Error::kNone);
-  Watch({.id = 2, .key = "k", .range_end = "l", .start = 3});
-  Watch({.id = 3, .key = "o", .start = 3});
+  Watch({.id = 2, .key = "k", .range_end = "l", .start_revision = 3});
+  Watch({.id = 3, .key = "o", .start_revision = 3});
   EXPECT_THAT(RunAndReceive(), UnorderedElementsAre("2: compacted 4", "3: put o=1@4/c4/v1/l0"));
-  hub_.Close(&other);
+  hub_.Close(&other_stream);
 }
 
-// A revision that exceeds the memory limit cancels only the watcher that matches all of its keys.
+// When a revision is too large, only the watcher whose events exceed the memory limit is canceled.
 TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
-  Hub hub(EncodeText, {.synced_revision_bytes = 1000, .revision_bytes = 3000});
+  Hub hub(EncodeText, {.max_synced_revision_bytes = 1000, .max_unsynced_revision_bytes = 3000});
   hub.Create(&stream_, {.id = 1, .key = "k", .range_end = "l"}, 1);
   hub.Create(&stream_, {.id = 2, .key = "k07"}, 1);
   hub.Create(&stream_, {.id = 3, .key = "k", .range_end = "k05"}, 1);
@@ -262,10 +266,10 @@ TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
   store_.Apply(puts);
   while (hub.RunOnce(*store_.machine().View()) == Hub::RunResult::kMore) {
   }
-  EXPECT_THAT(stream_.events_of[1], IsEmpty());
-  EXPECT_THAT(stream_.events_of[2], SizeIs(1));
-  EXPECT_THAT(stream_.events_of[3], SizeIs(5));
-  EXPECT_THAT(stream_.Take(), Contains("1: too large 2"));
+  EXPECT_THAT(stream_.events_by_watcher[1], IsEmpty());
+  EXPECT_THAT(stream_.events_by_watcher[2], SizeIs(1));
+  EXPECT_THAT(stream_.events_by_watcher[3], SizeIs(5));
+  EXPECT_THAT(stream_.TakeResponses(), Contains("1: too large 2"));
   hub.Close(&stream_);
 }
 
@@ -274,9 +278,9 @@ TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
 TEST_F(HubTest, SendsLargeRevisionsSeparately) {
   store_.Put("a", "0");
   for (int i = 0; i < 4; ++i) store_.Put("a", std::string(1'200'000, 'x'));
-  Watch({.id = 1, .key = "a", .start = 2});
+  Watch({.id = 1, .key = "a", .start_revision = 2});
   EXPECT_THAT(RunAndReceive(), SizeIs(4));
-  EXPECT_THAT(stream_.events_of[1], SizeIs(5));
+  EXPECT_THAT(stream_.events_by_watcher[1], SizeIs(5));
 }
 
 }  // namespace

@@ -31,13 +31,14 @@ struct ModelRange {
   }
 };
 
-// With predictable priorities, these keys would form a chain that every operation recurses through.
+// If node priorities were predictable, these keys would degenerate the tree into a linked list, and
+// every operation would recurse through all of it.
 TEST(RangeIndexTest, StaysBalancedWithAdversarialKeys) {
-  Random predicted(0);
+  Random predicted_priorities(0);
   std::deque<IndexedRange> ranges;
   RangeIndex index;
   for (int i = 0; i < 100'000; ++i) {
-    const std::string key = absl::StrCat(absl::Hex(predicted.Next(), absl::kZeroPad16));
+    const std::string key = absl::StrCat(absl::Hex(predicted_priorities.Next(), absl::kZeroPad16));
     index.Add(&ranges.emplace_back(key, key + "0"));
   }
   for (IndexedRange& range : ranges) index.Remove(&range);
@@ -47,12 +48,12 @@ TEST(RangeIndexTest, StaysBalancedWithAdversarialKeys) {
 TEST(RangeIndexTest, MatchesLinearScan) {
   Random random(7);
   RangeIndex index;
-  std::vector<ModelRange> all;
+  std::vector<ModelRange> model;
   for (int step = 0; step < 20'000; ++step) {
-    if (all.size() > 200 || (!all.empty() && random.Chance(0.3))) {
-      const size_t victim = random.Below(all.size());
-      index.Remove(all[victim].range.get());
-      all.erase(all.begin() + static_cast<int64_t>(victim));
+    if (model.size() > 200 || (!model.empty() && random.Chance(0.3))) {
+      const size_t victim = random.Below(model.size());
+      index.Remove(model[victim].range.get());
+      model.erase(model.begin() + static_cast<int64_t>(victim));
     } else {
       std::string lower = RandomKey(random);
       std::string upper = random.Chance(0.1)   ? ""
@@ -60,12 +61,12 @@ TEST(RangeIndexTest, MatchesLinearScan) {
                                                : lower + RandomKey(random) + "b";
       auto range = std::make_unique<IndexedRange>(lower, upper);
       index.Add(range.get());
-      all.push_back({std::move(lower), std::move(upper), std::move(range)});
+      model.push_back({std::move(lower), std::move(upper), std::move(range)});
     }
     const std::string from = RandomKey(random);
     const std::string to = random.Chance(0.2) ? "" : from + '\0' + RandomKey(random);
     std::set<const IndexedRange*> expected;
-    for (const ModelRange& model_range : all) {
+    for (const ModelRange& model_range : model) {
       if (model_range.Overlaps(from, to)) expected.insert(model_range.range.get());
     }
     std::set<const IndexedRange*> found;
@@ -73,7 +74,7 @@ TEST(RangeIndexTest, MatchesLinearScan) {
       EXPECT_TRUE(found.insert(range).second) << "visited twice";
     });
     ASSERT_EQ(found, expected) << "step " << step;
-    ASSERT_EQ(index.size(), all.size());
+    ASSERT_EQ(index.size(), model.size());
   }
 }
 

@@ -16,42 +16,42 @@
 namespace synod::watch {
 
 inline std::string EncodeText(const kv::Change& change, bool with_previous) {
-  kv::Change shown = change;
-  if (!with_previous) shown.previous.reset();
-  return kv::Text(shown);
+  kv::Change copy = change;
+  if (!with_previous) copy.prev_kv.reset();
+  return kv::Text(copy);
 }
 
 class RecordingStream final : public Stream {
  public:
-  ClientId share() const override { return client; }
+  ClientId memory_owner() const override { return client; }
   bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) override {
     if (capacity == 0) return false;
     --capacity;
     // All events of a revision must arrive in a single delivery.
-    SYNOD_CHECK(events.front()->revision > last_delivered[watcher.request.id]);
+    SYNOD_CHECK(events.front()->revision > last_delivered_revisions[watcher.request.id]);
     std::vector<std::string> texts;
     for (const Event* event : events) {
       texts.emplace_back(watcher.BytesOf(*event));
-      events_of[watcher.request.id].push_back({event->revision, texts.back()});
+      events_by_watcher[watcher.request.id].push_back({event->revision, texts.back()});
     }
-    last_delivered[watcher.request.id] = events.back()->revision;
-    received.push_back(absl::StrCat(watcher.request.id, ": ", absl::StrJoin(texts, ", ")));
+    last_delivered_revisions[watcher.request.id] = events.back()->revision;
+    responses.push_back(absl::StrCat(watcher.request.id, ": ", absl::StrJoin(texts, ", ")));
     return true;
   }
   void OnProgress(const Watcher* watcher, kv::Revision revision) override {
-    received.push_back(
+    responses.push_back(
         absl::StrCat(watcher == nullptr ? -1 : watcher->request.id, ": progress ", revision));
   }
   void OnCompacted(const Watcher& watcher, kv::Revision compact_revision) override {
-    compacted[watcher.request.id] = compact_revision;
-    received.push_back(absl::StrCat(watcher.request.id, ": compacted ", compact_revision));
+    compact_revisions[watcher.request.id] = compact_revision;
+    responses.push_back(absl::StrCat(watcher.request.id, ": compacted ", compact_revision));
   }
   void OnRevisionTooLarge(const Watcher& watcher, kv::Revision revision) override {
-    received.push_back(absl::StrCat(watcher.request.id, ": too large ", revision));
+    responses.push_back(absl::StrCat(watcher.request.id, ": too large ", revision));
   }
 
   // Returns the responses received since the last call.
-  std::vector<std::string> Take() { return std::exchange(received, {}); }
+  std::vector<std::string> TakeResponses() { return std::exchange(responses, {}); }
 
   struct ReceivedEvent {
     kv::Revision revision;
@@ -60,10 +60,10 @@ class RecordingStream final : public Stream {
 
   ClientId client;
   int capacity = 1 << 30;  // Number of deliveries that the stream still accepts.
-  std::vector<std::string> received;
-  std::map<int64_t, std::vector<ReceivedEvent>> events_of;
-  std::map<int64_t, kv::Revision> last_delivered;
-  std::map<int64_t, kv::Revision> compacted;
+  std::vector<std::string> responses;
+  std::map<int64_t, std::vector<ReceivedEvent>> events_by_watcher;
+  std::map<int64_t, kv::Revision> last_delivered_revisions;
+  std::map<int64_t, kv::Revision> compact_revisions;
 };
 
 }  // namespace synod::watch

@@ -15,7 +15,7 @@ namespace {
 absl::Status UnreadableRecordError(const std::string& path, const RecordDescriptor& record,
                                    absl::string_view reason) {
   return absl::DataLossError(absl::StrCat(path, ": offset ", record.offset, ": ",
-                                          Describe(record.key), ", cannot be read: ", reason));
+                                          Describe(record.key), ": cannot be read: ", reason));
 }
 
 }  // namespace
@@ -29,7 +29,7 @@ std::string Describe(const RecordKey& key) {
 }
 
 uint64_t MaxValueBytes(uint64_t segment_bytes) {
-  return segment_bytes - kSegmentHeaderBytes - kBatchHeadBytes - kDescriptorBytes;
+  return segment_bytes - kSegmentHeaderBytes - kBatchHeaderBytes - kDescriptorBytes;
 }
 
 Segment::Segment(std::string dir, SegmentIdentity identity, uint64_t bytes,
@@ -37,79 +37,83 @@ Segment::Segment(std::string dir, SegmentIdentity identity, uint64_t bytes,
     : dir_(std::move(dir)),
       identity_(identity),
       bytes_(bytes),
-      records_(std::move(records)),
-      identifiers_(std::move(identifiers)) {}
+      records_file_(std::move(records)),
+      identifiers_file_(std::move(identifiers)) {}
 
 void Segment::Restore(const SegmentScan& scan, bool damaged) {
-  end_ = scan.end;
+  end_offset_ = scan.end_offset;
   damaged_ = damaged;
   for (const ScannedBatch& batch : scan.batches) {
     for (const ScannedRecord& record : batch.records) TrackRecord(record.descriptor);
   }
 }
 
-size_t Segment::CountFitting(absl::Span<const LogRecord> records) const {
+size_t Segment::CountRecordsThatFit(absl::Span<const LogRecord> records) const {
   if (damaged_) return 0;
-  const uint64_t identifiers_left = IdentifiersBytes(bytes_) / kIdentifierBytes - count_;
-  uint64_t needed_bytes = kBatchHeadBytes;
-  size_t fitting = 0;
-  while (fitting < std::min<uint64_t>(records.size(), identifiers_left)) {
-    needed_bytes += kDescriptorBytes + records[fitting].value.bytes().size();
-    if (end_ + needed_bytes > bytes_) break;
-    ++fitting;
+  const uint64_t identifiers_left = IdentifierFileBytes(bytes_) / kIdentifierBytes - num_records_;
+  uint64_t needed_bytes = kBatchHeaderBytes;
+  size_t count = 0;
+  while (count < std::min<uint64_t>(records.size(), identifiers_left)) {
+    needed_bytes += kDescriptorBytes + records[count].value.bytes().size();
+    if (end_offset_ + needed_bytes > bytes_) break;
+    ++count;
   }
-  return fitting;
+  return count;
 }
 
 absl::StatusOr<std::vector<RecordDescriptor>> Segment::WriteBatch(
     uint64_t sequence, absl::Span<const LogRecord> records) {
-  EncodedBatch batch = EncodeBatch(identity_, end_, sequence, records);
-  SYNOD_CHECK(end_ + batch.bytes.size() <= bytes_) << "segment=" << identity_.id;
-  if (absl::Status status = records_->WriteAt(end_, batch.bytes); !status.ok()) return status;
-  if (absl::Status status = records_->Sync(); !status.ok()) return status;
+  EncodedBatch batch = EncodeBatch(identity_, end_offset_, sequence, records);
+  SYNOD_CHECK(end_offset_ + batch.bytes.size() <= bytes_) << "segment=" << identity_.id;
+  if (absl::Status status = records_file_->WriteAt(end_offset_, batch.bytes); !status.ok())
+    return status;
+  if (absl::Status status = records_file_->Sync(); !status.ok()) return status;
 
   std::string identifiers;
   identifiers.reserve(records.size() * kIdentifierBytes);
-  uint64_t ordinal = count_;
-  for (const RecordDescriptor& record : batch.head.records) {
-    identifiers +=
-        EncodeIdentifier(identity_, ordinal++, {sequence, static_cast<uint32_t>(end_), record});
+  uint64_t ordinal = num_records_;
+  for (const RecordDescriptor& record : batch.header.records) {
+    identifiers += EncodeIdentifier(identity_, ordinal++,
+                                    {sequence, static_cast<uint32_t>(end_offset_), record});
   }
-  if (absl::Status status = identifiers_->WriteAt(count_ * kIdentifierBytes, identifiers);
+  if (absl::Status status =
+          identifiers_file_->WriteAt(num_records_ * kIdentifierBytes, identifiers);
       !status.ok()) {
     return status;
   }
-  end_ += batch.bytes.size();
-  for (const RecordDescriptor& record : batch.head.records) TrackRecord(record);
-  return std::move(batch.head.records);
+  end_offset_ += batch.bytes.size();
+  for (const RecordDescriptor& record : batch.header.records) TrackRecord(record);
+  return std::move(batch.header.records);
 }
 
 absl::Status Segment::SyncIdentifiers() {
   if (damaged_) return absl::OkStatus();
-  return identifiers_->Sync();
+  return identifiers_file_->Sync();
 }
 
 absl::Status Segment::RewriteTail(const SegmentScan& scan) {
   if (!scan.last_batch.empty()) {
-    const uint64_t offset = scan.end - scan.last_batch.size();
-    if (absl::Status status = records_->WriteAt(offset, scan.last_batch); !status.ok()) {
+    const uint64_t offset = scan.end_offset - scan.last_batch.size();
+    if (absl::Status status = records_file_->WriteAt(offset, scan.last_batch); !status.ok()) {
       return status;
     }
-    if (absl::Status status = records_->Sync(); !status.ok()) return status;
+    if (absl::Status status = records_file_->Sync(); !status.ok()) return status;
   }
-  if (absl::Status status = identifiers_->WriteAt(0, scan.identifiers); !status.ok()) return status;
-  return identifiers_->Sync();
+  if (absl::Status status = identifiers_file_->WriteAt(0, scan.identifiers); !status.ok())
+    return status;
+  return identifiers_file_->Sync();
 }
 
 absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) const {
   const std::string path = RecordsPath(dir_, id());
   // Like the startup scan, substitute zeros for unreadable sectors. The value may still verify if
   // those sectors held zeros.
-  TolerantRead read = ReadTolerantly(*records_, record.offset, record.length);
-  if (!ValueIntact(identity_, record, read.bytes)) {
-    return UnreadableRecordError(
-        path, record,
-        read.unreadable.empty() ? "the value does not match its checksum" : "input/output error");
+  TolerantReadResult read = ReadTolerantly(*records_file_, record.offset, record.length);
+  if (!IsValueIntact(identity_, record, read.bytes)) {
+    return UnreadableRecordError(path, record,
+                                 read.unreadable_ranges.empty()
+                                     ? "the value does not match its checksum"
+                                     : "input/output error");
   }
   auto value = paxos::Value::Parse(std::move(read.bytes));
   if (!value.ok()) return UnreadableRecordError(path, record, value.status().message());
@@ -117,9 +121,9 @@ absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) 
 }
 
 void Segment::TrackRecord(const RecordDescriptor& record) {
-  ++count_;
-  Slot& highest = highest_[record.key.group];
-  highest = std::max(highest, record.key.slot);
+  ++num_records_;
+  Slot& highest_slot = highest_slots_[record.key.group];
+  highest_slot = std::max(highest_slot, record.key.slot);
 }
 
 }  // namespace synod::storage

@@ -42,8 +42,9 @@ class Segment {
   uint64_t bytes() const { return bytes_; }
   bool damaged() const { return damaged_; }
 
-  // Returns how many leading `records` fit into this segment as one batch, or 0 if it is corrupt.
-  size_t CountFitting(absl::Span<const LogRecord> records) const;
+  // Returns how many records from the front of `records` fit into this segment as one batch.
+  // Returns 0 if the segment is corrupt.
+  size_t CountRecordsThatFit(absl::Span<const LogRecord> records) const;
 
   // Appends a batch with one write and one sync, then writes its identifiers without syncing them.
   absl::StatusOr<std::vector<RecordDescriptor>> WriteBatch(uint64_t sequence,
@@ -60,7 +61,7 @@ class Segment {
   absl::StatusOr<paxos::Value> ReadValue(const RecordDescriptor& record) const;
 
   // Returns the highest slot of each group in this segment, including unreadable records.
-  const std::map<GroupId, Slot>& highest() const { return highest_; }
+  const std::map<GroupId, Slot>& highest_slots() const { return highest_slots_; }
 
  private:
   void TrackRecord(const RecordDescriptor& record);
@@ -68,16 +69,16 @@ class Segment {
   const std::string dir_;
   const SegmentIdentity identity_;
   const uint64_t bytes_;
-  const std::unique_ptr<File> records_;
-  const std::unique_ptr<File> identifiers_;
-  uint64_t end_ = kSegmentHeaderBytes;  // Offset of the next batch.
-  uint64_t count_ = 0;                  // Number of records.
+  const std::unique_ptr<File> records_file_;
+  const std::unique_ptr<File> identifiers_file_;
+  uint64_t end_offset_ = kSegmentHeaderBytes;  // Offset of the next batch.
+  uint64_t num_records_ = 0;                   // Number of records.
   bool damaged_ = false;
-  std::map<GroupId, Slot> highest_;
+  std::map<GroupId, Slot> highest_slots_;
 };
 
 // Returns the size of the identifier file for a record file of `segment_bytes`.
-constexpr uint64_t IdentifiersBytes(uint64_t segment_bytes) {
+constexpr uint64_t IdentifierFileBytes(uint64_t segment_bytes) {
   return segment_bytes / 8;
 }
 

@@ -9,52 +9,52 @@
 namespace synod::storage {
 namespace {
 
-constexpr absl::Duration kRetryAfter = absl::Seconds(2);
+constexpr absl::Duration kRetryDelay = absl::Seconds(2);
 
 }  // namespace
 
 SegmentPool::SegmentPool(Env* env, SegmentPoolOptions options)
     : env_(env), options_(std::move(options)), next_id_(options_.next_id) {
-  if (options_.spares > 0) worker_ = std::thread(&SegmentPool::WorkerLoop, this);
+  if (options_.num_spares > 0) worker_ = std::thread(&SegmentPool::WorkerLoop, this);
 }
 
 SegmentPool::~SegmentPool() {
   {
     absl::MutexLock lock(&mutex_);
     stop_ = true;
-    work_.Signal();
+    work_available_.Signal();
   }
   if (worker_.joinable()) worker_.join();
 }
 
 void SegmentPool::Reserve() {
   absl::MutexLock lock(&mutex_);
-  if (worker_.joinable() || !ready_.empty()) return;
+  if (worker_.joinable() || !ready_segments_.empty()) return;
   // On failure, the log continues in its current segment and Take() retries.
-  auto segment = PrepareUnlocked();
-  if (segment.ok()) ready_.push_back(*std::move(segment));
+  auto segment = PrepareNextSegment();
+  if (segment.ok()) ready_segments_.push_back(*std::move(segment));
 }
 
 absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Take() {
   absl::MutexLock lock(&mutex_);
-  mutex_.Await(absl::Condition(this, &SegmentPool::Idle));
-  failed_ = false;
-  work_.Signal();
-  if (ready_.empty()) return PrepareUnlocked();
-  std::shared_ptr<Segment> segment = std::move(ready_.front());
-  ready_.pop_front();
+  mutex_.Await(absl::Condition(this, &SegmentPool::IsIdle));
+  last_attempt_failed_ = false;
+  work_available_.Signal();
+  if (ready_segments_.empty()) return PrepareNextSegment();
+  std::shared_ptr<Segment> segment = std::move(ready_segments_.front());
+  ready_segments_.pop_front();
   return segment;
 }
 
 void SegmentPool::Recycle(const Segment& segment) {
-  const size_t max_retired = static_cast<size_t>(std::max(options_.spares, 1));
+  const size_t max_retired = static_cast<size_t>(std::max(options_.num_spares, 1));
   {
     absl::MutexLock lock(&mutex_);
     if (!segment.damaged() && segment.bytes() == options_.segment_bytes &&
-        retired_.size() < max_retired) {
-      retired_.push_back(segment.id());
-      failed_ = false;  // A recycled segment is usable even if the disk is full.
-      work_.Signal();
+        retired_ids_.size() < max_retired) {
+      retired_ids_.push_back(segment.id());
+      last_attempt_failed_ = false;  // A recycled segment is usable even if the disk is full.
+      work_available_.Signal();
       return;
     }
   }
@@ -67,62 +67,63 @@ bool SegmentPool::low_on_space() const {
 }
 
 bool SegmentPool::HasWork() const {
-  return stop_ || (!failed_ && !preparing_ && ready_.size() < static_cast<size_t>(options_.spares));
+  return stop_ || (!last_attempt_failed_ && !preparing_ &&
+                   ready_segments_.size() < static_cast<size_t>(options_.num_spares));
 }
 
 void SegmentPool::WorkerLoop() {
   absl::MutexLock lock(&mutex_);
   while (true) {
-    const bool has_work = work_.Await(
-        &mutex_, kRetryAfter, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return HasWork(); });
+    const bool has_work = work_available_.Await(
+        &mutex_, kRetryDelay, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return HasWork(); });
     if (stop_) return;
     if (!has_work) {
-      failed_ = false;
+      last_attempt_failed_ = false;
       continue;
     }
-    auto segment = PrepareUnlocked();
-    failed_ = !segment.ok();
-    if (segment.ok()) ready_.push_back(*std::move(segment));
+    auto segment = PrepareNextSegment();
+    last_attempt_failed_ = !segment.ok();
+    if (segment.ok()) ready_segments_.push_back(*std::move(segment));
   }
 }
 
 // Releases the mutex during file operations. `preparing_` prevents concurrent calls.
-absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareUnlocked() {
+absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareNextSegment() {
   const uint64_t id = next_id_++;
-  std::optional<uint64_t> retired;
-  if (!retired_.empty()) {
-    retired = retired_.front();
-    retired_.pop_front();
+  std::optional<uint64_t> retired_id;
+  if (!retired_ids_.empty()) {
+    retired_id = retired_ids_.front();
+    retired_ids_.pop_front();
   }
   preparing_ = true;
   mutex_.Unlock();
-  auto segment = Prepare(id, retired);
+  auto segment = Prepare(id, retired_id);
   if (!segment.ok()) {
     RemoveFiles(id);
-    if (retired) RemoveFiles(*retired);
+    if (retired_id) RemoveFiles(*retired_id);
   }
   mutex_.Lock();
   preparing_ = false;
-  work_.Signal();
+  work_available_.Signal();
   low_on_space_ = absl::IsResourceExhausted(segment.status());
   return segment;
 }
 
 absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id,
-                                                              std::optional<uint64_t> retired) {
+                                                              std::optional<uint64_t> retired_id) {
   const SegmentIdentity identity{options_.identity.cluster, options_.identity.node, id};
   const std::string& dir = options_.dir;
   const uint64_t bytes = options_.segment_bytes;
-  std::optional<std::string> old_records;
-  std::optional<std::string> old_identifiers;
-  if (retired) {
-    old_records = RecordsPath(dir, *retired);
-    old_identifiers = IdentifiersPath(dir, *retired);
+  std::optional<std::string> old_records_path;
+  std::optional<std::string> old_identifiers_path;
+  if (retired_id) {
+    old_records_path = RecordsPath(dir, *retired_id);
+    old_identifiers_path = IdentifiersPath(dir, *retired_id);
   }
-  auto records = PrepareFile(RecordsPath(dir, id), bytes, old_records);
+  auto records = PrepareFile(RecordsPath(dir, id), bytes, old_records_path);
   if (!records.ok()) return records.status();
   auto identifiers =
-      PrepareFile(IdentifiersPath(dir, id), IdentifiersBytes(bytes), old_identifiers);
+      PrepareFile(IdentifiersPath(dir, id), IdentifierFileBytes(bytes), old_identifiers_path);
   if (!identifiers.ok()) return identifiers.status();
   const std::string header = EncodeSegmentHeader(identity, bytes);
   if (absl::Status status = (*records)->WriteAt(0, header); !status.ok()) return status;
@@ -134,9 +135,9 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id,
 }
 
 absl::StatusOr<std::unique_ptr<File>> SegmentPool::PrepareFile(
-    const std::string& path, uint64_t bytes, const std::optional<std::string>& retired) {
-  if (!retired) return env_->CreateZeroed(path, bytes);
-  if (absl::Status status = env_->Rename(*retired, path); !status.ok()) return status;
+    const std::string& path, uint64_t bytes, const std::optional<std::string>& retired_path) {
+  if (!retired_path) return env_->CreateZeroed(path, bytes);
+  if (absl::Status status = env_->Rename(*retired_path, path); !status.ok()) return status;
   return env_->Open(path);
 }
 

@@ -1,12 +1,16 @@
-// Supplies the acceptor log with empty segments and recycles freed segments. The blocks of a freed
-// segment are already allocated and written, so it is reused under a new ID.
+// Supplies the acceptor log with empty segments and recycles freed segments. A freed segment is
+// reused under a new ID, because its blocks are already allocated and written.
 //
-// One segment is always preallocated as the reserve for a full disk. When an allocation fails, the
-// log still has a whole empty segment, which is enough for the operations that free up space.
+// One segment is always preallocated as a reserve in case the disk fills up. When an allocation
+// fails, the log still has a whole empty segment, which is enough for the operations that free up
+// space.
 //
-// If `spares` is positive, a background thread zero-fills and renames files off the write path. If
-// it is 0, there is no thread, but one spare is still kept. All work then happens inside Reserve(),
-// Take() and Recycle(), which suits the simulator.
+// If `num_spares` is positive, a background thread zero-fills and renames files outside the write
+// path. If it is 0, there is no thread, but one spare is still kept. All work then happens inside
+// Reserve(), Take() and Recycle(), as the simulator requires.
+//
+// Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
+// low_on_space() is thread-safe.
 //
 // Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
 // low_on_space() is thread-safe.
@@ -34,7 +38,7 @@ struct SegmentPoolOptions {
   std::string dir;
   LogIdentity identity;
   uint64_t segment_bytes = 0;
-  int spares = 0;
+  int num_spares = 0;
   uint64_t next_id = 1;  // Must exceed the ID of every segment that ever held a record.
 };
 
@@ -53,8 +57,8 @@ class SegmentPool {
   absl::StatusOr<std::shared_ptr<Segment>> Take();
 
   // Recycles a segment that has been durably removed from the manifest. Its files are deleted
-  // instead if they are corrupt or the pool already has enough. A failure only wastes space, and
-  // the deletion is retried by the next Open().
+  // instead if they are corrupt or the pool already has enough segments to reuse. A failed deletion
+  // only wastes space and is retried by the next AcceptorLog::Open().
   void Recycle(const Segment& segment);
 
   // Returns whether the last attempt to create a segment failed because the disk was full.
@@ -63,23 +67,24 @@ class SegmentPool {
  private:
   void WorkerLoop();
   bool HasWork() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  bool Idle() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return !preparing_; }
-  absl::StatusOr<std::shared_ptr<Segment>> PrepareUnlocked() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  absl::StatusOr<std::shared_ptr<Segment>> Prepare(uint64_t id, std::optional<uint64_t> retired);
+  bool IsIdle() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return !preparing_; }
+  absl::StatusOr<std::shared_ptr<Segment>> PrepareNextSegment()
+      ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+  absl::StatusOr<std::shared_ptr<Segment>> Prepare(uint64_t id, std::optional<uint64_t> retired_id);
   absl::StatusOr<std::unique_ptr<File>> PrepareFile(const std::string& path, uint64_t bytes,
-                                                    const std::optional<std::string>& retired);
+                                                    const std::optional<std::string>& retired_path);
   void RemoveFiles(uint64_t id);
 
   Env* const env_;
   const SegmentPoolOptions options_;
   mutable absl::Mutex mutex_;
-  SteadyCondVar work_;  // Signaled when the background thread may have work.
+  SteadyCondVar work_available_;  // Signaled when the background thread may have work.
   uint64_t next_id_ ABSL_GUARDED_BY(mutex_);
-  std::deque<std::shared_ptr<Segment>> ready_ ABSL_GUARDED_BY(mutex_);
-  std::deque<uint64_t> retired_ ABSL_GUARDED_BY(mutex_);  // IDs of segments to reuse.
+  std::deque<std::shared_ptr<Segment>> ready_segments_ ABSL_GUARDED_BY(mutex_);
+  std::deque<uint64_t> retired_ids_ ABSL_GUARDED_BY(mutex_);  // IDs of segments to reuse.
   bool preparing_ ABSL_GUARDED_BY(mutex_) = false;
   // Whether the background thread's last attempt failed, in which case it waits before retrying.
-  bool failed_ ABSL_GUARDED_BY(mutex_) = false;
+  bool last_attempt_failed_ ABSL_GUARDED_BY(mutex_) = false;
   bool low_on_space_ ABSL_GUARDED_BY(mutex_) = false;
   bool stop_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread worker_;

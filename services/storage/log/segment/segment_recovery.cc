@@ -20,32 +20,32 @@ struct LoadedFile {
 };
 
 absl::StatusOr<LoadedFile> ReadFile(Env* env, std::string path) {
-  LoadedFile found;
-  found.path = std::move(path);
-  auto file = env->Open(found.path);
+  LoadedFile loaded_file;
+  loaded_file.path = std::move(path);
+  auto file = env->Open(loaded_file.path);
   if (absl::IsNotFound(file.status())) {
-    found.damage.push_back(absl::StrCat(found.path, ": the file is missing"));
-    return found;
+    loaded_file.damage.push_back(absl::StrCat(loaded_file.path, ": the file is missing"));
+    return loaded_file;
   }
   if (!file.ok()) return file.status();
   const auto size = (*file)->Size();
   if (!size.ok()) return size.status();
-  TolerantRead read = ReadTolerantly(**file, 0, std::min(*size, kMaxSegmentBytes));
-  found.file = *std::move(file);
-  found.bytes = std::move(read.bytes);
-  for (const UnreadableBytes& bytes : read.unreadable) {
-    found.unreadable_end = bytes.end;
-    found.damage.push_back(absl::StrCat(found.path, ": offset ", bytes.first, ": ",
-                                        bytes.end - bytes.first, " bytes cannot be read"));
+  TolerantReadResult read = ReadTolerantly(**file, 0, std::min(*size, kMaxSegmentBytes));
+  loaded_file.file = *std::move(file);
+  loaded_file.bytes = std::move(read.bytes);
+  for (const UnreadableRange& range : read.unreadable_ranges) {
+    loaded_file.unreadable_end = range.end;
+    loaded_file.damage.push_back(absl::StrCat(loaded_file.path, ": offset ", range.first, ": ",
+                                              range.end - range.first, " bytes cannot be read"));
   }
-  return found;
+  return loaded_file;
 }
 
 // Reports damage if the file does not have the size that it was created with.
-void CheckSize(LoadedFile& found, uint64_t size) {
-  if (found.file == nullptr || found.bytes.size() == size) return;
-  found.damage.push_back(
-      absl::StrCat(found.path, ": the file has ", found.bytes.size(), " bytes instead of ", size));
+void CheckSize(LoadedFile& loaded_file, uint64_t size) {
+  if (loaded_file.file == nullptr || loaded_file.bytes.size() == size) return;
+  loaded_file.damage.push_back(absl::StrCat(loaded_file.path, ": the file has ",
+                                            loaded_file.bytes.size(), " bytes instead of ", size));
 }
 
 std::string FormatDamage(const std::string& path, const SegmentDamage& damage) {
@@ -63,7 +63,7 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
                                                 const SegmentIdentity& identity,
                                                 uint64_t first_sequence,
                                                 std::optional<uint64_t> end_sequence,
-                                                const SequenceRanges& lost) {
+                                                const SequenceRanges& lost_batches) {
   auto records = ReadFile(env, RecordsPath(dir, identity.id));
   if (!records.ok()) return records.status();
   auto identifiers = ReadFile(env, IdentifiersPath(dir, identity.id));
@@ -75,30 +75,32 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
   }
   if (header.ok()) {
     CheckSize(*records, *header);
-    CheckSize(*identifiers, IdentifiersBytes(*header));
+    CheckSize(*identifiers, IdentifierFileBytes(*header));
   }
 
   RecoveredSegment out;
   out.scan =
       ScanSegment(identity, first_sequence, end_sequence, records->bytes, identifiers->bytes);
-  for (const LoadedFile* found : {&*records, &*identifiers}) {
-    out.damage.insert(out.damage.end(), found->damage.begin(), found->damage.end());
+  for (const LoadedFile* loaded_file : {&*records, &*identifiers}) {
+    out.damage.insert(out.damage.end(), loaded_file->damage.begin(), loaded_file->damage.end());
   }
   for (const SegmentDamage& damage : out.scan.damage) {
     out.damage.push_back(FormatDamage(records->path, damage));
   }
 
-  // The tail counts as a torn write only if no evidence of an acknowledgment can have been lost.
+  // Treat the tail as a torn write only if the damage cannot have destroyed the evidence that a
+  // later batch was acknowledged.
   const uint64_t next = out.scan.next_sequence;
-  const bool tail_missing = !header.ok() || records->bytes.size() != *header ||
-                            records->unreadable_end > out.scan.known_bytes ||
-                            !identifiers->damage.empty() || lost.Contains({next, next + 1});
-  if (!end_sequence && tail_missing) {
+  const bool tail_may_be_lost = !header.ok() || records->bytes.size() != *header ||
+                                records->unreadable_end > out.scan.known_data_end ||
+                                !identifiers->damage.empty() ||
+                                lost_batches.Contains({next, next + 1});
+  if (!end_sequence && tail_may_be_lost) {
     do {
       ++out.scan.next_sequence;
-    } while (lost.Contains({out.scan.next_sequence, out.scan.next_sequence + 1}));
+    } while (lost_batches.Contains({out.scan.next_sequence, out.scan.next_sequence + 1}));
     out.scan.batches.push_back({{next, out.scan.next_sequence}, false, {}});
-    out.damage.push_back(absl::StrCat(records->path, ": offset ", out.scan.known_bytes,
+    out.damage.push_back(absl::StrCat(records->path, ": offset ", out.scan.known_data_end,
                                       ": acknowledged batches may be missing after this offset"));
   }
 

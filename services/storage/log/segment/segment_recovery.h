@@ -22,9 +22,9 @@ struct RecoveredSegment {
 };
 
 // Recovers the segment that holds the batches [first_sequence, end_sequence). `end_sequence` is
-// nullopt for the last segment of the log. If that segment has lost bytes that may have held
-// further batches, now or in an earlier recovery (`lost`), the scan ends with a placeholder for the
-// lost batches.
+// nullopt for the last segment of the log. If batches may be missing from the end of the last
+// segment, the scan ends with a placeholder for them. `lost_batches` holds the losses that earlier
+// recoveries found.
 //
 // Missing, truncated, unreadable and overwritten files are reported as damage in the result. Errors
 // are reserved for problems that the operator can fix, such as missing permissions or file
@@ -33,7 +33,7 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
                                                 const SegmentIdentity& identity,
                                                 uint64_t first_sequence,
                                                 std::optional<uint64_t> end_sequence,
-                                                const SequenceRanges& lost);
+                                                const SequenceRanges& lost_batches);
 
 }  // namespace synod::storage
 

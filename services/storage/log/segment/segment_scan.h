@@ -27,9 +27,9 @@ struct ScannedRecord {
   bool intact = false;  // Whether the value is readable.
 };
 
-// A batch that was acknowledged or is intact. Its records come from its header. If the header is
-// unreadable, they come from the identifiers and may be incomplete. A run of batches with unknown
-// contents is represented by one entry without records.
+// A batch that was acknowledged or is intact. Its record list is read from the batch header. If the
+// header is unreadable, the list is rebuilt from the identifiers and may be incomplete. A run of
+// batches with unknown contents is represented by one entry without records.
 struct ScannedBatch {
   SequenceRange sequences;
   bool complete = false;  // Whether all of the batch's records are known.
@@ -48,11 +48,11 @@ struct SegmentScan {
   std::vector<ScannedBatch> batches;  // In ascending order, without gaps.
   std::vector<SegmentDamage> damage;  // Empty if the segment is intact and can be appended to.
 
-  uint64_t next_sequence = 0;  // Follows the last acknowledged or intact batch.
-  uint64_t known_bytes = 0;    // All known batch data lies below this offset.
+  uint64_t next_sequence = 0;   // One past the last acknowledged or intact batch.
+  uint64_t known_data_end = 0;  // All known batch data lies below this offset.
 
   // The following fields are valid only for an intact segment.
-  uint64_t end = 0;         // Sector-aligned end offset of the last batch.
+  uint64_t end_offset = 0;  // Sector-aligned end offset of the last batch.
   std::string last_batch;   // Bytes of the last batch, or empty if there is none.
   std::string identifiers;  // Expected on-disk identifiers of all records.
 };

@@ -17,31 +17,32 @@ bool AppendRead(const File& file, uint64_t offset, uint64_t size, std::string& o
   return true;
 }
 
-void AppendUnreadable(uint64_t offset, uint64_t size, TolerantRead& out) {
+void AppendUnreadable(uint64_t offset, uint64_t size, TolerantReadResult& out) {
   out.bytes.append(size, '\0');
-  if (!out.unreadable.empty() && out.unreadable.back().end == offset) {
-    out.unreadable.back().end = offset + size;
+  if (!out.unreadable_ranges.empty() && out.unreadable_ranges.back().end == offset) {
+    out.unreadable_ranges.back().end = offset + size;
   } else {
-    out.unreadable.push_back({offset, offset + size});
+    out.unreadable_ranges.push_back({offset, offset + size});
   }
 }
 
 }  // namespace
 
-TolerantRead ReadTolerantly(const File& file, uint64_t offset, uint64_t size) {
-  TolerantRead out;
+TolerantReadResult ReadTolerantly(const File& file, uint64_t offset, uint64_t size) {
+  TolerantReadResult out;
   out.bytes.reserve(size);
   const uint64_t end = offset + size;
-  for (uint64_t chunk = offset, next; chunk < end; chunk = next) {
-    next = std::min(chunk + kChunkBytes, end);
-    if (AppendRead(file, chunk, next - chunk, out.bytes)) {
-      if (offset + out.bytes.size() < next) break;  // End of file.
+  for (uint64_t chunk_start = offset, chunk_end; chunk_start < end; chunk_start = chunk_end) {
+    chunk_end = std::min(chunk_start + kChunkBytes, end);
+    if (AppendRead(file, chunk_start, chunk_end - chunk_start, out.bytes)) {
+      if (offset + out.bytes.size() < chunk_end) break;  // End of file.
       continue;
     }
-    for (uint64_t at = chunk, sector_end; at < next; at = sector_end) {
-      sector_end = std::min<uint64_t>((at / kSectorBytes + 1) * kSectorBytes, next);
-      if (!AppendRead(file, at, sector_end - at, out.bytes)) {
-        AppendUnreadable(at, sector_end - at, out);
+    for (uint64_t sector_start = chunk_start, sector_end; sector_start < chunk_end;
+         sector_start = sector_end) {
+      sector_end = std::min<uint64_t>((sector_start / kSectorBytes + 1) * kSectorBytes, chunk_end);
+      if (!AppendRead(file, sector_start, sector_end - sector_start, out.bytes)) {
+        AppendUnreadable(sector_start, sector_end - sector_start, out);
       }
       if (offset + out.bytes.size() < sector_end) return out;
     }

@@ -10,18 +10,18 @@
 
 namespace synod::storage {
 
-struct UnreadableBytes {
+struct UnreadableRange {
   uint64_t first = 0;  // Offset in the file.
   uint64_t end = 0;
 };
 
-struct TolerantRead {
-  std::string bytes;                        // Unreadable bytes are replaced with zeros.
-  std::vector<UnreadableBytes> unreadable;  // In ascending order.
+struct TolerantReadResult {
+  std::string bytes;                               // Unreadable bytes are replaced with zeros.
+  std::vector<UnreadableRange> unreadable_ranges;  // In ascending order.
 };
 
 // Reads up to `size` bytes at `offset`. Returns fewer bytes only at the end of the file.
-TolerantRead ReadTolerantly(const File& file, uint64_t offset, uint64_t size);
+TolerantReadResult ReadTolerantly(const File& file, uint64_t offset, uint64_t size);
 
 }  // namespace synod::storage
 

@@ -51,7 +51,7 @@ func (c *comparison) avoidDeviations(m method, request proto.Message) {
 }
 
 // isDegenerate reports whether part of the request is empty or is invalid regardless of the user
-// (9).
+// (deviation 9).
 func isDegenerate(request proto.Message) (degenerate bool) {
 	eachMessage(request, func(message proto.Message) {
 		switch m := message.(type) {
@@ -73,7 +73,7 @@ func isDegenerate(request proto.Message) (degenerate bool) {
 }
 
 // isUserEmpty reports whether the call was rejected as anonymous. Synod checks this before it reads
-// the request, whereas etcd reports some invalid requests first (9).
+// the request, whereas etcd reports some invalid requests first (deviation 9).
 func isUserEmpty(err error) bool {
 	return err != nil && strings.HasSuffix(err.Error(), "etcdserver: user name is empty")
 }

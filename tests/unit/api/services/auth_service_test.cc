@@ -35,21 +35,23 @@ ClientServerOptions Options() {
   return options;
 }
 
-// A served node with two users: root, with full access, and u, with read-write access to "k".
+// A test server with two users: "root" has full access, and "u" has read-write access to key "k".
 class AuthEnabledNode {
  public:
   AuthEnabledNode() {
     const std::string hash = *HashPassword("pass", kMinPasswordCost);
-    Change(kv::AddUser{"root", hash});
-    Change(kv::GrantRole{"root", "root"});
-    Change(kv::AddUser{"u", hash});
-    Change(kv::AddRole{"r"});
-    Change(kv::GrantRole{"u", "r"});
-    Change(kv::GrantPermission{"r", {kv::PermissionType::kReadWrite, "k"}});
-    Change(kv::EnableAuth{"secret"});
+    ApplyAuthChange(kv::AddUser{"root", hash});
+    ApplyAuthChange(kv::GrantRole{"root", "root"});
+    ApplyAuthChange(kv::AddUser{"u", hash});
+    ApplyAuthChange(kv::AddRole{"r"});
+    ApplyAuthChange(kv::GrantRole{"u", "r"});
+    ApplyAuthChange(kv::GrantPermission{"r", {kv::PermissionType::kReadWrite, "k"}});
+    ApplyAuthChange(kv::EnableAuth{"secret"});
   }
 
-  void Change(kv::AuthChange change) { served.node.Apply(kv::AuthRequest{std::move(change)}); }
+  void ApplyAuthChange(kv::AuthChange change) {
+    harness.node.Apply(kv::AuthRequest{std::move(change)});
+  }
 
   std::string Authenticate(const std::string& user, const std::string& password,
                            std::string* token) {
@@ -88,25 +90,25 @@ class AuthEnabledNode {
     return Text(kv->Range(&context, request, &response));
   }
 
-  ServedNode served{Options()};
-  std::unique_ptr<pb::Auth::Stub> auth = pb::Auth::NewStub(served.channel);
-  std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(served.channel);
+  ServedNode harness{Options()};
+  std::unique_ptr<pb::Auth::Stub> auth = pb::Auth::NewStub(harness.channel);
+  std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(harness.channel);
 };
 
 // Leaves authentication enabled without a token key, as a restore does.
 void RemoveTokenKey(AuthEnabledNode& env) {
-  env.Change(kv::DisableAuth());
-  env.Change(kv::EnableAuth());
+  env.ApplyAuthChange(kv::DisableAuth());
+  env.ApplyAuthChange(kv::EnableAuth());
 }
 
-TEST(AuthServiceTest, RejectsTokensUntilRestoredClusterHasKey) {
+TEST(AuthServiceTest, RejectsTokensUntilRestoredClusterHasTokenKey) {
   AuthEnabledNode env;
   RemoveTokenKey(env);
   const SystemClock clock;
   const TokenProvider forger(SigningKey::FromSecret(""), absl::Hours(1), &clock);
-  const std::string forged = forger.Sign("root", env.served.node.View()->auth());
-  EXPECT_EQ(env.Put(forged, "k"), kInvalidToken);
-  EXPECT_EQ(env.Get(forged, "k"), kInvalidToken);
+  const std::string forged_token = forger.Sign("root", env.harness.node.View()->auth());
+  EXPECT_EQ(env.Put(forged_token, "k"), kInvalidToken);
+  EXPECT_EQ(env.Get(forged_token, "k"), kInvalidToken);
 }
 
 TEST(AuthServiceTest, FirstLoginAfterRestoreGeneratesRandomKey) {
@@ -117,9 +119,10 @@ TEST(AuthServiceTest, FirstLoginAfterRestoreGeneratesRandomKey) {
   const std::string token = first.Token("root");
   EXPECT_EQ(first.Put(token, "k"), "OK");
   EXPECT_EQ(second.Put(second.Token("root"), "k"), "OK");
-  EXPECT_EQ(second.Put(token, "k"), kInvalidToken) << "equal data must not mean equal keys";
+  EXPECT_EQ(second.Put(token, "k"), kInvalidToken)
+      << "clusters restored from the same data must have different token keys";
 
-  first.Change(kv::InitTokenKey{"from a concurrent login at another member"});
+  first.ApplyAuthChange(kv::InitTokenKey{"from a concurrent login at another member"});
   EXPECT_EQ(first.Put(token, "k"), "OK");
 }
 
@@ -144,36 +147,37 @@ TEST(AuthServiceTest, TokenGrantsPermissionsOfUserRoles) {
   EXPECT_EQ(env.Get("no token", "k"), kInvalidToken);
   EXPECT_EQ(env.Put(env.Token("root"), "l"), "OK");
 
-  env.Change(kv::ChangePassword{"u", "hash"});
+  env.ApplyAuthChange(kv::ChangePassword{"u", "hash"});
   EXPECT_EQ(env.Put(token, "k"), kInvalidToken);
-  env.Change(kv::DisableAuth());
+  env.ApplyAuthChange(kv::DisableAuth());
   EXPECT_EQ(env.Put("", "k"), "OK");
   EXPECT_EQ(env.Put(token, "k"), "OK");
   EXPECT_EQ(env.Authenticate("u", "pass", &token), "9 etcdserver: authentication is not enabled");
 }
 
 TEST(AuthServiceTest, TokenIsValidOnOtherMembers) {
-  AuthEnabledNode one;
-  AuthEnabledNode other;
-  EXPECT_EQ(other.Put(one.Token("u"), "k"), "OK");
+  AuthEnabledNode first_member;
+  AuthEnabledNode second_member;
+  EXPECT_EQ(second_member.Put(first_member.Token("u"), "k"), "OK");
 }
 
 // The permission is granted through another member, and this member has not applied it yet.
 TEST(AuthServiceTest, LaggingMemberCatchesUpBeforeDenying) {
   AuthEnabledNode env;
   const std::string token = env.Token("u");
-  const auto apply_late = [&](kv::AuthChange change) {
-    env.served.node.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
+  const auto apply_on_next_sync = [&](kv::AuthChange change) {
+    env.harness.node.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
   };
   const kv::GrantPermission grant{"r", {kv::PermissionType::kRead, "l"}};
-  apply_late(grant);
+  apply_on_next_sync(grant);
   EXPECT_EQ(env.Get(token, "l", /*serializable=*/true), "OK");
-  // The token comes from another member and names a user that this member has not applied yet.
-  AuthEnabledNode ahead;
-  ahead.Change(grant);
-  ahead.Change(kv::AddUser{"v", *HashPassword("pass", kMinPasswordCost)});
-  apply_late(kv::AddUser{"v"});
-  EXPECT_EQ(env.Put(ahead.Token("v"), "k"), kDenied);
+  // The token was issued by another member, for a user whose creation this member has not applied
+  // yet.
+  AuthEnabledNode up_to_date_member;
+  up_to_date_member.ApplyAuthChange(grant);
+  up_to_date_member.ApplyAuthChange(kv::AddUser{"v", *HashPassword("pass", kMinPasswordCost)});
+  apply_on_next_sync(kv::AddUser{"v"});
+  EXPECT_EQ(env.Put(up_to_date_member.Token("v"), "k"), kDenied);
 }
 
 TEST(AuthServiceTest, UserManagementRequiresRoot) {
@@ -188,17 +192,18 @@ TEST(AuthServiceTest, UserManagementRequiresRoot) {
     pb::AuthUserAddResponse response;
     return Text(env.auth->UserAdd(&context, request, &response));
   };
-  const std::string root = env.Token("root");
+  const std::string root_token = env.Token("root");
   EXPECT_EQ(add(env.Token("u"), "v", "one"), kDenied);
-  EXPECT_EQ(add(root, "v", "one"), "OK");
-  EXPECT_EQ(add(root, "v", "one"), "9 etcdserver: user name already exists");
-  EXPECT_EQ(add(root, "w", std::string(73, 'x')), "2 bcrypt: password length exceeds 72 bytes");
+  EXPECT_EQ(add(root_token, "v", "one"), "OK");
+  EXPECT_EQ(add(root_token, "v", "one"), "9 etcdserver: user name already exists");
+  EXPECT_EQ(add(root_token, "w", std::string(73, 'x')),
+            "2 bcrypt: password length exceeds 72 bytes");
   // Only the password hash is stored.
-  const kv::User user = *env.served.node.View()->auth().FindUser("v");
+  const kv::User user = *env.harness.node.View()->auth().FindUser("v");
   EXPECT_TRUE(VerifyPassword("one", user.password_hash));
 
   Context context;
-  context.AddMetadata("authorization", "Bearer " + root);
+  context.AddMetadata("authorization", "Bearer " + root_token);
   pb::AuthRoleGetRequest request;
   request.set_role("r");
   pb::AuthRoleGetResponse response;
@@ -217,7 +222,7 @@ bool RoundTrip(Stream& stream, const auto& request, Response* response) {
 
 TEST(AuthServiceTest, RevokingPermissionCancelsWatch) {
   AuthEnabledNode env;
-  const auto stub = pb::Watch::NewStub(env.served.channel);
+  const auto stub = pb::Watch::NewStub(env.harness.channel);
   const auto create = [](const std::string& key, const std::string& range_end) {
     pb::WatchRequest request;
     request.mutable_create_request()->set_key(key);
@@ -235,12 +240,12 @@ TEST(AuthServiceTest, RevokingPermissionCancelsWatch) {
             "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
   ASSERT_TRUE(RoundTrip(stream, create("k", ""), &response));
   EXPECT_TRUE(response.created() && !response.canceled());
-  env.served.node.Apply(kv::PutRequest{.key = "k", .value = "seen"});
+  env.harness.node.Apply(kv::PutRequest{.key = "k", .value = "seen"});
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_EQ(response.events(0).kv().value(), "seen");
 
-  env.Change(kv::RevokeRole{"u", "r"});
-  env.served.node.Apply(kv::PutRequest{.key = "k", .value = "not seen"});
+  env.ApplyAuthChange(kv::RevokeRole{"u", "r"});
+  env.harness.node.Apply(kv::PutRequest{.key = "k", .value = "not seen"});
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_TRUE(response.canceled());
   EXPECT_EQ(response.events_size(), 0);
@@ -251,9 +256,9 @@ TEST(AuthServiceTest, RevokingPermissionCancelsWatch) {
 
 TEST(AuthServiceTest, KeepAliveRequiresWritePermissionOnLeaseKeys) {
   AuthEnabledNode env;
-  env.served.node.Apply(kv::LeaseGrantRequest{7, 60});
-  env.served.node.Apply(kv::PutRequest{.key = "k", .lease = 7});
-  const auto stub = pb::Lease::NewStub(env.served.channel);
+  env.harness.node.Apply(kv::LeaseGrantRequest{7, 60});
+  env.harness.node.Apply(kv::PutRequest{.key = "k", .lease = 7});
+  const auto stub = pb::Lease::NewStub(env.harness.channel);
   const std::string token = env.Token("u");
   const auto renew = [&](const std::string& caller_token) {
     Context context;
@@ -269,22 +274,23 @@ TEST(AuthServiceTest, KeepAliveRequiresWritePermissionOnLeaseKeys) {
   };
   EXPECT_EQ(renew(token), "60");
   EXPECT_EQ(renew(""), kUserEmpty);
-  env.served.node.Apply(kv::PutRequest{.key = "l", .lease = 7});
+  env.harness.node.Apply(kv::PutRequest{.key = "l", .lease = 7});
   EXPECT_EQ(renew(token), kDenied);
   EXPECT_EQ(env.Put(token, "k", 7), kDenied);
 
-  // The member has not applied the grant yet.
-  env.served.node.Apply(kv::LeaseRevokeRequest{7});
+  // Renewal must also succeed if this member has not applied the lease grant yet.
+  env.harness.node.Apply(kv::LeaseRevokeRequest{7});
   EXPECT_EQ(renew(token), "0");
-  env.served.node.ApplyOnNextSync(kv::LeaseGrantRequest{7, 90});
+  env.harness.node.ApplyOnNextSync(kv::LeaseGrantRequest{7, 90});
   EXPECT_EQ(renew(token), "90");
 
-  // With this many ranges the check does not run on the event loop.
+  // With this many permission ranges, the authorization check is moved off the event loop.
   for (int i = 0; i < 12; ++i) {
-    env.Change(kv::GrantPermission{"r", {kv::PermissionType::kWrite, absl::StrCat("range", i)}});
+    env.ApplyAuthChange(
+        kv::GrantPermission{"r", {kv::PermissionType::kWrite, absl::StrCat("range", i)}});
   }
   EXPECT_EQ(renew(token), "90");
-  env.served.node.Apply(kv::PutRequest{.key = "z", .lease = 7});
+  env.harness.node.Apply(kv::PutRequest{.key = "z", .lease = 7});
   EXPECT_EQ(renew(token), kDenied);
 }
 
@@ -314,7 +320,7 @@ TEST(AuthServiceTest, CertificateIdentifiesUserUnlessForwarded) {
   options.tls = *TlsContext::Load(TlsContext::Side::kServer, files["node"], &clock, &log);
   options.cert_common_name_auth = true;
   AuthEnabledNode env;
-  const auto server = *ClientServer::Start(std::move(options), &env.served.node);
+  const auto server = *ClientServer::Start(std::move(options), &env.harness.node);
   const auto put = [&](const std::string& metadata) {
     const auto channel = grpc::CreateChannel(absl::StrCat("127.0.0.1:", server->ports().at(0)),
                                              ChannelCredentials(files["root"]));

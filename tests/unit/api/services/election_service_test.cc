@@ -26,7 +26,7 @@ class ElectionServiceTest : public CandidatesTest {
     });
   }
   // Runs a campaign that is expected to win immediately.
-  pb::LeaderKey Win(int64_t lease, const std::string& value) {
+  pb::LeaderKey WinElection(int64_t lease, const std::string& value) {
     const auto campaign = Campaign(lease, value);
     EXPECT_EQ(campaign->Wait(), "OK");
     return campaign->response().leader();
@@ -74,12 +74,12 @@ class ElectionServiceTest : public CandidatesTest {
     std::unique_ptr<grpc::ClientReader<pb::LeaderResponse>> stream;
   };
 
-  std::unique_ptr<pb::Election::Stub> election = pb::Election::NewStub(served.channel);
+  std::unique_ptr<pb::Election::Stub> election = pb::Election::NewStub(harness.channel);
 };
 
 TEST_F(ElectionServiceTest, CampaignProclaimAndResign) {
   EXPECT_EQ(Leader(), "2 election: no leader");
-  const pb::LeaderKey leader = Win(1, "one");
+  const pb::LeaderKey leader = WinElection(1, "one");
   EXPECT_EQ(leader.name(), "e");
   EXPECT_EQ(leader.key(), "e/1");
   EXPECT_EQ(leader.rev(), 2);
@@ -94,17 +94,17 @@ TEST_F(ElectionServiceTest, CampaignProclaimAndResign) {
 }
 
 TEST_F(ElectionServiceTest, StaleLeaderKeyCannotAffectRecreatedKey) {
-  const pb::LeaderKey before = Win(1, "one");
-  Resign(before);
-  Win(1, "two");
-  EXPECT_EQ(Proclaim(before, "three"), "2 election: not leader");
-  EXPECT_EQ(Resign(before), "OK");
+  const pb::LeaderKey stale_key = WinElection(1, "one");
+  Resign(stale_key);
+  WinElection(1, "two");
+  EXPECT_EQ(Proclaim(stale_key, "three"), "2 election: not leader");
+  EXPECT_EQ(Resign(stale_key), "OK");
   EXPECT_EQ(Leader(), "two");
 }
 
 TEST_F(ElectionServiceTest, RepeatedCampaignUpdatesValue) {
-  const pb::LeaderKey first = Win(1, "one");
-  EXPECT_EQ(Win(1, "two").rev(), first.rev());
+  const pb::LeaderKey first = WinElection(1, "one");
+  EXPECT_EQ(WinElection(1, "two").rev(), first.rev());
   EXPECT_EQ(Leader(), "two");
 }
 
@@ -119,7 +119,7 @@ TEST_F(ElectionServiceTest, RejectsInvalidRequests) {
 }
 
 TEST_F(ElectionServiceTest, ExpiredSessionCannotWin) {
-  const pb::LeaderKey leader = Win(1, "one");
+  const pb::LeaderKey leader = WinElection(1, "one");
   const auto waiter = Campaign(2, "two");
   ASSERT_TRUE(AwaitKey("e/2"));
   Revoke(2);
@@ -128,7 +128,7 @@ TEST_F(ElectionServiceTest, ExpiredSessionCannotWin) {
 }
 
 TEST_F(ElectionServiceTest, CancelledCampaignDeletesKey) {
-  Win(1, "one");
+  WinElection(1, "one");
   const auto waiter = Campaign(2, "two");
   ASSERT_TRUE(AwaitKey("e/2"));
   waiter->Cancel();
@@ -136,33 +136,33 @@ TEST_F(ElectionServiceTest, CancelledCampaignDeletesKey) {
 }
 
 TEST_F(ElectionServiceTest, ObserversReceiveEveryLeaderAndProclamation) {
-  Observer early(*election);
-  pb::LeaderKey leader = Win(1, "one");
-  EXPECT_EQ(early.Read(), "e/1 one @2");
+  Observer early_observer(*election);
+  pb::LeaderKey leader = WinElection(1, "one");
+  EXPECT_EQ(early_observer.Read(), "e/1 one @2");
   Proclaim(leader, "two");
   Proclaim(leader, "three");
-  EXPECT_EQ(early.Read(), "e/1 two @3");
-  EXPECT_EQ(early.Read(), "e/1 three @4");
-  Observer late(*election);
-  EXPECT_EQ(late.Read(), "e/1 three @4");
-  const auto next = Campaign(2, "four");
+  EXPECT_EQ(early_observer.Read(), "e/1 two @3");
+  EXPECT_EQ(early_observer.Read(), "e/1 three @4");
+  Observer late_observer(*election);
+  EXPECT_EQ(late_observer.Read(), "e/1 three @4");
+  const auto next_campaign = Campaign(2, "four");
   ASSERT_TRUE(AwaitKey("e/2"));
   Resign(leader);
-  EXPECT_EQ(next->Wait(), "OK");
-  EXPECT_EQ(early.Read(), "e/2 four @6");
-  EXPECT_EQ(late.Read(), "e/2 four @6");
-  served.server->Shutdown(absl::Hours(1));
-  EXPECT_EQ(early.Read(), "14 etcdserver: server stopped");
+  EXPECT_EQ(next_campaign->Wait(), "OK");
+  EXPECT_EQ(early_observer.Read(), "e/2 four @6");
+  EXPECT_EQ(late_observer.Read(), "e/2 four @6");
+  harness.server->Shutdown(absl::Hours(1));
+  EXPECT_EQ(early_observer.Read(), "14 etcdserver: server stopped");
 }
 
 // The server does not buffer unread updates for the observer.
 TEST_F(ElectionServiceTest, SlowObserverMissesNoUpdates) {
   constexpr int kValues = 200;
   Observer observer(*election);
-  const pb::LeaderKey leader = Win(1, "one");
+  const pb::LeaderKey leader = WinElection(1, "one");
   const std::string filler(90'000, 'x');
   for (int i = 0; i < kValues; ++i) {
-    served.node.Apply(kv::PutRequest{.key = "e/1", .value = absl::StrCat(i, filler), .lease = 1});
+    harness.node.Apply(kv::PutRequest{.key = "e/1", .value = absl::StrCat(i, filler), .lease = 1});
   }
   EXPECT_EQ(observer.Read(), "e/1 one @2");
   for (int i = 0; i < kValues; ++i) {

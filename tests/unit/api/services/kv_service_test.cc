@@ -11,7 +11,7 @@ namespace {
 namespace pb = etcdserverpb;
 using grpc::StatusCode;
 
-using KvServiceTest = ServedKv;
+using KvServiceTest = ServedKvFixture;
 
 TEST_F(KvServiceTest, PutAndRangeFillAllHeaderFields) {
   pb::PutResponse put;
@@ -22,16 +22,16 @@ TEST_F(KvServiceTest, PutAndRangeFillAllHeaderFields) {
   EXPECT_EQ(put.header().raft_term(), 7u);
   EXPECT_FALSE(put.has_prev_kv());
 
-  pb::PutRequest again;
-  again.set_key("k");
-  again.set_value("v2");
-  again.set_prev_kv(true);
-  ASSERT_EQ(Text(Put(again, &put)), "OK");
+  pb::PutRequest overwrite_request;
+  overwrite_request.set_key("k");
+  overwrite_request.set_value("v2");
+  overwrite_request.set_prev_kv(true);
+  ASSERT_EQ(Text(Put(overwrite_request, &put)), "OK");
   EXPECT_EQ(put.prev_kv().value(), "v1");
 
   Context context;
   pb::RangeResponse range;
-  ASSERT_EQ(Text(kv->Range(&context, Key("k"), &range)), "OK");
+  ASSERT_EQ(Text(kv->Range(&context, PointReadRequest("k"), &range)), "OK");
   ASSERT_EQ(range.kvs_size(), 1);
   EXPECT_EQ(range.kvs(0).key(), "k");
   EXPECT_EQ(range.kvs(0).value(), "v2");
@@ -48,7 +48,7 @@ TEST_F(KvServiceTest, PutAndRangeFillAllHeaderFields) {
 TEST_F(KvServiceTest, RangeHonorsAllOptions) {
   // Revisions 2 to 5.
   for (const char* key : {"a", "b", "c", "d"}) ASSERT_TRUE(Put(key, key).ok());
-  pb::RangeRequest request = Key("a");
+  pb::RangeRequest request = PointReadRequest("a");
   request.set_range_end("z");
   request.set_limit(1);
   request.set_sort_order(pb::RangeRequest::DESCEND);
@@ -66,11 +66,11 @@ TEST_F(KvServiceTest, RangeHonorsAllOptions) {
   EXPECT_EQ(response.kvs(0).value(), "");
   EXPECT_EQ(response.count(), 3);
 
-  pb::RangeRequest count = Key("a");
-  count.set_range_end("z");
-  count.set_count_only(true);
+  pb::RangeRequest count_request = PointReadRequest("a");
+  count_request.set_range_end("z");
+  count_request.set_count_only(true);
   response.Clear();
-  ASSERT_EQ(Text(Range(count, &response)), "OK");
+  ASSERT_EQ(Text(Range(count_request, &response)), "OK");
   EXPECT_EQ(response.count(), 4);
   EXPECT_EQ(response.kvs_size(), 0);
 }
@@ -91,18 +91,19 @@ TEST_F(KvServiceTest, DeleteRangeAndCompact) {
   EXPECT_EQ(response.header().revision(), 4);
 
   const auto compact = [&](int64_t revision) {
-    Context each;
+    Context compact_context;
     pb::CompactionRequest compaction;
     compaction.set_revision(revision);
     pb::CompactionResponse unused;
-    return Text(kv->Compact(&each, compaction, &unused));
+    return Text(kv->Compact(&compact_context, compaction, &unused));
   };
   EXPECT_EQ(compact(3), "OK");
   EXPECT_EQ(compact(3), "11 etcdserver: mvcc: required revision has been compacted");
   EXPECT_EQ(compact(9), "11 etcdserver: mvcc: required revision is a future revision");
-  pb::RangeRequest old = Key("a");
-  old.set_revision(2);
-  EXPECT_EQ(Text(Range(old)), "11 etcdserver: mvcc: required revision has been compacted");
+  pb::RangeRequest compacted_range = PointReadRequest("a");
+  compacted_range.set_revision(2);
+  EXPECT_EQ(Text(Range(compacted_range)),
+            "11 etcdserver: mvcc: required revision has been compacted");
 }
 
 TEST_F(KvServiceTest, TxnRunsBranchAndSetsResponseRevisions) {
@@ -113,11 +114,11 @@ TEST_F(KvServiceTest, TxnRunsBranchAndSetsResponseRevisions) {
   compare->set_target(pb::Compare::VALUE);
   compare->set_result(pb::Compare::EQUAL);
   compare->set_value("1");
-  *request.add_success()->mutable_request_range() = Key("a");
+  *request.add_success()->mutable_request_range() = PointReadRequest("a");
   request.add_success()->mutable_request_put()->set_key("b");
   auto* nested = request.add_success()->mutable_request_txn();
   nested->add_success()->mutable_request_delete_range()->set_key("a");
-  *request.add_success()->mutable_request_range() = Key("b");
+  *request.add_success()->mutable_request_range() = PointReadRequest("b");
   pb::TxnResponse response;
   ASSERT_EQ(Text(Txn(request, &response)), "OK");
   EXPECT_TRUE(response.succeeded());
@@ -137,7 +138,7 @@ TEST_F(KvServiceTest, TxnRunsBranchAndSetsResponseRevisions) {
 TEST_F(KvServiceTest, SupportsAllCompareTargets) {
   ASSERT_TRUE(Put("a", "1").ok());
   ASSERT_TRUE(Put("a", "2").ok());  // create_revision 2, mod_revision 3, version 2.
-  const auto holds = [&](auto&& set) {
+  const auto evaluate_compare = [&](auto&& set) {
     pb::TxnRequest request;
     auto* compare = request.add_compare();
     compare->set_key("a");
@@ -146,7 +147,8 @@ TEST_F(KvServiceTest, SupportsAllCompareTargets) {
     EXPECT_EQ(Text(Txn(request, &response)), "OK");
     return response.succeeded();
   };
-  const auto with = [](pb::Compare::CompareTarget target, pb::Compare::CompareResult result) {
+  const auto make_compare = [](pb::Compare::CompareTarget target,
+                               pb::Compare::CompareResult result) {
     return [=](pb::Compare& c) {
       c.set_target(target);
       c.set_result(result);
@@ -157,14 +159,14 @@ TEST_F(KvServiceTest, SupportsAllCompareTargets) {
       if (target == pb::Compare::LEASE) c.set_lease(0);
     };
   };
-  EXPECT_TRUE(holds(with(pb::Compare::VERSION, pb::Compare::EQUAL)));
-  EXPECT_TRUE(holds(with(pb::Compare::CREATE, pb::Compare::EQUAL)));
-  EXPECT_TRUE(holds(with(pb::Compare::MOD, pb::Compare::GREATER)));
-  EXPECT_FALSE(holds(with(pb::Compare::MOD, pb::Compare::LESS)));
-  EXPECT_TRUE(holds(with(pb::Compare::VALUE, pb::Compare::EQUAL)));
-  EXPECT_FALSE(holds(with(pb::Compare::LEASE, pb::Compare::NOT_EQUAL)));
+  EXPECT_TRUE(evaluate_compare(make_compare(pb::Compare::VERSION, pb::Compare::EQUAL)));
+  EXPECT_TRUE(evaluate_compare(make_compare(pb::Compare::CREATE, pb::Compare::EQUAL)));
+  EXPECT_TRUE(evaluate_compare(make_compare(pb::Compare::MOD, pb::Compare::GREATER)));
+  EXPECT_FALSE(evaluate_compare(make_compare(pb::Compare::MOD, pb::Compare::LESS)));
+  EXPECT_TRUE(evaluate_compare(make_compare(pb::Compare::VALUE, pb::Compare::EQUAL)));
+  EXPECT_FALSE(evaluate_compare(make_compare(pb::Compare::LEASE, pb::Compare::NOT_EQUAL)));
   // A value that does not match the compare target is treated as unset.
-  EXPECT_FALSE(holds([](pb::Compare& c) {
+  EXPECT_FALSE(evaluate_compare([](pb::Compare& c) {
     c.set_target(pb::Compare::VERSION);
     c.set_mod_revision(2);
   }));
@@ -187,16 +189,17 @@ TEST_F(KvServiceTest, InvalidRequestsReturnEtcdErrorsWithoutEffect) {
             "3 etcdserver: key not found");
   EXPECT_EQ(Text(Put(put([](auto& r) { r.set_lease(99); }))),
             "5 etcdserver: requested lease not found");
-  EXPECT_EQ(Text(Range(Key(""))), "3 etcdserver: key is not provided");
-  pb::RangeRequest invalid = Key("a");
-  invalid.set_sort_order(static_cast<pb::RangeRequest::SortOrder>(7));
-  EXPECT_EQ(Text(Range(invalid)), "3 etcdserver: invalid sort option");
-  invalid = Key("a");
-  invalid.set_sort_target(static_cast<pb::RangeRequest::SortTarget>(-1));
-  EXPECT_EQ(Text(Range(invalid)), "3 etcdserver: invalid sort option");
-  invalid = Key("a");
-  invalid.set_revision(50);
-  EXPECT_EQ(Text(Range(invalid)), "11 etcdserver: mvcc: required revision is a future revision");
+  EXPECT_EQ(Text(Range(PointReadRequest(""))), "3 etcdserver: key is not provided");
+  pb::RangeRequest invalid_range = PointReadRequest("a");
+  invalid_range.set_sort_order(static_cast<pb::RangeRequest::SortOrder>(7));
+  EXPECT_EQ(Text(Range(invalid_range)), "3 etcdserver: invalid sort option");
+  invalid_range = PointReadRequest("a");
+  invalid_range.set_sort_target(static_cast<pb::RangeRequest::SortTarget>(-1));
+  EXPECT_EQ(Text(Range(invalid_range)), "3 etcdserver: invalid sort option");
+  invalid_range = PointReadRequest("a");
+  invalid_range.set_revision(50);
+  EXPECT_EQ(Text(Range(invalid_range)),
+            "11 etcdserver: mvcc: required revision is a future revision");
 
   pb::TxnRequest txn;
   for (int i = 0; i < 129; ++i) *txn.add_success()->mutable_request_put() = put();
@@ -210,7 +213,7 @@ TEST_F(KvServiceTest, InvalidRequestsReturnEtcdErrorsWithoutEffect) {
   txn.add_compare()->set_key("a");
   txn.mutable_compare(0)->set_result(static_cast<pb::Compare::CompareResult>(9));
   EXPECT_EQ(Txn(txn).error_code(), StatusCode::INVALID_ARGUMENT);
-  EXPECT_EQ(served.node.View()->revision(), 2);
+  EXPECT_EQ(harness.node.View()->revision(), 2);
 }
 
 TEST_F(KvServiceTest, EnforcesRequestAndMessageSizeLimits) {
@@ -219,7 +222,7 @@ TEST_F(KvServiceTest, EnforcesRequestAndMessageSizeLimits) {
   EXPECT_EQ(Text(Put("a", std::string(100'000 - 25, 'x'))), "OK");
   EXPECT_EQ(Text(Put("a", std::string(100'000 - 24, 'x'))), "3 etcdserver: request is too large");
   EXPECT_EQ(Put("a", std::string(700'000, 'x')).error_code(), StatusCode::RESOURCE_EXHAUSTED);
-  EXPECT_EQ(served.node.View()->revision(), 2);
+  EXPECT_EQ(harness.node.View()->revision(), 2);
 }
 
 // Without a key size limit, deleting 150 keys of 1 MB each would use more than 1 GB of memory, and
@@ -229,28 +232,28 @@ TEST_F(KvServiceTest, RejectsOversizedKey) {
   EXPECT_EQ(
       Text(Put(std::string(8193, 'k'), "v")),
       "3 synod: key is too long (8193 bytes, limit 8192); move the excess data into the value");
-  EXPECT_EQ(served.node.View()->revision(), 2);
+  EXPECT_EQ(harness.node.View()->revision(), 2);
 }
 
 TEST_F(KvServiceTest, ReadOnlyTxnsAreLinearizableUnlessAllRangesAreSerializable) {
-  served.node.FailWith(group::Failure::kNoLeader);
+  harness.node.FailWith(group::Failure::kNoLeader);
   pb::TxnRequest txn;
-  *txn.add_success()->mutable_request_range() = Key("a", true);
+  *txn.add_success()->mutable_request_range() = PointReadRequest("a", true);
   EXPECT_EQ(Text(Txn(txn)), "OK");
-  *txn.add_failure()->mutable_request_range() = Key("a", false);
+  *txn.add_failure()->mutable_request_range() = PointReadRequest("a", false);
   EXPECT_EQ(Text(Txn(txn)), "14 etcdserver: no leader");
-  EXPECT_EQ(served.node.View()->revision(), 1);
+  EXPECT_EQ(harness.node.View()->revision(), 1);
 }
 
 // If a request has several problems, etcd reports the first one it checks. Size is checked last,
 // and only for requests that would be proposed.
 TEST_F(KvServiceTest, ValidatesInSameOrderAsEtcd) {
-  const std::string large(150'000, 'x');
-  EXPECT_EQ(Text(Put("", large)), "3 etcdserver: key is not provided");
-  EXPECT_EQ(Text(Put("a", large)), "3 etcdserver: request is too large");
-  EXPECT_EQ(Text(Range(Key(large))), "OK");
+  const std::string large_string(150'000, 'x');
+  EXPECT_EQ(Text(Put("", large_string)), "3 etcdserver: key is not provided");
+  EXPECT_EQ(Text(Put("a", large_string)), "3 etcdserver: request is too large");
+  EXPECT_EQ(Text(Range(PointReadRequest(large_string))), "OK");
   pb::TxnRequest read;
-  *read.add_success()->mutable_request_range() = Key(large);
+  *read.add_success()->mutable_request_range() = PointReadRequest(large_string);
   EXPECT_EQ(Text(Txn(read)), "OK");
 
   const auto put = [](const std::string& key) {
@@ -260,19 +263,19 @@ TEST_F(KvServiceTest, ValidatesInSameOrderAsEtcd) {
   };
   const auto txn = [](std::vector<pb::RequestOp> operations) {
     pb::TxnRequest request;
-    for (pb::RequestOp& one : operations) *request.add_success() = std::move(one);
+    for (pb::RequestOp& operation : operations) *request.add_success() = std::move(operation);
     return request;
   };
-  const pb::RequestOp none;
-  EXPECT_EQ(Text(Txn(txn({put("a"), put("a"), none}))), "3 etcdserver: key not found");
-  EXPECT_EQ(Text(Txn(txn({put(""), none}))), "3 etcdserver: key is not provided");
-  EXPECT_EQ(Text(Txn(txn({none, put("")}))), "3 etcdserver: key not found");
-  EXPECT_EQ(Text(Txn(txn(std::vector<pb::RequestOp>(129, none)))),
+  const pb::RequestOp empty_op;
+  EXPECT_EQ(Text(Txn(txn({put("a"), put("a"), empty_op}))), "3 etcdserver: key not found");
+  EXPECT_EQ(Text(Txn(txn({put(""), empty_op}))), "3 etcdserver: key is not provided");
+  EXPECT_EQ(Text(Txn(txn({empty_op, put("")}))), "3 etcdserver: key not found");
+  EXPECT_EQ(Text(Txn(txn(std::vector<pb::RequestOp>(129, empty_op)))),
             "3 etcdserver: too many operations in txn request");
   pb::TxnRequest nested;
-  *nested.add_failure()->mutable_request_txn() = txn(std::vector<pb::RequestOp>(128, none));
+  *nested.add_failure()->mutable_request_txn() = txn(std::vector<pb::RequestOp>(128, empty_op));
   EXPECT_EQ(Text(Txn(nested)), "3 etcdserver: too many operations in txn request");
-  pb::TxnRequest compare = txn({none});
+  pb::TxnRequest compare = txn({empty_op});
   compare.add_compare();
   EXPECT_EQ(Text(Txn(compare)), "3 etcdserver: key is not provided");
 }

@@ -54,7 +54,7 @@ class LeaseServiceTest : public ::testing::Test {
     request.set_key(key);
     request.set_lease(id);
     pb::PutResponse response;
-    return Text(pb::KV::NewStub(served.channel)->Put(&context, request, &response));
+    return Text(pb::KV::NewStub(harness.channel)->Put(&context, request, &response));
   }
 
   // A LeaseKeepAlive stream.
@@ -80,8 +80,8 @@ class LeaseServiceTest : public ::testing::Test {
     int64_t revision = 0;
   };
 
-  ServedNode served;
-  std::unique_ptr<pb::Lease::Stub> lease = pb::Lease::NewStub(served.channel);
+  ServedNode harness;
+  std::unique_ptr<pb::Lease::Stub> lease = pb::Lease::NewStub(harness.channel);
 };
 
 TEST_F(LeaseServiceTest, GrantReturnsIdTtlAndHeader) {
@@ -94,7 +94,7 @@ TEST_F(LeaseServiceTest, GrantReturnsIdTtlAndHeader) {
   EXPECT_EQ(response.header().revision(), 1);
 }
 
-TEST_F(LeaseServiceTest, GeneratesPositiveIdForZero) {
+TEST_F(LeaseServiceTest, GeneratesPositiveIdWhenIdIsZero) {
   pb::LeaseGrantResponse first;
   pb::LeaseGrantResponse second;
   ASSERT_EQ(Text(Grant(0, 60, &first)), "OK");
@@ -105,9 +105,10 @@ TEST_F(LeaseServiceTest, GeneratesPositiveIdForZero) {
 }
 
 TEST_F(LeaseServiceTest, EnforcesTtlLimits) {
-  for (const int64_t shorter : {int64_t{1}, int64_t{0}, std::numeric_limits<int64_t>::min()}) {
+  for (const int64_t too_short_ttl :
+       {int64_t{1}, int64_t{0}, std::numeric_limits<int64_t>::min()}) {
     pb::LeaseGrantResponse response;
-    EXPECT_EQ(Text(Grant(0, shorter, &response)), "OK");
+    EXPECT_EQ(Text(Grant(0, too_short_ttl, &response)), "OK");
     EXPECT_EQ(response.ttl(), 2);
   }
   EXPECT_EQ(Grant(1, 9'000'000'000), "OK");
@@ -128,12 +129,12 @@ TEST_F(LeaseServiceTest, RevokeDeletesKeysInOneRevision) {
   pb::LeaseRevokeResponse response;
   EXPECT_EQ(Revoke(7, &response), "OK");
   EXPECT_EQ(response.header().revision(), 4);
-  EXPECT_EQ(served.node.View()->Range({.key = "a"}).response.count, 0);
+  EXPECT_EQ(harness.node.View()->Range({.key = "a"}).response.count, 0);
   EXPECT_EQ(Revoke(7), "5 etcdserver: requested lease not found");
   EXPECT_EQ(Put("a", 7), "5 etcdserver: requested lease not found");
 }
 
-TEST_F(LeaseServiceTest, RetriedLargeRevokeIgnoresReusedId) {
+TEST_F(LeaseServiceTest, RetriedRevokeOfLargeLeaseDoesNotAffectNewLeaseWithSameId) {
   const auto revoke_with_request_id = [this] {
     Context context;
     context.AddMetadata("synod-request-id", "1/revoke");
@@ -144,11 +145,11 @@ TEST_F(LeaseServiceTest, RetriedLargeRevokeIgnoresReusedId) {
   };
   Grant(7, 60);
   for (int i = 0; i <= kv::kMaxSmallLeaseKeys; ++i) {
-    served.node.Apply(kv::PutRequest{.key = absl::StrCat(i), .lease = 7});
+    harness.node.Apply(kv::PutRequest{.key = absl::StrCat(i), .lease = 7});
   }
-  const kv::Revision before = served.node.View()->revision();
+  const kv::Revision revision_before = harness.node.View()->revision();
   EXPECT_EQ(revoke_with_request_id(), "OK");
-  EXPECT_EQ(served.node.View()->revision(), before + 1);
+  EXPECT_EQ(harness.node.View()->revision(), revision_before + 1);
   EXPECT_EQ(Grant(7, 60), "OK");
   Put("new", 7);
   EXPECT_EQ(revoke_with_request_id(), "OK");
@@ -204,24 +205,24 @@ TEST_F(LeaseServiceTest, KeepAliveRespondsInOrder) {
 
 TEST_F(LeaseServiceTest, KeepAliveCompletesPendingRenewalsAfterHalfClose) {
   Grant(7, 60);
-  served.node.Stall(true);
+  harness.node.Stall(true);
   KeepAlive stream(*lease);
   stream.Send(7);
   stream.stream->WritesDone();
-  ASSERT_TRUE(served.node.AwaitStalled(1));
-  served.node.Stall(false);
+  ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
+  harness.node.Stall(false);
   EXPECT_EQ(stream.Receive(), "7 60");
   EXPECT_EQ(stream.Receive(), "OK");
 }
 
 TEST_F(LeaseServiceTest, KeepAliveReportsRevisionBeforeRenewal) {
   Grant(7, 60);
-  served.node.Stall(true);
+  harness.node.Stall(true);
   KeepAlive stream(*lease);
   stream.Send(7);
-  ASSERT_TRUE(served.node.AwaitStalled(1));
-  served.node.Apply(kv::PutRequest{.key = "a"});
-  served.node.Stall(false);
+  ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
+  harness.node.Apply(kv::PutRequest{.key = "a"});
+  harness.node.Stall(false);
   EXPECT_EQ(stream.Receive(), "7 60");
   EXPECT_EQ(stream.revision, 1);
 }
@@ -231,13 +232,13 @@ TEST_F(LeaseServiceTest, KeepAliveEndsWithRenewalError) {
   KeepAlive stream(*lease);
   stream.Send(7);
   EXPECT_EQ(stream.Receive(), "7 60");
-  served.node.FailWith(group::Failure::kNoLeader);
+  harness.node.FailWith(group::Failure::kNoLeader);
   stream.Send(7);
   EXPECT_EQ(stream.Receive(), "14 etcdserver: no leader");
 }
 
 TEST_F(LeaseServiceTest, KeepAliveWithHasLeaderFailsWithoutLeader) {
-  served.node.SetLeader(NodeId());
+  harness.node.SetLeader(NodeId());
   Context context;
   context.AddMetadata("hasleader", "true");
   const auto stream = lease->LeaseKeepAlive(&context);
@@ -253,7 +254,7 @@ TEST_F(LeaseServiceTest, KeepAliveEndsOnShutdown) {
   KeepAlive stream(*lease);
   stream.Send(7);
   EXPECT_EQ(stream.Receive(), "7 60");
-  served.server->Shutdown(absl::Hours(1));
+  harness.server->Shutdown(absl::Hours(1));
   EXPECT_EQ(stream.Receive(), "14 etcdserver: server stopped");
 }
 

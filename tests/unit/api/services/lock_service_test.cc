@@ -34,43 +34,43 @@ class LockServiceTest : public CandidatesTest {
     return Text(lock->Unlock(&context, request, &response));
   }
 
-  std::unique_ptr<pb::Lock::Stub> lock = pb::Lock::NewStub(served.channel);
+  std::unique_ptr<pb::Lock::Stub> lock = pb::Lock::NewStub(harness.channel);
 };
 
 TEST_F(LockServiceTest, CreatesKeyAttachedToLease) {
-  const auto held = Lock(2);
-  ASSERT_EQ(held->Wait(), "OK");
-  EXPECT_EQ(held->response().key(), "l/2");
-  EXPECT_EQ(held->response().header().revision(), 2);
-  const kv::RangeResponse key = served.node.View()->Range({.key = "l/2"}).response;
+  const auto holder = Lock(2);
+  ASSERT_EQ(holder->Wait(), "OK");
+  EXPECT_EQ(holder->response().key(), "l/2");
+  EXPECT_EQ(holder->response().header().revision(), 2);
+  const kv::RangeResponse key = harness.node.View()->Range({.key = "l/2"}).response;
   ASSERT_EQ(key.count, 1);
   EXPECT_EQ(key.kvs[0].lease, 2);
   EXPECT_EQ(key.kvs[0].value, "");
   EXPECT_EQ(Unlock("l/2"), "OK");
-  EXPECT_FALSE(Has("l/2"));
+  EXPECT_FALSE(HasKey("l/2"));
 }
 
 TEST_F(LockServiceTest, IsReentrantWithinSession) {
   EXPECT_EQ(Lock(1)->Wait(), "OK");
-  const auto again = Lock(1);
-  EXPECT_EQ(again->Wait(), "OK");
-  EXPECT_EQ(again->response().key(), "l/1");
+  const auto second_call = Lock(1);
+  EXPECT_EQ(second_call->Wait(), "OK");
+  EXPECT_EQ(second_call->response().key(), "l/1");
   // The second call rewrites the key so that the cleanup of an earlier call cannot delete it.
-  EXPECT_EQ(again->response().header().revision(), 3);
+  EXPECT_EQ(second_call->response().header().revision(), 3);
 }
 
 TEST_F(LockServiceTest, GrantsDefaultLeaseWhenNoneIsGiven) {
-  const auto held = Lock(0);
-  ASSERT_EQ(held->Wait(), "OK");
-  EXPECT_THAT(held->response().key(), StartsWith("l/"));
-  const auto key = served.node.View()->Range({.key = held->response().key()}).response;
+  const auto holder = Lock(0);
+  ASSERT_EQ(holder->Wait(), "OK");
+  EXPECT_THAT(holder->response().key(), StartsWith("l/"));
+  const auto key = harness.node.View()->Range({.key = holder->response().key()}).response;
   ASSERT_EQ(key.count, 1);
-  const auto lease = served.node.View()->FindLease(key.kvs[0].lease).response;
+  const auto lease = harness.node.View()->FindLease(key.kvs[0].lease).response;
   ASSERT_TRUE(lease.has_value());
   EXPECT_EQ(lease->ttl, 60);
 }
 
-TEST_F(LockServiceTest, GrantsWaitersInFifoOrder) {
+TEST_F(LockServiceTest, GrantsLockToWaitersInFifoOrder) {
   ASSERT_EQ(Lock(2)->Wait(), "OK");
   const auto second = Lock(3);
   ASSERT_TRUE(AwaitKey("l/3"));
@@ -80,19 +80,19 @@ TEST_F(LockServiceTest, GrantsWaitersInFifoOrder) {
   EXPECT_EQ(second->Wait(), "OK");
   EXPECT_EQ(second->response().header().revision(), 5)
       << "revision of the previous holder's unlock";
-  EXPECT_FALSE(third->ended());
+  EXPECT_FALSE(third->is_done());
   Revoke(3);
   EXPECT_EQ(third->Wait(), "OK");
 }
 
 // etcd's client library implements locks by writing such keys directly.
 TEST_F(LockServiceTest, RespectsLockKeysWrittenDirectly) {
-  served.node.Apply(kv::PutRequest{.key = "l/abc", .lease = 1});
+  harness.node.Apply(kv::PutRequest{.key = "l/abc", .lease = 1});
   const auto waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
-  served.node.Apply(kv::PutRequest{.key = "l/abc", .value = "still here", .lease = 1});
-  served.node.Apply(kv::PutRequest{.key = "la", .value = "another lock"});
-  EXPECT_FALSE(waiter->ended());
+  harness.node.Apply(kv::PutRequest{.key = "l/abc", .value = "still here", .lease = 1});
+  harness.node.Apply(kv::PutRequest{.key = "la", .value = "another lock"});
+  EXPECT_FALSE(waiter->is_done());
   Delete("l/abc");
   EXPECT_EQ(waiter->Wait(), "OK");
 }
@@ -103,7 +103,7 @@ TEST_F(LockServiceTest, ExpiredSessionCannotAcquire) {
   ASSERT_TRUE(AwaitKey("l/2"));
   Revoke(2);
   EXPECT_EQ(waiter->Wait(), "2 mutex: session is expired") << "must fail before the holder unlocks";
-  EXPECT_TRUE(Has("l/1"));
+  EXPECT_TRUE(HasKey("l/1"));
   EXPECT_EQ(Lock(2)->Wait(), "2 etcdserver: requested lease not found");
 }
 
@@ -124,30 +124,31 @@ TEST_F(LockServiceTest, CancelledWaiterDoesNotBlockQueue) {
   EXPECT_EQ(remaining_waiter->Wait(), "OK");
 }
 
-// An attempt that was stuck on a paused node is applied after its retry has acquired the lock.
+// A Lock attempt that was stuck on a paused node is applied after the client's retry has already
+// acquired the lock.
 TEST_F(LockServiceTest, FailedLateAttemptDoesNotReleaseLock) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
-  served.node.HoldRanges(true);
-  const auto late = Lock(1);
-  ASSERT_TRUE(served.node.AwaitHeldRanges(1));
-  served.node.Advance(absl::Minutes(2));
-  EXPECT_THAT(late->Wait(), StartsWith("14 "));
-  served.node.HoldRanges(false);
-  EXPECT_TRUE(Has("l/1"));
+  harness.node.HoldRanges(true);
+  const auto late_attempt = Lock(1);
+  ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
+  harness.node.Advance(absl::Minutes(2));
+  EXPECT_THAT(late_attempt->Wait(), StartsWith("14 "));
+  harness.node.HoldRanges(false);
+  EXPECT_TRUE(HasKey("l/1"));
 }
 
 TEST_F(LockServiceTest, RetriesKeyDeletionUntilClusterRecovers) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   const auto cancelled_waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
-  served.node.FailWith(group::Failure::kTimeoutLeaderFailed);
+  harness.node.FailWith(group::Failure::kTimeoutLeaderFailed);
   cancelled_waiter->Cancel();
   for (int attempt = 0; attempt < 2; ++attempt) {
-    const absl::Duration before = served.node.last_deadline();
-    ASSERT_TRUE(
-        testing::Await(absl::Seconds(20), [&] { return served.node.last_deadline() > before; }));
+    const absl::Duration previous_deadline = harness.node.last_deadline();
+    ASSERT_TRUE(testing::Await(absl::Seconds(20),
+                               [&] { return harness.node.last_deadline() > previous_deadline; }));
   }
-  served.node.FailWith(group::Failure::kNone);
+  harness.node.FailWith(group::Failure::kNone);
   EXPECT_TRUE(AwaitKey("l/2", false));
 }
 
@@ -155,8 +156,8 @@ TEST_F(LockServiceTest, WaitFailsWhenNodeIsIsolated) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   const auto waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
-  served.node.SetLeader(NodeId());
-  served.node.Advance(absl::Seconds(4));
+  harness.node.SetLeader(NodeId());
+  harness.node.Advance(absl::Seconds(4));
   EXPECT_EQ(waiter->Wait(), "14 etcdserver: no leader");
 }
 
@@ -164,9 +165,9 @@ TEST_F(LockServiceTest, WaitFailsOnShutdown) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   const auto waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
-  served.server->Shutdown(absl::Hours(1));
+  harness.server->Shutdown(absl::Hours(1));
   EXPECT_EQ(waiter->Wait(), "14 etcdserver: server stopped");
-  EXPECT_FALSE(Has("l/2"));
+  EXPECT_FALSE(HasKey("l/2"));
 }
 
 }  // namespace

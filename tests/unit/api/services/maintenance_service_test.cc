@@ -15,7 +15,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-class MaintenanceServiceTest : public ServedKv {
+class MaintenanceServiceTest : public ServedKvFixture {
  protected:
   pb::StatusResponse Status() {
     Context context;
@@ -41,7 +41,7 @@ class MaintenanceServiceTest : public ServedKv {
       return Text(status);
     }
     EXPECT_EQ(response.header().member_id(), 0xa1u);
-    EXPECT_EQ(response.header().revision(), served.node.View()->revision());
+    EXPECT_EQ(response.header().revision(), harness.node.View()->revision());
     std::vector<std::string> alarms;
     for (const pb::AlarmMember& alarm : response.alarms()) {
       alarms.push_back(absl::StrCat(alarm.memberid(), ":", pb::AlarmType_Name(alarm.alarm())));
@@ -56,11 +56,11 @@ class MaintenanceServiceTest : public ServedKv {
   }
   std::string List(pb::AlarmType type = pb::NONE) { return Alarm(pb::AlarmRequest::GET, 0, type); }
 
-  std::unique_ptr<pb::Maintenance::Stub> maintenance = pb::Maintenance::NewStub(served.channel);
+  std::unique_ptr<pb::Maintenance::Stub> maintenance = pb::Maintenance::NewStub(harness.channel);
 };
 
 TEST_F(MaintenanceServiceTest, StatusDescribesLocalMember) {
-  served.node.Apply(kv::PutRequest{.key = "a"});
+  harness.node.Apply(kv::PutRequest{.key = "a"});
   pb::StatusResponse response = Status();
   EXPECT_EQ(response.version(), "3.7.0");
   EXPECT_EQ(response.dbsize(), 4096);
@@ -75,8 +75,8 @@ TEST_F(MaintenanceServiceTest, StatusDescribesLocalMember) {
   EXPECT_EQ(response.header().revision(), 2);
 
   // Status succeeds without a leader and reports the missing leader in `errors`.
-  served.node.SetLeader(NodeId());
-  served.node.FailWith(group::Failure::kNoLeader);
+  harness.node.SetLeader(NodeId());
+  harness.node.FailWith(group::Failure::kNoLeader);
   response = Status();
   EXPECT_EQ(response.leader(), 0u);
   ASSERT_EQ(response.errors_size(), 1);
@@ -107,30 +107,30 @@ TEST_F(MaintenanceServiceTest, AlarmsAreRaisedListedAndDisarmed) {
 }
 
 TEST_F(MaintenanceServiceTest, AlarmListIsLinearizable) {
-  served.node.FailWith(group::Failure::kNoLeader);
+  harness.node.FailWith(group::Failure::kNoLeader);
   EXPECT_EQ(List(), "14 etcdserver: no leader");
 }
 
 TEST_F(MaintenanceServiceTest, AlarmRejectsWritesBeforeProposal) {
   ASSERT_TRUE(Put("a", "1").ok());
   Raise(0xa2, pb::NOSPACE);
-  const Slot applied = served.node.Status().applied;
+  const Slot applied_slot = harness.node.Status().applied;
   EXPECT_EQ(Text(Put("a", "2")), "8 etcdserver: mvcc: database space exceeded");
   pb::TxnRequest txn;
   txn.add_failure()->mutable_request_put()->set_key("a");
   EXPECT_EQ(Text(Txn(txn)), "8 etcdserver: mvcc: database space exceeded");
-  EXPECT_EQ(served.node.Status().applied, applied);
-  EXPECT_EQ(Text(Range(Key("a"))), "OK");
+  EXPECT_EQ(harness.node.Status().applied, applied_slot);
+  EXPECT_EQ(Text(Range(PointReadRequest("a"))), "OK");
 
   // Without a quorum, the node cannot determine whether the alarm is still active.
-  served.node.FailWith(group::Failure::kNoLeader);
+  harness.node.FailWith(group::Failure::kNoLeader);
   EXPECT_EQ(Text(Put("a", "2")), "14 etcdserver: no leader");
 }
 
 TEST_F(MaintenanceServiceTest, LaggingMemberAcceptsWriteAfterDisarm) {
   Raise(0xa2, pb::NOSPACE);
-  served.node.ApplyOnNextSync(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate,
-                                               .alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
+  harness.node.ApplyOnNextSync(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate,
+                                                .alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
   EXPECT_EQ(Text(Put("a", "1")), "OK");
 }
 
@@ -141,28 +141,28 @@ TEST_F(MaintenanceServiceTest, DefragmentReturnsBackendResult) {
     return Text(maintenance->Defragment(&context, pb::DefragmentRequest(), &response));
   };
   EXPECT_EQ(defragment(), "OK");
-  served.node.SetDefragmentStatus(absl::FailedPreconditionError("busy"));
+  harness.node.SetDefragmentStatus(absl::FailedPreconditionError("busy"));
   EXPECT_EQ(defragment(), "9 synod: busy");
-  served.node.FailWith(group::Failure::kNoLeader);  // The caller cannot be authorized.
+  harness.node.FailWith(group::Failure::kNoLeader);  // The caller cannot be authorized.
   EXPECT_EQ(defragment(), "14 etcdserver: no leader");
 }
 
-TEST_F(MaintenanceServiceTest, DefragmentIsCancelledWithItsCall) {
-  served.node.StallAtDefragment();
+TEST_F(MaintenanceServiceTest, CancellingCallCancelsDefragmentation) {
+  harness.node.StallAtDefragment();
   Context context;
   pb::DefragmentRequest request;
   pb::DefragmentResponse response;
-  std::promise<grpc::StatusCode> ended;
+  std::promise<grpc::StatusCode> final_code;
   maintenance->async()->Defragment(&context, &request, &response, [&](grpc::Status status) {
-    ended.set_value(status.error_code());
+    final_code.set_value(status.error_code());
   });
-  ASSERT_TRUE(served.node.AwaitStalled(1));
-  EXPECT_FALSE(served.node.defragment_cancelled());
+  ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
+  EXPECT_FALSE(harness.node.defragment_cancelled());
   context.TryCancel();
-  EXPECT_EQ(ended.get_future().get(), grpc::StatusCode::CANCELLED);
+  EXPECT_EQ(final_code.get_future().get(), grpc::StatusCode::CANCELLED);
   EXPECT_TRUE(
-      testing::Await(absl::Seconds(20), [&] { return served.node.defragment_cancelled(); }));
-  served.node.Stall(false);
+      testing::Await(absl::Seconds(20), [&] { return harness.node.defragment_cancelled(); }));
+  harness.node.Stall(false);
 }
 
 TEST_F(MaintenanceServiceTest, CorruptAlarmBlocksAllWrites) {
@@ -174,7 +174,7 @@ TEST_F(MaintenanceServiceTest, CorruptAlarmBlocksAllWrites) {
   compact.set_revision(2);
   pb::CompactionResponse unused;
   EXPECT_EQ(Text(kv->Compact(&context, compact, &unused)), "15 etcdserver: corrupt cluster");
-  EXPECT_EQ(Text(Range(Key("a"))), "OK");
+  EXPECT_EQ(Text(Range(PointReadRequest("a"))), "OK");
 }
 
 TEST_F(MaintenanceServiceTest, HashKvHashesLocalStoreAtRevision) {
@@ -184,27 +184,27 @@ TEST_F(MaintenanceServiceTest, HashKvHashesLocalStoreAtRevision) {
     request.set_revision(revision);
     return Text(maintenance->HashKV(&context, request, &response));
   };
-  served.node.FailWith(group::Failure::kNone);
+  harness.node.FailWith(group::Failure::kNone);
   ASSERT_EQ(Text(Put("a", "1")), "OK");
-  pb::HashKVResponse before;
-  ASSERT_EQ(hash(0, before), "OK");
-  EXPECT_EQ(before.header().member_id(), 0xa1u);
-  EXPECT_EQ(before.header().revision(), 2);
-  EXPECT_EQ(before.hash_revision(), 2);
-  EXPECT_EQ(before.compact_revision(), -1);
+  pb::HashKVResponse first_hash;
+  ASSERT_EQ(hash(0, first_hash), "OK");
+  EXPECT_EQ(first_hash.header().member_id(), 0xa1u);
+  EXPECT_EQ(first_hash.header().revision(), 2);
+  EXPECT_EQ(first_hash.hash_revision(), 2);
+  EXPECT_EQ(first_hash.compact_revision(), -1);
 
   ASSERT_EQ(Text(Put("a", "2")), "OK");
-  served.node.FailWith(group::Failure::kNoLeader);  // HashKV needs no other member.
-  pb::HashKVResponse after;
-  pb::HashKVResponse again;
-  ASSERT_EQ(hash(0, after), "OK");
-  EXPECT_NE(after.hash(), before.hash());
-  ASSERT_EQ(hash(2, again), "OK");
-  EXPECT_EQ(again.hash(), before.hash());
-  EXPECT_EQ(again.header().revision(), 3);
-  EXPECT_EQ(hash(4, again), "11 etcdserver: mvcc: required revision is a future revision");
-  served.node.Apply(kv::CompactRequest{.revision = 3});
-  EXPECT_EQ(hash(2, again), "11 etcdserver: mvcc: required revision has been compacted");
+  harness.node.FailWith(group::Failure::kNoLeader);  // HashKV needs no other member.
+  pb::HashKVResponse second_hash;
+  pb::HashKVResponse repeated_hash;
+  ASSERT_EQ(hash(0, second_hash), "OK");
+  EXPECT_NE(second_hash.hash(), first_hash.hash());
+  ASSERT_EQ(hash(2, repeated_hash), "OK");
+  EXPECT_EQ(repeated_hash.hash(), first_hash.hash());
+  EXPECT_EQ(repeated_hash.header().revision(), 3);
+  EXPECT_EQ(hash(4, repeated_hash), "11 etcdserver: mvcc: required revision is a future revision");
+  harness.node.Apply(kv::CompactRequest{.revision = 3});
+  EXPECT_EQ(hash(2, repeated_hash), "11 etcdserver: mvcc: required revision has been compacted");
 }
 
 TEST_F(MaintenanceServiceTest, HashCoversLatestRevision) {
@@ -231,19 +231,19 @@ TEST_F(MaintenanceServiceTest, DowngradeValidatesLikeEtcdButCannotBeEnabled) {
     const grpc::Status status = maintenance->Downgrade(&context, request, &response);
     return status.ok() ? response.version() : Text(status);
   };
-  const std::string bad_format = "3 etcdserver: wrong downgrade target version format";
-  const std::string invalid = "3 etcdserver: invalid downgrade target version";
+  const std::string bad_format_error = "3 etcdserver: wrong downgrade target version format";
+  const std::string invalid_version_error = "3 etcdserver: invalid downgrade target version";
   for (const char* version : {"3.6", "3.6.0", "3.6.5"}) {
     EXPECT_EQ(downgrade(pb::DowngradeRequest::VALIDATE, version), "3.7") << version;
   }
   for (const char* version : {"3.5", "3.7", "3.7.0", "3.8"}) {
-    EXPECT_EQ(downgrade(pb::DowngradeRequest::VALIDATE, version), invalid) << version;
+    EXPECT_EQ(downgrade(pb::DowngradeRequest::VALIDATE, version), invalid_version_error) << version;
   }
   for (const char* version : {"", "x", "3", "v3.6", "3.6.1.2"}) {
-    EXPECT_EQ(downgrade(pb::DowngradeRequest::VALIDATE, version), bad_format) << version;
+    EXPECT_EQ(downgrade(pb::DowngradeRequest::VALIDATE, version), bad_format_error) << version;
   }
   EXPECT_EQ(downgrade(pb::DowngradeRequest::CANCEL, ""), "3.7");
-  EXPECT_EQ(downgrade(pb::DowngradeRequest::ENABLE, "3.5"), invalid);
+  EXPECT_EQ(downgrade(pb::DowngradeRequest::ENABLE, "3.5"), invalid_version_error);
   EXPECT_EQ(downgrade(pb::DowngradeRequest::ENABLE, "3.6").substr(0, 9), "9 synod: ");
   EXPECT_EQ(downgrade(static_cast<pb::DowngradeRequest::DowngradeAction>(7), "3.6"),
             "2 etcdserver: unknown method");

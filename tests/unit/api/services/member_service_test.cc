@@ -17,8 +17,8 @@ using ::testing::ElementsAre;
 class MemberServiceTest : public ::testing::Test {
  protected:
   MemberServiceTest()
-      : cluster_(etcdserverpb::Cluster::NewStub(served_.channel)),
-        maintenance_(etcdserverpb::Maintenance::NewStub(served_.channel)) {}
+      : cluster_(etcdserverpb::Cluster::NewStub(harness_.channel)),
+        maintenance_(etcdserverpb::Maintenance::NewStub(harness_.channel)) {}
 
   grpc::Status Add(const std::vector<std::string>& urls, bool non_voting,
                    etcdserverpb::MemberAddResponse* response) {
@@ -45,13 +45,13 @@ class MemberServiceTest : public ::testing::Test {
     return maintenance_->MoveLeader(&context, request, &response);
   }
 
-  ServedNode served_;
+  ServedNode harness_;
   std::unique_ptr<etcdserverpb::Cluster::Stub> cluster_;
   std::unique_ptr<etcdserverpb::Maintenance::Stub> maintenance_;
 };
 
 TEST_F(MemberServiceTest, AddReturnsNewMemberAndMemberList) {
-  served_.node.SetMemberOutcome(
+  harness_.node.SetMemberOutcome(
       {group::Failure::kNone,
        group::MemberRejection::kNone,
        NodeId(0xa3),
@@ -62,7 +62,7 @@ TEST_F(MemberServiceTest, AddReturnsNewMemberAndMemberList) {
       Add({"http://n3:2381", "http://n3:2380", "http://n3:2381"}, true, &response);
   ASSERT_TRUE(status.ok()) << status.error_message();
 
-  const auto change = std::get<group::AddMember>(served_.node.last_change());
+  const auto change = std::get<group::AddMember>(harness_.node.last_change());
   EXPECT_THAT(change.peer_urls, ElementsAre("http://n3:2380", "http://n3:2381"));
   EXPECT_TRUE(change.non_voting);
   EXPECT_EQ(response.header().cluster_id(), 0xc1u);
@@ -73,14 +73,14 @@ TEST_F(MemberServiceTest, AddReturnsNewMemberAndMemberList) {
   EXPECT_EQ(response.members(0).name(), "n1");
 }
 
-TEST_F(MemberServiceTest, RemoveAndUpdateCarryTheirArguments) {
+TEST_F(MemberServiceTest, RemoveAndUpdatePassArgumentsToBackend) {
   {
     Context context;
     etcdserverpb::MemberRemoveRequest request;
     request.set_id(0xa2);
     etcdserverpb::MemberRemoveResponse response;
     ASSERT_TRUE(cluster_->MemberRemove(&context, request, &response).ok());
-    EXPECT_EQ(std::get<group::RemoveMember>(served_.node.last_change()).id, NodeId(0xa2));
+    EXPECT_EQ(std::get<group::RemoveMember>(harness_.node.last_change()).id, NodeId(0xa2));
   }
   Context context;
   etcdserverpb::MemberUpdateRequest request;
@@ -88,24 +88,24 @@ TEST_F(MemberServiceTest, RemoveAndUpdateCarryTheirArguments) {
   request.add_peerurls("http://elsewhere:2380");
   etcdserverpb::MemberUpdateResponse response;
   ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &response).ok());
-  const auto change = std::get<group::UpdateMember>(served_.node.last_change());
+  const auto change = std::get<group::UpdateMember>(harness_.node.last_change());
   EXPECT_EQ(change.id, NodeId(0xa2));
   EXPECT_THAT(change.peer_urls, ElementsAre("http://elsewhere:2380"));
 }
 
 TEST_F(MemberServiceTest, AddAndUpdateAcceptHttpsPeerUrls) {
-  etcdserverpb::MemberAddResponse added;
-  ASSERT_TRUE(Add({"https://n3:2380"}, false, &added).ok());
-  EXPECT_THAT(std::get<group::AddMember>(served_.node.last_change()).peer_urls,
+  etcdserverpb::MemberAddResponse add_response;
+  ASSERT_TRUE(Add({"https://n3:2380"}, false, &add_response).ok());
+  EXPECT_THAT(std::get<group::AddMember>(harness_.node.last_change()).peer_urls,
               ElementsAre("https://n3:2380"));
 
   Context context;
   etcdserverpb::MemberUpdateRequest request;
   request.set_id(0xa2);
   request.add_peerurls("https://elsewhere:2380");
-  etcdserverpb::MemberUpdateResponse updated;
-  ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &updated).ok());
-  EXPECT_THAT(std::get<group::UpdateMember>(served_.node.last_change()).peer_urls,
+  etcdserverpb::MemberUpdateResponse update_response;
+  ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &update_response).ok());
+  EXPECT_THAT(std::get<group::UpdateMember>(harness_.node.last_change()).peer_urls,
               ElementsAre("https://elsewhere:2380"));
 }
 
@@ -141,7 +141,7 @@ TEST_F(MemberServiceTest, MapsRejectionsToEtcdErrors) {
        "etcdserver: unhealthy cluster"},
   };
   for (const auto& expected : cases) {
-    served_.node.SetMemberOutcome({group::Failure::kNone, expected.rejection, {}, {}});
+    harness_.node.SetMemberOutcome({group::Failure::kNone, expected.rejection, {}, {}});
     const grpc::Status status = Promote(0xa2);
     EXPECT_EQ(status.error_code(), expected.code) << expected.text;
     EXPECT_EQ(status.error_message(), expected.text);
@@ -149,7 +149,8 @@ TEST_F(MemberServiceTest, MapsRejectionsToEtcdErrors) {
 }
 
 TEST_F(MemberServiceTest, DistinguishesNodeFailuresFromRejections) {
-  served_.node.SetMemberOutcome({group::Failure::kNoLeader, group::MemberRejection::kNone, {}, {}});
+  harness_.node.SetMemberOutcome(
+      {group::Failure::kNoLeader, group::MemberRejection::kNone, {}, {}});
   const grpc::Status status = Promote(0xa2);
   EXPECT_EQ(status.error_code(), grpc::StatusCode::UNAVAILABLE);
   EXPECT_EQ(status.error_message(), "etcdserver: no leader");
@@ -157,7 +158,7 @@ TEST_F(MemberServiceTest, DistinguishesNodeFailuresFromRejections) {
 
 TEST_F(MemberServiceTest, MapsMoveLeaderOutcomesToEtcdErrors) {
   EXPECT_TRUE(MoveLeader(0xa2).ok());
-  EXPECT_EQ(served_.node.last_transferee(), NodeId(0xa2));
+  EXPECT_EQ(harness_.node.last_transferee(), NodeId(0xa2));
 
   const struct {
     TransferOutcome outcome;
@@ -171,7 +172,7 @@ TEST_F(MemberServiceTest, MapsMoveLeaderOutcomesToEtcdErrors) {
       {TransferOutcome::kTimeout, grpc::StatusCode::UNAVAILABLE, "etcdserver: request timed out"},
   };
   for (const auto& expected : cases) {
-    served_.node.SetTransferOutcome(expected.outcome);
+    harness_.node.SetTransferOutcome(expected.outcome);
     const grpc::Status status = MoveLeader(0xa2);
     EXPECT_EQ(status.error_code(), expected.code) << expected.text;
     EXPECT_EQ(status.error_message(), expected.text);

@@ -31,7 +31,7 @@ class SnapshotServiceTest : public ::testing::Test {
     return options;
   }
 
-  std::unique_ptr<Download> Begin() {
+  std::unique_ptr<Download> StartDownload() {
     auto download = std::make_unique<Download>();
     download->reader = maintenance_->Snapshot(&download->context, {});
     return download;
@@ -40,47 +40,47 @@ class SnapshotServiceTest : public ::testing::Test {
   // Writes more data than the buffers between the node and a stalled client can hold.
   void Fill() {
     for (int i = 0; i < 200; ++i) {
-      served_.node.Apply(
+      harness_.node.Apply(
           kv::PutRequest{.key = absl::StrCat("k", i), .value = std::string(100'000, 'v')});
     }
   }
 
   const testing::TempDir dir_;
-  ServedNode served_{Options(dir_.path())};
-  std::unique_ptr<pb::Maintenance::Stub> maintenance_ = pb::Maintenance::NewStub(served_.channel);
+  ServedNode harness_{Options(dir_.path())};
+  std::unique_ptr<pb::Maintenance::Stub> maintenance_ = pb::Maintenance::NewStub(harness_.channel);
 };
 
 TEST_F(SnapshotServiceTest, SendsFileFollowedByHash) {
-  const kv::Revision revision = served_.node.Apply(kv::PutRequest{.key = "a", .value = "1"});
-  const auto download = Begin();
+  const kv::Revision revision = harness_.node.Apply(kv::PutRequest{.key = "a", .value = "1"});
+  const auto download = StartDownload();
   std::vector<pb::SnapshotResponse> responses;
   for (pb::SnapshotResponse response; download->reader->Read(&response);)
     responses.push_back(response);
   EXPECT_EQ(Text(download->reader->Finish()), "OK");
   ASSERT_GE(responses.size(), 2u);
-  uint64_t remaining = 0;
+  uint64_t remaining_bytes = 0;
   EXPECT_EQ(responses.back().blob().size(), kHashBytes);
   responses.pop_back();
   for (auto response = responses.rbegin(); response != responses.rend(); ++response) {
-    EXPECT_EQ(response->remaining_bytes(), remaining);
+    EXPECT_EQ(response->remaining_bytes(), remaining_bytes);
     EXPECT_EQ(response->version(), "3.6.0");
     EXPECT_EQ(response->header().revision(), revision);
-    remaining += response->blob().size();
+    remaining_bytes += response->blob().size();
   }
-  EXPECT_EQ(remaining % 4096, 0u);
+  EXPECT_EQ(remaining_bytes % 4096, 0u);
 }
 
 TEST_F(SnapshotServiceTest, IncludesAcknowledgedWrites) {
-  served_.node.ApplyOnNextSync(kv::PutRequest{.key = "a", .value = "1"});
-  const auto download = Begin();
+  harness_.node.ApplyOnNextSync(kv::PutRequest{.key = "a", .value = "1"});
+  const auto download = StartDownload();
   pb::SnapshotResponse response;
   ASSERT_TRUE(download->reader->Read(&response));
   EXPECT_EQ(response.header().revision(), 2);
 }
 
 TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
-  served_.node.FailWith(group::Failure::kNoLeader);
-  const auto download = Begin();
+  harness_.node.FailWith(group::Failure::kNoLeader);
+  const auto download = StartDownload();
   pb::SnapshotResponse response;
   EXPECT_TRUE(download->reader->Read(&response));
 }
@@ -90,16 +90,16 @@ TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
 TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
   Fill();
   pb::SnapshotResponse response;
-  std::vector<std::unique_ptr<Download>> slow;
+  std::vector<std::unique_ptr<Download>> stalled_downloads;
   for (int i = 0; i < 2; ++i) {
-    slow.push_back(Begin());
-    ASSERT_TRUE(slow.back()->reader->Read(&response));
+    stalled_downloads.push_back(StartDownload());
+    ASSERT_TRUE(stalled_downloads.back()->reader->Read(&response));
   }
-  const auto rejected = Begin();
-  EXPECT_FALSE(rejected->reader->Read(&response));
-  EXPECT_EQ(rejected->reader->Finish().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
+  const auto rejected_download = StartDownload();
+  EXPECT_FALSE(rejected_download->reader->Read(&response));
+  EXPECT_EQ(rejected_download->reader->Finish().error_code(), grpc::StatusCode::RESOURCE_EXHAUSTED);
 
-  const auto kv = pb::KV::NewStub(served_.channel);
+  const auto kv = pb::KV::NewStub(harness_.channel);
   Context context;
   pb::RangeRequest request;
   request.set_key("k");
@@ -109,16 +109,17 @@ TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
   EXPECT_EQ(Text(kv->Range(&context, request, &range)), "OK");
   EXPECT_EQ(range.count(), 200);
 
-  slow[0]->context.TryCancel();
-  EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return Begin()->reader->Read(&response); }));
+  stalled_downloads[0]->context.TryCancel();
+  EXPECT_TRUE(
+      testing::Await(absl::Seconds(20), [&] { return StartDownload()->reader->Read(&response); }));
 }
 
 TEST_F(SnapshotServiceTest, EndsOnShutdown) {
   Fill();
-  const auto download = Begin();
+  const auto download = StartDownload();
   pb::SnapshotResponse response;
   ASSERT_TRUE(download->reader->Read(&response));
-  served_.server->Shutdown(absl::ZeroDuration());
+  harness_.server->Shutdown(absl::ZeroDuration());
   while (download->reader->Read(&response)) continue;
   EXPECT_FALSE(download->reader->Finish().ok());
 }

@@ -17,9 +17,9 @@ namespace pb = etcdserverpb;
 
 // Formats an event as "PUT a=1" or "DELETE a", followed by " (was ...)" if prev_kv is set.
 std::string Text(const mvccpb::Event& event) {
-  const bool put = event.type() == mvccpb::Event::PUT;
-  std::string text = put ? absl::StrCat("PUT ", event.kv().key(), "=", event.kv().value())
-                         : absl::StrCat("DELETE ", event.kv().key());
+  const bool is_put = event.type() == mvccpb::Event::PUT;
+  std::string text = is_put ? absl::StrCat("PUT ", event.kv().key(), "=", event.kv().value())
+                            : absl::StrCat("DELETE ", event.kv().key());
   if (event.has_prev_kv()) absl::StrAppend(&text, " (was ", event.prev_kv().value(), ")");
   return text;
 }
@@ -38,14 +38,14 @@ std::string Text(const pb::WatchResponse& response) {
   return text;
 }
 
-class Client {
+class WatchClient {
  public:
-  explicit Client(const std::shared_ptr<grpc::Channel>& channel, bool needs_leader = false)
+  explicit WatchClient(const std::shared_ptr<grpc::Channel>& channel, bool require_leader = false)
       : stub_(pb::Watch::NewStub(channel)) {
-    if (needs_leader) context_.AddMetadata("hasleader", "true");
+    if (require_leader) context_.AddMetadata("hasleader", "true");
     stream_ = stub_->Watch(&context_);
   }
-  ~Client() {
+  ~WatchClient() {
     context_.TryCancel();
     if (!finished_) stream_->Finish();
   }
@@ -72,8 +72,9 @@ class Client {
   }
   bool Read(pb::WatchResponse* response) { return stream_->Read(response); }
   // Returns the final status of the stream, or "still open: ..." if another response arrives.
-  std::string End() {
-    if (const std::string more = Read(); more != "end") return "still open: " + more;
+  std::string AwaitFinalStatus() {
+    if (const std::string next_response = Read(); next_response != "end")
+      return "still open: " + next_response;
     finished_ = true;
     return api::Text(stream_->Finish());
   }
@@ -99,14 +100,14 @@ pb::WatchCreateRequest WatchFrom(kv::Revision start, const std::string& key) {
   return create;
 }
 
-class WatchServiceTest : public ServedKv {
+class WatchServiceTest : public ServedKvFixture {
  protected:
-  void Apply(const kv::Request& request) { served.node.Apply(request); }
+  void Apply(const kv::Request& request) { harness.node.Apply(request); }
   void Set(const std::string& key, const std::string& value) {
     Apply(kv::PutRequest{.key = key, .value = value});
   }
 
-  Client client{served.channel};
+  WatchClient client{harness.channel};
 };
 
 TEST_F(WatchServiceTest, DeliversNewEvents) {
@@ -229,22 +230,22 @@ TEST_F(WatchServiceTest, SendsPeriodicProgress) {
   create.set_progress_notify(true);
   client.Create(create);
   client.Read();
-  served.node.Advance(absl::Minutes(12));
+  harness.node.Advance(absl::Minutes(12));
   EXPECT_EQ(client.Read(), "0@1");
 }
 
 TEST_F(WatchServiceTest, EndsAllStreamsWhenNodeIsIsolated) {
-  Client needs_leader(served.channel, /*needs_leader=*/true);
-  needs_leader.Create(WatchOn("a"));
-  EXPECT_EQ(needs_leader.Read(), "0@1 created");
+  WatchClient require_leader_client(harness.channel, /*require_leader=*/true);
+  require_leader_client.Create(WatchOn("a"));
+  EXPECT_EQ(require_leader_client.Read(), "0@1 created");
   client.Create(WatchOn("a"));
   client.Read();
-  served.node.SetLeader(NodeId());
-  served.node.Advance(absl::Seconds(4));
-  EXPECT_EQ(needs_leader.End(), "14 etcdserver: no leader");
-  Client another(served.channel, /*needs_leader=*/true);
-  EXPECT_EQ(another.End(), "14 etcdserver: no leader");
-  EXPECT_EQ(client.End(),
+  harness.node.SetLeader(NodeId());
+  harness.node.Advance(absl::Seconds(4));
+  EXPECT_EQ(require_leader_client.AwaitFinalStatus(), "14 etcdserver: no leader");
+  WatchClient new_client(harness.channel, /*require_leader=*/true);
+  EXPECT_EQ(new_client.AwaitFinalStatus(), "14 etcdserver: no leader");
+  EXPECT_EQ(client.AwaitFinalStatus(),
             "14 synod: member lost contact with the cluster; resume the watch on another endpoint");
 }
 
@@ -259,20 +260,20 @@ TEST_F(WatchServiceTest, ContinuesAfterHalfClose) {
 TEST_F(WatchServiceTest, EndsOnShutdown) {
   client.Create(WatchOn("a"));
   client.Read();
-  served.server->Shutdown(absl::Seconds(1));
-  EXPECT_EQ(client.End(), "14 etcdserver: server stopped");
+  harness.server->Shutdown(absl::Seconds(1));
+  EXPECT_EQ(client.AwaitFinalStatus(), "14 etcdserver: server stopped");
 }
 
 // The backlog far exceeds the stream's buffer limit, so unread events must be served from history.
 TEST_F(WatchServiceTest, SlowClientMissesNoEvents) {
   constexpr int kPuts = 400;
-  Client slow(served.channel);
-  slow.Create(WatchOn("a"));
-  slow.Read();
+  WatchClient slow_client(harness.channel);
+  slow_client.Create(WatchOn("a"));
+  slow_client.Read();
   client.Create(WatchOn("a"));
   client.Read();
   for (int i = 0; i < kPuts; ++i) Set("a", absl::StrCat(i, " ", std::string(90'000, 'x')));
-  for (Client* reader : {&client, &slow}) {
+  for (WatchClient* reader : {&client, &slow_client}) {
     for (int next = 0; next < kPuts;) {
       pb::WatchResponse response;
       ASSERT_TRUE(reader->Read(&response));

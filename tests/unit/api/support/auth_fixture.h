@@ -1,5 +1,5 @@
-// A served node with three users: root, admin (with the root role) and u (with read-write access to
-// all keys). All three have the password "pass".
+// Fixture for a test server with three users: "root", "admin" (with the root role) and "u" (with
+// read-write access to all keys). All three have the password "pass".
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_AUTH_FIXTURE_H_
 
@@ -32,11 +32,11 @@ class AuthFixture : public ::testing::Test {
     options_.password_cost = kMinPasswordCost;
     options_.tokens = std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock_);
     const std::string hash = *HashPassword("pass", kMinPasswordCost);
-    for (const char* user : {"root", "admin", "u"}) Change(kv::AddUser{user, hash});
-    for (const char* user : {"root", "admin"}) Change(kv::GrantRole{user, "root"});
-    Change(kv::AddRole{"all"});
-    Change(kv::GrantPermission{"all", {kv::PermissionType::kReadWrite, {'\0'}, {'\0'}}});
-    Change(kv::GrantRole{"u", "all"});
+    for (const char* user : {"root", "admin", "u"}) ApplyAuthChange(kv::AddUser{user, hash});
+    for (const char* user : {"root", "admin"}) ApplyAuthChange(kv::GrantRole{user, "root"});
+    ApplyAuthChange(kv::AddRole{"all"});
+    ApplyAuthChange(kv::GrantPermission{"all", {kv::PermissionType::kReadWrite, {'\0'}, {'\0'}}});
+    ApplyAuthChange(kv::GrantRole{"u", "all"});
   }
 
   void StartServer() { server_ = *ClientServer::Start(options_, &node_); }
@@ -46,22 +46,23 @@ class AuthFixture : public ::testing::Test {
     while (!server_->ready()) std::this_thread::yield();
   }
   void ServeWithAuth() {
-    Change(EnableAuth());
+    ApplyAuthChange(EnableAuth());
     Serve();
   }
 
   static kv::AuthChange EnableAuth() { return kv::EnableAuth{"secret"}; }
-  void Change(kv::AuthChange change) { node_.Apply(kv::AuthRequest{std::move(change)}); }
-  // Makes a change that the member applies only when it performs a linearizable read.
-  void ChangeElsewhere(kv::AuthChange change) {
+  void ApplyAuthChange(kv::AuthChange change) { node_.Apply(kv::AuthRequest{std::move(change)}); }
+  // Simulates a change made through another member. This member applies it only on its next
+  // linearizable read or proposal.
+  void ApplyAuthChangeOnNextSync(kv::AuthChange change) {
     node_.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
   }
 
   // Opens a new connection as `user`. The client is anonymous if `user` is empty.
-  RawClient Connect(const std::string& user = "", test::RawOptions raw = {}) {
+  RawClient Connect(const std::string& user = "", test::RawOptions raw_options = {}) {
     return RawClient(server_->ports().at(0),
                      user.empty() ? "" : options_.tokens->Sign(user, node_.View()->auth()),
-                     std::move(raw));
+                     std::move(raw_options));
   }
 
   const SystemClock clock_;

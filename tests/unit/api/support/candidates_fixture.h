@@ -1,4 +1,4 @@
-// Fixture for lock and election tests against a served TestNode.
+// Fixture for lock and election tests. Runs a TestNode behind a real server.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 
@@ -25,7 +25,7 @@ class AsyncCall {
       : status_(std::async(std::launch::async,
                            [this, call] { return Text(call(&context_, &response_)); })) {}
 
-  bool ended() const {
+  bool is_done() const {
     return status_.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
   }
   // Waits for the call to finish. Returns "OK", or the status as "CODE text".
@@ -42,22 +42,22 @@ class AsyncCall {
 class CandidatesTest : public ::testing::Test {
  protected:
   CandidatesTest() {
-    for (const int64_t id : {1, 2, 3}) served.node.Apply(kv::LeaseGrantRequest{id, 60});
+    for (const int64_t id : {1, 2, 3}) harness.node.Apply(kv::LeaseGrantRequest{id, 60});
   }
 
-  void Revoke(int64_t lease) { served.node.Apply(kv::LeaseRevokeRequest{lease}); }
-  void Delete(const std::string& key) { served.node.Apply(kv::DeleteRangeRequest{.key = key}); }
+  void Revoke(int64_t lease) { harness.node.Apply(kv::LeaseRevokeRequest{lease}); }
+  void Delete(const std::string& key) { harness.node.Apply(kv::DeleteRangeRequest{.key = key}); }
 
-  bool Has(const std::string& key) const {
-    return served.node.View()->Range({.key = key}).response.count > 0;
+  bool HasKey(const std::string& key) const {
+    return harness.node.View()->Range({.key = key}).response.count > 0;
   }
   // Waits until `key` exists, or is gone if `exists` is false. A candidate is queued once its key
   // exists.
   bool AwaitKey(const std::string& key, bool exists = true) const {
-    return testing::Await(absl::Seconds(20), [&] { return Has(key) == exists; });
+    return testing::Await(absl::Seconds(20), [&] { return HasKey(key) == exists; });
   }
 
-  ServedNode served;
+  ServedNode harness;
 };
 
 }  // namespace synod::api

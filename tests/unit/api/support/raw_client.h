@@ -27,13 +27,16 @@ class RawClient {
       : peer_(test::RawPeer::Connect(port, std::move(options))), token_(std::move(token)) {}
 
   // Starts a gRPC call and returns its stream ID. `frames` are length-prefixed messages.
-  int32_t Start(etcd::Method method, std::string frames, bool end = true, test::Headers more = {}) {
-    more.emplace_back("content-type", "application/grpc");
-    return Post(std::string(etcd::InfoOf(method).path), std::move(frames), end, more);
+  int32_t Start(etcd::Method method, std::string frames, bool end = true,
+                test::Headers extra_headers = {}) {
+    extra_headers.emplace_back("content-type", "application/grpc");
+    return Post(std::string(etcd::GetMethodInfo(method).path), std::move(frames), end,
+                extra_headers);
   }
-  int32_t StartJson(etcd::Method method, std::string json, const test::Headers& more = {}) {
-    return Post(absl::StrCat("/v3/", etcd::InfoOf(method).gateway_path), std::move(json), true,
-                more);
+  int32_t StartJson(etcd::Method method, std::string json,
+                    const test::Headers& extra_headers = {}) {
+    return Post(absl::StrCat("/v3/", etcd::GetMethodInfo(method).gateway_path), std::move(json),
+                true, extra_headers);
   }
 
   // Waits for the end of the call. Returns "OK", or the status as "CODE text".
@@ -49,13 +52,14 @@ class RawClient {
   std::vector<Message> AwaitMessages(int32_t id, size_t count) {
     std::vector<Message> messages;
     GrpcMessageReader reader(64 << 20);
-    size_t consumed = 0;
+    size_t consumed_bytes = 0;
     EXPECT_TRUE(Await([&] {
       const std::string& data = stream(id).data;
-      const auto take = [&](absl::string_view bytes) {
+      const auto on_message = [&](absl::string_view bytes) {
         EXPECT_TRUE(messages.emplace_back().ParseFromString(std::string(bytes)));
       };
-      EXPECT_TRUE(reader.Read(data.substr(std::exchange(consumed, data.size())), take).ok());
+      EXPECT_TRUE(
+          reader.Read(data.substr(std::exchange(consumed_bytes, data.size())), on_message).ok());
       return messages.size() >= count || stream(id).ended;
     }));
     return messages;
@@ -74,13 +78,13 @@ class RawClient {
   test::RawPeer& peer() { return *peer_; }
 
  private:
-  int32_t Post(std::string path, std::string body, bool end, const test::Headers& more) {
+  int32_t Post(std::string path, std::string body, bool end, const test::Headers& extra_headers) {
     test::Headers headers = {{":method", "POST"},
                              {":scheme", "http"},
                              {":authority", "localhost:2379"},
                              {":path", std::move(path)}};
     if (!token_.empty()) headers.emplace_back("token", token_);
-    headers.insert(headers.end(), more.begin(), more.end());
+    headers.insert(headers.end(), extra_headers.begin(), extra_headers.end());
     return peer_->Request(headers, std::move(body), end);
   }
 
@@ -89,7 +93,7 @@ class RawClient {
 };
 
 // Adds the gRPC length prefix to an encoded message.
-inline std::string Framed(const std::string& message) {
+inline std::string WithGrpcPrefix(const std::string& message) {
   std::string frame;
   AddGrpcPrefix(message.size(), frame);
   return frame + message;

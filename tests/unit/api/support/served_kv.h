@@ -1,4 +1,5 @@
-// Fixture with a KV stub for a served TestNode and wrappers for the most common calls.
+// Fixture that runs a TestNode behind a real server. Provides a KV stub and wrappers for the most
+// common calls.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_KV_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_SERVED_KV_H_
 
@@ -18,7 +19,7 @@ inline std::string Text(const grpc::Status& status) {
   return status.ok() ? "OK" : absl::StrCat(status.error_code(), " ", status.error_message());
 }
 
-class ServedKv : public ::testing::Test {
+class ServedKvFixture : public ::testing::Test {
  protected:
   static ClientServerOptions Options() {
     ClientServerOptions options;
@@ -52,15 +53,16 @@ class ServedKv : public ::testing::Test {
     etcdserverpb::TxnResponse unused;
     return kv->Txn(&context, request, response == nullptr ? &unused : response);
   }
-  static etcdserverpb::RangeRequest Key(const std::string& key, bool serializable = false) {
+  static etcdserverpb::RangeRequest PointReadRequest(const std::string& key,
+                                                     bool serializable = false) {
     etcdserverpb::RangeRequest request;
     request.set_key(key);
     request.set_serializable(serializable);
     return request;
   }
 
-  ServedNode served{Options()};
-  std::unique_ptr<etcdserverpb::KV::Stub> kv = etcdserverpb::KV::NewStub(served.channel);
+  ServedNode harness{Options()};
+  std::unique_ptr<etcdserverpb::KV::Stub> kv = etcdserverpb::KV::NewStub(harness.channel);
 };
 
 }  // namespace synod::api

@@ -22,9 +22,9 @@ class ServedNode {
  public:
   explicit ServedNode(ClientServerOptions options = {}) {
     options.listen = {"127.0.0.1:0"};
-    auto started = ClientServer::Start(std::move(options), &node);
-    EXPECT_TRUE(started.ok()) << started.status();
-    server = *std::move(started);
+    auto start_result = ClientServer::Start(std::move(options), &node);
+    EXPECT_TRUE(start_result.ok()) << start_result.status();
+    server = *std::move(start_result);
     // Wait for the first linearizable read so that it cannot hit a failure injected by the test.
     while (!server->ready()) std::this_thread::yield();
     channel = grpc::CreateChannel(address(), grpc::InsecureChannelCredentials());
@@ -44,9 +44,9 @@ class Context : public grpc::ClientContext {
     set_deadline(std::chrono::system_clock::now() + absl::ToChronoMilliseconds(timeout));
   }
   std::string trailer(const char* key) const {
-    const auto& all = GetServerTrailingMetadata();
-    const auto found = all.find(key);
-    return found == all.end() ? "" : std::string(found->second.data(), found->second.size());
+    const auto& trailers = GetServerTrailingMetadata();
+    const auto it = trailers.find(key);
+    return it == trailers.end() ? "" : std::string(it->second.data(), it->second.size());
   }
 };
 

@@ -26,27 +26,28 @@ class TestNode::HeldView final : public kv::ReadView {
   kv::Revision compact_revision() const override { return view_->compact_revision(); }
 
   kv::ReadResult<kv::RangeResponse> Range(const kv::RangeRequest& request, kv::ReadLimits limits,
-                                          kv::KeyValueSink take) const override {
-    if (!kv::IsPointRead(request) && !node_.Hold(limits.cancelled))
+                                          kv::KeyValueSink sink) const override {
+    if (!kv::IsPointRead(request) && !node_.BlockWhileHeld(limits.is_cancelled))
       return {kv::Error::kCancelled, {}};
-    return view_->Range(request, limits, take);
+    return view_->Range(request, limits, sink);
   }
 
   kv::ReadResult<kv::TxnResponse> Txn(const kv::TxnRequest& request,
                                       kv::ReadLimits limits) const override {
-    if (!kv::IsPointRead(request) && !node_.Hold(limits.cancelled))
+    if (!kv::IsPointRead(request) && !node_.BlockWhileHeld(limits.is_cancelled))
       return {kv::Error::kCancelled, {}};
     return view_->Txn(request, limits);
   }
 
   kv::ReadResult<kv::HashResponse> Hash(kv::Revision revision,
                                         kv::IsCancelled is_cancelled) const override {
-    if (!node_.Hold(is_cancelled)) return {kv::Error::kCancelled, {}};
+    if (!node_.BlockWhileHeld(is_cancelled)) return {kv::Error::kCancelled, {}};
     return view_->Hash(revision, is_cancelled);
   }
 
   kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled) const override {
-    return node_.Hold(is_cancelled) ? view_->Walk(visit, is_cancelled) : kv::Error::kCancelled;
+    return node_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled)
+                                              : kv::Error::kCancelled;
   }
 
   kv::ReadResult<kv::ChangeCursor> Changes(const kv::ChangeCursor& from,
@@ -105,7 +106,7 @@ TestNode::TestNode()
     status_.leader = NodeId(0xa1);
     status_.ballot_round = 7;
     status_.ballot_node = NodeId(0xa1);
-    status_.leading = true;
+    status_.is_leader = true;
     status_.db_size_quota_bytes = 8192;
     status_.load.requests_in_flight = 5;
   }
@@ -132,9 +133,9 @@ void TestNode::Stall(bool stalled) {
   wake_.SignalAll();
 }
 
-bool TestNode::AwaitStalled(size_t count) {
+bool TestNode::AwaitStalledRequests(size_t count) {
   absl::MutexLock lock(&mutex_);
-  const auto reached = [&] { return stalled_ && work_.size() >= count; };
+  const auto reached = [&] { return stalled_ && work_queue_.size() >= count; };
   return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
 }
 
@@ -159,7 +160,7 @@ size_t TestNode::ranges_started() const {
   return ranges_started_;
 }
 
-bool TestNode::Hold(kv::IsCancelled is_cancelled) const {
+bool TestNode::BlockWhileHeld(kv::IsCancelled is_cancelled) const {
   absl::MutexLock lock(&mutex_);
   ++ranges_started_;
   ++ranges_waiting_;
@@ -178,16 +179,16 @@ absl::Duration TestNode::last_deadline() const {
   return last_deadline_;
 }
 
-void TestNode::Change(const std::function<void()>& change) {
+void TestNode::UpdateStatus(const std::function<void()>& change) {
   absl::MutexLock lock(&mutex_);
   change();
-  if (changed_) changed_();
+  if (on_change_) on_change_();
 }
 
 void TestNode::SetLeader(NodeId leader) {
-  Change([&]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+  UpdateStatus([&]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
     status_.leader = leader;
-    status_.leading = leader == status_.self;
+    status_.is_leader = leader == status_.self;
   });
 }
 
@@ -196,13 +197,13 @@ void TestNode::SetQuorumContactAge(absl::Duration age) {
   status_.quorum_contact_age = age;
 }
 
-void TestNode::SetStalledFor(absl::Duration stalled) {
+void TestNode::SetStalledFor(absl::Duration duration) {
   absl::MutexLock lock(&mutex_);
-  status_.stalled_for = stalled;
+  status_.stall_duration = duration;
 }
 
 void TestNode::SetMembers(std::vector<group::Member> members) {
-  Change([&]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
+  UpdateStatus([&]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
     status_.members = std::move(members);
     ++status_.configuration_version;
   });
@@ -260,11 +261,11 @@ kv::Result TestNode::ApplyNext(const kv::Command& command) {
     results = machine_->Apply({slot});
   }
   SYNOD_CHECK(results.ok()) << results.status();
-  applied_.Call();
+  on_new_state_.Call();
   return results->front();
 }
 
-void TestNode::Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) {
+void TestNode::Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) {
   {
     absl::MutexLock lock(&mutex_);
     last_proposal_timeout_ = deadline - Now();
@@ -279,19 +280,19 @@ void TestNode::Propose(kv::Command command, absl::Duration deadline, group::Prop
 
 void TestNode::ApplyOnNextSync(const kv::Request& request) {
   absl::MutexLock lock(&mutex_);
-  deferred_ = request;
+  deferred_request_ = request;
 }
 
 void TestNode::ApplyDeferred() {
   std::optional<kv::Request> deferred;
   {
     absl::MutexLock lock(&mutex_);
-    deferred.swap(deferred_);
+    deferred.swap(deferred_request_);
   }
   if (deferred) ApplyNext({*deferred, kInternalHeader});
 }
 
-void TestNode::AwaitReadable(absl::Duration deadline, group::ReadableDone done) {
+void TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
   Enqueue(deadline, [this, done = std::move(done)](group::Failure failure) {
     ApplyDeferred();
     done(failure);
@@ -300,19 +301,19 @@ void TestNode::AwaitReadable(absl::Duration deadline, group::ReadableDone done) 
 
 // Renewals report the full TTL. Other queries report one second less.
 void TestNode::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                          group::LeaseDone done) {
+                          group::LeaseOutcomeCallback done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {
     using Kind = group::LeaseResult::Kind;
     const auto lease = machine_->View()->FindLease(query.id).response;
-    if (!lease || (query.grant != 0 && query.grant != lease->grant)) {
-      return done({failure, {Kind::kNoLease, 0}});
+    if (!lease || (query.grant_id != 0 && query.grant_id != lease->grant)) {
+      return done({failure, {Kind::kNotFound, 0}});
     }
-    done({failure, {Kind::kSeconds, query.renew ? lease->ttl : lease->ttl - 1}});
+    done({failure, {Kind::kOk, query.renew ? lease->ttl : lease->ttl - 1}});
   });
 }
 
 void TestNode::ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                             group::MembersDone done) {
+                             group::MemberChangeCallback done) {
   group::MemberOutcome outcome;
   {
     absl::MutexLock lock(&mutex_);
@@ -326,11 +327,11 @@ void TestNode::ChangeMembers(group::MemberChange change, absl::Duration deadline
   });
 }
 
-void TestNode::MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) {
+void TestNode::MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) {
   TransferOutcome outcome;
   {
     absl::MutexLock lock(&mutex_);
-    last_transferee_ = to;
+    last_transferee_ = transferee;
     outcome = transfer_outcome_;
   }
   Enqueue(deadline, [outcome, done = std::move(done)](group::Failure) { done(outcome); });
@@ -340,7 +341,7 @@ void TestNode::Enqueue(absl::Duration deadline, Work work) {
   absl::MutexLock lock(&mutex_);
   last_timeout_ = deadline - Now();
   last_deadline_ = std::max(last_deadline_, deadline);
-  work_.emplace(deadline, std::move(work));
+  work_queue_.emplace(deadline, std::move(work));
   wake_.SignalAll();
 }
 
@@ -350,17 +351,18 @@ void TestNode::Run() {
     group::Failure failure = group::Failure::kNone;
     {
       absl::MutexLock lock(&mutex_);
-      while (work_.empty() || (stalled_ && !stopping_ && work_.begin()->first > Now())) {
-        if (work_.empty() && stopping_) return;
+      while (work_queue_.empty() ||
+             (stalled_ && !stopping_ && work_queue_.begin()->first > Now())) {
+        if (work_queue_.empty() && stopping_) return;
         const absl::Duration wait =
-            work_.empty() ? absl::InfiniteDuration() : work_.begin()->first - Now();
+            work_queue_.empty() ? absl::InfiniteDuration() : work_queue_.begin()->first - Now();
         wake_.WaitWithTimeout(&mutex_, wait);
       }
       failure = stopping_  ? group::Failure::kStopped
                 : stalled_ ? group::Failure::kTimeout
                            : failure_;
-      work = std::move(work_.begin()->second);
-      work_.erase(work_.begin());
+      work = std::move(work_queue_.begin()->second);
+      work_queue_.erase(work_queue_.begin());
     }
     work(failure);
   }
@@ -382,7 +384,7 @@ void TestNode::SetDefragmentStatus(absl::Status status) {
 
 bool TestNode::defragment_cancelled() const {
   absl::MutexLock lock(&mutex_);
-  return cancel_ != nullptr && cancel_->load();
+  return defragment_cancel_flag_ != nullptr && defragment_cancel_flag_->load();
 }
 
 void TestNode::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
@@ -390,7 +392,7 @@ void TestNode::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
   absl::Status status;
   {
     absl::MutexLock lock(&mutex_);
-    cancel_ = std::move(cancel);
+    defragment_cancel_flag_ = std::move(cancel);
     status = defragment_status_;
   }
   if (stall_at_defragment_.exchange(false)) Stall(true);
@@ -406,9 +408,9 @@ NodeStatus TestNode::Status() const {
   return status;
 }
 
-void TestNode::OnChange(std::function<void()> changed) {
+void TestNode::SetStatusChangeCallback(std::function<void()> callback) {
   absl::MutexLock lock(&mutex_);
-  changed_ = std::move(changed);
+  on_change_ = std::move(callback);
 }
 
 }  // namespace synod::api

@@ -30,11 +30,11 @@ class TestNode final : public Backend {
   // Holds all requests until Stall(false) is called. A request that reaches its deadline first
   // fails with kTimeout.
   void Stall(bool stalled);
-  bool AwaitStalled(size_t count);
+  bool AwaitStalledRequests(size_t count);
 
   void SetLeader(NodeId leader);
   void SetQuorumContactAge(absl::Duration age);
-  void SetStalledFor(absl::Duration stalled);
+  void SetStalledFor(absl::Duration duration);
   void SetMembers(std::vector<group::Member> members);
 
   // Defers `request` until the next AwaitReadable() or Propose() call. Simulates a lagging member.
@@ -50,8 +50,8 @@ class TestNode final : public Backend {
   // Returns the latest deadline of any request so far.
   absl::Duration last_deadline() const;
 
-  // Advances the node's clock by `time`.
-  void Advance(absl::Duration time) { advanced_ms_ += absl::ToInt64Milliseconds(time); }
+  // Advances the node's clock by `duration`.
+  void Advance(absl::Duration duration) { clock_offset_ms_ += absl::ToInt64Milliseconds(duration); }
 
   // Set the outcome of subsequent membership changes and leadership transfers.
   void SetMemberOutcome(group::MemberOutcome outcome);
@@ -69,7 +69,8 @@ class TestNode final : public Backend {
 
   // Sets the result of Defragment().
   void SetDefragmentStatus(absl::Status status);
-  // Makes the next Defragment() call Stall(true), after its linearizable read has completed.
+  // Makes the next Defragment() call stall the node, as Stall(true) does. By then, the RPC has
+  // completed its linearizable read.
   void StallAtDefragment() { stall_at_defragment_ = true; }
   // Returns whether the last Defragment() call was canceled.
   bool defragment_cancelled() const;
@@ -77,13 +78,13 @@ class TestNode final : public Backend {
   // Applies `request` immediately, bypassing fault injection. Returns the resulting revision.
   kv::Revision Apply(const kv::Request& request);
 
-  void Propose(kv::Command command, absl::Duration deadline, group::ProposeDone done) override;
-  void AwaitReadable(absl::Duration deadline, group::ReadableDone done) override;
+  void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
+  void AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
   void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                  group::LeaseDone done) override;
+                  group::LeaseOutcomeCallback done) override;
   void ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                     group::MembersDone done) override;
-  void MoveLeader(NodeId to, absl::Duration deadline, TransferDone done) override;
+                     group::MemberChangeCallback done) override;
+  void MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) override;
   std::shared_ptr<const kv::ReadView> View() const override;
   kv::Error CheckAdmission(const kv::Request& request,
                            const kv::CommandHeader& header) const override;
@@ -92,10 +93,12 @@ class TestNode final : public Backend {
   NodeStatus Status() const override;
   DatabaseSize Size() const override { return {4096, 1024}; }
   uint64_t ballot_round() const override { return 7; }
-  void OnChange(std::function<void()> changed) override;
-  void OnNewState(std::function<void()> applied) override { applied_.Set(std::move(applied)); }
+  void SetStatusChangeCallback(std::function<void()> callback) override;
+  void SetApplyCallback(std::function<void()> callback) override {
+    on_new_state_.Set(std::move(callback));
+  }
   absl::Duration Now() const override {
-    return clock_.Monotonic() + absl::Milliseconds(advanced_ms_.load());
+    return clock_.Monotonic() + absl::Milliseconds(clock_offset_ms_.load());
   }
 
  private:
@@ -105,31 +108,31 @@ class TestNode final : public Backend {
   using Work = std::function<void(group::Failure)>;
 
   void Enqueue(absl::Duration deadline, Work work);
-  bool Hold(kv::IsCancelled is_cancelled) const;  // Returns false if canceled.
+  bool BlockWhileHeld(kv::IsCancelled is_cancelled) const;  // Returns false if canceled.
   void Run();
-  void Change(const std::function<void()>& change);
+  void UpdateStatus(const std::function<void()>& change);
   void ApplyDeferred();  // Applies the request passed to ApplyOnNextSync(), if any.
   kv::Result ApplyNext(const kv::Command& command);
 
   SystemClock clock_;
-  std::atomic<int64_t> advanced_ms_{0};
+  std::atomic<int64_t> clock_offset_ms_{0};
   std::atomic<bool> stall_at_defragment_{false};
   std::unique_ptr<storage::Engine> engine_;
   std::unique_ptr<kv::StateMachine> machine_;
   absl::Mutex apply_mutex_;
-  Hook applied_;
+  Hook on_new_state_;
 
   mutable absl::Mutex mutex_;
   absl::CondVar wake_;
-  std::multimap<absl::Duration, Work> work_ ABSL_GUARDED_BY(mutex_);  // Keyed by deadline.
+  std::multimap<absl::Duration, Work> work_queue_ ABSL_GUARDED_BY(mutex_);  // Keyed by deadline.
   group::Failure failure_ ABSL_GUARDED_BY(mutex_) = group::Failure::kNone;
   absl::Status defragment_status_ ABSL_GUARDED_BY(mutex_);
   // Cancellation flag of the last Defragment() call.
-  std::shared_ptr<std::atomic<bool>> cancel_ ABSL_GUARDED_BY(mutex_);
+  std::shared_ptr<std::atomic<bool>> defragment_cancel_flag_ ABSL_GUARDED_BY(mutex_);
   bool stalled_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   kv::CommandHeader last_header_ ABSL_GUARDED_BY(mutex_);
-  std::optional<kv::Request> deferred_ ABSL_GUARDED_BY(mutex_);
+  std::optional<kv::Request> deferred_request_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_timeout_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_proposal_timeout_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_deadline_ ABSL_GUARDED_BY(mutex_);
@@ -141,7 +144,7 @@ class TestNode final : public Backend {
   TransferOutcome transfer_outcome_ ABSL_GUARDED_BY(mutex_) = TransferOutcome::kDone;
   group::MemberChange last_change_ ABSL_GUARDED_BY(mutex_);
   NodeId last_transferee_ ABSL_GUARDED_BY(mutex_);
-  std::function<void()> changed_ ABSL_GUARDED_BY(mutex_);
+  std::function<void()> on_change_ ABSL_GUARDED_BY(mutex_);
   std::thread thread_;
 };
 

@@ -41,7 +41,7 @@ class AdminTest : public ::testing::Test {
                                                     .calls = {.total = 42, .retries_total = 7}};
                              }};
     const auto endpoints =
-        std::make_shared<HttpEndpoints>(StatusHandlers(
+        std::make_shared<HttpEndpoints>(MakeStatusHandlers(
                                             source, [this] { return draining_.load(); }, &clock_),
                                         "for tests");
     auto http = HttpServer::Start(
@@ -53,8 +53,9 @@ class AdminTest : public ::testing::Test {
     stub_ = v1::Admin::NewStub(channel_);
     EXPECT_TRUE(Await(absl::Seconds(10), [this] {
       const auto view = control_->view();
-      return view->leader && std::all_of(view->backends.begin(), view->backends.end(),
-                                         [](auto& b) { return b.state == BackendState::kReady; });
+      return view->leader_index &&
+             std::all_of(view->backends.begin(), view->backends.end(),
+                         [](auto& b) { return b.state == BackendState::kReady; });
     }));
   }
 
@@ -140,14 +141,14 @@ TEST_F(AdminTest, RejectsUnknownPolicyAndBackend) {
   v1::State state;
   v1::SetPolicyRequest policy;
   policy.set_policy("fastest");
-  grpc::ClientContext first;
-  const auto rejected = stub_->SetPolicy(&first, policy, &state);
-  EXPECT_EQ(rejected.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
-  EXPECT_THAT(rejected.error_message(), HasSubstr("least_request"));
+  grpc::ClientContext policy_context;
+  const auto status = stub_->SetPolicy(&policy_context, policy, &state);
+  EXPECT_EQ(status.error_code(), grpc::StatusCode::INVALID_ARGUMENT);
+  EXPECT_THAT(status.error_message(), HasSubstr("least_request"));
   v1::DrainRequest drain;
   drain.set_backend("n9");
-  grpc::ClientContext second;
-  EXPECT_EQ(stub_->Drain(&second, drain, &state).error_code(), grpc::StatusCode::NOT_FOUND);
+  grpc::ClientContext drain_context;
+  EXPECT_EQ(stub_->Drain(&drain_context, drain, &state).error_code(), grpc::StatusCode::NOT_FOUND);
 }
 
 TEST_F(AdminTest, HealthReflectsServingStatus) {
@@ -168,19 +169,19 @@ TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
   grpc::ClientContext context;
   const auto call = stub.PrepareCall(
       &context, "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo", &queue);
-  const auto next = [&queue] {
+  const auto await_completion = [&queue] {
     void* tag = nullptr;
     bool ok = false;
     return queue.Next(&tag, &ok) && ok;
   };
   call->StartCall(nullptr);
-  ASSERT_TRUE(next());
+  ASSERT_TRUE(await_completion());
   const grpc::Slice list_services(std::string("\x3a\x00", 2));
   call->Write(grpc::ByteBuffer(&list_services, 1), nullptr);
-  ASSERT_TRUE(next());
+  ASSERT_TRUE(await_completion());
   grpc::ByteBuffer response;
   call->Read(&response, nullptr);
-  ASSERT_TRUE(next());
+  ASSERT_TRUE(await_completion());
   std::vector<grpc::Slice> slices;
   ASSERT_TRUE(response.Dump(&slices).ok());
   std::string text;
@@ -192,15 +193,15 @@ TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
   grpc::Status status;
   context.TryCancel();
   call->Finish(&status, nullptr);
-  next();
+  await_completion();
   queue.Shutdown();
 }
 
 TEST_F(AdminTest, ReportsPortInUse) {
-  const auto second =
+  const auto second_server =
       AdminServer::Start({"127.0.0.1", admin_->port()}, nullptr, control_.get(), &log_, &clock_);
-  EXPECT_EQ(second.status().code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_THAT(std::string(second.status().message()),
+  EXPECT_EQ(second_server.status().code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_THAT(std::string(second_server.status().message()),
               HasSubstr(absl::StrCat("127.0.0.1:", admin_->port())));
 }
 
@@ -228,7 +229,8 @@ TEST_F(AdminTest, StateJsonHasExpectedFields) {
   }
 }
 
-// The estimate decays toward zero without samples, and reporting "0.00 ms" would be misleading.
+// The latency estimate decays toward zero without samples, and reporting "0.00 ms" would be
+// misleading.
 TEST(StateTest, IdleBackendHasNoLatency) {
   constexpr absl::Duration kSampleTime = absl::Seconds(100);
   View view;
@@ -242,14 +244,14 @@ TEST(StateTest, IdleBackendHasNoLatency) {
   };
   EXPECT_EQ(latency(kSampleTime), 0) << "before the first sample";
   view.backends[0]
-      .stats->of(MethodClass::kRead)
+      .stats->ForClass(MethodClass::kRead)
       .latency.Observe(absl::Milliseconds(1), kSampleTime);
   EXPECT_NEAR(latency(kSampleTime), 1000, 1);
   EXPECT_GT(latency(kSampleTime + absl::Seconds(4)), 0);
   EXPECT_EQ(latency(kSampleTime + absl::Seconds(6)), 0);
 }
 
-TEST_F(AdminTest, MetricsHealthAndReadiness) {
+TEST_F(AdminTest, ServesMetricsAndHealthProbes) {
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_backend_ready{backend=\"n1\""));
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_calls_total 42"));
   EXPECT_THAT(Get("/metrics").body, HasSubstr("synod_balancer_retries_total 7"));
@@ -258,9 +260,9 @@ TEST_F(AdminTest, MetricsHealthAndReadiness) {
   EXPECT_EQ(Get("/healthz").status, 200);
   EXPECT_EQ(Get("/readyz").status, 200);
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(control_->SetDrained(name, true).ok());
-  const auto rejected = Get("/readyz");
-  EXPECT_EQ(rejected.status, 503);
-  EXPECT_THAT(rejected.body, HasSubstr("n1 draining: drained by the administrator"));
+  const auto not_ready_response = Get("/readyz");
+  EXPECT_EQ(not_ready_response.status, 503);
+  EXPECT_THAT(not_ready_response.body, HasSubstr("n1 draining: drained by the administrator"));
   ASSERT_TRUE(control_->SetDrained("n1", false).ok());
   EXPECT_EQ(Get("/readyz").body, "ok: 1 backend available\n");
   draining_ = true;

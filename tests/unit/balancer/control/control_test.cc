@@ -28,12 +28,13 @@ class ControlTest : public ::testing::Test {
   void Start(std::vector<std::string> seeds, ControlOptions options = {}) {
     std::sort(seeds.begin(), seeds.end());
     options.seeds.addresses = std::move(seeds);
-    options.tick = absl::Milliseconds(5);
+    options.tick_interval = absl::Milliseconds(5);
     options.monitor.retry_interval = absl::Milliseconds(20);
-    options.monitor.check_interval = absl::Milliseconds(20);
+    options.monitor.health_check_interval = absl::Milliseconds(20);
     control_ = Control::Start(std::move(options), &log_, &clock_);
   }
-  void StartOn(const std::vector<std::unique_ptr<FakeNode>>& nodes, ControlOptions options = {}) {
+  void StartWithNodes(const std::vector<std::unique_ptr<FakeNode>>& nodes,
+                      ControlOptions options = {}) {
     std::vector<std::string> seeds;
     for (const auto& node : nodes) seeds.push_back(node->address());
     Start(std::move(seeds), std::move(options));
@@ -53,7 +54,7 @@ class ControlTest : public ::testing::Test {
   }
   std::string Leader() {
     const auto view = control_->view();
-    return view->leader ? view->backends[*view->leader].name : "";
+    return view->leader_index ? view->backends[*view->leader_index].name : "";
   }
   bool AwaitLeader(absl::string_view name) {
     return Await(kTimeout, [&] { return Leader() == name; });
@@ -76,7 +77,7 @@ TEST_F(ControlTest, DiscoversClusterFromOneSeed) {
 TEST_F(ControlTest, IgnoresHttpProxyEnvironmentVariable) {
   setenv("http_proxy", "http://127.0.0.1:9", 1);
   const auto nodes = StartFakeCluster(1);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   EXPECT_TRUE(AwaitState("n1", kReady)) << GetBackend(nodes[0]->address()).reason;
   control_.reset();
   unsetenv("http_proxy");
@@ -84,7 +85,7 @@ TEST_F(ControlTest, IgnoresHttpProxyEnvironmentVariable) {
 
 TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
   const auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(AwaitState(name, kReady)) << name;
   EXPECT_EQ(Leader(), "");
   nodes[0]->SetView(FakeView(nodes, 0, 2, 5));
@@ -93,9 +94,9 @@ TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
   EXPECT_TRUE(AwaitLeader("n3"));
   // A view with an older ballot must not change the leader. The applied slot shows when the view
   // has been processed.
-  auto stale = FakeView(nodes, 1, 1, 4);
-  stale.set_applied_slot(777);
-  nodes[1]->SetView(stale);
+  auto stale_view = FakeView(nodes, 1, 1, 4);
+  stale_view.set_applied_slot(777);
+  nodes[1]->SetView(stale_view);
   ASSERT_TRUE(Await(kTimeout, [&] { return GetBackend("n2").applied_slot == 777; }));
   EXPECT_EQ(Leader(), "n3");
   EXPECT_EQ(control_->view()->leader_ballot_round, 6);
@@ -103,7 +104,7 @@ TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
 
 TEST_F(ControlTest, ReconnectsToRestartedNode) {
   auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n1", kReady));
   ASSERT_TRUE(AwaitState("n3", kReady));
   const auto view = FakeView(nodes, 2, 0, 0);
@@ -121,16 +122,16 @@ TEST_F(ControlTest, ReconnectsToRestartedNode) {
 // A stream is cancelled when the server shuts down or when the balancer reconnects.
 TEST_F(ControlTest, ReportsCancelledStreamAsClosedConnection) {
   auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n3", kReady));
-  nodes[2]->EndViews(grpc::Status::CANCELLED);
+  nodes[2]->EndViewStreams(grpc::Status::CANCELLED);
   EXPECT_TRUE(AwaitState("n3", kConnecting));
   EXPECT_EQ(GetBackend("n3").reason, "the connection was closed");
 }
 
 TEST_F(ControlTest, DiscoversNewMemberAndItsPromotion) {
   auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n1", kReady));
   nodes.push_back(std::make_unique<FakeNode>());
   for (const bool non_voting : {true, false}) {
@@ -148,23 +149,24 @@ TEST_F(ControlTest, DiscoversNewMemberAndItsPromotion) {
 
 TEST_F(ControlTest, ExcludesNodeOfAnotherCluster) {
   const auto nodes = StartFakeCluster(3);
-  FakeNode other;
+  FakeNode foreign_node;
   auto view = FakeView(nodes, 0, 1, 99);
   view.set_cluster_uuid(ClusterUuid(0xbad, 1).ToString());
-  other.SetView(view);
-  Start({nodes[0]->address(), nodes[1]->address(), nodes[2]->address(), other.address()});
+  foreign_node.SetView(view);
+  Start({nodes[0]->address(), nodes[1]->address(), nodes[2]->address(), foreign_node.address()});
   for (const char* name : {"n2", "n3"}) EXPECT_TRUE(AwaitState(name, kReady)) << name;
   EXPECT_TRUE(Await(kTimeout, [&] {
-    return GetBackend(other.address()).reason.find("belongs to cluster") != std::string::npos;
+    return GetBackend(foreign_node.address()).reason.find("belongs to cluster") !=
+           std::string::npos;
   }));
-  EXPECT_EQ(GetBackend(other.address()).role, BackendRole::kNonMember);
+  EXPECT_EQ(GetBackend(foreign_node.address()).role, BackendRole::kNonMember);
   EXPECT_EQ(Leader(), "");
 }
 
-TEST_F(ControlTest, AdoptsOnlyReportedCluster) {
+TEST_F(ControlTest, AdoptClusterRequiresUuidReportedByBackend) {
   const std::string uuid = ClusterUuid(0xbad, 1).ToString();
   const auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(AwaitState(name, kReady)) << name;
   EXPECT_TRUE(absl::IsNotFound(control_->AdoptCluster(uuid)));
   EXPECT_TRUE(absl::IsNotFound(control_->AdoptCluster("")));
@@ -185,43 +187,43 @@ TEST_F(ControlTest, AdoptsOnlyReportedCluster) {
 
 TEST_F(ControlTest, TracksHealthStatus) {
   const auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n2", kReady));
   nodes[1]->SetServing(false);
   EXPECT_TRUE(AwaitState("n2", kUnhealthy));
-  EXPECT_TRUE(GetBackend("n2").last_resort);
+  EXPECT_TRUE(GetBackend("n2").is_last_resort);
   nodes[1]->SetServing(true);
   EXPECT_TRUE(AwaitState("n2", kReady));
 }
 
 TEST_F(ControlTest, ReportsBackendThatIsNotSynodNode) {
-  FakeNode plain({.cluster = false});
-  Start({plain.address()});
-  EXPECT_TRUE(AwaitState(plain.address(), kUnhealthy));
-  EXPECT_THAT(GetBackend(plain.address()).reason, HasSubstr("--generic"));
+  FakeNode generic_server({.cluster = false});
+  Start({generic_server.address()});
+  EXPECT_TRUE(AwaitState(generic_server.address(), kUnhealthy));
+  EXPECT_THAT(GetBackend(generic_server.address()).reason, HasSubstr("--generic"));
 }
 
 TEST_F(ControlTest, GenericModeDoesNotRequireHealthService) {
   FakeNode healthy({.cluster = false});
-  FakeNode no_health({.cluster = false, .health = false});
+  FakeNode node_without_health_service({.cluster = false, .health = false});
   ControlOptions options;
   options.generic = true;
-  Start({healthy.address(), no_health.address()}, std::move(options));
+  Start({healthy.address(), node_without_health_service.address()}, std::move(options));
   EXPECT_TRUE(AwaitState(healthy.address(), kReady));
-  EXPECT_TRUE(AwaitState(no_health.address(), kReady));
+  EXPECT_TRUE(AwaitState(node_without_health_service.address(), kReady));
   healthy.SetServing(false);
   EXPECT_TRUE(AwaitState(healthy.address(), kUnhealthy));
 }
 
 TEST_F(ControlTest, GenericModeDetectsStoppedServerWithoutHealthService) {
-  auto no_health =
+  auto node_without_health_service =
       std::make_unique<FakeNode>(FakeNode::Services{.cluster = false, .health = false});
   ControlOptions options;
   options.generic = true;
-  const std::string address = no_health->address();
+  const std::string address = node_without_health_service->address();
   Start({address}, std::move(options));
   ASSERT_TRUE(AwaitState(address, kReady));
-  no_health.reset();
+  node_without_health_service.reset();
   EXPECT_TRUE(AwaitState(address, kConnecting));
 }
 
@@ -251,13 +253,13 @@ TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
   DelayProxy relay(port, node.port());
   ControlOptions options;
   options.generic = true;
-  options.monitor.check_timeout = absl::Milliseconds(200);
+  options.monitor.health_check_timeout = absl::Milliseconds(200);
   options.monitor.idle_timeout = absl::Seconds(1);
   Start({Loopback(port)}, std::move(options));
   ASSERT_TRUE(AwaitState(Loopback(port), kReady));
   relay.Freeze();
-  EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend(Loopback(port)).last_resort; }))
-      << "health checks only timed out";
+  EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend(Loopback(port)).is_last_resort; }))
+      << "a backend whose health checks time out must remain a last resort";
   EXPECT_TRUE(AwaitState(Loopback(port), kReady));
   node.SetServing(false);
   EXPECT_TRUE(AwaitState(Loopback(port), kUnhealthy));
@@ -265,27 +267,27 @@ TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
 
 TEST_F(ControlTest, PublishesChangesBeforeReturning) {
   const auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n1", kReady));
-  struct Published {
+  struct PublishedView {
     absl::Mutex mutex;
     std::shared_ptr<const View> view;
   };
   // Held by shared_ptr because the control plane outlives the test body.
-  const auto published = std::make_shared<Published>();
-  control_->PublishTo([published](std::shared_ptr<const View> view) {
+  const auto published = std::make_shared<PublishedView>();
+  control_->SetPublishCallback([published](std::shared_ptr<const View> view) {
     const absl::MutexLock lock(&published->mutex);
     published->view = std::move(view);
   });
-  const auto last = [&published] {
+  const auto latest_view = [&published] {
     const absl::MutexLock lock(&published->mutex);
     return published->view;
   };
-  ASSERT_NE(last(), nullptr);
+  ASSERT_NE(latest_view(), nullptr);
   EXPECT_TRUE(control_->SetPolicy("random").ok());
-  EXPECT_EQ(last()->policy, "random");
+  EXPECT_EQ(latest_view()->policy, "random");
   EXPECT_TRUE(control_->SetWeights({{"n1", 7}}).ok());
-  EXPECT_EQ(last()->backends.size(), 3);
+  EXPECT_EQ(latest_view()->backends.size(), 3);
   EXPECT_EQ(GetBackend("n1").weight, 7);
   EXPECT_TRUE(control_->SetDrained("n1", true).ok());
   EXPECT_EQ(GetBackend("n1").state, kDraining);
@@ -295,19 +297,19 @@ TEST_F(ControlTest, PublishesChangesBeforeReturning) {
 
 TEST_F(ControlTest, InvalidSettingsChangeNothing) {
   const auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n1", kReady));
   const auto version = control_->view()->version;
   EXPECT_EQ(control_->SetPolicy("fastest").code(), absl::StatusCode::kInvalidArgument);
-  const auto weights = control_->SetWeights({{"n9", 1}});
-  EXPECT_EQ(weights.code(), absl::StatusCode::kInvalidArgument);
-  EXPECT_THAT(std::string(weights.message()), HasSubstr("n3"));
+  const auto status = control_->SetWeights({{"n9", 1}});
+  EXPECT_EQ(status.code(), absl::StatusCode::kInvalidArgument);
+  EXPECT_THAT(std::string(status.message()), HasSubstr("n3"));
   EXPECT_EQ(control_->SetWeights({{"n1", 1001}}).code(), absl::StatusCode::kInvalidArgument);
   EXPECT_EQ(control_->SetDrained("n9", true).code(), absl::StatusCode::kNotFound);
   EXPECT_EQ(control_->settings().policy, "round_robin");
   EXPECT_TRUE(control_->settings().weights.empty());
-  // n2 and n3 may still have been connecting, which also bumps the version. None of the calls above
-  // changed routing.
+  // The rejected calls must not increment the version. Allow a few increments, because n2 and n3
+  // may still have been connecting.
   EXPECT_LE(control_->view()->version, version + 4);
   EXPECT_EQ(control_->view()->policy, "round_robin");
 }
@@ -316,13 +318,13 @@ TEST_F(ControlTest, RejectsUnknownWeightNameAfterDiscovery) {
   const auto nodes = StartFakeCluster(3);
   ControlOptions options;
   options.settings.weights = {{"n1", 5}, {"n9", 1}};
-  StartOn(nodes, options);
-  const auto status = control_->AwaitWeightNames(absl::Seconds(1));
+  StartWithNodes(nodes, options);
+  const auto status = control_->AwaitValidWeightNames(absl::Seconds(1));
   EXPECT_EQ(status.code(), absl::StatusCode::kInvalidArgument);
   EXPECT_THAT(std::string(status.message()), HasSubstr("\"n9\""));
   options.settings.weights = {{"n1", 5}, {nodes[1]->address(), 1}};
-  StartOn(nodes, options);
-  EXPECT_TRUE(control_->AwaitWeightNames(kTimeout).ok());
+  StartWithNodes(nodes, options);
+  EXPECT_TRUE(control_->AwaitValidWeightNames(kTimeout).ok());
 }
 
 TEST_F(ControlTest, WeightOfRemovedMemberDoesNotBlockUpdates) {
@@ -346,7 +348,7 @@ TEST_F(ControlTest, WeightOfRemovedMemberDoesNotBlockUpdates) {
 
 TEST_F(ControlTest, EjectsFailingBackendsButKeepsQuorum) {
   const auto nodes = StartFakeCluster(3);
-  StartOn(nodes);
+  StartWithNodes(nodes);
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(AwaitState(name, kReady)) << name;
   GetBackend("n1").stats->consecutive_failures = 10;
   GetBackend("n2").stats->consecutive_failures = 9;
@@ -355,23 +357,23 @@ TEST_F(ControlTest, EjectsFailingBackendsButKeepsQuorum) {
   EXPECT_EQ(GetBackend("n3").state, kReady);
 }
 
-TEST_F(ControlTest, ReresolvesNameAndIgnoresEmptyResult) {
+TEST_F(ControlTest, ResolvesNamePeriodicallyAndIgnoresEmptyResult) {
   const auto nodes = StartFakeCluster(2);
   absl::Mutex mutex;
-  std::vector<std::string> resolved = {nodes[0]->address()};
+  std::vector<std::string> resolved_addresses = {nodes[0]->address()};
   int lookups = 0;
   ControlOptions options;
   options.generic = true;
-  options.seeds.dns = HostPort{"nodes.example", 2379};
+  options.seeds.dns_target = HostPort{"nodes.example", 2379};
   options.resolve_interval = absl::Milliseconds(5);
   options.resolve = [&](const HostPort&) -> absl::StatusOr<std::vector<std::string>> {
     const absl::MutexLock lock(&mutex);
     ++lookups;
-    return resolved;
+    return resolved_addresses;
   };
-  const auto set = [&](std::vector<std::string> addresses) {
+  const auto set_resolved_addresses = [&](std::vector<std::string> addresses) {
     const absl::MutexLock lock(&mutex);
-    resolved = std::move(addresses);
+    resolved_addresses = std::move(addresses);
     lookups = 0;
   };
   const auto await_lookups = [&] {
@@ -382,9 +384,9 @@ TEST_F(ControlTest, ReresolvesNameAndIgnoresEmptyResult) {
   };
   Start({}, std::move(options));
   EXPECT_TRUE(AwaitState(nodes[0]->address(), kReady));
-  set({nodes[1]->address(), nodes[0]->address()});
+  set_resolved_addresses({nodes[1]->address(), nodes[0]->address()});
   EXPECT_TRUE(AwaitState(nodes[1]->address(), kReady));
-  set({});
+  set_resolved_addresses({});
   EXPECT_TRUE(await_lookups());
   EXPECT_EQ(control_->view()->backends.size(), 2);
   control_.reset();  // Stop before the resolver's captures go out of scope.
@@ -397,7 +399,7 @@ TEST_F(ControlTest, WaitsFullIntervalAfterSlowLookup) {
   absl::Duration last_lookup_end = -absl::InfiniteDuration();
   ControlOptions options;
   options.generic = true;
-  options.seeds.dns = HostPort{"nodes.example", 2379};
+  options.seeds.dns_target = HostPort{"nodes.example", 2379};
   options.resolve_interval = kInterval;
   options.resolve = [&](const HostPort&) -> absl::StatusOr<std::vector<std::string>> {
     const absl::MutexLock lock(&mutex);

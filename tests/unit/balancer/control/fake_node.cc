@@ -19,14 +19,15 @@ FakeNode::FakeNode(Services services, int port) {
   grpc::ServerBuilder builder;
   builder.AddListeningPort(absl::StrCat("127.0.0.1:", port), grpc::InsecureServerCredentials(),
                            &port_);
-  if (services.cluster) builder.RegisterService(&cluster_);
-  if (!services.cluster) builder.RegisterService(&other_);  // gRPC requires at least one service.
+  if (services.cluster) builder.RegisterService(&cluster_service_);
+  if (!services.cluster)
+    builder.RegisterService(&placeholder_service_);  // gRPC requires at least one service.
   server_ = builder.BuildAndStart();
   SYNOD_CHECK(server_ != nullptr && port_ != 0) << "fake node failed to bind a port";
 }
 
 FakeNode::~FakeNode() {
-  EndViews({grpc::StatusCode::UNAVAILABLE, "node stopped by the test"});
+  EndViewStreams({grpc::StatusCode::UNAVAILABLE, "node stopped by the test"});
   server_->Shutdown(std::chrono::system_clock::now());
 }
 
@@ -44,28 +45,29 @@ void FakeNode::SetServing(bool serving) {
   server_->GetHealthCheckService()->SetServingStatus(serving);
 }
 
-void FakeNode::EndViews(grpc::Status status) {
+void FakeNode::EndViewStreams(grpc::Status status) {
   const absl::MutexLock lock(&mutex_);
-  end_ = std::move(status);
+  final_status_ = std::move(status);
 }
 
 grpc::Status FakeNode::ClusterService::WatchView(grpc::ServerContext* context,
                                                  const cluster::WatchViewRequest*,
                                                  grpc::ServerWriter<cluster::View>* writer) {
-  uint64_t sent = 0;
+  uint64_t sent_version = 0;
   while (!context->IsCancelled()) {
     cluster::View view;
     {
-      const auto changed = [this, &sent]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(node_->mutex_) {
-        return node_->end_ || node_->version_ != sent;
-      };
+      const auto has_changed = [this, &sent_version]()
+                                   ABSL_EXCLUSIVE_LOCKS_REQUIRED(node_->mutex_) {
+                                     return node_->final_status_ || node_->version_ != sent_version;
+                                   };
       const absl::MutexLock lock(&node_->mutex_);
-      node_->mutex_.AwaitWithTimeout(absl::Condition(&changed), absl::Milliseconds(50));
-      if (node_->end_) return *node_->end_;
-      sent = node_->version_;
+      node_->mutex_.AwaitWithTimeout(absl::Condition(&has_changed), absl::Milliseconds(50));
+      if (node_->final_status_) return *node_->final_status_;
+      sent_version = node_->version_;
       view = node_->view_;
     }
-    if (sent != 0 && !writer->Write(view)) break;
+    if (sent_version != 0 && !writer->Write(view)) break;
   }
   return grpc::Status::OK;
 }

@@ -38,7 +38,7 @@ class FakeNode {
   void SetView(const synod::cluster::v1::View& view);
   void SetServing(bool serving);
   // Ends all current and future view streams with `status`.
-  void EndViews(grpc::Status status);
+  void EndViewStreams(grpc::Status status);
 
  private:
   class ClusterService final : public synod::cluster::v1::Cluster::Service {
@@ -52,15 +52,16 @@ class FakeNode {
     FakeNode* const node_;
   };
 
-  ClusterService cluster_{this};
-  synod::balancer::v1::Admin::Service other_;
+  ClusterService cluster_service_{this};
+  synod::balancer::v1::Admin::Service placeholder_service_;
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
 
   absl::Mutex mutex_;
   synod::cluster::v1::View view_ ABSL_GUARDED_BY(mutex_);
   uint64_t version_ ABSL_GUARDED_BY(mutex_) = 0;
-  std::optional<grpc::Status> end_ ABSL_GUARDED_BY(mutex_);  // Final status of the view streams.
+  // Ends the view streams if set.
+  std::optional<grpc::Status> final_status_ ABSL_GUARDED_BY(mutex_);
 };
 
 // Starts nodes n1, n2, ... as members of cluster 0xc1. The cluster has no leader yet.

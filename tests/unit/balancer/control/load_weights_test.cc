@@ -23,10 +23,10 @@ class LoadWeightsTest : public ::testing::Test {
     observed.view->errors_per_second = errors;
   }
   // Advances time by `seconds`, with one report per backend per second, and returns the weights.
-  std::map<std::string, uint32_t> After(int seconds) {
+  std::map<std::string, uint32_t> WeightsAfter(int seconds) {
     for (int i = 0; i < seconds; ++i) {
       now_ += absl::Seconds(1);
-      for (auto& [address, observed] : observed_) observed.received_at = now_;
+      for (auto& [address, observed] : observed_) observed.view_receive_time = now_;
       weights_.Update(observed_, now_);
     }
     return weights_.weights();
@@ -37,42 +37,42 @@ class LoadWeightsTest : public ::testing::Test {
   absl::Duration now_ = absl::Hours(1);
 };
 
-TEST_F(LoadWeightsTest, EmptyDuringBlackout) {
+TEST_F(LoadWeightsTest, HasNoWeightsDuringBlackoutPeriod) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.5);
-  EXPECT_THAT(After(10), IsEmpty());
-  EXPECT_THAT(After(1), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
+  EXPECT_THAT(WeightsAfter(10), IsEmpty());
+  EXPECT_THAT(WeightsAfter(1), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
 }
 
 // gRFC A58: weight = qps / (utilization + eps / qps), where eps is errors per second.
 TEST_F(LoadWeightsTest, MatchesA58Formula) {
   Report("a", 100, 0.25);
   Report("b", 100, 0.75);
-  EXPECT_THAT(After(11), ElementsAre(Pair("a", 1500), Pair("b", 500)));
+  EXPECT_THAT(WeightsAfter(11), ElementsAre(Pair("a", 1500), Pair("b", 500)));
   Report("a", 100, 0.25, 50);  // The effective utilization is 0.25 + 0.5, the same as b's.
-  EXPECT_THAT(After(1), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
+  EXPECT_THAT(WeightsAfter(1), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
 }
 
 // An invalid report from one node must not affect the weights of the other nodes.
 TEST_F(LoadWeightsTest, IgnoresNonFiniteReports) {
   constexpr double kInfinity = std::numeric_limits<double>::infinity();
   constexpr double kNan = std::numeric_limits<double>::quiet_NaN();
-  for (const double bad : {kInfinity, kNan, -kInfinity}) {
+  for (const double non_finite_value : {kInfinity, kNan, -kInfinity}) {
     Report("a", 100, 0.25);
     Report("b", 100, 0.75);
-    Report("c", bad, 0.5, bad);
-    EXPECT_THAT(After(20), ElementsAre(Pair("a", 1500), Pair("b", 500))) << bad;
+    Report("c", non_finite_value, 0.5, non_finite_value);
+    EXPECT_THAT(WeightsAfter(20), ElementsAre(Pair("a", 1500), Pair("b", 500))) << non_finite_value;
   }
 }
 
 TEST_F(LoadWeightsTest, IgnoresChangesUpToFivePercent) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.5);
-  After(11);
+  WeightsAfter(11);
   Report("a", 108, 0.5);
-  EXPECT_THAT(After(1), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
+  EXPECT_THAT(WeightsAfter(1), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
   Report("a", 120, 0.5);
-  EXPECT_THAT(After(1), ElementsAre(Pair("a", 1091), Pair("b", 909)));
+  EXPECT_THAT(WeightsAfter(1), ElementsAre(Pair("a", 1091), Pair("b", 909)));
 }
 
 TEST_F(LoadWeightsTest, IgnoresReportsWithoutRequestsOrUtilization) {
@@ -80,30 +80,30 @@ TEST_F(LoadWeightsTest, IgnoresReportsWithoutRequestsOrUtilization) {
   Report("b", 100, 0.25);
   Report("c", 0, 0.5);
   Report("d", 100, -1);
-  EXPECT_THAT(After(11), ElementsAre(Pair("a", 667), Pair("b", 1333)));
+  EXPECT_THAT(WeightsAfter(11), ElementsAre(Pair("a", 667), Pair("b", 1333)));
 }
 
 TEST_F(LoadWeightsTest, RequiresAtLeastTwoWeights) {
   Report("a", 100, 0.5);
   Report("b", 0, 0);
-  EXPECT_THAT(After(20), IsEmpty());
+  EXPECT_THAT(WeightsAfter(20), IsEmpty());
 }
 
 TEST_F(LoadWeightsTest, RestartsBlackoutAfterReconnect) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.5);
-  After(20);
+  WeightsAfter(20);
   observed_["b"].connected = false;
-  EXPECT_THAT(After(1), IsEmpty());
+  EXPECT_THAT(WeightsAfter(1), IsEmpty());
   observed_["b"].connected = true;
-  EXPECT_THAT(After(9), IsEmpty());
-  EXPECT_THAT(After(3), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
+  EXPECT_THAT(WeightsAfter(9), IsEmpty());
+  EXPECT_THAT(WeightsAfter(3), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
 }
 
 TEST_F(LoadWeightsTest, ClampsToOnePercentAndTenTimesMean) {
   for (int i = 0; i < 19; ++i) Report(std::string(1, static_cast<char>('a' + i)), 1, 1);
   Report("z", 1e6, 1);
-  const auto weights = After(11);
+  const auto weights = WeightsAfter(11);
   EXPECT_EQ(weights.at("a"), 10);
   EXPECT_EQ(weights.at("z"), 10'000);
 }
@@ -111,7 +111,7 @@ TEST_F(LoadWeightsTest, ClampsToOnePercentAndTenTimesMean) {
 TEST_F(LoadWeightsTest, ExpiresAfterThreeMinutesWithoutReports) {
   Report("a", 100, 0.5);
   Report("b", 100, 0.5);
-  After(20);
+  WeightsAfter(20);
   now_ += absl::Seconds(181);
   weights_.Update(observed_, now_);
   EXPECT_THAT(weights_.weights(), IsEmpty());

@@ -11,7 +11,7 @@
 namespace synod::balancer {
 
 inline constexpr absl::Duration kNow = absl::Hours(5);
-inline constexpr uint64_t kCluster = 0xc1;
+inline constexpr uint64_t kClusterId = 0xc1;
 inline constexpr ClusterUuid kUuid(0xc1, 1);
 inline constexpr ClusterUuid kOtherUuid(0xbad, 1);
 
@@ -20,7 +20,7 @@ inline std::string AddressOfNode(uint64_t id) {
   return absl::StrCat("10.0.0.", id, ":2379");
 }
 
-inline Member MemberOf(uint64_t id) {
+inline Member MakeMember(uint64_t id) {
   Member member;
   member.id = id;
   member.name = absl::StrCat("n", id);
@@ -29,13 +29,13 @@ inline Member MemberOf(uint64_t id) {
 }
 
 // Returns the view of member `id` in a three-member cluster led by n2 with ballot 7.
-inline NodeView ViewOf(uint64_t id) {
+inline NodeView MakeNodeView(uint64_t id) {
   NodeView view;
-  view.cluster_id = kCluster;
+  view.cluster_id = kClusterId;
   view.cluster_uuid = kUuid;
   view.member_id = id;
   view.name = absl::StrCat("n", id);
-  view.members = {MemberOf(1), MemberOf(2), MemberOf(3)};
+  view.members = {MakeMember(1), MakeMember(2), MakeMember(3)};
   view.configuration_version = 1;
   view.leader_id = 2;
   view.leader_ballot = {7, 2};
@@ -44,16 +44,16 @@ inline NodeView ViewOf(uint64_t id) {
   return view;
 }
 
-inline ObservedBackend Reachable(NodeView view) {
+inline ObservedBackend ReachableBackend(NodeView view) {
   ObservedBackend observed;
   observed.connected = true;
   observed.health = Health::kServing;
   observed.view = std::move(view);
-  observed.received_at = kNow;
+  observed.view_receive_time = kNow;
   return observed;
 }
 
-inline ObservedBackend Unreachable() {
+inline ObservedBackend UnreachableBackend() {
   ObservedBackend observed;
   observed.error = "cannot be reached: Connection refused";
   return observed;
@@ -65,7 +65,8 @@ inline std::vector<std::string> ThreeSeeds() {
 
 inline ObservedBackends ThreeNodes() {
   ObservedBackends observed;
-  for (uint64_t id = 1; id <= 3; ++id) observed[AddressOfNode(id)] = Reachable(ViewOf(id));
+  for (uint64_t id = 1; id <= 3; ++id)
+    observed[AddressOfNode(id)] = ReachableBackend(MakeNodeView(id));
   return observed;
 }
 

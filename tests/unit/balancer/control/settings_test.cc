@@ -11,7 +11,7 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 using ::testing::Pair;
 
-std::string Error(const absl::Status& status) {
+std::string ErrorMessage(const absl::Status& status) {
   EXPECT_EQ(status.code(), absl::StatusCode::kInvalidArgument);
   return std::string(status.message());
 }
@@ -20,19 +20,20 @@ TEST(SettingsTest, ParsesSeedAddressesAndDnsName) {
   const auto list = ParseSeeds("b:2379, 10.0.0.1:2379,[::1]:1");
   ASSERT_TRUE(list.ok()) << list.status();
   EXPECT_THAT(list->addresses, ElementsAre("10.0.0.1:2379", "[::1]:1", "b:2379"));
-  EXPECT_FALSE(list->dns);
+  EXPECT_FALSE(list->dns_target);
 
   const auto dns = ParseSeeds("dns:///nodes.example:2379");
   ASSERT_TRUE(dns.ok()) << dns.status();
   EXPECT_THAT(dns->addresses, IsEmpty());
-  EXPECT_EQ(dns->dns->ToString(), "nodes.example:2379");
+  EXPECT_EQ(dns->dns_target->ToString(), "nodes.example:2379");
 }
 
 TEST(SettingsTest, RejectsInvalidSeeds) {
-  EXPECT_THAT(Error(ParseSeeds("a:1,b").status()), HasSubstr("\"b\""));
-  EXPECT_THAT(Error(ParseSeeds("a:1,,b:1").status()), HasSubstr("dns:///name:port"));
-  EXPECT_THAT(Error(ParseSeeds("a:0").status()), HasSubstr("port above 0"));
-  EXPECT_THAT(Error(ParseSeeds("a:1,b:1,a:1").status()), HasSubstr("\"a:1\" is listed twice"));
+  EXPECT_THAT(ErrorMessage(ParseSeeds("a:1,b").status()), HasSubstr("\"b\""));
+  EXPECT_THAT(ErrorMessage(ParseSeeds("a:1,,b:1").status()), HasSubstr("dns:///name:port"));
+  EXPECT_THAT(ErrorMessage(ParseSeeds("a:0").status()), HasSubstr("must have a nonzero port"));
+  EXPECT_THAT(ErrorMessage(ParseSeeds("a:1,b:1,a:1").status()),
+              HasSubstr("\"a:1\" is listed twice"));
   EXPECT_FALSE(ParseSeeds("dns:///nodes").ok());
   EXPECT_FALSE(ParseSeeds("").ok());
 }
@@ -43,38 +44,41 @@ TEST(SettingsTest, ParsesWeights) {
   EXPECT_THAT(*ParseWeights(""), IsEmpty());
   for (const char* text :
        {"n1", "n1=", "=5", "n1=-1", "n1=1.5", "n1=1001", "n1=5,", "n1=99999999999"}) {
-    EXPECT_THAT(Error(ParseWeights(text).status()), HasSubstr("name=N")) << text;
+    EXPECT_THAT(ErrorMessage(ParseWeights(text).status()), HasSubstr("name=N")) << text;
   }
-  EXPECT_THAT(Error(ParseWeights("n1=1,n1=2").status()), HasSubstr("duplicate weight"));
+  EXPECT_THAT(ErrorMessage(ParseWeights("n1=1,n1=2").status()), HasSubstr("duplicate weight"));
 }
 
-TEST(SettingsTest, UnknownWeightNameListsValidBackends) {
+TEST(SettingsTest, UnknownWeightNameErrorListsValidBackends) {
   EXPECT_TRUE(CheckWeightNames({{"n1", 1}}, {"n1", "n2"}).ok());
-  EXPECT_THAT(Error(CheckWeightNames({{"n1", 1}, {"n9", 1}}, {"n1", "n2"})),
+  EXPECT_THAT(ErrorMessage(CheckWeightNames({{"n1", 1}, {"n9", 1}}, {"n1", "n2"})),
               HasSubstr("\"n9\"; valid backends: n1, n2"));
 }
 
-TEST(SettingsTest, FileOverridesOnlyItsOwnKeys) {
+TEST(SettingsTest, FileOverridesOnlyKeysThatItContains) {
   Settings current{"performance", WriteRouting::kPolicy, {{"n1", 2}}};
-  const auto policy = WithFileValues(current, {{"policy", "random"}, {"listen", "elsewhere:1"}});
-  ASSERT_TRUE(policy.ok());
-  EXPECT_EQ(policy->policy, "random");
-  EXPECT_EQ(policy->write_routing, WriteRouting::kPolicy);
-  EXPECT_THAT(policy->weights, ElementsAre(Pair("n1", 2)));
+  const auto with_policy =
+      WithFileValues(current, {{"policy", "random"}, {"listen", "elsewhere:1"}});
+  ASSERT_TRUE(with_policy.ok());
+  EXPECT_EQ(with_policy->policy, "random");
+  EXPECT_EQ(with_policy->write_routing, WriteRouting::kPolicy);
+  EXPECT_THAT(with_policy->weights, ElementsAre(Pair("n1", 2)));
 
-  const auto rest = WithFileValues(current, {{"weights", "n2=7"}, {"write-routing", "leader"}});
-  ASSERT_TRUE(rest.ok());
-  EXPECT_EQ(rest->policy, "performance");
-  EXPECT_EQ(rest->write_routing, WriteRouting::kLeader);
-  EXPECT_THAT(rest->weights, ElementsAre(Pair("n2", 7)));
+  const auto with_other_keys =
+      WithFileValues(current, {{"weights", "n2=7"}, {"write-routing", "leader"}});
+  ASSERT_TRUE(with_other_keys.ok());
+  EXPECT_EQ(with_other_keys->policy, "performance");
+  EXPECT_EQ(with_other_keys->write_routing, WriteRouting::kLeader);
+  EXPECT_THAT(with_other_keys->weights, ElementsAre(Pair("n2", 7)));
 }
 
 TEST(SettingsTest, RejectsInvalidFileValues) {
   const Settings current;
-  EXPECT_THAT(Error(WithFileValues(current, {{"policy", "fastest"}}).status()),
+  EXPECT_THAT(ErrorMessage(WithFileValues(current, {{"policy", "fastest"}}).status()),
               HasSubstr("round_robin"));
-  EXPECT_THAT(Error(WithFileValues(current, {{"weights", "x"}}).status()), HasSubstr("name=N"));
-  EXPECT_THAT(Error(WithFileValues(current, {{"write-routing", "x"}}).status()),
+  EXPECT_THAT(ErrorMessage(WithFileValues(current, {{"weights", "x"}}).status()),
+              HasSubstr("name=N"));
+  EXPECT_THAT(ErrorMessage(WithFileValues(current, {{"write-routing", "x"}}).status()),
               HasSubstr("leader, policy"));
 }
 

@@ -51,10 +51,10 @@ TEST_F(ViewBuilderTest, HealthyClusterIsReadyWithLeader) {
     EXPECT_EQ(backend.role, BackendRole::kVoter);
     EXPECT_EQ(backend.applied_slot, 100);
   }
-  ASSERT_TRUE(view.leader);
-  EXPECT_EQ(view.backends[*view.leader].name, "n2");
+  ASSERT_TRUE(view.leader_index);
+  EXPECT_EQ(view.backends[*view.leader_index].name, "n2");
   EXPECT_EQ(view.leader_ballot_round, 7);
-  EXPECT_EQ(view.cluster_id, kCluster);
+  EXPECT_EQ(view.cluster_id, kClusterId);
 }
 
 // Writes are still routed to an unconfirmed leader, but it is not reported as the leader.
@@ -68,8 +68,8 @@ TEST_F(ViewBuilderTest, LeaderIsUnconfirmedWithoutQuorum) {
   observed(1).view->leader_id = 0;
   const View view = Build();
   EXPECT_EQ(view.ConfirmedLeader(), nullptr);
-  ASSERT_TRUE(view.leader);
-  EXPECT_EQ(view.backends[*view.leader].name, "n2");
+  ASSERT_TRUE(view.leader_index);
+  EXPECT_EQ(view.backends[*view.leader_index].name, "n2");
 }
 
 TEST_F(ViewBuilderTest, TakesAlarmsFromMostUpToDateNode) {
@@ -80,7 +80,7 @@ TEST_F(ViewBuilderTest, TakesAlarmsFromMostUpToDateNode) {
   EXPECT_THAT(Build().alarms, SizeIs(0)) << "the alarm was disarmed, and n2 lags";
 }
 
-TEST_F(ViewBuilderTest, StatesAndReasons) {
+TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
   struct Case {
     const char* name;
     std::function<void(ViewInputs&, ObservedBackend&)> change;
@@ -89,31 +89,34 @@ TEST_F(ViewBuilderTest, StatesAndReasons) {
     bool last_resort;
   };
   const Case cases[] = {
-      {"lost",
-       [](auto&, auto& f) {
-         f.connected = false;
-         f.error = "cannot be reached: X";
+      {"disconnected",
+       [](auto&, auto& node) {
+         node.connected = false;
+         node.error = "cannot be reached: X";
        },
        kConnecting, "cannot be reached: X", false},
-      {"unhealthy", [](auto&, auto& f) { f.health = Health::kNotServing; }, kUnhealthy,
+      {"unhealthy", [](auto&, auto& node) { node.health = Health::kNotServing; }, kUnhealthy,
        "NOT_SERVING", true},
-      {"health unknown", [](auto&, auto& f) { f.health = Health::kUnknown; }, kReady, "", false},
-      {"cut off", [](auto&, auto& f) { f.view->quorum_contact_age = absl::Seconds(4); }, kUnhealthy,
-       "no quorum", true},
-      {"silent", [](auto&, auto& f) { f.received_at = kNow - absl::Seconds(4); }, kUnhealthy,
-       "no quorum", true},
-      {"during an election", [](auto&, auto& f) { f.view->quorum_contact_age = absl::Seconds(2); },
-       kReady, "", false},
-      {"drained by name", [](auto& in, auto&) { in.desired.drained = {"n1"}; }, kDraining,
+      {"health unknown", [](auto&, auto& node) { node.health = Health::kUnknown; }, kReady, "",
+       false},
+      {"partitioned", [](auto&, auto& node) { node.view->quorum_contact_age = absl::Seconds(4); },
+       kUnhealthy, "no quorum", true},
+      {"stale view", [](auto&, auto& node) { node.view_receive_time = kNow - absl::Seconds(4); },
+       kUnhealthy, "no quorum", true},
+      {"during an election",
+       [](auto&, auto& node) { node.view->quorum_contact_age = absl::Seconds(2); }, kReady, "",
+       false},
+      {"drained by name", [](auto& inputs, auto&) { inputs.desired.drained = {"n1"}; }, kDraining,
        "administrator", false},
-      {"drained by address", [](auto& in, auto&) { in.desired.drained = {AddressOfNode(1)}; },
-       kDraining, "administrator", false},
-      {"ejected", [](auto& in, auto&) { in.ejected = {AddressOfNode(1)}; }, kEjected,
+      {"drained by address",
+       [](auto& inputs, auto&) { inputs.desired.drained = {AddressOfNode(1)}; }, kDraining,
+       "administrator", false},
+      {"ejected", [](auto& inputs, auto&) { inputs.ejected = {AddressOfNode(1)}; }, kEjected,
        "consecutive failures", false},
-      {"ejected and lost",
-       [](auto& in, auto& f) {
-         in.ejected = {AddressOfNode(1)};
-         f.connected = false;
+      {"ejected and disconnected",
+       [](auto& inputs, auto& node) {
+         inputs.ejected = {AddressOfNode(1)};
+         node.connected = false;
        },
        kConnecting, "not connected", false},
   };
@@ -129,14 +132,14 @@ TEST_F(ViewBuilderTest, StatesAndReasons) {
     const Backend& backend = Find(view, "n1");
     EXPECT_EQ(backend.state, c.state);
     EXPECT_THAT(backend.reason, HasSubstr(c.reason));
-    EXPECT_EQ(backend.last_resort, c.last_resort);
+    EXPECT_EQ(backend.is_last_resort, c.last_resort);
     EXPECT_EQ(Find(view, "n2").state, kReady);
   }
 }
 
 TEST_F(ViewBuilderTest, ListsSeedsBeforeFirstView) {
   for (uint64_t id = 1; id <= 3; ++id) observed(id) = ObservedBackend();
-  observed(2) = Unreachable();
+  observed(2) = UnreachableBackend();
   observed(3).connected = true;
   observed(3).has_cluster_service = false;
   const View view = Build();
@@ -145,47 +148,48 @@ TEST_F(ViewBuilderTest, ListsSeedsBeforeFirstView) {
   EXPECT_THAT(view.backends[1].reason, HasSubstr("refused"));
   EXPECT_EQ(view.backends[2].state, kUnhealthy);
   EXPECT_THAT(view.backends[2].reason, HasSubstr("--generic"));
-  EXPECT_FALSE(view.leader);
+  EXPECT_FALSE(view.leader_index);
 }
 
 TEST_F(ViewBuilderTest, AddsDiscoveredAndDropsRemovedMembers) {
   inputs_.desired.seeds = {AddressOfNode(1)};
-  inputs_.observed = {{AddressOfNode(1), Reachable(ViewOf(1))}};
+  inputs_.observed = {{AddressOfNode(1), ReachableBackend(MakeNodeView(1))}};
   EXPECT_THAT(NamesOf(Build()), ElementsAre("n1", "n2", "n3"));
   observed(1).view->configuration_version = 2;
-  observed(1).view->members = {MemberOf(1), MemberOf(3), MemberOf(4)};
+  observed(1).view->members = {MakeMember(1), MakeMember(3), MakeMember(4)};
   const View view = Build();
   EXPECT_THAT(NamesOf(view), ElementsAre("n1", "n3", "n4"));
-  EXPECT_FALSE(view.leader);  // n2 is gone and no new leader is known.
+  EXPECT_FALSE(view.leader_index);  // n2 is gone and no new leader is known.
 }
 
 TEST_F(ViewBuilderTest, ReportsNonVotingRole) {
-  Member non_voting = MemberOf(4);
-  non_voting.non_voting = true;
+  Member non_voting_member = MakeMember(4);
+  non_voting_member.non_voting = true;
   observed(1).view->configuration_version = 2;
-  observed(1).view->members.push_back(non_voting);
-  inputs_.observed[AddressOfNode(4)] = Reachable(ViewOf(4));
+  observed(1).view->members.push_back(non_voting_member);
+  inputs_.observed[AddressOfNode(4)] = ReachableBackend(MakeNodeView(4));
   const View view = Build();
   EXPECT_EQ(Find(view, "n4").role, BackendRole::kNonVoting);
-  EXPECT_EQ(MinimumInUse(view), 2);
+  EXPECT_EQ(MinActiveBackends(view), 2);
 }
 
 TEST_F(ViewBuilderTest, ExcludesNodeOfAnotherClusterWithReason) {
   observed(3).view->cluster_uuid = kOtherUuid;
-  observed(3).view->members = {MemberOf(3)};
+  observed(3).view->members = {MakeMember(3)};
   inputs_.desired.drained = {AddressOfNode(3)};
   const View view = Build();
-  const Backend& outsider = Find(view, AddressOfNode(3));
-  EXPECT_EQ(outsider.state, kUnhealthy);
-  EXPECT_THAT(outsider.reason, HasSubstr(absl::StrCat("belongs to cluster ", kOtherUuid.ToString(),
-                                                      ", not to ", kUuid.ToString())));
-  EXPECT_FALSE(outsider.last_resort);
+  const Backend& foreign_backend = Find(view, AddressOfNode(3));
+  EXPECT_EQ(foreign_backend.state, kUnhealthy);
+  EXPECT_THAT(foreign_backend.reason,
+              HasSubstr(absl::StrCat("belongs to cluster ", kOtherUuid.ToString(), ", not to ",
+                                     kUuid.ToString())));
+  EXPECT_FALSE(foreign_backend.is_last_resort);
 
   inputs_.desired.seeds.push_back("10.9.9.9:2379");
   inputs_.observed["10.9.9.9:2379"] = observed(3);
-  const View wider = Build();
-  EXPECT_EQ(Find(wider, "10.9.9.9:2379").role, BackendRole::kNonMember);
-  EXPECT_EQ(MinimumInUse(wider), 2);
+  const View view_with_extra_seed = Build();
+  EXPECT_EQ(Find(view_with_extra_seed, "10.9.9.9:2379").role, BackendRole::kNonMember);
+  EXPECT_EQ(MinActiveBackends(view_with_extra_seed), 2);
 }
 
 TEST_F(ViewBuilderTest, UsesNoBackendWhileSeedsDisagree) {
@@ -197,32 +201,32 @@ TEST_F(ViewBuilderTest, UsesNoBackendWhileSeedsDisagree) {
   EXPECT_THAT(Find(view, "n3").reason, HasSubstr("has no cluster UUID yet"));
   for (const Backend& backend : view.backends) {
     EXPECT_NE(backend.state, kReady) << backend.name;
-    EXPECT_FALSE(backend.last_resort) << backend.name;
+    EXPECT_FALSE(backend.is_last_resort) << backend.name;
   }
 }
 
 TEST_F(ViewBuilderTest, DeduplicatesAddressesOfOneMember) {
   inputs_.desired.seeds = {"localhost:1", "localhost:2", "localhost:3"};
   inputs_.observed.clear();
-  inputs_.observed["localhost:1"] = Reachable(ViewOf(1));
-  inputs_.observed["localhost:2"] = Reachable(ViewOf(2));
-  inputs_.observed["localhost:3"] = Unreachable();
+  inputs_.observed["localhost:1"] = ReachableBackend(MakeNodeView(1));
+  inputs_.observed["localhost:2"] = ReachableBackend(MakeNodeView(2));
+  inputs_.observed["localhost:3"] = UnreachableBackend();
   const View view = Build();
   EXPECT_EQ(Find(view, "n1").address, "localhost:1");
   EXPECT_EQ(Find(view, "n3").address, AddressOfNode(3));
   EXPECT_EQ(Find(view, "localhost:3").role, BackendRole::kNonMember);
-  EXPECT_EQ(MinimumInUse(view), 2);
-  inputs_.observed["localhost:3"] = Reachable(ViewOf(3));
+  EXPECT_EQ(MinActiveBackends(view), 2);
+  inputs_.observed["localhost:3"] = ReachableBackend(MakeNodeView(3));
   EXPECT_THAT(Build().backends, SizeIs(3));
 }
 
 TEST_F(ViewBuilderTest, UnreachableSeedStandsInForVoterWithoutAddress) {
-  observed(3) = Unreachable();
+  observed(3) = UnreachableBackend();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();
   const View view = Build();
   EXPECT_EQ(Find(view, AddressOfNode(3)).role, BackendRole::kVoter);
   EXPECT_EQ(Find(view, AddressOfNode(3)).state, kConnecting);
-  EXPECT_EQ(MinimumInUse(view), 2);
+  EXPECT_EQ(MinActiveBackends(view), 2);
   inputs_.desired.seeds.push_back("10.9.9.9:2379");
   EXPECT_EQ(Find(Build(), "10.9.9.9:2379").role, BackendRole::kNonMember);
 }
@@ -261,12 +265,12 @@ TEST_F(ViewBuilderTest, GenericModeUsesEveryReachableSeed) {
   const View view = BuildView(inputs_);
   EXPECT_EQ(view.backends[0].state, kReady);
   EXPECT_EQ(view.backends[1].state, kUnhealthy);
-  EXPECT_FALSE(view.backends[1].last_resort);
+  EXPECT_FALSE(view.backends[1].is_last_resort);
   EXPECT_EQ(view.backends[2].state, kConnecting);
-  EXPECT_FALSE(view.backends[2].last_resort);
+  EXPECT_FALSE(view.backends[2].is_last_resort);
   EXPECT_TRUE(view.generic);
   observed(3).timed_out = true;
-  EXPECT_TRUE(BuildView(inputs_).backends[2].last_resort)
+  EXPECT_TRUE(BuildView(inputs_).backends[2].is_last_resort)
       << "calls may succeed although health checks time out";
 }
 
@@ -277,29 +281,29 @@ TEST_F(ViewBuilderTest, SameForRoutingIgnoresSlotsAndAges) {
   const View before = Build();
   observed(1).view->applied_slot = 101;
   inputs_.now += absl::Milliseconds(500);
-  EXPECT_TRUE(SameForRouting(before, Build()));
+  EXPECT_TRUE(HasSameRouting(before, Build()));
   inputs_.desired.settings.policy = "random";
-  EXPECT_FALSE(SameForRouting(before, Build()));
+  EXPECT_FALSE(HasSameRouting(before, Build()));
   inputs_.desired.settings = {};
   observed(1).health = Health::kNotServing;
-  EXPECT_FALSE(SameForRouting(before, Build()));
+  EXPECT_FALSE(HasSameRouting(before, Build()));
 }
 
 TEST_F(ViewBuilderTest, BackendNamesIncludeNamesAndAddresses) {
   inputs_.desired.seeds = {AddressOfNode(1)};
-  inputs_.observed = {{AddressOfNode(1), Reachable(ViewOf(1))}};
+  inputs_.observed = {{AddressOfNode(1), ReachableBackend(MakeNodeView(1))}};
   EXPECT_THAT(BackendNames(Build()),
               ElementsAre(AddressOfNode(1), AddressOfNode(2), AddressOfNode(3), "n1", "n2", "n3"));
 }
 
 // A node that is down must not prevent the balancer from starting with valid weights.
 TEST_F(ViewBuilderTest, AllowsWeightForMemberWithoutAddress) {
-  observed(3) = Unreachable();
+  observed(3) = UnreachableBackend();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();
   const View view = Build();
   EXPECT_THAT(BackendNames(view), Not(Contains("n3")));
-  EXPECT_TRUE(CheckWeightNames({{"n1", 5}, {"n2", 3}, {"n3", 1}}, WeightNames(view)).ok());
-  EXPECT_FALSE(CheckWeightNames({{"n4", 1}}, WeightNames(view)).ok());
+  EXPECT_TRUE(CheckWeightNames({{"n1", 5}, {"n2", 3}, {"n3", 1}}, ValidWeightNames(view)).ok());
+  EXPECT_FALSE(CheckWeightNames({{"n4", 1}}, ValidWeightNames(view)).ok());
 }
 
 }  // namespace

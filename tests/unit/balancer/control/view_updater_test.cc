@@ -12,10 +12,10 @@ class ViewUpdaterTest : public ::testing::Test {
  protected:
   std::shared_ptr<const View> Update() {
     now_ += absl::Milliseconds(50);
-    for (auto& [address, observed] : observed_) observed.received_at = now_;
+    for (auto& [address, observed] : observed_) observed.view_receive_time = now_;
     return updater_.Update(desired_, observed_, now_);
   }
-  static const Backend& Of(const View& view, uint64_t id) { return view.backends[id - 1]; }
+  static const Backend& BackendOf(const View& view, uint64_t id) { return view.backends[id - 1]; }
 
   DesiredState desired_{.settings = {}, .seeds = ThreeSeeds(), .drained = {}};
   ObservedBackends observed_ = ThreeNodes();
@@ -26,10 +26,10 @@ class ViewUpdaterTest : public ::testing::Test {
 TEST_F(ViewUpdaterTest, VersionIncreasesOnlyOnRoutingChange) {
   EXPECT_EQ(Update()->version, 1);
   observed_[AddressOfNode(1)].view->applied_slot = 200;
-  const auto moved = Update();
-  EXPECT_EQ(moved->version, 1);
-  EXPECT_EQ(Of(*moved, 1).applied_slot, 200);
-  observed_[AddressOfNode(1)] = Unreachable();
+  const auto advanced_view = Update();
+  EXPECT_EQ(advanced_view->version, 1);
+  EXPECT_EQ(BackendOf(*advanced_view, 1).applied_slot, 200);
+  observed_[AddressOfNode(1)] = UnreachableBackend();
   EXPECT_EQ(Update()->version, 2);
   EXPECT_EQ(Update()->version, 2);
 }
@@ -37,41 +37,43 @@ TEST_F(ViewUpdaterTest, VersionIncreasesOnlyOnRoutingChange) {
 TEST_F(ViewUpdaterTest, StaleBallotDoesNotRestoreOldLeader) {
   observed_[AddressOfNode(3)].view->leader_id = 3;
   observed_[AddressOfNode(3)].view->leader_ballot = {8, 3};
-  EXPECT_EQ(Update()->leader, 2);
-  observed_[AddressOfNode(3)] = Unreachable();
-  EXPECT_EQ(Update()->leader, 2) << "n1 and n2 still report ballot 7";
+  EXPECT_EQ(Update()->leader_index, 2);
+  observed_[AddressOfNode(3)] = UnreachableBackend();
+  EXPECT_EQ(Update()->leader_index, 2) << "n1 and n2 still report ballot 7";
 }
 
 TEST_F(ViewUpdaterTest, StatsAndEjectionsPersistAcrossViews) {
-  const auto first = Update();
-  Of(*first, 1).stats->consecutive_failures = Ejection::kConsecutiveFailures;
+  const auto first_view = Update();
+  BackendOf(*first_view, 1).stats->consecutive_failures =
+      OutlierDetector::kConsecutiveFailureThreshold;
   Update();
-  const auto ejected = Update();
-  EXPECT_EQ(Of(*ejected, 1).stats, Of(*first, 1).stats);
-  EXPECT_EQ(Of(*ejected, 1).state, BackendState::kEjected);
-  EXPECT_EQ(ejected->version, first->version + 1);
-  now_ += Ejection::kBaseTime;
-  EXPECT_EQ(Of(*Update(), 1).state, BackendState::kEjected)
-      << "the end of the ejection shows in the next view";
-  EXPECT_EQ(Of(*Update(), 1).state, BackendState::kReady);
+  const auto view_with_ejection = Update();
+  EXPECT_EQ(BackendOf(*view_with_ejection, 1).stats, BackendOf(*first_view, 1).stats);
+  EXPECT_EQ(BackendOf(*view_with_ejection, 1).state, BackendState::kEjected);
+  EXPECT_EQ(view_with_ejection->version, first_view->version + 1);
+  now_ += OutlierDetector::kBaseEjectionTime;
+  EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kEjected)
+      << "the backend is not restored until the next view";
+  EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kReady);
 }
 
 TEST_F(ViewUpdaterTest, ResetsFailuresOnReconnect) {
   Update();
-  const ObservedBackend before = observed_[AddressOfNode(1)];
-  observed_[AddressOfNode(1)] = Unreachable();
-  Of(*Update(), 1).stats->consecutive_failures = Ejection::kConsecutiveFailures;
-  observed_[AddressOfNode(1)] = before;
-  EXPECT_EQ(Of(*Update(), 1).state, BackendState::kReady);
-  const auto later = Update();
-  EXPECT_EQ(Of(*later, 1).state, BackendState::kReady);
-  EXPECT_EQ(Of(*later, 1).stats->consecutive_failures, 0);
+  const ObservedBackend reachable_backend = observed_[AddressOfNode(1)];
+  observed_[AddressOfNode(1)] = UnreachableBackend();
+  BackendOf(*Update(), 1).stats->consecutive_failures =
+      OutlierDetector::kConsecutiveFailureThreshold;
+  observed_[AddressOfNode(1)] = reachable_backend;
+  EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kReady);
+  const auto later_view = Update();
+  EXPECT_EQ(BackendOf(*later_view, 1).state, BackendState::kReady);
+  EXPECT_EQ(BackendOf(*later_view, 1).stats->consecutive_failures, 0);
 }
 
 TEST_F(ViewUpdaterTest, DrainTakesEffectImmediately) {
   Update();
   desired_.drained.insert("n2");
-  EXPECT_EQ(Of(*Update(), 2).state, BackendState::kDraining);
+  EXPECT_EQ(BackendOf(*Update(), 2).state, BackendState::kDraining);
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Tests that the proxy never lets a call cross from one cluster to another.
+// Tests that the proxy never forwards a call to a cluster other than the one on which it started.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -9,20 +9,20 @@ namespace {
 
 TEST(ProxyClusterUuidTest, TagsRequestsWithUuidAndAbortsOnClusterChange) {
   test::RawListener listener;
-  TestProxy proxy({listener.address()}, {}, kCluster);
+  TestProxy proxy({listener.address()}, {}, kClusterMode);
   proxy.SetCluster("first", {listener.address()});
-  const auto client = Settle(proxy);
+  const auto client = SyncWithProxy(proxy);
   const int32_t id = client->Request(
       GrpcRequest("/etcdserverpb.Watch/Watch", {{"synod-cluster", "forged"}}), "", /*end=*/false);
   client->Step(0);
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
   ASSERT_TRUE(test::RunUntil({client.get(), backend.get()},
-                             [&] { return backend->stream(1).have_headers; }));
+                             [&] { return backend->stream(1).has_headers; }));
   EXPECT_EQ(backend->stream(1).Header("synod-cluster"), "first");
   backend->Respond(1, GrpcResponse(), /*end=*/false);
   ASSERT_TRUE(test::RunUntil({client.get(), backend.get()},
-                             [&] { return client->stream(id).have_headers; }));
+                             [&] { return client->stream(id).has_headers; }));
 
   proxy.SetCluster("second", {listener.address()});
   ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
@@ -34,9 +34,9 @@ TEST(ProxyClusterUuidTest, TagsRequestsWithUuidAndAbortsOnClusterChange) {
 TEST(ProxyClusterUuidTest, DoesNotRetryInAnotherCluster) {
   test::RawListener old_member;
   test::RawListener new_member;
-  TestProxy proxy({old_member.address()}, {}, kCluster);
+  TestProxy proxy({old_member.address()}, {}, kClusterMode);
   proxy.SetCluster("first", {old_member.address()});
-  const auto client = Settle(proxy);
+  const auto client = SyncWithProxy(proxy);
   const int32_t id = client->Request(
       GrpcRequest("/etcdserverpb.KV/Put", {{"synod-request-id", "1/x"}}), std::string(5, '\0'));
   client->Step(0);

@@ -35,21 +35,21 @@ class FaultAttributionTest : public ::testing::Test {
 
   BackendStats& stats() { return proxy_.stats(listener_.address()); }
   bool HasReadLatency() {
-    return stats().of(MethodClass::kRead).latency.Estimate(absl::ZeroDuration()).has_value();
+    return stats().ForClass(MethodClass::kRead).latency.Estimate(absl::ZeroDuration()).has_value();
   }
 
   test::RawListener listener_;
-  TestProxy proxy_{{listener_.address()}, {}, kCluster};
+  TestProxy proxy_{{listener_.address()}, {}, kClusterMode};
   std::unique_ptr<test::RawPeer> client_ = test::RawPeer::Connect(proxy_.port());
   std::unique_ptr<test::RawPeer> backend_;
 };
 
-TEST_F(FaultAttributionTest, UsesOutcomeNotMessageText) {
+TEST_F(FaultAttributionTest, UsesOutcomeHeaderRatherThanErrorMessage) {
   test::Headers response = GrpcResponse();
   response.insert(response.end(), {{"grpc-status", "14"},
                                    {"grpc-message", "etcdserver: server stopped"},
                                    {"synod-outcome", "unknown;reason=deadline;fault=client"}});
-  const int32_t id = Send(GrpcRequest(kWrite));
+  const int32_t id = Send(GrpcRequest(kWritePath));
   backend_->Respond(id, response, /*end=*/true);
   AwaitIdle();
   EXPECT_EQ(stats().failures_total.load(), 0u);
@@ -57,7 +57,7 @@ TEST_F(FaultAttributionTest, UsesOutcomeNotMessageText) {
 
 TEST_F(FaultAttributionTest, IgnoresHttpErrorsCausedByRequest) {
   for (const char* status : {"405", "500", "501"}) {
-    const int32_t id = Send(GrpcRequest(kRead));
+    const int32_t id = Send(GrpcRequest(kReadPath));
     backend_->Respond(id, {{":status", status}}, /*end=*/true);
     AwaitIdle();
     EXPECT_EQ(stats().failures_total.load(), 0u) << status;
@@ -67,9 +67,9 @@ TEST_F(FaultAttributionTest, IgnoresHttpErrorsCausedByRequest) {
 
 TEST_F(FaultAttributionTest, IgnoresResetsOfSlowReaders) {
   for (const uint32_t code : {NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM}) {
-    const int32_t id = Send(GrpcRequest(kRead));
+    const int32_t id = Send(GrpcRequest(kReadPath));
     backend_->Respond(id, GrpcResponse(), /*end=*/false);
-    ASSERT_TRUE(Run([&] { return client_->stream(id).have_headers; }));
+    ASSERT_TRUE(Run([&] { return client_->stream(id).has_headers; }));
     backend_->Reset(id, code);
     AwaitIdle();
   }
@@ -78,8 +78,8 @@ TEST_F(FaultAttributionTest, IgnoresResetsOfSlowReaders) {
 
 TEST_F(FaultAttributionTest, IncompleteRequestCountsAsNeitherLatencyNorTimeout) {
   for (int i = 0; i < 6; ++i) {
-    const int32_t id = Send(GrpcRequest(kRead, {{"grpc-timeout", "2S"}}), /*end=*/false);
-    EXPECT_EQ(stats().of(MethodClass::kRead).waiting.Sum(), 0u);
+    const int32_t id = Send(GrpcRequest(kReadPath, {{"grpc-timeout", "2S"}}), /*end=*/false);
+    EXPECT_EQ(stats().ForClass(MethodClass::kRead).awaiting_response.Sum(), 0u);
     Advance(absl::Seconds(2));
     client_->Reset(id, NGHTTP2_CANCEL);
     AwaitIdle();

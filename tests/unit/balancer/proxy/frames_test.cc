@@ -31,7 +31,7 @@ class FramesTest : public ::testing::Test {
       backend_ = listener_.Accept(backend_options_);
       ASSERT_NE(backend_, nullptr);
     }
-    ASSERT_TRUE(Run([&] { return backend_->stream(id).have_headers; }));
+    ASSERT_TRUE(Run([&] { return backend_->stream(id).has_headers; }));
   }
 
   bool Run(const std::function<bool()>& done) {
@@ -52,16 +52,17 @@ TEST_F(FramesTest, ForwardsRequestHeadersUnchanged) {
   client_->Request(headers, "body");
   AwaitRequest(1);
   EXPECT_EQ(backend_->stream(1).Header("grpc-timeout").back(), 'u');
-  test::Headers seen = backend_->stream(1).headers;
-  std::erase_if(seen, [](const auto& header) { return header.first == "grpc-timeout"; });
+  test::Headers actual = backend_->stream(1).headers;
+  std::erase_if(actual, [](const auto& header) { return header.first == "grpc-timeout"; });
   test::Headers expected = headers;
   std::erase_if(expected, [](const auto& header) { return header.first == "grpc-timeout"; });
-  EXPECT_EQ(seen, expected);
+  EXPECT_EQ(actual, expected);
   ASSERT_TRUE(Run([&] { return backend_->stream(1).ended; }));
   EXPECT_EQ(backend_->stream(1).data, "body");
 }
 
-// Version 3.5.0 of etcd's Go client sends the first value. Other clients send unusual values too.
+// Version 3.5.0 of etcd's Go client sends the first :authority value below. Other clients also send
+// unusual values.
 TEST_F(FramesTest, ForwardsAnyAuthorityUnchanged) {
   Connect();
   int32_t id = 1;
@@ -81,19 +82,19 @@ TEST_F(FramesTest, ForwardsAnyAuthorityUnchanged) {
 
 TEST_F(FramesTest, PreservesWhitespaceInMetadata) {
   Connect();
-  const test::Headers spaced = {{"x-first", " a"}, {"x-last", "b "}, {"x-only", " "}};
-  client_->Request(GrpcRequest("/a.B/C", spaced));
+  const test::Headers padded_headers = {{"x-first", " a"}, {"x-last", "b "}, {"x-only", " "}};
+  client_->Request(GrpcRequest("/a.B/C", padded_headers));
   AwaitRequest(1);
-  EXPECT_EQ(backend_->stream(1).headers, GrpcRequest("/a.B/C", spaced));
+  EXPECT_EQ(backend_->stream(1).headers, GrpcRequest("/a.B/C", padded_headers));
   test::Headers headers = GrpcResponse();
-  headers.insert(headers.end(), spaced.begin(), spaced.end());
+  headers.insert(headers.end(), padded_headers.begin(), padded_headers.end());
   const test::Headers trailers = {{"grpc-status", "2"}, {"grpc-message", "cannot open: "}};
   backend_->Respond(1, headers, /*end=*/false);
   backend_->SendTrailers(1, trailers);
   ASSERT_TRUE(Run([&] { return client_->stream(1).closed; }));
   EXPECT_EQ(client_->stream(1).headers, headers);
   EXPECT_EQ(client_->stream(1).trailers, trailers);
-  Settle(*proxy_);
+  SyncWithProxy(*proxy_);
   EXPECT_EQ(proxy_->stats(listener_.address()).failures_total.load(), 0u);
 }
 
@@ -101,7 +102,7 @@ TEST_F(FramesTest, InterimResponsesAreDropped) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"));
   AwaitRequest(1);
-  backend_->Interim(1, {{":status", "103"}, {"link", "</x>"}});
+  backend_->SendInterimResponse(1, {{":status", "103"}, {"link", "</x>"}});
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
   backend_->SendTrailers(1, {{"grpc-status", "0"}});
   ASSERT_TRUE(Run([&] { return client_->stream(1).ended; }));
@@ -109,7 +110,7 @@ TEST_F(FramesTest, InterimResponsesAreDropped) {
   EXPECT_EQ(client_->stream(1).Trailer("grpc-status"), "0");
 }
 
-TEST_F(FramesTest, TrailersOnlyStaysOneHeaderSection) {
+TEST_F(FramesTest, PreservesTrailersOnlyResponse) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"), "x");
   AwaitRequest(1);
@@ -122,7 +123,7 @@ TEST_F(FramesTest, TrailersOnlyStaysOneHeaderSection) {
   EXPECT_TRUE(client_->stream(1).trailers.empty());
 }
 
-TEST_F(FramesTest, EitherSideMayEndFirst) {
+TEST_F(FramesTest, EitherSideMayHalfCloseFirst) {
   Connect();
   // The client half-closes first, and the backend keeps sending.
   client_->Request(GrpcRequest("/a.B/C"), "all");
@@ -183,7 +184,7 @@ TEST_F(FramesTest, ForwardsResetsInBothDirections) {
   backend_->Reset(3, NGHTTP2_ENHANCE_YOUR_CALM);
   ASSERT_TRUE(Run([&] { return client_->stream(3).closed; }));
   EXPECT_EQ(client_->stream(3).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
-  Settle(*proxy_);
+  SyncWithProxy(*proxy_);
   EXPECT_EQ(proxy_->stats(listener_.address()).in_flight(), 0u);
 }
 
@@ -212,7 +213,7 @@ TEST_F(FramesTest, NoErrorResetCancelsIncompleteResponse) {
   client_->Reset(1, NGHTTP2_NO_ERROR);
   ASSERT_TRUE(Run([&] { return backend_->stream(1).reset_code.has_value(); }));
   EXPECT_EQ(backend_->stream(1).reset_code, NGHTTP2_CANCEL);
-  Settle(*proxy_);
+  SyncWithProxy(*proxy_);
   EXPECT_EQ(proxy_->stats(listener_.address()).in_flight(), 0u);
   EXPECT_EQ((*proxy_)->counters().calls.open, 0u);
 }
@@ -227,20 +228,21 @@ TEST_F(FramesTest, ClientDisconnectResetsBackendStreams) {
   ASSERT_TRUE(RunUntil({backend_.get()}, [&] {
     return backend_->stream(1).reset_code.has_value() && backend_->stream(3).reset_code.has_value();
   }));
-  const auto probe = Settle(*proxy_);
+  const auto probe = SyncWithProxy(*proxy_);
   EXPECT_EQ(proxy_->stats(listener_.address()).in_flight(), 0u);
-  EXPECT_EQ((*proxy_)->counters().connections.open, 1u) << "only the probe connection";
+  EXPECT_EQ((*proxy_)->counters().connections.open, 1u)
+      << "only the probe connection must remain open";
 }
 
 TEST_F(FramesTest, ForwardsLargeTrailersAndReportsOversizedOnes) {
   Connect();
-  const std::string large(15'000, 'd');
+  const std::string large_value(15'000, 'd');
   client_->Request(GrpcRequest("/a.B/C"));
   AwaitRequest(1);
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
-  backend_->SendTrailers(1, {{"grpc-status", "9"}, {"details", large}});
+  backend_->SendTrailers(1, {{"grpc-status", "9"}, {"details", large_value}});
   ASSERT_TRUE(Run([&] { return client_->stream(1).ended; }));
-  EXPECT_EQ(client_->stream(1).Trailer("details"), large);
+  EXPECT_EQ(client_->stream(1).Trailer("details"), large_value);
 
   client_->Request(GrpcRequest("/a.B/C"));
   AwaitRequest(3);
@@ -265,35 +267,35 @@ TEST_F(FramesTest, RejectsOversizedRequestHeaders) {
 
 // A stalled reader consumes only its own flow control windows and does not block other streams.
 TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
-  Connect({}, {.auto_window = false});
-  constexpr size_t kBody = 10 << 20;
+  Connect({}, {.auto_window_update = false});
+  constexpr size_t kBodyBytes = 10 << 20;
   client_->Request(GrpcRequest("/a.B/Slow"));
   AwaitRequest(1);
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
-  backend_->Send(1, std::string(kBody, 's'), /*end=*/true);
+  backend_->Send(1, std::string(kBodyBytes, 's'), /*end=*/true);
   // The backend can send only enough to fill the client's window (64 KiB) and the proxy's window
   // (64 KiB).
-  constexpr size_t kWindow = 65'535;
-  ASSERT_TRUE(Run([&] { return client_->stream(1).data.size() == kWindow; }));
+  constexpr size_t kWindowBytes = 65'535;
+  ASSERT_TRUE(Run([&] { return client_->stream(1).data.size() == kWindowBytes; }));
   for (int i = 0; i < 50; ++i) {
     client_->Step(1);
     backend_->Step(1);
   }
-  EXPECT_GT(backend_->bytes_unsent(1), kBody - kWindow - (64 << 10) - 1);
+  EXPECT_GT(backend_->bytes_unsent(1), kBodyBytes - kWindowBytes - (64 << 10) - 1);
 
   // The client's connection-level window is exhausted by now, so the client must extend it.
-  client_->GrantConnection(1 << 20);
+  client_->IncreaseConnectionWindow(1 << 20);
   client_->Request(GrpcRequest("/a.B/Quick"));
   AwaitRequest(3);
   backend_->Respond(3, GrpcResponse(), /*end=*/false);
   backend_->Send(3, "quick", /*end=*/true);
   ASSERT_TRUE(Run([&] { return client_->stream(3).ended; }));
   EXPECT_EQ(client_->stream(3).data, "quick");
-  EXPECT_EQ(client_->stream(1).data.size(), kWindow);
+  EXPECT_EQ(client_->stream(1).data.size(), kWindowBytes);
 }
 
 TEST_F(FramesTest, SlowReadersDoNotStallBackendConnection) {
-  Connect({.connection_buffer_bytes = 256 << 10}, {.auto_window = false});
+  Connect({.connection_buffer_bytes = 256 << 10}, {.auto_window_update = false});
   // Sixteen streams hold 1 MiB, four times the connection's window.
   for (int i = 0; i < 16; ++i) client_->Request(GrpcRequest("/a.B/Slow"));
   AwaitRequest(31);
@@ -302,26 +304,26 @@ TEST_F(FramesTest, SlowReadersDoNotStallBackendConnection) {
     backend_->Send(id, std::string(64 << 10, 's'), /*end=*/false);
   }
   ASSERT_TRUE(Run([&] {
-    size_t unsent = 0;
-    for (int32_t id = 1; id <= 31; id += 2) unsent += backend_->bytes_unsent(id);
-    return unsent == 0;
+    size_t unsent_bytes = 0;
+    for (int32_t id = 1; id <= 31; id += 2) unsent_bytes += backend_->bytes_unsent(id);
+    return unsent_bytes == 0;
   }));
-  auto other = RawPeer::Connect(proxy_->port());
-  other->Request(GrpcRequest("/a.B/Quick"));
-  ASSERT_TRUE(
-      RunUntil({other.get(), backend_.get()}, [&] { return backend_->stream(33).have_headers; }));
+  auto other_client = RawPeer::Connect(proxy_->port());
+  other_client->Request(GrpcRequest("/a.B/Quick"));
+  ASSERT_TRUE(RunUntil({other_client.get(), backend_.get()},
+                       [&] { return backend_->stream(33).has_headers; }));
   backend_->Respond(33, GrpcResponse(), /*end=*/false);
   backend_->Send(33, "quick", /*end=*/true);
-  ASSERT_TRUE(
-      RunUntil({other.get(), backend_.get()}, [&] { return other->stream(1).data == "quick"; }));
+  ASSERT_TRUE(RunUntil({other_client.get(), backend_.get()},
+                       [&] { return other_client->stream(1).data == "quick"; }));
 }
 
 TEST_F(FramesTest, StalledCallDoesNotBlockOtherCalls) {
-  Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window = false});
+  Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window_update = false});
   client_->Request(GrpcRequest("/a.B/Stalled"), std::string(1 << 20, 'r'));
   AwaitRequest(1);
   ASSERT_TRUE(Run([&] { return backend_->stream(1).data.size() == 65'535; }));
-  backend_->GrantConnection(1 << 20);
+  backend_->IncreaseConnectionWindow(1 << 20);
   client_->Request(GrpcRequest("/a.B/Quick"), "quick");
   AwaitRequest(3);
   ASSERT_TRUE(Run([&] { return backend_->stream(3).ended; }));
@@ -329,40 +331,40 @@ TEST_F(FramesTest, StalledCallDoesNotBlockOtherCalls) {
 }
 
 TEST_F(FramesTest, BoundsBufferedBytesPerClient) {
-  Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window = false});
+  Connect({.connection_buffer_bytes = 64 << 10}, {}, {.auto_window_update = false});
   constexpr int kCalls = 100;
   for (int i = 0; i < kCalls; ++i) {
     client_->Request(GrpcRequest("/a.B/Stalled"), std::string(64 << 10, 'r'));
   }
   AwaitRequest(2 * kCalls - 1);
-  const auto unsent = [&] {
+  const auto unsent_bytes = [&] {
     size_t sum = 0;
     for (int32_t id = 1; id < 2 * kCalls; id += 2) sum += client_->bytes_unsent(id);
     return sum;
   };
   // The proxy accepts 4 MiB (early_release_bytes), one connection window, and the bytes that fit
   // into the backend's connection window.
-  constexpr size_t kHeld = (4 << 20) + (64 << 10) + 65'535;
-  constexpr size_t kSent = kCalls * (64 << 10);
-  ASSERT_TRUE(Run([&] { return unsent() <= kSent - (4 << 20); }));
+  constexpr size_t kMaxAcceptedBytes = (4 << 20) + (64 << 10) + 65'535;
+  constexpr size_t kTotalBytes = kCalls * (64 << 10);
+  ASSERT_TRUE(Run([&] { return unsent_bytes() <= kTotalBytes - (4 << 20); }));
   for (int i = 0; i < 50; ++i) {
     client_->Step(1);
     backend_->Step(1);
   }
-  EXPECT_GE(unsent(), kSent - kHeld);
+  EXPECT_GE(unsent_bytes(), kTotalBytes - kMaxAcceptedBytes);
 }
 
 TEST_F(FramesTest, SlowBackendAppliesBackpressure) {
-  Connect({}, {}, {.auto_window = false});
-  constexpr size_t kBody = 10 << 20;
-  client_->Request(GrpcRequest("/a.B/C"), std::string(kBody, 'r'));
+  Connect({}, {}, {.auto_window_update = false});
+  constexpr size_t kBodyBytes = 10 << 20;
+  client_->Request(GrpcRequest("/a.B/C"), std::string(kBodyBytes, 'r'));
   AwaitRequest(1);
   ASSERT_TRUE(Run([&] { return backend_->stream(1).data.size() == 65'535; }));
   for (int i = 0; i < 50; ++i) {
     client_->Step(1);
     backend_->Step(1);
   }
-  EXPECT_GT(client_->bytes_unsent(1), kBody - 65'535 - (64 << 10) - 1);
+  EXPECT_GT(client_->bytes_unsent(1), kBodyBytes - 65'535 - (64 << 10) - 1);
   // Once the backend starts reading, it receives the whole body.
   size_t consumed = 0;
   ASSERT_TRUE(Run([&] {
@@ -371,7 +373,7 @@ TEST_F(FramesTest, SlowBackendAppliesBackpressure) {
     consumed = size;
     return backend_->stream(1).ended;
   }));
-  EXPECT_EQ(backend_->stream(1).data.size(), kBody);
+  EXPECT_EQ(backend_->stream(1).data.size(), kBodyBytes);
 }
 
 }  // namespace

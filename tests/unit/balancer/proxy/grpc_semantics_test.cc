@@ -26,7 +26,7 @@ TEST(GrpcSemanticsTest, Unary) {
   ASSERT_TRUE(status.ok()) << status.error_message();
   EXPECT_EQ(response, "hello");
   EXPECT_EQ(server.calls().value(), 1u);
-  Settle(proxy);
+  SyncWithProxy(proxy);
   EXPECT_EQ(proxy.stats(server.address()).in_flight(), 0u);
   EXPECT_EQ(proxy.stats(server.address()).calls_total.Sum(), 1u);
   EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u);
@@ -135,8 +135,8 @@ TEST(GrpcSemanticsTest, PropagatesCancellation) {
     chat.context().TryCancel();
     EXPECT_EQ(chat.Finish().error_code(), grpc::StatusCode::CANCELLED);
   }
-  EXPECT_TRUE(server.cancelled().Await(1));
-  Settle(proxy);
+  EXPECT_TRUE(server.cancelled_calls().Await(1));
+  SyncWithProxy(proxy);
   EXPECT_EQ(proxy.stats(server.address()).in_flight(), 0u);
   EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u);
 }
@@ -150,10 +150,10 @@ TEST(GrpcSemanticsTest, DeadlineEndsCallOnBothSides) {
   std::string response;
   EXPECT_EQ(client.Unary("/test.Echo/Hang", "x", &response, &context).error_code(),
             grpc::StatusCode::DEADLINE_EXCEEDED);
-  EXPECT_TRUE(server.cancelled().Await(1));
+  EXPECT_TRUE(server.cancelled_calls().Await(1));
 }
 
-TEST(GrpcSemanticsTest, CallsOfOneConnectionSpreadOverBackends) {
+TEST(GrpcSemanticsTest, SpreadsCallsOfOneConnectionAcrossBackends) {
   EchoServer a;
   EchoServer b;
   TestProxy proxy({a.address(), b.address()});
@@ -184,7 +184,7 @@ TEST(GrpcSemanticsTest, HandlesThousandConcurrentStreams) {
     EXPECT_FALSE(chat->Read(&message));
     EXPECT_TRUE(chat->Finish().ok());
   }
-  Settle(proxy);
+  SyncWithProxy(proxy);
   EXPECT_EQ(proxy->counters().calls.open, 0u);
 }
 
@@ -207,15 +207,15 @@ TEST(GrpcSemanticsTest, ViewSwapUnderLoadLosesNoCall) {
     });
   }
   for (int i = 0; i < 50; ++i) {
-    const uint64_t before = calls.value();
-    ASSERT_TRUE(calls.Await(before + 11));
+    const uint64_t previous_calls = calls.value();
+    ASSERT_TRUE(calls.Await(previous_calls + 11));
     if (i % 3 == 0) proxy.SetBackends({a.address()});
     if (i % 3 == 1) proxy.SetBackends({b.address()});
     if (i % 3 == 2) proxy.SetBackends({a.address(), b.address()});
   }
   stop = true;
   for (auto& thread : threads) thread.join();
-  EXPECT_EQ(failures, 0) << "of " << calls.value();
+  EXPECT_EQ(failures, 0) << "total calls: " << calls.value();
   EXPECT_GT(a.calls().value(), 0u);
   EXPECT_GT(b.calls().value(), 0u);
 }
@@ -227,7 +227,7 @@ TEST(GrpcSemanticsTest, GracefulBackendShutdownLosesNoCall) {
   std::atomic<bool> stop{false};
   std::atomic<int> failures{0};
   testing::EventCount calls;
-  std::thread load([&] {
+  std::thread load_thread([&] {
     EchoClient client(proxy.port());
     std::string response;
     while (!stop) {
@@ -242,10 +242,10 @@ TEST(GrpcSemanticsTest, GracefulBackendShutdownLosesNoCall) {
   });
   ASSERT_TRUE(calls.Await(101));
   a->ShutdownGracefully();
-  const uint64_t before = calls.value();
-  ASSERT_TRUE(calls.Await(before + 101));
+  const uint64_t previous_calls = calls.value();
+  ASSERT_TRUE(calls.Await(previous_calls + 101));
   stop = true;
-  load.join();
+  load_thread.join();
   EXPECT_EQ(failures, 0);
 }
 

@@ -20,7 +20,7 @@ using ::testing::StartsWith;
 
 std::unique_ptr<RawPeer> Post(const TestProxy& proxy, const std::string& path) {
   auto client = RawPeer::Connect(proxy.port());
-  client->parse = false;
+  client->parse_frames = false;
   client->WriteRaw("POST " + path +
                    " HTTP/1.1\r\nHost: a\r\nAuthorization: token\r\nConnection: keep-alive\r\n"
                    "Content-Length: 2\r\n\r\n{}");
@@ -29,7 +29,7 @@ std::unique_ptr<RawPeer> Post(const TestProxy& proxy, const std::string& path) {
 
 TEST(Http1ClientsTest, ForwardsToBackendOverHttp2) {
   RawListener listener;
-  TestProxy proxy({listener.address()}, {}, kCluster);
+  TestProxy proxy({listener.address()}, {}, kClusterMode);
   const auto client = Post(proxy, "/v3/kv/range");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
@@ -49,12 +49,12 @@ TEST(Http1ClientsTest, ForwardsToBackendOverHttp2) {
 
   backend->Respond(1, {{":status", "200"}, {"content-type", "application/json"}}, /*end=*/false);
   backend->Send(1, "{\"a\":", /*end=*/false);
-  ASSERT_TRUE(run([&] { return client->raw_text().ends_with("{\"a\":\r\n"); }));
+  ASSERT_TRUE(run([&] { return client->raw_input().ends_with("{\"a\":\r\n"); }));
   backend->Send(1, "1}", /*end=*/false);
   backend->SendTrailers(1, {{"grpc-status", "0"}});
-  ASSERT_TRUE(run([&] { return client->raw_text().ends_with("0\r\n\r\n"); }));
+  ASSERT_TRUE(run([&] { return client->raw_input().ends_with("0\r\n\r\n"); }));
   EXPECT_EQ(
-      client->raw_text(),
+      client->raw_input(),
       "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n"
       "5\r\n{\"a\":\r\n2\r\n1}\r\n0\r\n\r\n");
   EXPECT_FALSE(client->closed());
@@ -62,33 +62,34 @@ TEST(Http1ClientsTest, ForwardsToBackendOverHttp2) {
 
 TEST(Http1ClientsTest, RetriesReadOnUnavailableNode) {
   RawListener listeners[2];
-  TestProxy proxy({listeners[0].address(), listeners[1].address()}, {}, kCluster);
+  TestProxy proxy({listeners[0].address(), listeners[1].address()}, {}, kClusterMode);
   const auto client = Post(proxy, "/v3/kv/range");
-  std::unique_ptr<RawPeer> first = listeners[0].Accept({}, absl::Milliseconds(300));
-  RawListener& other = first == nullptr ? listeners[0] : listeners[1];
-  if (first == nullptr) first = listeners[1].Accept();
-  ASSERT_NE(first, nullptr);
-  ASSERT_TRUE(RunUntil({first.get()}, [&] { return first->stream(1).ended; }));
-  first->Respond(1,
-                 {{":status", "503"},
-                  {"content-type", "application/json"},
-                  {"grpc-status", "14"},
-                  {"grpc-message", "etcdserver: server stopped"}},
-                 /*end=*/false);
-  first->Send(1, "{}", /*end=*/true);
-  first->Step(0);
-  const auto second = other.Accept();
-  ASSERT_NE(second, nullptr);
+  std::unique_ptr<RawPeer> first_backend = listeners[0].Accept({}, absl::Milliseconds(300));
+  RawListener& other_listener = first_backend == nullptr ? listeners[0] : listeners[1];
+  if (first_backend == nullptr) first_backend = listeners[1].Accept();
+  ASSERT_NE(first_backend, nullptr);
+  ASSERT_TRUE(RunUntil({first_backend.get()}, [&] { return first_backend->stream(1).ended; }));
+  first_backend->Respond(1,
+                         {{":status", "503"},
+                          {"content-type", "application/json"},
+                          {"grpc-status", "14"},
+                          {"grpc-message", "etcdserver: server stopped"}},
+                         /*end=*/false);
+  first_backend->Send(1, "{}", /*end=*/true);
+  first_backend->Step(0);
+  const auto second_backend = other_listener.Accept();
+  ASSERT_NE(second_backend, nullptr);
+  ASSERT_TRUE(RunUntil({first_backend.get(), second_backend.get()},
+                       [&] { return second_backend->stream(1).data == "{}"; }));
+  second_backend->Respond(1, {{":status", "200"}}, /*end=*/true);
   ASSERT_TRUE(
-      RunUntil({first.get(), second.get()}, [&] { return second->stream(1).data == "{}"; }));
-  second->Respond(1, {{":status", "200"}}, /*end=*/true);
-  ASSERT_TRUE(RunUntil({second.get(), client.get()}, [&] { return !client->raw_text().empty(); }));
-  EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n"));
+      RunUntil({second_backend.get(), client.get()}, [&] { return !client->raw_input().empty(); }));
+  EXPECT_THAT(client->raw_input(), StartsWith("HTTP/1.1 200 OK\r\ncontent-length: 0\r\n"));
 }
 
 TEST(Http1ClientsTest, ClientDisconnectCancelsStream) {
   RawListener listener;
-  TestProxy proxy({listener.address()}, {}, kCluster);
+  TestProxy proxy({listener.address()}, {}, kClusterMode);
   const auto client = Post(proxy, "/v3/watch");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
@@ -99,7 +100,7 @@ TEST(Http1ClientsTest, ClientDisconnectCancelsStream) {
 
 TEST(Http1ClientsTest, BrokenStreamClosesConnection) {
   RawListener listener;
-  TestProxy proxy({listener.address()}, {}, kCluster);
+  TestProxy proxy({listener.address()}, {}, kClusterMode);
   const auto client = Post(proxy, "/v3/watch");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
@@ -107,29 +108,29 @@ TEST(Http1ClientsTest, BrokenStreamClosesConnection) {
   backend->Respond(1, {{":status", "200"}}, /*end=*/false);
   backend->Send(1, "x", /*end=*/false);
   ASSERT_TRUE(RunUntil({client.get(), backend.get()},
-                       [&] { return client->raw_text().ends_with("x\r\n"); }));
+                       [&] { return client->raw_input().ends_with("x\r\n"); }));
   backend->Close();
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_THAT(client->raw_text(), EndsWith("x\r\n"));  // There must be no terminating chunk.
+  EXPECT_THAT(client->raw_input(), EndsWith("x\r\n"));  // There must be no terminating chunk.
 }
 
 TEST(Http1ClientsTest, RejectsMalformedRequestsWith4xx) {
-  TestProxy proxy({}, {}, kCluster);
+  TestProxy proxy({}, {}, kClusterMode);
   std::string many_fields;
   for (int i = 0; i < 1000; ++i) many_fields += "a: b\r\n";
   const std::pair<std::string, const char*> cases[] = {
       {many_fields, "HTTP/1.1 431 "}, {"content-type: application/grpc\r\n", "HTTP/1.1 415 "}};
   for (const auto& [fields, status_line] : cases) {
     const auto client = RawPeer::Connect(proxy.port());
-    client->parse = false;
+    client->parse_frames = false;
     client->WriteRaw("POST /v3/kv/put HTTP/1.1\r\n" + fields + "\r\n");
-    ASSERT_TRUE(RunUntil({client.get()}, [&] { return !client->raw_text().empty(); }));
-    EXPECT_THAT(client->raw_text(), StartsWith(status_line));
+    ASSERT_TRUE(RunUntil({client.get()}, [&] { return !client->raw_input().empty(); }));
+    EXPECT_THAT(client->raw_input(), StartsWith(status_line));
   }
 }
 
-TEST(HttpClientsTest, RejectsOversizedHeadersInClientProtocol) {
-  TestProxy proxy({}, {}, kCluster);
+TEST(HttpClientsTest, OversizedHeadersErrorMatchesClientProtocol) {
+  TestProxy proxy({}, {}, kClusterMode);
   const auto client = RawPeer::Connect(proxy.port());
   for (const auto& [type, status] :
        {std::pair("application/json", "431"), std::pair("application/grpc", "200")}) {
@@ -145,12 +146,12 @@ TEST(HttpClientsTest, RejectsOversizedHeadersInClientProtocol) {
 }
 
 TEST(Http1ClientsTest, ReturnsProxyErrorsAsJson) {
-  TestProxy proxy({}, {}, kCluster);
+  TestProxy proxy({}, {}, kClusterMode);
   const auto client = Post(proxy, "/v3/kv/put");
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->raw_text().ends_with("}"); }));
-  EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 503 Service Unavailable\r\n"));
-  EXPECT_THAT(client->raw_text(), HasSubstr("{\"error\":\"synod-balancer: "));
-  EXPECT_THAT(client->raw_text(), HasSubstr("\"code\":14,"));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->raw_input().ends_with("}"); }));
+  EXPECT_THAT(client->raw_input(), StartsWith("HTTP/1.1 503 Service Unavailable\r\n"));
+  EXPECT_THAT(client->raw_input(), HasSubstr("{\"error\":\"synod-balancer: "));
+  EXPECT_THAT(client->raw_input(), HasSubstr("\"code\":14,"));
 }
 
 }  // namespace

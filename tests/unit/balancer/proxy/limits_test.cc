@@ -34,8 +34,8 @@ TEST(LimitsTest, RapidResetClosesConnection) {
   auto log = std::make_unique<Logger>(LogOptions(), &clock, [&log_output](absl::string_view line) {
     log_output.append(line.data(), line.size());
   });
-  RawListener silent;
-  TestProxy proxy({silent.address()}, {.log = log.get()});
+  RawListener silent_listener;
+  TestProxy proxy({silent_listener.address()}, {.log = log.get()});
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
   for (int i = 0; i < 100'000 && client->goaways() == 0 && !client->closed(); ++i) {
@@ -45,10 +45,10 @@ TEST(LimitsTest, RapidResetClosesConnection) {
   }
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->goaways() > 0; }));
   EXPECT_EQ(client->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
-  EXPECT_THAT(client->goaway_text(), HasSubstr("reset"));
+  EXPECT_THAT(client->goaway_debug_data(), HasSubstr("reset"));
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
   EXPECT_EQ(client->goaways(), 1) << "a second GOAWAY would hide the reason";
-  Settle(proxy);
+  SyncWithProxy(proxy);
   EXPECT_EQ(proxy->counters().calls.open, 0u);
   EXPECT_EQ(proxy->counters().connections.closed_for_abuse_total, 1u);
   proxy.Stop();
@@ -63,14 +63,15 @@ TEST(LimitsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   RawListener listener;
   TestProxy proxy({listener.address()});
   auto bystander = RawPeer::Connect(proxy.port());
-  const int32_t watch = bystander->Request(GrpcRequest("/a.B/C"), "unrelated call");
+  const int32_t bystander_id = bystander->Request(GrpcRequest("/a.B/C"), "unrelated call");
   bystander->Step(0);
   auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
   // The reset budget refills over time, so more calls get through on a slow machine.
-  for (size_t before = 0; before < backend->streams().size();) {
-    before = backend->streams().size();
-    ASSERT_LT(before, 30'000u) << "the connection keeps accepting calls that are reset immediately";
+  for (size_t previous_stream_count = 0; previous_stream_count < backend->streams().size();) {
+    previous_stream_count = backend->streams().size();
+    ASSERT_LT(previous_stream_count, 30'000u)
+        << "the connection keeps accepting calls that are reset immediately";
     auto client = RawPeer::Connect(proxy.port());
     std::vector<int32_t> ids;
     for (int i = 0; i < 200; ++i) ids.push_back(client->Request(GrpcRequest("/a.B/C"), "x"));
@@ -79,9 +80,9 @@ TEST(LimitsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
     ASSERT_TRUE(SyncWithServer(*client) && SyncWithServer(*backend));
   }
   RespondToAll(*backend, "still there");
-  ASSERT_TRUE(
-      RunUntil({bystander.get(), backend.get()}, [&] { return bystander->stream(watch).ended; }));
-  EXPECT_EQ(bystander->stream(watch).data, "still there");
+  ASSERT_TRUE(RunUntil({bystander.get(), backend.get()},
+                       [&] { return bystander->stream(bystander_id).ended; }));
+  EXPECT_EQ(bystander->stream(bystander_id).data, "still there");
 }
 
 TEST(LimitsTest, BoundsQueuedResetsForStalledBackend) {
@@ -90,18 +91,19 @@ TEST(LimitsTest, BoundsQueuedResetsForStalledBackend) {
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C"), "x");
   client->Step(0);
-  auto stalled = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
-  ASSERT_TRUE(RunUntil({stalled.get()}, [&] { return stalled->stream(1).ended; }));
-  const auto large = GrpcRequest("/a.B/C", {{"fills-the-socket", std::string(7000, '~')}});
+  auto stalled_backend =
+      listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
+  ASSERT_TRUE(RunUntil({stalled_backend.get()}, [&] { return stalled_backend->stream(1).ended; }));
+  const auto large_headers = GrpcRequest("/a.B/C", {{"fills-the-socket", std::string(7000, '~')}});
   for (uint64_t calls = 1; calls < 9000;) {
     std::vector<int32_t> ids;
-    for (; ids.size() < 100; ++calls) ids.push_back(client->Request(large, "x"));
+    for (; ids.size() < 100; ++calls) ids.push_back(client->Request(large_headers, "x"));
     ASSERT_TRUE(RunUntil({client.get()}, [&] { return proxy->counters().calls.total == calls; }));
-    proxy.Advance(absl::Milliseconds(50));  // Keep the resets from counting as early.
+    proxy.Advance(absl::Milliseconds(50));  // Avoid triggering rapid-reset detection.
     ASSERT_TRUE(SyncWithServer(*client));
     for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
   }
-  EXPECT_NE(listener.Accept(), nullptr) << "the first connection is still in use";
+  EXPECT_NE(listener.Accept(), nullptr) << "the proxy must replace the stalled connection";
 }
 
 // Simulates 2,000 calls per second with 50 ms deadlines while the backend is paused.
@@ -111,29 +113,30 @@ TEST(LimitsTest, AllowsResetsAfterShortDeadlines) {
   auto client = RawPeer::Connect(proxy.port());
   client->Request(GrpcRequest("/a.B/C"), "unrelated call");
   client->Step(0);
-  auto paused = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
-  const std::vector<RawPeer*> both = {client.get(), paused.get()};
+  auto paused_backend =
+      listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
+  const std::vector<RawPeer*> peers = {client.get(), paused_backend.get()};
   for (int round = 0; round < 200; ++round) {
     std::vector<int32_t> ids;
     for (int i = 0; i < 100; ++i) {
       ids.push_back(client->Request(GrpcRequest("/a.B/C", {{"grpc-timeout", "50m"}}), "x"));
     }
-    ASSERT_TRUE(RunUntil(both, [&] { return proxy->counters().calls.open == 101; })) << round;
+    ASSERT_TRUE(RunUntil(peers, [&] { return proxy->counters().calls.open == 101; })) << round;
     proxy.Advance(absl::Milliseconds(50));
     ASSERT_TRUE(SyncWithServer(*client));
     for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
-    ASSERT_TRUE(RunUntil(both, [&] { return proxy->counters().calls.open == 1; })) << round;
+    ASSERT_TRUE(RunUntil(peers, [&] { return proxy->counters().calls.open == 1; })) << round;
   }
   EXPECT_EQ(client->goaways(), 0);
   EXPECT_FALSE(client->stream(1).closed);
   EXPECT_GE(proxy.stats(listener.address()).consecutive_failures.load(), 5u)
-      << "enough for ejection";
+      << "the timeouts must reach the ejection threshold";
 }
 
 // A server that resumes after a pause receives calls and their cancellations at the same time.
 TEST(LimitsTest, AllowsBurstOfCancelsAfterPause) {
-  RawListener silent;
-  TestProxy proxy({silent.address()});
+  RawListener silent_listener;
+  TestProxy proxy({silent_listener.address()});
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
   for (int i = 0; i < 5000; ++i) {
@@ -147,8 +150,8 @@ TEST(LimitsTest, AllowsBurstOfCancelsAfterPause) {
 
 // During an outage, many calls reach their deadlines and are cancelled at the same time.
 TEST(LimitsTest, AllowsMassCancelOfOlderCalls) {
-  RawListener silent;
-  TestProxy proxy({silent.address()}, {.max_streams_per_client_connection = 2000});
+  RawListener silent_listener;
+  TestProxy proxy({silent_listener.address()}, {.max_streams_per_client_connection = 2000});
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
   for (int i = 0; i < 1500; ++i) client->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
@@ -166,19 +169,19 @@ TEST(LimitsTest, PingFloodClosesConnection) {
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
   for (int i = 0; i < 20'000 && client->goaways() == 0 && !client->closed(); ++i) {
-    client->Ping();
+    client->SendPing();
     if (i % 100 == 0) client->Step(0);
   }
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->goaways() > 0; }));
   EXPECT_EQ(client->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
-  EXPECT_THAT(client->goaway_text(), HasSubstr("PING"));
+  EXPECT_THAT(client->goaway_debug_data(), HasSubstr("PING"));
 }
 
 TEST(LimitsTest, AcksKeepalivePingsWithoutCalls) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   for (int i = 1; i <= 100; ++i) {
-    client->Ping();
+    client->SendPing();
     ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->ping_acks() == i; }));
   }
   EXPECT_EQ(client->goaways(), 0);
@@ -187,14 +190,14 @@ TEST(LimitsTest, AcksKeepalivePingsWithoutCalls) {
 TEST(LimitsTest, IncompletePrefaceTimesOut) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
-  client->parse = false;
+  client->parse_frames = false;
   client->WriteRaw("PRI * HTTP/2.0\r\n\r\nS");
-  Settle(proxy);
+  SyncWithProxy(proxy);
   proxy.Advance(kBeyondHeaderTimeout);
-  Settle(proxy);
+  SyncWithProxy(proxy);
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  const auto probe = Settle(proxy);
-  EXPECT_EQ(proxy->counters().connections.open, 1u) << "only the probe connection";
+  const auto probe = SyncWithProxy(proxy);
+  EXPECT_EQ(proxy->counters().connections.open, 1u) << "only the probe connection must remain open";
 }
 
 TEST(LimitsTest, IncompleteHeadersTimeOut) {
@@ -204,15 +207,15 @@ TEST(LimitsTest, IncompleteHeadersTimeOut) {
   // Send HEADERS on stream 1 with one indexed field and without END_HEADERS. No CONTINUATION
   // follows.
   client->WriteRaw(absl::string_view("\x00\x00\x01\x01\x00\x00\x00\x00\x01\x83", 10));
-  Settle(proxy);
+  SyncWithProxy(proxy);
   proxy.Advance(kBeyondHeaderTimeout);
-  Settle(proxy);
+  SyncWithProxy(proxy);
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
 }
 
 TEST(LimitsTest, MalformedRequestResetsOnlyItsStream) {
-  RawListener silent;
-  TestProxy proxy({silent.address()});
+  RawListener silent_listener;
+  TestProxy proxy({silent_listener.address()});
   auto client = RawPeer::Connect(proxy.port());
   std::vector<int32_t> ids;
   ids.push_back(client->Request({{":method", "GET"}}));  // Missing :scheme and :path.
@@ -224,16 +227,17 @@ TEST(LimitsTest, MalformedRequestResetsOnlyItsStream) {
   client->SendTrailers(ids.back(), {{"x", "a"}});
   ids.push_back(client->Request(GrpcRequest("/a.B/C"), "", false));
   client->Step(0);
-  client->Interim(ids.back(), {{"x", "trailers without END_STREAM"}});
+  client->SendInterimResponse(ids.back(), {{"x", "trailers without END_STREAM"}});
   for (const int32_t id : ids) {
     ASSERT_TRUE(
         RunUntil({client.get()}, [&] { return client->stream(id).reset_code.has_value(); }));
     EXPECT_EQ(client->stream(id).reset_code, NGHTTP2_PROTOCOL_ERROR) << id;
   }
-  const int32_t good = client->Request(GrpcRequest("/a.B/C", {{"content-length", "4"}}), "body");
+  const int32_t valid_id =
+      client->Request(GrpcRequest("/a.B/C", {{"content-length", "4"}}), "body");
   ASSERT_TRUE(SyncWithServer(*client));
-  EXPECT_FALSE(client->stream(good).closed);
-  EXPECT_EQ(proxy->counters().calls.open, 1u) << "only the valid request";
+  EXPECT_FALSE(client->stream(valid_id).closed);
+  EXPECT_EQ(proxy->counters().calls.open, 1u) << "only the valid request must remain open";
   proxy.Advance(kBeyondHeaderTimeout);
   EXPECT_TRUE(SyncWithServer(*client));
 }
@@ -251,38 +255,38 @@ TEST(LimitsTest, IdleConnectionOutlivesHeaderTimeout) {
 TEST(LimitsTest, Http1NotFoundResponseMentionsGrpc) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
-  client->parse = false;
+  client->parse_frames = false;
   client->WriteRaw("GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
   // Any byte before the status line makes curl fail with "Received HTTP/0.9".
-  EXPECT_THAT(client->raw_text(), StartsWith("HTTP/1.1 404"));
-  EXPECT_THAT(client->raw_text(), HasSubstr("gRPC"));
+  EXPECT_THAT(client->raw_input(), StartsWith("HTTP/1.1 404"));
+  EXPECT_THAT(client->raw_input(), HasSubstr("gRPC"));
 }
 
 // Sets up a client that never reads its responses. Each response fills a flow control window.
 class UnreadResponsesTest : public ::testing::Test {
  protected:
   void SendResponses(int calls) {
-    client_ = RawPeer::Connect(proxy_.port(), {.auto_window = false});
+    client_ = RawPeer::Connect(proxy_.port(), {.auto_window_update = false});
     for (int i = 0; i < calls; ++i) client_->Request(GrpcRequest("/a.B/C"));
     client_->Step(0);
     backend_ = listener_.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
     ASSERT_NE(backend_, nullptr);
-    last_ = 2 * calls - 1;
-    ASSERT_TRUE(Run([&] { return backend_->stream(last_).ended; }));
-    for (int32_t id = 1; id <= last_; id += 2) {
+    last_stream_id_ = 2 * calls - 1;
+    ASSERT_TRUE(Run([&] { return backend_->stream(last_stream_id_).ended; }));
+    for (int32_t id = 1; id <= last_stream_id_; id += 2) {
       backend_->Respond(id, GrpcResponse(), /*end=*/false);
       backend_->Send(id, std::string(size_t{128} << 10, 'a'), /*end=*/true);
     }
-    // The client accepts one window for the whole connection. The proxy buffers one window per
-    // call.
-    ASSERT_TRUE(Run([&] { return backend_->bytes_unsent(last_) <= size_t{64} << 10; }));
-    Settle(proxy_);
+    // The client accepts one flow control window of data for the whole connection. The proxy
+    // buffers one window of data per call.
+    ASSERT_TRUE(Run([&] { return backend_->bytes_unsent(last_stream_id_) <= size_t{64} << 10; }));
+    SyncWithProxy(proxy_);
   }
 
   void AdvanceTime(absl::Duration time) {
     proxy_.Advance(time);
-    Settle(proxy_);
+    SyncWithProxy(proxy_);
     client_->Step(0);
   }
 
@@ -294,7 +298,7 @@ class UnreadResponsesTest : public ::testing::Test {
   TestProxy proxy_{{listener_.address()}};
   std::unique_ptr<RawPeer> client_;
   std::unique_ptr<RawPeer> backend_;
-  int32_t last_ = 0;
+  int32_t last_stream_id_ = 0;
 };
 
 TEST_F(UnreadResponsesTest, ResetAfterStallTimeout) {
@@ -302,12 +306,12 @@ TEST_F(UnreadResponsesTest, ResetAfterStallTimeout) {
   AdvanceTime(absl::Seconds(15));
   EXPECT_EQ(proxy_->counters().calls.open, 2u);
   AdvanceTime(absl::Seconds(20));
-  ASSERT_TRUE(Run([&] { return client_->stream(last_).reset_code.has_value(); }));
-  EXPECT_EQ(client_->stream(last_).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
+  ASSERT_TRUE(Run([&] { return client_->stream(last_stream_id_).reset_code.has_value(); }));
+  EXPECT_EQ(client_->stream(last_stream_id_).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
   ASSERT_TRUE(Run([&] { return proxy_->counters().calls.open == 0; }));
 }
 
-// A few such clients could otherwise make the proxy buffer hundreds of megabytes.
+// Otherwise, a few clients that do not read could make the proxy buffer hundreds of megabytes.
 TEST_F(UnreadResponsesTest, ResetSoonerUnderMemoryPressure) {
   SendResponses(600);
   AdvanceTime(absl::Seconds(11));
@@ -316,51 +320,53 @@ TEST_F(UnreadResponsesTest, ResetSoonerUnderMemoryPressure) {
 
 TEST(LimitsTest, RejectsConnectionsOverLimit) {
   TestProxy proxy(kUnusedBackends, {.max_client_connections = 2});
-  auto one = RawPeer::Connect(proxy.port());
-  auto two = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(SyncWithServer(*one) && SyncWithServer(*two));
+  auto first_client = RawPeer::Connect(proxy.port());
+  auto second_client = RawPeer::Connect(proxy.port());
+  ASSERT_TRUE(SyncWithServer(*first_client) && SyncWithServer(*second_client));
   ASSERT_EQ(proxy->counters().connections.open, 2u);
-  auto three = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(RunUntil({three.get()}, [&] { return three->goaways() == 1; }));
-  EXPECT_EQ(three->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
-  EXPECT_THAT(three->goaway_text(), HasSubstr("the limit is 2,"));
+  auto third_client = RawPeer::Connect(proxy.port());
+  ASSERT_TRUE(RunUntil({third_client.get()}, [&] { return third_client->goaways() == 1; }));
+  EXPECT_EQ(third_client->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
+  EXPECT_THAT(third_client->goaway_debug_data(), HasSubstr("the limit is 2,"));
   EXPECT_EQ(proxy->counters().connections.rejected_total, 1u);
   auto curl = RawPeer::Connect(proxy.port());
-  curl->parse = false;
+  curl->parse_frames = false;
   curl->WriteRaw("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
   ASSERT_TRUE(RunUntil({curl.get()}, [&] { return curl->closed(); }));
-  EXPECT_THAT(curl->raw_text(), ::testing::StartsWith("HTTP/1.0 503 "));
-  EXPECT_THAT(curl->raw_text(), HasSubstr("the limit is 2,"));
-  one->Close();
-  ASSERT_TRUE(SyncWithServer(*two));
+  EXPECT_THAT(curl->raw_input(), ::testing::StartsWith("HTTP/1.0 503 "));
+  EXPECT_THAT(curl->raw_input(), HasSubstr("the limit is 2,"));
+  first_client->Close();
+  ASSERT_TRUE(SyncWithServer(*second_client));
   ASSERT_EQ(proxy->counters().connections.open, 1u);
-  auto four = RawPeer::Connect(proxy.port());
-  four->Ping();
-  EXPECT_TRUE(RunUntil({four.get()}, [&] { return four->ping_acks() == 1; }));
+  auto fourth_client = RawPeer::Connect(proxy.port());
+  fourth_client->SendPing();
+  EXPECT_TRUE(RunUntil({fourth_client.get()}, [&] { return fourth_client->ping_acks() == 1; }));
 }
 
 TEST(LimitsTest, ReservesTenthOfConnectionsForOtherHosts) {
   TestProxy proxy(kUnusedBackends, {.max_client_connections = 10});
   std::vector<std::unique_ptr<RawPeer>> clients;
-  const auto admitted = [&](uint8_t host) {
-    RawPeer* client = clients.emplace_back(RawPeer::Connect(proxy.port(), {.host = host})).get();
-    client->Ping();
+  const auto try_connect = [&](uint8_t host) {
+    RawPeer* client =
+        clients.emplace_back(RawPeer::Connect(proxy.port(), {.source_host_octet = host})).get();
+    client->SendPing();
     EXPECT_TRUE(RunUntil({client}, [&] { return client->ping_acks() + client->goaways() > 0; }));
     return client->goaways() == 0;
   };
-  for (int i = 0; i < 9; ++i) ASSERT_TRUE(admitted(1)) << i;
-  EXPECT_FALSE(admitted(1));
-  EXPECT_TRUE(admitted(2));
-  EXPECT_FALSE(admitted(3));
+  for (int i = 0; i < 9; ++i) ASSERT_TRUE(try_connect(1)) << i;
+  EXPECT_FALSE(try_connect(1));
+  EXPECT_TRUE(try_connect(2));
+  EXPECT_FALSE(try_connect(3));
 }
 
 TEST(StartTest, ReportsAddressInUse) {
   const SystemClock clock;
   auto view = std::make_shared<View>();
   view->policy = "round_robin";
-  RawListener taken;
-  TestProxy running(kUnusedBackends, {.threads = 2});
-  for (const std::string& address : {taken.address(), absl::StrCat("127.0.0.1:", running.port())}) {
+  RawListener existing_listener;
+  TestProxy running_proxy(kUnusedBackends, {.threads = 2});
+  for (const std::string& address :
+       {existing_listener.address(), absl::StrCat("127.0.0.1:", running_proxy.port())}) {
     for (int threads : {1, 2}) {
       const auto proxy = Proxy::Start({.listen = address, .threads = threads}, view, &clock);
       ASSERT_EQ(proxy.status().code(), absl::StatusCode::kFailedPrecondition);
@@ -393,7 +399,7 @@ class DrainTest : public ::testing::Test {
     backend_ = listener_.Accept();
     ASSERT_TRUE(
         RunUntil({client_.get(), backend_.get()}, [&] { return backend_->stream(1).ended; }));
-    drain_ = std::thread([this] { (*proxy_)->Drain(); });
+    drain_thread_ = std::thread([this] { (*proxy_)->Drain(); });
     ASSERT_TRUE(RunUntil({client_.get()}, [&] { return client_->goaways() == 2; }));
     EXPECT_EQ(client_->goaway_last_id(), 1);
     EXPECT_EQ(client_->goaway_code(), NGHTTP2_NO_ERROR);
@@ -403,7 +409,7 @@ class DrainTest : public ::testing::Test {
   std::unique_ptr<TestProxy> proxy_;
   std::unique_ptr<RawPeer> client_;
   std::unique_ptr<RawPeer> backend_;
-  std::thread drain_;
+  std::thread drain_thread_;
 };
 
 TEST_F(DrainTest, FinishesInFlightCalls) {
@@ -411,7 +417,7 @@ TEST_F(DrainTest, FinishesInFlightCalls) {
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
   backend_->Send(1, "response", /*end=*/true);
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->closed(); }));
-  drain_.join();
+  drain_thread_.join();
   EXPECT_EQ(client_->stream(1).data, "response");
   EXPECT_TRUE(client_->stream(1).ended);
 }
@@ -419,7 +425,7 @@ TEST_F(DrainTest, FinishesInFlightCalls) {
 TEST_F(DrainTest, AbortsCallsAfterTimeout) {
   StartCall(absl::Milliseconds(100));
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->closed(); }));
-  drain_.join();
+  drain_thread_.join();
   EXPECT_EQ(client_->stream(1).Header("grpc-status"), "14");
   EXPECT_THAT(client_->stream(1).Header("grpc-message"), HasSubstr("shutting down"));
   EXPECT_THAT(client_->stream(1).Header("grpc-message"), HasSubstr("may or may not have been"));

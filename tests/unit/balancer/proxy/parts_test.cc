@@ -57,8 +57,8 @@ TEST(GrpcTimeoutTest, ParsesOnlyValidUnits) {
   EXPECT_EQ(ParseGrpcTimeout("4m"), absl::Milliseconds(4));
   EXPECT_EQ(ParseGrpcTimeout("5u"), absl::Microseconds(5));
   EXPECT_EQ(ParseGrpcTimeout("6n"), absl::Nanoseconds(6));
-  for (const char* bad : {"", "S", "1", "1s", "-1S", "100000000S", "1 S", "1.5S"}) {
-    EXPECT_EQ(ParseGrpcTimeout(bad), std::nullopt) << bad;
+  for (const char* invalid_text : {"", "S", "1", "1s", "-1S", "100000000S", "1 S", "1.5S"}) {
+    EXPECT_EQ(ParseGrpcTimeout(invalid_text), std::nullopt) << invalid_text;
   }
 }
 
@@ -78,17 +78,19 @@ TEST(PercentEncodeTest, KeepsPrintableAsciiBytes) {
 
 TEST(PercentEncodeTest, RoundTrips) {
   EXPECT_EQ(PercentDecode("50%25%0A%C3%A9"), "50%\n\xc3\xa9");
-  for (const char* plain : {"", "%", "100 %", "%4", "%zz", "%%"}) {
-    EXPECT_EQ(PercentDecode(plain), plain);
+  for (const char* unescaped_text : {"", "%", "100 %", "%4", "%zz", "%%"}) {
+    EXPECT_EQ(PercentDecode(unescaped_text), unescaped_text);
   }
 }
 
 TEST(GrpcContentTypeTest, AcceptsOnlyGrpcTypes) {
-  for (const char* yes : {"application/grpc", "application/grpc+proto", "application/grpc;v=1"}) {
-    EXPECT_TRUE(IsGrpcContentType(yes)) << yes;
+  for (const char* grpc_type :
+       {"application/grpc", "application/grpc+proto", "application/grpc;v=1"}) {
+    EXPECT_TRUE(IsGrpcContentType(grpc_type)) << grpc_type;
   }
-  for (const char* no : {"", "application/grpcx", "application/json", "application/grpc-web"}) {
-    EXPECT_FALSE(IsGrpcContentType(no)) << no;
+  for (const char* other_type :
+       {"", "application/grpcx", "application/json", "application/grpc-web"}) {
+    EXPECT_FALSE(IsGrpcContentType(other_type)) << other_type;
   }
 }
 
@@ -112,15 +114,15 @@ TEST(CallResultTest, DoesNotAttributeClientOrClusterFaultsToNode) {
       {"13", "unknown;reason=internal;fault=node", kFailed},
   };
   for (const Case& c : cases) {
-    HeaderList last;
-    last.Add("grpc-status", c.status);
-    last.Add("synod-outcome", c.outcome);
-    EXPECT_EQ(ResultOf(last), c.result) << c.status << " " << c.outcome;
+    HeaderList trailers;
+    trailers.Add("grpc-status", c.status);
+    trailers.Add("synod-outcome", c.outcome);
+    EXPECT_EQ(ClassifyResult(trailers), c.result) << c.status << " " << c.outcome;
   }
-  HeaderList http;
-  EXPECT_EQ(ResultOf(http), kCompleted);
-  http.Add(":status", "503");
-  EXPECT_EQ(ResultOf(http), kFailed);
+  HeaderList http_headers;
+  EXPECT_EQ(ClassifyResult(http_headers), kCompleted);
+  http_headers.Add(":status", "503");
+  EXPECT_EQ(ClassifyResult(http_headers), kFailed);
 }
 
 TEST(HeaderListTest, KeepsOrderAndReplacesFirstMatch) {
@@ -157,9 +159,9 @@ TEST(EventLoopTest, RunsTimersInOrderAndPostedTasks) {
   loop.AddTimer(absl::Milliseconds(10), [&] { order.push_back(1); });
   loop.CancelTimer(loop.AddTimer(absl::Milliseconds(1), [&] { order.push_back(0); }));
   loop.AddTimer(absl::Milliseconds(30), [&] { loop.Stop(); });
-  std::thread other([&] { loop.Post([&] { order.insert(order.begin(), 9); }); });
+  std::thread posting_thread([&] { loop.Post([&] { order.insert(order.begin(), 9); }); });
   loop.Run();
-  other.join();
+  posting_thread.join();
   EXPECT_EQ(order, (std::vector<int>{9, 1, 2}));
 }
 
@@ -169,10 +171,11 @@ TEST(SocketTest, ParsesAddresses) {
   EXPECT_FALSE(Resolve("localhost:80", /*numeric_only=*/true).ok());
   EXPECT_TRUE(Resolve("localhost:80", /*numeric_only=*/false).ok());
   EXPECT_EQ(Resolve("[::1]:80", /*numeric_only=*/true)->front().ToString(), "[::1]:80");
-  for (const char* bad : {"", "127.0.0.1", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:65536"}) {
-    EXPECT_EQ(Resolve(bad, /*numeric_only=*/false).status().code(),
+  for (const char* invalid_text :
+       {"", "127.0.0.1", "127.0.0.1:", "127.0.0.1:x", "127.0.0.1:65536"}) {
+    EXPECT_EQ(Resolve(invalid_text, /*numeric_only=*/false).status().code(),
               absl::StatusCode::kInvalidArgument)
-        << bad;
+        << invalid_text;
   }
 }
 

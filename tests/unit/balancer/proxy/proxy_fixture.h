@@ -18,9 +18,9 @@
 
 namespace synod::balancer {
 
-inline constexpr bool kCluster = false;  // Value of `generic` that enables etcd-aware routing.
-inline constexpr char kRead[] = "/etcdserverpb.KV/Range";
-inline constexpr char kWrite[] = "/etcdserverpb.KV/Put";
+inline constexpr bool kClusterMode = false;  // Passed as `generic` to enable etcd routing.
+inline constexpr char kReadPath[] = "/etcdserverpb.KV/Range";
+inline constexpr char kWritePath[] = "/etcdserverpb.KV/Put";
 
 class TestProxy {
  public:
@@ -47,11 +47,11 @@ class TestProxy {
     proxy_->SetView(std::move(view));
   }
 
-  // Publishes a view in which the control plane has lost its connection to `lost`.
-  void MarkUnreachable(const std::string& lost, std::vector<std::string> addresses) {
+  // Publishes a view in which the control plane has lost its connection to `unreachable_address`.
+  void MarkUnreachable(const std::string& unreachable_address, std::vector<std::string> addresses) {
     auto view = MakeView(std::move(addresses), /*generic=*/false);
     for (Backend& backend : view->backends) {
-      if (backend.address == lost) backend.state = BackendState::kConnecting;
+      if (backend.address == unreachable_address) backend.state = BackendState::kConnecting;
     }
     proxy_->SetView(std::move(view));
   }
@@ -94,7 +94,7 @@ class TestProxy {
 
 // Waits until the proxy's worker has processed all pending events (see SyncWithServer()). Returns
 // the probe connection used for this, which stays open until it is destroyed.
-inline std::unique_ptr<test::RawPeer> Settle(TestProxy& proxy) {
+inline std::unique_ptr<test::RawPeer> SyncWithProxy(TestProxy& proxy) {
   auto probe = test::RawPeer::Connect(proxy.port());
   SYNOD_CHECK(test::SyncWithServer(*probe)) << "the proxy did not acknowledge a ping";
   return probe;
@@ -118,8 +118,8 @@ inline test::Headers GrpcResponse() {
 // Responds with `body` to every complete request on `backend` that has no response yet.
 inline void RespondToAll(test::RawPeer& backend, const std::string& body) {
   for (const auto& [id, stream] : backend.streams()) {
-    if (!stream.ended || backend.responded.contains(id) || stream.closed) continue;
-    backend.responded.insert(id);
+    if (!stream.ended || backend.responded_streams.contains(id) || stream.closed) continue;
+    backend.responded_streams.insert(id);
     backend.Respond(id, GrpcResponse(), /*end=*/false);
     backend.Send(id, body, /*end=*/false);
     backend.SendTrailers(id, {{"grpc-status", "0"}});

@@ -1,4 +1,5 @@
-// The deduplication table is bounded and fair, and eviction never locks out a current request ID.
+// Tests that the deduplication table is bounded and shared fairly between users, and that eviction
+// never causes a fresh request ID to be rejected.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -14,55 +15,56 @@ namespace {
 
 class DedupEvictionTest : public ::testing::Test {
  protected:
-  const std::string anonymous_ = DedupStore::kAnonymous;
-  const PutRequest put_ = PutWithPrevious("a");
+  const std::string anonymous_user_ = DedupStore::kAnonymous;
+  const PutRequest put_ = PutWithPrevKv("a");
   DedupStore store_;
 };
 
 TEST_F(DedupEvictionTest, RejectsEvictedIdInsteadOfReexecuting) {
-  store_.Write(anonymous_, "1/old", put_);
-  store_.Flood(anonymous_, 100, put_);
-  EXPECT_EQ(store_.Records("id"), 39u);
-  EXPECT_EQ(store_.Write(anonymous_, "1/old", put_).error, Error::kRequestIdTooOld);
+  store_.Write(anonymous_user_, "1/old", put_);
+  store_.Flood(anonymous_user_, 100, put_);
+  EXPECT_EQ(store_.CountDedupRecords("id"), 39u);
+  EXPECT_EQ(store_.Write(anonymous_user_, "1/old", put_).error, Error::kRequestIdTooOld);
   EXPECT_EQ(store_.Get("a")[0].version, 101);
 }
 
 TEST_F(DedupEvictionTest, LargeResponsesDoNotEvictIds) {
   DedupStore store((DedupLimits()));
   store.Put("large", std::string(65'000, 'x'));
-  store.Write(anonymous_, "2/first", ReadInWriteTxn("large"));
-  store.Write(anonymous_, "2/small", DeleteMissingKey());
-  store.Flood(anonymous_, 1100, ReadInWriteTxn("large"));
+  store.Write(anonymous_user_, "2/first", ReadInWriteTxn("large"));
+  store.Write(anonymous_user_, "2/small", DeleteMissingKey());
+  store.Flood(anonymous_user_, 1100, ReadInWriteTxn("large"));
   EXPECT_EQ(store.revision(), 2);
-  EXPECT_LE(store.Records("response"), 1032u);
+  EXPECT_LE(store.CountDedupRecords("response"), 1032u);
 
-  EXPECT_EQ(store.Write(anonymous_, "2/first", ReadInWriteTxn("large")).error,
+  EXPECT_EQ(store.Write(anonymous_user_, "2/first", ReadInWriteTxn("large")).error,
             Error::kResponseNotStored);
-  EXPECT_EQ(store.Write(anonymous_, "2/small", DeleteMissingKey()).error, Error::kNone);
-  EXPECT_EQ(store.Write(anonymous_, "2/next", put_).error, Error::kNone);
+  EXPECT_EQ(store.Write(anonymous_user_, "2/small", DeleteMissingKey()).error, Error::kNone);
+  EXPECT_EQ(store.Write(anonymous_user_, "2/next", put_).error, Error::kNone);
 }
 
 TEST_F(DedupEvictionTest, WriteWithOversizedResponseExecutesOnce) {
   store_.Put("a", std::string(1001, 'x'));
-  EXPECT_EQ(store_.Write(anonymous_, "2/x", put_).error, Error::kNone);
-  EXPECT_EQ(store_.Write(anonymous_, "2/x", put_).error, Error::kResponseNotStored);
+  EXPECT_EQ(store_.Write(anonymous_user_, "2/x", put_).error, Error::kNone);
+  EXPECT_EQ(store_.Write(anonymous_user_, "2/x", put_).error, Error::kResponseNotStored);
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(DedupEvictionTest, AcceptsCurrentIdsWhenTableTurnsOverWithoutKeyChange) {
-  Revision seen = 1;
+TEST_F(DedupEvictionTest, AcceptsFreshIdsWhenTableTurnsOverAndNoKeyChanges) {
+  Revision seen_revision = 1;
   for (int i = 0; i < 300; ++i) {
-    const Result result = store_.Write(anonymous_, store_.NewId(seen), DeleteMissingKey());
+    const Result result =
+        store_.Write(anonymous_user_, store_.NewRequestId(seen_revision), DeleteMissingKey());
     ASSERT_EQ(result.error, Error::kNone) << i;
-    seen = result.revision;
+    seen_revision = result.revision;
   }
-  EXPECT_EQ(seen, 101) << "one empty revision for every three writes";
-  EXPECT_LE(store_.Records("id"), 40u);
+  EXPECT_EQ(seen_revision, 101) << "one empty revision for every three writes";
+  EXPECT_LE(store_.CountDedupRecords("id"), 40u);
 }
 
 TEST_F(DedupEvictionTest, StoreWorksAtEmptyRevision) {
   store_.Put("a", "old");
-  store_.Flood(anonymous_, 3, DeleteMissingKey());
+  store_.Flood(anonymous_user_, 3, DeleteMissingKey());
   ASSERT_EQ(store_.revision(), 3);
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
@@ -77,44 +79,45 @@ TEST_F(DedupEvictionTest, FloodEvictsOnlyFromLargestAccount) {
   for (int i = 0; i < 15; ++i) store_.Write("alice", absl::StrCat("1/", i), put_);
   store_.Flood("bob", 200, put_);
   for (int i = 0; i < 15; ++i) {
-    EXPECT_TRUE(store_.Write("alice", absl::StrCat("1/", i), put_).repeated) << i;
+    EXPECT_TRUE(store_.Write("alice", absl::StrCat("1/", i), put_).is_duplicate) << i;
   }
   EXPECT_EQ(store_.Write("alice", "1/unused", put_).error, Error::kNone);
   EXPECT_EQ(store_.Write("bob", "1/unused", put_).error, Error::kRequestIdTooOld);
 }
 
-TEST_F(DedupEvictionTest, OtherUsersCannotInvalidateLatestRevision) {
+TEST_F(DedupEvictionTest, OtherUsersCannotInvalidateIdBuiltFromLatestSeenRevision) {
   store_.EnableAuthentication();
   store_.Flood("alice", 100, DeleteMissingKey());
-  const Revision seen = store_.revision();
+  const Revision seen_revision = store_.revision();
   for (int i = 0; i < 20; ++i) {
     const std::string user = absl::StrCat("user", i);
     store_.AddAdmin(user);
     store_.Flood(user, 30, i % 2 == 0 ? Request(put_) : Request(DeleteMissingKey()));
   }
-  EXPECT_LT(store_.Records("id"), 21u * 8);
-  EXPECT_EQ(store_.Write("alice", store_.NewId(seen), put_).error, Error::kNone);
+  EXPECT_LT(store_.CountDedupRecords("id"), 21u * 8);
+  EXPECT_EQ(store_.Write("alice", store_.NewRequestId(seen_revision), put_).error, Error::kNone);
 }
 
-TEST_F(DedupEvictionTest, DeletedUsersAreEvictedFirstAndCompletely) {
+TEST_F(DedupEvictionTest, RecordsOfDeletedUsersAreEvictedFirstAndCompletely) {
   store_.Put("large", std::string(200, 'x'));
   store_.EnableAuthentication();
   store_.Flood("alice", 5, ReadInWriteTxn("large"));
-  store_.Apply(OpenSessionRequest(), {.principal = DedupStore::As("alice")});
+  store_.Apply(OpenSessionRequest(), {.principal = DedupStore::PrincipalFor("alice")});
   store_.ChangeAuth(DeleteUser{"alice"});
   store_.Flood("bob", 40, DeleteMissingKey());
-  EXPECT_EQ(store_.Records("id"), 40u);
-  EXPECT_EQ(store_.Records("account"), 1u);
-  for (const char* kind : {"session", "response", "share"}) EXPECT_EQ(store_.Records(kind), 0u);
+  EXPECT_EQ(store_.CountDedupRecords("id"), 40u);
+  EXPECT_EQ(store_.CountDedupRecords("account"), 1u);
+  for (const char* kind : {"session", "response", "share"})
+    EXPECT_EQ(store_.CountDedupRecords(kind), 0u);
 }
 
 TEST_F(DedupEvictionTest, UserKeepsLargeResponseWhenAnotherFloods) {
   store_.Put("large", std::string(900, 'x'));
   store_.EnableAuthentication();
-  const std::string first = Text(store_.Write("alice", "2/x", ReadInWriteTxn("large")));
+  const std::string first_result = Text(store_.Write("alice", "2/x", ReadInWriteTxn("large")));
   store_.Flood("bob", 20, ReadInWriteTxn("large"));
-  EXPECT_EQ(store_.Records("response"), 4u);
-  EXPECT_EQ(Text(store_.Write("alice", "2/x", ReadInWriteTxn("large"))), first);
+  EXPECT_EQ(store_.CountDedupRecords("response"), 4u);
+  EXPECT_EQ(Text(store_.Write("alice", "2/x", ReadInWriteTxn("large"))), first_result);
 }
 
 TEST_F(DedupEvictionTest, AnonymousClientKeepsLargeResponseWhenAnotherFloods) {
@@ -122,42 +125,45 @@ TEST_F(DedupEvictionTest, AnonymousClientKeepsLargeResponseWhenAnotherFloods) {
   const auto write = [&](uint8_t client, const std::string& id) {
     return store_.Apply(ReadInWriteTxn("large"), {.request_id = id, .client_hash = client});
   };
-  const std::string first = Text(write(1, "2/x"));
-  for (int i = 0; i < 20; ++i) write(255, store_.NewId(2));
-  EXPECT_EQ(Text(write(3, "2/x")), first) << "retried on another connection";
+  const std::string first_result = Text(write(1, "2/x"));
+  for (int i = 0; i < 20; ++i) write(255, store_.NewRequestId(2));
+  EXPECT_EQ(Text(write(3, "2/x")), first_result) << "retried on another connection";
 }
 
-// Each user builds its IDs from its own latest response, however long ago that was.
+// Each user builds its request IDs from the revision of its own latest response, however old that
+// response is.
 TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceAndDoNotDependOnBatching) {
   store_.Put("large", std::string(300, 'x'));
-  DedupStore batched;
-  batched.Put("large", std::string(300, 'x'));
+  DedupStore batched_store;
+  batched_store.Put("large", std::string(300, 'x'));
   store_.EnableAuthentication();
-  batched.EnableAuthentication();
+  batched_store.EnableAuthentication();
 
   Random random(1);
   const std::vector<std::string> users = {"alice", "alice", "alice", "bob", "root"};
-  std::map<std::string, Revision> seen = {{"alice", 1}, {"bob", 1}, {"root", 1}};
+  std::map<std::string, Revision> seen_revisions = {{"alice", 1}, {"bob", 1}, {"root", 1}};
   std::vector<std::string> commands;
   std::vector<std::string> results;
   for (int i = 0; i < 1500; ++i) {
     const std::string& user = users[random.Below(users.size())];
-    const bool retry = i > 0 && random.Chance(0.3);
+    const bool is_retry = i > 0 && random.Chance(0.3);
     const Request request =
         random.Chance(0.2) ? Request(PutRequest{.key = absl::StrCat(i)}) : ReadInWriteTxn("large");
-    commands.push_back(retry ? commands[random.Below(commands.size())]
-                             : EncodeCommand(request, {.request_id = store_.NewId(seen[user]),
-                                                       .principal = DedupStore::As(user)}));
-    const Result result = store_.ApplyBytes({commands.back()})[0];
+    commands.push_back(
+        is_retry ? commands[random.Below(commands.size())]
+                 : EncodeCommand(request, {.request_id = store_.NewRequestId(seen_revisions[user]),
+                                           .principal = DedupStore::PrincipalFor(user)}));
+    const Result result = store_.ApplyEncoded({commands.back()})[0];
     results.push_back(Text(result));
-    if (retry) {
-      ASSERT_TRUE(result.repeated || result.error == Error::kRequestIdTooOld) << i;
+    if (is_retry) {
+      ASSERT_TRUE(result.is_duplicate || result.error == Error::kRequestIdTooOld) << i;
     } else {
       ASSERT_EQ(result.error, Error::kNone) << i;
-      seen[user] = result.revision;
+      seen_revisions[user] = result.revision;
     }
   }
-  const std::vector<Result> batch_results = batched.ApplyBytes({commands.begin(), commands.end()});
+  const std::vector<Result> batch_results =
+      batched_store.ApplyEncoded({commands.begin(), commands.end()});
   for (size_t i = 0; i < results.size(); ++i) ASSERT_EQ(Text(batch_results[i]), results[i]) << i;
 }
 

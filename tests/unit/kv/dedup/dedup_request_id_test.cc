@@ -1,4 +1,5 @@
-// A write with a request ID executes once, and the ID belongs to one request of one principal.
+// Tests that a write with a request ID executes only once, and that each ID identifies one request
+// from one principal.
 #include <gtest/gtest.h>
 
 #include <vector>
@@ -18,19 +19,19 @@ class RequestIdTest : public ::testing::Test {
     return store_.Write(DedupStore::kAnonymous, request_id, request);
   }
 
-  const PutRequest put_ = PutWithPrevious("a");
+  const PutRequest put_ = PutWithPrevKv("a");
   DedupStore store_;
 };
 
 TEST_F(RequestIdTest, RetryReturnsFirstResultWithoutExecuting) {
   store_.Put("a", "0");
-  const std::string first = Text(Write("1/x", put_));
+  const std::string first_result = Text(Write("1/x", put_));
   store_.Put("b", "later");
-  const Result second = Write("1/x", put_);
-  EXPECT_EQ(Text(second), first);
-  EXPECT_TRUE(second.repeated);
+  const Result retry_result = Write("1/x", put_);
+  EXPECT_EQ(Text(retry_result), first_result);
+  EXPECT_TRUE(retry_result.is_duplicate);
   EXPECT_EQ(store_.Get("a")[0].version, 2);
-  EXPECT_FALSE(Write("1/y", put_).repeated);
+  EXPECT_FALSE(Write("1/y", put_).is_duplicate);
   EXPECT_EQ(store_.Get("a")[0].version, 3);
 }
 
@@ -50,30 +51,30 @@ TEST_F(RequestIdTest, StoresEveryKindOfResponse) {
       OpenSessionRequest{.secret = 1},
   };
   for (const Request& request : requests) {
-    const std::string request_id = store_.NewId(store_.revision());
-    const std::string first = Text(Write(request_id, request));
-    const Result second = Write(request_id, request);
-    EXPECT_EQ(second.error, Error::kNone) << request.index();
-    EXPECT_TRUE(second.repeated) << request.index();
-    EXPECT_EQ(Text(second), first) << request.index();
+    const std::string request_id = store_.NewRequestId(store_.revision());
+    const std::string first_result = Text(Write(request_id, request));
+    const Result retry_result = Write(request_id, request);
+    EXPECT_EQ(retry_result.error, Error::kNone) << request.index();
+    EXPECT_TRUE(retry_result.is_duplicate) << request.index();
+    EXPECT_EQ(Text(retry_result), first_result) << request.index();
   }
 }
 
 TEST_F(RequestIdTest, DeduplicatesWithinSlotAndAcrossRestart) {
   const std::string command = EncodeCommand(put_, {.request_id = "1/x"});
-  const std::vector<Result> both = store_.ApplyBytes({command, command});
-  EXPECT_EQ(Text(both[0]), Text(both[1]));
+  const std::vector<Result> results = store_.ApplyEncoded({command, command});
+  EXPECT_EQ(Text(results[0]), Text(results[1]));
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
-  EXPECT_EQ(Text(Write("1/x", put_)), Text(both[0]));
+  EXPECT_EQ(Text(Write("1/x", put_)), Text(results[0]));
   EXPECT_EQ(store_.revision(), 2);
 }
 
 TEST_F(RequestIdTest, RejectedWriteCanBeRetried) {
-  const PutRequest leased{.key = "a", .lease = 9};
-  EXPECT_EQ(Write("1/x", leased).error, Error::kLeaseNotFound);
+  const PutRequest leased_put{.key = "a", .lease = 9};
+  EXPECT_EQ(Write("1/x", leased_put).error, Error::kLeaseNotFound);
   store_.Apply(LeaseGrantRequest{.id = 9, .ttl = 60});
-  EXPECT_EQ(Write("1/x", leased).error, Error::kNone);
+  EXPECT_EQ(Write("1/x", leased_put).error, Error::kNone);
 }
 
 TEST_F(RequestIdTest, RejectsFutureRevision) {
@@ -89,28 +90,28 @@ TEST_F(RequestIdTest, RejectsReusedIdDespiteWeakHashCollision) {
             Error::kRequestIdInUse);
 }
 
-TEST_F(RequestIdTest, ComparesOnlyClientChosenLeaseIds) {
+TEST_F(RequestIdTest, ComparesLeaseIdsOnlyIfChosenByClient) {
   EXPECT_EQ(Write("1/x", LeaseGrantRequest{.id = 666, .ttl = 60}).error, Error::kNone);
   EXPECT_EQ(Write("1/x", LeaseGrantRequest{.id = 777, .ttl = 60}).error, Error::kRequestIdInUse);
 
-  const auto generated = [](int64_t id) {
+  const auto grant_with_generated_id = [](int64_t id) {
     return LeaseGrantRequest{.id = id, .ttl = 60, .generated_id = true};
   };
-  EXPECT_EQ(Write("1/x", generated(666)).error, Error::kRequestIdInUse);
-  const std::string first = Text(Write("1/y", generated(5)));
-  EXPECT_EQ(Text(Write("1/y", generated(6))), first);
+  EXPECT_EQ(Write("1/x", grant_with_generated_id(666)).error, Error::kRequestIdInUse);
+  const std::string first_result = Text(Write("1/y", grant_with_generated_id(5)));
+  EXPECT_EQ(Text(Write("1/y", grant_with_generated_id(6))), first_result);
 }
 
 TEST_F(RequestIdTest, UsersDoNotShareIds) {
   store_.Put("a", "secret");
   store_.EnableAuthentication();
-  const std::string first = Text(store_.Write("alice", "1/x", put_));
+  const std::string first_result = Text(store_.Write("alice", "1/x", put_));
 
   const Result same_request = store_.Write("bob", "1/x", put_);
-  EXPECT_FALSE(same_request.repeated);
+  EXPECT_FALSE(same_request.is_duplicate);
   EXPECT_EQ(std::get<PutResponse>(same_request.response).prev_kv->value, "new");
   EXPECT_EQ(store_.Write("root", "1/x", PutRequest{.key = "other"}).error, Error::kNone);
-  EXPECT_EQ(Text(store_.Write("alice", "1/x", put_)), first);
+  EXPECT_EQ(Text(store_.Write("alice", "1/x", put_)), first_result);
 }
 
 TEST_F(RequestIdTest, RecreatedUserDoesNotInheritIds) {
@@ -120,10 +121,10 @@ TEST_F(RequestIdTest, RecreatedUserDoesNotInheritIds) {
   store_.AddAdmin("alice");
   const Result result = store_.Write("alice", "1/x", put_);
   EXPECT_EQ(result.error, Error::kNone);
-  EXPECT_FALSE(result.repeated);
+  EXPECT_FALSE(result.is_duplicate);
 }
 
-TEST_F(RequestIdTest, StoredResultRequiresPermission) {
+TEST_F(RequestIdTest, ReturningStoredResultRequiresPermission) {
   Write("1/anonymous", put_);
   store_.EnableAuthentication();
   store_.Write("alice", "1/x", put_);
@@ -137,19 +138,19 @@ TEST_F(RequestIdTest, RetryIsRecognizedAfterAuthenticationIsEnabledOrDisabled) {
   Write("1/before", put_);
   Write("1/taken", put_);
   store_.EnableAuthentication();
-  EXPECT_TRUE(store_.Write("alice", "1/before", put_).repeated);
+  EXPECT_TRUE(store_.Write("alice", "1/before", put_).is_duplicate);
   EXPECT_EQ(store_.Write("alice", "1/taken", PutRequest{.key = "b"}).error, Error::kNone);
 
   store_.Write("bob", "1/during", put_);
   store_.ChangeAuth(DisableAuth());
-  EXPECT_TRUE(Write("1/during", put_).repeated);
+  EXPECT_TRUE(Write("1/during", put_).is_duplicate);
   EXPECT_EQ(store_.Get("a")[0].version, 3);
 }
 
 TEST_F(RequestIdTest, RetryReportsSizeOfLargeResponse) {
   store_.Put("a", std::string(500, 'x'));
   const std::string command = EncodeCommand(ReadInWriteTxn("a"), {.request_id = "1/x"});
-  store_.ApplyBytes({command});
+  store_.ApplyEncoded({command});
   const SlotCommands slot{store_.machine().applied().next(), {command}};
   const auto results =
       store_.machine().Apply({&slot, 1}, [](size_t, size_t bytes) { return bytes < 500; });

@@ -1,4 +1,5 @@
-// A write in a session executes once, and the session keeps only the results that are still needed.
+// Tests that a write in a session executes only once, and that the session stores only the results
+// of writes that the client may still retry.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -20,15 +21,15 @@ class SessionTest : public ::testing::Test {
   Session Open(const std::string& user = DedupStore::kAnonymous) {
     constexpr int64_t kSecret = 0x5ec7e7;
     const Result result =
-        store_.Apply(OpenSessionRequest{kSecret}, {.principal = DedupStore::As(user)});
+        store_.Apply(OpenSessionRequest{kSecret}, {.principal = DedupStore::PrincipalFor(user)});
     return {user, std::get<OpenSessionResponse>(result.response).id, kSecret};
   }
 
-  Result Write(const Session& session, int64_t sequence, int64_t first_needed,
-               const Request& request = PutWithPrevious("a")) {
-    return store_.Apply(
-        request, {.principal = DedupStore::As(session.user),
-                  .session = SessionWrite{session.id, session.secret, sequence, first_needed}});
+  Result Write(const Session& session, int64_t sequence, int64_t first_incomplete_sequence,
+               const Request& request = PutWithPrevKv("a")) {
+    return store_.Apply(request, {.principal = DedupStore::PrincipalFor(session.user),
+                                  .session = SessionWrite{session.id, session.secret, sequence,
+                                                          first_incomplete_sequence}});
   }
 
   DedupStore store_;
@@ -36,22 +37,23 @@ class SessionTest : public ::testing::Test {
 
 TEST_F(SessionTest, WritesInAnyOrderExecuteOnce) {
   const Session session = Open();
-  const std::string second = Text(Write(session, 1, 0));
-  const std::string first = Text(Write(session, 0, 0));
+  const std::string second_result = Text(Write(session, 1, 0));
+  const std::string first_result = Text(Write(session, 0, 0));
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
-  EXPECT_EQ(Text(Write(session, 0, 0)), first);
-  EXPECT_EQ(Text(Write(session, 1, 0)), second);
+  EXPECT_EQ(Text(Write(session, 0, 0)), first_result);
+  EXPECT_EQ(Text(Write(session, 1, 0)), second_result);
   EXPECT_EQ(Write(session, 1, 0, DeleteMissingKey()).error, Error::kRequestIdInUse);
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(SessionTest, RejectsDelayedAttemptBelowFirstNeededSequence) {
+TEST_F(SessionTest, RejectsDelayedAttemptBelowFirstIncompleteSequence) {
   const Session session = Open();
   Write(session, 0, 0);
   Write(session, 2, 2);
   EXPECT_EQ(Write(session, 0, 0).error, Error::kRequestIdTooOld);
-  EXPECT_EQ(Write(session, 1, 0).error, Error::kRequestIdTooOld) << "abandoned by the owner";
+  EXPECT_EQ(Write(session, 1, 0).error, Error::kRequestIdTooOld)
+      << "the client abandoned this write";
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
@@ -61,9 +63,9 @@ TEST_F(SessionTest, ReleasedResultsTakeNoSpace) {
   for (int i = 0; i < 200; ++i) {
     ASSERT_EQ(Write(session, i, i, ReadInWriteTxn("large")).error, Error::kNone) << i;
   }
-  EXPECT_EQ(store_.Records("session"), 1u);
-  EXPECT_EQ(store_.Records("response"), 1u);
-  EXPECT_EQ(store_.Records("id"), 0u);
+  EXPECT_EQ(store_.CountDedupRecords("session"), 1u);
+  EXPECT_EQ(store_.CountDedupRecords("response"), 1u);
+  EXPECT_EQ(store_.CountDedupRecords("id"), 0u);
   EXPECT_EQ(store_.revision(), 2) << "sessions need no empty revisions";
 }
 
@@ -76,14 +78,14 @@ TEST_F(SessionTest, RejectsSequenceBeyondWindow) {
 
 TEST_F(SessionTest, DelayedAttemptOfRejectedWriteDoesNotExecute) {
   const Session session = Open();
-  const PutRequest leased{.key = "a", .lease = 9};
-  EXPECT_EQ(Write(session, 0, 0, leased).error, Error::kLeaseNotFound);
+  const PutRequest leased_put{.key = "a", .lease = 9};
+  EXPECT_EQ(Write(session, 0, 0, leased_put).error, Error::kLeaseNotFound);
   store_.Apply(LeaseGrantRequest{.id = 9, .ttl = 60});
-  EXPECT_EQ(Write(session, 0, 0, leased).error, Error::kLeaseNotFound);
+  EXPECT_EQ(Write(session, 0, 0, leased_put).error, Error::kLeaseNotFound);
   EXPECT_TRUE(store_.Get("a").empty());
 }
 
-TEST_F(SessionTest, RequiresPrincipalAndSecret) {
+TEST_F(SessionTest, RequiresMatchingPrincipalAndSecret) {
   store_.EnableAuthentication();
   const Session alice = Open("alice");
   Open("bob");
@@ -96,10 +98,10 @@ TEST_F(SessionTest, RequiresPrincipalAndSecret) {
 TEST_F(SessionTest, AuthorizesWriteAtExecution) {
   store_.EnableAuthentication();
   const Session session = Open("alice");
-  const std::string first = Text(Write(session, 0, 0));
+  const std::string first_result = Text(Write(session, 0, 0));
   store_.ChangeAuth(RevokeRole{"alice", "root"});
   EXPECT_EQ(Write(session, 1, 0).error, Error::kPermissionDenied);
-  EXPECT_EQ(Text(Write(session, 0, 0)), first);
+  EXPECT_EQ(Text(Write(session, 0, 0)), first_result);
 }
 
 TEST_F(SessionTest, EvictsLeastRecentlyUsedSessionPermanently) {
@@ -108,23 +110,24 @@ TEST_F(SessionTest, EvictsLeastRecentlyUsedSessionPermanently) {
   Write(idle, 0, 0);
   Open();
   Write(active, 0, 0);
-  EXPECT_NE(Open().id, idle.id) << "although it has the same secret";
+  EXPECT_NE(Open().id, idle.id) << "session IDs are not reused, even with the same secret";
   EXPECT_EQ(Write(idle, 0, 0).error, Error::kSessionNotFound);
-  EXPECT_TRUE(Write(active, 0, 0).repeated);
+  EXPECT_TRUE(Write(active, 0, 0).is_duplicate);
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(SessionTest, SurvivesFloodsOfRequestIdsAndOfOtherUsers) {
+TEST_F(SessionTest, SurvivesRequestIdFloodAndOtherUsersSessionFlood) {
   store_.EnableAuthentication();
   const Session session = Open("alice");
   Write(session, 0, 0);
   store_.Flood("alice", 100, DeleteMissingKey());
   for (int i = 0; i < 10; ++i) {
-    const Session greedy = Open("bob");
-    for (int sequence = 0; sequence < 30; ++sequence) Write(greedy, sequence, 0);
+    const Session flooding_session = Open("bob");
+    for (int sequence = 0; sequence < 30; ++sequence) Write(flooding_session, sequence, 0);
   }
-  EXPECT_TRUE(Write(session, 0, 0).repeated);
-  EXPECT_LE(store_.Records("session"), 2u) << "results in sessions count toward the limit";
+  EXPECT_TRUE(Write(session, 0, 0).is_duplicate);
+  EXPECT_LE(store_.CountDedupRecords("session"), 2u)
+      << "results in sessions count toward the limit";
 }
 
 }  // namespace

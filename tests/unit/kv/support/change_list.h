@@ -16,21 +16,21 @@ namespace synod::kv {
 struct ChangeList final : public ChangeReader {
   Interest InterestIn(Revision, absl::string_view key) override {
     if (!absl::StartsWith(key, prefix)) return Interest::kNone;
-    if (remaining == 0) return Interest::kStop;
-    --remaining;
-    return previous ? Interest::kWithPrevious : Interest::kChange;
+    if (remaining_changes == 0) return Interest::kStop;
+    --remaining_changes;
+    return wants_previous ? Interest::kChangeWithPrevKv : Interest::kChange;
   }
   bool WantsBulkDelete(Revision, absl::string_view, absl::string_view) override {
-    ++bulk_deletes;
+    ++bulk_delete_count;
     return wants_bulk_deletes;
   }
   void OnChange(Change change) override { changes.push_back(Text(change)); }
 
   std::string prefix{};
-  bool previous = true;
+  bool wants_previous = true;
   bool wants_bulk_deletes = true;
-  uint64_t remaining = std::numeric_limits<uint64_t>::max();
-  int bulk_deletes = 0;
+  uint64_t remaining_changes = std::numeric_limits<uint64_t>::max();
+  int bulk_delete_count = 0;
   std::vector<std::string> changes{};
 };
 

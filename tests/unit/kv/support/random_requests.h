@@ -11,29 +11,28 @@ namespace synod::kv {
 
 class RandomRequests {
  public:
-  // Maximum lease ID.
-  static constexpr int64_t kLeases = 3;
+  static constexpr int64_t kMaxLeaseId = 3;
 
   explicit RandomRequests(Random random) : random_(random) {}
 
-  // `newest` is the current revision. Generated revisions may fall slightly outside the valid
-  // range.
-  Request Command(Revision newest);
-  RangeRequest Range(Revision newest);
-  TxnRequest ReadOnlyTxn(Revision newest);
+  // The revisions in generated requests may fall slightly outside the range that is valid at
+  // `current_revision`.
+  Request Command(Revision current_revision);
+  RangeRequest Range(Revision current_revision);
+  TxnRequest ReadOnlyTxn(Revision current_revision);
 
  private:
   std::string Key();
   std::string RangeEnd();
   int64_t Lease();
-  Revision AnyRevision(Revision newest);
+  Revision RandomRevision(Revision current_revision);
   PutRequest Put();
   DeleteRangeRequest DeleteRange();
   AlarmRequest Alarm();
   Request LeaseChange();
-  Compare RandomCompare(Revision newest);
-  Operation RandomOperation(Revision newest, int depth, bool writes);
-  TxnRequest Txn(Revision newest, int depth, bool writes);
+  Compare RandomCompare(Revision current_revision);
+  Operation RandomOperation(Revision current_revision, int depth, bool allow_writes);
+  TxnRequest Txn(Revision current_revision, int depth, bool allow_writes);
 
   Random random_;
 };

@@ -23,16 +23,16 @@ class ReferenceModel {
   std::vector<Lease> Leases() const;
   std::vector<std::string> KeysOfLease(int64_t id) const;
   // Returns the changes at `revision` in order, with previous key-value pairs as etcd reports them.
-  const std::vector<Change>& ChangesOf(Revision revision) const {
+  const std::vector<Change>& ChangesAt(Revision revision) const {
     return changes_[static_cast<size_t>(revision - 1)];
   }
 
   Revision revision() const { return static_cast<Revision>(states_.size()); }
-  Revision floor() const { return floor_; }
+  Revision compact_revision() const { return compact_revision_; }
 
  private:
   using State = std::map<std::string, KeyValue>;
-  struct Attempt {  // Uncommitted effects of one command.
+  struct PendingChanges {  // Uncommitted effects of one command.
     State state;
     std::vector<Change> changes{};
     bool changed = false;
@@ -40,31 +40,31 @@ class ReferenceModel {
   };
 
   // Returns the key-value pair as it was before the current command.
-  std::optional<KeyValue> Previous(const std::string& key) const;
+  std::optional<KeyValue> PreviousKv(const std::string& key) const;
   static std::vector<KeyValue> Select(const State& state, const std::string& key,
                                       const std::string& range_end);
-  static bool Holds(const State& state, const Compare& compare);
-  RangeResponse Read(const RangeRequest& request, const State& newest, bool changed) const;
+  static bool EvaluateCompare(const State& state, const Compare& compare);
+  RangeResponse Read(const RangeRequest& request, const State& latest_state, bool changed) const;
 
-  PutResponse Put(const PutRequest& request, Attempt& attempt) const;
-  DeleteRangeResponse DeleteRange(const DeleteRangeRequest& request, Attempt& attempt) const;
-  RangeResponse RangeInTxn(const RangeRequest& request, Attempt& attempt) const;
-  TxnResponse Txn(const TxnRequest& request, Attempt& attempt) const;
+  PutResponse Put(const PutRequest& request, PendingChanges& pending) const;
+  DeleteRangeResponse DeleteRange(const DeleteRangeRequest& request, PendingChanges& pending) const;
+  RangeResponse RangeInTxn(const RangeRequest& request, PendingChanges& pending) const;
+  TxnResponse Txn(const TxnRequest& request, PendingChanges& pending) const;
   AlarmResponse ApplyAlarm(const AlarmRequest& request);
   Result ApplyGrant(const LeaseGrantRequest& request);
   Result ApplyRevoke(const LeaseRevokeRequest& request);
-  // Stores `attempt` as the next revision if it succeeded and changed any key.
-  void Commit(Attempt attempt);
+  // Stores `pending` as the next revision if the command succeeded and changed any key.
+  void Commit(PendingChanges pending);
   Error AlarmError(const Request& request) const;
 
-  const State& before() const { return states_.back(); }
+  const State& committed_state() const { return states_.back(); }
 
   std::vector<State> states_ = {{}};                 // states_[r - 1]: the store at revision r
   std::vector<std::vector<Change>> changes_ = {{}};  // Indexed like states_.
-  Revision floor_ = -1;
+  Revision compact_revision_ = -1;
   std::vector<Alarm> alarms_;
   std::map<int64_t, Lease> leases_;  // by ID
-  int64_t grants_ = 0;
+  int64_t last_grant_id_ = 0;
 };
 
 }  // namespace synod::kv

@@ -31,11 +31,11 @@ class Store {
 
   Result Apply(const Request& request, const CommandHeader& header = {}) {
     const std::string command = EncodeCommand(request, header);
-    return ApplyBytes({absl::string_view(command)})[0];
+    return ApplyEncoded({absl::string_view(command)})[0];
   }
 
   // Applies all `commands` in a single slot.
-  std::vector<Result> ApplyBytes(std::vector<absl::string_view> commands) {
+  std::vector<Result> ApplyEncoded(std::vector<absl::string_view> commands) {
     const SlotCommands slot{machine_->applied().next(), std::move(commands)};
     auto results = machine_->Apply({&slot, 1});
     SYNOD_CHECK(results.ok()) << results.status();
@@ -53,9 +53,9 @@ class Store {
   // Sweeps until no compacted data remains. Returns the number of batches.
   int SweepAll() {
     int batches = 0;
-    for (absl::StatusOr<bool> more = true; *more; ++batches) {
-      more = machine_->Sweep();
-      SYNOD_CHECK(more.ok()) << more.status();
+    for (absl::StatusOr<bool> has_more = true; *has_more; ++batches) {
+      has_more = machine_->Sweep();
+      SYNOD_CHECK(has_more.ok()) << has_more.status();
     }
     return batches;
   }
@@ -74,7 +74,7 @@ class Store {
   }
   Revision revision() { return machine_->View()->revision(); }
 
-  size_t RecordsIn(storage::Column column, absl::string_view prefix = "") {
+  size_t CountRecords(storage::Column column, absl::string_view prefix = "") {
     size_t records = 0;
     const auto it = engine_->NewIterator(column, prefix, "");
     for (it->SeekToFirst(); it->Valid() && absl::StartsWith(it->key(), prefix); it->Next()) {
@@ -93,7 +93,9 @@ class Store {
   std::unique_ptr<StateMachine> machine_;
 };
 
-inline std::string FromKey() {
+// Returns a single NUL byte. As a key, it is the smallest key. As a range end, it makes the range
+// open-ended.
+inline std::string NulKey() {
   return std::string(1, '\0');
 }
 

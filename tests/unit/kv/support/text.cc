@@ -78,8 +78,7 @@ std::string Text(const OpenSessionResponse& response) {
 
 std::string Text(const Change& change) {
   return absl::StrCat(change.deleted ? "delete " : "put ", Text(change.kv),
-                      change.previous ? " was " : "",
-                      change.previous ? Text(*change.previous) : "");
+                      change.prev_kv ? " was " : "", change.prev_kv ? Text(*change.prev_kv) : "");
 }
 
 std::string Text(const Result& result) {

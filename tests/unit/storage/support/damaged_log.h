@@ -32,18 +32,18 @@ inline AcceptorLogOptions DamagedLogOptions() {
   return options;
 }
 
-inline std::string Records(uint64_t segment) {
+inline std::string RecordsFile(uint64_t segment) {
   return RecordsPath("log", segment);
 }
-inline std::string Identifiers(uint64_t segment) {
+inline std::string IdentifiersFile(uint64_t segment) {
   return IdentifiersPath("log", segment);
 }
 
 // The result of opening a damaged log.
-struct Outcome {
+struct RecoveryOutcome {
   bool intact = false;         // No record is missing.
-  paxos::Ballot lost_through;  // The value for kGroup.
-  size_t unknown = 0;
+  paxos::Ballot lost_through;  // GroupLogState::lost_through of kGroup.
+  size_t num_unknown_votes = 0;
 };
 
 class DamagedLogTest : public testing::Test {
@@ -76,9 +76,9 @@ class DamagedLogTest : public testing::Test {
     EXPECT_TRUE(log.Sync().ok());
   }
 
-  // Opens the image and checks that no record was lost silently. Returns nullopt if the log fails
-  // to open.
-  std::optional<Outcome> Inspect(FaultEnv& env, const std::string& label) {
+  // Opens the log in `env` and checks that no record was lost silently. Returns nullopt if the log
+  // fails to open.
+  std::optional<RecoveryOutcome> CheckRecovery(FaultEnv& env, const std::string& label) {
     SCOPED_TRACE(label);
     const auto log = AcceptorLog::Open(&env, DamagedLogOptions());
     if (!log.ok()) {
@@ -86,41 +86,42 @@ class DamagedLogTest : public testing::Test {
           << log.status();
       return std::nullopt;
     }
-    return Inspect(**log);
+    return CheckRecovery(**log);
   }
 
-  Outcome Inspect(const AcceptorLog& log) {
+  RecoveryOutcome CheckRecovery(const AcceptorLog& log) {
     const ModelGroup expected = model_.Replay(kGroup, model_.records.size());
     const GroupLogState state = log.State(kGroup);
     EXPECT_EQ(state.promised, expected.promised);
-    std::map<Slot, paxos::Ballot> unknown;
-    for (const auto& vote : state.unknown) unknown[vote.slot] = vote.bound;
-    std::map<Slot, paxos::AcceptedValue> found;
+    std::map<Slot, paxos::Ballot> unknown_bounds;
+    for (const auto& vote : state.unknown_votes) unknown_bounds[vote.slot] = vote.bound;
+    std::map<Slot, paxos::AcceptedValue> recovered;
     const auto values = log.ReadAbove(kGroup, Slot());
     EXPECT_TRUE(values.ok()) << values.status();
-    for (const auto& value : *values) found[value.slot] = value;
+    for (const auto& value : *values) recovered[value.slot] = value;
 
-    Outcome outcome{true, state.lost_through, unknown.size()};
+    RecoveryOutcome outcome{true, state.lost_through, unknown_bounds.size()};
     for (const auto& [slot, newest] : expected.slots) {
-      const auto it = found.find(slot);
-      const bool read = it != found.end() && it->second.ballot == newest.ballot &&
-                        it->second.value == newest.value;
-      if (read) continue;
+      const auto it = recovered.find(slot);
+      const bool is_intact = it != recovered.end() && it->second.ballot == newest.ballot &&
+                             it->second.value == newest.value;
+      if (is_intact) continue;
       outcome.intact = false;
-      const paxos::Ballot voted = HighestVote(slot);
-      const bool votes_reported = (it != found.end() && it->second.ballot == voted) ||
-                                  (unknown.contains(slot) && unknown[slot] >= voted);
-      EXPECT_TRUE((unknown.contains(slot) && votes_reported) ||
+      const paxos::Ballot highest_vote = HighestVote(slot);
+      const bool votes_reported =
+          (it != recovered.end() && it->second.ballot == highest_vote) ||
+          (unknown_bounds.contains(slot) && unknown_bounds[slot] >= highest_vote);
+      EXPECT_TRUE((unknown_bounds.contains(slot) && votes_reported) ||
                   state.lost_through == expected.promised)
           << "slot " << slot << " was silently lost";
-      if (it != found.end()) {
-        EXPECT_TRUE(unknown.contains(slot) || slot > state.chosen_hint)
+      if (it != recovered.end()) {
+        EXPECT_TRUE(unknown_bounds.contains(slot) || slot > state.chosen_hint)
             << "slot " << slot << ": a stale vote is treated as chosen";
       }
     }
-    for (const auto& [slot, value] : found) EXPECT_TRUE(WasWritten(value)) << slot;
+    for (const auto& [slot, value] : recovered) EXPECT_TRUE(WasWritten(value)) << slot;
     for (Slot slot = state.truncated_through.next(); slot <= state.chosen_hint; ++slot) {
-      EXPECT_TRUE(found.contains(slot) || unknown.contains(slot))
+      EXPECT_TRUE(recovered.contains(slot) || unknown_bounds.contains(slot))
           << "slot " << slot << " was silently lost";
     }
     EXPECT_TRUE(outcome.intact || !log.damage().empty()) << "data loss was not reported";
@@ -153,7 +154,7 @@ class DamagedLogTest : public testing::Test {
     LogModel model = model_;
     auto log = AcceptorLog::Open(&env, DamagedLogOptions()).value();
     std::vector<paxos::Record> repairs = {Promise(1, 9)};
-    for (const auto& vote : log->State(kGroup).unknown) {
+    for (const auto& vote : log->State(kGroup).unknown_votes) {
       const uint64_t slot = vote.slot.value();
       repairs.push_back(slot % 2 ? Accepted(1, slot, 9, ValueOf(900 + slot))
                                  : Learned(1, slot, ValueOf(900 + slot)));
@@ -162,7 +163,7 @@ class DamagedLogTest : public testing::Test {
     ASSERT_TRUE(log->Append(repairs).ok());
     ASSERT_TRUE(log->Sync().ok());
     for (int restart = 0; restart < 2; ++restart) {
-      EXPECT_THAT(log->State(kGroup).unknown, testing::IsEmpty());
+      EXPECT_THAT(log->State(kGroup).unknown_votes, testing::IsEmpty());
       EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot());
       EXPECT_EQ(log->State(kGroup).promised, (paxos::Ballot{9, NodeId(1)}));
       for (uint64_t slot = 50; slot < 70; ++slot) {

@@ -8,7 +8,7 @@
 namespace synod::storage {
 namespace {
 
-class MemoryUnderTest final : public EngineUnderTest {
+class MemoryEngineUnderTest final : public EngineUnderTest {
  public:
   Engine& engine() override { return *engine_; }
   void Crash() override { engine_ = OpenMemoryEngine(disk_).value(); }
@@ -23,9 +23,9 @@ class MemoryUnderTest final : public EngineUnderTest {
 };
 
 // Uses small buffers to trigger background flushes and compactions.
-class RocksdbUnderTest final : public EngineUnderTest {
+class RocksdbEngineUnderTest final : public EngineUnderTest {
  public:
-  RocksdbUnderTest() { Open("engine"); }
+  RocksdbEngineUnderTest() { Open("engine"); }
   Engine& engine() override { return *engine_; }
   void Crash() override { Open(name_); }
   absl::Status Checkpoint(const std::string& name) override {
@@ -66,9 +66,9 @@ std::string EngineKindName(EngineKind kind) {
 std::unique_ptr<EngineUnderTest> MakeEngineUnderTest(EngineKind kind) {
   switch (kind) {
     case EngineKind::kMemory:
-      return std::make_unique<MemoryUnderTest>();
+      return std::make_unique<MemoryEngineUnderTest>();
     case EngineKind::kRocksdb:
-      return std::make_unique<RocksdbUnderTest>();
+      return std::make_unique<RocksdbEngineUnderTest>();
   }
   return nullptr;
 }

@@ -9,7 +9,7 @@
 namespace synod::storage {
 namespace {
 
-constexpr uint64_t kSector = 512;
+constexpr uint64_t kSectorSize = 512;
 
 }  // namespace
 
@@ -20,22 +20,24 @@ class FaultEnv::OpenFile final : public File {
   absl::Status WriteAt(uint64_t offset, absl::string_view data) override {
     // A write that fails may still have reached the page cache.
     const absl::Status status = env_->CountOperation();
-    if (env_->full_ && inode_->data.size() < offset + data.size()) {
+    if (env_->disk_full_ && inode_->data.size() < offset + data.size()) {
       return absl::ResourceExhaustedError("write: no space left");
     }
     if (inode_->data.size() < offset + data.size()) inode_->data.resize(offset + data.size());
     inode_->data.replace(offset, data.size(), data.data(), data.size());
-    for (uint64_t at = offset / kSector; at * kSector < offset + data.size(); ++at) {
-      inode_->dirty.insert(at);
+    for (uint64_t sector = offset / kSectorSize; sector * kSectorSize < offset + data.size();
+         ++sector) {
+      inode_->dirty_sectors.insert(sector);
     }
     return status;
   }
 
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
-    if (const auto hook = std::exchange(env_->during_read, nullptr)) hook();
+    if (const auto hook = std::exchange(env_->on_next_read, nullptr)) hook();
     if (offset >= inode_->data.size()) return std::string();
-    const auto bad = inode_->unreadable.lower_bound(offset / kSector);
-    if (bad != inode_->unreadable.end() && *bad * kSector < offset + size) {
+    const auto bad_sector = inode_->unreadable_sectors.lower_bound(offset / kSectorSize);
+    if (bad_sector != inode_->unreadable_sectors.end() &&
+        *bad_sector * kSectorSize < offset + size) {
       return absl::UnknownError("injected: Input/output error");
     }
     return inode_->data.substr(offset, size);
@@ -44,14 +46,14 @@ class FaultEnv::OpenFile final : public File {
   absl::Status Sync() override {
     if (absl::Status status = env_->CountOperation(); !status.ok()) return status;
     ++env_->file_syncs_;
-    inode_->durable.resize(inode_->data.size());
-    for (const uint64_t sector : inode_->dirty) {
-      const uint64_t from = sector * kSector;
-      if (from >= inode_->data.size()) break;
-      const uint64_t size = std::min<uint64_t>(kSector, inode_->data.size() - from);
-      inode_->durable.replace(from, size, inode_->data, from, size);
+    inode_->durable_data.resize(inode_->data.size());
+    for (const uint64_t sector : inode_->dirty_sectors) {
+      const uint64_t start = sector * kSectorSize;
+      if (start >= inode_->data.size()) break;
+      const uint64_t size = std::min<uint64_t>(kSectorSize, inode_->data.size() - start);
+      inode_->durable_data.replace(start, size, inode_->data, start, size);
     }
-    inode_->dirty.clear();
+    inode_->dirty_sectors.clear();
     return absl::OkStatus();
   }
 
@@ -67,8 +69,8 @@ std::unique_ptr<FaultEnv> FaultEnv::Clone() const {
   clone->dirs_ = dirs_;
   for (const auto& [path, inode] : names_) {
     const auto copy = std::make_shared<Inode>(*inode);
-    copy->durable = copy->data;
-    copy->dirty.clear();
+    copy->durable_data = copy->data;
+    copy->dirty_sectors.clear();
     clone->names_[path] = copy;
   }
   clone->durable_names_ = clone->names_;
@@ -81,8 +83,8 @@ void FaultEnv::FailFrom(uint64_t operation) {
 }
 
 void FaultEnv::MakeUnreadable(const std::string& path, uint64_t offset, uint64_t size) {
-  for (uint64_t at = offset / kSector; at * kSector < offset + size; ++at) {
-    names_.at(path)->unreadable.insert(at);
+  for (uint64_t sector = offset / kSectorSize; sector * kSectorSize < offset + size; ++sector) {
+    names_.at(path)->unreadable_sectors.insert(sector);
   }
 }
 
@@ -94,21 +96,24 @@ absl::Status FaultEnv::CountOperation() {
 
 void FaultEnv::LosePower(Random& random) {
   fail_from_.reset();
-  const uint64_t kept = random.Below(name_changes_.size() + 1);
-  for (uint64_t i = 0; i < kept; ++i) Apply(name_changes_[i], durable_names_);
-  name_changes_.clear();
+  const uint64_t num_surviving_changes = random.Below(unsynced_name_changes_.size() + 1);
+  for (uint64_t i = 0; i < num_surviving_changes; ++i)
+    Apply(unsynced_name_changes_[i], durable_names_);
+  unsynced_name_changes_.clear();
   names_ = durable_names_;
-  const double keep = random.Chance(0.3) ? 1 : random.Chance(0.3) ? 0 : random.Unit();
+  const double survival_probability = random.Chance(0.3)   ? 1
+                                      : random.Chance(0.3) ? 0
+                                                           : random.NextDouble();
   for (const auto& [path, inode] : names_) {
-    std::string& durable = inode->durable;
+    std::string& durable = inode->durable_data;
     if (durable.size() < inode->data.size()) durable.resize(inode->data.size());
-    for (const uint64_t sector : inode->dirty) {
-      if (!random.Chance(keep)) continue;
-      const uint64_t from = sector * kSector;
-      const uint64_t size = std::min<uint64_t>(kSector, inode->data.size() - from);
-      durable.replace(from, size, inode->data, from, size);
+    for (const uint64_t sector : inode->dirty_sectors) {
+      if (!random.Chance(survival_probability)) continue;
+      const uint64_t start = sector * kSectorSize;
+      const uint64_t size = std::min<uint64_t>(kSectorSize, inode->data.size() - start);
+      durable.replace(start, size, inode->data, start, size);
     }
-    inode->dirty.clear();
+    inode->dirty_sectors.clear();
     inode->data = durable;
   }
 }
@@ -137,7 +142,8 @@ absl::StatusOr<std::unique_ptr<File>> FaultEnv::CreateZeroed(const std::string& 
                                                              uint64_t size) {
   if (absl::Status status = CountOperation(); !status.ok()) return status;
   if (names_.contains(path)) return absl::AlreadyExistsError(absl::StrCat("create ", path));
-  if (full_) return absl::ResourceExhaustedError(absl::StrCat("create ", path, ": no space left"));
+  if (disk_full_)
+    return absl::ResourceExhaustedError(absl::StrCat("create ", path, ": no space left"));
   auto inode = std::make_shared<Inode>();
   inode->data.assign(size, '\0');
   ChangeNames({{path, inode}});
@@ -161,22 +167,22 @@ absl::Status FaultEnv::Remove(const std::string& path) {
 
 absl::Status FaultEnv::SyncDir(const std::string& dir) {
   if (absl::Status status = CountOperation(); !status.ok()) return status;
-  std::vector<NameChange> others;
-  for (NameChange& change : name_changes_) {
+  std::vector<NameChange> remaining_changes;
+  for (NameChange& change : unsynced_name_changes_) {
     const std::string& path = change.front().first;
     if (path.substr(0, path.rfind('/')) == dir) {
       Apply(change, durable_names_);
     } else {
-      others.push_back(std::move(change));
+      remaining_changes.push_back(std::move(change));
     }
   }
-  name_changes_ = std::move(others);
+  unsynced_name_changes_ = std::move(remaining_changes);
   return absl::OkStatus();
 }
 
 void FaultEnv::ChangeNames(NameChange change) {
   Apply(change, names_);
-  name_changes_.push_back(std::move(change));
+  unsynced_name_changes_.push_back(std::move(change));
 }
 
 void FaultEnv::Apply(const NameChange& change, Names& names) {

@@ -35,7 +35,7 @@ class FaultEnv final : public Env {
   uint64_t file_syncs() const { return file_syncs_; }
 
   // While the disk is full, creating or extending a file fails.
-  void SetFull(bool full) { full_ = full; }
+  void SetFull(bool full) { disk_full_ = full; }
 
   // Makes all later reads that overlap the given byte range fail.
   void MakeUnreadable(const std::string& path, uint64_t offset, uint64_t size);
@@ -47,7 +47,7 @@ class FaultEnv final : public Env {
   void KillProcess();
 
   // Hook that runs once, during the next read.
-  std::function<void()> during_read;
+  std::function<void()> on_next_read;
 
   std::vector<std::string> Paths() const;
   std::string& Contents(const std::string& path);  // The file must exist.
@@ -65,9 +65,9 @@ class FaultEnv final : public Env {
   class OpenFile;
   struct Inode {
     std::string data;
-    std::string durable;
-    std::set<uint64_t> dirty;       // sectors
-    std::set<uint64_t> unreadable;  // sectors
+    std::string durable_data;
+    std::set<uint64_t> dirty_sectors;       // Sector numbers.
+    std::set<uint64_t> unreadable_sectors;  // Sector numbers.
   };
   using Names = std::map<std::string, std::shared_ptr<Inode>>;
 
@@ -80,9 +80,10 @@ class FaultEnv final : public Env {
 
   Names names_;
   Names durable_names_;
-  std::vector<NameChange> name_changes_;  // Changes not yet covered by SyncDir(), in order.
+  std::vector<NameChange>
+      unsynced_name_changes_;  // Changes not yet covered by SyncDir(), in order.
   std::set<std::string> dirs_;
-  bool full_ = false;
+  bool disk_full_ = false;
   uint64_t operations_ = 0;
   uint64_t file_syncs_ = 0;
   std::optional<uint64_t> fail_from_;

@@ -20,7 +20,7 @@ namespace synod::storage {
 inline paxos::Value ValueOf(uint64_t number, size_t bytes = 20) {
   std::string payload = std::to_string(number);
   payload.resize(std::max(payload.size(), bytes), '.');
-  return paxos::Value::OfCommands({{{NodeId(1), number}, payload}});
+  return paxos::Value::FromCommands({{{NodeId(1), number}, payload}});
 }
 
 inline paxos::Record Promise(uint64_t group, uint64_t round) {
@@ -66,13 +66,15 @@ class LogModel {
         state.promised = std::max(state.promised, promise->ballot);
       } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&records[i].body)) {
         state.promised = std::max(state.promised, accepted->ballot);
-        const auto old = state.slots.find(accepted->slot);
-        const bool learned = old != state.slots.end() && !old->second.ballot;
-        if (learned || (old != state.slots.end() && old->second.ballot > accepted->ballot))
+        const auto existing = state.slots.find(accepted->slot);
+        const bool is_learned = existing != state.slots.end() && !existing->second.ballot;
+        if (is_learned ||
+            (existing != state.slots.end() && existing->second.ballot > accepted->ballot))
           continue;
         state.slots[accepted->slot] = {accepted->slot, accepted->ballot, accepted->value};
-      } else if (const auto* chosen = std::get_if<paxos::LearnedRecord>(&records[i].body)) {
-        state.slots[chosen->slot] = {chosen->slot, paxos::Ballot(), chosen->value};
+      } else if (const auto* learned_record = std::get_if<paxos::LearnedRecord>(&records[i].body)) {
+        state.slots[learned_record->slot] = {learned_record->slot, paxos::Ballot(),
+                                             learned_record->value};
       } else if (const auto* peers = std::get_if<paxos::PeerIncarnationsRecord>(&records[i].body)) {
         state.incarnations = peers->incarnations;
       } else if (const auto* may_vote = std::get_if<paxos::MayVoteRecord>(&records[i].body)) {
@@ -87,13 +89,13 @@ class LogModel {
   // `count` records.
   bool Matches(const AcceptorLog& log, GroupId group, size_t count) const {
     const ModelGroup expected = Replay(group, count);
-    const Slot truncated = log.State(group).truncated_through;
-    const auto values = log.ReadAbove(group, truncated);
+    const Slot truncation_slot = log.State(group).truncated_through;
+    const auto values = log.ReadAbove(group, truncation_slot);
     if (!values.ok()) return false;
-    auto it = expected.slots.upper_bound(truncated);
-    for (const paxos::AcceptedValue& found : *values) {
-      if (it == expected.slots.end() || found.slot != it->first ||
-          found.ballot != it->second.ballot || !(found.value == it->second.value)) {
+    auto it = expected.slots.upper_bound(truncation_slot);
+    for (const paxos::AcceptedValue& actual : *values) {
+      if (it == expected.slots.end() || actual.slot != it->first ||
+          actual.ballot != it->second.ballot || !(actual.value == it->second.value)) {
         return false;
       }
       ++it;

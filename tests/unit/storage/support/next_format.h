@@ -21,13 +21,13 @@ inline void BumpFormatVersion(std::string& file, const std::vector<uint64_t>& lo
   const uint64_t seed =
       location.empty() ? 0 : XXH3_64bits(location.data(), location.size() * sizeof(uint64_t));
   const std::string sealed =
-      Seal(magic, ByteReader(absl::string_view(file).substr(8)).Bytes(), seed);
+      Seal(magic, ByteReader(absl::string_view(file).substr(8)).ReadBytes(), seed);
   file.replace(0, sealed.size(), sealed);
 }
 
 // Replaces the format line of a log's identity file with `format`, such as "format 10", and updates
 // the checksum.
-inline void WriteFormat(std::string& identity, absl::string_view format) {
+inline void ReplaceFormatLine(std::string& identity, absl::string_view format) {
   identity.replace(identity.find("format 6"), 8, format.data(), format.size());
   identity.resize(identity.rfind("checksum "));
   absl::StrAppendFormat(&identity, "checksum %016x\n",
