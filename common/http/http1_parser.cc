@@ -8,7 +8,6 @@
 
 #include "absl/strings/ascii.h"
 #include "absl/strings/match.h"
-#include "absl/strings/str_cat.h"
 
 namespace synod {
 namespace {
@@ -41,8 +40,7 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
     const size_t examined_bytes = incomplete ? input.size() : step_.consumed - step_.body.size();
     if (error == http::error::header_limit ||
         (in_head ? head_bytes_ : 0) + examined_bytes > max_header_bytes_) {
-      return absl::ResourceExhaustedError(
-          absl::StrCat("request headers exceed the limit of ", max_header_bytes_, " bytes"));
+      return absl::ResourceExhaustedError("request headers are too large");
     }
     if (error && !incomplete) return absl::InvalidArgumentError(error.message());
     if (in_head) head_bytes_ += step_.consumed;
@@ -70,6 +68,8 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
     } else if (field == http::field::content_length &&
                (std::exchange(has_length_, true) || absl::StrContains(value, ','))) {
       error = http::error::multiple_content_length;
+    } else if (field == http::field::host && std::exchange(has_host_, true)) {
+      error = http::error::bad_field;  // RFC 9112, section 3.2.
     }
     head_.headers.Add(absl::AsciiStrToLower(FromBeast(name)), value);
   }
@@ -97,6 +97,7 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
   Http1RequestHead head_;
   size_t head_bytes_ = 0;
   bool has_length_ = false;
+  bool has_host_ = false;
   Step step_;
 };
 

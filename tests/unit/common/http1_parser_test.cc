@@ -60,6 +60,10 @@ TEST(Http1ParserTest, DecodesChunksAndDiscardsTrailers) {
   }
 }
 
+TEST(Http1ParserTest, AcceptsEmptyChunkedBody) {
+  ExpectParse(absl::StrCat(kChunkedHead, "0\r\n\r\n"), "POST / transfer-encoding=chunked||");
+}
+
 TEST(Http1ParserTest, DoesNotLimitBody) {
   const std::string body(4 << 20, 'x');
   const std::string parsed = ParseInPieces(
@@ -81,6 +85,7 @@ TEST(Http1ParserTest, RejectsAmbiguousBodyLength) {
 
 TEST(Http1ParserTest, RejectsMalformedInput) {
   ExpectParse("\x16\x03\x01", "INVALID_ARGUMENT");  // The start of a TLS handshake.
+  ExpectParse("GET / HTTP/1.1\r\nhost: a\r\nhost: b\r\n\r\n", "INVALID_ARGUMENT");
   ExpectParse("GET / HTTP/3.0\r\n\r\n", "INVALID_ARGUMENT");
   ExpectParse("GET / HTTP/1.1\r\na: b\nc: d\r\n\r\n", "INVALID_ARGUMENT");
   ExpectParse(absl::StrCat(kChunkedHead, "x\r\n"), "INVALID_ARGUMENT");
