@@ -120,7 +120,7 @@ TEST(NodeOptionsTest, ErrorMentionsInvalidFlag) {
       {{"--name=n1", "--initial-cluster=n1=http://a:1", "--initial-advertise-peer-urls=http://b:1"},
        "--initial-cluster: lists n1 with URLs http://a:1, but --initial-advertise-peer-urls is "
        "http://b:1"},
-      {{"--initial-cluster=n1"}, "--initial-cluster: \"n1\" is not a member"},
+      {{"--initial-cluster=n1"}, "--initial-cluster: \"n1\" is not a valid member"},
       {{"--initial-cluster-state=old"}, "--initial-cluster-state: \"old\" is not one of"},
       {{"--heartbeat-interval=0"}, "--heartbeat-interval: must be at least 1ms"},
       {{"--election-timeout=499"}, "--election-timeout: must be at least five times"},

@@ -327,14 +327,14 @@ TEST(LimitsTest, RejectsConnectionsOverLimit) {
   auto third_client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(RunUntil({third_client.get()}, [&] { return third_client->goaways() == 1; }));
   EXPECT_EQ(third_client->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
-  EXPECT_THAT(third_client->goaway_debug_data(), HasSubstr("the limit is 2,"));
+  EXPECT_THAT(third_client->goaway_debug_data(), HasSubstr("(limit 2,"));
   EXPECT_EQ(proxy->counters().connections.rejected_total, 1u);
   auto curl = RawPeer::Connect(proxy.port());
   curl->parse_frames = false;
   curl->WriteRaw("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
   ASSERT_TRUE(RunUntil({curl.get()}, [&] { return curl->closed(); }));
   EXPECT_THAT(curl->raw_input(), ::testing::StartsWith("HTTP/1.0 503 "));
-  EXPECT_THAT(curl->raw_input(), HasSubstr("the limit is 2,"));
+  EXPECT_THAT(curl->raw_input(), HasSubstr("(limit 2,"));
   first_client->Close();
   ASSERT_TRUE(SyncWithServer(*second_client));
   ASSERT_EQ(proxy->counters().connections.open, 1u);
