@@ -15,7 +15,7 @@
 namespace synod::balancer {
 namespace {
 
-// Backoff after a failed connection attempt, so that not every call dials a dead backend.
+// Backoff after a failed connection attempt, to avoid redialing a dead backend on every call.
 constexpr absl::Duration kInitialBackoff = absl::Milliseconds(50);
 constexpr absl::Duration kMaxBackoff = absl::Seconds(1);
 
@@ -116,7 +116,8 @@ void BackendPool::ConnectionGroup::PreemptOrReject(Waiter* waiter) {
       continue;
     }
     victim->Preempt();
-    // The reset may have retired the connection, in which case a new one can be opened.
+    // Preempt() resets the stream, which may retire the connection. In that case, a new one can be
+    // opened.
     const bool ready = connection->state() == ClientConnection::State::kReady;
     return ready ? GrantStream(waiter, connection) : RequestStream(waiter);
   }

@@ -10,7 +10,7 @@
 
 namespace synod {
 
-// Thread-safety: implementations are safe for concurrent use.
+// Thread safety: implementations are safe for concurrent use.
 class Clock {
  public:
   virtual ~Clock() = default;

@@ -1,7 +1,7 @@
 // The unique identity of a cluster. Cluster and member IDs are derived from flags, so two clusters
 // bootstrapped with the same flags have the same IDs. Their UUIDs differ.
 //
-// Thread-safety: immutable.
+// Thread safety: immutable.
 #ifndef SYNOD_COMMON_BASE_CLUSTER_UUID_H_
 #define SYNOD_COMMON_BASE_CLUSTER_UUID_H_
 

@@ -4,7 +4,7 @@
 // A process has one listener for clients and at most two control listeners: peers and metrics in a
 // node, the two admin ports in a balancer.
 //
-// Thread-safety: all functions are thread-safe.
+// Thread safety: all functions are thread-safe.
 #ifndef SYNOD_COMMON_BASE_DESCRIPTOR_BUDGET_H_
 #define SYNOD_COMMON_BASE_DESCRIPTOR_BUDGET_H_
 

@@ -2,7 +2,7 @@
 //
 // FairQueue decides the order, and FairShare divides the queue slots.
 //
-// Thread-safety: Post() may be called from any thread.
+// Thread safety: Post() may be called from any thread.
 #ifndef SYNOD_COMMON_BASE_FAIR_POOL_H_
 #define SYNOD_COMMON_BASE_FAIR_POOL_H_
 

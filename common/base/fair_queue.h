@@ -4,7 +4,7 @@
 // and so on down the levels of ClientId. The items of a single client are dequeued in FIFO order.
 // The queue is unbounded. Its owner limits it with a FairShare.
 //
-// Thread-safety: none.
+// Thread safety: none.
 #ifndef SYNOD_COMMON_BASE_FAIR_QUEUE_H_
 #define SYNOD_COMMON_BASE_FAIR_QUEUE_H_
 

@@ -8,7 +8,7 @@
 //
 // Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches",
 // 1998.
-// Thread-safety: none. MemoryBudget is the thread-safe form.
+// Thread safety: none. MemoryBudget is the thread-safe form.
 #ifndef SYNOD_COMMON_BASE_FAIR_SHARE_H_
 #define SYNOD_COMMON_BASE_FAIR_SHARE_H_
 

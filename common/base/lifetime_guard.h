@@ -1,6 +1,6 @@
 // Lets a callback on another thread use an object only while that object exists.
 //
-// Thread-safety: thread-safe.
+// Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_BASE_LIFETIME_GUARD_H_
 #define SYNOD_COMMON_BASE_LIFETIME_GUARD_H_
 

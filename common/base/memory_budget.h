@@ -44,7 +44,7 @@ class MemoryBudget {
 
 // The memory reserved by one call. The destructor releases it.
 //
-// Thread-safety: one thread at a time.
+// Thread safety: one thread at a time.
 class MemoryShare {
  public:
   // A null `budget` is unlimited. Reservations smaller than `min_charged_bytes` are not charged,

@@ -5,7 +5,7 @@
 //
 // Not cryptographically secure.
 //
-// Thread-safety: none.
+// Thread safety: none.
 #ifndef SYNOD_COMMON_BASE_RANDOM_H_
 #define SYNOD_COMMON_BASE_RANDOM_H_
 

@@ -4,7 +4,7 @@
 // back by an hour during a wait, the wait lasts an hour longer. Use these classes to wait for the
 // next tick and for any wait that cluster liveness depends on.
 //
-// Thread-safety: thread-safe.
+// Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_BASE_STEADY_WAIT_H_
 #define SYNOD_COMMON_BASE_STEADY_WAIT_H_
 

@@ -1,7 +1,7 @@
 // A small FIFO thread pool. It runs infrequent or slow work on behalf of threads that must not
 // block.
 //
-// Thread-safety: Post() may be called from any thread.
+// Thread safety: Post() may be called from any thread.
 #ifndef SYNOD_COMMON_BASE_WORK_POOL_H_
 #define SYNOD_COMMON_BASE_WORK_POOL_H_
 

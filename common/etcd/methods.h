@@ -1,7 +1,7 @@
 // The table of all methods on a node's client port. Nodes use it to register handlers, and
 // balancers use it for routing and retry decisions.
 //
-// Thread-safety: all functions are thread-safe.
+// Thread safety: all functions are thread-safe.
 #ifndef SYNOD_COMMON_ETCD_METHODS_H_
 #define SYNOD_COMMON_ETCD_METHODS_H_
 

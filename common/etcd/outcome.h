@@ -5,7 +5,7 @@
 // Within a process an outcome is a payload of the absl::Status. On the wire it is the metadata
 //   synod-outcome: not-executed;reason=no-leader;fault=cluster
 //
-// Thread-safety: pure functions.
+// Thread safety: pure functions.
 #ifndef SYNOD_COMMON_ETCD_OUTCOME_H_
 #define SYNOD_COMMON_ETCD_OUTCOME_H_
 

@@ -2,7 +2,7 @@
 // Several calls may share a connection.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
-// Thread-safety: none; the connection's event loop owns it.
+// Thread safety: none; the connection's event loop owns it.
 #ifndef SYNOD_COMMON_GRPC_CLIENT_CALL_H_
 #define SYNOD_COMMON_GRPC_CLIENT_CALL_H_
 

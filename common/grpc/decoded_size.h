@@ -1,7 +1,7 @@
 // Estimates the memory that a protobuf message takes once parsed, without parsing it. Two bytes on
 // the wire can expand to an object of more than 100 bytes, so the wire size is not a useful bound.
 //
-// Thread-safety: pure function.
+// Thread safety: pure function.
 #ifndef SYNOD_COMMON_GRPC_DECODED_SIZE_H_
 #define SYNOD_COMMON_GRPC_DECODED_SIZE_H_
 

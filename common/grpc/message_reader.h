@@ -1,7 +1,7 @@
 // Splits the bytes of a gRPC stream into messages and decompresses them if needed.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md, Length-Prefixed-Message.
-// Thread-safety: none.
+// Thread safety: none.
 #ifndef SYNOD_COMMON_GRPC_MESSAGE_READER_H_
 #define SYNOD_COMMON_GRPC_MESSAGE_READER_H_
 

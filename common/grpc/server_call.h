@@ -7,7 +7,7 @@
 // call is deleted once Finish() has been processed and the stream is closed.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
-// Thread-safety: cancelled(), Send(), and Finish() may be called from any thread, but Send() and
+// Thread safety: cancelled(), Send(), and Finish() may be called from any thread, but Send() and
 // Finish() must not be called concurrently. All other methods must be called on the loop.
 #ifndef SYNOD_COMMON_GRPC_SERVER_CALL_H_
 #define SYNOD_COMMON_GRPC_SERVER_CALL_H_

@@ -1,6 +1,6 @@
 // Dispatches requests to the methods of a gRPC server by path.
 //
-// Thread-safety: immutable. The calls that it creates are not thread-safe.
+// Thread safety: immutable. The calls that it creates are not thread-safe.
 #ifndef SYNOD_COMMON_GRPC_SERVICE_H_
 #define SYNOD_COMMON_GRPC_SERVICE_H_
 

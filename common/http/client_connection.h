@@ -5,7 +5,7 @@
 // then on, so an admitted stream never waits for another stream. The connection retires itself
 // before it reaches the server's limit on stream resets, which would terminate all of its streams.
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_CLIENT_CONNECTION_H_
 #define SYNOD_COMMON_HTTP_CLIENT_CONNECTION_H_
 

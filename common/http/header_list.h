@@ -3,7 +3,7 @@
 // All text is kept in a single buffer, so a list needs two allocations regardless of the number of
 // fields.
 //
-// Thread-safety: none.
+// Thread safety: none.
 #ifndef SYNOD_COMMON_HTTP_HEADER_LIST_H_
 #define SYNOD_COMMON_HTTP_HEADER_LIST_H_
 

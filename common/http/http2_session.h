@@ -9,7 +9,7 @@
 //  1. nghttp2 is driven only from OnEvents(), OnFlush(), and Start(). Callbacks only submit frames.
 //  2. When the session ends, streams are notified before the owner. The owner is notified once.
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_HTTP2_SESSION_H_
 #define SYNOD_COMMON_HTTP_HTTP2_SESSION_H_
 

@@ -1,6 +1,6 @@
 // An HTTP/2 stream: callbacks for incoming data and a buffer for outgoing data.
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_HTTP2_STREAM_H_
 #define SYNOD_COMMON_HTTP_HTTP2_STREAM_H_
 

@@ -1,7 +1,7 @@
 // The interface through which request handlers send responses. It is implemented by the HTTP/2 and
 // HTTP/1.1 sessions and by the JSON gateway (common/grpc/gateway/json_gateway.h).
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_HTTP_SESSION_H_
 #define SYNOD_COMMON_HTTP_HTTP_SESSION_H_
 

@@ -6,7 +6,7 @@
 //   ("#initially=[host:port]"), and Synod does not route by it.
 // - Values may have leading or trailing spaces, because they are gRPC metadata.
 //
-// Thread-safety: pure functions.
+// Thread safety: pure functions.
 #ifndef SYNOD_COMMON_HTTP_REQUEST_VALIDATION_H_
 #define SYNOD_COMMON_HTTP_REQUEST_VALIDATION_H_
 

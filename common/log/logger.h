@@ -10,7 +10,7 @@
 // Use fixed keys such as node, peer, ballot, slot, and error. Do not log individual requests at the
 // info level.
 //
-// Thread-safety: safe for concurrent use.
+// Thread safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_LOG_LOGGER_H_
 #define SYNOD_COMMON_LOG_LOGGER_H_
 

@@ -2,7 +2,7 @@
 // interval and suppresses the rest. The first line of the next interval reports the number of
 // suppressed lines.
 //
-// Thread-safety: safe for concurrent use.
+// Thread safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_LOG_REPEAT_LIMITER_H_
 #define SYNOD_COMMON_LOG_REPEAT_LIMITER_H_
 

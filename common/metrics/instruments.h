@@ -1,6 +1,6 @@
 // Convenience functions that register unlabeled metrics in a Prometheus registry.
 //
-// Thread-safety: same as the registry.
+// Thread safety: same as the registry.
 #ifndef SYNOD_COMMON_METRICS_INSTRUMENTS_H_
 #define SYNOD_COMMON_METRICS_INSTRUMENTS_H_
 

@@ -3,7 +3,7 @@
 // The bytes are stored contiguously. The capacity is at most `max_spare_bytes` more than the peak
 // size since the queue was last empty.
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_BYTE_QUEUE_H_
 #define SYNOD_COMMON_NET_BYTE_QUEUE_H_
 

@@ -5,7 +5,7 @@
 // and finally deletes objects. Handlers are deleted only through DeleteLater(), so a handler may
 // close another handler that still has an event pending in the same iteration.
 //
-// Thread-safety: Post(), Stop(), stopping(), and IsInLoopThread() may be called from any thread.
+// Thread safety: Post(), Stop(), stopping(), and IsInLoopThread() may be called from any thread.
 // All other methods must be called on the loop's thread or before Run().
 #ifndef SYNOD_COMMON_NET_EVENT_LOOP_H_
 #define SYNOD_COMMON_NET_EVENT_LOOP_H_

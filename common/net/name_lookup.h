@@ -4,7 +4,7 @@
 // hangs therefore delays neither other lookups nor shutdown. To bound the number of threads, the
 // caller must wait for a lookup to finish before resolving the same name again.
 //
-// Thread-safety: none; the event loop owns it.
+// Thread safety: none; the event loop owns it.
 #ifndef SYNOD_COMMON_NET_NAME_LOOKUP_H_
 #define SYNOD_COMMON_NET_NAME_LOOKUP_H_
 

@@ -2,7 +2,7 @@
 // before they finish. Tasks that have not run when the scope is destroyed never run, and the
 // posting thread may outlive the loop.
 //
-// Thread-safety: destroy the scope on the loop's thread, or while the loop is not running. A Poster
+// Thread safety: destroy the scope on the loop's thread, or while the loop is not running. A Poster
 // is thread-safe.
 #ifndef SYNOD_COMMON_NET_TASK_SCOPE_H_
 #define SYNOD_COMMON_NET_TASK_SCOPE_H_

@@ -1,7 +1,7 @@
 // A non-blocking TCP socket with optional TLS, which is transparent to higher layers. A process
 // that uses TLS must ignore SIGPIPE, because OpenSSL does not send with MSG_NOSIGNAL.
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_TRANSPORT_H_
 #define SYNOD_COMMON_NET_TRANSPORT_H_
 

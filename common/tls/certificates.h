@@ -1,6 +1,6 @@
 // Inspects certificate files to find out when they expire and whether a CA issued them.
 //
-// Thread-safety: all functions and CertificateMonitor are thread-safe.
+// Thread safety: all functions and CertificateMonitor are thread-safe.
 #ifndef SYNOD_COMMON_TLS_CERTIFICATES_H_
 #define SYNOD_COMMON_TLS_CERTIFICATES_H_
 

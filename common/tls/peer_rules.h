@@ -1,6 +1,6 @@
 // Checks on the peer's certificate in addition to chain verification: revocation and allowed names.
 //
-// Thread-safety: the rules are immutable once installed.
+// Thread safety: the rules are immutable once installed.
 #ifndef SYNOD_COMMON_TLS_PEER_RULES_H_
 #define SYNOD_COMMON_TLS_PEER_RULES_H_
 

@@ -6,7 +6,7 @@
 // configuration stays in use. Sessions are not resumed, so every connection is checked against the
 // current CAs, CRL, and allowed names.
 //
-// Thread-safety: safe for concurrent use; a session belongs to one thread.
+// Thread safety: safe for concurrent use; a session belongs to one thread.
 #ifndef SYNOD_COMMON_TLS_TLS_CONTEXT_H_
 #define SYNOD_COMMON_TLS_TLS_CONTEXT_H_
 

@@ -179,8 +179,8 @@ class MvccStateMachine final : public StateMachine {
   }
 
   // Drops history only below a compaction revision that is durable. Otherwise a restart could
-  // recover a state whose reads and replayed transactions need the dropped records. The changes of
-  // the compaction revision itself are kept, because a watch may start there.
+  // recover a state whose reads and replayed transactions need the dropped records. The changes
+  // made at the compaction revision are kept, because a watch may start there.
   absl::Status DropHistory(Revision durable_compact_revision) {
     if (durable_compact_revision < 0) return absl::OkStatus();
     dropped_revision_->store(durable_compact_revision - 1);
@@ -191,8 +191,8 @@ class MvccStateMachine final : public StateMachine {
 
   storage::Engine& engine_;
   // Highest revision whose history may have been dropped. Must be raised before the records are
-  // dropped. How much was dropped before a restart is unknown, so the initial value assumes
-  // everything below the compaction revision.
+  // dropped. After a restart it is unknown how much was dropped, so assume that everything below
+  // the compaction revision was dropped.
   const std::shared_ptr<std::atomic<Revision>> dropped_revision_;
   const Options options_;
   Buckets buckets_;

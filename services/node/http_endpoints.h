@@ -16,8 +16,8 @@ namespace synod::node {
 //   is healthy if it has a leader and can serve a linearizable read within one second. With
 //   ?serializable=true, a local read is sufficient.
 // - /livez checks that the node can serve a local read. Restart the node if this check fails.
-// - /readyz checks a linearizable read, like /health. Do not route clients to the node if this
-//   check fails.
+// - /readyz checks that the node can serve a linearizable read, like /health. Do not route clients
+//   to the node if this check fails.
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
 
 }  // namespace synod::node

@@ -16,7 +16,7 @@
 namespace synod::node {
 namespace {
 
-// The slot that the backup represents in the new cluster's log.
+// The restored state is treated as applied through this slot.
 constexpr Slot kRestoredSlot{1};
 
 absl::StatusOr<NodeOptions> ParseFlags(const std::vector<std::string>& flags) {

@@ -22,8 +22,8 @@ struct DialTarget {
   SocketAddress address;  // One of the host's addresses.
 };
 
-// Starts an HTTP/2 connection to a peer port. Returns Unavailable if it cannot be started, which
-// includes an https URL when `tls` is null.
+// Starts an HTTP/2 connection to a peer port. Returns Unavailable if the connection cannot be
+// started, for example if the URL is https and `tls` is null.
 absl::StatusOr<std::unique_ptr<ClientConnection>> ConnectToPeerPort(
     EventLoop* loop, const DialTarget& target, TlsContext* tls,
     ClientConnection::Observer* observer);

@@ -1,5 +1,5 @@
 // A connection with both ends on one thread. The local end is production code on an event loop, and
-// the remote end sends the fuzzer input.
+// the remote end writes the fuzz input to it.
 //
 // Time is simulated. The clock advances on every loop iteration, so nothing blocks.
 #ifndef SYNOD_TESTS_FUZZ_CONNECTION_H_

@@ -57,17 +57,20 @@ synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 
 # Regression seeds and the cases they cover:
 #   1650: a slot covered by a snapshot is delivered after the snapshot is installed
-#   3711: truncation frees a missing segment and drops the record of its lost slots
+#   3711: truncation removes a segment whose file is missing and forgets which slots were lost
+#     with it
 #   3835: the checker expects a write from a node that only becomes a voter later
 #   3393: the ID of a former member is reused for a new member
-#   1709: the leader election deadline starts while a slow disk is still syncing
+#   1709: the checker starts timing the election while a slow disk is still syncing
 #   4845: an unreadable zeroed sector passes the scan and fails the subsequent read
 #   3539: the checker expects a leader although too few initial members can ever vote
 #   756356893171: same as 3539, and one of the members that can vote has a corrupt log
 #   132967858082: a majority is healed while a pending membership change makes it a minority
+#   451308266856: the watcher's check applies an old leader's lease decision, which is void
 #   590175265011: a misdirected read returns the bytes that a misdirected write overwrote
 #   765381153167, 765381155919: a view delayed by a stall makes a dead node appear alive
-#   765381176914: a new leader must fetch about 50 votes, and a promise holds only one or two
+#   765381176914: a new leader must fetch about 50 votes, and only one or two fit in each
+#     Promise message
 #   891589649594: a leader waits for a command from an earlier ballot and never expires leases
 foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 590175265011 756356893171
              765381153167 765381155919 765381176914 891589649594)
@@ -100,8 +103,8 @@ foreach(row IN LISTS rows)
   string(REPLACE " " ";" row ${row})
   list(GET row 0 bug)
   list(GET row 1 first)
-  # If one of the first 100 seeds caught the bug, allow fewer attempts so that it stays easy to
-  # catch.
+  # If one of the first 100 seeds caught the bug, try fewer seeds, so that the test fails if the
+  # bug becomes hard to catch.
   if(first LESS 100)
     math(EXPR last "${first} + 300")
   else()

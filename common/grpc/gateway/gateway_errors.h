@@ -1,6 +1,6 @@
 // The errors of the JSON gateway, shared by the gateway itself (json_gateway.h) and the balancer.
 //
-// Thread-safety: pure functions.
+// Thread safety: pure functions.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_GATEWAY_ERRORS_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_GATEWAY_ERRORS_H_
 

@@ -21,7 +21,7 @@ namespace {
 // most a millisecond.
 constexpr size_t kMaxInlineBytes = 4 << 10;
 
-// After this many messages of one stream, the event loop serves other connections.
+// Yield to the event loop after this many messages from one stream.
 constexpr int kMaxMessagesPerIteration = 256;
 
 constexpr char kMetadataPrefix[] = "grpc-metadata-";
@@ -32,7 +32,8 @@ HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& head
   for (size_t i = 0; i < headers.size(); ++i) {
     absl::string_view name = headers.name(i);
     if (name == "grpc-encoding") continue;  // The inner call never gets compressed messages.
-    // Only a proxy may set the client key. Ignore it if the client passes it as metadata.
+    // Only a proxy may set the client identity header (kClientKey). Ignore it if the client
+    // passes it as metadata.
     if (absl::ConsumePrefix(&name, kMetadataPrefix) && name == etcd::kClientKey) continue;
     result.Add(name, name == ":path" ? method : headers.value(i));
   }
@@ -251,8 +252,8 @@ void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
     outcome.execution = dispatched ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
     trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
   }
-  // Repeat a failure in the headers, so that a proxy can retry on another server before it forwards
-  // anything.
+  // On failure, copy the trailers into the response headers, so that a proxy can retry on another
+  // server before it forwards anything.
   const HeaderList failure_headers = status.ok() ? HeaderList() : trailers;
   body.Append(std::exchange(response_json_, {}));
   body.End(std::move(trailers));

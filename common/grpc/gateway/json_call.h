@@ -5,7 +5,7 @@
 // call keeps its responses buffered until the client has read them, so its own slow-client policy
 // still applies.
 //
-// Thread-safety: none; the connection's event loop owns it.
+// Thread safety: none; the connection's event loop owns it.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_CALL_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_JSON_CALL_H_
 

@@ -42,7 +42,7 @@ class JsonCodec {
 
 // Splits a byte stream into consecutive JSON objects. It does not validate their contents.
 //
-// Thread-safety: none.
+// Thread safety: none.
 class JsonObjectSplitter {
  public:
   // `max_values` limits the total number of members and array elements in one object, including

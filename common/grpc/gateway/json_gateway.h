@@ -6,7 +6,7 @@
 // connection. Request headers become metadata, and the `authorization` header supplies the token. A
 // streaming response is a sequence of {"result":...} lines.
 //
-// Thread-safety: thread-safe. The exchanges that it creates are not.
+// Thread safety: thread-safe. The exchanges that it creates are not.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
 

@@ -2,7 +2,7 @@
 // capacity that other hosts leave free, so a client that leaks connections cannot lock out the
 // operator.
 //
-// Thread-safety: thread-safe.
+// Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_HTTP_SERVER_CONNECTION_LIMIT_H_
 #define SYNOD_COMMON_HTTP_SERVER_CONNECTION_LIMIT_H_
 

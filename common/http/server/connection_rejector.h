@@ -2,7 +2,7 @@
 // that it uses (GOAWAY for HTTP/2, status 503 otherwise) and is then closed. HTTP/2 is assumed if
 // the client sends nothing within a second or too many newer connections are waiting.
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_CONNECTION_REJECTOR_H_
 #define SYNOD_COMMON_HTTP_SERVER_CONNECTION_REJECTOR_H_
 

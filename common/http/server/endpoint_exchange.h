@@ -1,7 +1,7 @@
 // Serves a plain HTTP request, such as one from a browser or curl. The response either comes from
 // an endpoint handler or is fixed.
 //
-// Thread-safety: none; the connection's event loop owns it.
+// Thread safety: none; the connection's event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ENDPOINT_EXCHANGE_H_
 #define SYNOD_COMMON_HTTP_SERVER_ENDPOINT_EXCHANGE_H_
 

@@ -2,7 +2,7 @@
 //
 // Handlers may block, so they run on a dedicated thread pool.
 //
-// Thread-safety: thread-safe.
+// Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ENDPOINTS_H_
 #define SYNOD_COMMON_HTTP_SERVER_ENDPOINTS_H_
 

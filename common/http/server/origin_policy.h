@@ -4,7 +4,7 @@
 // prevents that. A page can also make its own host name resolve to the server's address (DNS
 // rebinding) and so appear to have the same origin. AllowedHosts prevents that.
 //
-// Thread-safety: immutable values.
+// Thread safety: immutable values.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_
 #define SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_
 

@@ -3,7 +3,7 @@
 // Enforces the per-connection limits: timeouts for sending headers and reading responses, the
 // number of streams, and the rates of resets and control frames.
 //
-// Thread-safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_CONNECTION_H_
 #define SYNOD_COMMON_HTTP_SERVER_SERVER_CONNECTION_H_
 

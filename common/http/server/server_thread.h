@@ -5,7 +5,7 @@
 // socket accepted it. The kernel distributes by address hash, which is uneven when there are few
 // clients.
 //
-// Thread-safety: the public functions may be called from any thread.
+// Thread safety: the public functions may be called from any thread.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_THREAD_H_
 #define SYNOD_COMMON_HTTP_SERVER_SERVER_THREAD_H_
 

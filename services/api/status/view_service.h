@@ -1,8 +1,8 @@
 // synod.cluster.v1.Cluster: the node's view of its cluster, for balancers and tools.
 //
-// The members are shown to callers with a valid token or a verified client certificate, and to all
-// callers while authentication is disabled. Other callers get a restricted view, which is enough
-// for a balancer to route among the addresses that it already knows.
+// The member list is visible to callers with a valid token or a verified client certificate, and to
+// all callers while authentication is disabled. Other callers get a restricted view, which is
+// enough for a balancer to route among the addresses that it already knows.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_

@@ -3,18 +3,20 @@
 //   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
 //   kHistory  position, key            -> the kind of change, and the version that it replaced
 //             position, key            -> for a bulk delete: the upper bound of the range
-//             position, key            -> for a large revocation: a page of the deleted keys
+//             position, key            -> for a bulk lease revocation: a page of the deleted keys
 //   kValues   position, key            -> a large value, keyed by the position of its put
-//   kMeta     "kv.format", "kv.state"  -> format number; applied slot, revision, compaction floor
+//   kMeta     "kv.format", "kv.state"  -> format number; applied slot, revision,
+//                                         compaction revision
 //             "kv.alarms"              -> the alarms; absent until one is raised
 //             "kv.rights"              -> users and roles (auth_store.h); absent until modified
 //             "kv.bucket." key         -> the bucket that starts at this key (buckets.h)
 //             "kv.replaced." position, position, key
 //                                      -> empty; marks a large value replaced at the first position
 //             "kv.lease." id           -> a lease
-//             "kv.attached." id, grant, key
-//                                      -> position of the key's newest version, which has the lease
-//             "kv.lease_state"         -> the leader's ballot, number of grants, lease time
+//             "kv.attached." id, grant number, key
+//                                      -> position of the key's newest version, which is
+//                                         attached to this lease
+//             "kv.lease_state"         -> the leader's ballot, number of grants, lease clock
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> cluster membership (StateMachine::configurations)
 //
@@ -51,7 +53,7 @@ struct Version {
   Revision create_revision = 0;
   int64_t version = 0;  // zero for a tombstone, which has no lease and no value
   int64_t lease = 0;
-  int64_t grant = 0;          // Lease::grant of `lease`
+  int64_t grant = 0;          // the grant number of `lease` (Lease::grant)
   absl::string_view value{};  // empty if the value is stored out of line
   Position value_position{};  // location of a large value in kValues; Position() if inline
 
@@ -110,7 +112,7 @@ absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
 // A bulk delete of the keys in a bucket at one position.
 struct Deletion {
   Position position;
-  uint32_t key_count = 0;  // number of keys whose newest version this deletion removed
+  uint32_t key_count = 0;  // number of keys whose newest version was removed by this deletion
   int64_t lease = 0;       // if nonzero, only keys attached to this lease were deleted
 };
 using Deletions = std::vector<Deletion>;  // sorted by position
@@ -133,7 +135,8 @@ struct LeaseRecord {
   int64_t grant = 0;
   int64_t ttl = 0;          // seconds
   int64_t deadline_ms = 0;  // on the lease clock (leases.h); zero if there is no checkpoint
-  std::string first_key{};  // lower bound of the live keys; raised by a partial revocation
+  // Lower bound of the keys still attached; advanced by each batch of a revocation.
+  std::string first_key{};
 };
 std::string EncodeLease(const LeaseRecord& lease);
 bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* lease);

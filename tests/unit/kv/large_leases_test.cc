@@ -178,7 +178,8 @@ TEST_F(LargeLeasesTest, LeaseAboveLimitsIsRevokedInBatches) {
   EXPECT_TRUE(revoke({.max_keys = 1111}).more);
   EXPECT_EQ(count(), 2 * kKeysPerLease - 1111);
   EXPECT_EQ(revoke({.max_key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
-  // A key that is attached between two batches may sort before the remaining keys.
+  // A key attached to the lease after one batch and before the next may sort before the remaining
+  // keys.
   Mutation put(writes, {.revision = revision++});
   ASSERT_TRUE(put.Put({.key = NumberedKey(0), .lease = 1}, budget).ok());
   EXPECT_FALSE(revoke({}).more);

@@ -5,12 +5,9 @@
 // fails, the log still has a whole empty segment, which is enough for the operations that free up
 // space.
 //
-// If `num_spares` is positive, a background thread zero-fills and renames files outside the write
-// path. If it is 0, there is no thread, but one spare is still kept. All work then happens inside
-// Reserve(), Take() and Recycle(), as the simulator requires.
-//
-// Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
-// low_on_space() is thread-safe.
+// If `num_spares` is positive, a background thread zero-fills and renames files, which keeps this
+// work off the write path. If it is 0, there is no thread, but one spare is still kept. All work
+// then happens inside Reserve(), Take() and Recycle(), as the simulator requires.
 //
 // Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
 // low_on_space() is thread-safe.
