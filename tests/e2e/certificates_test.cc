@@ -123,7 +123,7 @@ TEST_F(CertificatesTest, NameAllowlistRejectsClientCertOnPeerPort) {
   EXPECT_THAT(Run(NodeCommand(flags + "--peer-cert-allowed-hostname=a --check-config")).error,
               HasSubstr("mutually exclusive"));
   EXPECT_THAT(Run(NodeCommand("--client-cert-allowed-hostname=a --check-config")).error,
-              HasSubstr("needs --trusted-ca-file"));
+              HasSubstr("requires --trusted-ca-file"));
   ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand(flags)));
   EXPECT_TRUE(AcceptsCertificate(kPeer, "node"));
   EXPECT_FALSE(AcceptsCertificate(kPeer, "alice"));
