@@ -1,5 +1,5 @@
 // Tests the control plane against in-process fake nodes that send scripted views over real gRPC
-// streams.
+// streams. The tests are in one file because they share the fixture that runs those nodes.
 #include "balancer/control/control.h"
 
 #include "absl/strings/str_cat.h"
