@@ -13,7 +13,7 @@
 #include "services/node/membership.h"
 #include "services/peers/calls/join_call.h"
 #include "services/storage/env.h"
-#include "services/storage/log/identity.h"
+#include "services/storage/log/format/identity.h"
 
 namespace synod::node {
 namespace {

@@ -19,7 +19,7 @@
 #include "services/storage/durable_file.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/env.h"
-#include "services/storage/log/identity.h"
+#include "services/storage/log/format/identity.h"
 #include "services/storage/snapshot/snapshot.h"
 
 namespace synod::node {

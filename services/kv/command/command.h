@@ -8,8 +8,8 @@
 //   2. A new format, which is required for any other change, such as a new request type or a field
 //      that affects execution (like the principal). Commands in older formats keep their meaning.
 //      The versions of the peer protocol (peers/codec/peer_codec.h) and the log directory
-//      (storage/log/identity.h) must be incremented too, so that no release applies a command that
-//      it would misinterpret.
+//      (storage/log/format/identity.h) must be incremented too, so that no release applies a
+//      command that it would misinterpret.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_H_
 

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/storage/log/log_files.h"
+#include "services/storage/log/format/log_files.h"
 #include "services/storage/log/segment/segment_recovery.h"
 
 namespace synod::storage {

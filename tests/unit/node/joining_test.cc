@@ -11,7 +11,7 @@
 #include "services/node/bootstrap.h"
 #include "services/node/identity.h"
 #include "services/storage/env.h"
-#include "services/storage/log/identity.h"
+#include "services/storage/log/format/identity.h"
 #include "tests/support/process/temp_dir.h"
 
 namespace synod::node {

@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "services/storage/log/record_codec.h"
+#include "services/storage/log/format/record_codec.h"
 #include "tests/unit/storage/support/log_model.h"
 
 namespace synod::storage {

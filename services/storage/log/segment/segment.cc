@@ -6,7 +6,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
-#include "services/storage/log/log_files.h"
+#include "services/storage/log/format/log_files.h"
 #include "services/storage/log/segment/tolerant_read.h"
 
 namespace synod::storage {

@@ -21,7 +21,7 @@
 #include "common/base/ids.h"
 #include "services/paxos/value.h"
 #include "services/storage/env.h"
-#include "services/storage/log/record_codec.h"
+#include "services/storage/log/format/record_codec.h"
 #include "services/storage/log/segment/segment_scan.h"
 
 namespace synod::storage {

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/time/time.h"
-#include "services/storage/log/log_files.h"
+#include "services/storage/log/format/log_files.h"
 
 namespace synod::storage {
 namespace {

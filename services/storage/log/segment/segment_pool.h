@@ -26,7 +26,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/steady_wait.h"
 #include "services/storage/env.h"
-#include "services/storage/log/identity.h"
+#include "services/storage/log/format/identity.h"
 #include "services/storage/log/segment/segment.h"
 
 namespace synod::storage {

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "services/storage/log/log_files.h"
+#include "services/storage/log/format/log_files.h"
 #include "services/storage/log/segment/tolerant_read.h"
 
 namespace synod::storage {

@@ -17,8 +17,8 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
-#include "services/storage/log/record_codec.h"
-#include "services/storage/log/sequence_ranges.h"
+#include "services/storage/log/format/record_codec.h"
+#include "services/storage/log/format/sequence_ranges.h"
 
 namespace synod::storage {
 

@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "services/storage/log/record_codec.h"
+#include "services/storage/log/format/record_codec.h"
 
 namespace synod::storage {
 namespace {

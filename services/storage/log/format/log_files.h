@@ -1,6 +1,6 @@
 // Names of the files in an acceptor log directory.
-#ifndef SYNOD_SERVICES_STORAGE_LOG_LOG_FILES_H_
-#define SYNOD_SERVICES_STORAGE_LOG_LOG_FILES_H_
+#ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_LOG_FILES_H_
+#define SYNOD_SERVICES_STORAGE_LOG_FORMAT_LOG_FILES_H_
 
 #include <cstdint>
 #include <optional>
@@ -22,4 +22,4 @@ std::optional<uint64_t> ParseSegmentId(absl::string_view name);
 
 }  // namespace synod::storage
 
-#endif  // SYNOD_SERVICES_STORAGE_LOG_LOG_FILES_H_
+#endif  // SYNOD_SERVICES_STORAGE_LOG_FORMAT_LOG_FILES_H_

@@ -1,4 +1,4 @@
-#include "services/storage/log/manifest.h"
+#include "services/storage/log/format/manifest.h"
 
 #include <xxhash.h>
 
@@ -9,7 +9,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/bytes.h"
-#include "services/storage/log/log_files.h"
+#include "services/storage/log/format/log_files.h"
 #include "services/storage/sealed.h"
 
 namespace synod::storage {

@@ -5,8 +5,8 @@
 // offset) and, for values, also with the kind, group, slot and ballot. Misplaced bytes therefore
 // never verify, whether they are in another file, at another offset or left over in a recycled
 // segment.
-#ifndef SYNOD_SERVICES_STORAGE_LOG_RECORD_CODEC_H_
-#define SYNOD_SERVICES_STORAGE_LOG_RECORD_CODEC_H_
+#ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
+#define SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -121,4 +121,4 @@ std::optional<RecordIdentifier> DecodeIdentifier(const SegmentIdentity& segment,
 
 }  // namespace synod::storage
 
-#endif  // SYNOD_SERVICES_STORAGE_LOG_RECORD_CODEC_H_
+#endif  // SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_

@@ -1,4 +1,4 @@
-#include "services/storage/log/identity.h"
+#include "services/storage/log/format/identity.h"
 
 #include <xxhash.h>
 
@@ -14,7 +14,7 @@
 #include "absl/strings/strip.h"
 #include "common/base/format.h"
 #include "services/storage/durable_file.h"
-#include "services/storage/log/log_files.h"
+#include "services/storage/log/format/log_files.h"
 
 namespace synod::storage {
 namespace {

@@ -1,7 +1,7 @@
 // The identity file, which records the cluster and node that own an acceptor log directory. It is
 // human-readable text and is written once.
-#ifndef SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
-#define SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
+#ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_IDENTITY_H_
+#define SYNOD_SERVICES_STORAGE_LOG_FORMAT_IDENTITY_H_
 
 #include <cstdint>
 #include <string>
@@ -38,4 +38,4 @@ absl::Status CheckIdentity(Env* env, const std::string& dir, const LogIdentity& 
 
 }  // namespace synod::storage
 
-#endif  // SYNOD_SERVICES_STORAGE_LOG_IDENTITY_H_
+#endif  // SYNOD_SERVICES_STORAGE_LOG_FORMAT_IDENTITY_H_

@@ -8,8 +8,8 @@
 // recycling). See docs/storage.md for the format.
 //
 // Thread safety: not thread-safe.
-#ifndef SYNOD_SERVICES_STORAGE_LOG_MANIFEST_H_
-#define SYNOD_SERVICES_STORAGE_LOG_MANIFEST_H_
+#ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_MANIFEST_H_
+#define SYNOD_SERVICES_STORAGE_LOG_FORMAT_MANIFEST_H_
 
 #include <array>
 #include <cstdint>
@@ -23,8 +23,8 @@
 #include "common/base/ids.h"
 #include "services/paxos/ballot.h"
 #include "services/storage/env.h"
-#include "services/storage/log/identity.h"
-#include "services/storage/log/sequence_ranges.h"
+#include "services/storage/log/format/identity.h"
+#include "services/storage/log/format/sequence_ranges.h"
 
 namespace synod::storage {
 
@@ -89,4 +89,4 @@ class Manifest {
 
 }  // namespace synod::storage
 
-#endif  // SYNOD_SERVICES_STORAGE_LOG_MANIFEST_H_
+#endif  // SYNOD_SERVICES_STORAGE_LOG_FORMAT_MANIFEST_H_

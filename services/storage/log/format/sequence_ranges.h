@@ -2,8 +2,8 @@
 // been lost, and is almost always empty.
 //
 // Thread safety: not thread-safe.
-#ifndef SYNOD_SERVICES_STORAGE_LOG_SEQUENCE_RANGES_H_
-#define SYNOD_SERVICES_STORAGE_LOG_SEQUENCE_RANGES_H_
+#ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_SEQUENCE_RANGES_H_
+#define SYNOD_SERVICES_STORAGE_LOG_FORMAT_SEQUENCE_RANGES_H_
 
 #include <cstdint>
 #include <vector>
@@ -35,4 +35,4 @@ class SequenceRanges {
 
 }  // namespace synod::storage
 
-#endif  // SYNOD_SERVICES_STORAGE_LOG_SEQUENCE_RANGES_H_
+#endif  // SYNOD_SERVICES_STORAGE_LOG_FORMAT_SEQUENCE_RANGES_H_

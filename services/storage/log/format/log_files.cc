@@ -1,4 +1,4 @@
-#include "services/storage/log/log_files.h"
+#include "services/storage/log/format/log_files.h"
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"

@@ -1,4 +1,4 @@
-#include "services/storage/log/record_codec.h"
+#include "services/storage/log/format/record_codec.h"
 
 #include <xxhash.h>
 
