@@ -1,7 +1,7 @@
 // Strongly typed IDs, which prevent mistakes such as passing a slot where a node ID is expected.
 //
-// All are totally ordered value types that are cheap to copy. Zero means "none". Valid node IDs,
-// slots, and group IDs start at 1.
+// All are totally ordered value types that are cheap to copy. Zero means "none". Valid node IDs
+// and slots start at 1.
 #ifndef SYNOD_COMMON_BASE_IDS_H_
 #define SYNOD_COMMON_BASE_IDS_H_
 
@@ -40,14 +40,10 @@ std::string HexId(Id<Tag> id) {
 // votes under the same ID again.
 using NodeId = Id<struct NodeIdTag>;
 
-// Identifies a Paxos group, which is one replicated log. The design allows several groups per
-// process, but only one is used.
-using GroupId = Id<struct GroupIdTag>;
-
 // etcd's "cluster ID". It is derived from flags, so unlike the ClusterUuid it is not unique.
 using ClusterId = Id<struct ClusterIdTag>;
 
-// A position in a group's sequence of Paxos instances. The first slot is 1, and Slot() precedes it.
+// A position in the sequence of Paxos instances. The first slot is 1, and Slot() precedes it.
 class Slot {
  public:
   constexpr Slot() = default;

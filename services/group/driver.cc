@@ -173,7 +173,7 @@ void Driver::TruncateLog(const paxos::ReplicaStatus& status) {
   }
   if (truncation_slot > truncated_through_) {
     truncated_through_ = truncation_slot;
-    deps_.log->TruncateThrough(options_.group, truncation_slot);
+    deps_.log->TruncateThrough(truncation_slot);
   }
 }
 

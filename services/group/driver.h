@@ -36,7 +36,6 @@ namespace synod::group {
 class Driver {
  public:
   struct Options {
-    GroupId group;
     Ticks ticks;
     absl::Duration no_leader_timeout;  // How long clients wait for a leader.
     // Above this size, half of the log is truncated even if a member still needs it.

@@ -10,9 +10,9 @@ namespace {
 
 size_t RecordCost(const paxos::Record& record) {
   size_t cost = sizeof record;
-  if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
+  if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
     cost += accepted->value.bytes().size();
-  } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
+  } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record)) {
     cost += learned->value.bytes().size();
   }
   return cost;
@@ -49,13 +49,13 @@ void LogWriter::Post(Client* client, std::vector<paxos::Record> records, Deferre
   mailbox_.Post({client, std::move(records), std::move(work), {}, cost}, cost);
 }
 
-void LogWriter::TruncateThrough(GroupId group, Slot slot) {
-  TruncateDurably(group, slot, nullptr);
+void LogWriter::TruncateThrough(Slot slot) {
+  TruncateDurably(slot, nullptr);
 }
 
-void LogWriter::TruncateDurably(GroupId group, Slot slot, std::function<void()> done) {
+void LogWriter::TruncateDurably(Slot slot, std::function<void()> done) {
   pending_truncations_.fetch_add(1, std::memory_order_relaxed);
-  mailbox_.Post({nullptr, {}, {}, {group, slot, std::move(done)}, 0}, 0);
+  mailbox_.Post({nullptr, {}, {}, {slot, std::move(done)}, 0}, 0);
 }
 
 std::optional<uint64_t> LogWriter::size_bytes_if_stable() const {
@@ -89,8 +89,7 @@ absl::Status LogWriter::RunHeldTruncations(size_t first_index) {
     if (!truncation.slot) continue;
     const auto kind =
         truncation.done ? storage::TruncationKind::kDurable : storage::TruncationKind::kLazy;
-    if (auto status = deps_.log->TruncateThrough(truncation.group, truncation.slot, kind);
-        !status.ok()) {
+    if (auto status = deps_.log->TruncateThrough(truncation.slot, kind); !status.ok()) {
       return status;
     }
     size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
@@ -148,7 +147,7 @@ absl::Duration LogWriter::WaitForSpace(const absl::Status& status) {
   return disk_full_retry_interval_;
 }
 
-// Merges the deferred work of consecutive items of the same group into a single callback.
+// Merges the deferred work of consecutive items of the same client into a single callback.
 void LogWriter::ReleaseHeldItems() {
   std::vector<Item> items = std::exchange(held_items_, {});
   appended_count_ = 0;

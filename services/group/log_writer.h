@@ -1,6 +1,5 @@
-// The log writer owns the acceptor log, which all groups in a process share. It persists the
-// records of several Ready batches with a single sync (group commit), and then releases the work
-// that depends on them.
+// The log writer owns the acceptor log. It persists the records of several Ready batches with a
+// single sync (group commit), and then releases the work that depends on them.
 //
 // One iteration writes and syncs the records, and the next iteration releases the dependent work. A
 // failed write or sync terminates the process (fatal.h), unless the disk is full. In that case, the
@@ -42,7 +41,7 @@ class LogWriter {
     std::vector<paxos::LearnReply> learn_replies;
   };
 
-  // Callback interface that each group implements.
+  // Callback interface that the group implements.
   class Client {
    public:
     // Called when the records posted with `work`, and all earlier records, are durable. Runs on the
@@ -73,11 +72,11 @@ class LogWriter {
   void Post(Client* client, std::vector<paxos::Record> records, DeferredWork work);
 
   // Lazily truncates all slots up to and including `slot`.
-  void TruncateThrough(GroupId group, Slot slot);
+  void TruncateThrough(Slot slot);
 
   // Like TruncateThrough(), but runs `done` on the worker once the truncation is durable. A full
   // disk does not delay the truncation, because held records at or below `slot` are obsolete too.
-  void TruncateDurably(GroupId group, Slot slot, std::function<void()> done);
+  void TruncateDurably(Slot slot, std::function<void()> done);
 
   // Returns the size of the records that have been posted but are not yet durable.
   size_t backlog_bytes() const { return mailbox_.backlog(); }
@@ -91,7 +90,6 @@ class LogWriter {
 
  private:
   struct Truncation {
-    GroupId group;
     Slot slot;                   // Unset if the item is not a truncation.
     std::function<void()> done;  // Set if the truncation must be durable.
   };

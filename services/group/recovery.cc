@@ -6,7 +6,7 @@
 
 namespace synod::group {
 
-paxos::RecoveredState Recover(const storage::GroupLogState& log, uint64_t incarnation, Slot applied,
+paxos::RecoveredState Recover(const storage::LogState& log, uint64_t incarnation, Slot applied,
                               paxos::ConfigurationHistory configurations,
                               std::vector<paxos::AcceptedValue> values) {
   paxos::RecoveredState recovered;

@@ -24,7 +24,7 @@ namespace synod::group {
 //
 // Never fails, because `log` already reports any lost records, and a log that is too damaged for
 // safe voting cannot be opened.
-paxos::RecoveredState Recover(const storage::GroupLogState& log, uint64_t incarnation, Slot applied,
+paxos::RecoveredState Recover(const storage::LogState& log, uint64_t incarnation, Slot applied,
                               paxos::ConfigurationHistory configurations,
                               std::vector<paxos::AcceptedValue> values);
 

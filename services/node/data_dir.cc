@@ -177,15 +177,15 @@ absl::Status DataDir::Load() {
   const Slot applied = state_->Get()->machine->applied();
   // Quarantined states are not needed if the log is intact and the state covers all truncated
   // slots.
-  if (log_->damage().empty() && applied >= log_->State(kGroup).truncated_through) {
+  if (log_->damage().empty() && applied >= log_->State().truncated_through) {
     for (std::string& warning : PruneCorruptStates()) warnings_.push_back(std::move(warning));
   }
-  auto values = log_->ReadAbove(kGroup, applied);
+  auto values = log_->ReadAbove(applied);
   if (!values.ok()) return values.status();
   auto configurations = LoadConfigurations();
   if (!configurations.ok()) return configurations.status();
   if (auto status = LoadClusterUuid(*configurations); !status.ok()) return status;
-  recovered_ = group::Recover(log_->State(kGroup), log_->incarnation(), applied,
+  recovered_ = group::Recover(log_->State(), log_->incarnation(), applied,
                               *std::move(configurations), *std::move(values));
   return absl::OkStatus();
 }
@@ -294,7 +294,7 @@ std::vector<std::string> DataDir::PruneCorruptStates() const {
 
 absl::Status DataDir::FinishSnapshotInstall() {
   const Slot slot = directories_->incoming()->descriptor.slot;
-  auto status = log_->TruncateThrough(kGroup, slot, storage::TruncationKind::kDurable);
+  auto status = log_->TruncateThrough(slot, storage::TruncationKind::kDurable);
   if (status.ok()) status = directories_->Install();
   if (status.ok()) {
     warnings_.push_back(
@@ -307,7 +307,7 @@ absl::StatusOr<paxos::ConfigurationHistory> DataDir::LoadConfigurations() const 
   const std::string& stored = state_->Get()->machine->configurations();
   if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
   // An untruncated log contains every change since the initial configuration.
-  const bool untruncated = !log_->State(kGroup).truncated_through;
+  const bool untruncated = !log_->State().truncated_through;
   if (untruncated && options_.initial_configuration)
     return paxos::ConfigurationHistory(*options_.initial_configuration);
   return paxos::ConfigurationHistory();

@@ -30,9 +30,6 @@
 
 namespace synod::node {
 
-// A node currently hosts a single group.
-inline constexpr GroupId kGroup{1};
-
 // Opens or creates the engine in `dir`, together with its state machine. Returns DataLoss if the
 // state is corrupt or was marked with MarkCorrupt().
 absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir);

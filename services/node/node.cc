@@ -41,7 +41,7 @@ api::NodeStatus MakeStaticStatus(const NodeOptions& options, const NodeIdentity&
 ClusterIdentity::Options IdentityOptions(const NodeIdentity& self, const DataDir& data) {
   ClusterIdentity::Options options{.uuid = data.cluster_uuid(),
                                    .incarnation = data.log()->incarnation(),
-                                   .peer_incarnations = data.log()->State(kGroup).incarnations,
+                                   .peer_incarnations = data.log()->State().incarnations,
                                    .restored = self.restored};
   if (self.initial_configuration)
     options.bootstrap_members.insert(self.initial_configuration->voters().begin(),
@@ -196,7 +196,6 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
 
   const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
   paxos::ReplicaOptions replica;
-  replica.group = kGroup;
   replica.self = node_identity_.self;
   replica.seed = RandomNumber();
   replica.candidate_uuid = cluster_identity_.GenerateCandidateUuid();
@@ -204,8 +203,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
 
   group::Group::Options options{
       .self = node_identity_.self,
-      .driver = {.group = kGroup,
-                 .ticks = ticks,
+      .driver = {.ticks = ticks,
                  .no_leader_timeout = kNoLeaderTimeoutFactor * options_.election_timeout,
                  .max_log_bytes = static_cast<uint64_t>(options_.max_log_bytes)},
       .applier = {.self = node_identity_.self,
@@ -215,7 +213,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
       .completion_workers = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))};
   group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
   group_threads_.emplace(transport_->loop());
-  groups_[kGroup] = std::make_unique<group::Group>(
+  group_ = std::make_unique<group::Group>(
       options,
       group::Group::Deps{&*group_threads_, data_dir_->log(), &log_writer_, data_dir_->state(), this,
                          &metrics_.group, logger_, clock_},
@@ -239,7 +237,7 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
       this, logger_);
   StartLeaderTasks();
   log_writer_.Start();
-  for (const auto& [id, group] : groups_) group->Start();
+  group_->Start();
   maintenance_worker_->Start([this] { return RunMaintenance(); });
   started_.store(true);
   connect_pool_->Post([this] { ConnectToMembers(); });
@@ -312,11 +310,11 @@ Node::~Node() {
   stopping_.store(true);
   started_.store(false);
   snapshots_.Stop();
-  for (const auto& [id, group] : groups_) group->RejectCalls();
+  if (group_) group_->RejectCalls();
   maintenance_worker_->Stop();
   if (snapshot_receiver_) snapshot_receiver_->Cancel();
   defragment_pool_.reset();
-  for (const auto& [id, group] : groups_) group->Stop();
+  if (group_) group_->Stop();
   snapshot_fetch_pool_.reset();  // The group can request a snapshot until it has stopped.
   peer_call_pool_.reset();
   lease_link_.reset();

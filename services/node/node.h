@@ -8,7 +8,6 @@
 
 #include <atomic>
 #include <cstdint>
-#include <map>
 #include <memory>
 #include <optional>
 #include <string>
@@ -146,7 +145,7 @@ class Node final : public api::Backend, private group::Host {
   absl::Status TruncateLogDurably(Slot slot);
 
   // Returns the group that replicates the key-value store.
-  group::Group& kv_group() const { return *groups_.at(kGroup); }
+  group::Group& kv_group() const { return *group_; }
 
   const NodeOptions options_;
   const NodeIdentity node_identity_;
@@ -170,8 +169,7 @@ class Node final : public api::Backend, private group::Host {
   group::SnapshotStore snapshots_;
   std::unique_ptr<peers::PeerTransport> transport_;
   std::optional<ThreadWorkerFactory> group_threads_;
-  // Contains only kGroup. Immutable after startup.
-  std::map<GroupId, std::unique_ptr<group::Group>> groups_;
+  std::unique_ptr<group::Group> group_;  // Set once, during startup.
   std::optional<SnapshotReceiver> snapshot_receiver_;
   std::atomic<bool> started_{false};  // Set once peer requests can be handled.
   std::optional<WorkPool> defragment_pool_;

@@ -38,7 +38,7 @@ void Node::Resign() {
 void Node::RejectClients() {
   stopping_.store(true);
   snapshot_receiver_->Cancel();
-  for (const auto& [id, group] : groups_) group->RejectCalls();
+  if (group_) group_->RejectCalls();
 }
 
 void Node::Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) {
@@ -106,7 +106,7 @@ api::DatabaseSize Node::Size() const {
 }
 
 std::vector<prometheus::MetricFamily> Node::metrics() {
-  for (const auto& [id, group] : groups_) group->UpdateMetrics();
+  if (group_) group_->UpdateMetrics();
   metrics_.log_bytes.Set(static_cast<double>(log_writer_.size_bytes()));
   metrics_.log_backlog_bytes.Set(static_cast<double>(log_writer_.backlog_bytes()));
   metrics_.database_bytes.Set(static_cast<double>(data_dir_->state()->Get()->engine->SizeBytes()));
@@ -290,7 +290,7 @@ group::FetchResult Node::FetchAndInstall(const paxos::SnapshotFetch& fetch_reque
 
 absl::Status Node::TruncateLogDurably(Slot slot) {
   const auto done = std::make_shared<Event>();
-  log_writer_.TruncateDurably(kGroup, slot, [done] { done->Notify(); });
+  log_writer_.TruncateDurably(slot, [done] { done->Notify(); });
   while (!done->WaitWithTimeout(kStopPollInterval)) {
     if (stopping_.load()) return absl::CancelledError("the node is shutting down");
   }

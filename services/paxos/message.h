@@ -202,7 +202,6 @@ using MessageBody =
                  SnapshotOffer, TakeOver, Greeting>;
 
 struct Message {
-  GroupId group;
   NodeId from;
   NodeId to;
   MessageBody body;

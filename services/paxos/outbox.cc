@@ -9,7 +9,7 @@ namespace synod::paxos {
 
 void Outbox::Send(NodeId to, MessageBody body) {
   SYNOD_CHECK(to != self_);
-  ready_.messages.push_back({group_, self_, to, std::move(body)});
+  ready_.messages.push_back({self_, to, std::move(body)});
 }
 
 void Outbox::SendAfterSync(NodeId to, MessageBody body) {
@@ -18,11 +18,11 @@ void Outbox::SendAfterSync(NodeId to, MessageBody body) {
     self_messages_.push_back({CoveringToken(), std::move(body)});
     return;
   }
-  ready_.messages_after_sync.push_back({group_, self_, to, std::move(body)});
+  ready_.messages_after_sync.push_back({self_, to, std::move(body)});
 }
 
-PersistToken Outbox::Persist(RecordBody body) {
-  ready_.records.push_back({group_, std::move(body)});
+PersistToken Outbox::Persist(Record record) {
+  ready_.records.push_back(std::move(record));
   return CoveringToken();
 }
 

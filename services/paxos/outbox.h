@@ -20,7 +20,7 @@ namespace synod::paxos {
 
 class Outbox {
  public:
-  Outbox(GroupId group, NodeId self) : group_(group), self_(self) {}
+  explicit Outbox(NodeId self) : self_(self) {}
 
   // Precondition: `to` is another node.
   void Send(NodeId to, MessageBody body);
@@ -29,7 +29,7 @@ class Outbox {
   // has already been delivered.
   void SendAfterSync(NodeId to, MessageBody body);
   // Queues a record and returns the token that covers it.
-  PersistToken Persist(RecordBody body);
+  PersistToken Persist(Record record);
 
   // Returns true if any record is queued or not yet durable.
   bool IsSyncing() const {
@@ -69,7 +69,6 @@ class Outbox {
     uint64_t start_tick = 0;
   };
 
-  GroupId group_;
   NodeId self_;
   Ready ready_;
   PersistToken last_issued_token_ = 0;

@@ -55,15 +55,10 @@ struct MayVoteRecord {
 // RecoveredState::lost_through.
 struct RepairedRecord {};
 
-using RecordBody = std::variant<PromiseRecord, AcceptedRecord, LearnedRecord,
-                                PeerIncarnationsRecord, MayVoteRecord, RepairedRecord>;
+using Record = std::variant<PromiseRecord, AcceptedRecord, LearnedRecord, PeerIncarnationsRecord,
+                            MayVoteRecord, RepairedRecord>;
 
-struct Record {
-  GroupId group;
-  RecordBody body;
-};
-
-// The state of one group, as recovered from its log.
+// The state of a replica, as recovered from its log.
 struct RecoveredState {
   Ballot promised;
 

@@ -1,6 +1,6 @@
-// A replica of one Paxos group. It combines the acceptor, proposer, learner, election and read
-// index. A replica is a pure function of its inputs and uses no clocks, threads, sockets, disks,
-// logging or unseeded randomness. The same code runs in production and in the simulator.
+// A Paxos replica. It combines the acceptor, proposer, learner, election and read index. A replica
+// is a pure function of its inputs and uses no clocks, threads, sockets, disks, logging or unseeded
+// randomness. The same code runs in production and in the simulator.
 //
 // Usage: supply inputs (Step, Tick, Propose, Read, OnPersisted, OnApplied), then call TakeReady()
 // and process the result as described in ready.h. New inputs may be supplied while earlier Readys
@@ -27,7 +27,6 @@
 namespace synod::paxos {
 
 struct ReplicaOptions {
-  GroupId group{1};
   NodeId self;
 
   // Timeouts in ticks. The driver defines the length of a tick.
@@ -94,8 +93,8 @@ class Replica {
 
   virtual ~Replica() = default;
 
-  // Processes a message addressed to this group and node. The sender may be unknown to this
-  // replica, since it may have joined recently. Only votes from members are counted.
+  // Processes a message addressed to this node. The sender may be unknown to this replica, since
+  // it may have joined recently. Only votes from members are counted.
   virtual void Step(Message message) = 0;
 
   // Advances the logical clock by one tick.

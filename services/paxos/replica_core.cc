@@ -35,7 +35,7 @@ Replica::Core::Core(ReplicaOptions options, RecoveredState recovered)
       catch_up_(2 * options_.heartbeat_ticks),
       election_(&history_, options_.self, options_.election_ticks, acceptor_.promised(),
                 Random(options_.seed)),
-      outbox_(options_.group, options_.self),
+      outbox_(options_.self),
       queue_(options_.max_pending_bytes),
       pending_reads_(Random(options_.seed + 1).Next(), options_.max_pending_reads),
       boot_id_(Random(options_.seed + 2).Next()),
@@ -52,8 +52,7 @@ Replica::Core::Core(ReplicaOptions options, RecoveredState recovered)
 }
 
 void Replica::Core::Step(Message message) {
-  if (message.group != options_.group || message.to != options_.self) return;
-  if (message.from == options_.self) return;
+  if (message.to != options_.self || message.from == options_.self) return;
   // Without a configuration, only a snapshot offer can be processed. Remember the sender as a
   // snapshot source, because the initial contacts may all have been replaced.
   if (history_.empty() && !std::holds_alternative<SnapshotOffer>(message.body)) {

@@ -167,7 +167,7 @@ class Replica::Core final : public Replica {
 
   // Queues the log record for `slot` and tracks the token that covers it. `watermark_hint` is the
   // chosen watermark that recovery can derive from the record.
-  void PersistSlotRecord(Slot slot, Slot watermark_hint, RecordBody record) {
+  void PersistSlotRecord(Slot slot, Slot watermark_hint, Record record) {
     persist_tokens_[slot] = outbox_.Persist(std::move(record));
     watermark_hints_.push_back({persist_tokens_[slot], watermark_hint});
   }

@@ -240,8 +240,8 @@ std::string FormatMessage(const MessageBody& body) {
   return absl::StrCat(KindOf(body), " ", std::visit(MessageFormatter(), body));
 }
 
-std::string FormatRecord(const paxos::RecordBody& body) {
-  return std::visit(RecordFormatter(), body);
+std::string FormatRecord(const paxos::Record& record) {
+  return std::visit(RecordFormatter(), record);
 }
 
 std::string FormatRecoveredState(const paxos::RecoveredState& recovered) {

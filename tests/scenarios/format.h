@@ -44,7 +44,7 @@ Slot SlotOf(const paxos::MessageBody& body);
 std::string FormatMessage(const paxos::MessageBody& body);
 
 // Example: "accepted slot 2 at ballot 1.1: x".
-std::string FormatRecord(const paxos::RecordBody& body);
+std::string FormatRecord(const paxos::Record& record);
 
 // Example: "recovers: promised 1.1, chosen through 2; accepted slot 3 at 1.1: x".
 std::string FormatRecoveredState(const paxos::RecoveredState& recovered);

@@ -36,7 +36,7 @@ class Network {
   void Cut(NodeId from, NodeId to) { cut_links_.insert({from, to}); }
   void Heal(const MessageFilter& links) {
     std::erase_if(cut_links_, [&](const auto& link) {
-      return links.Matches({GroupId(), link.first, link.second, {}});
+      return links.Matches({link.first, link.second, {}});
     });
   }
   bool IsCut(NodeId from, NodeId to) const { return cut_links_.contains({from, to}); }

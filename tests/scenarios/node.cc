@@ -51,15 +51,14 @@ absl::Status Node::Start() {
   }
   log_ = *std::move(log);
   if (options_.may_vote && disk_generation_ == 1 && boot_count_ == 0) {
-    SYNOD_CHECK(log_->Append({{paxos::Record{kGroup, paxos::MayVoteRecord{}}}}).ok());
+    SYNOD_CHECK(log_->Append({paxos::MayVoteRecord{}}).ok());
     SYNOD_CHECK(log_->Sync().ok());
   }
   state_ = durable_state_;
-  auto values = log_->ReadAbove(kGroup, state_.slot);
+  auto values = log_->ReadAbove(state_.slot);
   if (!values.ok()) return values.status();
-  paxos::RecoveredState recovered =
-      group::Recover(log_->State(kGroup), log_->incarnation(), state_.slot, state_.configurations,
-                     *std::move(values));
+  paxos::RecoveredState recovered = group::Recover(log_->State(), log_->incarnation(), state_.slot,
+                                                   state_.configurations, *std::move(values));
   recovered.contacts = options_.contacts;
   if (options_.ignore_lost_votes) {
     recovered.lost_votes.clear();
@@ -136,7 +135,7 @@ void Node::TransferLeadership(NodeId to) {
 
 void Node::TruncateLog() {
   Flush();
-  log_writer_->TruncateDurably(kGroup, state_.slot, [] {});
+  log_writer_->TruncateDurably(state_.slot, [] {});
   workers_.Run();
 }
 
@@ -175,7 +174,7 @@ void Node::FetchSnapshot(const paxos::SnapshotFetch& fetch) {
   }
   source->second->Flush();
   log_writer_->TruncateDurably(
-      kGroup, source->second->state_.slot,
+      source->second->state_.slot,
       [this, from = fetch.from, state = source->second->state_] { InstallSnapshot(from, state); });
 }
 

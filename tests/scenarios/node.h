@@ -28,7 +28,6 @@
 
 namespace synod::scenarios {
 
-inline constexpr GroupId kGroup{1};
 inline constexpr ClusterId kCluster{1};
 inline constexpr char kLogDir[] = "log";
 

@@ -52,7 +52,7 @@ class Node::ReportingReplica final : public testing::ForwardingReplica {
          unsynced_records_.pop_front()) {
       if (!node_.deps_.transcript.IsEnabled(Level::kRecord)) continue;
       node_.Report(Level::kRecord,
-                   absl::StrCat("logs ", FormatRecord(unsynced_records_.front().second.body)));
+                   absl::StrCat("logs ", FormatRecord(unsynced_records_.front().second)));
     }
     core_->OnPersisted(token);
     node_.ReportChanges();
@@ -123,8 +123,7 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
 
   group::Group::Options options{
       .self = id(),
-      .driver = {.group = kGroup,
-                 .ticks = kTicks,
+      .driver = {.ticks = kTicks,
                  .no_leader_timeout = 3 * kTicks.election_ticks() * kTicks.tick(),
                  .reject_commands_backlog_bytes = options_.reject_commands_backlog_bytes,
                  .drop_messages_backlog_bytes = options_.drop_messages_backlog_bytes},
@@ -138,7 +137,6 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
   const group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
 
   paxos::ReplicaOptions replica_options;
-  replica_options.group = kGroup;
   replica_options.self = id();
   replica_options.window = options_.window;
   replica_options.seed = 1000 * boot_count_ + id().value();

@@ -139,7 +139,6 @@ class Cluster {
     for (int i = 1; i <= options_.num_nodes; ++i) voters.emplace_back(i);
     for (int i = 1; i <= options_.num_nodes + options_.num_spares; ++i) {
       NodeOptions node = options_.node;
-      node.replica.group = kGroup;
       node.replica.self = NodeId(static_cast<uint64_t>(i));
       if (i <= options_.num_nodes) node.voters = voters;
       node.tick_interval *= 1 + options_.clock_drift * (2 * random_.NextDouble() - 1);

@@ -14,13 +14,8 @@ size_t ReplyCost(const paxos::LearnReply&) {
 
 }  // namespace
 
-CatchUpSender::CatchUpSender(GroupId group, NodeId self, const Deps& deps,
-                             std::unique_ptr<Worker> worker)
-    : group_(group),
-      self_(self),
-      deps_(deps),
-      worker_(std::move(worker)),
-      mailbox_(worker_.get()) {}
+CatchUpSender::CatchUpSender(NodeId self, const Deps& deps, std::unique_ptr<Worker> worker)
+    : self_(self), deps_(deps), worker_(std::move(worker)), mailbox_(worker_.get()) {}
 
 void CatchUpSender::Start() {
   worker_->Start([this] { return RunOnce(); });
@@ -42,12 +37,12 @@ absl::Duration CatchUpSender::RunOnce() {
 void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
   absl::StatusOr<std::vector<paxos::AcceptedValue>> values = std::vector<paxos::AcceptedValue>();
   if (reply.first_slot) {
-    values = deps_.log->ReadValues(group_, reply.first_slot, reply.last_slot, kMaxLearnedBytes);
+    values = deps_.log->ReadValues(reply.first_slot, reply.last_slot, kMaxLearnedBytes);
   }
   if (!reply.first_slot || absl::IsOutOfRange(values.status())) {
     // A node with an empty state has no snapshot to offer. The peer will try another member.
     const Slot applied = deps_.applier->applied();
-    if (applied) deps_.host->Send({{group_, self_, reply.to, paxos::SnapshotOffer{applied}}});
+    if (applied) deps_.host->Send({{self_, reply.to, paxos::SnapshotOffer{applied}}});
   } else if (!values.ok()) {
     deps_.metrics->unreadable_values.Increment();
     deps_.logger
@@ -62,7 +57,7 @@ void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
     for (paxos::AcceptedValue& value : *values) {
       learned.values.push_back({value.slot, std::move(value.value)});
     }
-    deps_.host->Send({{group_, self_, reply.to, std::move(learned)}});
+    deps_.host->Send({{self_, reply.to, std::move(learned)}});
   }
 }
 

@@ -34,7 +34,7 @@ class CatchUpSender {
     Logger* logger;
   };
 
-  CatchUpSender(GroupId group, NodeId self, const Deps& deps, std::unique_ptr<Worker> worker);
+  CatchUpSender(NodeId self, const Deps& deps, std::unique_ptr<Worker> worker);
 
   void Start();
   void Stop() { worker_->Stop(); }
@@ -45,7 +45,6 @@ class CatchUpSender {
   absl::Duration RunOnce();
   void SendReply(const paxos::LearnReply& reply);
 
-  const GroupId group_;
   const NodeId self_;
   const Deps deps_;
   const std::unique_ptr<Worker> worker_;

@@ -22,13 +22,17 @@ namespace synod::peers {
 // cluster, so peers with a different version are rejected (docs/operations.md, "Rolling restart").
 inline constexpr uint32_t kPeerProtocolVersion = 8;
 
+// The only valid value of Message.group. Every peer that speaks this protocol version requires it.
+inline constexpr uint64_t kWireGroupNumber = 1;
+
 // Encodes `message` into `out`, which must be empty. Values and commands are copied.
 void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out);
 
 // Decodes `in` and moves its byte fields into the result. Returns InvalidArgument, naming the
 // field, for any message that a correct peer could not have sent:
 //   - The body is missing or of an unknown kind.
-//   - A required group, slot or ballot is zero, or a ballot is only partially set.
+//   - The group is not kWireGroupNumber.
+//   - A required slot or ballot is zero, or a ballot is only partially set.
 //   - A slot or round is 2^62 or greater.
 //   - A value cannot be parsed.
 //   - Slots are out of order or, in a promise, are not above the watermark.

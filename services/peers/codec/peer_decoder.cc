@@ -218,8 +218,8 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
 
 absl::StatusOr<paxos::Message> DecodeMessage(paxos::v1::Message& in, NodeId from, NodeId to) {
   Decoder decoder;
-  decoder.Require(in.group() != 0, "group", "is zero");
-  paxos::Message message{GroupId(in.group()), from, to, decoder.DecodeBody(in)};
+  decoder.Require(in.group() == kWireGroupNumber, "group", "is not 1");
+  paxos::Message message{from, to, decoder.DecodeBody(in)};
   if (!decoder.status.ok()) return decoder.status;
   return message;
 }

@@ -158,7 +158,7 @@ class Encoder {
 }  // namespace
 
 void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out) {
-  out.set_group(message.group.value());
+  out.set_group(kWireGroupNumber);
   std::visit(Encoder(out), message.body);
 }
 

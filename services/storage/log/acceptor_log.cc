@@ -4,7 +4,6 @@
 #include <algorithm>
 #include <deque>
 #include <optional>
-#include <set>
 #include <utility>
 #include <variant>
 
@@ -27,29 +26,29 @@ using Segments = std::deque<std::shared_ptr<Segment>>;
 
 // Converts a record to its segment representation. Returns nullopt if it carries no value.
 std::optional<LogRecord> ToLogRecord(const paxos::Record& record) {
-  if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
-    const RecordKey key{RecordKind::kAccepted, record.group, accepted->slot, accepted->ballot};
+  if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
+    const RecordKey key{RecordKind::kAccepted, accepted->slot, accepted->ballot};
     return LogRecord{key, accepted->chosen_through, accepted->value};
   }
-  if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
-    const RecordKey key{RecordKind::kLearned, record.group, learned->slot, paxos::Ballot()};
+  if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record)) {
+    const RecordKey key{RecordKind::kLearned, learned->slot, paxos::Ballot()};
     // A learned record always extends the chosen prefix, so its slot is also its chosen hint.
     return LogRecord{key, learned->slot, learned->value};
   }
   return std::nullopt;
 }
 
-// Applies a record to the group's manifest entry.
-void ApplyRecord(GroupManifest& group, const paxos::Record& record) {
-  if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record.body)) {
-    group.promised = std::max(group.promised, promise->ballot);
-  } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
-    group.promised = std::max(group.promised, accepted->ballot);
-  } else if (const auto* peers = std::get_if<paxos::PeerIncarnationsRecord>(&record.body)) {
-    group.incarnations = peers->incarnations;
-  } else if (const auto* may_vote = std::get_if<paxos::MayVoteRecord>(&record.body)) {
-    group.may_vote = true;
-    group.incarnations = may_vote->incarnations;
+// Applies a record to the acceptor's manifest entry.
+void ApplyRecord(AcceptorManifest& acceptor, const paxos::Record& record) {
+  if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record)) {
+    acceptor.promised = std::max(acceptor.promised, promise->ballot);
+  } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
+    acceptor.promised = std::max(acceptor.promised, accepted->ballot);
+  } else if (const auto* peers = std::get_if<paxos::PeerIncarnationsRecord>(&record)) {
+    acceptor.incarnations = peers->incarnations;
+  } else if (const auto* may_vote = std::get_if<paxos::MayVoteRecord>(&record)) {
+    acceptor.may_vote = true;
+    acceptor.incarnations = may_vote->incarnations;
   }
 }
 
@@ -59,7 +58,7 @@ class SegmentedLog final : public AcceptorLog {
       : segment_bytes_(options.segment_bytes),
         damage_(std::move(recovered.damage)),
         manifest_(std::move(recovered.manifest)),
-        groups_(manifest_->state().groups),
+        acceptor_(manifest_->state().acceptor),
         next_sequence_(recovered.next_sequence),
         pool_(env, {options.dir,
                     {options.cluster, options.node},
@@ -73,16 +72,15 @@ class SegmentedLog final : public AcceptorLog {
 
   uint64_t incarnation() const override { return manifest_->state().incarnation; }
   std::vector<std::string> damage() const override { return damage_; }
-  GroupLogState State(GroupId group) const override;
+  LogState State() const override;
   absl::Status Append(absl::Span<const paxos::Record> records) override;
   absl::Status Sync() override;
   bool low_on_space() const override { return pool_.low_on_space(); }
-  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(GroupId group, Slot first, Slot last,
+  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(Slot first, Slot last,
                                                                size_t max_bytes) const override;
-  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(GroupId group,
-                                                              Slot first) const override;
-  absl::Status TruncateThrough(GroupId group, Slot slot, TruncationKind kind) override {
-    return LatchError(Truncate(group, slot, kind));
+  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(Slot first) const override;
+  absl::Status TruncateThrough(Slot slot, TruncationKind kind) override {
+    return LatchError(Truncate(slot, kind));
   }
   uint64_t SizeBytes() const override;
 
@@ -102,10 +100,10 @@ class SegmentedLog final : public AcceptorLog {
   }
 
   absl::Status SyncPending();
-  absl::Status StoreGroups();
+  absl::Status StoreAcceptor();
   absl::Status WriteOneBatch(absl::Span<const LogRecord> records);
   absl::Status Rotate();
-  absl::Status Truncate(GroupId group, Slot slot, TruncationKind kind);
+  absl::Status Truncate(Slot slot, TruncationKind kind);
   ManifestState NextManifest() const;
 
   // A record's location and its segment. The reference keeps the segment alive after truncation.
@@ -121,8 +119,8 @@ class SegmentedLog final : public AcceptorLog {
 
   // Owned by the log writer thread.
   const std::unique_ptr<Manifest> manifest_;
-  std::map<GroupId, GroupManifest> groups_;  // Group entries that the next Sync() will store.
-  std::set<GroupId> repaired_groups_;        // Groups with a pending RepairedRecord.
+  AcceptorManifest acceptor_;    // The entry that the next Sync() will store.
+  bool repair_pending_ = false;  // Whether a RepairedRecord was appended but not yet synced.
   std::vector<LogRecord> pending_records_;
   uint64_t next_sequence_;
   // Whether the last Sync() left records unwritten because the disk was full.
@@ -145,21 +143,18 @@ absl::Status SegmentedLog::Start() {
   return absl::OkStatus();
 }
 
-GroupLogState SegmentedLog::State(GroupId group) const {
-  GroupLogState state;
-  const auto& groups = manifest_->state().groups;
-  if (const auto found = groups.find(group); found != groups.end()) {
-    const GroupManifest& durable_group = found->second;
-    state.promised = durable_group.promised;
-    state.may_vote = durable_group.may_vote;
-    state.incarnations = durable_group.incarnations;
-    if (!durable_group.repaired) state.lost_through = durable_group.lost_through;
-  }
+LogState SegmentedLog::State() const {
+  LogState state;
+  const AcceptorManifest& durable = manifest_->state().acceptor;
+  state.promised = durable.promised;
+  state.may_vote = durable.may_vote;
+  state.incarnations = durable.incarnations;
+  if (!durable.repaired) state.lost_through = durable.lost_through;
   absl::MutexLock lock(&mutex_);
-  state.chosen_hint = index_.chosen_hint(group);
-  state.truncated_through = index_.truncated_through(group);
-  state.unknown_votes = index_.unknown_votes(group);
-  state.reopened_slots = index_.reopened_slots(group);
+  state.chosen_hint = index_.chosen_hint();
+  state.truncated_through = index_.truncated_through();
+  state.unknown_votes = index_.unknown_votes();
+  state.reopened_slots = index_.reopened_slots();
   return state;
 }
 
@@ -176,10 +171,8 @@ absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
           absl::StrCat("acceptor log: value size ", log_record->value.bytes().size(),
                        " bytes is too large for segment size ", segment_bytes_, " bytes"));
     }
-    ApplyRecord(groups_[record.group], record);
-    if (std::holds_alternative<paxos::RepairedRecord>(record.body)) {
-      repaired_groups_.insert(record.group);
-    }
+    ApplyRecord(acceptor_, record);
+    if (std::holds_alternative<paxos::RepairedRecord>(record)) repair_pending_ = true;
     if (log_record) pending_records_.push_back(*std::move(log_record));
   }
   return absl::OkStatus();
@@ -193,8 +186,8 @@ absl::Status SegmentedLog::Sync() {
 
 absl::Status SegmentedLog::SyncPending() {
   if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
-  // Persist promises first. No record on disk may have a ballot above its group's durable promise.
-  if (absl::Status status = StoreGroups(); !status.ok()) return status;
+  // Persist promises first. No record on disk may have a ballot above the durable promise.
+  if (absl::Status status = StoreAcceptor(); !status.ok()) return status;
   size_t num_written = 0;
   absl::Status status;
   while (status.ok() && num_written < pending_records_.size()) {
@@ -206,23 +199,21 @@ absl::Status SegmentedLog::SyncPending() {
   pending_records_.erase(pending_records_.begin(),
                          pending_records_.begin() + static_cast<ptrdiff_t>(num_written));
   if (!status.ok()) return status;
-  // Mark groups as repaired last, because the repair depends on the learned values that were just
-  // synced.
-  for (const GroupId group : repaired_groups_) groups_[group].repaired = true;
-  repaired_groups_.clear();
-  return StoreGroups();
+  // Store the repair last, because it depends on the learned values that were just synced.
+  if (std::exchange(repair_pending_, false)) acceptor_.repaired = true;
+  return StoreAcceptor();
 }
 
-// This is a no-op unless a group's entry has changed (such as by a higher ballot), which is rare.
-absl::Status SegmentedLog::StoreGroups() {
-  if (groups_ == manifest_->state().groups) return absl::OkStatus();
+// This is a no-op unless the entry has changed (such as by a higher ballot), which is rare.
+absl::Status SegmentedLog::StoreAcceptor() {
+  if (acceptor_ == manifest_->state().acceptor) return absl::OkStatus();
   return manifest_->Store(NextManifest());
 }
 
-// Returns the current manifest with the pending group changes applied.
+// Returns the current manifest with the pending acceptor entry applied.
 ManifestState SegmentedLog::NextManifest() const {
   ManifestState next = manifest_->state();
-  next.groups = groups_;
+  next.acceptor = acceptor_;
   return next;
 }
 
@@ -258,34 +249,24 @@ absl::Status SegmentedLog::Rotate() {
   return absl::OkStatus();
 }
 
-absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kind) {
+absl::Status SegmentedLog::Truncate(Slot slot, TruncationKind kind) {
   if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
   Segments obsolete_segments;
   {
     absl::MutexLock lock(&mutex_);
-    index_.TruncateThrough(group, slot);
-    const auto is_truncated =
-        [&](const auto& group_and_slot) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-          return group_and_slot.second <= index_.truncated_through(group_and_slot.first);
-        };
+    index_.TruncateThrough(slot);
     // Free segments oldest first. Never free the last segment, which is still being written.
     for (size_t i = 0; i + 1 < segments_.size(); ++i) {
-      const auto& highest_slots = segments_[i]->highest_slots();
-      if (!std::all_of(highest_slots.begin(), highest_slots.end(), is_truncated)) break;
+      if (segments_[i]->highest_slot() > index_.truncated_through()) break;
       obsolete_segments.push_back(segments_[i]);
     }
-    // Persist every group's truncation, because a corrupt segment may have held records of any
-    // group.
-    if (!obsolete_segments.empty()) {
-      for (auto& [id, state] : groups_) state.truncated_through = index_.truncated_through(id);
-    }
-    if (kind == TruncationKind::kDurable) {
-      groups_[group].truncated_through = index_.truncated_through(group);
+    if (kind == TruncationKind::kDurable || !obsolete_segments.empty()) {
+      acceptor_.truncated_through = index_.truncated_through();
     }
   }
   // A lazy truncation that frees no segment need not be persisted, because the records still exist.
   if (obsolete_segments.empty())
-    return kind == TruncationKind::kDurable ? StoreGroups() : absl::OkStatus();
+    return kind == TruncationKind::kDurable ? StoreAcceptor() : absl::OkStatus();
   ManifestState next = NextManifest();
   next.segments.erase(next.segments.begin(),
                       next.segments.begin() + static_cast<ptrdiff_t>(obsolete_segments.size()));
@@ -301,20 +282,18 @@ absl::Status SegmentedLog::Truncate(GroupId group, Slot slot, TruncationKind kin
   return absl::OkStatus();
 }
 
-absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(GroupId group,
-                                                                           Slot first, Slot last,
+absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(Slot first, Slot last,
                                                                            size_t max_bytes) const {
   const auto unavailable_error = [&](absl::string_view reason) {
-    return absl::OutOfRangeError(absl::StrCat("acceptor log: slot ", first.value(), " of group ",
-                                              group.value(), " ", reason));
+    return absl::OutOfRangeError(absl::StrCat("acceptor log: slot ", first.value(), " ", reason));
   };
   std::vector<PinnedRecord> records;
   {
     absl::MutexLock lock(&mutex_);
     if (!failure_.ok()) return failure_;
-    if (first <= index_.truncated_through(group)) return unavailable_error("has been truncated");
-    if (index_.IsLost(group, first)) return unavailable_error("was lost to corruption");
-    records = Pin(index_.FindConsecutive(group, first, last, max_bytes));
+    if (first <= index_.truncated_through()) return unavailable_error("has been truncated");
+    if (index_.IsLost(first)) return unavailable_error("was lost to corruption");
+    records = Pin(index_.FindConsecutive(first, last, max_bytes));
     if (records.empty()) return unavailable_error("is not in the log");
   }
   std::vector<paxos::AcceptedValue> values;
@@ -324,13 +303,12 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(Group
   return unavailable_error(status.message());
 }
 
-absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadAbove(GroupId group,
-                                                                          Slot first) const {
+absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadAbove(Slot first) const {
   std::vector<PinnedRecord> records;
   {
     absl::MutexLock lock(&mutex_);
     if (!failure_.ok()) return failure_;
-    records = Pin(index_.FindAfterSlot(group, first));
+    records = Pin(index_.FindAfterSlot(first));
   }
   std::vector<paxos::AcceptedValue> values;
   if (absl::Status status = ReadPinnedRecords(records, values); !status.ok()) return status;

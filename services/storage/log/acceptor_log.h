@@ -1,5 +1,5 @@
-// Durable acceptor state. All groups of a process share one log, which is stored in zero-filled,
-// preallocated, recycled segments. See docs/storage.md for the format.
+// Durable acceptor state. The log is stored in zero-filled, preallocated, recycled segments.
+// See docs/storage.md for the format.
 //
 // This is not a state machine log. It tracks promises, accepted and learned values, and the
 // truncation point. It knows which slots are chosen only from the "chosen hint", which is the
@@ -8,8 +8,8 @@
 // Invariants:
 //   1. Once Sync() returns OK, every later Open() either reads back each previously appended record
 //      or reports it as lost. The report gives the record's slot and ballot
-//      (GroupLogState::unknown_votes) or, if those are lost too, the highest ballot of any missing
-//      vote (GroupLogState::lost_through).
+//      (LogState::unknown_votes) or, if those are lost too, the highest ballot of any missing
+//      vote (LogState::lost_through).
 //   2. Records are never modified in place. Within a slot, a learned value takes precedence.
 //      Otherwise the newest record with the highest ballot wins.
 //   3. No slot above the one passed to TruncateThrough() is ever dropped.
@@ -55,9 +55,9 @@ struct AcceptorLogOptions {
   uint64_t new_incarnation = 0;
 };
 
-// The state reconstructed from one group's records. The node combines it with the engine's applied
+// The state reconstructed from the log's records. The node combines it with the engine's applied
 // slot to build a paxos::RecoveredState.
-struct GroupLogState {
+struct LogState {
   paxos::Ballot promised;
   // The highest chosen_through or learned slot in any record. The log's values up to and including
   // this slot are chosen (see paxos/record.h).
@@ -110,14 +110,14 @@ class AcceptorLog {
   // Returns an operator-readable line for each corruption that Open() found. Empty if none.
   virtual std::vector<std::string> damage() const = 0;
 
-  // Returns the state of `group`, or an empty state if the log has no records for it.
-  virtual GroupLogState State(GroupId group) const = 0;
+  // Returns the current state. Records that have not been synced yet are not reflected in it.
+  virtual LogState State() const = 0;
 
   // Buffers the records after all earlier records. They become durable with the next Sync(). If the
   // last Sync() failed because the disk was full, returns ResourceExhausted and buffers nothing.
   virtual absl::Status Append(absl::Span<const paxos::Record> records) = 0;
 
-  // Writes and syncs all appended records. Records of all groups share one sync.
+  // Writes and syncs all appended records.
   //
   // Returns ResourceExhausted if the disk is full. The records that did not fit stay buffered and
   // the log remains consistent. The caller must not acknowledge the records and should retry when
@@ -134,19 +134,16 @@ class AcceptorLog {
   // unreadable. Returns OutOfRange if `first` is such a slot or has been truncated. A member that
   // needs that slot must fetch a snapshot. (A chosen slot has no record only if corruption
   // destroyed every trace of it. The state machine may still reflect that slot.)
-  virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(GroupId group, Slot first,
-                                                                       Slot last,
+  virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(Slot first, Slot last,
                                                                        size_t max_bytes) const = 0;
 
   // Returns the values of all slots above `first` in ascending order, skipping over gaps. Used for
   // recovery.
-  virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(GroupId group,
-                                                                      Slot first) const = 0;
+  virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(Slot first) const = 0;
 
-  // Discards the group's records at or below `slot`. Segments that contain only discarded records
-  // are recycled.
-  virtual absl::Status TruncateThrough(GroupId group, Slot slot,
-                                       TruncationKind kind = TruncationKind::kLazy) = 0;
+  // Discards the records at or below `slot`. Segments that contain only discarded records are
+  // recycled.
+  virtual absl::Status TruncateThrough(Slot slot, TruncationKind kind = TruncationKind::kLazy) = 0;
 
   virtual uint64_t SizeBytes() const = 0;
 };

@@ -54,23 +54,21 @@ absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestS
 
 // Reads the segments listed in `log.manifest` and fills in the rest of `log`. This builds the index
 // of readable records, identifies lost votes, and detects lost batches whose contents are unknown.
-// When such a batch is first detected, it is recorded in the manifest, and each group's
-// lost_through is raised to the group's promised ballot.
+// When such a batch is first detected, it is recorded in the manifest, and lost_through is raised
+// to the promised ballot.
 //
-// Fails with DataLoss if a record's ballot exceeds its group's promised ballot, which means that
-// the manifest is older than the segments.
+// Fails with DataLoss if a record's ballot exceeds the promised ballot, which means that the
+// manifest is older than the segments.
 class LogReplayer {
  public:
   LogReplayer(Env* env, const std::string& dir, const LogIdentity& identity, RecoveredLog& log)
       : env_(env), dir_(dir), identity_(identity), log_(log), manifest_(log.manifest->state()) {}
 
   absl::Status Run() {
-    for (const auto& [group, state] : manifest_.groups) {
-      log_.index.TruncateThrough(group, state.truncated_through);
-      // Reapply earlier losses, because the segments that contained the lost batches may have been
-      // freed.
-      log_.index.MarkSuspect(group, state.lost_through);
-    }
+    log_.index.TruncateThrough(manifest_.acceptor.truncated_through);
+    // Reapply earlier losses, because the segments that contained the lost batches may have been
+    // freed.
+    log_.index.MarkSuspect(manifest_.acceptor.lost_through);
     for (size_t i = 0; i < manifest_.segments.size(); ++i) {
       if (absl::Status status = ReplaySegment(i); !status.ok()) return status;
     }
@@ -122,23 +120,17 @@ class LogReplayer {
   void RecordLoss(const SequenceRange& range) {
     const bool already_recorded = manifest_.lost_batches.Contains(range);
     if (!already_recorded) new_losses_.push_back(range);
-    for (const auto& [group, state] : manifest_.groups) {
-      log_.index.MarkSuspect(group, already_recorded ? state.lost_through : state.promised);
-    }
+    const AcceptorManifest& acceptor = manifest_.acceptor;
+    log_.index.MarkSuspect(already_recorded ? acceptor.lost_through : acceptor.promised);
   }
 
   // A promise is always made durable before any record with its ballot.
   absl::Status CheckPromise(const RecordKey& key) const {
-    if (key.ballot == paxos::Ballot()) return absl::OkStatus();
-    const auto group = manifest_.groups.find(key.group);
-    if (group != manifest_.groups.end() && key.ballot <= group->second.promised) {
-      return absl::OkStatus();
-    }
+    if (key.ballot <= manifest_.acceptor.promised) return absl::OkStatus();
     return absl::DataLossError(absl::StrCat(
         dir_, ": manifest is older than the log (missing the promise for slot ", key.slot.value(),
-        " of group ", key.group.value(),
-        "), so this node must not vote again; remove the member "
-        "from the cluster and add it again with a new ID and an empty data directory"));
+        "), so this node must not vote again; remove the member from the cluster and add it "
+        "again with a new ID and an empty data directory"));
   }
 
   // Persists each lost batch only once, so that a restart does not undo a completed repair.
@@ -146,19 +138,15 @@ class LogReplayer {
     if (!new_losses_.empty()) {
       ManifestState next = manifest_;
       for (const SequenceRange& range : new_losses_) next.lost_batches.Add(range);
-      for (auto& [group, state] : next.groups) {
-        state.lost_through = state.promised;
-        state.repaired = false;
-      }
+      next.acceptor.lost_through = next.acceptor.promised;
+      next.acceptor.repaired = false;
       absl::Status status = log_.manifest->Store(std::move(next));
       if (!status.ok()) return status;
     }
-    for (const auto& [group, state] : manifest_.groups) {
-      // Mark gaps even if the segment with the lost batches has been freed, because that segment
-      // may have held slots above the truncation point.
-      if (state.lost_through || !manifest_.lost_batches.ranges().empty()) {
-        log_.index.MarkGapsLost(group, state.lost_through);
-      }
+    // Mark gaps even if the segment with the lost batches has been freed, because that segment may
+    // have held slots above the truncation point.
+    if (manifest_.acceptor.lost_through || !manifest_.lost_batches.ranges().empty()) {
+      log_.index.MarkGapsLost(manifest_.acceptor.lost_through);
     }
     return absl::OkStatus();
   }

@@ -1,5 +1,5 @@
-// An in-memory index from each group's slots to the locations of their current records. It also
-// tracks the slots whose newest record is lost. Its size is bounded by the size of the log.
+// An in-memory index from slots to the locations of their current records. It also tracks the slots
+// whose newest record is lost. Its size is bounded by the size of the log.
 //
 // Within a slot, a learned record takes precedence, then the highest ballot, then the newest
 // record.
@@ -13,7 +13,6 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <map>
 #include <vector>
 
 #include "absl/container/btree_map.h"
@@ -40,40 +39,38 @@ class SlotIndex {
   // Marks all votes above the currently known chosen prefix as possibly superseded by a higher
   // ballot or a learned value. Called when unidentifiable records with ballots up to `bound` were
   // lost, either at this point in the log or in freed segments.
-  void MarkSuspect(GroupId group, paxos::Ballot bound);
+  void MarkSuspect(paxos::Ballot bound);
 
   // Marks the slots of the chosen prefix that have no record as lost. Their records were among the
   // unidentifiable ones. Must be called after the last record has been added.
-  void MarkGapsLost(GroupId group, paxos::Ballot bound);
+  void MarkGapsLost(paxos::Ballot bound);
 
-  // Removes the group's slots at or below `slot`. Does nothing if they are already truncated.
-  void TruncateThrough(GroupId group, Slot slot);
+  // Removes the slots at or below `slot`. Does nothing if they are already truncated.
+  void TruncateThrough(Slot slot);
 
-  Slot truncated_through(GroupId group) const;
-  Slot chosen_hint(GroupId group) const;  // Never below truncated_through().
+  Slot truncated_through() const { return truncated_through_; }
+  Slot chosen_hint() const { return chosen_hint_; }  // Never below truncated_through().
 
-  bool IsLost(GroupId group, Slot slot) const;
+  bool IsLost(Slot slot) const { return lost_slots_.contains(slot); }
 
   // Returns, in ascending order, the slots whose newest record is a vote that was written after the
   // chosen hint already covered the slot. This happens only if the chosen value was lost to
   // corruption. Such a vote must not be treated as chosen until a later record's hint covers the
   // slot or the slot is learned.
-  std::vector<Slot> reopened_slots(GroupId group) const;
+  std::vector<Slot> reopened_slots() const;
 
-  // See GroupLogState::unknown_votes.
-  std::vector<paxos::UnknownVote> unknown_votes(GroupId group) const;
+  // See LogState::unknown_votes.
+  std::vector<paxos::UnknownVote> unknown_votes() const;
 
   // Returns the records of consecutive slots in [first, last]. Stops at the first missing or lost
   // slot, or before the values exceed `max_bytes`. The first record is exempt from the size limit.
-  std::vector<RecordLocation> FindConsecutive(GroupId group, Slot first, Slot last,
-                                              size_t max_bytes) const;
+  std::vector<RecordLocation> FindConsecutive(Slot first, Slot last, size_t max_bytes) const;
 
   // Returns the records of all slots above `slot`, in ascending order.
-  std::vector<RecordLocation> FindAfterSlot(GroupId group, Slot slot) const;
+  std::vector<RecordLocation> FindAfterSlot(Slot slot) const;
 
  private:
-  // Smaller than RecordLocation because group and slot are map keys and the hint is stored per
-  // group.
+  // Smaller than RecordLocation because the slot is the map key and only the highest hint is kept.
   struct Entry {
     uint64_t segment;
     uint64_t checksum;
@@ -82,21 +79,18 @@ class SlotIndex {
     uint32_t length;
     RecordKind kind;
   };
-  struct Group {
-    absl::btree_map<Slot, Entry> slots;
-    // Slots whose newest record is lost, each with the ballot up to which votes may be missing.
-    absl::btree_map<Slot, paxos::Ballot> lost_slots;
-    absl::btree_set<Slot> reopened_slots;
-    paxos::Ballot unidentified_loss_bound;  // Votes up to this ballot may be missing in any slot.
-    Slot truncated_through;
-    Slot chosen_hint;
-  };
 
-  static void ClearReopened(Group& group, const RecordDescriptor& record);
-  static void UpdateChosenHint(Group& group, const RecordDescriptor& record);
-  static RecordLocation MakeLocation(GroupId group, Slot slot, const Entry& entry);
+  void ClearReopened(const RecordDescriptor& record);
+  void UpdateChosenHint(const RecordDescriptor& record);
+  static RecordLocation MakeLocation(Slot slot, const Entry& entry);
 
-  std::map<GroupId, Group> groups_;
+  absl::btree_map<Slot, Entry> slots_;
+  // Slots whose newest record is lost, each with the ballot up to which votes may be missing.
+  absl::btree_map<Slot, paxos::Ballot> lost_slots_;
+  absl::btree_set<Slot> reopened_slots_;
+  paxos::Ballot unidentified_loss_bound_;  // Votes up to this ballot may be missing in any slot.
+  Slot truncated_through_;
+  Slot chosen_hint_;
 };
 
 }  // namespace synod::storage

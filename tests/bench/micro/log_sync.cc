@@ -61,8 +61,7 @@ Latencies MeasureAcceptorLog(const std::string& dir, int writes) {
   const paxos::Value value =
       paxos::Value::FromCommands({{{}, std::string(kWriteBytes - kRecordOverheadBytes, 'x')}});
   return Measure(writes, [&](uint64_t i) {
-    const paxos::Record record{GroupId(1),
-                               paxos::AcceptedRecord{Slot(i + 1), {1, NodeId(1)}, value, Slot(i)}};
+    const paxos::Record record = paxos::AcceptedRecord{Slot(i + 1), {1, NodeId(1)}, value, Slot(i)};
     const absl::Status status = log->Append({record});
     return status.ok() ? log->Sync() : status;
   });

@@ -80,8 +80,8 @@ std::vector<std::string> Seeds() {
   storage::ManifestState state = manifest->state();
   state.segments = {{1, 1}, {2, 40}};
   state.lost_batches.Add({3, 5});
-  state.groups[GroupId(1)].promised = {4, NodeId(2)};
-  state.groups[GroupId(1)].incarnations[NodeId(1)] = 9;
+  state.acceptor.promised = {4, NodeId(2)};
+  state.acceptor.incarnations[NodeId(1)] = 9;
   SYNOD_CHECK(manifest->Store(state).ok());
   const std::array<uint64_t, 3> checksum_seed_input = {kIdentity.cluster.value(),
                                                        kIdentity.node.value(), 0};

@@ -68,8 +68,7 @@ std::vector<std::string> Seeds() {
   std::string batches;
   for (uint64_t i = 0; i < 2; ++i) {
     const paxos::Value value = paxos::Value::FromCommands({{{NodeId(1), i}, "command"}});
-    const storage::RecordKey key{
-        storage::RecordKind::kAccepted, GroupId(1), Slot(i + 1), {2, NodeId(1)}};
+    const storage::RecordKey key{storage::RecordKind::kAccepted, Slot(i + 1), {2, NodeId(1)}};
     const uint64_t offset = storage::kSegmentHeaderBytes + batches.size();
     const storage::EncodedBatch batch = storage::EncodeBatch(
         Identity(), offset, kFirstSequence + i, {{key, Slot(i), value}, {key, Slot(i), value}});

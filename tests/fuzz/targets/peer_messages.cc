@@ -64,7 +64,7 @@ std::vector<std::string> Seeds() {
   };
   std::vector<std::string> seeds;
   for (const paxos::MessageBody& body : bodies) {
-    seeds.push_back(Encode({GroupId(1), kSender, kReceiver, body}));
+    seeds.push_back(Encode({kSender, kReceiver, body}));
   }
   return seeds;
 }

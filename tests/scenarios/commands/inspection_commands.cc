@@ -41,8 +41,8 @@ void PrintLog(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.TakeRunningNode();
   if (!arguments.Finish()) return;
   const storage::AcceptorLog& log = cluster.at(node).log();
-  const storage::GroupLogState state = log.State(kGroup);
-  const auto values = log.ReadAbove(kGroup, state.truncated_through);
+  const storage::LogState state = log.State();
+  const auto values = log.ReadAbove(state.truncated_through);
   SYNOD_CHECK(values.ok()) << values.status();
   std::map<Slot, std::string> lines;
   for (const paxos::AcceptedValue& value : *values) {

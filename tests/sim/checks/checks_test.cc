@@ -191,31 +191,30 @@ paxos::Ballot BallotOfRound(uint64_t round) {
 // Returns a shadow acceptor whose log is allowed to vote.
 ShadowAcceptor NewVotingAcceptor() {
   ShadowAcceptor acceptor;
-  acceptor.OnDurable({GroupId(1), paxos::MayVoteRecord{}});
+  acceptor.OnDurable(paxos::MayVoteRecord{});
   return acceptor;
 }
 
 TEST(ShadowAcceptorTest, DetectsPromiseRegression) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}}), IsEmpty());
-  EXPECT_THAT(acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{BallotOfRound(1)}}),
-              StartsWith("A1"));
+  EXPECT_THAT(acceptor.OnLogged(paxos::PromiseRecord{BallotOfRound(2)}), IsEmpty());
+  EXPECT_THAT(acceptor.OnLogged(paxos::PromiseRecord{BallotOfRound(1)}), StartsWith("A1"));
   const paxos::AcceptedRecord stale_vote{Slot(1), BallotOfRound(1), {}, Slot()};
-  EXPECT_THAT(acceptor.OnLogged({GroupId(1), stale_vote}), StartsWith("A1"));
+  EXPECT_THAT(acceptor.OnLogged(stale_vote), StartsWith("A1"));
 }
 
 // The log contains a vote when the process is killed, and later also a higher promise. Because of
 // corruption, the next recovery no longer knows that the vote's slot is chosen.
 TEST(ShadowAcceptorTest, AcceptsOnlyRecoveredVotesThatWereLogged) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  acceptor.OnLogged({GroupId(1), paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()}});
+  acceptor.OnLogged(paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()});
   paxos::RecoveredState recovered;
   recovered.may_vote = true;
   recovered.promised = BallotOfRound(1);
   recovered.chosen = {{Slot(1), {}}};
   EXPECT_THAT(acceptor.OnRecovered(recovered, false), IsEmpty());
-  acceptor.OnLogged({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}});
-  acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}});
+  acceptor.OnLogged(paxos::PromiseRecord{BallotOfRound(2)});
+  acceptor.OnDurable(paxos::PromiseRecord{BallotOfRound(2)});
   recovered.promised = recovered.lost_through = BallotOfRound(2);
   recovered.chosen.clear();
   recovered.accepted = {{Slot(1), BallotOfRound(1), {}}};
@@ -229,7 +228,7 @@ TEST(ShadowAcceptorTest, AllowsCorruptLogWithoutPromiseToLoseLearnedValues) {
   recovered.may_vote = true;
   for (const bool damaged : {false, true}) {
     ShadowAcceptor acceptor = NewVotingAcceptor();
-    acceptor.OnDurable({GroupId(1), paxos::LearnedRecord{Slot(1), {}}});
+    acceptor.OnDurable(paxos::LearnedRecord{Slot(1), {}});
     EXPECT_EQ(acceptor.OnRecovered(recovered, damaged).empty(), damaged);
   }
 }
@@ -243,8 +242,8 @@ TEST(ShadowAcceptorTest, DetectsResponseBeforeSync) {
 
 TEST(ShadowAcceptorTest, DetectsOmittedAndLostVotes) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  acceptor.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()}});
-  acceptor.OnDurable({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}});
+  acceptor.OnDurable(paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()});
+  acceptor.OnDurable(paxos::PromiseRecord{BallotOfRound(2)});
   EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotOfRound(2), Slot(), {}}), StartsWith("A3"));
   paxos::RecoveredState recovered;
   recovered.promised = BallotOfRound(2);
@@ -256,8 +255,8 @@ TEST(ShadowAcceptorTest, DetectsOmittedAndLostVotes) {
 class LostVoteTest : public ::testing::Test {
  protected:
   LostVoteTest() {
-    acceptor_.OnDurable({GroupId(1), paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()}});
-    acceptor_.OnDurable({GroupId(1), paxos::PromiseRecord{BallotOfRound(2)}});
+    acceptor_.OnDurable(paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()});
+    acceptor_.OnDurable(paxos::PromiseRecord{BallotOfRound(2)});
     recovered_.promised = BallotOfRound(2);
     recovered_.may_vote = true;
   }
@@ -287,7 +286,7 @@ TEST_F(LostVoteTest, RequiresReportingLostVotesUntilRepaired) {
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
   const paxos::Promise empty_promise{BallotOfRound(2), Slot(), {}};
   EXPECT_THAT(acceptor_.OnSend(empty_promise), StartsWith("A3"));
-  acceptor_.OnDurable({GroupId(1), paxos::RepairedRecord{}});
+  acceptor_.OnDurable(paxos::RepairedRecord{});
   EXPECT_THAT(acceptor_.OnSend(empty_promise), IsEmpty());
 }
 
@@ -296,7 +295,7 @@ TEST(ShadowAcceptorTest, DetectsVoteFromNonVotingLog) {
   EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotOfRound(1), Slot(), {}}), StartsWith("A5"));
   acceptor = NewVotingAcceptor();
   acceptor.OnWiped();
-  EXPECT_THAT(acceptor.OnDurable({GroupId(1), paxos::MayVoteRecord{}}), StartsWith("A5"));
+  EXPECT_THAT(acceptor.OnDurable(paxos::MayVoteRecord{}), StartsWith("A5"));
 }
 
 TEST(ObserverTest, QueuedChangeIsPending) {
@@ -316,7 +315,7 @@ TEST(ObserverTest, ChangeChosenAboveGapIsPending) {
   observer.OnProposed(command);
   const auto vote = [&](uint64_t slot, const paxos::Value& value) {
     const paxos::AcceptedRecord record{Slot(slot), BallotOfRound(1), value, Slot()};
-    for (const uint64_t node : {1, 2}) observer.OnDurable(NodeId(node), {{GroupId(1), record}});
+    for (const uint64_t node : {1, 2}) observer.OnDurable(NodeId(node), {record});
   };
   vote(2, paxos::Value::FromCommands({command}));
   EXPECT_FALSE(observer.IsMembershipSettled());
@@ -333,7 +332,7 @@ TEST(ObserverTest, IgnoresVotesFromWipedLog) {
   Observer observer(world, 3, 3, /*window=*/4);
   const auto accept = [&](uint64_t node, uint64_t round, const paxos::Value& value) {
     const paxos::AcceptedRecord record{Slot(1), BallotOfRound(round), value, Slot()};
-    observer.OnDurable(NodeId(node), {{GroupId(1), record}});
+    observer.OnDurable(NodeId(node), {record});
   };
   const paxos::Command command{{NodeId(1), 1}, "payload"};
   observer.OnProposed(command);

@@ -109,10 +109,9 @@ void CoverageTracker::OnReceive(const paxos::Message& message) {
 }
 
 void CoverageTracker::OnDurable(NodeId node, const paxos::Record& record) {
-  if (std::holds_alternative<paxos::LearnedRecord>(record.body))
-    Hit(CoveragePoint::kLearnedFromPeer);
-  if (std::holds_alternative<paxos::RepairedRecord>(record.body)) Hit(CoveragePoint::kLogRepaired);
-  if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
+  if (std::holds_alternative<paxos::LearnedRecord>(record)) Hit(CoveragePoint::kLearnedFromPeer);
+  if (std::holds_alternative<paxos::RepairedRecord>(record)) Hit(CoveragePoint::kLogRepaired);
+  if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
     paxos::Ballot& vote = nodes_[node].votes[accepted->slot];
     if (vote && vote < accepted->ballot) Hit(CoveragePoint::kVoteReplaced);
     vote = accepted->ballot;

@@ -51,9 +51,9 @@ void Observer::OnLogged(NodeId node, const std::vector<paxos::Record>& records) 
 void Observer::OnDurable(NodeId node, const std::vector<paxos::Record>& records) {
   for (const paxos::Record& record : records) {
     FailIfError(node, AcceptorOf(node).OnDurable(record));
-    if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
+    if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
       RecordVote(node, accepted->slot, accepted->ballot, accepted->value);
-    } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
+    } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record)) {
       CheckChosen(node, learned->slot, learned->value, "learned");
     }
   }

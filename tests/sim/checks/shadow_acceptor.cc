@@ -33,12 +33,12 @@ bool IsWithheld(const paxos::Promise& promise, Slot slot, const paxos::Ballot& b
 }  // namespace
 
 std::string ShadowAcceptor::OnLogged(const paxos::Record& record) {
-  if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record.body)) {
+  if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record)) {
     if (promise->ballot < logged_promise_) {
       return Concat("A1: promise decreased from ", logged_promise_, " to ", promise->ballot);
     }
     logged_promise_ = promise->ballot;
-  } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
+  } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
     if (accepted->ballot < logged_promise_) {
       return Concat("A1: accepted slot ", accepted->slot, " at ballot ", accepted->ballot,
                     " below its promise ", logged_promise_);
@@ -50,20 +50,20 @@ std::string ShadowAcceptor::OnLogged(const paxos::Record& record) {
 }
 
 std::string ShadowAcceptor::OnDurable(const paxos::Record& record) {
-  if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record.body)) {
+  if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record)) {
     promised_ = std::max(promised_, promise->ballot);
-  } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
+  } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
     promised_ = std::max(promised_, accepted->ballot);
     votes_[accepted->slot] = {accepted->ballot, HashOf(accepted->value), false};
     lost_slots_.erase(accepted->slot);
     ever_accepted_.emplace(accepted->slot, accepted->ballot);
-  } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
+  } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record)) {
     votes_[learned->slot] = {paxos::Ballot(), HashOf(learned->value), true};
     lost_slots_.erase(learned->slot);
-  } else if (std::holds_alternative<paxos::MayVoteRecord>(record.body)) {
+  } else if (std::holds_alternative<paxos::MayVoteRecord>(record)) {
     if (wiped_) return "A5: a wiped log is marked as allowed to vote";
     may_vote_ = true;
-  } else if (std::holds_alternative<paxos::RepairedRecord>(record.body)) {
+  } else if (std::holds_alternative<paxos::RepairedRecord>(record)) {
     // After a repair, lost votes no longer matter.
     for (const Slot slot : lost_slots_) votes_.erase(slot);
     lost_slots_.clear();

@@ -15,10 +15,6 @@ using storage::FaultEnv;
 
 constexpr size_t kMaxImages = 512;
 
-// Group of an extra record that is appended so that an erased record is not mistaken for the end of
-// the log.
-constexpr GroupId kTrailingGroup{2};
-
 // Returns the chosen watermark in the node's latest record for `slot`. The watermark covers the
 // preceding chosen slots that the node holds at that time. Old votes are written before all other
 // records.
@@ -44,15 +40,13 @@ std::vector<paxos::Record> RecordsOf(const MatrixCase& test_case, int node) {
     for (int i = 1; i <= test_case.num_slots(); ++i) {
       const SlotContent content = test_case.ContentAt(node, i);
       if (content == SlotContent::kNone || IsOldVote(content) != is_old) continue;
-      paxos::Record& record = records.emplace_back();
-      record.group = scenarios::kGroup;
       const Slot slot(static_cast<uint64_t>(test_case.state_slots + i));
       if (IsLearned(content)) {
-        record.body = paxos::LearnedRecord{slot, *ChosenValueAt(test_case, i)};
+        records.emplace_back(paxos::LearnedRecord{slot, *ChosenValueAt(test_case, i)});
       } else {
-        record.body =
-            paxos::AcceptedRecord{slot, ballot, is_old ? OldValue(i) : NewValue(test_case, i),
-                                  WatermarkFor(test_case, node, i)};
+        records.emplace_back(paxos::AcceptedRecord{slot, ballot,
+                                                   is_old ? OldValue(i) : NewValue(test_case, i),
+                                                   WatermarkFor(test_case, node, i)});
       }
     }
   }
@@ -87,20 +81,20 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& test_case, int node_number
     for (const NodeId voter : {NodeId(1), NodeId(2), NodeId(3)}) {
       if (voter != node) peer_incarnations[voter] = scenarios::IncarnationOf(voter);
     }
-    AppendAndSync(*log, {scenarios::kGroup, paxos::MayVoteRecord{peer_incarnations}});
+    AppendAndSync(*log, paxos::MayVoteRecord{peer_incarnations});
     for (const paxos::Record& record : RecordsOf(test_case, node_number))
       AppendAndSync(*log, record);
     if (const paxos::Ballot promised = PromisedBallotOf(test_case, node_number)) {
-      AppendAndSync(*log, {scenarios::kGroup, paxos::PromiseRecord{promised}});
+      AppendAndSync(*log, paxos::PromiseRecord{promised});
     }
     if (test_case.loss == LossKind::kRecordAndIdentifier) {
-      AppendAndSync(*log, {kTrailingGroup, paxos::LearnedRecord{Slot(1000), paxos::Value()}});
+      // Append another batch so that an erased record is not mistaken for the end of the log.
+      // Slot() always counts as truncated, so this record does not affect the recovered state.
+      AppendAndSync(*log, paxos::LearnedRecord{Slot(), paxos::Value()});
     }
     if (test_case.state_slots > 0) {
       const Slot truncation_slot(static_cast<uint64_t>(test_case.state_slots));
-      SYNOD_CHECK(log->TruncateThrough(scenarios::kGroup, truncation_slot,
-                                       storage::TruncationKind::kDurable)
-                      .ok());
+      SYNOD_CHECK(log->TruncateThrough(truncation_slot, storage::TruncationKind::kDurable).ok());
     }
   }
   for (int i = 1; i <= test_case.num_slots(); ++i) {

@@ -14,9 +14,8 @@ constexpr size_t kMaxCatchUpBytes = 64 << 10;
 
 template <class Record>
 void DropRecords(std::vector<paxos::Record>& records) {
-  std::erase_if(records, [](const paxos::Record& record) {
-    return std::holds_alternative<Record>(record.body);
-  });
+  std::erase_if(records,
+                [](const paxos::Record& record) { return std::holds_alternative<Record>(record); });
 }
 
 }  // namespace
@@ -77,19 +76,19 @@ void ObservedCore::InjectReceiveBugs(paxos::Message& message) {
   const paxos::Ballot promised = core_->status().promised;
   if (const auto* accept = std::get_if<paxos::Accept>(&message.body)) {
     if (IsInjected(Bug::kAcceptedIsChosen)) {
-      core_->Step({kGroup, message.from, identity_.node,
+      core_->Step({message.from, identity_.node,
                    paxos::Learned{{{accept->slot, accept->value}}, accept->slot}});
     }
     if (IsInjected(Bug::kAcceptBelowPromise) && accept->ballot < promised) {
       const paxos::Accepted vote{accept->ballot, accept->slot};
       forged_output_.records.push_back(
-          {kGroup, paxos::AcceptedRecord{accept->slot, accept->ballot, accept->value, Slot()}});
-      forged_output_.messages_after_sync.push_back({kGroup, identity_.node, message.from, vote});
+          paxos::AcceptedRecord{accept->slot, accept->ballot, accept->value, Slot()});
+      forged_output_.messages_after_sync.push_back({identity_.node, message.from, vote});
     }
   } else if (const auto* prepare = std::get_if<paxos::Prepare>(&message.body)) {
     if (IsInjected(Bug::kPromiseBelowPromise) && prepare->ballot < promised) {
       forged_output_.messages.push_back(
-          {kGroup, identity_.node, message.from, paxos::Promise{prepare->ballot, Slot(), {}}});
+          {identity_.node, message.from, paxos::Promise{prepare->ballot, Slot(), {}}});
     }
   } else {
     InjectResponseBugs(message);
@@ -121,13 +120,13 @@ void ObservedCore::InjectResponseBugs(paxos::Message& message) {
 
 // Reads the values from the log before the records of this Ready have been written.
 void ObservedCore::SendCatchUp(const paxos::LearnReply& reply, paxos::Ready& ready) const {
-  auto values = deps_.log.ReadValues(kGroup, reply.first_slot, reply.last_slot, kMaxCatchUpBytes);
+  auto values = deps_.log.ReadValues(reply.first_slot, reply.last_slot, kMaxCatchUpBytes);
   if (!values.ok() || values->empty()) return;
   paxos::Learned learned{{}, reply.last_slot};
   for (paxos::AcceptedValue& value : *values) {
     learned.values.push_back({value.slot, std::move(value.value)});
   }
-  ready.messages.push_back({kGroup, identity_.node, reply.to, std::move(learned)});
+  ready.messages.push_back({identity_.node, reply.to, std::move(learned)});
 }
 
 }  // namespace synod::sim

@@ -127,8 +127,7 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
   InjectOptionBugs(replica);
   group::Group::Options options{
       .self = id(),
-      .driver = {.group = kGroup,
-                 .ticks = group::Ticks(options_.tick_interval, options_.replica.election_ticks),
+      .driver = {.ticks = group::Ticks(options_.tick_interval, options_.replica.election_ticks),
                  .no_leader_timeout = 4 * options_.replica.election_ticks * options_.tick_interval,
                  .max_log_bytes = options_.max_log_bytes,
                  .reject_commands_backlog_bytes = options_.reject_commands_above,
@@ -304,9 +303,9 @@ void Node::SettleLog() {
   observer_.OnDurable(id(), durable_records);
   for (const paxos::Record& record : durable_records) {
     coverage_tracker_.OnDurable(id(), record);
-    world_.Record(id(), "logged", {{"kind", record.body.index()}},
-                  world_.trace.is_printing() ? scenarios::FormatRecord(record.body) : "");
-    may_vote_ = may_vote_ || std::holds_alternative<paxos::MayVoteRecord>(record.body);
+    world_.Record(id(), "logged", {{"kind", record.index()}},
+                  world_.trace.is_printing() ? scenarios::FormatRecord(record) : "");
+    may_vote_ = may_vote_ || std::holds_alternative<paxos::MayVoteRecord>(record);
   }
 }
 

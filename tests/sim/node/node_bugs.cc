@@ -74,11 +74,10 @@ bool Node::ShouldSkipReadQuorum() const {
 
 // Injects an immediate response that appears to come from the recipient of `sent`.
 void Node::ForgeResponse(const paxos::Message& sent, paxos::MessageBody response) {
-  process_.After(
-      absl::ZeroDuration(),
-      [this, forged = paxos::Message{sent.group, sent.to, sent.from, std::move(response)}] {
-        boot_->group->Receive({forged});
-      });
+  process_.After(absl::ZeroDuration(),
+                 [this, forged = paxos::Message{sent.to, sent.from, std::move(response)}] {
+                   boot_->group->Receive({forged});
+                 });
 }
 
 paxos::Message Node::InjectMessageBugs(paxos::Message message) {

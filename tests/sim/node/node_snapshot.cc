@@ -132,12 +132,11 @@ void Node::InstallSnapshot() {
   }
   if (IsInjected(Bug::kTruncateAfterSwap)) return ReplaceState(*std::move(state));
   if (IsInjected(Bug::kInstallEarly)) {
-    boot_->log_writer->TruncateDurably(kGroup, slot, [] {});
+    boot_->log_writer->TruncateDurably(slot, [] {});
     return ReplaceState(*std::move(state));
   }
-  boot_->log_writer->TruncateDurably(kGroup, slot, [this, state = *std::move(state)]() mutable {
-    ReplaceState(std::move(state));
-  });
+  boot_->log_writer->TruncateDurably(
+      slot, [this, state = *std::move(state)]() mutable { ReplaceState(std::move(state)); });
 }
 
 void Node::ReplaceState(std::shared_ptr<group::State> state) {
@@ -159,16 +158,16 @@ void Node::ReplaceState(std::shared_ptr<group::State> state) {
 void Node::SwapDirectories(Slot slot, paxos::ConfigurationHistory configurations) {
   const absl::Status status = storage_.SwapDirectories(boot_->storage);
   if (!status.ok()) return OnStorageError(status);
-  AfterSync(
-      SnapshotStage::kSwapped, [this, slot, configurations = std::move(configurations)]() mutable {
-        installed_snapshot_slot_ = slot;
-        if (IsInjected(Bug::kTruncateAfterSwap)) {
-          process_.After(absl::Seconds(1),
-                         [this, slot] { boot_->log_writer->TruncateDurably(kGroup, slot, [] {}); });
-        }
-        world_.coverage.Hit(CoveragePoint::kSnapshotInstalled);
-        EndFetch({slot, std::move(configurations)});
-      });
+  AfterSync(SnapshotStage::kSwapped,
+            [this, slot, configurations = std::move(configurations)]() mutable {
+              installed_snapshot_slot_ = slot;
+              if (IsInjected(Bug::kTruncateAfterSwap)) {
+                process_.After(absl::Seconds(1),
+                               [this, slot] { boot_->log_writer->TruncateDurably(slot, [] {}); });
+              }
+              world_.coverage.Hit(CoveragePoint::kSnapshotInstalled);
+              EndFetch({slot, std::move(configurations)});
+            });
 }
 
 void Node::AbortInstall() {
@@ -183,7 +182,7 @@ void Node::EndFetch(group::FetchResult result) {
 
 // Checks that the log is truncated through the slot of the installed snapshot.
 void Node::CheckTruncation() {
-  const Slot truncated_through = boot_->storage.log->State(kGroup).truncated_through;
+  const Slot truncated_through = boot_->storage.log->State().truncated_through;
   if (boot_->storage.state->Get()->machine->applied() >= installed_snapshot_slot_ &&
       truncated_through < installed_snapshot_slot_) {
     world_.verdict.Fail(Concat("S1: node ", id(), " has a snapshot of slot ",

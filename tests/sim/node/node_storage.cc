@@ -26,9 +26,9 @@ absl::StatusOr<OpenedStorage> NodeStorage::Open() {
   const Slot applied = opened.state->Get()->machine->applied();
   auto configurations = Configurations(opened);
   if (!configurations.ok()) return configurations.status();
-  auto values = opened.log->ReadAbove(kGroup, applied);
+  auto values = opened.log->ReadAbove(applied);
   if (!values.ok()) return values.status();
-  opened.recovered = group::Recover(opened.log->State(kGroup), opened.log->incarnation(), applied,
+  opened.recovered = group::Recover(opened.log->State(), opened.log->incarnation(), applied,
                                     *std::move(configurations), *std::move(values));
   opened.recovered.contacts = contacts_;
   return opened;
@@ -112,11 +112,10 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(
 
 absl::Status NodeStorage::FinishInstalling(OpenedStorage& opened) {
   const Slot slot = opened.directories->incoming()->descriptor.slot;
-  const bool truncated = opened.log->State(kGroup).truncated_through >= slot;
+  const bool truncated = opened.log->State().truncated_through >= slot;
   coverage_.Hit(truncated ? CoveragePoint::kCrashBeforeSwap
                           : CoveragePoint::kCrashBeforeTruncation);
-  absl::Status status =
-      opened.log->TruncateThrough(kGroup, slot, storage::TruncationKind::kDurable);
+  absl::Status status = opened.log->TruncateThrough(slot, storage::TruncationKind::kDurable);
   if (status.ok()) status = SwapDirectories(opened);
   if (!status.ok()) return status;
   auto state = OpenOrReplaceState(opened);
@@ -131,7 +130,7 @@ absl::StatusOr<paxos::ConfigurationHistory> NodeStorage::Configurations(
   const std::string& stored = opened.state->Get()->machine->configurations();
   if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
   // Unless the log was truncated, it contains every change to the initial configuration.
-  const bool log_is_complete = !opened.log->State(kGroup).truncated_through;
+  const bool log_is_complete = !opened.log->State().truncated_through;
   if (!log_is_complete || options_.voters.empty()) return paxos::ConfigurationHistory();
   return paxos::ConfigurationHistory(testing::ConfigurationOf(options_.voters));
 }

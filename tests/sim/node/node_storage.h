@@ -26,7 +26,6 @@
 namespace synod::sim {
 
 inline constexpr ClusterId kCluster{1};
-inline constexpr GroupId kGroup{1};
 inline constexpr char kLogDir[] = "log";
 
 inline constexpr char kDataDir[] = "data";  // Holds the state directories and snapshots.

@@ -36,7 +36,7 @@ class ObservedLog final : public storage::AcceptorLog {
 
   uint64_t incarnation() const override { return log_->incarnation(); }
   std::vector<std::string> damage() const override { return log_->damage(); }
-  storage::GroupLogState State(GroupId group) const override { return log_->State(group); }
+  storage::LogState State() const override { return log_->State(); }
   bool low_on_space() const override { return log_->low_on_space(); }
   uint64_t SizeBytes() const override { return log_->SizeBytes(); }
 
@@ -54,21 +54,20 @@ class ObservedLog final : public storage::AcceptorLog {
     return status;
   }
 
-  absl::Status TruncateThrough(GroupId group, Slot slot, storage::TruncationKind kind) override {
+  absl::Status TruncateThrough(Slot slot, storage::TruncationKind kind) override {
     device_busy_ = device_busy_ || kind == storage::TruncationKind::kDurable;
     const uint64_t size = log_->SizeBytes();
-    absl::Status status = log_->TruncateThrough(group, map_truncation_slot_(slot), kind);
+    absl::Status status = log_->TruncateThrough(map_truncation_slot_(slot), kind);
     if (log_->SizeBytes() < size) coverage_.Hit(CoveragePoint::kLogTruncated);
     return status;
   }
 
-  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(GroupId group, Slot first, Slot last,
+  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(Slot first, Slot last,
                                                                size_t max_bytes) const override {
-    return log_->ReadValues(group, first, last, max_bytes);
+    return log_->ReadValues(first, last, max_bytes);
   }
-  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(GroupId group,
-                                                              Slot first) const override {
-    return log_->ReadAbove(group, first);
+  absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadAbove(Slot first) const override {
+    return log_->ReadAbove(first);
   }
 
  private:

@@ -52,7 +52,7 @@ class GroupHarness final {
   void Receive(NodeId from, std::vector<paxos::MessageBody> bodies) {
     std::vector<paxos::Message> messages;
     for (paxos::MessageBody& body : bodies) {
-      messages.push_back({scenarios::kGroup, from, kSelf, std::move(body)});
+      messages.push_back({from, kSelf, std::move(body)});
     }
     node_.group().Receive(std::move(messages));
   }

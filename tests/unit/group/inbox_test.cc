@@ -16,7 +16,7 @@ paxos::Command CommandWithBytes(size_t bytes) {
 paxos::Message AcceptWithBytes(size_t bytes) {
   paxos::Accept accept;
   accept.value = paxos::Value::FromCommands({CommandWithBytes(bytes)});
-  return {GroupId(1), NodeId(2), NodeId(1), accept};
+  return {NodeId(2), NodeId(1), accept};
 }
 
 class InboxTest : public ::testing::Test {

@@ -17,7 +17,6 @@
 namespace synod::group {
 namespace {
 
-constexpr GroupId kGroup(1);
 constexpr absl::Duration kRetryInterval = absl::Seconds(1);
 
 class LogWriterTest : public ::testing::Test, private LogWriter::Client {
@@ -39,11 +38,9 @@ class LogWriterTest : public ::testing::Test, private LogWriter::Client {
     for (uint64_t slot = first; slot <= last; ++slot) {
       const paxos::Value value =
           paxos::Value::FromCommands({{{NodeId(1), slot}, std::string(3000, 'x')}});
-      writer_->Post(this,
-                    {{kGroup, paxos::AcceptedRecord{Slot(slot), {1, NodeId(1)}, value, Slot()}}},
-                    {slot,
-                     {{kGroup, NodeId(1), NodeId(2), paxos::Accepted{{1, NodeId(1)}, Slot(slot)}}},
-                     {}});
+      writer_->Post(
+          this, {paxos::AcceptedRecord{Slot(slot), {1, NodeId(1)}, value, Slot()}},
+          {slot, {{NodeId(1), NodeId(2), paxos::Accepted{{1, NodeId(1)}, Slot(slot)}}}, {}});
     }
   }
 
@@ -91,7 +88,7 @@ TEST_F(LogWriterTest, ReleasesBatchAfterSingleSync) {
   EXPECT_EQ(persisted_token_, 3u);
   EXPECT_EQ(sent_messages_, 3u);
   EXPECT_EQ(writer_->backlog_bytes(), 0u);
-  EXPECT_EQ(Reopen()->ReadAbove(kGroup, Slot()).value().size(), 3u);
+  EXPECT_EQ(Reopen()->ReadAbove(Slot()).value().size(), 3u);
 }
 
 TEST_F(LogWriterTest, HoldsRecordsUntilSpaceIsAvailable) {
@@ -110,7 +107,7 @@ TEST_F(LogWriterTest, HoldsRecordsUntilSpaceIsAvailable) {
   EXPECT_EQ(persisted_token_, 100u);
   EXPECT_EQ(sent_messages_, 26u);
   EXPECT_EQ(writer_->stalled_for(), absl::ZeroDuration());
-  EXPECT_EQ(Reopen()->ReadAbove(kGroup, Slot()).value().size(), 26u);
+  EXPECT_EQ(Reopen()->ReadAbove(Slot()).value().size(), 26u);
 }
 
 TEST_F(LogWriterTest, AcknowledgesNothingWhileDiskIsFull) {
@@ -130,11 +127,11 @@ TEST_F(LogWriterTest, TruncatesDurablyWhileDiskIsFull) {
   PostVotes(1, 20);
   workers_.Run();
   bool truncated = false;
-  writer_->TruncateDurably(kGroup, Slot(30), [&truncated] { truncated = true; });
+  writer_->TruncateDurably(Slot(30), [&truncated] { truncated = true; });
   workers_.Run();
   EXPECT_TRUE(truncated);
   EXPECT_EQ(persisted_token_, 0u);
-  EXPECT_EQ(Reopen()->State(kGroup).truncated_through, Slot(30));
+  EXPECT_EQ(Reopen()->State().truncated_through, Slot(30));
 }
 
 // The driver must see the log size that results from one truncation before it starts another.
@@ -143,7 +140,7 @@ TEST_F(LogWriterTest, SettledBytesIsUnsetDuringTruncation) {
   workers_.Run();
   const std::optional<uint64_t> bytes_before = writer_->size_bytes_if_stable();
   ASSERT_TRUE(bytes_before);
-  writer_->TruncateThrough(kGroup, Slot(29));
+  writer_->TruncateThrough(Slot(29));
   EXPECT_EQ(writer_->size_bytes_if_stable(), std::nullopt);
   workers_.Run();
   ASSERT_TRUE(writer_->size_bytes_if_stable());

@@ -20,16 +20,15 @@ AcceptedValue ValueAt(uint64_t slot, Ballot ballot) {
           paxos::Value::FromCommands({{{NodeId(1), slot}, "v" + std::to_string(slot)}})};
 }
 
-storage::GroupLogState MakeLogState(Ballot promised, Slot chosen_hint,
-                                    Slot truncated_through = Slot()) {
-  storage::GroupLogState log;
+storage::LogState MakeLogState(Ballot promised, Slot chosen_hint, Slot truncated_through = Slot()) {
+  storage::LogState log;
   log.promised = promised;
   log.chosen_hint = chosen_hint;
   log.truncated_through = truncated_through;
   return log;
 }
 
-paxos::RecoveredState RecoverState(const storage::GroupLogState& log, Slot applied,
+paxos::RecoveredState RecoverState(const storage::LogState& log, Slot applied,
                                    std::vector<AcceptedValue> values) {
   return Recover(log, 7, applied,
                  paxos::ConfigurationHistory(testing::ConfigurationOf({NodeId(1)})),
@@ -70,7 +69,7 @@ TEST(RecoveryTest, TreatsValuesThroughChosenHintAsChosen) {
 }
 
 TEST(RecoveryTest, TreatsValueInReopenedSlotAsAccepted) {
-  storage::GroupLogState log = MakeLogState(kNewBallot, /*chosen_hint=*/Slot(4));
+  storage::LogState log = MakeLogState(kNewBallot, /*chosen_hint=*/Slot(4));
   log.reopened_slots = {Slot(2)};
   const auto state = RecoverState(
       log, Slot(), {ValueAt(1, kOldBallot), ValueAt(2, kNewBallot), ValueAt(3, kLearnedBallot)});
@@ -109,7 +108,7 @@ TEST(RecoveryTest, WaitsForSnapshotIfLogIsTruncatedPastAppliedSlot) {
 }
 
 TEST(RecoveryTest, DoesNotTreatOlderVoteAsChosenIfNewestIsLost) {
-  storage::GroupLogState log = MakeLogState(kNewBallot, Slot(3));
+  storage::LogState log = MakeLogState(kNewBallot, Slot(3));
   log.unknown_votes = {{Slot(2), kNewBallot}};
   const auto state = RecoverState(
       log, Slot(), {ValueAt(1, kNewBallot), ValueAt(2, kOldBallot), ValueAt(3, kNewBallot)});
@@ -120,14 +119,14 @@ TEST(RecoveryTest, DoesNotTreatOlderVoteAsChosenIfNewestIsLost) {
 }
 
 TEST(RecoveryTest, IgnoresUnknownVotesInAppliedSlots) {
-  storage::GroupLogState log = MakeLogState(kNewBallot, Slot(3));
+  storage::LogState log = MakeLogState(kNewBallot, Slot(3));
   log.unknown_votes = {{Slot(2), kNewBallot}};
   const auto state = RecoverState(log, Slot(2), {ValueAt(3, kNewBallot)});
   EXPECT_TRUE(state.lost_votes.empty());
 }
 
 TEST(RecoveryTest, TreatsOnlyNewestAndLearnedValuesAsChosenAfterVoteLoss) {
-  storage::GroupLogState log = MakeLogState(kNewBallot, Slot(5));
+  storage::LogState log = MakeLogState(kNewBallot, Slot(5));
   log.lost_through = kNewBallot;
   const auto state = RecoverState(
       log, Slot(), {ValueAt(1, kOldBallot), ValueAt(2, kLearnedBallot), ValueAt(5, kNewBallot)});

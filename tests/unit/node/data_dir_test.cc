@@ -107,7 +107,7 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
     ASSERT_TRUE(data_dir.ok()) << data_dir.status();
     if (log_is_truncated) {
       storage::AcceptorLog* const log = (*data_dir)->log();
-      ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(10), storage::TruncationKind::kDurable).ok());
+      ASSERT_TRUE(log->TruncateThrough(Slot(10), storage::TruncationKind::kDurable).ok());
     }
     ASSERT_TRUE(MarkCorrupt(*(*data_dir)->state()->Get(), "a block is corrupt").ok());
   };
@@ -168,7 +168,7 @@ TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
   ASSERT_TRUE(data_dir.ok()) << data_dir.status();
   EXPECT_THAT((*data_dir)->warnings(), ElementsAre(HasSubstr("snapshot corrupt")));
   EXPECT_EQ(AppliedSlotOf(**data_dir), Slot());
-  EXPECT_EQ((*data_dir)->log()->State(kGroup).truncated_through, Slot());
+  EXPECT_EQ((*data_dir)->log()->State().truncated_through, Slot());
   EXPECT_FALSE((*data_dir)->state_directories()->incoming());
 }
 

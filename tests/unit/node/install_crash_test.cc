@@ -190,14 +190,12 @@ class InstallCrashTest : public ::testing::Test {
     Apply(state, kDurableSlot);
     ASSERT_TRUE(state.engine->Flush().ok());
     Apply(state, kAppliedSlot);
-    std::vector<paxos::Record> records = {{kGroup, paxos::PromiseRecord{kBallot}},
-                                          {kGroup, paxos::MayVoteRecord{}}};
+    std::vector<paxos::Record> records = {paxos::PromiseRecord{kBallot}, paxos::MayVoteRecord{}};
     const auto vote = [&](Slot slot, paxos::Ballot ballot) {
       const std::string payload = slot == kStaleVoteSlot ? "not chosen" : ValueOf(slot);
-      records.push_back({kGroup, paxos::AcceptedRecord{slot, ballot,
-                                                       paxos::Value::FromCommands(
-                                                           {{{NodeId(2), slot.value()}, payload}}),
-                                                       std::min(slot, kAppliedSlot)}});
+      records.push_back(paxos::AcceptedRecord{
+          slot, ballot, paxos::Value::FromCommands({{{NodeId(2), slot.value()}, payload}}),
+          std::min(slot, kAppliedSlot)});
     };
     for (Slot slot(1); slot <= kLastVoteSlot; ++slot) vote(slot, kOldBallot);
     for (const uint64_t slot : kVotesAfterSnapshot) vote(Slot(slot), kBallot);
@@ -233,7 +231,7 @@ class InstallCrashTest : public ::testing::Test {
         kCluster, {node.state_directories(), node.state(), &group->applier(), &log_, &clock_},
         [&](Slot slot) {
           bool truncated = false;
-          log.TruncateDurably(kGroup, slot, [&truncated] { truncated = true; });
+          log.TruncateDurably(slot, [&truncated] { truncated = true; });
           workers.Run();
           EXPECT_TRUE(truncated);
           return absl::OkStatus();
@@ -282,8 +280,8 @@ class InstallCrashTest : public ::testing::Test {
       EXPECT_EQ(recovered.vote_floor, kInstalledSlot);
       EXPECT_THAT(recovered.chosen, IsEmpty());
       EXPECT_EQ(SlotsOf(recovered.accepted), kVotesAfterSnapshot);
-      EXPECT_TRUE(absl::IsOutOfRange(
-          node.log()->ReadValues(kGroup, kStaleVoteSlot, kStaleVoteSlot, 1000).status()))
+      EXPECT_TRUE(
+          absl::IsOutOfRange(node.log()->ReadValues(kStaleVoteSlot, kStaleVoteSlot, 1000).status()))
           << "the stale vote is still readable for catch-up";
     } else {
       EXPECT_EQ(applied, kDurableSlot);

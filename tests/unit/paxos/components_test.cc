@@ -113,7 +113,7 @@ TEST(CommandQueueTest, KeepOnlyFromDropsOtherOrigins) {
 }
 
 TEST(OutboxTest, DeliversSelfMessageAfterSync) {
-  Outbox outbox(GroupId(1), NodeId(1));
+  Outbox outbox(NodeId(1));
   outbox.Persist(PromiseRecord{{1, NodeId(1)}});
   outbox.SendAfterSync(NodeId(1), Accepted{{1, NodeId(1)}, Slot(1)});
   const Ready ready = outbox.Take(0);
@@ -125,7 +125,7 @@ TEST(OutboxTest, DeliversSelfMessageAfterSync) {
 }
 
 TEST(OutboxTest, RepeatedResponseWaitsForPendingSync) {
-  Outbox outbox(GroupId(1), NodeId(1));
+  Outbox outbox(NodeId(1));
   outbox.Persist(PromiseRecord{{1, NodeId(2)}});
   outbox.SendAfterSync(NodeId(2), Promise{});
   const Ready first = outbox.Take(0);
@@ -155,7 +155,7 @@ TEST(ProposerTest, LimitsBytesInFlightButAllowsOneValue) {
 }
 
 TEST(OutboxTest, TracksOldestPendingSync) {
-  Outbox outbox(GroupId(1), NodeId(1));
+  Outbox outbox(NodeId(1));
   EXPECT_FALSE(outbox.OldestPendingSyncTick());
   outbox.Persist(PromiseRecord{});
   const Ready first = outbox.Take(5);

@@ -39,7 +39,7 @@ TEST(RepairTest, RelearnsSuspectSlotDespiteWatermark) {
     replica.Receive(1, Learned{{{Slot(1), ValueOf("x")}}, Slot(1)});
     const Ready ready = replica->TakeReady();
     ASSERT_EQ(ready.records.size(), 1u);
-    EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0].body));
+    EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0]));
   }
 }
 
@@ -92,7 +92,7 @@ TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
   replica.Receive(2, Learned{{{Slot(1), ValueOf("a")}}, Slot(1)});
   const Ready ready = replica->TakeReady();
   ASSERT_EQ(ready.records.size(), 1u);
-  EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0].body));
+  EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0]));
 }
 
 // The state machine's data is lost, and the log is intact but truncated. The node still votes,

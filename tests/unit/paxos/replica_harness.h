@@ -30,7 +30,7 @@ class ReplicaHarness {
   }
 
   void Receive(uint64_t from, MessageBody body) {
-    replica_->Step({GroupId(1), NodeId(from), self_, std::move(body)});
+    replica_->Step({NodeId(from), self_, std::move(body)});
   }
 
   // Processes all pending Ready batches and returns the messages sent.

@@ -69,9 +69,9 @@ TEST(ReplicaTest, AddsSenderToContactsWhenStateIsMissing) {
   EXPECT_EQ(queried_peers, (std::set{NodeId(2), NodeId(5)}));
 }
 
-TEST(ReplicaTest, DropsMessagesForOtherGroups) {
+TEST(ReplicaTest, DropsMessagesForOtherNodes) {
   ReplicaHarness replica(1);
-  replica->Step({GroupId(2), NodeId(2), NodeId(1), Prepare{{1000, NodeId(2)}, Slot()}});
+  replica->Step({NodeId(2), NodeId(3), Prepare{{1000, NodeId(2)}, Slot()}});
   EXPECT_EQ(replica->status().promised, Ballot());
 }
 

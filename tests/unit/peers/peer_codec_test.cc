@@ -67,7 +67,7 @@ std::vector<MessageBody> AllMessageTypes() {
 }
 
 Message MakeMessage(MessageBody body) {
-  return {GroupId(1), kFrom, kTo, std::move(body)};
+  return {kFrom, kTo, std::move(body)};
 }
 
 std::string Serialize(const Message& message) {
@@ -89,7 +89,6 @@ TEST(PeerCodecTest, EveryMessageTypeRoundTrips) {
     const std::string bytes = Serialize(MakeMessage(body));
     const absl::StatusOr<Message> decoded = Parse(bytes);
     ASSERT_TRUE(decoded.ok()) << body.index() << ": " << decoded.status();
-    EXPECT_EQ(decoded->group, GroupId(1));
     EXPECT_EQ(decoded->from, kFrom);
     EXPECT_EQ(decoded->to, kTo);
     EXPECT_EQ(decoded->body.index(), body.index());
@@ -128,6 +127,7 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
   const MessageBody forward = paxos::Forward{kBallot, 1, 3, {Command{{NodeId(5), 8}, "p"}}};
   const InvalidMessageCase cases[] = {
       {"no group", accept, [](auto& m) { m.set_group(0); }},
+      {"other group", accept, [](auto& m) { m.set_group(2); }},
       {"no body", accept, [](auto& m) { m.clear_body(); }},
       {"no ballot", accept, [](auto& m) { m.mutable_accept()->clear_ballot(); }},
       {"no round", accept, [](auto& m) { m.mutable_accept()->mutable_ballot()->set_round(0); }},

@@ -27,7 +27,7 @@ class Snapshot final : public group::SnapshotSource {
 }  // namespace
 
 Message Heartbeat(NodeId from, NodeId to, uint64_t round) {
-  return {GroupId(1), from, to, paxos::Heartbeat{{1, from}, Slot(), round, Slot()}};
+  return {from, to, paxos::Heartbeat{{1, from}, Slot(), round, Slot()}};
 }
 
 uint64_t RoundOf(const Message& heartbeat) {
@@ -35,7 +35,7 @@ uint64_t RoundOf(const Message& heartbeat) {
 }
 
 Message Accept(NodeId from, NodeId to, size_t bytes) {
-  return {GroupId(1), from, to,
+  return {from, to,
           paxos::Accept{{1, from},
                         Slot(1),
                         paxos::Value::FromCommands({{{from, 1}, std::string(bytes, 'v')}}),

@@ -19,8 +19,6 @@
 namespace synod::storage {
 namespace {
 
-constexpr uint64_t kNumGroups = 2;
-
 class CrashingLog {
  public:
   explicit CrashingLog(uint64_t seed) : random_(seed) {}
@@ -61,13 +59,11 @@ class CrashingLog {
   }
 
   absl::Status Step() {
-    const GroupId group(1 + random_.Below(kNumGroups));
     if (random_.Chance(0.1)) {
-      const Slot truncation_slot(random_.Below(next_slot_[group] + 1));
-      requested_truncation_[group] = std::max(requested_truncation_[group], truncation_slot);
+      const Slot truncation_slot(random_.Below(next_slot_ + 1));
+      requested_truncation_ = std::max(requested_truncation_, truncation_slot);
       return log_->TruncateThrough(
-          group, truncation_slot,
-          random_.Chance(0.3) ? TruncationKind::kDurable : TruncationKind::kLazy);
+          truncation_slot, random_.Chance(0.3) ? TruncationKind::kDurable : TruncationKind::kLazy);
     }
     std::vector<paxos::Record> records;
     for (uint64_t i = random_.Below(5); i > 0; --i) records.push_back(RandomRecord());
@@ -80,66 +76,51 @@ class CrashingLog {
   }
 
   paxos::Record RandomRecord() {
-    const uint64_t id = 1 + random_.Below(kNumGroups);
-    uint64_t& next = next_slot_[GroupId(id)];
     round_ += random_.Chance(0.05);
-    if (random_.Chance(0.1)) return Promise(id, round_);
-    if (random_.Chance(0.03)) return MayVote(id, {{NodeId(2), ++last_value_}});
-    if (random_.Chance(0.03)) return Repaired(id);
-    const uint64_t slot = random_.Chance(0.7) ? ++next : 1 + random_.Below(next + 3);
-    next = std::max(next, slot);
+    if (random_.Chance(0.1)) return Promise(round_);
+    if (random_.Chance(0.03)) return MayVote({{NodeId(2), ++last_value_}});
+    if (random_.Chance(0.03)) return Repaired();
+    const uint64_t slot = random_.Chance(0.7) ? ++next_slot_ : 1 + random_.Below(next_slot_ + 3);
+    next_slot_ = std::max(next_slot_, slot);
     const paxos::Value value =
         ValueOf(++last_value_, random_.Chance(0.1) ? 3000 : random_.Below(300));
-    if (random_.Chance(0.2)) return Learned(id, slot, value);
-    return Accepted(id, slot, round_, value, random_.Below(slot));
+    if (random_.Chance(0.2)) return Learned(slot, value);
+    return Accepted(slot, round_, value, random_.Below(slot));
   }
 
   void Recover() {
     const absl::Status status = Open();
     ASSERT_TRUE(status.ok()) << status;
     size_t num_surviving = num_acknowledged_;
-    while (num_surviving <= model_.records.size() && !MatchesModelPrefix(num_surviving))
+    while (num_surviving <= model_.records.size() && !model_.Matches(*log_, num_surviving))
       ++num_surviving;
     ASSERT_LE(num_surviving, model_.records.size())
         << "recovered log is not a prefix that contains all acknowledged records";
-    for (uint64_t id = 1; id <= kNumGroups; ++id) {
-      const GroupLogState state = log_->State(GroupId(id));
-      EXPECT_GE(state.promised, model_.Replay(GroupId(id), num_acknowledged_).promised);
-      EXPECT_LE(state.promised, model_.Replay(GroupId(id), model_.records.size()).promised);
-      EXPECT_LE(state.truncated_through, requested_truncation_[GroupId(id)]);
-      EXPECT_THAT(state.unknown_votes, ::testing::IsEmpty());
-      EXPECT_EQ(state.lost_through, paxos::Ballot());
-      EXPECT_TRUE(state.may_vote || !model_.Replay(GroupId(id), num_acknowledged_).may_vote);
-      EXPECT_TRUE(HasValidIncarnations(GroupId(id), state))
-          << "incarnations match neither the last synced record nor a later one";
-    }
+    const LogState state = log_->State();
+    EXPECT_GE(state.promised, model_.Replay(num_acknowledged_).promised);
+    EXPECT_LE(state.promised, model_.Replay(model_.records.size()).promised);
+    EXPECT_LE(state.truncated_through, requested_truncation_);
+    EXPECT_THAT(state.unknown_votes, ::testing::IsEmpty());
+    EXPECT_EQ(state.lost_through, paxos::Ballot());
+    EXPECT_TRUE(state.may_vote || !model_.Replay(num_acknowledged_).may_vote);
+    EXPECT_TRUE(HasValidIncarnations(state))
+        << "incarnations match neither the last synced record nor a later one";
     EXPECT_THAT(log_->damage(), ::testing::IsEmpty());
     // Drop the lost records, which were never acknowledged. Promises that survived without their
     // records remain in effect.
     model_.records.resize(num_surviving);
-    for (uint64_t id = 1; id <= kNumGroups; ++id) {
-      model_.records.push_back(
-          {GroupId(id), paxos::PromiseRecord{log_->State(GroupId(id)).promised}});
-      const GroupLogState state = log_->State(GroupId(id));
-      if (state.may_vote) model_.records.push_back(MayVote(id, state.incarnations));
-    }
+    model_.records.push_back(paxos::PromiseRecord{state.promised});
+    if (state.may_vote) model_.records.push_back(MayVote(state.incarnations));
     num_acknowledged_ = model_.records.size();
     log_.reset();
   }
 
   // Returns whether the incarnations match the last acknowledged record or a later one.
-  bool HasValidIncarnations(GroupId group, const GroupLogState& state) const {
+  bool HasValidIncarnations(const LogState& state) const {
     for (size_t count = num_acknowledged_; count <= model_.records.size(); ++count) {
-      if (model_.Replay(group, count).incarnations == state.incarnations) return true;
+      if (model_.Replay(count).incarnations == state.incarnations) return true;
     }
     return false;
-  }
-
-  bool MatchesModelPrefix(size_t count) const {
-    for (uint64_t id = 1; id <= kNumGroups; ++id) {
-      if (!model_.Matches(*log_, GroupId(id), count)) return false;
-    }
-    return true;
   }
 
   Random random_;
@@ -147,8 +128,8 @@ class CrashingLog {
   std::unique_ptr<AcceptorLog> log_;
   LogModel model_;
   size_t num_acknowledged_ = 0;
-  std::map<GroupId, uint64_t> next_slot_;
-  std::map<GroupId, Slot> requested_truncation_;
+  uint64_t next_slot_ = 0;
+  Slot requested_truncation_;
   uint64_t round_ = 1;
   uint64_t last_value_ = 0;
   uint64_t failures_ = 0;
@@ -179,16 +160,16 @@ TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
   EXPECT_GT(failures, 200) << "too few crash points were reached";
 }
 
-// Opens the log, promises a ballot and closes the log. Uses enough groups that a manifest copy
-// spans several sectors.
+// Opens the log, promises a ballot and closes the log. Also stores enough peer incarnations that a
+// manifest copy spans several sectors, all of which change in every round.
 absl::Status PromiseRound(Env& env, uint64_t round) {
   AcceptorLogOptions options = Options();
   options.segment_bytes = 16 << 10;
   auto log = AcceptorLog::Open(&env, options);
   if (!log.ok()) return log.status();
-  std::vector<paxos::Record> promises;
-  for (uint64_t group = 1; group <= 30; ++group) promises.push_back(Promise(group, round));
-  const absl::Status status = (*log)->Append(promises);
+  std::map<NodeId, uint64_t> incarnations;
+  for (uint64_t node = 1; node <= 100; ++node) incarnations[NodeId(node)] = round;
+  const absl::Status status = (*log)->Append({Promise(round), MayVote(incarnations)});
   return status.ok() ? (*log)->Sync() : status;
 }
 

@@ -65,23 +65,23 @@ TEST_F(AcceptorLogDamageTest, ReportIncludesFileOffsetSlotAndBallot) {
   const std::string line = log->damage()[0];
   EXPECT_THAT(line, HasSubstr(RecordsFile(1)));
   EXPECT_THAT(line, HasSubstr("offset "));
-  EXPECT_THAT(line, HasSubstr("slot 5 of group 1, accepted at ballot 3.1"));
-  const GroupLogState state = log->State(kGroup);
+  EXPECT_THAT(line, HasSubstr("slot 5, accepted at ballot 3.1"));
+  const LogState state = log->State();
   ASSERT_EQ(state.unknown_votes.size(), 1);
   EXPECT_EQ(state.unknown_votes[0].slot, Slot(5));
   EXPECT_EQ(state.unknown_votes[0].bound, (paxos::Ballot{3, NodeId(1)}))
       << "the bound must be exact";
   EXPECT_EQ(state.lost_through, paxos::Ballot()) << "only one record is lost";
   // The slots before the corrupt record can still be read for catch-up.
-  EXPECT_EQ(log->ReadValues(kGroup, Slot(1), Slot(16), 1 << 20).value().size(), 4);
+  EXPECT_EQ(log->ReadValues(Slot(1), Slot(16), 1 << 20).value().size(), 4);
 }
 
 TEST_F(AcceptorLogDamageTest, IdentifiesSlotOfCorruptBatchHeader) {
   env_.Contents(RecordsFile(1))[kSegmentHeaderBytes + 10] ^= 1;
   const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_THAT(log->damage(), Contains(HasSubstr("slot 1 of group 1")));
-  ASSERT_EQ(log->State(kGroup).unknown_votes.size(), 1);
-  EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot());
+  EXPECT_THAT(log->damage(), Contains(HasSubstr("slot 1, accepted")));
+  ASSERT_EQ(log->State().unknown_votes.size(), 1);
+  EXPECT_EQ(log->State().lost_through, paxos::Ballot());
 }
 
 // A learned record is not a vote. Any vote in the slot is stored in a separate record.
@@ -91,13 +91,13 @@ TEST_F(AcceptorLogDamageTest, LostLearnedRecordImpliesNoLostVote) {
   ASSERT_NE(offset, std::string::npos);
   records[offset + 10] ^= 1;
   const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  ASSERT_EQ(log->State(kGroup).unknown_votes.size(), 1);
-  EXPECT_EQ(log->State(kGroup).unknown_votes[0].slot, Slot(12));
-  EXPECT_EQ(log->State(kGroup).unknown_votes[0].bound, paxos::Ballot());
+  ASSERT_EQ(log->State().unknown_votes.size(), 1);
+  EXPECT_EQ(log->State().unknown_votes[0].slot, Slot(12));
+  EXPECT_EQ(log->State().unknown_votes[0].bound, paxos::Ballot());
   // The vote that the learned value replaced must not be treated as chosen, although the hint
   // covers its slot.
-  EXPECT_GE(log->State(kGroup).chosen_hint, Slot(12));
-  EXPECT_TRUE(absl::IsOutOfRange(log->ReadValues(kGroup, Slot(12), Slot(12), 1).status()));
+  EXPECT_GE(log->State().chosen_hint, Slot(12));
+  EXPECT_TRUE(absl::IsOutOfRange(log->ReadValues(Slot(12), Slot(12), 1).status()));
 }
 
 // A lost batch may have held a vote for a slot that was learned later.
@@ -105,9 +105,9 @@ TEST_F(AcceptorLogDamageTest, LostLearnedRecordAfterLostBatchesMayHideVote) {
   ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  Write(*log, {Learned(1, 5, ValueOf(505, 500)), Repaired(1), Learned(1, 6, ValueOf(506, 500)),
-               Accepted(1, 23, 6, ValueOf(23))});
-  ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(2)).ok());
+  Write(*log, {Learned(5, ValueOf(505, 500)), Repaired(), Learned(6, ValueOf(506, 500)),
+               Accepted(23, 6, ValueOf(23))});
+  ASSERT_TRUE(log->TruncateThrough(Slot(2)).ok());
   log.reset();
   for (const uint64_t segment : {3, 4}) {
     std::string& records = env_.Contents(RecordsFile(segment));
@@ -115,7 +115,7 @@ TEST_F(AcceptorLogDamageTest, LostLearnedRecordAfterLostBatchesMayHideVote) {
     if (offset != std::string::npos) records[offset + 10] ^= 1;
   }
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  const std::vector<paxos::UnknownVote> unknown = log->State(kGroup).unknown_votes;
+  const std::vector<paxos::UnknownVote> unknown = log->State().unknown_votes;
   const auto lost_vote = std::find_if(unknown.begin(), unknown.end(),
                                       [](const auto& vote) { return vote.slot == Slot(5); });
   ASSERT_NE(lost_vote, unknown.end());
@@ -138,7 +138,7 @@ TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
     ASSERT_TRUE(found) << value;
     const auto log = AcceptorLog::Open(image.get(), DamagedLogOptions()).value();
     EXPECT_THAT(log->damage(), Not(IsEmpty())) << value;
-    EXPECT_EQ(log->State(kGroup).unknown_votes.size(), value[0] == '2' ? 1 : 0) << value;
+    EXPECT_EQ(log->State().unknown_votes.size(), value[0] == '2' ? 1 : 0) << value;
   }
 }
 
@@ -155,7 +155,7 @@ TEST_F(AcceptorLogDamageTest, OnlyLossOfLastBatchGoesUndetectedWithoutIdentifier
     const auto image = env_.Clone();
     image->Contents(RecordsFile(3))[offset] ^= 1;
     const auto log = AcceptorLog::Open(image.get(), DamagedLogOptions()).value();
-    if (model_without_last_batch.Matches(*log, kGroup, model_without_last_batch.records.size())) {
+    if (model_without_last_batch.Matches(*log, model_without_last_batch.records.size())) {
       EXPECT_THAT(log->damage(), IsEmpty());
       ++num_torn_tails;
     } else {
@@ -169,7 +169,7 @@ TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
   {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     env_.FailFrom(2);  // The write succeeds, and the sync fails.
-    ASSERT_TRUE(log->Append({{Accepted(1, 22, 6, ValueOf(22, 2000))}}).ok());
+    ASSERT_TRUE(log->Append({{Accepted(22, 6, ValueOf(22, 2000))}}).ok());
     ASSERT_FALSE(log->Sync().ok());
   }
   env_.KillProcess();
@@ -178,12 +178,12 @@ TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
   ASSERT_NE(offset, std::string::npos);
   records.replace(offset + 1000, 512, std::string(512, '\0'));  // a sector that was never persisted
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_TRUE(model_.Matches(*log, kGroup, model_.records.size()));
+  EXPECT_TRUE(model_.Matches(*log, model_.records.size()));
   EXPECT_THAT(log->damage(), IsEmpty());
-  Write(*log, {Accepted(1, 22, 7, ValueOf(23, 40))});
+  Write(*log, {Accepted(22, 7, ValueOf(23, 40))});
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_TRUE(model_.Matches(*log, kGroup, model_.records.size()));
+  EXPECT_TRUE(model_.Matches(*log, model_.records.size()));
 }
 
 // Tests a torn tail in a segment that is also damaged. The segment must not be written again, and
@@ -192,7 +192,7 @@ TEST_F(AcceptorLogDamageTest, TornTailInDamagedSegmentStaysDropped) {
   {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     env_.FailFrom(2);
-    ASSERT_TRUE(log->Append({{Accepted(1, 22, 6, ValueOf(22, 2000))}}).ok());
+    ASSERT_TRUE(log->Append({{Accepted(22, 6, ValueOf(22, 2000))}}).ok());
     ASSERT_FALSE(log->Sync().ok());
   }
   env_.KillProcess();
@@ -206,7 +206,7 @@ TEST_F(AcceptorLogDamageTest, TornTailInDamagedSegmentStaysDropped) {
     const RecoveryOutcome outcome = CheckRecovery(*log);
     EXPECT_EQ(outcome.num_unknown_votes, 1) << "only slot 18 is lost";
     EXPECT_EQ(outcome.lost_through, paxos::Ballot());
-    Write(*log, {Accepted(1, 22 + restart, 6, ValueOf(30 + restart, 40))});
+    Write(*log, {Accepted(22 + restart, 6, ValueOf(30 + restart, 40))});
   }
   EXPECT_EQ(env_.Contents(RecordsFile(3)), original_records)
       << "a damaged segment must not be modified";

@@ -76,22 +76,22 @@ TEST_F(AcceptorLogLossTest, RepairPersistsUntilNextLoss) {
   ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_EQ(log->State(kGroup).lost_through, (paxos::Ballot{6, NodeId(1)}));
+  EXPECT_EQ(log->State().lost_through, (paxos::Ballot{6, NodeId(1)}));
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_EQ(log->State(kGroup).lost_through, (paxos::Ballot{6, NodeId(1)})) << "not repaired yet";
-  Write(*log, {Promise(1, 7), Repaired(1)});
-  EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot());
+  EXPECT_EQ(log->State().lost_through, (paxos::Ballot{6, NodeId(1)})) << "not repaired yet";
+  Write(*log, {Promise(7), Repaired()});
+  EXPECT_EQ(log->State().lost_through, paxos::Ballot());
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot())
+  EXPECT_EQ(log->State().lost_through, paxos::Ballot())
       << "the same loss must not be recorded twice";
   log.reset();
   // Corrupt both the header and the identifier of another batch.
   env_.Contents(RecordsFile(2)).replace(kSegmentHeaderBytes, 100, std::string(100, 'x'));
   env_.Contents(IdentifiersFile(2)).assign(kIdentifierBytes, 'x');
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  EXPECT_EQ(log->State(kGroup).lost_through, (paxos::Ballot{7, NodeId(1)}));
+  EXPECT_EQ(log->State().lost_through, (paxos::Ballot{7, NodeId(1)}));
 }
 
 // The contents of a lost segment are unknown, so the first truncation may free it. Missing slots
@@ -100,14 +100,14 @@ TEST_F(AcceptorLogLossTest, SlotsAfterTruncationPointStayUnknownWhenLostSegmentI
   ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  const Slot first_readable_slot = log->ReadAbove(kGroup, Slot()).value().front().slot;
+  const Slot first_readable_slot = log->ReadAbove(Slot()).value().front().slot;
   ASSERT_GT(first_readable_slot, Slot(3));
-  Write(*log, {Promise(1, 7), Repaired(1)});
-  ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(2)).ok());
+  Write(*log, {Promise(7), Repaired()});
+  ASSERT_TRUE(log->TruncateThrough(Slot(2)).ok());
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   ASSERT_THAT(log->damage(), ::testing::IsEmpty()) << "the segment was freed";
-  const GroupLogState state = log->State(kGroup);
+  const LogState state = log->State();
   EXPECT_EQ(state.truncated_through, Slot(2));
   std::vector<Slot> unknown_slots;
   for (const auto& vote : state.unknown_votes) {
@@ -144,8 +144,8 @@ TEST_F(AcceptorLogLossTest, UnreadableSectorAffectsOnlyItsBatches) {
 TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   {
     const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-    Write(*log, {Accepted(1, 22, 6, ValueOf(22)),
-                 Accepted(1, 23, 6, paxos::Value::FromCommands({{{}, std::string(2000, '\0')}}))});
+    Write(*log, {Accepted(22, 6, ValueOf(22)),
+                 Accepted(23, 6, paxos::Value::FromCommands({{{}, std::string(2000, '\0')}}))});
   }
   const std::string zeros(1100, '\0');
   const size_t value_offset = env_.Contents(RecordsFile(3)).find(zeros);
@@ -224,9 +224,7 @@ TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
 
 TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
   const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  const auto read = [&](uint64_t first) {
-    return log->ReadValues(kGroup, Slot(first), Slot(8), 1 << 20);
-  };
+  const auto read = [&](uint64_t first) { return log->ReadValues(Slot(first), Slot(8), 1 << 20); };
   EXPECT_EQ(read(3)->size(), 6);
   env_.MakeUnreadable(RecordsFile(1), env_.Contents(RecordsFile(1)).find("5...."), 1);
   EXPECT_EQ(read(3)->size(), 2) << "stops before the unreadable slot";
@@ -242,13 +240,13 @@ TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   const auto bounds = [&] {
     std::map<Slot, paxos::Ballot> by_slot;
-    for (const auto& vote : log->State(kGroup).unknown_votes) by_slot[vote.slot] = vote.bound;
+    for (const auto& vote : log->State().unknown_votes) by_slot[vote.slot] = vote.bound;
     return by_slot;
   };
   const auto initial_bounds = bounds();
   EXPECT_EQ(initial_bounds.at(Slot(16)), (paxos::Ballot{6, NodeId(1)}))
       << "the vote at ballot 3 may have been superseded";
-  Write(*log, {Promise(1, 9)});
+  Write(*log, {Promise(9)});
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_EQ(bounds(), initial_bounds);
@@ -266,8 +264,8 @@ TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
     const auto image = env_.Clone();
     auto log = AcceptorLog::Open(image.get(), DamagedLogOptions());
     ASSERT_TRUE(log.ok()) << log.status();
-    ASSERT_NE((*log)->State(kGroup).lost_through, paxos::Ballot());
-    ASSERT_TRUE((*log)->Append({Learned(1, 17, ValueOf(217, 300)), Repaired(1)}).ok());
+    ASSERT_NE((*log)->State().lost_through, paxos::Ballot());
+    ASSERT_TRUE((*log)->Append({Learned(17, ValueOf(217, 300)), Repaired()}).ok());
     image->FailFrom(operation);
     finished = (*log)->Sync().ok();
     log->reset();
@@ -275,9 +273,9 @@ TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
     image->LosePower(random);
     const auto reopened = AcceptorLog::Open(image.get(), DamagedLogOptions());
     ASSERT_TRUE(reopened.ok()) << reopened.status();
-    if ((*reopened)->State(kGroup).lost_through) continue;
+    if ((*reopened)->State().lost_through) continue;
     was_repaired = true;
-    const auto values = (*reopened)->ReadAbove(kGroup, Slot(16));
+    const auto values = (*reopened)->ReadAbove(Slot(16));
     ASSERT_TRUE(values.ok());
     EXPECT_THAT(*values, ::testing::Contains(testing::Field(&paxos::AcceptedValue::slot, Slot(17))))
         << "crash at operation " << operation;

@@ -20,7 +20,7 @@ using AcceptorLogOpenTest = AcceptorLogTest;
 
 TEST_F(AcceptorLogOpenTest, RejectsForeignDirectoryWithoutModifyingIt) {
   Open();
-  Write({Accepted(1, 1, 1, ValueOf(1))});
+  Write({Accepted(1, 1, ValueOf(1))});
   log_.reset();
   env_.FailFrom(1);  // Any write would fail with an Internal error.
   AcceptorLogOptions foreign_options = Options();
@@ -49,7 +49,7 @@ TEST_F(AcceptorLogOpenTest, DoesNotTreatMissingFilesAsNewLog) {
       continue;
     }
     ASSERT_TRUE(log.ok()) << path << ": " << log.status();
-    EXPECT_EQ((*log)->State(kGroup).promised, (paxos::Ballot{1, NodeId(1)})) << path;
+    EXPECT_EQ((*log)->State().promised, (paxos::Ballot{1, NodeId(1)})) << path;
     const bool is_manifest = path == ManifestPath("log", 'a') || path == ManifestPath("log", 'b');
     const bool is_reserve = path == RecordsPath("log", 3) || path == IdentifiersPath("log", 3);
     EXPECT_EQ((*log)->damage().empty(), is_manifest || is_reserve) << path;
@@ -58,12 +58,12 @@ TEST_F(AcceptorLogOpenTest, DoesNotTreatMissingFilesAsNewLog) {
 
 TEST_F(AcceptorLogOpenTest, RepairsCorruptManifestCopy) {
   Open();
-  Write({Promise(1, 9)});
+  Write({Promise(9)});
   log_.reset();
   for (const char corrupt_copy : {'a', 'b'}) {
     env_.Contents(ManifestPath("log", corrupt_copy)).assign(4096, 'x');
     Open();
-    EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{9, NodeId(1)})) << corrupt_copy;
+    EXPECT_EQ(log_->State().promised, (paxos::Ballot{9, NodeId(1)})) << corrupt_copy;
   }
   log_.reset();
   for (const char corrupt_copy : {'a', 'b'})
@@ -75,12 +75,12 @@ TEST_F(AcceptorLogOpenTest, RepairsCorruptManifestCopy) {
 
 TEST_F(AcceptorLogOpenTest, StaleManifestIsDataLoss) {
   Open();
-  Write({Promise(1, 1)});
+  Write({Promise(1)});
   log_.reset();
   const std::string manifest_a = env_.Contents(ManifestPath("log", 'a'));
   const std::string manifest_b = env_.Contents(ManifestPath("log", 'b'));
   Open();
-  Write({Accepted(1, 1, 5, ValueOf(1))});
+  Write({Accepted(1, 5, ValueOf(1))});
   log_.reset();
   env_.Contents(ManifestPath("log", 'a')) = manifest_a;
   env_.Contents(ManifestPath("log", 'b')) = manifest_b;
@@ -90,24 +90,23 @@ TEST_F(AcceptorLogOpenTest, StaleManifestIsDataLoss) {
 TEST_F(AcceptorLogOpenTest, PersistsMayVoteAndIncarnations) {
   Open();
   EXPECT_EQ(log_->incarnation(), 0x1257);
-  EXPECT_FALSE(log_->State(kGroup).may_vote);
-  Write({{kGroup, paxos::PeerIncarnationsRecord{{{NodeId(8), 17}}}}});
+  EXPECT_FALSE(log_->State().may_vote);
+  Write({paxos::PeerIncarnationsRecord{{{NodeId(8), 17}}}});
   Open();
-  EXPECT_FALSE(log_->State(kGroup).may_vote);
-  EXPECT_EQ(log_->State(kGroup).incarnations, (std::map<NodeId, uint64_t>{{NodeId(8), 17}}));
-  ASSERT_TRUE(log_->Append({{kGroup, paxos::MayVoteRecord{{{NodeId(1), 5}}}}}).ok());
-  EXPECT_FALSE(log_->State(kGroup).may_vote) << "not synced yet";
-  Write({{kGroup, paxos::MayVoteRecord{{{NodeId(8), 17}, {NodeId(9), 18}}}}});
+  EXPECT_FALSE(log_->State().may_vote);
+  EXPECT_EQ(log_->State().incarnations, (std::map<NodeId, uint64_t>{{NodeId(8), 17}}));
+  ASSERT_TRUE(log_->Append({paxos::MayVoteRecord{{{NodeId(1), 5}}}}).ok());
+  EXPECT_FALSE(log_->State().may_vote) << "not synced yet";
+  Write({paxos::MayVoteRecord{{{NodeId(8), 17}, {NodeId(9), 18}}}});
   const std::map<NodeId, uint64_t> incarnations = {{NodeId(8), 17}, {NodeId(9), 18}};
-  EXPECT_EQ(log_->State(kGroup).incarnations, incarnations) << "the newest record wins";
+  EXPECT_EQ(log_->State().incarnations, incarnations) << "the newest record wins";
   log_.reset();
   AcceptorLogOptions restart_options = Options();
   restart_options.new_incarnation = 99;
   log_ = AcceptorLog::Open(&env_, restart_options).value();
   EXPECT_EQ(log_->incarnation(), 0x1257) << "the incarnation is fixed when the log is created";
-  EXPECT_TRUE(log_->State(kGroup).may_vote);
-  EXPECT_EQ(log_->State(kGroup).incarnations, incarnations);
-  EXPECT_FALSE(log_->State(GroupId(2)).may_vote);
+  EXPECT_TRUE(log_->State().may_vote);
+  EXPECT_EQ(log_->State().incarnations, incarnations);
 }
 
 TEST_F(AcceptorLogOpenTest, RejectsOtherFormatVersionsWithFileNameInError) {
@@ -160,7 +159,7 @@ TEST_F(AcceptorLogOpenTest, ReportsLowSpaceWhileUsingReserveSegment) {
   uint64_t slot = 20;
   const auto write = [&] {
     ++slot;
-    if (absl::Status status = log_->Append({{Accepted(1, slot, 1, ValueOf(slot, 4000))}});
+    if (absl::Status status = log_->Append({{Accepted(slot, 1, ValueOf(slot, 4000))}});
         !status.ok()) {
       return status;
     }
@@ -174,16 +173,16 @@ TEST_F(AcceptorLogOpenTest, ReportsLowSpaceWhileUsingReserveSegment) {
   EXPECT_EQ(slot - first_slot_in_reserve, 13) << "the reserve holds exactly one segment of records";
 
   // The last value was not acknowledged. It remains pending, and no later record may overtake it.
-  EXPECT_TRUE(absl::IsResourceExhausted(log_->Append({{Accepted(1, 99, 1, ValueOf(99))}})));
+  EXPECT_TRUE(absl::IsResourceExhausted(log_->Append({{Accepted(99, 1, ValueOf(99))}})));
   EXPECT_TRUE(absl::IsResourceExhausted(log_->Sync())) << "still full";
-  EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot())).size(), slot - 1) << "reads still succeed";
+  EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot())).size(), slot - 1) << "reads still succeed";
   env_.SetFull(false);
   EXPECT_TRUE(log_->low_on_space());
   ASSERT_TRUE(log_->Sync().ok());
   EXPECT_FALSE(log_->low_on_space());
   ASSERT_TRUE(write().ok());
   Open();
-  EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot())).size(), slot);
+  EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot())).size(), slot);
   EXPECT_THAT(log_->damage(), IsEmpty());
 }
 
@@ -193,7 +192,7 @@ TEST_F(AcceptorLogOpenTest, ReusesFreedSegmentsOnFullDisk) {
   env_.SetFull(true);
   for (uint64_t slot = 61; slot <= 300; ++slot) {
     WriteSlots(slot, slot);
-    ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(slot - 30)).ok());
+    ASSERT_TRUE(log_->TruncateThrough(Slot(slot - 30)).ok());
   }
   EXPECT_FALSE(log_->low_on_space());
 }
@@ -205,7 +204,7 @@ TEST_F(AcceptorLogOpenTest, ManifestWriteFailureOnFullDiskIsFatal) {
   Open();
   env_.SetFull(true);
   env_.Contents(ManifestPath("log", 'b')).clear();
-  ASSERT_TRUE(log_->Append({{kGroup, paxos::PromiseRecord{{2, NodeId(1)}}}}).ok());
+  ASSERT_TRUE(log_->Append({paxos::PromiseRecord{{2, NodeId(1)}}}).ok());
   EXPECT_TRUE(absl::IsUnavailable(log_->Sync()));
   env_.SetFull(false);
   EXPECT_TRUE(absl::IsUnavailable(log_->Sync()));
@@ -228,7 +227,7 @@ TEST_F(AcceptorLogOpenTest, OpensOnFullDiskUnlessNewSegmentIsNeeded) {
   EXPECT_TRUE(absl::IsResourceExhausted(OpenStatus(Options())));
   env_.SetFull(false);
   Open();
-  EXPECT_EQ(log_->State(kGroup).unknown_votes.size(), 1);
+  EXPECT_EQ(log_->State().unknown_votes.size(), 1);
 }
 
 TEST_F(AcceptorLogOpenTest, RejectsInvalidOptions) {

@@ -27,7 +27,7 @@ void CorruptByte(FaultEnv& env, const std::string& path, size_t offset) {
 paxos::Ballot ReadPromisedBallot(FaultEnv& env) {
   const auto log = AcceptorLog::Open(&env, Options());
   EXPECT_TRUE(log.ok()) << log.status();
-  return log.ok() ? (*log)->State(kGroup).promised : paxos::Ballot();
+  return log.ok() ? (*log)->State().promised : paxos::Ballot();
 }
 
 // After a failed sync, the newer manifest copy may exist only in the page cache. A promise that
@@ -36,9 +36,9 @@ TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
   for (uint64_t seed = 0; seed < kNumSeeds; ++seed) {
     FaultEnv env;
     auto log = AcceptorLog::Open(&env, Options()).value();
-    ASSERT_TRUE(log->Append({{Promise(1, 3)}}).ok());
+    ASSERT_TRUE(log->Append({{Promise(3)}}).ok());
     ASSERT_TRUE(log->Sync().ok());
-    ASSERT_TRUE(log->Append({{Promise(1, 5)}}).ok());
+    ASSERT_TRUE(log->Append({{Promise(5)}}).ok());
     env.FailFrom(2);  // Fail the sync of the first copy.
     ASSERT_FALSE(log->Sync().ok());
     log.reset();
@@ -60,7 +60,7 @@ TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
 TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) {
   FaultEnv env;
   auto log = AcceptorLog::Open(&env, Options()).value();
-  ASSERT_TRUE(log->Append({{Promise(1, 5)}}).ok());
+  ASSERT_TRUE(log->Append({{Promise(5)}}).ok());
   ASSERT_TRUE(log->Sync().ok());
   log.reset();
   for (const auto& [intact_copy, corrupt_copy] : std::map<char, char>{{'a', 'b'}, {'b', 'a'}}) {
@@ -92,7 +92,7 @@ TEST(AcceptorLogOrderTest, FullSegmentIdentifiersSurvivePowerLoss) {
     FaultEnv env;
     auto log = AcceptorLog::Open(&env, Options()).value();
     for (uint64_t slot = 1; slot <= 20; ++slot) {
-      ASSERT_TRUE(log->Append({{Accepted(1, slot, 1, ValueOf(slot, 4000))}}).ok());
+      ASSERT_TRUE(log->Append({{Accepted(slot, 1, ValueOf(slot, 4000))}}).ok());
       ASSERT_TRUE(log->Sync().ok());
     }
     ASSERT_TRUE(env.Open(RecordsPath("log", 2)).ok()) << "the first segment is full";
@@ -102,7 +102,7 @@ TEST(AcceptorLogOrderTest, FullSegmentIdentifiersSurvivePowerLoss) {
     env.LosePower(random);
     CorruptByte(env, RecordsPath("log", 1), kSegmentHeaderBytes + 10);
     log = AcceptorLog::Open(&env, Options()).value();
-    const GroupLogState state = log->State(kGroup);
+    const LogState state = log->State();
     EXPECT_EQ(state.lost_through, paxos::Ballot()) << "seed " << seed;
     ASSERT_EQ(state.unknown_votes.size(), 1u) << "seed " << seed;
     EXPECT_EQ(state.unknown_votes[0].slot, Slot(1));

@@ -19,7 +19,6 @@
 namespace synod::storage {
 namespace {
 
-const GroupId kGroup(1);
 constexpr uint64_t kSectorSize = 512;
 
 // Generates records as a real acceptor would. Ballots never decrease, slots are learned in order
@@ -82,14 +81,14 @@ class RandomDamageScenario {
       const bool is_own_vote_chosen = vote != votes_.end() && random_.Chance(0.5);
       chosen_values_[chosen_through_] = is_own_vote_chosen ? vote->second.value : ++last_value_;
       if (!is_own_vote_chosen)
-        return Learned(1, chosen_through_,
+        return Learned(chosen_through_,
                        ValueOf(chosen_values_[chosen_through_], random_.Below(700)));
     }
     const uint64_t slot = chosen_through_ + 1 + random_.Below(12);
     // One value per slot and ballot.
     Vote& vote = votes_[slot];
     if (vote.round < round_) vote = {round_, ++last_value_, random_.Below(700)};
-    return Accepted(1, slot, round_, ValueOf(vote.value, vote.bytes), chosen_through_);
+    return Accepted(slot, round_, ValueOf(vote.value, vote.bytes), chosen_through_);
   }
 
   std::string InjectDamage() {
@@ -133,11 +132,11 @@ class RandomDamageScenario {
   void Check() {
     const auto log = Open(env_);
     ASSERT_NE(log, nullptr);
-    const GroupLogState state = log->State(kGroup);
+    const LogState state = log->State();
     std::map<uint64_t, paxos::Ballot> unknown_bounds;
     for (const auto& vote : state.unknown_votes) unknown_bounds[vote.slot.value()] = vote.bound;
     std::map<uint64_t, paxos::AcceptedValue> recovered;
-    const std::vector<paxos::AcceptedValue> values = log->ReadAbove(kGroup, Slot()).value();
+    const std::vector<paxos::AcceptedValue> values = log->ReadAbove(Slot()).value();
     for (const paxos::AcceptedValue& value : values) recovered[value.slot.value()] = value;
 
     for (const auto& [slot, newest] : NewestValues()) {
@@ -177,9 +176,9 @@ class RandomDamageScenario {
   std::map<uint64_t, paxos::AcceptedValue> NewestValues() const {
     std::map<uint64_t, paxos::AcceptedValue> newest;
     for (const paxos::Record& record : all_records_) {
-      if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body)) {
+      if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
         newest[accepted->slot.value()] = {accepted->slot, accepted->ballot, accepted->value};
-      } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body)) {
+      } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record)) {
         newest[learned->slot.value()] = {learned->slot, paxos::Ballot(), learned->value};
       }
     }
@@ -188,8 +187,8 @@ class RandomDamageScenario {
 
   bool IsInLastBatch(uint64_t slot) const {
     return std::any_of(last_batch_.begin(), last_batch_.end(), [slot](const auto& record) {
-      const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body);
-      const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body);
+      const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record);
+      const auto* learned = std::get_if<paxos::LearnedRecord>(&record);
       return (accepted && accepted->slot == Slot(slot)) || (learned && learned->slot == Slot(slot));
     });
   }

@@ -25,9 +25,9 @@ class ReopenedSlotTest : public AcceptorLogTest {
   // the batch header and identifier of that record.
   void LearnAndCorrupt(bool corrupt_header) {
     Open();
-    Write({Promise(1, 3)});
+    Write({Promise(3)});
     for (uint64_t slot = 1; slot <= 4; ++slot) {
-      Write({Learned(1, slot, ValueNamed("X" + std::to_string(slot)))});
+      Write({Learned(slot, ValueNamed("X" + std::to_string(slot)))});
     }
     log_.reset();
     std::string& records = env_.Contents(RecordsPath("log", 1));
@@ -39,17 +39,17 @@ class ReopenedSlotTest : public AcceptorLogTest {
       env_.Contents(IdentifiersPath("log", 1))[88 + 3] ^= 1;
     }
     Open();
-    ASSERT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
-    ASSERT_EQ(log_->State(kGroup).unknown_votes.size(), 1u);
-    ASSERT_EQ(log_->State(kGroup).unknown_votes[0].slot, Slot(2));
+    ASSERT_THAT(log_->State().reopened_slots, IsEmpty());
+    ASSERT_EQ(log_->State().unknown_votes.size(), 1u);
+    ASSERT_EQ(log_->State().unknown_votes[0].slot, Slot(2));
   }
 
   void VoteAgain() {
-    Write({Accepted(1, 2, 7, ValueNamed("other"))});
+    Write({Accepted(2, 7, ValueNamed("other"))});
     for (int restart = 0; restart < 2; ++restart) {
-      EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(4));
-      EXPECT_THAT(log_->State(kGroup).unknown_votes, IsEmpty());
-      EXPECT_THAT(log_->State(kGroup).reopened_slots, ElementsAre(Slot(2)));
+      EXPECT_EQ(log_->State().chosen_hint, Slot(4));
+      EXPECT_THAT(log_->State().unknown_votes, IsEmpty());
+      EXPECT_THAT(log_->State().reopened_slots, ElementsAre(Slot(2)));
       Open();
     }
   }
@@ -68,29 +68,29 @@ TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosenAfterUnidentifiedLoss) {
 TEST_F(ReopenedSlotTest, LaterChosenHintClearsReopenedSlot) {
   LearnAndCorrupt(/*corrupt_header=*/false);
   VoteAgain();
-  Write({Accepted(1, 5, 9, ValueNamed("X5"), /*chosen_through=*/1)});
-  EXPECT_THAT(log_->State(kGroup).reopened_slots, ElementsAre(Slot(2)));
-  Write({Accepted(1, 6, 9, ValueNamed("X6"), /*chosen_through=*/4)});
-  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
+  Write({Accepted(5, 9, ValueNamed("X5"), /*chosen_through=*/1)});
+  EXPECT_THAT(log_->State().reopened_slots, ElementsAre(Slot(2)));
+  Write({Accepted(6, 9, ValueNamed("X6"), /*chosen_through=*/4)});
+  EXPECT_THAT(log_->State().reopened_slots, IsEmpty());
   Open();
-  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
+  EXPECT_THAT(log_->State().reopened_slots, IsEmpty());
 }
 
 TEST_F(ReopenedSlotTest, LearnedRecordClearsReopenedSlot) {
   LearnAndCorrupt(/*corrupt_header=*/false);
   VoteAgain();
-  Write({Learned(1, 2, ValueNamed("X2"))});
-  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
+  Write({Learned(2, ValueNamed("X2"))});
+  EXPECT_THAT(log_->State().reopened_slots, IsEmpty());
   Open();
-  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
+  EXPECT_THAT(log_->State().reopened_slots, IsEmpty());
 }
 
 // The learned value is still intact, so the vote does not replace it.
 TEST_F(ReopenedSlotTest, VoteDoesNotReopenIntactSlot) {
   LearnAndCorrupt(/*corrupt_header=*/false);
-  Write({Accepted(1, 3, 7, ValueNamed("other"))});
-  EXPECT_THAT(log_->State(kGroup).reopened_slots, IsEmpty());
-  EXPECT_EQ(log_->ReadValues(kGroup, Slot(3), Slot(3), 1).value()[0].value, ValueNamed("X3"));
+  Write({Accepted(3, 7, ValueNamed("other"))});
+  EXPECT_THAT(log_->State().reopened_slots, IsEmpty());
+  EXPECT_EQ(log_->ReadValues(Slot(3), Slot(3), 1).value()[0].value, ValueNamed("X3"));
 }
 
 }  // namespace

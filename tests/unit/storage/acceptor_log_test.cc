@@ -18,22 +18,20 @@ using ::testing::IsEmpty;
 
 TEST_F(AcceptorLogTest, NewLogIsEmpty) {
   Open();
-  EXPECT_EQ(log_->State(kGroup).promised, paxos::Ballot());
-  EXPECT_EQ(log_->State(kGroup).truncated_through, Slot());
-  EXPECT_THAT(SlotsOf(log_->ReadAbove(kGroup, Slot())), IsEmpty());
-  EXPECT_TRUE(absl::IsOutOfRange(log_->ReadValues(kGroup, Slot(1), Slot(9), 1000).status()));
+  EXPECT_EQ(log_->State().promised, paxos::Ballot());
+  EXPECT_EQ(log_->State().truncated_through, Slot());
+  EXPECT_THAT(SlotsOf(log_->ReadAbove(Slot())), IsEmpty());
+  EXPECT_TRUE(absl::IsOutOfRange(log_->ReadValues(Slot(1), Slot(9), 1000).status()));
 }
 
 TEST_F(AcceptorLogTest, ReopenRecoversSyncedRecords) {
   Open();
-  Write({Promise(1, 5), Accepted(1, 1, 5, ValueOf(10)), Learned(1, 2, ValueOf(20)),
-         Accepted(2, 4, 3, ValueOf(30), 1)});
+  Write({Promise(5), Accepted(1, 5, ValueOf(10)), Learned(2, ValueOf(20)),
+         Accepted(4, 5, ValueOf(30), 3)});
   Open();
-  EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{5, NodeId(1)}));
-  EXPECT_EQ(log_->State(GroupId(2)).promised, (paxos::Ballot{3, NodeId(1)}));
-  EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(2)) << "from the learned record";
-  EXPECT_EQ(log_->State(GroupId(2)).chosen_hint, Slot(1)) << "from the accepted record";
-  const auto values = log_->ReadValues(kGroup, Slot(1), Slot(9), 1 << 20).value();
+  EXPECT_EQ(log_->State().promised, (paxos::Ballot{5, NodeId(1)}));
+  EXPECT_EQ(log_->State().chosen_hint, Slot(3)) << "from the accepted record";
+  const auto values = log_->ReadValues(Slot(1), Slot(9), 1 << 20).value();
   ASSERT_EQ(values.size(), 2);
   EXPECT_EQ(values[0].value, ValueOf(10));
   EXPECT_EQ(values[0].ballot, (paxos::Ballot{5, NodeId(1)}));
@@ -43,16 +41,14 @@ TEST_F(AcceptorLogTest, ReopenRecoversSyncedRecords) {
 
 TEST_F(AcceptorLogTest, PrefersLearnedThenHighestBallotThenNewest) {
   Open();
-  const auto read_value = [&] {
-    return log_->ReadValues(kGroup, Slot(1), Slot(1), 1).value()[0].value;
-  };
-  Write({Accepted(1, 1, 5, ValueOf(50))});
-  Write({Accepted(1, 1, 4, ValueOf(40))});
+  const auto read_value = [&] { return log_->ReadValues(Slot(1), Slot(1), 1).value()[0].value; };
+  Write({Accepted(1, 5, ValueOf(50))});
+  Write({Accepted(1, 4, ValueOf(40))});
   EXPECT_EQ(read_value(), ValueOf(50));
-  Write({Accepted(1, 1, 5, ValueOf(51))});
+  Write({Accepted(1, 5, ValueOf(51))});
   EXPECT_EQ(read_value(), ValueOf(51));
-  Write({Learned(1, 1, ValueOf(60))});
-  Write({Accepted(1, 1, 9, ValueOf(90))});
+  Write({Learned(1, ValueOf(60))});
+  Write({Accepted(1, 9, ValueOf(90))});
   EXPECT_EQ(read_value(), ValueOf(60));
   Open();
   EXPECT_EQ(read_value(), ValueOf(60));
@@ -60,29 +56,28 @@ TEST_F(AcceptorLogTest, PrefersLearnedThenHighestBallotThenNewest) {
 
 TEST_F(AcceptorLogTest, LearnedRecordAdvancesChosenHint) {
   Open();
-  Write(
-      {Accepted(1, 1, 5, ValueOf(10)), Learned(1, 2, ValueOf(20)), Accepted(1, 3, 5, ValueOf(30))});
-  EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(2));
+  Write({Accepted(1, 5, ValueOf(10)), Learned(2, ValueOf(20)), Accepted(3, 5, ValueOf(30))});
+  EXPECT_EQ(log_->State().chosen_hint, Slot(2));
   Open();
-  EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(2));
+  EXPECT_EQ(log_->State().chosen_hint, Slot(2));
 }
 
 TEST_F(AcceptorLogTest, AcceptedRecordImpliesPromise) {
   Open();
-  Write({Accepted(1, 1, 8, ValueOf(1))});
-  EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{8, NodeId(1)}));
-  Write({Promise(1, 6)});
+  Write({Accepted(1, 8, ValueOf(1))});
+  EXPECT_EQ(log_->State().promised, (paxos::Ballot{8, NodeId(1)}));
+  Write({Promise(6)});
   Open();
-  EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{8, NodeId(1)}));
+  EXPECT_EQ(log_->State().promised, (paxos::Ballot{8, NodeId(1)}));
 }
 
-TEST_F(AcceptorLogTest, OneSyncCoversRecordsOfAllGroups) {
+TEST_F(AcceptorLogTest, OneSyncCoversSeveralAppends) {
   Open();
-  Write({Promise(1, 1), Promise(2, 1)});
+  Write({Promise(1)});
   const uint64_t syncs_before = env_.file_syncs();
   std::vector<paxos::Record> records;
   for (uint64_t slot = 1; slot <= 20; ++slot) {
-    records.push_back(Accepted(1 + slot % 2, slot, 1, ValueOf(slot)));
+    records.push_back(Accepted(slot, 1, ValueOf(slot)));
   }
   ASSERT_TRUE(log_->Append(absl::MakeSpan(records).first(10)).ok());
   ASSERT_TRUE(log_->Append(absl::MakeSpan(records).subspan(10)).ok());
@@ -94,51 +89,38 @@ TEST_F(AcceptorLogTest, OneSyncCoversRecordsOfAllGroups) {
 
 TEST_F(AcceptorLogTest, ReadValuesStopsAtGapLimitOrLastSlot) {
   Open();
-  for (const uint64_t slot : {1, 2, 3, 5, 6}) Write({Accepted(1, slot, 1, ValueOf(slot, 1000))});
-  EXPECT_THAT(SlotsOf(log_->ReadValues(kGroup, Slot(1), Slot(9), 1 << 20)), ElementsAre(1, 2, 3));
-  EXPECT_THAT(SlotsOf(log_->ReadValues(kGroup, Slot(1), Slot(2), 1 << 20)), ElementsAre(1, 2));
-  EXPECT_THAT(SlotsOf(log_->ReadValues(kGroup, Slot(1), Slot(9), 1)), ElementsAre(1));
-  EXPECT_THAT(SlotsOf(log_->ReadValues(kGroup, Slot(1), Slot(9), 2500)), ElementsAre(1, 2));
-  EXPECT_TRUE(absl::IsOutOfRange(log_->ReadValues(kGroup, Slot(4), Slot(9), 1 << 20).status()))
+  for (const uint64_t slot : {1, 2, 3, 5, 6}) Write({Accepted(slot, 1, ValueOf(slot, 1000))});
+  EXPECT_THAT(SlotsOf(log_->ReadValues(Slot(1), Slot(9), 1 << 20)), ElementsAre(1, 2, 3));
+  EXPECT_THAT(SlotsOf(log_->ReadValues(Slot(1), Slot(2), 1 << 20)), ElementsAre(1, 2));
+  EXPECT_THAT(SlotsOf(log_->ReadValues(Slot(1), Slot(9), 1)), ElementsAre(1));
+  EXPECT_THAT(SlotsOf(log_->ReadValues(Slot(1), Slot(9), 2500)), ElementsAre(1, 2));
+  EXPECT_TRUE(absl::IsOutOfRange(log_->ReadValues(Slot(4), Slot(9), 1 << 20).status()))
       << "the caller must fall back to a snapshot";
-  EXPECT_THAT(SlotsOf(log_->ReadAbove(kGroup, Slot(2))), ElementsAre(3, 5, 6));
+  EXPECT_THAT(SlotsOf(log_->ReadAbove(Slot(2))), ElementsAre(3, 5, 6));
 }
 
 TEST_F(AcceptorLogTest, TruncateRecyclesOnlyObsoleteSegments) {
   Open();
   WriteSlots(1, 60);
   const uint64_t size_before = log_->SizeBytes();
-  ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(40)).ok());
+  ASSERT_TRUE(log_->TruncateThrough(Slot(40)).ok());
   EXPECT_LT(log_->SizeBytes(), size_before / 2);
-  EXPECT_EQ(log_->ReadValues(kGroup, Slot(40), Slot(50), 1).status().code(),
-            absl::StatusCode::kOutOfRange);
-  EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot(40))).size(), 20);
+  EXPECT_EQ(log_->ReadValues(Slot(40), Slot(50), 1).status().code(), absl::StatusCode::kOutOfRange);
+  EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot(40))).size(), 20);
   Open();
-  EXPECT_EQ(log_->State(kGroup).truncated_through, Slot(40));
-  EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(40));
-  EXPECT_EQ(log_->State(kGroup).promised, (paxos::Ballot{1, NodeId(1)}));
-  EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot(40))).size(), 20);
-}
-
-TEST_F(AcceptorLogTest, LaggingGroupPreventsSegmentRecycling) {
-  Open();
-  Write({Accepted(2, 1, 1, ValueOf(1))});
-  WriteSlots(1, 60);
-  const uint64_t size_before = log_->SizeBytes();
-  ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(60)).ok());
-  EXPECT_EQ(log_->SizeBytes(), size_before);
-  ASSERT_TRUE(log_->TruncateThrough(GroupId(2), Slot(1)).ok());
-  EXPECT_LT(log_->SizeBytes(), size_before);
+  EXPECT_EQ(log_->State().truncated_through, Slot(40));
+  EXPECT_EQ(log_->State().chosen_hint, Slot(40));
+  EXPECT_EQ(log_->State().promised, (paxos::Ballot{1, NodeId(1)}));
+  EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot(40))).size(), 20);
 }
 
 TEST_F(AcceptorLogTest, RecycledSegmentsDoNotExposeOldRecords) {
   Open();
   for (uint64_t round = 0; round < 8; ++round) {
     WriteSlots(round * 30 + 1, round * 30 + 30);
-    ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(round * 30 + 29)).ok());
+    ASSERT_TRUE(log_->TruncateThrough(Slot(round * 30 + 29)).ok());
     Open();
-    EXPECT_THAT(SlotsOf(log_->ReadAbove(kGroup, Slot(round * 30 + 29))),
-                ElementsAre(round * 30 + 30));
+    EXPECT_THAT(SlotsOf(log_->ReadAbove(Slot(round * 30 + 29))), ElementsAre(round * 30 + 30));
   }
   // Segments were recycled, so only the latest segments and one spare remain.
   EXPECT_LE(env_.Paths().size(), 4 + 2 * 4);
@@ -148,49 +130,48 @@ TEST_F(AcceptorLogTest, RecyclingDuringReadReturnsOutOfRange) {
   Open();
   WriteSlots(1, 60);
   env_.on_next_read = [&] {
-    ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(60)).ok());
+    ASSERT_TRUE(log_->TruncateThrough(Slot(60)).ok());
     WriteSlots(61, 120);  // Reuses the freed segments.
   };
-  EXPECT_EQ(log_->ReadValues(kGroup, Slot(1), Slot(1), 1).status().code(),
-            absl::StatusCode::kOutOfRange);
+  EXPECT_EQ(log_->ReadValues(Slot(1), Slot(1), 1).status().code(), absl::StatusCode::kOutOfRange);
 }
 
 TEST_F(AcceptorLogTest, RejectsOversizedValueAndStaysUsable) {
   Open();
-  EXPECT_EQ(log_->Append({{Accepted(1, 1, 1, ValueOf(1, 64 << 10))}}).code(),
+  EXPECT_EQ(log_->Append({{Accepted(1, 1, ValueOf(1, 64 << 10))}}).code(),
             absl::StatusCode::kInvalidArgument);
-  Write({Accepted(1, 1, 1, ValueOf(2))});
+  Write({Accepted(1, 1, ValueOf(2))});
 }
 
 TEST_F(AcceptorLogTest, SyncErrorIsSticky) {
   Open();
-  Write({Accepted(1, 1, 1, ValueOf(1))});
+  Write({Accepted(1, 1, ValueOf(1))});
   env_.FailFrom(2);  // the write succeeds, the sync does not
-  ASSERT_TRUE(log_->Append({{Accepted(1, 2, 1, ValueOf(2))}}).ok());
+  ASSERT_TRUE(log_->Append({{Accepted(2, 1, ValueOf(2))}}).ok());
   const absl::Status first_error = log_->Sync();
   EXPECT_EQ(first_error.code(), absl::StatusCode::kInternal);
   env_.KillProcess();  // The disk works again, but its contents are unknown.
   EXPECT_EQ(log_->Append({}), first_error);
   EXPECT_EQ(log_->Sync(), first_error);
-  EXPECT_EQ(log_->TruncateThrough(kGroup, Slot(1)), first_error);
-  EXPECT_EQ(log_->ReadValues(kGroup, Slot(1), Slot(1), 1).status(), first_error);
-  EXPECT_EQ(log_->ReadAbove(kGroup, Slot()).status(), first_error);
+  EXPECT_EQ(log_->TruncateThrough(Slot(1)), first_error);
+  EXPECT_EQ(log_->ReadValues(Slot(1), Slot(1), 1).status(), first_error);
+  EXPECT_EQ(log_->ReadAbove(Slot()).status(), first_error);
 }
 
 TEST_F(AcceptorLogTest, PersistsDurableTruncationThatFreesNoSegment) {
   Open();
   WriteSlots(1, 5);
-  ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(3)).ok());
+  ASSERT_TRUE(log_->TruncateThrough(Slot(3)).ok());
   Open();
-  EXPECT_EQ(log_->State(kGroup).truncated_through, Slot());
-  ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(3), TruncationKind::kDurable).ok());
+  EXPECT_EQ(log_->State().truncated_through, Slot());
+  ASSERT_TRUE(log_->TruncateThrough(Slot(3), TruncationKind::kDurable).ok());
   Open();
-  EXPECT_EQ(log_->State(kGroup).truncated_through, Slot(3));
-  ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(900), TruncationKind::kDurable).ok());
+  EXPECT_EQ(log_->State().truncated_through, Slot(3));
+  ASSERT_TRUE(log_->TruncateThrough(Slot(900), TruncationKind::kDurable).ok());
   Open();
-  EXPECT_EQ(log_->State(kGroup).truncated_through, Slot(900))
+  EXPECT_EQ(log_->State().truncated_through, Slot(900))
       << "a snapshot may truncate past the last record";
-  EXPECT_EQ(log_->State(kGroup).chosen_hint, Slot(900));
+  EXPECT_EQ(log_->State().chosen_hint, Slot(900));
 }
 
 TEST_F(AcceptorLogTest, SegmentSizeMayChangeBetweenRuns) {
@@ -201,10 +182,10 @@ TEST_F(AcceptorLogTest, SegmentSizeMayChangeBetweenRuns) {
   larger_options.segment_bytes = 256 << 10;
   log_ = AcceptorLog::Open(&env_, larger_options).value();
   WriteSlots(21, 60);
-  ASSERT_TRUE(log_->TruncateThrough(kGroup, Slot(30)).ok());
+  ASSERT_TRUE(log_->TruncateThrough(Slot(30)).ok());
   WriteSlots(61, 200);
   Open();
-  EXPECT_EQ(SlotsOf(log_->ReadAbove(kGroup, Slot(30))).size(), 170);
+  EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot(30))).size(), 170);
 }
 
 // Uses the real filesystem and the background thread that prepares spare segments.
@@ -221,7 +202,7 @@ TEST(AcceptorLogPosixTest, ReadsConcurrentlyWithWritesAndTruncation) {
       while (!stop) {
         const uint64_t last = last_synced_slot;
         const Slot first(last > 20 ? last - 20 : 1);
-        const auto values = log->ReadValues(kGroup, first, Slot(last), 1 << 20);
+        const auto values = log->ReadValues(first, Slot(last), 1 << 20);
         if (!values.ok()) {
           EXPECT_EQ(values.status().code(), absl::StatusCode::kOutOfRange) << values.status();
           continue;
@@ -233,18 +214,18 @@ TEST(AcceptorLogPosixTest, ReadsConcurrentlyWithWritesAndTruncation) {
     });
   }
   for (uint64_t slot = 1; slot <= 600; ++slot) {
-    ASSERT_TRUE(log->Append({{Accepted(1, slot, 1, ValueOf(slot, 2000))}}).ok());
+    ASSERT_TRUE(log->Append({{Accepted(slot, 1, ValueOf(slot, 2000))}}).ok());
     ASSERT_TRUE(log->Sync().ok());
     last_synced_slot = slot;
     if (slot % 16 == 0) {
-      ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(slot - 8)).ok());
+      ASSERT_TRUE(log->TruncateThrough(Slot(slot - 8)).ok());
     }
   }
   stop = true;
   for (std::thread& reader : readers) reader.join();
   log.reset();
   log = AcceptorLog::Open(Env::Posix(), options).value();
-  EXPECT_EQ(SlotsOf(log->ReadAbove(kGroup, Slot(592))).size(), 8);
+  EXPECT_EQ(SlotsOf(log->ReadAbove(Slot(592))).size(), 8);
 }
 
 }  // namespace

@@ -15,12 +15,9 @@ namespace {
 
 using ::testing::IsEmpty;
 
-const GroupId kScannedGroup(1);
-
 TEST(SegmentScanTest, ReportsSequenceGapInLastSegment) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
-  const LogRecord record{
-      {RecordKind::kAccepted, kScannedGroup, Slot(1), {1, NodeId(1)}}, Slot(), ValueOf(1)};
+  const LogRecord record{{RecordKind::kAccepted, Slot(1), {1, NodeId(1)}}, Slot(), ValueOf(1)};
   std::string records(kSegmentHeaderBytes, '\0');
   records += EncodeBatch(segment, records.size(), 7, {record}).bytes;
   EXPECT_THAT(ScanSegment(segment, 7, std::nullopt, records, "").damage, IsEmpty());
@@ -40,9 +37,8 @@ TEST(SegmentScanTest, BatchWithoutHeaderNeedsAllIdentifiers) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   std::vector<LogRecord> batch;
   for (uint64_t slot = 1; slot <= 3; ++slot) {
-    batch.push_back({{RecordKind::kAccepted, kScannedGroup, Slot(slot), {1, NodeId(1)}},
-                     Slot(),
-                     ValueOf(slot, 64 * slot)});
+    batch.push_back(
+        {{RecordKind::kAccepted, Slot(slot), {1, NodeId(1)}}, Slot(), ValueOf(slot, 64 * slot)});
   }
   const EncodedBatch encoded = EncodeBatch(segment, kSegmentHeaderBytes, 1, batch);
   const std::string records(16 << 10, '\0');

@@ -18,6 +18,10 @@ namespace synod::storage {
 // misread the data.
 inline constexpr uint32_t kLogFormatVersion = 6;
 
+// The format reserves a Paxos group number in the manifest and in every record descriptor. A log
+// holds a single group, so this is the only valid number.
+inline constexpr uint64_t kStoredGroupNumber = 1;
+
 struct LogIdentity {
   ClusterId cluster;
   NodeId node;

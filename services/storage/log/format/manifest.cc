@@ -44,31 +44,31 @@ paxos::Ballot ReadBallot(ByteReader& reader) {
   return {round, NodeId(reader.ReadFixed<uint64_t>())};
 }
 
-void AppendGroup(std::string& out, const GroupManifest& group) {
-  AppendBallot(out, group.promised);
-  AppendFixed(out, group.truncated_through.value());
-  AppendFixed<uint8_t>(out, group.may_vote);
-  AppendFixed(out, static_cast<uint32_t>(group.incarnations.size()));
-  for (const auto& [node, incarnation] : group.incarnations) {
+void AppendAcceptor(std::string& out, const AcceptorManifest& acceptor) {
+  AppendBallot(out, acceptor.promised);
+  AppendFixed(out, acceptor.truncated_through.value());
+  AppendFixed<uint8_t>(out, acceptor.may_vote);
+  AppendFixed(out, static_cast<uint32_t>(acceptor.incarnations.size()));
+  for (const auto& [node, incarnation] : acceptor.incarnations) {
     AppendFixed(out, node.value());
     AppendFixed(out, incarnation);
   }
-  AppendBallot(out, group.lost_through);
-  AppendFixed<uint8_t>(out, group.repaired);
+  AppendBallot(out, acceptor.lost_through);
+  AppendFixed<uint8_t>(out, acceptor.repaired);
 }
 
-GroupManifest ReadGroup(ByteReader& reader) {
-  GroupManifest group;
-  group.promised = ReadBallot(reader);
-  group.truncated_through = Slot(reader.ReadFixed<uint64_t>());
-  group.may_vote = reader.ReadFixed<uint8_t>() != 0;
+AcceptorManifest ReadAcceptor(ByteReader& reader) {
+  AcceptorManifest acceptor;
+  acceptor.promised = ReadBallot(reader);
+  acceptor.truncated_through = Slot(reader.ReadFixed<uint64_t>());
+  acceptor.may_vote = reader.ReadFixed<uint8_t>() != 0;
   for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
     const NodeId node(reader.ReadFixed<uint64_t>());
-    group.incarnations[node] = reader.ReadFixed<uint64_t>();
+    acceptor.incarnations[node] = reader.ReadFixed<uint64_t>();
   }
-  group.lost_through = ReadBallot(reader);
-  group.repaired = reader.ReadFixed<uint8_t>() != 0;
-  return group;
+  acceptor.lost_through = ReadBallot(reader);
+  acceptor.repaired = reader.ReadFixed<uint8_t>() != 0;
+  return acceptor;
 }
 
 std::string EncodeBody(const ManifestCopy& contents) {
@@ -86,11 +86,9 @@ std::string EncodeBody(const ManifestCopy& contents) {
     AppendFixed(body, range.first);
     AppendFixed(body, range.end);
   }
-  AppendFixed(body, static_cast<uint32_t>(state.groups.size()));
-  for (const auto& [id, group] : state.groups) {
-    AppendFixed(body, id.value());
-    AppendGroup(body, group);
-  }
+  AppendFixed<uint32_t>(body, 1);  // Number of acceptor entries.
+  AppendFixed(body, kStoredGroupNumber);
+  AppendAcceptor(body, state.acceptor);
   return body;
 }
 
@@ -98,7 +96,8 @@ std::string EncodeManifest(const ManifestCopy& contents, const LogIdentity& iden
   return Seal(kMagic, EncodeBody(contents), LocationSeed(identity, copy));
 }
 
-// See Unseal() in sealed.h for errors.
+// Returns FailedPrecondition for an invalid group number. See Unseal() in sealed.h for other
+// errors.
 absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::string_view bytes,
                                             const LogIdentity& identity, size_t copy) {
   const auto body = Unseal(path, kMagic, bytes, LocationSeed(identity, copy));
@@ -118,9 +117,15 @@ absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::strin
     const auto first = reader.ReadFixed<uint64_t>();
     state.lost_batches.Add({first, reader.ReadFixed<uint64_t>()});
   }
+  // A manifest without an acceptor entry is valid and describes a log that has no records.
   for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
-    const GroupId id(reader.ReadFixed<uint64_t>());
-    state.groups[id] = ReadGroup(reader);
+    const auto group_number = reader.ReadFixed<uint64_t>();
+    if (reader.ok() && group_number != kStoredGroupNumber) {
+      return absl::FailedPreconditionError(
+          absl::StrCat(path, ": unsupported Paxos group ", group_number, " (expected ",
+                       kStoredGroupNumber, "); use the release that wrote it"));
+    }
+    state.acceptor = ReadAcceptor(reader);
   }
   if (!reader.done()) return absl::DataLossError(absl::StrCat(path, ": damaged"));
   return contents;

@@ -1,8 +1,8 @@
-// The manifest holds the durable acceptor state other than values, mainly each group's promise and
-// the list of segments. It is stored in two copies that are written and synced one after the other.
-// At most one copy is being modified at any time, so a crash cannot corrupt both, and bit rot in
-// one copy is tolerated. If both copies are unreadable, the result is DataLoss and the replica must
-// never vote again.
+// The manifest holds the durable acceptor state other than values, mainly the promise and the list
+// of segments. It is stored in two copies that are written and synced one after the other. At most
+// one copy is being modified at any time, so a crash cannot corrupt both, and bit rot in one copy
+// is tolerated. If both copies are unreadable, the result is DataLoss and the replica must never
+// vote again.
 //
 // Each update costs two syncs, but updates are rare (elections, segment rotation and segment
 // recycling). See docs/storage.md for the format.
@@ -28,7 +28,7 @@
 
 namespace synod::storage {
 
-struct GroupManifest {
+struct AcceptorManifest {
   paxos::Ballot promised;
   Slot truncated_through;
   bool may_vote = false;
@@ -39,7 +39,7 @@ struct GroupManifest {
   paxos::Ballot lost_through;
   bool repaired = false;
 
-  friend bool operator==(const GroupManifest&, const GroupManifest&) = default;
+  friend bool operator==(const AcceptorManifest&, const AcceptorManifest&) = default;
 };
 
 struct SegmentManifest {
@@ -52,9 +52,9 @@ struct SegmentManifest {
 struct ManifestState {
   uint64_t incarnation = 0;               // The log's incarnation. Never changes.
   std::vector<SegmentManifest> segments;  // Oldest first. Batches are appended to the last one.
-  // Lost batches in `segments` that are already reflected in each group's lost_through.
+  // Lost batches in `segments` that are already reflected in acceptor.lost_through.
   SequenceRanges lost_batches;
-  std::map<GroupId, GroupManifest> groups;
+  AcceptorManifest acceptor;
 
   friend bool operator==(const ManifestState&, const ManifestState&) = default;
 };
@@ -67,7 +67,8 @@ class Manifest {
                              uint64_t incarnation);
 
   // Reads both copies, selects the newer intact one and rewrites both. Returns DataLoss if neither
-  // copy is intact, and FailedPrecondition if either has a different format.
+  // copy is intact, and FailedPrecondition if either has a different format or an invalid group
+  // number.
   static absl::StatusOr<std::unique_ptr<Manifest>> Open(Env* env, const std::string& dir,
                                                         const LogIdentity& identity);
 

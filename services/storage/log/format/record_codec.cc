@@ -7,6 +7,7 @@
 
 #include "common/base/bytes.h"
 #include "common/base/check.h"
+#include "services/storage/log/format/identity.h"
 #include "services/storage/sealed.h"
 
 namespace synod::storage {
@@ -32,7 +33,7 @@ uint64_t ValueChecksum(const SegmentIdentity& segment, const RecordDescriptor& r
   const RecordKey& key = record.key;
   const uint64_t seed =
       Seed({kValueSeed, segment.cluster.value(), segment.node.value(), segment.id, record.offset,
-            record.length, static_cast<uint64_t>(key.kind), key.group.value(), key.slot.value(),
+            record.length, static_cast<uint64_t>(key.kind), kStoredGroupNumber, key.slot.value(),
             key.ballot.round, key.ballot.node.value()});
   return XXH3_64bits_withSeed(value.data(), value.size(), seed);
 }
@@ -43,7 +44,7 @@ uint64_t Checksum(absl::string_view bytes, uint64_t seed) {
 
 void AppendDescriptor(std::string& out, const RecordDescriptor& record) {
   AppendFixed(out, static_cast<uint64_t>(record.key.kind));
-  AppendFixed(out, record.key.group.value());
+  AppendFixed(out, kStoredGroupNumber);
   AppendFixed(out, record.key.slot.value());
   AppendFixed(out, record.key.ballot.round);
   AppendFixed(out, record.key.ballot.node.value());
@@ -53,10 +54,11 @@ void AppendDescriptor(std::string& out, const RecordDescriptor& record) {
   AppendFixed(out, record.checksum);
 }
 
-RecordDescriptor ReadDescriptor(ByteReader& reader) {
+// Returns nullopt if the descriptor has an invalid group number.
+std::optional<RecordDescriptor> ReadDescriptor(ByteReader& reader) {
   RecordDescriptor record;
   record.key.kind = static_cast<RecordKind>(reader.ReadFixed<uint64_t>());
-  record.key.group = GroupId(reader.ReadFixed<uint64_t>());
+  if (reader.ReadFixed<uint64_t>() != kStoredGroupNumber) return std::nullopt;
   record.key.slot = Slot(reader.ReadFixed<uint64_t>());
   record.key.ballot.round = reader.ReadFixed<uint64_t>();
   record.key.ballot.node = NodeId(reader.ReadFixed<uint64_t>());
@@ -155,10 +157,12 @@ std::optional<BatchHeader> DecodeBatchHeader(const SegmentIdentity& segment, uin
   }
   header.records.reserve(count);
   for (uint32_t i = 0; i < count; ++i) {
-    const RecordDescriptor& record = header.records.emplace_back(ReadDescriptor(reader));
-    if (record.offset < offset || uint64_t{record.offset} + record.length > offset + header.bytes) {
+    const std::optional<RecordDescriptor> record = ReadDescriptor(reader);
+    if (!record || record->offset < offset ||
+        uint64_t{record->offset} + record->length > offset + header.bytes) {
       return std::nullopt;
     }
+    header.records.push_back(*record);
   }
   return header;
 }
@@ -187,7 +191,9 @@ std::optional<RecordIdentifier> DecodeIdentifier(const SegmentIdentity& segment,
   // Fast path for entries that were never written.
   if (identifier.sequence == 0) return std::nullopt;
   identifier.batch_offset = static_cast<uint32_t>(reader.ReadFixed<uint64_t>());
-  identifier.record = ReadDescriptor(reader);
+  const std::optional<RecordDescriptor> record = ReadDescriptor(reader);
+  if (!record) return std::nullopt;
+  identifier.record = *record;
   const absl::string_view body = bytes.substr(0, kIdentifierBytes - kChecksumBytes);
   if (reader.ReadFixed<uint64_t>() !=
       Checksum(body, LocationSeed(kIdentifierSeed, segment, ordinal))) {

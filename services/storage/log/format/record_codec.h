@@ -2,9 +2,10 @@
 // identifiers. All functions are pure. See docs/storage.md for the layout.
 //
 // Every checksum is XXH3-64 seeded with the location of the bytes (cluster, node, segment and
-// offset) and, for values, also with the kind, group, slot and ballot. Misplaced bytes therefore
-// never verify, whether they are in another file, at another offset or left over in a recycled
-// segment.
+// offset) and, for values, also with the kind, slot and ballot. Misplaced bytes therefore never
+// verify, whether they are in another file, at another offset or left over in a recycled segment.
+//
+// A batch header or identifier with a group number other than kStoredGroupNumber is corrupt.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
 #define SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
 
@@ -42,7 +43,6 @@ enum class RecordKind : uint8_t { kAccepted = 1, kLearned = 2 };
 // Identifies a record. Learned records have no ballot.
 struct RecordKey {
   RecordKind kind = RecordKind::kAccepted;
-  GroupId group;
   Slot slot;
   paxos::Ballot ballot;
 

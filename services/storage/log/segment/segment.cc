@@ -22,7 +22,7 @@ absl::Status UnreadableRecordError(const std::string& path, const RecordDescript
 
 std::string Describe(const RecordKey& key) {
   std::ostringstream out;
-  out << "slot " << key.slot << " of group " << key.group;
+  out << "slot " << key.slot;
   if (key.kind == RecordKind::kAccepted) out << ", accepted at ballot " << key.ballot;
   if (key.kind == RecordKind::kLearned) out << ", learned";
   return out.str();
@@ -122,8 +122,7 @@ absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) 
 
 void Segment::TrackRecord(const RecordDescriptor& record) {
   ++num_records_;
-  Slot& highest_slot = highest_slots_[record.key.group];
-  highest_slot = std::max(highest_slot, record.key.slot);
+  highest_slot_ = std::max(highest_slot_, record.key.slot);
 }
 
 }  // namespace synod::storage

@@ -10,7 +10,6 @@
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_H_
 
 #include <cstdint>
-#include <map>
 #include <memory>
 #include <string>
 #include <vector>
@@ -60,8 +59,8 @@ class Segment {
   // Reads a record's value. Returns DataLoss if verification fails.
   absl::StatusOr<paxos::Value> ReadValue(const RecordDescriptor& record) const;
 
-  // Returns the highest slot of each group in this segment, including unreadable records.
-  const std::map<GroupId, Slot>& highest_slots() const { return highest_slots_; }
+  // Returns the highest slot in this segment, including unreadable records.
+  Slot highest_slot() const { return highest_slot_; }
 
  private:
   void TrackRecord(const RecordDescriptor& record);
@@ -74,7 +73,7 @@ class Segment {
   uint64_t end_offset_ = kSegmentHeaderBytes;  // Offset of the next batch.
   uint64_t num_records_ = 0;                   // Number of records.
   bool damaged_ = false;
-  std::map<GroupId, Slot> highest_slots_;
+  Slot highest_slot_;
 };
 
 // Returns the size of the identifier file for a record file of `segment_bytes`.

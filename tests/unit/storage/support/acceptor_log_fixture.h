@@ -16,8 +16,6 @@
 
 namespace synod::storage {
 
-inline const GroupId kGroup(1);
-
 inline AcceptorLogOptions Options(const std::string& dir = "log") {
   AcceptorLogOptions options;
   options.dir = dir;
@@ -50,9 +48,9 @@ class AcceptorLogTest : public ::testing::Test {
     ASSERT_TRUE(log_->Sync().ok());
   }
   // Fills slots first..last with values of about 4 KiB. A segment holds about a dozen of them.
-  void WriteSlots(uint64_t first, uint64_t last, uint64_t group = 1) {
+  void WriteSlots(uint64_t first, uint64_t last) {
     for (uint64_t slot = first; slot <= last; ++slot) {
-      Write({Accepted(group, slot, 1, ValueOf(slot, 4000))});
+      Write({Accepted(slot, 1, ValueOf(slot, 4000))});
     }
   }
   absl::Status OpenStatus(const AcceptorLogOptions& options) {

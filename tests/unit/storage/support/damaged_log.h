@@ -20,8 +20,6 @@
 
 namespace synod::storage {
 
-inline const GroupId kGroup(1);
-
 inline AcceptorLogOptions DamagedLogOptions() {
   AcceptorLogOptions options;
   options.dir = "log";
@@ -42,7 +40,7 @@ inline std::string IdentifiersFile(uint64_t segment) {
 // The result of opening a damaged log.
 struct RecoveryOutcome {
   bool intact = false;         // No record is missing.
-  paxos::Ballot lost_through;  // GroupLogState::lost_through of kGroup.
+  paxos::Ballot lost_through;  // See LogState::lost_through.
   size_t num_unknown_votes = 0;
 };
 
@@ -52,21 +50,21 @@ class DamagedLogTest : public testing::Test {
   // values, in both single-record and multi-record batches. The last batch is large.
   DamagedLogTest() {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-    Write(*log, {Promise(1, 3)});
+    Write(*log, {Promise(3)});
     for (uint64_t slot = 1; slot <= 16; ++slot) {
-      Write(*log, {Accepted(1, slot, 3, ValueOf(slot, 900), slot / 2)});
+      Write(*log, {Accepted(slot, 3, ValueOf(slot, 900), slot / 2)});
     }
-    Write(*log, {Accepted(1, 9, 5, ValueOf(109, 300), 8), Accepted(1, 10, 5, ValueOf(110, 300), 8),
-                 Accepted(1, 11, 5, ValueOf(111, 300), 8)});
+    Write(*log, {Accepted(9, 5, ValueOf(109, 300), 8), Accepted(10, 5, ValueOf(110, 300), 8),
+                 Accepted(11, 5, ValueOf(111, 300), 8)});
     for (uint64_t slot = 9; slot <= 12; ++slot) {
-      Write(*log, {Learned(1, slot, ValueOf(200 + slot, 600))});
+      Write(*log, {Learned(slot, ValueOf(200 + slot, 600))});
     }
-    Write(*log, {Accepted(1, 14, 6, ValueOf(314, 500), 12)});
-    Write(*log, {Learned(1, 13, ValueOf(213, 600)), Accepted(1, 15, 6, ValueOf(315, 500), 14)});
+    Write(*log, {Accepted(14, 6, ValueOf(314, 500), 12)});
+    Write(*log, {Learned(13, ValueOf(213, 600)), Accepted(15, 6, ValueOf(315, 500), 14)});
     for (uint64_t slot = 17; slot <= 20; ++slot) {
-      Write(*log, {Accepted(1, slot, 6, ValueOf(slot, 700), 14)});
+      Write(*log, {Accepted(slot, 6, ValueOf(slot, 700), 14)});
     }
-    Write(*log, {Accepted(1, 21, 6, ValueOf(21, 2000), 15)});
+    Write(*log, {Accepted(21, 6, ValueOf(21, 2000), 15)});
     EXPECT_EQ(env_.Paths().size(), 3 + 2 * 4) << "three segments and the reserve";
   }
 
@@ -90,13 +88,13 @@ class DamagedLogTest : public testing::Test {
   }
 
   RecoveryOutcome CheckRecovery(const AcceptorLog& log) {
-    const ModelGroup expected = model_.Replay(kGroup, model_.records.size());
-    const GroupLogState state = log.State(kGroup);
+    const ModelState expected = model_.Replay(model_.records.size());
+    const LogState state = log.State();
     EXPECT_EQ(state.promised, expected.promised);
     std::map<Slot, paxos::Ballot> unknown_bounds;
     for (const auto& vote : state.unknown_votes) unknown_bounds[vote.slot] = vote.bound;
     std::map<Slot, paxos::AcceptedValue> recovered;
-    const auto values = log.ReadAbove(kGroup, Slot());
+    const auto values = log.ReadAbove(Slot());
     EXPECT_TRUE(values.ok()) << values.status();
     for (const auto& value : *values) recovered[value.slot] = value;
 
@@ -131,7 +129,7 @@ class DamagedLogTest : public testing::Test {
   paxos::Ballot HighestVote(Slot slot) const {
     paxos::Ballot highest;
     for (const paxos::Record& record : model_.records) {
-      const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body);
+      const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record);
       if (accepted && accepted->slot == slot) highest = std::max(highest, accepted->ballot);
     }
     return highest;
@@ -139,9 +137,9 @@ class DamagedLogTest : public testing::Test {
 
   bool WasWritten(const paxos::AcceptedValue& value) const {
     for (const paxos::Record& record : model_.records) {
-      const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record.body);
+      const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record);
       if (accepted && accepted->slot == value.slot && accepted->ballot == value.ballot) return true;
-      const auto* learned = std::get_if<paxos::LearnedRecord>(&record.body);
+      const auto* learned = std::get_if<paxos::LearnedRecord>(&record);
       if (learned && learned->slot == value.slot && !value.ballot) return true;
     }
     return false;
@@ -153,34 +151,34 @@ class DamagedLogTest : public testing::Test {
     SCOPED_TRACE(label);
     LogModel model = model_;
     auto log = AcceptorLog::Open(&env, DamagedLogOptions()).value();
-    std::vector<paxos::Record> repairs = {Promise(1, 9)};
-    for (const auto& vote : log->State(kGroup).unknown_votes) {
+    std::vector<paxos::Record> repairs = {Promise(9)};
+    for (const auto& vote : log->State().unknown_votes) {
       const uint64_t slot = vote.slot.value();
-      repairs.push_back(slot % 2 ? Accepted(1, slot, 9, ValueOf(900 + slot))
-                                 : Learned(1, slot, ValueOf(900 + slot)));
+      repairs.push_back(slot % 2 ? Accepted(slot, 9, ValueOf(900 + slot))
+                                 : Learned(slot, ValueOf(900 + slot)));
     }
-    repairs.push_back(Repaired(1));
+    repairs.push_back(Repaired());
     ASSERT_TRUE(log->Append(repairs).ok());
     ASSERT_TRUE(log->Sync().ok());
     for (int restart = 0; restart < 2; ++restart) {
-      EXPECT_THAT(log->State(kGroup).unknown_votes, testing::IsEmpty());
-      EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot());
-      EXPECT_EQ(log->State(kGroup).promised, (paxos::Ballot{9, NodeId(1)}));
+      EXPECT_THAT(log->State().unknown_votes, testing::IsEmpty());
+      EXPECT_EQ(log->State().lost_through, paxos::Ballot());
+      EXPECT_EQ(log->State().promised, (paxos::Ballot{9, NodeId(1)}));
       for (uint64_t slot = 50; slot < 70; ++slot) {
-        ASSERT_TRUE(log->Append({{Accepted(1, slot, 9, ValueOf(slot, 900))}}).ok());
+        ASSERT_TRUE(log->Append({{Accepted(slot, 9, ValueOf(slot, 900))}}).ok());
         ASSERT_TRUE(log->Sync().ok());
       }
       log.reset();
       log = AcceptorLog::Open(&env, DamagedLogOptions()).value();
-      const auto values = log->ReadAbove(kGroup, Slot(49)).value();
+      const auto values = log->ReadAbove(Slot(49)).value();
       EXPECT_EQ(values.size(), 20);
     }
     // Truncating all slots frees the damaged segments and clears the damage report.
-    ASSERT_TRUE(log->TruncateThrough(kGroup, Slot(69)).ok());
+    ASSERT_TRUE(log->TruncateThrough(Slot(69)).ok());
     log.reset();
     log = AcceptorLog::Open(&env, DamagedLogOptions()).value();
     EXPECT_THAT(log->damage(), testing::IsEmpty());
-    EXPECT_EQ(log->State(kGroup).lost_through, paxos::Ballot());
+    EXPECT_EQ(log->State().lost_through, paxos::Ballot());
   }
 
   FaultEnv env_;

@@ -23,30 +23,29 @@ inline paxos::Value ValueOf(uint64_t number, size_t bytes = 20) {
   return paxos::Value::FromCommands({{{NodeId(1), number}, payload}});
 }
 
-inline paxos::Record Promise(uint64_t group, uint64_t round) {
-  return {GroupId(group), paxos::PromiseRecord{{round, NodeId(1)}}};
+inline paxos::Record Promise(uint64_t round) {
+  return paxos::PromiseRecord{{round, NodeId(1)}};
 }
 
-inline paxos::Record Accepted(uint64_t group, uint64_t slot, uint64_t round, paxos::Value value,
+inline paxos::Record Accepted(uint64_t slot, uint64_t round, paxos::Value value,
                               uint64_t chosen_through = 0) {
-  return {GroupId(group),
-          paxos::AcceptedRecord{
-              Slot(slot), {round, NodeId(1)}, std::move(value), Slot(chosen_through)}};
+  return paxos::AcceptedRecord{
+      Slot(slot), {round, NodeId(1)}, std::move(value), Slot(chosen_through)};
 }
 
-inline paxos::Record Learned(uint64_t group, uint64_t slot, paxos::Value value) {
-  return {GroupId(group), paxos::LearnedRecord{Slot(slot), std::move(value)}};
+inline paxos::Record Learned(uint64_t slot, paxos::Value value) {
+  return paxos::LearnedRecord{Slot(slot), std::move(value)};
 }
 
-inline paxos::Record MayVote(uint64_t group, std::map<NodeId, uint64_t> incarnations) {
-  return {GroupId(group), paxos::MayVoteRecord{std::move(incarnations)}};
+inline paxos::Record MayVote(std::map<NodeId, uint64_t> incarnations) {
+  return paxos::MayVoteRecord{std::move(incarnations)};
 }
 
-inline paxos::Record Repaired(uint64_t group) {
-  return {GroupId(group), paxos::RepairedRecord{}};
+inline paxos::Record Repaired() {
+  return paxos::RepairedRecord{};
 }
 
-struct ModelGroup {
+struct ModelState {
   paxos::Ballot promised;
   bool may_vote = false;
   std::map<NodeId, uint64_t> incarnations;
@@ -57,14 +56,13 @@ class LogModel {
  public:
   std::vector<paxos::Record> records;
 
-  // Returns the state of `group` after the first `count` records.
-  ModelGroup Replay(GroupId group, size_t count) const {
-    ModelGroup state;
+  // Returns the state after the first `count` records.
+  ModelState Replay(size_t count) const {
+    ModelState state;
     for (size_t i = 0; i < count; ++i) {
-      if (records[i].group != group) continue;
-      if (const auto* promise = std::get_if<paxos::PromiseRecord>(&records[i].body)) {
+      if (const auto* promise = std::get_if<paxos::PromiseRecord>(&records[i])) {
         state.promised = std::max(state.promised, promise->ballot);
-      } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&records[i].body)) {
+      } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&records[i])) {
         state.promised = std::max(state.promised, accepted->ballot);
         const auto existing = state.slots.find(accepted->slot);
         const bool is_learned = existing != state.slots.end() && !existing->second.ballot;
@@ -72,12 +70,12 @@ class LogModel {
             (existing != state.slots.end() && existing->second.ballot > accepted->ballot))
           continue;
         state.slots[accepted->slot] = {accepted->slot, accepted->ballot, accepted->value};
-      } else if (const auto* learned_record = std::get_if<paxos::LearnedRecord>(&records[i].body)) {
+      } else if (const auto* learned_record = std::get_if<paxos::LearnedRecord>(&records[i])) {
         state.slots[learned_record->slot] = {learned_record->slot, paxos::Ballot(),
                                              learned_record->value};
-      } else if (const auto* peers = std::get_if<paxos::PeerIncarnationsRecord>(&records[i].body)) {
+      } else if (const auto* peers = std::get_if<paxos::PeerIncarnationsRecord>(&records[i])) {
         state.incarnations = peers->incarnations;
-      } else if (const auto* may_vote = std::get_if<paxos::MayVoteRecord>(&records[i].body)) {
+      } else if (const auto* may_vote = std::get_if<paxos::MayVoteRecord>(&records[i])) {
         state.may_vote = true;
         state.incarnations = may_vote->incarnations;
       }
@@ -85,12 +83,12 @@ class LogModel {
     return state;
   }
 
-  // Returns whether the untruncated slots of `group` in `log` match the state after the first
-  // `count` records.
-  bool Matches(const AcceptorLog& log, GroupId group, size_t count) const {
-    const ModelGroup expected = Replay(group, count);
-    const Slot truncation_slot = log.State(group).truncated_through;
-    const auto values = log.ReadAbove(group, truncation_slot);
+  // Returns whether the untruncated slots in `log` match the state after the first `count`
+  // records.
+  bool Matches(const AcceptorLog& log, size_t count) const {
+    const ModelState expected = Replay(count);
+    const Slot truncation_slot = log.State().truncated_through;
+    const auto values = log.ReadAbove(truncation_slot);
     if (!values.ok()) return false;
     auto it = expected.slots.upper_bound(truncation_slot);
     for (const paxos::AcceptedValue& actual : *values) {
