@@ -1,0 +1,182 @@
+// Pins the stored bytes of a batch, a record identifier and the manifest, including their
+// checksums. Existing data directories contain these encodings, so a change to the expected bytes
+// requires a new format version (see docs/storage.md).
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <xxhash.h>
+
+#include <array>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/escaping.h"
+#include "absl/strings/str_cat.h"
+#include "services/storage/env.h"
+#include "services/storage/log/format/log_files.h"
+#include "services/storage/log/format/manifest.h"
+#include "services/storage/log/format/record_codec.h"
+#include "services/storage/sealed.h"
+#include "tests/support/process/temp_dir.h"
+
+namespace synod::storage {
+namespace {
+
+constexpr LogIdentity kPinnedLog{ClusterId(0xc1), NodeId(7)};
+constexpr SegmentIdentity kPinnedSegment{kPinnedLog.cluster, kPinnedLog.node, 3};
+constexpr uint64_t kPinnedSequence = 4;
+constexpr uint64_t kPinnedOrdinal = 6;
+
+constexpr absl::string_view kDescriptorHex =
+    "0100000000000000"                  // Kind.
+    "0100000000000000"                  // Group number.
+    "1100000000000000"                  // Slot.
+    "05000000000000000200000000000000"  // Ballot.
+    "1000000000000000"                  // Chosen-through hint.
+    "6010000018000000"                  // Offset and length of the value.
+    "2d50da4348d8800b";                 // Checksum of the value.
+
+// The same record as in kDescriptorHex, but for group 2.
+constexpr absl::string_view kOtherGroupDescriptorHex =
+    "0100000000000000020000000000000011000000000000000500000000000000"
+    "020000000000000010000000000000006010000018000000aeb56775d341f25d";
+
+// Returns a batch with one record, without its padding.
+std::string BatchHex(absl::string_view checksum, absl::string_view descriptor) {
+  return absl::StrCat(checksum,
+                      "53594e4201000000"   // Magic and number of records.
+                      "0400000000000000"   // Sequence number.
+                      "7800000000000000",  // Batch length and a zero field.
+                      descriptor, "010200000000000000090000000000000003000000616263");
+}
+
+std::string IdentifierHex(absl::string_view descriptor, absl::string_view checksum) {
+  return absl::StrCat(
+      "0400000000000000"   // Sequence number.
+      "0010000000000000",  // Offset of the batch.
+      descriptor, checksum);
+}
+
+EncodedBatch EncodePinnedBatch() {
+  const LogRecord record{{RecordKind::kAccepted, Slot(0x11), {5, NodeId(2)}},
+                         Slot(0x10),
+                         paxos::Value::FromCommands({{{NodeId(2), 9}, "abc"}})};
+  return EncodeBatch(kPinnedSegment, kSegmentHeaderBytes, kPinnedSequence, {record});
+}
+
+std::optional<BatchHeader> DecodeFirstBatch(absl::string_view hex) {
+  const std::string segment = std::string(kSegmentHeaderBytes, '\0') + absl::HexStringToBytes(hex);
+  return DecodeBatchHeader(kPinnedSegment, kSegmentHeaderBytes, segment);
+}
+
+TEST(RecordFormatTest, BatchEncodingIsStable) {
+  const std::string hex = BatchHex("5e4bd5adb31cd5de", kDescriptorHex);
+  const std::string padding(2 * kSectorBytes - hex.size(), '0');
+  const EncodedBatch batch = EncodePinnedBatch();
+  EXPECT_EQ(absl::BytesToHexString(batch.bytes), hex + padding);
+  const std::optional<BatchHeader> decoded = DecodeFirstBatch(hex);
+  ASSERT_TRUE(decoded.has_value());
+  EXPECT_EQ(decoded->records, batch.header.records);
+}
+
+TEST(RecordFormatTest, IdentifierEncodingIsStable) {
+  const std::string hex = IdentifierHex(kDescriptorHex, "53c44a00639f915e");
+  const RecordIdentifier identifier{kPinnedSequence, kSegmentHeaderBytes,
+                                    EncodePinnedBatch().header.records.front()};
+  EXPECT_EQ(absl::BytesToHexString(EncodeIdentifier(kPinnedSegment, kPinnedOrdinal, identifier)),
+            hex);
+  EXPECT_EQ(DecodeIdentifier(kPinnedSegment, kPinnedOrdinal, absl::HexStringToBytes(hex)),
+            identifier);
+}
+
+// The checksums in this test are valid.
+TEST(RecordFormatTest, TreatsOtherGroupNumberAsCorrupt) {
+  EXPECT_FALSE(DecodeFirstBatch(BatchHex("bff97ea588372704", kOtherGroupDescriptorHex)));
+  const std::string identifier =
+      absl::HexStringToBytes(IdentifierHex(kOtherGroupDescriptorHex, "b6c965640e163055"));
+  EXPECT_FALSE(DecodeIdentifier(kPinnedSegment, kPinnedOrdinal, identifier));
+}
+
+// The part of a manifest that precedes the acceptor entries.
+constexpr absl::string_view kManifestPrefixHex =
+    "0500000000000000"                           // Generation.
+    "5712000000000000"                           // Incarnation.
+    "0100000003000000000000000400000000000000"   // One segment.
+    "0100000006000000000000000800000000000000";  // One range of lost batches.
+
+constexpr absl::string_view kAcceptorHex =
+    "05000000000000000200000000000000"          // Promised ballot.
+    "1000000000000000"                          // Truncated-through slot.
+    "01"                                        // May-vote flag.
+    "0100000008000000000000001700000000000000"  // One peer incarnation.
+    "04000000000000000900000000000000"          // Lost-through ballot.
+    "01";                                       // Repaired flag.
+
+class ManifestFormatTest : public ::testing::Test {
+ protected:
+  static ManifestState PinnedState() {
+    ManifestState state;
+    state.incarnation = 0x1257;
+    state.segments.push_back({3, 4});
+    state.lost_batches.Add({6, 8});
+    state.acceptor = {.promised = {5, NodeId(2)},
+                      .truncated_through = Slot(0x10),
+                      .may_vote = true,
+                      .incarnations = {{NodeId(8), 0x17}},
+                      .lost_through = {4, NodeId(9)},
+                      .repaired = true};
+    return state;
+  }
+
+  // Writes the first copy with a valid checksum. `entries_hex` starts with the number of entries.
+  void WriteFirstCopy(absl::string_view entries_hex) {
+    const std::array<uint64_t, 3> location = {kPinnedLog.cluster.value(), kPinnedLog.node.value(),
+                                              0};
+    const std::string body = absl::HexStringToBytes(absl::StrCat(kManifestPrefixHex, entries_hex));
+    testing::WriteFile(path_,
+                       Seal("SYNODMN3", body, XXH3_64bits(location.data(), sizeof location)));
+  }
+
+  absl::StatusOr<std::unique_ptr<Manifest>> Open() {
+    return Manifest::Open(Env::Posix(), dir_.path(), kPinnedLog);
+  }
+
+  testing::TempDir dir_;
+  const std::string path_ = ManifestPath(dir_.path(), 'a');
+};
+
+TEST_F(ManifestFormatTest, EncodingIsStable) {
+  // Create() and Open() each write two copies, so Store() gives the first copy generation 5.
+  ASSERT_TRUE(Manifest::Create(Env::Posix(), dir_.path(), kPinnedLog, 0x1257).ok());
+  ASSERT_TRUE(Open().value()->Store(PinnedState()).ok());
+  const std::string hex = absl::StrCat("53594e4f444d4e3382000000",  // Magic and length.
+                                       kManifestPrefixHex,
+                                       "010000000100000000000000",  // One entry, for group 1.
+                                       kAcceptorHex, "68c455c0faff5b26");
+  EXPECT_EQ(absl::BytesToHexString(testing::ReadFile(path_).substr(0, hex.size() / 2)), hex);
+  EXPECT_EQ(Open().value()->state(), PinnedState());
+}
+
+TEST_F(ManifestFormatTest, ReadsManifestWithoutAcceptorEntry) {
+  WriteFirstCopy("00000000");
+  ManifestState expected = PinnedState();
+  expected.acceptor = {};
+  EXPECT_EQ(Open().value()->state(), expected);
+}
+
+TEST_F(ManifestFormatTest, RejectsOtherGroupNumberWithoutModifyingFile) {
+  WriteFirstCopy(absl::StrCat("02000000",                        // Two entries.
+                              "0100000000000000", kAcceptorHex,  // Group 1.
+                              "0200000000000000", kAcceptorHex));
+  const std::string contents = testing::ReadFile(path_);
+  const absl::Status status = Open().status();
+  EXPECT_TRUE(absl::IsFailedPrecondition(status)) << status;
+  EXPECT_THAT(std::string(status.message()),
+              ::testing::HasSubstr("manifest-a: unsupported Paxos group 2 (expected 1)"));
+  EXPECT_EQ(testing::ReadFile(path_), contents);
+}
+
+}  // namespace
+}  // namespace synod::storage
