@@ -45,7 +45,8 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
     ClientId client_id = client();
     client_id.principal = absl::HashOf(client_id.principal, user == nullptr ? "" : request_.name());
     SchedulePasswordHash(client_id, [this, hash = user == nullptr ? "" : user->password_hash] {
-      const bool password_matches = VerifyPassword(request_.password(), hash);
+      const bool password_matches =
+          VerifyPassword(request_.password(), hash, options().password_cost);
       WipePassword(request_.mutable_password());
       password_matches ? IssueToken(hash) : Fail(ToStatus(errors::kAuthFailed));
     });
@@ -204,10 +205,10 @@ class PasswordCall final : public UnaryCall<Request, Response> {
     if (!NeedsHash(this->request_)) {
       return finish(ProvidedHash(this->request_).value_or("") == stored_response->password_hash);
     }
-    this->SchedulePasswordHash(this->client(),
-                               [this, finish, hash = std::move(stored_response->password_hash)] {
-                                 finish(VerifyPassword(this->request_.password(), hash));
-                               });
+    auto verify = [this, finish, hash = std::move(stored_response->password_hash)] {
+      finish(VerifyPassword(this->request_.password(), hash, this->options().password_cost));
+    };
+    this->SchedulePasswordHash(this->client(), std::move(verify));
   }
 };
 

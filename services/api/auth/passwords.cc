@@ -6,16 +6,12 @@
 #include <memory>
 
 #include "absl/strings/match.h"
-#include "absl/strings/string_view.h"
 #include "common/base/check.h"
 
 namespace synod::api {
 namespace {
 
 constexpr size_t kMaxPasswordBytes = 72;
-
-// Cost and salt to use when there is no valid hash to compare against.
-constexpr char kDummyBcryptSetting[] = "$2b$10$abcdefghijklmnopqrstuu";
 
 // Returns the hash, or an empty string if `setting` is invalid.
 std::string Crypt(const std::string& password, const std::string& setting) {
@@ -24,6 +20,14 @@ std::string Crypt(const std::string& password, const std::string& setting) {
   std::string out = hash == nullptr || hash[0] != '$' ? "" : hash;
   OPENSSL_cleanse(scratch.get(), sizeof *scratch);
   return out;
+}
+
+// Returns a bcrypt setting with the given cost and a random salt.
+std::string NewBcryptSetting(int cost) {
+  char setting[CRYPT_GENSALT_OUTPUT_SIZE];
+  const auto rounds = static_cast<unsigned long>(cost);  // NOLINT(google-runtime-int): C API type
+  SYNOD_CHECK(crypt_gensalt_rn("$2b$", rounds, nullptr, 0, setting, sizeof setting) != nullptr);
+  return setting;
 }
 
 }  // namespace
@@ -36,23 +40,27 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost) 
   if (password.find('\0') != std::string::npos) {
     return absl::InvalidArgumentError("synod: password must not contain a NUL byte");
   }
-  char setting[CRYPT_GENSALT_OUTPUT_SIZE];
-  const auto rounds = static_cast<unsigned long>(cost);  // NOLINT(google-runtime-int): C API type
-  SYNOD_CHECK(crypt_gensalt_rn("$2b$", rounds, nullptr, 0, setting, sizeof setting) != nullptr);
-  std::string hash = Crypt(password, setting);
+  std::string hash = Crypt(password, NewBcryptSetting(cost));
   SYNOD_CHECK(!hash.empty());
   return hash;
 }
 
-bool VerifyPassword(const std::string& password, const std::string& hash) {
+std::string DummyPasswordHash(const std::string& password, int cost) {
+  return Crypt(password, NewBcryptSetting(cost));
+}
+
+bool VerifyPassword(const std::string& password, const std::string& hash, int dummy_cost) {
   // Accept only bcrypt. A client may set the hash directly, and some of libcrypt's other algorithms
   // can use unbounded memory.
-  const bool is_valid = absl::StartsWith(hash, "$2") && password.find('\0') == std::string::npos;
+  if (!absl::StartsWith(hash, "$2") || password.find('\0') != std::string::npos) {
+    DummyPasswordHash(password, dummy_cost);
+    return false;
+  }
   // Go's "2a" variant is equivalent to libcrypt's "2b".
-  std::string expected = is_valid ? hash : kDummyBcryptSetting;
-  if (absl::string_view(expected).substr(0, 4) == "$2a$") expected[2] = 'b';
+  std::string expected = hash;
+  if (absl::StartsWith(expected, "$2a$")) expected[2] = 'b';
   const std::string actual = Crypt(password, expected);
-  return is_valid && actual.size() == expected.size() &&
+  return actual.size() == expected.size() &&
          CRYPTO_memcmp(actual.data(), expected.data(), expected.size()) == 0;
 }
 

@@ -20,9 +20,14 @@ inline constexpr int kMaxPasswordCost = 31;
 // Hashes `password` with a random salt. Rejects passwords that bcrypt would truncate.
 absl::StatusOr<std::string> HashPassword(const std::string& password, int cost);
 
-// Returns whether `password` matches `hash`. For an empty hash (an unknown user), computes a dummy
-// hash at the default cost to mitigate timing attacks.
-bool VerifyPassword(const std::string& password, const std::string& hash);
+// Hashes `password` with a random salt, only to take as long as verifying it against a hash of the
+// same cost. Unlike HashPassword(), accepts any password.
+std::string DummyPasswordHash(const std::string& password, int cost);
+
+// Returns whether `password` matches `hash`. If `hash` is not a bcrypt hash (it is empty for an
+// unknown user), computes a dummy hash at `dummy_cost` and returns false. Pass the cost at which
+// passwords are stored, so that the response time does not reveal whether a user exists.
+bool VerifyPassword(const std::string& password, const std::string& hash, int dummy_cost);
 
 // Securely erases `password`.
 void WipePassword(std::string* password);

@@ -174,24 +174,31 @@ TEST_F(TokensTest, RejectsInvalidOptions) {
 
 TEST(PasswordsTest, OnlyBcryptHashesMatch) {
   // The MD5-crypt hash of "password".
-  EXPECT_FALSE(VerifyPassword("password", "$1$salt$qJH7.N4xYta3aEG/dfqo/0"));
+  EXPECT_FALSE(VerifyPassword("password", "$1$salt$qJH7.N4xYta3aEG/dfqo/0", kMinPasswordCost));
+}
+
+TEST(PasswordsTest, DummyHashHasConfiguredCost) {
+  EXPECT_THAT(DummyPasswordHash("pass", 4), ::testing::StartsWith("$2b$04$"));
+  EXPECT_THAT(DummyPasswordHash("pass", 6), ::testing::StartsWith("$2b$06$"));
+  // A password that cannot be stored must still be hashed, as it is for an existing user.
+  EXPECT_THAT(DummyPasswordHash(std::string(73, 'x'), 5), ::testing::StartsWith("$2b$05$"));
 }
 
 TEST(PasswordsTest, HashesAreCompatibleWithEtcd) {
   // From the tests of Go's bcrypt, which etcd uses.
-  EXPECT_TRUE(
-      VerifyPassword("allmine", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"));
-  EXPECT_FALSE(
-      VerifyPassword("allmin", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga"));
+  EXPECT_TRUE(VerifyPassword(
+      "allmine", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga", kMinPasswordCost));
+  EXPECT_FALSE(VerifyPassword(
+      "allmin", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga", kMinPasswordCost));
   const auto hash = HashPassword("pass", kMinPasswordCost);
   ASSERT_TRUE(hash.ok());
   EXPECT_THAT(*hash, ::testing::StartsWith("$2b$04$"));
   EXPECT_NE(*HashPassword("pass", kMinPasswordCost), *hash) << "the salt was reused";
-  EXPECT_TRUE(VerifyPassword("pass", *hash));
-  EXPECT_FALSE(VerifyPassword("", *hash));
-  EXPECT_FALSE(VerifyPassword("", ""));
-  EXPECT_FALSE(VerifyPassword("pass", "no hash"));
-  EXPECT_FALSE(VerifyPassword(std::string("pass\0word", 9), *hash))
+  EXPECT_TRUE(VerifyPassword("pass", *hash, kMinPasswordCost));
+  EXPECT_FALSE(VerifyPassword("", *hash, kMinPasswordCost));
+  EXPECT_FALSE(VerifyPassword("", "", kMinPasswordCost));
+  EXPECT_FALSE(VerifyPassword("pass", "no hash", kMinPasswordCost));
+  EXPECT_FALSE(VerifyPassword(std::string("pass\0word", 9), *hash, kMinPasswordCost))
       << "bcrypt would stop at the NUL byte";
   EXPECT_EQ(HashPassword(std::string(73, 'x'), kMinPasswordCost).status().message(),
             "bcrypt: password length exceeds 72 bytes");

@@ -200,7 +200,7 @@ TEST(AuthServiceTest, UserManagementRequiresRoot) {
             "2 bcrypt: password length exceeds 72 bytes");
   // Only the password hash is stored.
   const kv::User user = *env.harness.node.View()->auth().FindUser("v");
-  EXPECT_TRUE(VerifyPassword("one", user.password_hash));
+  EXPECT_TRUE(VerifyPassword("one", user.password_hash, kMinPasswordCost));
 
   Context context;
   context.AddMetadata("authorization", "Bearer " + root_token);
