@@ -4,13 +4,14 @@ synod_library(candidates SOURCES locks/candidates.cc DEPS synod::kv)
 # The client API: etcd's services, the cluster view, health checking and reflection.
 synod_library(api
   SOURCES
-    core/admitted_call.cc core/call.cc core/call_writes.cc client_server.cc etcd/cluster_service.cc core/error_table.cc
-    etcd/etcd_codec.cc etcd/kv_service.cc core/large_reads.cc etcd/lease_service.cc etcd/maintenance_service.cc core/read_gate.cc
-    reflection_service.cc etcd/snapshot_service.cc core/startup_gate.cc core/write_queue.cc core/write_scheduler.cc
-    auth/auth_service.cc auth/credentials.cc auth/passwords.cc auth/revocation_monitor.cc
-    auth/signing_key.cc auth/tokens.cc
-    locks/candidacy.cc locks/election_service.cc locks/lock_service.cc
-    locks/waiting_call.cc
+    client_server.cc reflection_service.cc
+    auth/credentials.cc auth/passwords.cc auth/revocation_monitor.cc auth/signing_key.cc
+    auth/tokens.cc
+    core/admitted_call.cc core/call.cc core/call_writes.cc core/error_table.cc core/large_reads.cc
+    core/read_gate.cc core/startup_gate.cc core/write_queue.cc core/write_scheduler.cc
+    etcd/auth_service.cc etcd/cluster_service.cc etcd/etcd_codec.cc etcd/kv_service.cc
+    etcd/lease_service.cc etcd/maintenance_service.cc etcd/snapshot_service.cc
+    locks/candidacy.cc locks/election_service.cc locks/lock_service.cc locks/waiting_call.cc
     status/health_service.cc status/status_feed.cc status/view_service.cc
     watch/change_waits.cc watch/watch_service.cc watch/watch_stream.cc
   DEPS synod::base synod::grpc_service synod::group synod::kv synod::protos synod::watch
