@@ -3,13 +3,12 @@
 #include <optional>
 
 #include "absl/strings/strip.h"
-#include "services/api/core/error_table.h"
 
 namespace synod::api {
 
-absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
-                                               const TokenProvider& tokens,
-                                               const kv::AuthStore& auth_store) {
+std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials,
+                                              const TokenProvider& tokens,
+                                              const kv::AuthStore& auth_store) {
   if (!auth_store.enabled()) return kv::Principal();
   absl::string_view token = credentials.token;
   if (token.data() == nullptr) token = credentials.authorization;
@@ -17,9 +16,7 @@ absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
     return kv::Principal{std::string(credentials.certificate_name), auth_store.revision()};
   }
   absl::ConsumePrefix(&token, "Bearer ");
-  std::optional<kv::Principal> principal = tokens.Authenticate(token, auth_store);
-  if (!principal) return ToStatus(errors::kInvalidAuthToken);
-  return *std::move(principal);
+  return tokens.Authenticate(token, auth_store);
 }
 
 bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& auth_store) {

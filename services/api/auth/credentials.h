@@ -5,10 +5,9 @@
 #define SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
 
 #include <cstdint>
+#include <optional>
 #include <string>
 
-#include "absl/status/status.h"
-#include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/api/auth/tokens.h"
 #include "services/kv/auth/auth_store.h"
@@ -27,11 +26,11 @@ struct Credentials {
 };
 
 // Returns the principal that `credentials` identify. The principal is empty if there are no
-// credentials or authentication is disabled. A token takes precedence over a certificate, and an
-// invalid token is an error.
-absl::StatusOr<kv::Principal> ResolvePrincipal(const Credentials& credentials,
-                                               const TokenProvider& tokens,
-                                               const kv::AuthStore& auth_store);
+// credentials or authentication is disabled. A token takes precedence over a certificate. Returns
+// nullopt if the token is invalid.
+std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials,
+                                              const TokenProvider& tokens,
+                                              const kv::AuthStore& auth_store);
 
 // Returns whether the user exists and has not changed its password since it authenticated.
 bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& auth_store);

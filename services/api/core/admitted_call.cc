@@ -133,7 +133,10 @@ void AdmittedCall::CheckCredentials(const kv::AuthStore& auth_store) {
 
 absl::StatusOr<kv::Principal> AdmittedCall::IdentifyCaller(const kv::AuthStore& auth_store) const {
   if (HasCurrentCredentials(principal_, auth_store)) return principal_;
-  return ResolvePrincipal(credentials(), *loop_environment_.server.tokens, auth_store);
+  std::optional<kv::Principal> principal =
+      ResolvePrincipal(credentials(), *loop_environment_.server.tokens, auth_store);
+  if (!principal.has_value()) return ToStatus(errors::kInvalidAuthToken);
+  return *std::move(principal);
 }
 
 absl::StatusOr<kv::Principal> AdmittedCall::Authenticate(const kv::AuthStore& auth_store) const {

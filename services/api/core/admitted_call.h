@@ -51,7 +51,7 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   // Ends a call that was not admitted. By default, sends `status` and then runs OnCancel().
   virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
 
-  // Returns the caller's principal according to `auth_store`, or an error from ResolvePrincipal().
+  // Returns the caller's principal according to `auth_store`, or an error for an invalid token.
   // An admitted call remains valid after its token expires.
   absl::StatusOr<kv::Principal> IdentifyCaller(const kv::AuthStore& auth_store) const;
 

@@ -93,9 +93,9 @@ const wire::View& ViewService::SelectView(const Views& views, const Stream& stre
   if (!auth_store.enabled()) return views.full;
   if (std::exchange(stream_state.checked_auth_version, VersionOf(auth_store)) !=
       VersionOf(auth_store)) {
-    const absl::StatusOr<kv::Principal> caller =
+    const std::optional<kv::Principal> caller =
         ResolvePrincipal(credentials, *environment_.tokens, auth_store);
-    stream_state.authenticated = caller.ok() && !caller->user.empty();
+    stream_state.authenticated = caller.has_value() && !caller->user.empty();
   }
   return stream_state.authenticated ? views.full : views.restricted;
 }

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <limits>
 #include <memory>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -204,15 +205,14 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRe
   if (request.start_revision() < 0) return reject(ToStatus(kv::Error::kCompacted).message());
   StreamState& state = streams_[stream.id()];
   const AuthVersion version = VersionOf(view->auth());
-  const absl::StatusOr<kv::Principal> principal =
-      !state.token_error.ok() && state.token_checked_version == version
-          ? absl::StatusOr<kv::Principal>(state.token_error)
-          : ResolvePrincipal(stream.credentials(), *environment_.tokens, view->auth());
-  state.token_error = principal.status();
-  state.token_checked_version = version;
+  std::optional<kv::Principal> principal;
+  if (state.token_rejected_at != version) {
+    principal = ResolvePrincipal(stream.credentials(), *environment_.tokens, view->auth());
+    state.token_rejected_at = principal.has_value() ? std::nullopt : std::optional(version);
+  }
   const absl::Status rejection =
-      principal.ok() ? AuthorizeWatch(*view, *principal, request.key(), request.range_end())
-                     : principal.status();
+      principal.has_value() ? AuthorizeWatch(*view, *principal, request.key(), request.range_end())
+                            : ToStatus(errors::kInvalidAuthToken);
   if (!rejection.ok()) return caught_up && reject(FormatAsGoRpcError(rejection));
   const watch::Hub::CreateResult create_result =
       hub_.Create(&stream, FromProto(request), current_revision);

@@ -19,6 +19,7 @@
 #include <list>
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -67,9 +68,9 @@ class WatchService final : private WatchStream::Owner {
     WatchStream* stream = nullptr;
     absl::Duration next_progress_time;  // On the backend's clock.
     kv::Principal principal{};  // The creator of the watchers; empty without authentication.
-    // Cached token error, which avoids verifying a rejected token's signature for each request.
-    absl::Status token_error{};
-    AuthVersion token_checked_version{};
+    // The auth version at which the stream's token was rejected, if it was. Avoids verifying the
+    // signature of a rejected token for each request.
+    std::optional<AuthVersion> token_rejected_at{};
     // Clients match responses to requests by order, so later requests are queued here while the
     // first one waits for a linearizable read.
     std::list<WatchStream::Request> backlog{};
