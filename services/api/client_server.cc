@@ -11,9 +11,10 @@
 #include "common/grpc/gateway/json_gateway.h"
 #include "common/grpc/service.h"
 #include "common/http/server/server.h"
-#include "services/api/core/call.h"
+#include "services/api/core/environment.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
+#include "services/api/locks/lock_services.h"
 #include "services/api/reflection_service.h"
 #include "services/api/status/health_service.h"
 #include "services/api/status/status_feed.h"
@@ -64,7 +65,7 @@ class LoopService final : public HttpService {
               JsonGateway* gateway, HealthService* health, ViewService* view, WatchService* watch)
       : read_gate_(call_environment.backend, loop),
         revocation_monitor_(call_environment.backend, loop),
-        environment_{call_environment, read_gate_, *watch, revocation_monitor_},
+        environment_{call_environment, read_gate_, revocation_monitor_},
         service_(&methods_, limits),
         gateway_(*gateway) {
     RegisterKvService(environment_, methods_);
@@ -72,8 +73,8 @@ class LoopService final : public HttpService {
     RegisterClusterService(environment_, methods_);
     RegisterMaintenanceService(environment_, methods_);
     RegisterAuthService(environment_, methods_);
-    RegisterLockService(environment_, methods_);
-    RegisterElectionService(environment_, methods_);
+    RegisterLockService(environment_, watch, methods_);
+    RegisterElectionService(environment_, watch, methods_);
     RegisterSnapshotMethod(environment_, methods_);
     watch->Register(environment_, methods_);
     view->Register(methods_);

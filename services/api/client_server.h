@@ -3,81 +3,16 @@
 #ifndef SYNOD_SERVICES_API_CLIENT_SERVER_H_
 #define SYNOD_SERVICES_API_CLIENT_SERVER_H_
 
-#include <cstddef>
 #include <cstdint>
 #include <memory>
-#include <string>
 #include <vector>
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "common/http/server/endpoints.h"
-#include "common/http/server/origin_policy.h"
-#include "common/log/logger.h"
-#include "common/tls/tls_context.h"
-#include "services/api/auth/passwords.h"
-#include "services/api/auth/tokens.h"
 #include "services/api/backend.h"
-#include "services/api/core/call_observer.h"
+#include "services/api/core/server_options.h"
 
 namespace synod::api {
-
-struct ClientServerOptions {
-  std::vector<std::string> listen;                // URLs or host:port. Port 0 picks a free port.
-  std::shared_ptr<TlsContext> tls;                // Used for https:// listen URLs.
-  std::shared_ptr<HttpEndpoints> http_endpoints;  // HTTP/1.1 endpoints served on the same ports.
-  AllowedHosts allowed_hosts;
-  AllowedOrigins allowed_origins;
-  size_t max_request_bytes = 1'572'864;
-  int max_txn_ops = 128;
-  int64_t min_lease_ttl_seconds = 2;                  // Shorter TTLs are rounded up.
-  uint32_t max_concurrent_streams = 1'000;            // Per connection.
-  size_t max_long_lived_calls = 128 << 10;            // Total limit on streams and lock waiters.
-  absl::Duration request_timeout = absl::Seconds(7);  // etcd: 5 s + 2 election timeouts
-
-  // The node reports NOT_SERVING after this long without contact with a quorum.
-  absl::Duration quorum_contact_timeout = absl::Seconds(3);
-
-  // The node reports NOT_SERVING after this long without a known leader. Shorter gaps are tolerated
-  // because calls wait during a leader change.
-  absl::Duration leaderless_timeout = absl::Seconds(1);
-
-  // The node reports NOT_SERVING if its log or state machine is stalled for this long, for example
-  // because the disk is hung or full.
-  absl::Duration stall_timeout = absl::Seconds(3);
-
-  // Watch streams are closed when quorum_contact_timeout or stall_timeout is exceeded, or when no
-  // leader has been known for longer than quorum_contact_timeout.
-
-  // Interval between watch progress notifications. Up to 10% of jitter is added.
-  absl::Duration watch_progress_interval = absl::Minutes(10);
-
-  // Scratch directory for sorting a backup while it is sent (see backup/sorted_records.h), and the
-  // amount of disk space to keep free. An empty `dir` disables backups.
-  struct {
-    std::string dir;
-    uint64_t reserve_bytes = 0;
-  } backups;
-
-  // Issues and verifies auth tokens. If null, simple tokens with the default TTL are used.
-  std::shared_ptr<const TokenProvider> tokens;
-  // If true, a client without a token is authenticated by the common name of its certificate.
-  bool cert_common_name_auth = false;
-  int password_cost = kDefaultPasswordCost;
-  // Number of threads for password hashing, which takes about 50 ms per password.
-  int password_threads = 1;
-
-  // Number of event loop threads that serve connections.
-  int serving_threads = 1;
-  // Number of threads for range reads.
-  int read_threads = 2;
-  // A range read that takes longer than this is restarted as a large read so that it does not block
-  // other reads.
-  absl::Duration max_small_read_duration = absl::Milliseconds(500);
-
-  CallObserver* observer = nullptr;  // Must outlive the server.
-  Logger* logger = nullptr;          // Reports misbehaving clients. Must outlive the server.
-};
 
 class ClientServer {
  public:

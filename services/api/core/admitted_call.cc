@@ -6,7 +6,6 @@
 
 #include "absl/hash/hash.h"
 #include "common/etcd/outcome.h"
-#include "services/api/core/call.h"
 #include "services/api/core/error_table.h"
 
 namespace synod::api {

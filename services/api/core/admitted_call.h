@@ -20,13 +20,12 @@
 #include "common/grpc/server_call.h"
 #include "services/api/auth/credentials.h"
 #include "services/api/auth/revocation_monitor.h"
+#include "services/api/core/environment.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/auth/access.h"
 #include "services/kv/state_machine.h"
 
 namespace synod::api {
-
-struct LoopEnvironment;
 
 // Returns whether a failed linearizable read means that no quorum is available. The member then
 // authorizes against its local state.

@@ -16,22 +16,6 @@
 namespace synod::api {
 namespace {
 
-// Queue limits of the thread pools.
-constexpr size_t kMaxQueuedReads = 16'384;
-constexpr size_t kMaxQueuedLargeReads = 1'024;
-constexpr size_t kMaxQueuedFullScans = 16;
-constexpr size_t kMaxQueuedPasswordHashes = 1'024;
-
-// Memory limits shared by all calls. A request is charged until its call completes, and a response
-// until it has been sent.
-constexpr size_t kRequestBudgetBytes = 128 << 20;
-constexpr size_t kResponseBudgetBytes = 192 << 20;
-constexpr size_t kResponseBytesPerClient = 32 << 20;
-
-// A connection may run two concurrent backups, and a principal may run three.
-constexpr size_t kMaxBackups = 4;
-constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
-
 // A tenth of the client's timeout, up to kMaxDeadlineMargin, is reserved for delivering the
 // response.
 constexpr int kDeadlineMarginDivisor = 10;
@@ -57,40 +41,6 @@ absl::Duration TimeoutWithMargin(absl::Duration timeout) {
 }
 
 }  // namespace
-
-CallEnvironment::CallEnvironment(ClientServerOptions server_options, Backend* node_backend)
-    : backend(node_backend),
-      options(std::move(server_options)),
-      request_budget(kRequestBudgetBytes),
-      response_budget(kResponseBudgetBytes),
-      stream_budget(options.max_long_lived_calls),
-      anonymous_stream_budget(options.max_long_lived_calls / 8),
-      backup_budget(kMaxBackups, kBackupReserves),
-      large_reads({.max_bytes_per_client = kResponseBytesPerClient,
-                   .max_reads_per_client = kMaxQueuedLargeReads,
-                   .max_reads = kMaxQueuedReads},
-                  &response_budget),
-      range_read_pool(options.read_threads, kMaxQueuedReads),
-      full_scan_pool(1, kMaxQueuedFullScans),
-      write_scheduler(backend),
-      password_pool(options.password_threads, kMaxQueuedPasswordHashes),
-      tokens(options.tokens != nullptr
-                 ? options.tokens
-                 : std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock)) {
-  const NodeStatus status = backend->Status();
-  cluster = status.cluster;
-  self = status.self;
-  name = status.name;
-}
-
-// The certificate of a forwarded request identifies the proxy, not the client, so it is ignored.
-std::string CallEnvironment::CertificateName(const GrpcCallArgs& args) const {
-  if (!options.cert_common_name_auth) return "";
-  for (const char* proxy_header : {etcd::kForwardedKey, "grpcgateway-accept"}) {
-    if (args.headers.Get(proxy_header).data() != nullptr) return "";
-  }
-  return (args.session != nullptr ? args.session : &args.connection->session())->PeerName();
-}
 
 Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
     : AdmittedCall(environment, method, args),
@@ -307,14 +257,6 @@ void Call::FailRead(kv::Error error) {
 
 void Call::Read(const kv::ReadView&) {
   SYNOD_CHECK(false) << MethodName(method_);
-}
-
-void FillHeader(const CallEnvironment& environment, kv::Revision revision,
-                etcdserverpb::ResponseHeader* header) {
-  header->set_cluster_id(environment.cluster.value());
-  header->set_member_id(environment.self.value());
-  header->set_revision(revision);
-  header->set_raft_term(environment.backend->ballot_round());
 }
 
 void Call::Complete(kv::Revision revision) {

@@ -23,77 +23,20 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "common/base/clock.h"
-#include "common/base/fair_pool.h"
 #include "common/base/memory_budget.h"
 #include "common/base/steady_wait.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
 #include "etcd/header.pb.h"
-#include "services/api/auth/revocation_monitor.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/backend.h"
-#include "services/api/client_server.h"
 #include "services/api/core/admitted_call.h"
 #include "services/api/core/call_observer.h"
-#include "services/api/core/large_reads.h"
-#include "services/api/core/read_gate.h"
-#include "services/api/core/startup_gate.h"
-#include "services/api/core/write_scheduler.h"
+#include "services/api/core/environment.h"
 #include "services/kv/auth/access.h"
 
 namespace synod::api {
-
-// State shared by all calls of a server. Must outlive the calls.
-struct CallEnvironment {
-  // `node_backend` must outlive this object.
-  CallEnvironment(ClientServerOptions server_options, Backend* node_backend);
-
-  // Returns the common name of the client certificate, or an empty string if the name must not be
-  // used for authentication.
-  std::string CertificateName(const GrpcCallArgs& args) const;
-
-  Backend* const backend;
-  const ClientServerOptions options;
-
-  // Immutable fields copied from the backend's status.
-  ClusterId cluster;
-  NodeId self;
-  std::string name;
-
-  StartupGate startup_gate;
-
-  // Declaration order matters: each member may depend on earlier ones.
-  MemoryBudget request_budget;
-  MemoryBudget response_budget;
-  MemoryBudget stream_budget;  // One unit for each long-lived call.
-  // Replaces `stream_budget` for callers that failed to authenticate.
-  MemoryBudget anonymous_stream_budget;
-  MemoryBudget backup_budget;  // One unit for each backup in progress.
-  LargeReadScheduler large_reads;
-  FairPool range_read_pool;
-  FairPool full_scan_pool;  // Reads of the entire store.
-  WriteScheduler write_scheduler;
-  FairPool password_pool;
-
-  const SystemClock clock;
-  const std::shared_ptr<const TokenProvider> tokens;
-};
-
-// Populates the header of an etcd response.
-void FillHeader(const CallEnvironment& environment, kv::Revision revision,
-                etcdserverpb::ResponseHeader* header);
-
-class WatchService;
-
-// State shared by the calls of one event loop.
-struct LoopEnvironment {
-  CallEnvironment& server;
-  ReadGate& read_gate;
-  WatchService& watch_service;
-  RevocationMonitor& revocation_monitor;
-};
 
 class Call : public AdmittedCall {
  public:
@@ -279,11 +222,14 @@ class UnaryCall : public Base {
   }
 };
 
-// Registers `CallType` as the handler for `method`. `environment` must outlive the calls.
-template <class CallType>
-void RegisterCall(const LoopEnvironment& environment, Method method, GrpcMethods& methods) {
-  methods[etcd::GetMethodInfo(method).path] = [&environment, method](const GrpcCallArgs& args) {
-    return std::make_unique<CallType>(environment, method, args);
+// Registers `CallType` as the handler for `method`. `dependencies` are passed to the constructor of
+// each call as its last arguments. `environment` and `dependencies` must outlive the calls.
+template <class CallType, class... Dependencies>
+void RegisterCall(const LoopEnvironment& environment, Method method, GrpcMethods& methods,
+                  Dependencies*... dependencies) {
+  methods[etcd::GetMethodInfo(method).path] = [&environment, method,
+                                               dependencies...](const GrpcCallArgs& args) {
+    return std::make_unique<CallType>(environment, method, args, dependencies...);
   };
 }
 

@@ -24,12 +24,6 @@ void RegisterAuthService(const LoopEnvironment& environment, GrpcMethods& method
 // Downgrade, which apply to the cluster.
 void RegisterMaintenanceService(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// Lock and Unlock.
-void RegisterLockService(const LoopEnvironment& environment, GrpcMethods& methods);
-
-// Campaign, Proclaim, Leader, Observe and Resign.
-void RegisterElectionService(const LoopEnvironment& environment, GrpcMethods& methods);
-
 // The Snapshot method of the Maintenance service (see services/backup).
 void RegisterSnapshotMethod(const LoopEnvironment& environment, GrpcMethods& methods);
 

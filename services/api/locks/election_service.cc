@@ -7,8 +7,8 @@
 #include "etcd/watch.pb.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_codec.h"
-#include "services/api/etcd/etcd_services.h"
 #include "services/api/locks/candidacy.h"
+#include "services/api/locks/lock_services.h"
 
 namespace synod::api {
 namespace {
@@ -195,12 +195,13 @@ class ObserveCall final
 
 }  // namespace
 
-void RegisterElectionService(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<CampaignCall>(environment, Method::kCampaign, methods);
-  RegisterCall<ProclaimCall>(environment, Method::kProclaim, methods);
-  RegisterCall<LeaderCall>(environment, Method::kLeader, methods);
-  RegisterCall<ObserveCall>(environment, Method::kObserve, methods);
-  RegisterCall<ResignCall>(environment, Method::kResign, methods);
+void RegisterElectionService(const LoopEnvironment& environment, WatchService* watch_service,
+                             GrpcMethods& methods) {
+  RegisterCall<CampaignCall>(environment, Method::kCampaign, methods, watch_service);
+  RegisterCall<ProclaimCall>(environment, Method::kProclaim, methods, watch_service);
+  RegisterCall<LeaderCall>(environment, Method::kLeader, methods, watch_service);
+  RegisterCall<ObserveCall>(environment, Method::kObserve, methods, watch_service);
+  RegisterCall<ResignCall>(environment, Method::kResign, methods, watch_service);
 }
 
 }  // namespace synod::api

@@ -2,8 +2,8 @@
 
 #include "etcd/lock.pb.h"
 #include "services/api/core/error_table.h"
-#include "services/api/etcd/etcd_services.h"
 #include "services/api/locks/candidacy.h"
+#include "services/api/locks/lock_services.h"
 #include "services/kv/command/validate.h"
 
 namespace synod::api {
@@ -43,9 +43,10 @@ class UnlockCall final
 
 }  // namespace
 
-void RegisterLockService(const LoopEnvironment& environment, GrpcMethods& methods) {
-  RegisterCall<LockCall>(environment, Method::kLock, methods);
-  RegisterCall<UnlockCall>(environment, Method::kUnlock, methods);
+void RegisterLockService(const LoopEnvironment& environment, WatchService* watch_service,
+                         GrpcMethods& methods) {
+  RegisterCall<LockCall>(environment, Method::kLock, methods, watch_service);
+  RegisterCall<UnlockCall>(environment, Method::kUnlock, methods, watch_service);
 }
 
 }  // namespace synod::api

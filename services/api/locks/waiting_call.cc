@@ -5,7 +5,6 @@
 #include "common/base/check.h"
 #include "common/etcd/outcome.h"
 #include "services/api/core/error_table.h"
-#include "services/api/watch/watch_service.h"
 
 namespace synod::api {
 

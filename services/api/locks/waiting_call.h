@@ -13,16 +13,19 @@
 #include "absl/status/status.h"
 #include "common/net/event_loop.h"
 #include "services/api/core/call.h"
+#include "services/api/watch/watch_service.h"
 #include "services/watch/watcher.h"
 
 namespace synod::api {
 
 class WaitingCall : public Call {
  public:
-  WaitingCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args)
+  // `watch_service` must outlive the call.
+  WaitingCall(const LoopEnvironment& environment, Method method, const GrpcCallArgs& args,
+              WatchService* watch_service)
       : Call(environment, method, args),
         loop_(args.connection->loop()),
-        watch_service_(environment.watch_service) {}
+        watch_service_(*watch_service) {}
 
  protected:
   // Called by Begin() once the metadata has been parsed.

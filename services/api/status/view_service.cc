@@ -5,8 +5,9 @@
 #include <optional>
 #include <utility>
 
+#include "absl/strings/str_cat.h"
 #include "common/http/server/server_connection.h"
-#include "services/api/core/call.h"
+#include "services/api/core/environment.h"
 #include "services/api/core/error_table.h"
 #include "services/peers/codec/member_codec.h"
 

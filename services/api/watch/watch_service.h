@@ -33,7 +33,7 @@
 #include "common/base/work_pool.h"
 #include "common/grpc/service.h"
 #include "etcd/watch.pb.h"
-#include "services/api/core/call.h"
+#include "services/api/core/environment.h"
 #include "services/api/watch/change_waits.h"
 #include "services/api/watch/watch_stream.h"
 #include "services/watch/hub.h"

@@ -1,0 +1,78 @@
+// The state that calls share: options, budgets, thread pools and the backend.
+//
+// Thread safety: a CallEnvironment may be used from any thread. The read gate and the revocation
+// monitor of a LoopEnvironment belong to its event loop.
+#ifndef SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
+#define SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
+
+#include <memory>
+#include <string>
+
+#include "common/base/clock.h"
+#include "common/base/fair_pool.h"
+#include "common/base/ids.h"
+#include "common/base/memory_budget.h"
+#include "common/grpc/server_call.h"
+#include "etcd/header.pb.h"
+#include "services/api/auth/revocation_monitor.h"
+#include "services/api/auth/tokens.h"
+#include "services/api/backend.h"
+#include "services/api/core/large_reads.h"
+#include "services/api/core/read_gate.h"
+#include "services/api/core/server_options.h"
+#include "services/api/core/startup_gate.h"
+#include "services/api/core/write_scheduler.h"
+#include "services/kv/types.h"
+
+namespace synod::api {
+
+// State shared by all calls of a server. Must outlive the calls.
+struct CallEnvironment {
+  // `node_backend` must outlive this object.
+  CallEnvironment(ClientServerOptions server_options, Backend* node_backend);
+
+  // Returns the common name of the client certificate, or an empty string if the name must not be
+  // used for authentication.
+  std::string CertificateName(const GrpcCallArgs& args) const;
+
+  Backend* const backend;
+  const ClientServerOptions options;
+
+  // Immutable fields copied from the backend's status.
+  ClusterId cluster;
+  NodeId self;
+  std::string name;
+
+  StartupGate startup_gate;
+
+  // Declaration order matters: each member may depend on earlier ones.
+  MemoryBudget request_budget;
+  MemoryBudget response_budget;
+  MemoryBudget stream_budget;  // One unit for each long-lived call.
+  // Replaces `stream_budget` for callers that failed to authenticate.
+  MemoryBudget anonymous_stream_budget;
+  MemoryBudget backup_budget;  // One unit for each backup in progress.
+  LargeReadScheduler large_reads;
+  FairPool range_read_pool;
+  FairPool full_scan_pool;  // Reads of the entire store.
+  WriteScheduler write_scheduler;
+  FairPool password_pool;
+
+  const SystemClock clock;
+  const std::shared_ptr<const TokenProvider> tokens;
+};
+
+// Populates the header of an etcd response.
+void FillHeader(const CallEnvironment& environment, kv::Revision revision,
+                etcdserverpb::ResponseHeader* header);
+
+// State shared by the calls of one event loop.
+struct LoopEnvironment {
+  CallEnvironment& server;
+  ReadGate& read_gate;
+  RevocationMonitor& revocation_monitor;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
