@@ -12,7 +12,7 @@
 
 #include "absl/status/status.h"
 #include "common/net/event_loop.h"
-#include "services/api/core/call.h"
+#include "services/api/core/call/call.h"
 #include "services/api/watch/watch_service.h"
 #include "services/watch/watcher.h"
 

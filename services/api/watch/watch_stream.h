@@ -22,7 +22,7 @@
 #include "common/etcd/metadata.h"
 #include "common/grpc/server_call.h"
 #include "etcd/watch.pb.h"
-#include "services/api/core/admitted_call.h"
+#include "services/api/core/call/admitted_call.h"
 #include "services/api/core/environment.h"
 #include "services/kv/read/changes.h"
 #include "services/watch/watcher.h"

@@ -170,7 +170,7 @@ class Node final : private group::Host {
   // Proposes a write. `done` runs once unless the process dies. Returns the command ID, or an empty
   // ID if the write is rejected immediately.
   paxos::CommandId Write(kv::Command command, WriteCallback done);
-  // Serves a read at `min_revision` or later (api/core/call.h).
+  // Serves a read at `min_revision` or later (api/core/call/call.h).
   void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done);
   // QueryLease() runs the query on this node if it is the leader, and otherwise forwards the query
   // to the known leader. `done` runs at most once.

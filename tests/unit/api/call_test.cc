@@ -1,6 +1,6 @@
 // Tests for behavior common to all unary calls: errors, deadlines, metadata, cancellation and
 // metrics.
-#include "services/api/core/call.h"
+#include "services/api/core/call/call.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "services/api/core/admitted_call.h"
+#include "services/api/core/call/admitted_call.h"
 
 #include <algorithm>
 #include <memory>

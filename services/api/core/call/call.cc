@@ -1,4 +1,4 @@
-#include "services/api/core/call.h"
+#include "services/api/core/call/call.h"
 
 #include <algorithm>
 #include <utility>

@@ -6,8 +6,8 @@
 // be stale, a member performs a linearizable read before it rejects a call.
 //
 // Thread safety: same as GrpcCall. The const methods may be called from any thread after admission.
-#ifndef SYNOD_SERVICES_API_CORE_ADMITTED_CALL_H_
-#define SYNOD_SERVICES_API_CORE_ADMITTED_CALL_H_
+#ifndef SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_
+#define SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_
 
 #include <optional>
 #include <string>
@@ -83,4 +83,4 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_ADMITTED_CALL_H_
+#endif  // SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_

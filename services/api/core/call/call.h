@@ -10,8 +10,8 @@
 //
 // Thread safety: used by one thread at a time. A call is handed off between the event loop, the
 // backend's completion pool and the read pools.
-#ifndef SYNOD_SERVICES_API_CORE_CALL_H_
-#define SYNOD_SERVICES_API_CORE_CALL_H_
+#ifndef SYNOD_SERVICES_API_CORE_CALL_CALL_H_
+#define SYNOD_SERVICES_API_CORE_CALL_CALL_H_
 
 #include <functional>
 #include <memory>
@@ -31,7 +31,7 @@
 #include "etcd/header.pb.h"
 #include "services/api/auth/tokens.h"
 #include "services/api/backend.h"
-#include "services/api/core/admitted_call.h"
+#include "services/api/core/call/admitted_call.h"
 #include "services/api/core/call_observer.h"
 #include "services/api/core/environment.h"
 #include "services/kv/auth/access.h"
@@ -235,4 +235,4 @@ void RegisterCall(const LoopEnvironment& environment, Method method, GrpcMethods
 
 }  // namespace synod::api
 
-#endif  // SYNOD_SERVICES_API_CORE_CALL_H_
+#endif  // SYNOD_SERVICES_API_CORE_CALL_CALL_H_

@@ -4,7 +4,7 @@
 #include "absl/hash/hash.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
-#include "services/api/core/call.h"
+#include "services/api/core/call/call.h"
 #include "services/api/core/error_table.h"
 #include "services/kv/command/apply_cost.h"
 #include "services/kv/command/validate.h"
