@@ -90,6 +90,8 @@ class GrpcCall : public Exchange, private Http2Stream {
  protected:
   // Returns a value of the request metadata, which is immutable.
   absl::string_view Metadata(absl::string_view name) const { return headers_.Get(name); }
+  // Returns all request metadata. The reference is stable, and the list is empty before OnStart().
+  const HeaderList& request_headers() const { return headers_; }
   // Returns the client's timeout, measured from the arrival of the call.
   absl::Duration timeout() const { return timeout_; }
   // Returns true if the client has disconnected or the server has aborted the call.

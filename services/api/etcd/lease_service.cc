@@ -257,7 +257,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::IsCancelled is_cancelled) const {
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     const absl::Status status =
-        Authorize(kv::RequiredAccessFor(kv::RenewLease{id}), *view, is_cancelled);
+        authorizer().Authorize(kv::RequiredAccessFor(kv::RenewLease{id}), *view, is_cancelled);
     if (!status.ok()) return status;
     const auto lease = view->FindLease(id);
     if (lease.error != kv::Error::kNone) return ToStatus(lease.error);

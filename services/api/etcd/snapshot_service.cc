@@ -64,8 +64,8 @@ class SnapshotCall final : public AdmittedCall {
   }
 
   absl::Status AuthorizeBackup(const kv::ReadView& view) const {
-    return Authorize(kv::RequiredAccessFor(kv::AdminAction()), view,
-                     [this] { return cancelled(); });
+    return authorizer().Authorize(kv::RequiredAccessFor(kv::AdminAction()), view,
+                                  [this] { return cancelled(); });
   }
 
   void OnAllSent() override {

@@ -207,7 +207,8 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRe
   const AuthVersion version = VersionOf(view->auth());
   std::optional<kv::Principal> principal;
   if (state.token_rejected_at != version) {
-    principal = ResolvePrincipal(stream.credentials(), *environment_.tokens, view->auth());
+    principal =
+        ResolvePrincipal(stream.authorizer().credentials(), *environment_.tokens, view->auth());
     state.token_rejected_at = principal.has_value() ? std::nullopt : std::optional(version);
   }
   const absl::Status rejection =

@@ -43,8 +43,9 @@ AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
                            const GrpcCallArgs& args)
     : GrpcCall(args),
       loop_environment_(environment),
-      etcd_method_(method),
-      certificate_name_(environment.server.CertificateName(args)) {}
+      method_(method),
+      authorizer_(&request_headers(), environment.server.CertificateName(args),
+                  environment.server.tokens.get()) {}
 
 AdmittedCall::~AdmittedCall() {
   if (stream_slot_.has_value()) loop_environment_.revocation_monitor.Remove(this);
@@ -57,20 +58,20 @@ void AdmittedCall::OnStart() {
 void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
   const CallEnvironment& server = loop_environment_.server;
   if (!server.startup_gate.is_open()) return AdmitWhileStarting(read_result);
-  if (IsPublic(etcd_method_)) return Accept(/*anonymous=*/true);
+  if (IsPublic(method_)) return Accept(/*anonymous=*/true);
   const std::shared_ptr<const kv::ReadView> view = server.backend->View();
   if (!view->auth().enabled()) return Accept(/*anonymous=*/false);
 
-  absl::StatusOr<kv::Principal> principal = Authenticate(view->auth());
+  absl::StatusOr<kv::Principal> principal = authorizer_.Authenticate(view->auth());
   if (principal.ok()) {
-    principal_ = *std::move(principal);
     ClientId user_client_id = client();
-    user_client_id.principal = absl::HashOf(absl::string_view("user"), principal_.user);
+    user_client_id.principal = absl::HashOf(absl::string_view("user"), principal->user);
     ChargeTo(user_client_id);
+    authorizer_.set_admitted_principal(*std::move(principal));
     return Accept(/*anonymous=*/false);
   }
   if (!read_result.has_value()) return RetryAfterRead(server.options.request_timeout);
-  if (!RequiresUser(etcd_method_)) return Accept(/*anonymous=*/true);
+  if (!RequiresUser(method_)) return Accept(/*anonymous=*/true);
   const bool is_definitive =
       *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
   if (is_definitive) return Reject(principal.status());
@@ -83,7 +84,7 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
 
 void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result) {
   CallEnvironment& server = loop_environment_.server;
-  const bool is_status = etcd_method_ == Method::kStatus;
+  const bool is_status = method_ == Method::kStatus;
   if (!read_result.has_value()) {
     constexpr absl::Duration kMaxStatusWait = absl::Milliseconds(200);
     return RetryAfterRead(is_status ? kMaxStatusWait : server.options.quorum_contact_timeout);
@@ -110,7 +111,7 @@ void AdmittedCall::RetryAfterRead(absl::Duration max_wait) {
 void AdmittedCall::Accept(bool anonymous) {
   anonymous_ = anonymous;
   if (anonymous) SetMaxMessageBytes(kMaxAnonymousMessageBytes);
-  if (IsLongLived(etcd_method_)) {
+  if (IsLongLived(method_)) {
     CallEnvironment& server = loop_environment_.server;
     stream_slot_.emplace(anonymous ? &server.anonymous_stream_budget : &server.stream_budget,
                          client());
@@ -121,36 +122,13 @@ void AdmittedCall::Accept(bool anonymous) {
 }
 
 void AdmittedCall::CheckCredentials(const kv::AuthStore& auth_store) {
-  if (!principal_.user.empty()) {
-    if (!HasCurrentCredentials(principal_, auth_store))
+  if (const kv::Principal& admitted = authorizer_.admitted_principal(); !admitted.user.empty()) {
+    if (!HasCurrentCredentials(admitted, auth_store))
       AbortWithStatus(ToStatus(errors::kInvalidAuthToken));
-  } else if (RequiresUser(etcd_method_)) {  // Authentication was enabled after admission.
-    if (const auto principal = Authenticate(auth_store); !principal.ok())
+  } else if (RequiresUser(method_)) {  // Authentication was enabled after admission.
+    if (const auto principal = authorizer_.Authenticate(auth_store); !principal.ok())
       AbortWithStatus(principal.status());
   }
-}
-
-absl::StatusOr<kv::Principal> AdmittedCall::IdentifyCaller(const kv::AuthStore& auth_store) const {
-  if (HasCurrentCredentials(principal_, auth_store)) return principal_;
-  std::optional<kv::Principal> principal =
-      ResolvePrincipal(credentials(), *loop_environment_.server.tokens, auth_store);
-  if (!principal.has_value()) return ToStatus(errors::kInvalidAuthToken);
-  return *std::move(principal);
-}
-
-absl::StatusOr<kv::Principal> AdmittedCall::Authenticate(const kv::AuthStore& auth_store) const {
-  absl::StatusOr<kv::Principal> principal = IdentifyCaller(auth_store);
-  if (principal.ok() && principal->user.empty()) return ToStatus(kv::Error::kUserEmpty);
-  return principal;
-}
-
-absl::Status AdmittedCall::Authorize(const kv::RequiredAccess& access, const kv::ReadView& view,
-                                     kv::IsCancelled is_cancelled) const {
-  if (!view.auth().enabled() || access.level == kv::RequiredAccess::Level::kPublic)
-    return absl::OkStatus();
-  const absl::StatusOr<kv::Principal> principal = IdentifyCaller(view.auth());
-  return principal.ok() ? ToStatus(view.Authorize(*principal, access, is_cancelled))
-                        : principal.status();
 }
 
 }  // namespace synod::api

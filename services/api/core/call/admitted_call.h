@@ -2,28 +2,25 @@
 // message is decompressed or parsed and before the method reserves any resources.
 //
 // Admission authenticates the caller and selects the resource share that the call is charged to.
-// Authorization depends on the request, so it is left to each method. Because the local state may
-// be stale, a member performs a linearizable read before it rejects a call.
+// Authorization depends on the request, so it is left to each method (see authorizer.h). Because
+// the local state may be stale, a member performs a linearizable read before it rejects a call.
 //
 // Thread safety: same as GrpcCall. The const methods may be called from any thread after admission.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_
 #define SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_
 
 #include <optional>
-#include <string>
 
 #include "absl/status/status.h"
-#include "absl/status/statusor.h"
+#include "absl/time/time.h"
 #include "common/base/memory_budget.h"
-#include "common/etcd/metadata.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/server_call.h"
-#include "services/api/auth/credentials.h"
 #include "services/api/auth/revocation_monitor.h"
+#include "services/api/core/call/authorizer.h"
 #include "services/api/core/environment.h"
 #include "services/group/requests/outcome.h"
-#include "services/kv/auth/access.h"
-#include "services/kv/state_machine.h"
+#include "services/kv/auth/auth_store.h"
 
 namespace synod::api {
 
@@ -37,9 +34,12 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   AdmittedCall(const LoopEnvironment& environment, etcd::Method method, const GrpcCallArgs& args);
   ~AdmittedCall() override;
 
-  Credentials credentials() const {
-    return {Metadata(etcd::kTokenKey), Metadata(etcd::kAuthorizationKey), certificate_name_};
-  }
+  etcd::Method method() const { return method_; }
+  CallEnvironment& environment() const { return loop_environment_.server; }
+  // Returns the read gate of the call's event loop.
+  ReadGate& read_gate() const { return loop_environment_.read_gate; }
+  const Authorizer& authorizer() const { return authorizer_; }
+  using GrpcCall::cancelled;
 
  protected:
   // Returns whether the call was admitted without authentication.
@@ -49,15 +49,6 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   virtual void OnAdmitted() {}
   // Ends a call that was not admitted. By default, sends `status` and then runs OnCancel().
   virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
-
-  // Returns the caller's principal according to `auth_store`, or an error for an invalid token.
-  // An admitted call remains valid after its token expires.
-  absl::StatusOr<kv::Principal> IdentifyCaller(const kv::AuthStore& auth_store) const;
-
-  // Returns OK if `view` grants `access` to the caller. Returns Cancelled if `is_cancelled` returns
-  // true.
-  absl::Status Authorize(const kv::RequiredAccess& access, const kv::ReadView& view,
-                         kv::IsCancelled is_cancelled) const;
 
  private:
   void OnStart() final;
@@ -70,13 +61,10 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
   void AdmitWhileStarting(std::optional<group::Failure> read_result);
   void RetryAfterRead(absl::Duration max_wait);
   void Accept(bool anonymous);
-  // Like IdentifyCaller(), but returns an error if the caller has no credentials.
-  absl::StatusOr<kv::Principal> Authenticate(const kv::AuthStore& auth_store) const;
 
   const LoopEnvironment& loop_environment_;
-  const etcd::Method etcd_method_;
-  const std::string certificate_name_;
-  kv::Principal principal_;                 // Empty unless admission authenticated the caller.
+  const etcd::Method method_;
+  Authorizer authorizer_;
   std::optional<MemoryShare> stream_slot_;  // Held by long-lived calls only.
   bool anonymous_ = false;
 };

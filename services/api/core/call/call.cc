@@ -196,7 +196,7 @@ void Call::ReadLatest() {
 bool Call::AuthorizeRead(const kv::ReadView& view) {
   if (!view.auth().enabled()) return true;
   const absl::Status rejection =
-      Authorize(RequiredAccess(), view, [this] { return IsReadCancelled(); });
+      authorizer().Authorize(RequiredAccess(), view, [this] { return IsReadCancelled(); });
   if (rejection.ok()) return true;
   if (absl::IsCancelled(rejection)) {
     FailRead(kv::Error::kCancelled);

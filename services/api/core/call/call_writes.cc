@@ -30,7 +30,7 @@ void Call::Propose(kv::Request request) {
 
 void Call::ReplayUnderNoSpaceAlarm(kv::Request request) {
   const std::shared_ptr<const kv::ReadView> view = backend().View();
-  absl::StatusOr<kv::Principal> principal = IdentifyCaller(view->auth());
+  absl::StatusOr<kv::Principal> principal = authorizer().Identify(view->auth());
   if (!principal.ok()) return Fail(principal.status());
   header_.principal = *std::move(principal);
   auto [error, result] = view->FindRetryResult({std::move(request), header_});
@@ -44,7 +44,7 @@ absl::Status Call::PrecheckWrite(const kv::Request& request) {
   kv::Error error = backend().CheckAdmission(request, header_);
   if (error != kv::Error::kUserEmpty) return ToStatus(error);
   const std::shared_ptr<const kv::ReadView> view = backend().View();
-  absl::StatusOr<kv::Principal> principal = IdentifyCaller(view->auth());
+  absl::StatusOr<kv::Principal> principal = authorizer().Identify(view->auth());
   if (!principal.ok()) return principal.status();
   header_.principal = *std::move(principal);
   error = backend().CheckAdmission(request, header_);
