@@ -9,7 +9,8 @@ synod_library(api
     auth/tokens.cc
     core/environment.cc core/error_table.cc core/large_reads.cc core/read_gate.cc
     core/startup_gate.cc core/write_queue.cc core/write_scheduler.cc
-    core/call/admitted_call.cc core/call/authorizer.cc core/call/call.cc core/call/call_writes.cc
+    core/call/admitted_call.cc core/call/authorizer.cc core/call/call.cc core/call/call_deadline.cc
+    core/call/scheduled_read.cc core/call/write_submitter.cc
     etcd/auth_service.cc etcd/cluster_service.cc etcd/etcd_codec.cc etcd/kv_service.cc
     etcd/lease_service.cc etcd/maintenance_service.cc etcd/snapshot_service.cc
     locks/candidacy.cc locks/election_service.cc locks/lock_service.cc locks/waiting_call.cc

@@ -1,3 +1,4 @@
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -7,6 +8,7 @@
 #include "absl/strings/escaping.h"
 #include "etcd/auth.pb.h"
 #include "services/api/auth/passwords.h"
+#include "services/api/core/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 
@@ -15,9 +17,28 @@ namespace {
 
 namespace pb = etcdserverpb;
 
+// Base class of the calls that hash or verify a password.
+class PasswordHashingCall : public Call {
+ public:
+  using Call::Call;
+
+ protected:
+  // Runs `work` on the password hashing pool. Fails the call if the pool's queue is full.
+  void SchedulePasswordHash(const ClientId& client_id, std::function<void()> work) {
+    // Skip abandoned calls so that they do not delay other calls.
+    const bool posted = environment().password_pool.Post(client_id, [this, work = std::move(work)] {
+      if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
+      if (backend().Now() >= Deadline()) return Fail(FailureToStatus(group::Failure::kTimeout));
+      work();
+    });
+    if (!posted) Fail(FailureToStatus(group::Failure::kOverloaded));
+  }
+};
+
 // --- Authenticate ------------------------------------------------------------------------------
 
-class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::AuthenticateResponse> {
+class AuthenticateCall final
+    : public UnaryCall<pb::AuthenticateRequest, pb::AuthenticateResponse, PasswordHashingCall> {
  public:
   using UnaryCall::UnaryCall;
 
@@ -27,6 +48,8 @@ class AuthenticateCall final : public UnaryCall<pb::AuthenticateRequest, pb::Aut
   }
 
  private:
+  const TokenProvider& tokens() const { return *environment().tokens; }
+
   void Read(const kv::ReadView& view) override {
     const kv::AuthStore& auth_store = view.auth();
     if (!auth_store.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
@@ -169,9 +192,9 @@ kv::AuthChange ToAuthChange(const pb::AuthUserChangePasswordRequest& request,
 
 // UserAdd and UserChangePassword. Authorizes the caller first because hashing is expensive.
 template <class Request, class Response>
-class PasswordCall final : public UnaryCall<Request, Response> {
+class PasswordCall final : public UnaryCall<Request, Response, PasswordHashingCall> {
  public:
-  using UnaryCall<Request, Response>::UnaryCall;
+  using UnaryCall<Request, Response, PasswordHashingCall>::UnaryCall;
   ~PasswordCall() override { WipePassword(this->request_.mutable_password()); }
 
   void Begin() override {

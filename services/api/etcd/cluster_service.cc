@@ -7,6 +7,7 @@
 
 #include "common/net/url.h"
 #include "etcd/cluster.pb.h"
+#include "services/api/core/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 

@@ -4,7 +4,7 @@
 #define SYNOD_SERVICES_API_ETCD_ETCD_SERVICES_H_
 
 #include "common/grpc/service.h"
-#include "services/api/core/call/call.h"
+#include "services/api/core/environment.h"
 
 namespace synod::api {
 

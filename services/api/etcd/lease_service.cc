@@ -10,8 +10,11 @@
 
 #include "common/base/random.h"
 #include "common/etcd/metadata.h"
+#include "common/grpc/message_reader.h"
 #include "common/grpc/slow_clients.h"
 #include "etcd/lease.pb.h"
+#include "services/api/core/call/admitted_call.h"
+#include "services/api/core/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 
@@ -60,7 +63,7 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
     // The lease still has keys, so propose the rest of the revocation. A retry with the same
     // request ID receives the stored result, which has the same grant ID. The follow-up proposal is
     // therefore idempotent and needs no request ID.
-    ScheduleProposal(kv::LeaseRevokeRequest{
+    ProposeFollowUp(kv::LeaseRevokeRequest{
         .id = revoke_response->id, .grant = revoke_response->grant, .large = true});
   }
 };

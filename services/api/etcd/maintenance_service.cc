@@ -9,6 +9,7 @@
 #include "absl/strings/str_split.h"
 #include "common/etcd/etcd_version.h"
 #include "etcd/maintenance.pb.h"
+#include "services/api/core/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 
@@ -35,7 +36,8 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
   // Served from local state even without a leader, so ParseMetadata() is skipped. Runs as a range
   // read because computing the database size inspects all files.
   void Begin() override {
-    is_starting() ? ReplyWhileStarting() : BeginRead(/*linearizable=*/false, ReadKind::kRange);
+    if (!environment().startup_gate.is_open()) return ReplyWhileStarting();
+    BeginRead(/*linearizable=*/false, ReadKind::kRange);
   }
 
  private:
@@ -161,7 +163,7 @@ class HashCall : public UnaryCall<Request, Response> {
 
   void Begin() final {
     if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
-    this->BeginRead(/*linearizable=*/false, Call::ReadKind::kFullScan);
+    this->BeginRead(/*linearizable=*/false, ReadKind::kFullScan);
   }
 
  private:

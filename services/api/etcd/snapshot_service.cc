@@ -3,6 +3,7 @@
 // A worker thread first copies the store. After that, each chunk is produced on a pool thread once
 // the previous chunk has been sent. A slow client therefore holds the disk space of the copy and
 // some memory, but no thread.
+#include <functional>
 #include <memory>
 #include <string>
 #include <utility>
@@ -12,7 +13,9 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
+#include "common/grpc/message_reader.h"
 #include "etcd/maintenance.pb.h"
+#include "services/api/core/call/admitted_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_services.h"
 #include "services/backup/backup_stream.h"

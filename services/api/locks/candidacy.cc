@@ -67,7 +67,7 @@ kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
 void CandidateCall::OnApplied(kv::Result result) {
   if (failure_.has_value()) return WaitingCall::Fail(*failure_);
   if (std::holds_alternative<kv::LeaseGrantResponse>(result.response)) {
-    return ScheduleProposal(BuildEnqueueTxn());
+    return ProposeFollowUp(BuildEnqueueTxn());
   }
   const auto& txn = std::get<kv::TxnResponse>(result.response);
   enqueue_revision_ = result.revision;
@@ -126,7 +126,7 @@ void CandidateCall::Withdraw() {
                            .number = predecessor_->create_revision});
   }
   txn.success.emplace_back(kv::DeleteRangeRequest{.key = key_});
-  ScheduleProposal(std::move(txn));
+  ProposeFollowUp(std::move(txn));
 }
 
 }  // namespace synod::api

@@ -5,6 +5,7 @@
 
 #include "etcd/election.pb.h"
 #include "etcd/watch.pb.h"
+#include "services/api/core/call/unary_call.h"
 #include "services/api/core/error_table.h"
 #include "services/api/etcd/etcd_codec.h"
 #include "services/api/locks/candidacy.h"
@@ -156,7 +157,7 @@ class ObserveCall final
   }
 
   void OnChanged(const std::string& events) override {
-    if (!AuthorizeRead(*backend().View())) return;
+    if (!CheckAccess(*backend().View())) return;
     etcdserverpb::WatchResponse changes;
     const bool has_events = changes.ParseFromString(events) && !changes.events().empty();
     must_reread_leader_ = !has_events;

@@ -1,0 +1,53 @@
+#include "services/api/core/call/call_deadline.h"
+
+#include <algorithm>
+
+#include "common/etcd/outcome.h"
+#include "services/api/core/error_table.h"
+
+namespace synod::api {
+namespace {
+
+// A tenth of the client's timeout, up to kMaxDeadlineMargin, is reserved for delivering the
+// response.
+constexpr int kDeadlineMarginDivisor = 10;
+constexpr absl::Duration kMaxDeadlineMargin = absl::Milliseconds(250);
+
+// Minimum client timeout for which a timed-out call is attributed to this node. Shorter timeouts
+// are attributed to the client, which could otherwise make a healthy node appear slow.
+constexpr absl::Duration kMinAttributableTimeout = absl::Milliseconds(800);
+
+// Returns the client's timeout minus the margin for delivering the response.
+absl::Duration TimeoutWithMargin(absl::Duration timeout) {
+  return timeout - std::min(timeout / kDeadlineMarginDivisor, kMaxDeadlineMargin);
+}
+
+}  // namespace
+
+CallDeadline::CallDeadline(const CallEnvironment* environment, absl::Duration client_timeout)
+    : environment_(*environment),
+      start_time_(environment->backend->Now()),
+      client_deadline_(start_time_ + TimeoutWithMargin(client_timeout)) {}
+
+void CallDeadline::Reset() {
+  start_time_ = environment_.backend->Now();
+  deadline_ = std::min(client_deadline_, start_time_ + environment_.options.request_timeout);
+}
+
+absl::Status CallDeadline::FailureToStatus(group::Failure failure) const {
+  const bool isolated =
+      failure == group::Failure::kTimeout && environment_.backend->Status().quorum_contact_age >
+                                                 environment_.options.quorum_contact_timeout;
+  if (isolated) {
+    return etcd::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), etcd::Reason::kIsolated,
+                             etcd::Execution::kUnknown);
+  }
+  const bool timed_out =
+      failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
+  if (timed_out && client_deadline_ - start_time_ < kMinAttributableTimeout) {
+    return etcd::WithOutcome(ToStatus(failure), etcd::Reason::kDeadline, etcd::Execution::kUnknown);
+  }
+  return ToStatus(failure);
+}
+
+}  // namespace synod::api

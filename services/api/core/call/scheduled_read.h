@@ -1,0 +1,71 @@
+// Decides on which thread the current read of a call runs, and for how long and with how large a
+// response. A read starts with tight limits, so that it cannot delay the reads of other clients. If
+// it exceeds them, it is restarted as a large read (see core/large_reads.h).
+//
+// Thread safety: used by one thread at a time.
+#ifndef SYNOD_SERVICES_API_CORE_CALL_SCHEDULED_READ_H_
+#define SYNOD_SERVICES_API_CORE_CALL_SCHEDULED_READ_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "services/api/core/call/admitted_call.h"
+#include "services/api/core/call/call_deadline.h"
+#include "services/kv/types.h"
+
+namespace synod::api {
+
+enum class ReadKind : uint8_t {
+  kNone,      // The call has no current read.
+  kPoint,     // Runs on the event loop.
+  kRange,     // Runs on a thread pool, which bounds the number of concurrent reads.
+  kLarge,     // A kPoint or kRange read that was restarted. Only one runs at a time.
+  kFullScan,  // Reads the entire store. Only one runs at a time.
+};
+
+class ScheduledRead {
+ public:
+  // `call` and `deadline` must outlive this object.
+  ScheduledRead(const AdmittedCall* call, const CallDeadline* deadline)
+      : call_(*call), deadline_(*deadline) {}
+
+  ReadKind kind() const { return kind_; }
+  void set_kind(ReadKind kind) { kind_ = kind; }
+  bool is_small() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kRange; }
+
+  // Queues `read` on the thread pool for kind(). Returns false and drops `read` if the client's
+  // share of the queue is full.
+  bool Post(std::function<void()> read);
+
+  // Starts the time limit of a small read. Must be called whenever the read begins to run.
+  void OnStarted() { start_time_ = Now(); }
+
+  // Returns the limit on the size of the response.
+  size_t max_response_bytes() const;
+
+  // Returns whether the client has disconnected or the read's deadline has expired. As in etcd, the
+  // server's request timeout does not apply to a read that has already started.
+  bool IsAbandoned() const;
+  // Returns whether the read must stop, because it is abandoned or too slow for a small read.
+  bool IsCancelled() const;
+
+  // Returns whether a read that failed with `error` must be restarted as kLarge.
+  bool ShouldRestartAsLarge(kv::Error error) const;
+  // Returns the status for the client of a read that failed with `error` and is not restarted.
+  absl::Status ErrorToStatus(kv::Error error) const;
+
+ private:
+  absl::Duration Now() const { return call_.environment().backend->Now(); }
+
+  const AdmittedCall& call_;
+  const CallDeadline& deadline_;
+  ReadKind kind_ = ReadKind::kNone;
+  absl::Duration start_time_;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CORE_CALL_SCHEDULED_READ_H_

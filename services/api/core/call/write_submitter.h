@@ -1,0 +1,85 @@
+// Submits the writes of one call: checks alarms and permissions against the local state, waits for
+// the write scheduler (core/write_scheduler.h), and proposes the command.
+//
+// The command carries the caller's principal, and the state machine authorizes the write when it is
+// applied (see kv/auth/access.h). The local checks only keep rejected writes out of the log.
+//
+// Thread safety: used by one thread at a time.
+#ifndef SYNOD_SERVICES_API_CORE_CALL_WRITE_SUBMITTER_H_
+#define SYNOD_SERVICES_API_CORE_CALL_WRITE_SUBMITTER_H_
+
+#include <utility>
+
+#include "absl/status/status.h"
+#include "absl/strings/string_view.h"
+#include "services/api/backend.h"
+#include "services/api/core/call/admitted_call.h"
+#include "services/api/core/call/call_deadline.h"
+#include "services/group/requests/outcome.h"
+#include "services/kv/command/command.h"
+#include "services/kv/types.h"
+
+namespace synod::api {
+
+class WriteSubmitter {
+ public:
+  // Receives the outcome of each write through exactly one of these methods, on any thread. Either
+  // method may destroy the submitter.
+  class Owner {
+   public:
+    virtual ~Owner() = default;
+    // The write has been applied locally without an error.
+    virtual void OnApplied(kv::Result result) = 0;
+    virtual void Fail(const absl::Status& status) = 0;
+  };
+
+  // The arguments must outlive this object.
+  WriteSubmitter(const AdmittedCall* call, const CallDeadline* deadline, Owner* owner)
+      : call_(*call), deadline_(*deadline), owner_(*owner) {}
+
+  // Sets the client-chosen ID that deduplicates the next write. `request_id.data()` is null if the
+  // client sent no ID. Returns InvalidArgument if the ID is malformed or too long.
+  absl::Status SetRequestId(absl::string_view request_id);
+
+  // Submits all later writes as this member, which exempts them from permission checks.
+  void ActAsMember() { header_.member = call_.environment().self; }
+
+  // Proposes `request`, unless an alarm blocks it or the caller lacks permission. Both are
+  // confirmed by a linearizable read before the write is rejected. Must be called on the event
+  // loop.
+  void Submit(kv::Request request);
+
+  // Like Submit(), but skips the alarm and permission checks. For follow-up writes of a call that
+  // already passed them. May be called from any thread.
+  void SubmitFollowUp(kv::Request request) { Schedule(std::move(request)); }
+
+  // Returns whether a write of this call has been applied.
+  bool has_written() const { return has_written_; }
+
+ private:
+  Backend& backend() const { return *call_.environment().backend; }
+
+  // Returns an error if the local state shows that the write would be rejected. Resolves the
+  // caller's principal if one is required.
+  absl::Status Precheck(const kv::Request& request);
+  // Repeats a failed Precheck() after a linearizable read.
+  void Recheck(kv::Request request);
+  // Handles a write that has a request ID while the NOSPACE alarm is active, without using the log.
+  // Responds with the stored result if the write was already applied, and with the alarm's error
+  // otherwise. Requires a preceding linearizable read.
+  void ReplayUnderNoSpaceAlarm(kv::Request request);
+  void Schedule(kv::Request request);
+  void Propose(kv::Request request, group::ProposeCallback done);
+  void OnOutcome(group::ProposeOutcome outcome);
+  void FailWith(group::Failure failure) { owner_.Fail(deadline_.FailureToStatus(failure)); }
+
+  const AdmittedCall& call_;
+  const CallDeadline& deadline_;
+  Owner& owner_;
+  kv::CommandHeader header_;
+  bool has_written_ = false;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_SERVICES_API_CORE_CALL_WRITE_SUBMITTER_H_
