@@ -190,7 +190,8 @@ kv::AuthChange ToAuthChange(const pb::AuthUserChangePasswordRequest& request,
   return kv::ChangePassword{request.name(), hash};
 }
 
-// UserAdd and UserChangePassword. Authorizes the caller first because hashing is expensive.
+// UserAdd and UserChangePassword. Authorizes the caller first because hashing is expensive. The
+// local state is sufficient for that, because the state machine authorizes the change again.
 template <class Request, class Response>
 class PasswordCall final : public UnaryCall<Request, Response, PasswordHashingCall> {
  public:
@@ -199,11 +200,11 @@ class PasswordCall final : public UnaryCall<Request, Response, PasswordHashingCa
 
   void Begin() override {
     if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
-    this->BeginRead(/*linearizable=*/false);
+    this->BeginAuthorization(/*linearizable=*/false);
   }
 
  private:
-  void Read(const kv::ReadView&) override {
+  void OnAuthorized() override {
     if (!NeedsHash(this->request_)) return ProposeWithHash(ProvidedHash(this->request_));
     this->SchedulePasswordHash(this->client(), [this] {
       const absl::StatusOr<std::string> hash =

@@ -76,11 +76,11 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
     if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
     change_ = ToMemberChange(this->request_);
     if (!change_) return this->Fail(ToStatus(errors::kMemberBadUrls));
-    this->BeginRead(/*linearizable=*/true);
+    this->BeginAuthorization(/*linearizable=*/true);
   }
 
  private:
-  void Read(const kv::ReadView&) override {
+  void OnAuthorized() override {
     this->backend().ChangeMembers(*std::move(change_), this->Deadline(),
                                   [this](group::MemberOutcome outcome) { OnChanged(outcome); });
   }

@@ -136,14 +136,14 @@ class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::Defragm
  public:
   using UnaryCall::UnaryCall;
 
-  void Begin() override { BeginRead(/*linearizable=*/true); }
+  void Begin() override { BeginAuthorization(/*linearizable=*/true); }
 
   // Also called on server shutdown, which waits for this call.
   void OnAbandon() override { cancel_->store(true); }
 
  private:
   // As in etcd, the response has no header.
-  void Read(const kv::ReadView&) override {
+  void OnAuthorized() override {
     backend().Defragment(cancel_, [this](const absl::Status& status) {
       if (status.ok()) return Complete(backend().View()->revision());
       Fail({status.code(), absl::StrCat("synod: ", status.message())});
@@ -209,12 +209,12 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
 
   void Begin() override {
     if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    BeginRead(/*linearizable=*/true);
+    BeginAuthorization(/*linearizable=*/true);
   }
 
  private:
   // As in etcd, the response is empty.
-  void Read(const kv::ReadView&) override {
+  void OnAuthorized() override {
     const NodeId transferee(request_.targetid());
     backend().MoveLeader(transferee, Deadline(), [this](TransferOutcome outcome) {
       switch (outcome) {
@@ -239,11 +239,11 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
 
   void Begin() override {
     if (const absl::Status status = ParseMetadata(); !status.ok()) return Fail(status);
-    BeginRead(/*linearizable=*/request_.action() != pb::DowngradeRequest::VALIDATE);
+    BeginAuthorization(/*linearizable=*/request_.action() != pb::DowngradeRequest::VALIDATE);
   }
 
  private:
-  void Read(const kv::ReadView& view) override {
+  void OnAuthorized() override {
     const bool is_cancel = request_.action() == pb::DowngradeRequest::CANCEL;
     const bool is_validate = request_.action() == pb::DowngradeRequest::VALIDATE;
     if (!is_cancel && !is_validate && request_.action() != pb::DowngradeRequest::ENABLE) {
@@ -257,7 +257,7 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
                                         "etcd cluster of the target version"));
     }
     response_.set_version(absl::StrCat(kEtcdMajor, ".", kEtcdMinor));
-    Reply(view.revision());
+    Reply(backend().View()->revision());
   }
 
   // etcd downgrades by one minor version at a time.

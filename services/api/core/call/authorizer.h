@@ -6,7 +6,7 @@
 //   - A write is authorized by the state machine when it is applied. The member checks the write in
 //     advance only to keep denied writes out of the log (write_submitter.h).
 //   - Any other change, such as a membership change or a lease renewal, is authorized after a
-//     linearizable read.
+//     linearizable read (see Call::BeginAuthorization()).
 //
 // Thread safety: the const methods may be called from any thread once the call has been admitted.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_AUTHORIZER_H_

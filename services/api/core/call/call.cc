@@ -77,7 +77,17 @@ void Call::DetachFromClient() {
 
 // --- Authorization and reads --------------------------------------------------------------------
 
+void Call::BeginAuthorization(bool linearizable) {
+  authorize_only_ = true;
+  AwaitView(linearizable, ReadKind::kPoint);
+}
+
 void Call::BeginRead(bool linearizable, ReadKind kind) {
+  authorize_only_ = false;
+  AwaitView(linearizable, kind);
+}
+
+void Call::AwaitView(bool linearizable, ReadKind kind) {
   read_.set_kind(kind);
   if (!linearizable && (min_revision_ == 0 || backend().View()->revision() >= min_revision_)) {
     return Dispatch();
@@ -110,7 +120,8 @@ void Call::RunWithLatestView() {
     return Fail(
         etcd::WithOutcome(revision_error, etcd::Reason::kRejected, etcd::Execution::kNotExecuted));
   }
-  if (CheckAccess(*view)) Read(*view);
+  if (!CheckAccess(*view)) return;
+  authorize_only_ ? OnAuthorized() : Read(*view);
 }
 
 bool Call::CheckAccess(const kv::ReadView& view) {
@@ -196,6 +207,10 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
 }
 
 // --- Hooks that a subclass must override if it starts the corresponding step --------------------
+
+void Call::OnAuthorized() {
+  SYNOD_CHECK(false) << MethodName(method());
+}
 
 void Call::Read(const kv::ReadView&) {
   SYNOD_CHECK(false) << MethodName(method());

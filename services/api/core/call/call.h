@@ -9,8 +9,9 @@
 //
 // A subclass validates the request in Begin() and then starts one of these steps:
 //
-//   BeginRead()   Authorizes the caller against a view and continues in Read().
-//   Propose()     Continues in OnApplied(). The state machine authorizes the caller.
+//   BeginRead()            Authorizes the caller against a view and continues in Read().
+//   Propose()              Continues in OnApplied(). The state machine authorizes the caller.
+//   BeginAuthorization()   Authorizes the caller and continues in OnAuthorized().
 //
 // If the client disconnects or the deadline expires, a read stops at its next step. A write
 // continues, and its response is discarded.
@@ -64,10 +65,17 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
 
   // --- Authorization ---
 
-  // Returns the permissions that the caller needs for Read(). The default is administrator access.
+  // Returns the permissions that the caller needs for Read() or OnAuthorized(). The default is
+  // administrator access.
   virtual kv::RequiredAccess RequiredAccess() const {
     return kv::RequiredAccessFor(kv::AdminAction());
   }
+
+  // Calls OnAuthorized() if the caller has RequiredAccess(), and fails the call otherwise. Obtains
+  // the view in the same way as BeginRead(). `linearizable` must be true if the call then makes a
+  // change that the state machine does not authorize, because the local state may be stale.
+  void BeginAuthorization(bool linearizable);
+  virtual void OnAuthorized();
 
   // Returns whether `view` grants RequiredAccess() to the caller. If not, fails the call or
   // restarts the current step with a newer view. For subclasses that send data outside of Read().
@@ -148,7 +156,9 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   void OnAllSent() final;
   bool AllowsSlowReader() const final { return response_memory_.charged_bytes() == 0; }
 
-  // Runs RunWithLatestView() on the thread for the kind of the current read.
+  // BeginRead() and BeginAuthorization() share these steps: wait until the view is recent enough,
+  // move to the thread for the kind of read, and authorize the caller against the latest view.
+  void AwaitView(bool linearizable, ReadKind kind);
   void Dispatch();
   void RunWithLatestView();
   // Authorizes again after a linearizable read. Without a quorum, fails the call with `denial`.
@@ -161,7 +171,8 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   WriteSubmitter writes_;
   MemoryShare response_memory_;
   kv::Revision min_revision_ = 0;
-  bool caught_up_ = false;  // The view reflects all writes acknowledged before the call.
+  bool authorize_only_ = false;  // The current step continues in OnAuthorized(), not in Read().
+  bool caught_up_ = false;       // The view reflects all writes acknowledged before the call.
   bool sending_chunk_ = false;
   bool request_received_ = false;
   bool begin_called_ = false;
