@@ -230,7 +230,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRe
                                  watch::Hub::kMaxWatcherBytes >> 20,
                                  " MiB) is exhausted; cancel watches or use another endpoint"));
   }
-  if (state.principal.user.empty()) state.principal = *principal;
+  if (state.creator.user.empty()) state.creator = *principal;
   response.set_watch_id(create_result.id);
   stream.SendResponse(current_revision, std::move(response));
   Wake();
@@ -244,14 +244,14 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
   if (std::exchange(checked_auth_version_, version) == version || !auth_store.enabled()) return;
   for (auto next = streams_.begin(); next != streams_.end();) {
     const StreamState& state = (next++)->second;
-    if (!state.principal.user.empty() && !HasCurrentCredentials(state.principal, auth_store)) {
+    if (!state.creator.user.empty() && !HasCurrentCredentials(state.creator, auth_store)) {
       End(*state.stream, ToStatus(errors::kInvalidAuthToken));
       continue;
     }
     for (const watch::Watcher* watcher : hub_.WatchersOf(*state.stream)) {
       const watch::WatchRequest& request = watcher->request;
       const absl::Status rejection =
-          AuthorizeWatch(view, state.principal, request.key, request.range_end);
+          AuthorizeWatch(view, state.creator, request.key, request.range_end);
       if (rejection.ok()) continue;
       pb::WatchResponse response;
       response.set_watch_id(request.id);

@@ -6,7 +6,12 @@
 //
 // When authentication is enabled, watchers are checked against the current permissions. Unlike in
 // etcd, a watcher is canceled when its permission is revoked. A stream is closed when its user is
-// deleted or the user's password changes.
+// deleted or the user's password changes. Two checks share this task:
+//   - The RevocationMonitor polls the principal that admitted the stream, as it does for every
+//     long-lived call. It also closes streams that have no watchers.
+//   - The watch thread checks the principal that created the watchers before it delivers events, so
+//     no event is sent between a revocation and the next poll. A stream that was admitted without
+//     authentication has only this principal.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_WATCH_WATCH_SERVICE_H_
@@ -67,7 +72,8 @@ class WatchService final : private WatchStream::Owner {
   struct StreamState {
     WatchStream* stream = nullptr;
     absl::Duration next_progress_time;  // On the backend's clock.
-    kv::Principal principal{};  // The creator of the watchers; empty without authentication.
+    // The principal that created the watchers. Empty without authentication.
+    kv::Principal creator{};
     // The auth version at which the stream's token was rejected, if it was. Avoids verifying the
     // signature of a rejected token for each request.
     std::optional<AuthVersion> token_rejected_at{};
@@ -95,7 +101,8 @@ class WatchService final : private WatchStream::Owner {
                         bool caught_up);
   bool TryCreateWatcher(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request,
                         bool caught_up);
-  // Cancels the watchers whose clients no longer have permission to read the watched keys.
+  // Ends the streams whose creator's credentials have been revoked, and cancels the watchers whose
+  // creator no longer has permission to read the watched keys.
   void RecheckPermissions(const kv::ReadView& view);
   void SendDueProgress();
   void EndAllOnIsolation();
