@@ -1,5 +1,5 @@
 synod_test_library(api_test_node
-  SOURCES support/test_node.cc
+  SOURCES support/range_hold.cc support/request_queue.cc support/test_node.cc
   DEPS synod::api synod::kv synod::memory_engine synod::stubs absl::synchronization)
 synod_test(error_table_test SOURCES error_table_test.cc DEPS synod::api)
 synod_test(etcd_codec_test SOURCES etcd_codec_test.cc DEPS synod::api)

@@ -1,93 +1,15 @@
-// This file is long because TestNode implements all of Backend, with fault injection for each call.
 #include "tests/unit/api/support/test_node.h"
 
-#include <algorithm>
 #include <utility>
 
-#include "absl/time/clock.h"
 #include "common/base/check.h"
 #include "services/kv/command/command.h"
-#include "services/kv/command/validate.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::api {
 
 // Header for internal commands, which skip permission checks.
 const kv::CommandHeader kInternalHeader{.member = NodeId(0xa2)};
-
-// A view that blocks range reads while HoldRanges(true) is in effect.
-class TestNode::HeldView final : public kv::ReadView {
- public:
-  HeldView(const TestNode& node, std::shared_ptr<const kv::ReadView> view)
-      : node_(node), view_(std::move(view)) {}
-
-  Slot applied() const override { return view_->applied(); }
-  kv::Revision revision() const override { return view_->revision(); }
-  kv::Revision compact_revision() const override { return view_->compact_revision(); }
-
-  kv::ReadResult<kv::RangeResponse> Range(const kv::RangeRequest& request, kv::ReadLimits limits,
-                                          kv::KeyValueSink sink) const override {
-    if (!kv::IsPointRead(request) && !node_.BlockWhileHeld(limits.is_cancelled))
-      return {kv::Error::kCancelled, {}};
-    return view_->Range(request, limits, sink);
-  }
-
-  kv::ReadResult<kv::TxnResponse> Txn(const kv::TxnRequest& request,
-                                      kv::ReadLimits limits) const override {
-    if (!kv::IsPointRead(request) && !node_.BlockWhileHeld(limits.is_cancelled))
-      return {kv::Error::kCancelled, {}};
-    return view_->Txn(request, limits);
-  }
-
-  kv::ReadResult<kv::HashResponse> Hash(kv::Revision revision,
-                                        kv::IsCancelled is_cancelled) const override {
-    if (!node_.BlockWhileHeld(is_cancelled)) return {kv::Error::kCancelled, {}};
-    return view_->Hash(revision, is_cancelled);
-  }
-
-  kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled) const override {
-    return node_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled)
-                                              : kv::Error::kCancelled;
-  }
-
-  kv::ReadResult<kv::ChangeCursor> Changes(const kv::ChangeCursor& from,
-                                           kv::ChangeReader& reader) const override {
-    return view_->Changes(from, reader);
-  }
-
-  kv::ReadResult<kv::AlarmResponse> Alarms(kv::AlarmType type) const override {
-    return view_->Alarms(type);
-  }
-
-  const kv::AuthStore& auth() const override { return view_->auth(); }
-
-  kv::Error Authorize(const kv::Principal& principal, const kv::RequiredAccess& access,
-                      kv::IsCancelled is_cancelled) const override {
-    return view_->Authorize(principal, access, is_cancelled);
-  }
-
-  kv::ReadResult<std::optional<kv::Result>> FindRetryResult(
-      const kv::Command& command) const override {
-    return view_->FindRetryResult(command);
-  }
-
-  kv::ReadResult<std::vector<kv::Lease>> Leases(int64_t after, size_t limit) const override {
-    return view_->Leases(after, limit);
-  }
-
-  kv::ReadResult<std::optional<kv::Lease>> FindLease(int64_t id) const override {
-    return view_->FindLease(id);
-  }
-
-  kv::ReadResult<std::vector<std::string>> KeysOfLease(int64_t id,
-                                                       kv::ReadLimits limits) const override {
-    return view_->KeysOfLease(id, limits);
-  }
-
- private:
-  const TestNode& node_;
-  const std::shared_ptr<const kv::ReadView> view_;
-};
 
 TestNode::TestNode()
     : engine_(storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value()) {
@@ -110,73 +32,6 @@ TestNode::TestNode()
     status_.db_size_quota_bytes = 8192;
     status_.load.requests_in_flight = 5;
   }
-  thread_ = std::thread([this] { Run(); });
-}
-
-TestNode::~TestNode() {
-  {
-    absl::MutexLock lock(&mutex_);
-    stopping_ = true;
-    wake_.SignalAll();
-  }
-  thread_.join();
-}
-
-void TestNode::FailWith(group::Failure failure) {
-  absl::MutexLock lock(&mutex_);
-  failure_ = failure;
-}
-
-void TestNode::Stall(bool stalled) {
-  absl::MutexLock lock(&mutex_);
-  stalled_ = stalled;
-  wake_.SignalAll();
-}
-
-bool TestNode::AwaitStalledRequests(size_t count) {
-  absl::MutexLock lock(&mutex_);
-  const auto reached = [&] { return stalled_ && work_queue_.size() >= count; };
-  return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
-}
-
-void TestNode::HoldRanges(bool held) {
-  absl::MutexLock lock(&mutex_);
-  ranges_held_ = held;
-}
-
-bool TestNode::AwaitHeldRanges(size_t count) {
-  absl::MutexLock lock(&mutex_);
-  const auto reached = [&] { return ranges_waiting_ >= count; };
-  return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
-}
-
-size_t TestNode::ranges_waiting() const {
-  absl::MutexLock lock(&mutex_);
-  return ranges_waiting_;
-}
-
-size_t TestNode::ranges_started() const {
-  absl::MutexLock lock(&mutex_);
-  return ranges_started_;
-}
-
-bool TestNode::BlockWhileHeld(kv::IsCancelled is_cancelled) const {
-  absl::MutexLock lock(&mutex_);
-  ++ranges_started_;
-  ++ranges_waiting_;
-  const auto released = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return !ranges_held_; };
-  bool cancelled = false;
-  while (!cancelled &&
-         !mutex_.AwaitWithTimeout(absl::Condition(&released), absl::Milliseconds(1))) {
-    cancelled = is_cancelled();
-  }
-  --ranges_waiting_;
-  return !cancelled;
-}
-
-absl::Duration TestNode::last_deadline() const {
-  absl::MutexLock lock(&mutex_);
-  return last_deadline_;
 }
 
 void TestNode::UpdateStatus(const std::function<void()>& change) {
@@ -232,11 +87,6 @@ NodeId TestNode::last_transferee() const {
 kv::CommandHeader TestNode::last_header() const {
   absl::MutexLock lock(&mutex_);
   return last_header_;
-}
-
-absl::Duration TestNode::last_timeout() const {
-  absl::MutexLock lock(&mutex_);
-  return last_timeout_;
 }
 
 absl::Duration TestNode::last_proposal_timeout() const {
@@ -337,39 +187,8 @@ void TestNode::MoveLeader(NodeId transferee, absl::Duration deadline, TransferCa
   Enqueue(deadline, [outcome, done = std::move(done)](group::Failure) { done(outcome); });
 }
 
-void TestNode::Enqueue(absl::Duration deadline, Work work) {
-  absl::MutexLock lock(&mutex_);
-  last_timeout_ = deadline - Now();
-  last_deadline_ = std::max(last_deadline_, deadline);
-  work_queue_.emplace(deadline, std::move(work));
-  wake_.SignalAll();
-}
-
-void TestNode::Run() {
-  while (true) {
-    Work work;
-    group::Failure failure = group::Failure::kNone;
-    {
-      absl::MutexLock lock(&mutex_);
-      while (work_queue_.empty() ||
-             (stalled_ && !stopping_ && work_queue_.begin()->first > Now())) {
-        if (work_queue_.empty() && stopping_) return;
-        const absl::Duration wait =
-            work_queue_.empty() ? absl::InfiniteDuration() : work_queue_.begin()->first - Now();
-        wake_.WaitWithTimeout(&mutex_, wait);
-      }
-      failure = stopping_  ? group::Failure::kStopped
-                : stalled_ ? group::Failure::kTimeout
-                           : failure_;
-      work = std::move(work_queue_.begin()->second);
-      work_queue_.erase(work_queue_.begin());
-    }
-    work(failure);
-  }
-}
-
 std::shared_ptr<const kv::ReadView> TestNode::View() const {
-  return std::make_shared<HeldView>(*this, machine_->View());
+  return range_hold_.Wrap(machine_->View());
 }
 
 kv::Error TestNode::CheckAdmission(const kv::Request& request,

@@ -4,10 +4,10 @@
 #define SYNOD_TESTS_UNIT_API_SUPPORT_TEST_NODE_H_
 
 #include <atomic>
-#include <map>
+#include <functional>
 #include <memory>
 #include <optional>
-#include <thread>
+#include <utility>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
@@ -16,21 +16,19 @@
 #include "services/api/backend.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/engine/engine.h"
+#include "tests/unit/api/support/range_hold.h"
+#include "tests/unit/api/support/request_queue.h"
 
 namespace synod::api {
 
 class TestNode final : public Backend {
  public:
   TestNode();
-  ~TestNode() override;
 
-  // Makes all subsequent requests fail with `failure`. Pass kNone to restore normal operation.
-  void FailWith(group::Failure failure);
-
-  // Holds all requests until Stall(false) is called. A request that reaches its deadline first
-  // fails with kTimeout.
-  void Stall(bool stalled);
-  bool AwaitStalledRequests(size_t count);
+  // These inject faults into the asynchronous requests (see request_queue.h).
+  void FailWith(group::Failure failure) { requests_.FailWith(failure); }
+  void Stall(bool stalled) { requests_.Stall(stalled); }
+  bool AwaitStalledRequests(size_t count) { return requests_.AwaitStalledRequests(count); }
 
   void SetLeader(NodeId leader);
   void SetQuorumContactAge(absl::Duration age);
@@ -40,15 +38,14 @@ class TestNode final : public Backend {
   // Defers `request` until the next AwaitReadable() or Propose() call. Simulates a lagging member.
   void ApplyOnNextSync(const kv::Request& request);
 
-  // While `held` is true, range reads behave like long scans and block until they are canceled or
-  // released. Point reads are not affected.
-  void HoldRanges(bool held);
-  bool AwaitHeldRanges(size_t count);
-  size_t ranges_started() const;
-  size_t ranges_waiting() const;  // Number of range reads currently held.
+  // These make range reads block like long scans (see range_hold.h).
+  void HoldRanges(bool held) { range_hold_.Hold(held); }
+  bool AwaitHeldRanges(size_t count) { return range_hold_.AwaitWaiting(count); }
+  size_t ranges_started() const { return range_hold_.started(); }
+  size_t ranges_waiting() const { return range_hold_.waiting(); }
 
   // Returns the latest deadline of any request so far.
-  absl::Duration last_deadline() const;
+  absl::Duration last_deadline() const { return requests_.last_deadline(); }
 
   // Advances the node's clock by `duration`.
   void Advance(absl::Duration duration) { clock_offset_ms_ += absl::ToInt64Milliseconds(duration); }
@@ -64,7 +61,7 @@ class TestNode final : public Backend {
   kv::CommandHeader last_header() const;
 
   // Return the timeout of the last request and of the last proposal.
-  absl::Duration last_timeout() const;
+  absl::Duration last_timeout() const { return requests_.last_timeout(); }
   absl::Duration last_proposal_timeout() const;
 
   // Sets the result of Defragment().
@@ -102,14 +99,9 @@ class TestNode final : public Backend {
   }
 
  private:
-  class HeldView;
-
-  // A queued operation. Its argument is the injected failure, or kNone.
-  using Work = std::function<void(group::Failure)>;
-
-  void Enqueue(absl::Duration deadline, Work work);
-  bool BlockWhileHeld(kv::IsCancelled is_cancelled) const;  // Returns false if canceled.
-  void Run();
+  void Enqueue(absl::Duration deadline, RequestQueue::Work work) {
+    requests_.Enqueue(deadline, std::move(work));
+  }
   void UpdateStatus(const std::function<void()>& change);
   void ApplyDeferred();  // Applies the request passed to ApplyOnNextSync(), if any.
   kv::Result ApplyNext(const kv::Command& command);
@@ -121,31 +113,24 @@ class TestNode final : public Backend {
   std::unique_ptr<kv::StateMachine> machine_;
   absl::Mutex apply_mutex_;
   Hook on_new_state_;
+  mutable RangeHold range_hold_;
 
   mutable absl::Mutex mutex_;
-  absl::CondVar wake_;
-  std::multimap<absl::Duration, Work> work_queue_ ABSL_GUARDED_BY(mutex_);  // Keyed by deadline.
-  group::Failure failure_ ABSL_GUARDED_BY(mutex_) = group::Failure::kNone;
   absl::Status defragment_status_ ABSL_GUARDED_BY(mutex_);
   // Cancellation flag of the last Defragment() call.
   std::shared_ptr<std::atomic<bool>> defragment_cancel_flag_ ABSL_GUARDED_BY(mutex_);
-  bool stalled_ ABSL_GUARDED_BY(mutex_) = false;
-  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   kv::CommandHeader last_header_ ABSL_GUARDED_BY(mutex_);
   std::optional<kv::Request> deferred_request_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_timeout_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_proposal_timeout_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_deadline_ ABSL_GUARDED_BY(mutex_);
-  bool ranges_held_ ABSL_GUARDED_BY(mutex_) = false;
-  mutable size_t ranges_waiting_ ABSL_GUARDED_BY(mutex_) = 0;
-  mutable size_t ranges_started_ ABSL_GUARDED_BY(mutex_) = 0;
   NodeStatus status_ ABSL_GUARDED_BY(mutex_);
   group::MemberOutcome member_outcome_ ABSL_GUARDED_BY(mutex_);
   TransferOutcome transfer_outcome_ ABSL_GUARDED_BY(mutex_) = TransferOutcome::kDone;
   group::MemberChange last_change_ ABSL_GUARDED_BY(mutex_);
   NodeId last_transferee_ ABSL_GUARDED_BY(mutex_);
   std::function<void()> on_change_ ABSL_GUARDED_BY(mutex_);
-  std::thread thread_;
+
+  // Declared last, because its destructor completes requests that use the other members.
+  RequestQueue requests_{[this] { return Now(); }};
 };
 
 }  // namespace synod::api

@@ -1,0 +1,128 @@
+#include "tests/unit/api/support/range_hold.h"
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "services/kv/command/command.h"
+#include "services/kv/command/validate.h"
+
+namespace synod::api {
+
+// A view that blocks range reads while Hold(true) is in effect.
+class RangeHold::HeldView final : public kv::ReadView {
+ public:
+  HeldView(RangeHold& hold, std::shared_ptr<const kv::ReadView> view)
+      : hold_(hold), view_(std::move(view)) {}
+
+  Slot applied() const override { return view_->applied(); }
+  kv::Revision revision() const override { return view_->revision(); }
+  kv::Revision compact_revision() const override { return view_->compact_revision(); }
+
+  kv::ReadResult<kv::RangeResponse> Range(const kv::RangeRequest& request, kv::ReadLimits limits,
+                                          kv::KeyValueSink sink) const override {
+    if (!kv::IsPointRead(request) && !hold_.BlockWhileHeld(limits.is_cancelled))
+      return {kv::Error::kCancelled, {}};
+    return view_->Range(request, limits, sink);
+  }
+
+  kv::ReadResult<kv::TxnResponse> Txn(const kv::TxnRequest& request,
+                                      kv::ReadLimits limits) const override {
+    if (!kv::IsPointRead(request) && !hold_.BlockWhileHeld(limits.is_cancelled))
+      return {kv::Error::kCancelled, {}};
+    return view_->Txn(request, limits);
+  }
+
+  kv::ReadResult<kv::HashResponse> Hash(kv::Revision revision,
+                                        kv::IsCancelled is_cancelled) const override {
+    if (!hold_.BlockWhileHeld(is_cancelled)) return {kv::Error::kCancelled, {}};
+    return view_->Hash(revision, is_cancelled);
+  }
+
+  kv::Error Walk(KeyValueVisitor visit, kv::IsCancelled is_cancelled) const override {
+    return hold_.BlockWhileHeld(is_cancelled) ? view_->Walk(visit, is_cancelled)
+                                              : kv::Error::kCancelled;
+  }
+
+  kv::ReadResult<kv::ChangeCursor> Changes(const kv::ChangeCursor& from,
+                                           kv::ChangeReader& reader) const override {
+    return view_->Changes(from, reader);
+  }
+
+  kv::ReadResult<kv::AlarmResponse> Alarms(kv::AlarmType type) const override {
+    return view_->Alarms(type);
+  }
+
+  const kv::AuthStore& auth() const override { return view_->auth(); }
+
+  kv::Error Authorize(const kv::Principal& principal, const kv::RequiredAccess& access,
+                      kv::IsCancelled is_cancelled) const override {
+    return view_->Authorize(principal, access, is_cancelled);
+  }
+
+  kv::ReadResult<std::optional<kv::Result>> FindRetryResult(
+      const kv::Command& command) const override {
+    return view_->FindRetryResult(command);
+  }
+
+  kv::ReadResult<std::vector<kv::Lease>> Leases(int64_t after, size_t limit) const override {
+    return view_->Leases(after, limit);
+  }
+
+  kv::ReadResult<std::optional<kv::Lease>> FindLease(int64_t id) const override {
+    return view_->FindLease(id);
+  }
+
+  kv::ReadResult<std::vector<std::string>> KeysOfLease(int64_t id,
+                                                       kv::ReadLimits limits) const override {
+    return view_->KeysOfLease(id, limits);
+  }
+
+ private:
+  RangeHold& hold_;
+  const std::shared_ptr<const kv::ReadView> view_;
+};
+
+std::shared_ptr<const kv::ReadView> RangeHold::Wrap(std::shared_ptr<const kv::ReadView> view) {
+  return std::make_shared<HeldView>(*this, std::move(view));
+}
+
+void RangeHold::Hold(bool held) {
+  absl::MutexLock lock(&mutex_);
+  held_ = held;
+}
+
+bool RangeHold::AwaitWaiting(size_t count) {
+  absl::MutexLock lock(&mutex_);
+  const auto reached = [&] { return waiting_ >= count; };
+  return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
+}
+
+size_t RangeHold::waiting() const {
+  absl::MutexLock lock(&mutex_);
+  return waiting_;
+}
+
+size_t RangeHold::started() const {
+  absl::MutexLock lock(&mutex_);
+  return started_;
+}
+
+bool RangeHold::BlockWhileHeld(kv::IsCancelled is_cancelled) {
+  absl::MutexLock lock(&mutex_);
+  ++started_;
+  ++waiting_;
+  const auto released = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return !held_; };
+  bool cancelled = false;
+  while (!cancelled &&
+         !mutex_.AwaitWithTimeout(absl::Condition(&released), absl::Milliseconds(1))) {
+    cancelled = is_cancelled();
+  }
+  --waiting_;
+  return !cancelled;
+}
+
+}  // namespace synod::api

@@ -1,0 +1,64 @@
+// Completes the asynchronous requests of a TestNode on a dedicated thread, in the order of their
+// deadlines, and injects failures and stalls.
+//
+// Thread safety: all methods may be called from any thread.
+#ifndef SYNOD_TESTS_UNIT_API_SUPPORT_REQUEST_QUEUE_H_
+#define SYNOD_TESTS_UNIT_API_SUPPORT_REQUEST_QUEUE_H_
+
+#include <cstddef>
+#include <functional>
+#include <map>
+#include <thread>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "services/group/requests/outcome.h"
+
+namespace synod::api {
+
+class RequestQueue {
+ public:
+  // Completes a request. The argument is the injected failure, or kNone.
+  using Work = std::function<void(group::Failure)>;
+
+  // `now` returns the time on the clock of the deadlines.
+  explicit RequestQueue(std::function<absl::Duration()> now);
+  // Completes the remaining requests with kStopped.
+  ~RequestQueue();
+
+  // Runs `work` exactly once on the queue's thread.
+  void Enqueue(absl::Duration deadline, Work work);
+
+  // Makes all subsequent requests fail with `failure`. Pass kNone to restore normal operation.
+  void FailWith(group::Failure failure);
+
+  // Holds all requests until Stall(false) is called. A request that reaches its deadline first
+  // fails with kTimeout.
+  void Stall(bool stalled);
+  // Waits until at least `count` requests are held. Returns false on timeout.
+  bool AwaitStalledRequests(size_t count);
+
+  // Returns the latest deadline of any request so far.
+  absl::Duration last_deadline() const;
+  // Returns the timeout of the last request.
+  absl::Duration last_timeout() const;
+
+ private:
+  void Run();
+
+  const std::function<absl::Duration()> now_;
+  mutable absl::Mutex mutex_;
+  absl::CondVar wake_;
+  std::multimap<absl::Duration, Work> work_queue_ ABSL_GUARDED_BY(mutex_);  // Keyed by deadline.
+  group::Failure failure_ ABSL_GUARDED_BY(mutex_) = group::Failure::kNone;
+  bool stalled_ ABSL_GUARDED_BY(mutex_) = false;
+  bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
+  absl::Duration last_timeout_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration last_deadline_ ABSL_GUARDED_BY(mutex_);
+  std::thread thread_;
+};
+
+}  // namespace synod::api
+
+#endif  // SYNOD_TESTS_UNIT_API_SUPPORT_REQUEST_QUEUE_H_
