@@ -1,14 +1,28 @@
+# The subdirectories mirror common/. Small tests share an executable to save link time.
 synod_test(common_test
-  SOURCES certificates_test.cc descriptor_budget_test.cc random_test.cc flags_test.cc url_test.cc log_test.cc memory_budget_test.cc
-          cluster_uuid_test.cc fair_share_test.cc steady_wait_test.cc utf8_test.cc
-  DEPS synod::base synod::config synod::log synod::metrics synod::tls synod::url absl::synchronization)
-synod_test(etcd_test SOURCES etcd_test.cc DEPS synod::etcd)
-synod_test(grpc_service_test SOURCES grpc_service_test.cc
+  SOURCES
+    base/cluster_uuid_test.cc base/descriptor_budget_test.cc base/fair_share_test.cc
+    base/memory_budget_test.cc base/random_test.cc base/steady_wait_test.cc base/utf8_test.cc
+    config/flags_test.cc log/log_test.cc tls/certificates_test.cc
+    net/url_test.cc
+  DEPS
+    synod::base synod::config synod::log synod::metrics synod::tls synod::url
+    absl::synchronization)
+synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::etcd)
+synod_test(grpc_service_test
+  SOURCES grpc/grpc_service_test.cc
   DEPS synod::grpc_service synod::test_http2 ZLIB::ZLIB)
-synod_test(json_gateway_test SOURCES decoded_size_test.cc json_gateway_test.cc json_messages_test.cc
+synod_test(json_gateway_test
+  SOURCES
+    grpc/decoded_size_test.cc grpc/gateway/json_gateway_test.cc grpc/gateway/json_messages_test.cc
   DEPS synod::gateway_text synod::grpc_service synod::protos synod::test_http2)
-synod_test(endpoints_test SOURCES endpoints_test.cc
+synod_test(endpoints_test
+  SOURCES http/server/endpoints_test.cc
   DEPS synod::metrics synod::test_http2 synod::test_support)
-synod_test(server_limits_test SOURCES server_limits_test.cc DEPS synod::http synod::test_http2)
+synod_test(server_limits_test
+  SOURCES http/server/server_limits_test.cc
+  DEPS synod::http synod::test_http2)
 synod_test(http_rules_test
-  SOURCES http1_parser_test.cc origin_policy_test.cc request_validation_test.cc DEPS synod::http)
+  SOURCES
+    http/http1_parser_test.cc http/request_validation_test.cc http/server/origin_policy_test.cc
+  DEPS synod::http)
