@@ -10,7 +10,7 @@ synod_test(common_test
     absl::synchronization)
 synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::etcd)
 synod_test(grpc_service_test
-  SOURCES grpc/grpc_service_test.cc
+  SOURCES grpc/grpc_service_test.cc grpc/slow_clients_test.cc
   DEPS synod::grpc_service synod::test_http2 ZLIB::ZLIB)
 synod_test(json_gateway_test
   SOURCES

@@ -2,5 +2,5 @@ synod_test(balancer_proxy_test
   SOURCES
     fault_attribution_test.cc cluster_uuid_test.cc
     connecting_test.cc failures_test.cc frames_test.cc grpc_semantics_test.cc
-    http1_clients_test.cc limits_test.cc parts_test.cc
+    http1_clients_test.cc lifecycle_test.cc limits_test.cc parts_test.cc stream_resets_test.cc
   DEPS synod::proxy synod::test_http2)

@@ -22,6 +22,9 @@ inline constexpr bool kClusterMode = false;  // Passed as `generic` to enable et
 inline constexpr char kReadPath[] = "/etcdserverpb.KV/Range";
 inline constexpr char kWritePath[] = "/etcdserverpb.KV/Put";
 
+// Placeholder for tests whose calls never reach a backend.
+inline const std::vector<std::string> kUnusedBackends = {"127.0.0.1:1"};
+
 class TestProxy {
  public:
   explicit TestProxy(const std::vector<std::string>& addresses, ProxyOptions options = {},
