@@ -3,21 +3,11 @@
 #ifndef SYNOD_COMMON_ETCD_ETCD_VERSION_H_
 #define SYNOD_COMMON_ETCD_ETCD_VERSION_H_
 
-#include "absl/strings/str_cat.h"
-#include "common/http/server/endpoints.h"
-
 namespace synod {
 
 inline constexpr char kEtcdVersion[] = "3.7.0";
 inline constexpr int kEtcdMajor = 3;
 inline constexpr int kEtcdMinor = 7;
-
-// Returns the response for /version in etcd's format.
-inline HttpResponse MakeVersionResponse() {
-  return {.content_type = "application/json",
-          .body = absl::StrCat("{\"etcdserver\":\"", kEtcdVersion, "\",\"etcdcluster\":\"",
-                               kEtcdVersion, "\"}")};
-}
 
 }  // namespace synod
 

@@ -6,8 +6,8 @@ synod_library(http
     http2_session_frames.cc server/endpoint_exchange.cc server/endpoints.cc server/connection_rejector.cc request_validation.cc server/server.cc
     server/server_connection.cc server/server_thread.cc
   DEPS
-    synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span absl::synchronization
-    PkgConfig::nghttp2
+    synod::etcd synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span
+    absl::synchronization PkgConfig::nghttp2
   PRIVATE_DEPS absl::cleanup absl::memory Boost::headers)
 # Keep the Boost headers and their macros out of the other sources. An assertion in Beast 1.81 fails
 # on a valid request if an empty chunked body arrives one byte at a time.

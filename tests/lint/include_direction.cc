@@ -19,6 +19,8 @@ struct Rule {
 const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
+      {"common/etcd", {"common/base"}},
+      {"common/net", {"common/base", "common/tls"}},
       {"services/paxos", {"common"}},
       {"services/kv", {"common", "services/storage/engine/engine.h"}},
       {"services/watch", {"common", "services/kv"}},

@@ -4,8 +4,8 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/etcd/etcd_version.h"
 #include "common/http/server/health_endpoint.h"
+#include "common/http/server/version_endpoint.h"
 #include "common/metrics/metrics_endpoint.h"
 
 namespace synod::balancer {
