@@ -94,8 +94,7 @@ void JsonCall::ChargeToInnerCallClient() {
 
 void JsonCall::OnData(absl::string_view bytes) {
   unreleased_bytes_ += bytes.size();
-  const bool wants_data = !finished_ && inner_call_->wants_messages() &&
-                          (!message_delivered_ || method_.client_streaming());
+  const bool wants_data = !finished_ && inner_call_->wants_messages() && expects_message();
   if (wants_data && splitter_.buffered_bytes() == 0) waiting_since_ = now();
   if (wants_data) splitter_.Add(bytes);
   ChargeRequestMemory();
@@ -127,7 +126,7 @@ void JsonCall::ProcessRequest() {
     if (inner_call_->paused() || !inner_call_->wants_messages()) break;
     if (messages == kMaxMessagesPerIteration) return ScheduleProcessing();
     absl::StatusOr<std::optional<std::string>> object = std::nullopt;
-    if (!message_delivered_ || method_.client_streaming()) object = splitter_.Next();
+    if (expects_message()) object = splitter_.Next();
     if (!object.ok()) {
       Finish(object.status());
     } else if (object->has_value()) {
@@ -159,7 +158,7 @@ void JsonCall::DeliverMessage() {
 }
 
 void JsonCall::EndRequest() {
-  if (!message_delivered_ && splitter_.buffered_bytes() > 0) {
+  if (expects_message() && splitter_.buffered_bytes() > 0) {
     return Finish(absl::InvalidArgumentError("invalid JSON: unexpected end of input"));
   }
   if (!message_delivered_ && !method_.client_streaming()) {  // An empty body is an empty message.
@@ -225,6 +224,11 @@ void JsonCall::ConvertToJson(absl::string_view frames) {
     if (is_streaming) response_json_ += "}\n";
   });
   conversion_status_ = read_status.ok() ? print_status : read_status;
+  // A method sends only whole messages, so the rest of a partial message never arrives.
+  if (conversion_status_.ok() && reader.buffered_bytes() > 0) {
+    conversion_status_ =
+        absl::InternalError("synod: failed to encode the response as JSON: truncated message");
+  }
 }
 
 void JsonCall::SendJson(size_t frame_bytes) {

@@ -73,6 +73,9 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   void OnRequestResumed() override;
   bool closed() const override { return closed_; }
 
+  // Returns whether more JSON objects are read. Unless the method has a streaming request, all
+  // input after the first object is ignored.
+  bool expects_message() const { return !message_delivered_ || method_.client_streaming(); }
   // Delivers all complete request messages to the inner call.
   void ProcessRequest();
   void Parse(absl::string_view json);

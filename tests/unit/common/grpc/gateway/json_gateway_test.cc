@@ -29,7 +29,8 @@ using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
 // Responds with the requested key. The value is the caller's token, or `limit` bytes if a limit is
-// set. Fails if the call has synod-client metadata.
+// set. Fails if the call has synod-client metadata. Omits the last byte of the response if the call
+// has "truncate" metadata.
 class RangeCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -45,7 +46,9 @@ class RangeCall final : public GrpcCall {
     response.mutable_kvs(0)->set_value(request_.limit() > 0 ? std::string(request_.limit(), 'v')
                                                             : std::string(Metadata("token")));
     if (!Metadata("synod-client").empty()) return Finish(absl::AlreadyExistsError("has client ID"));
-    Finish(absl::OkStatus(), {}, GrpcFrame(response));
+    std::string frame = GrpcFrame(response);
+    if (!Metadata("truncate").empty()) frame.pop_back();
+    Finish(absl::OkStatus(), {}, std::move(frame));
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
 
@@ -258,6 +261,34 @@ TEST_F(JsonGatewayTest, StreamsOneLinePerResponse) {
   EXPECT_EQ(cancelled_.value(), 0u);
   client->Close();
   EXPECT_TRUE(cancelled_.Await(1));
+}
+
+TEST_F(JsonGatewayTest, RejectsTruncatedLastRequestOfStream) {
+  const auto client = RawPeer::Connect(server_->ports().front());
+  const int32_t id =
+      client->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/watch"}},
+                      R"({"create_request":{"watch_id":1}})", /*end=*/false);
+  const test::RawStream& response = client->stream(id);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return !response.data.empty(); }));
+  client->Send(id, R"({"create_request":)", /*end=*/true);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended; }));
+  EXPECT_THAT(response.data, StartsWith(R"({"result":{"watch_id":"1"}})"));
+  EXPECT_THAT(response.data,
+              HasSubstr(R"({"code":3,"message":"invalid JSON: unexpected end of input"})"));
+  EXPECT_TRUE(cancelled_.Await(1));
+}
+
+TEST_F(JsonGatewayTest, AllowsWhitespaceAfterLastRequestOfStream) {
+  const auto client = Connect();
+  client->WriteRaw(MakePostRequest("/v3/watch", "{\"create_request\":{\"watch_id\":1}} \r\n"));
+  EXPECT_TRUE(WaitForText(*client, R"({"result":{"watch_id":"1"}})"));
+  EXPECT_EQ(cancelled_.value(), 0u);
+}
+
+TEST_F(JsonGatewayTest, ReportsTruncatedResponse) {
+  const std::string response = RoundTrip("/v3/kv/range", R"({"key":"Zm9v"})", "truncate: 1\r\n");
+  EXPECT_THAT(response, StartsWith("HTTP/1.1 500"));
+  EXPECT_THAT(response, HasSubstr("truncated message"));
 }
 
 TEST_F(JsonGatewayTest, ChargesAndReleasesMemoryForLargeMessages) {
