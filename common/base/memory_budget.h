@@ -80,8 +80,6 @@ class MemoryShare {
   const ClientId& client() const { return client_; }
   // Returns the number of bytes charged to the budget.
   size_t charged_bytes() const { return charged_bytes_; }
-  // Returns MemoryBudget::shortage_count(), or 0 if there is no budget.
-  uint64_t shortage_count() const { return budget_ == nullptr ? 0 : budget_->shortage_count(); }
 
  private:
   MemoryBudget* const budget_;

@@ -94,10 +94,9 @@ GrpcCall::GrpcCall(const GrpcCallArgs& args)
       reader_(args.limits.max_message_bytes),
       request_memory_(limits_.request_budget, ClientOf(args.headers, connection_),
                       kMinChargedRequestBytes),
-      waiting_since_(connection_->loop().now()) {}
+      slow_client_timer_(&connection_->loop(), this) {}
 
 GrpcCall::~GrpcCall() {
-  if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
   if (deadline_timer_) connection_->loop().CancelTimer(*deadline_timer_);
 }
 
@@ -154,12 +153,12 @@ void GrpcCall::FlushOutbox() {
 void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers) {
   trailers_sent_ = trailers.has_value();
   if (unsent() == 0 || trailers_sent_) {
-    waiting_since_ = connection_->loop().now();
+    slow_client_timer_.RestartWait();
     unsent_bytes_at_wait_start_ = unsent() + messages.size();
     bytes_written_at_wait_start_ = session_->bytes_written();
   }
   if (trailers_sent_ && unsent_bytes_at_wait_start_ >= kMinChargedResponseBytes)
-    StartSlowClientTimer();
+    slow_client_timer_.Monitor(limits_.response_budget);
   if (headers_sent_) {
     body.Append(std::move(messages));
     if (trailers.has_value()) body.End(*std::move(trailers));
@@ -185,28 +184,22 @@ void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) 
   Cancel();
 }
 
-void GrpcCall::StartSlowClientTimer() {
-  if (monitored_budget() == nullptr) return;
-  if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
-  last_shortage_count_ = monitored_budget()->shortage_count();
-  slow_client_timer_ =
-      connection_->loop().AddTimer(kMemoryPressureTimeout, [this] { CheckSlowClient(); });
-}
-
-void GrpcCall::CheckSlowClient() {
-  slow_client_timer_.reset();
-  const size_t bytes = trailers_sent_ ? BytesForTimeout(unsent_bytes_at_wait_start_, unsent())
-                                      : request_memory_.charged_bytes();
-  if (trailers_sent_ ? bytes < kMinChargedResponseBytes : half_closed_ || bytes == 0) return;
-  const absl::Duration transfer_timeout = TransferTimeoutUnderPressure(bytes);
-  const absl::Duration elapsed = connection_->loop().now() - waiting_since_;
+SlowClientTimer::Transfer GrpcCall::PendingTransfer() const {
+  if (!trailers_sent_) {
+    if (half_closed_ || request_memory_.charged_bytes() == 0) return {};
+    return {.budget = limits_.request_budget, .bytes = request_memory_.charged_bytes()};
+  }
+  const size_t bytes = BytesForTimeout(unsent_bytes_at_wait_start_, unsent());
+  if (bytes < kMinChargedResponseBytes) return {};
+  const absl::Duration elapsed = slow_client_timer_.elapsed();
   const bool is_fast_reader =
-      trailers_sent_ && elapsed < kMaxFastReaderExemption &&
+      elapsed < kMaxFastReaderExemption &&
       static_cast<double>(session_->bytes_written() - bytes_written_at_wait_start_) >=
           absl::ToDoubleSeconds(elapsed) * kFastReaderBytesPerSecond;
-  const bool is_slow = elapsed >= transfer_timeout && !is_fast_reader;
-  if (!is_slow || monitored_budget()->shortage_count() == last_shortage_count_)
-    return StartSlowClientTimer();
+  return {.budget = limits_.response_budget, .bytes = bytes, .exempt = is_fast_reader};
+}
+
+void GrpcCall::EvictSlowClient() {
   if (trailers_sent_) return session_->Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
   AbortWithStatus(limits_.out_of_memory_error);
 }
@@ -261,7 +254,7 @@ void GrpcCall::CheckStall(absl::Duration limit) {
   const size_t bytes = unsent() > 0 ? BytesForTimeout(unsent_bytes_at_wait_start_, unsent())
                                     : retained_bytes_ + reader_.buffered_bytes();
   const absl::Duration transfer_timeout = TransferTimeout(bytes, limit);
-  if (closed_ || connection_->loop().now() - waiting_since_ < transfer_timeout) return;
+  if (closed_ || slow_client_timer_.elapsed() < transfer_timeout) return;
   if (trailers_sent_ || (unsent() > 0 && !AllowsSlowReader())) {
     session_->Reset(this, NGHTTP2_CANCEL);
   } else if (is_receiving_request) {
@@ -300,8 +293,7 @@ void GrpcCall::OnData(absl::string_view bytes) {
 }
 
 void GrpcCall::ReadMessages(absl::string_view bytes) {
-  if (!AwaitsWholeRequest() && reader_.buffered_bytes() == 0)
-    waiting_since_ = connection_->loop().now();
+  if (!AwaitsWholeRequest() && reader_.buffered_bytes() == 0) slow_client_timer_.RestartWait();
   bool reserved = true;
   const absl::Status status = reader_.Read(bytes, [&](absl::string_view message) {
     reserved = reserved && request_memory_.Resize(retained_bytes_ + message.size());
@@ -311,14 +303,15 @@ void GrpcCall::ReadMessages(absl::string_view bytes) {
     } else {
       dispatched_.store(true, std::memory_order_relaxed);
       // Restart the timeout for the next message.
-      if (unsent() == 0) waiting_since_ = connection_->loop().now();
+      if (unsent() == 0) slow_client_timer_.RestartWait();
     }
     OnMessage(message);
   });
   if (!status.ok()) return AbortWithStatus(status);
   if (!reserved || !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes()))
     return AbortWithStatus(limits_.out_of_memory_error);
-  if (request_memory_.charged_bytes() > 0 && !slow_client_timer_) StartSlowClientTimer();
+  if (request_memory_.charged_bytes() > 0 && !slow_client_timer_.is_monitoring())
+    slow_client_timer_.Monitor(trailers_sent_ ? limits_.response_budget : limits_.request_budget);
 }
 
 void GrpcCall::OnEnd(HeaderList&&) {

@@ -28,6 +28,7 @@
 #include "absl/time/time.h"
 #include "common/base/memory_budget.h"
 #include "common/grpc/message_reader.h"
+#include "common/grpc/slow_client_timer.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
@@ -67,7 +68,7 @@ struct GrpcCallArgs {
   HttpSession* session = nullptr;
 };
 
-class GrpcCall : public Exchange, private Http2Stream {
+class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::Delegate {
  public:
   explicit GrpcCall(const GrpcCallArgs& args);
   ~GrpcCall() override;
@@ -169,6 +170,11 @@ class GrpcCall : public Exchange, private Http2Stream {
   void OnSendComplete() final;
   void OnClose(const StreamEnd& end) final;
 
+  // The timer monitors the request until the trailers have been submitted, and then monitors the
+  // response.
+  SlowClientTimer::Transfer PendingTransfer() const final;
+  void EvictSlowClient() final;
+
   void EnqueueOutput(std::string messages, std::optional<HeaderList> trailers);
   void FlushOutbox();
   void Respond(std::string messages, std::optional<HeaderList> trailers);
@@ -178,13 +184,7 @@ class GrpcCall : public Exchange, private Http2Stream {
   bool dispatched() const { return dispatched_.load(std::memory_order_relaxed); }
   // Marks the failure as not executed if nothing was dispatched, and otherwise as unknown.
   absl::Status WithCurrentExecutionState(const absl::Status& status) const;
-  // Under memory pressure, a client that holds memory must make progress quickly. The timer
-  // monitors the request until the trailers have been submitted, and then monitors the response.
-  void StartSlowClientTimer();
-  void CheckSlowClient();
-  const MemoryBudget* monitored_budget() const {
-    return trailers_sent_ ? limits_.response_budget : limits_.request_budget;
-  }
+
   ServerConnection* const connection_;
   HttpSession* session_;
   const GrpcServerLimits& limits_;
@@ -197,15 +197,14 @@ class GrpcCall : public Exchange, private Http2Stream {
   MemoryShare request_memory_;  // Charged to limits_.request_budget.
   std::atomic<bool> cancelled_{false};
   std::atomic<bool> dispatched_{false};
-  // When the call started waiting for the rest of a message or for the client to read the response.
-  absl::Duration waiting_since_;
-  size_t unsent_bytes_at_wait_start_ = 0;  // Unsent response bytes at waiting_since_.
-  std::optional<EventLoop::TimerId> slow_client_timer_;
+  SlowClientTimer slow_client_timer_;
+  // The values of unsent() and HttpSession::bytes_written() when the call started waiting for the
+  // client to read the response.
+  size_t unsent_bytes_at_wait_start_ = 0;
+  uint64_t bytes_written_at_wait_start_ = 0;
   std::optional<EventLoop::TimerId> deadline_timer_;
-  uint64_t bytes_written_at_wait_start_ = 0;  // From HttpSession::bytes_written().
-  uint64_t last_shortage_count_ = 0;          // The shortage_count() at the last check.
-  bool headers_sent_ = false;                 // The response headers have been submitted.
-  bool trailers_sent_ = false;                // The trailers have been submitted.
+  bool headers_sent_ = false;   // The response headers have been submitted.
+  bool trailers_sent_ = false;  // The trailers have been submitted.
   bool half_closed_ = false;
   bool paused_ = false;
   bool finished_ = false;  // The loop has processed Finish().

@@ -1,5 +1,6 @@
 // Time limits for a client to send a request or read a response. A slow client holds memory that
-// other clients may be waiting for. The limits apply to both gRPC and JSON calls.
+// other clients may be waiting for. The limits apply to both gRPC and JSON calls. See
+// slow_client_timer.h for the shorter limit under memory pressure.
 #ifndef SYNOD_COMMON_GRPC_SLOW_CLIENTS_H_
 #define SYNOD_COMMON_GRPC_SLOW_CLIENTS_H_
 
@@ -15,13 +16,6 @@ namespace synod {
 // Returns `base_timeout` plus one second per 64 KiB.
 inline absl::Duration TransferTimeout(size_t bytes, absl::Duration base_timeout) {
   return base_timeout + absl::Seconds(bytes / (64 << 10));
-}
-
-// Under memory pressure, a request or the end of a response must be transferred within one second
-// plus one second per 2 MiB.
-inline constexpr absl::Duration kMemoryPressureTimeout = absl::Seconds(1);
-inline absl::Duration TransferTimeoutUnderPressure(size_t bytes) {
-  return kMemoryPressureTimeout + absl::Seconds(1) * bytes / (2 << 20);
 }
 
 // Returns the number of response bytes to base the timeout on. At most 8 MiB of unsent data counts,

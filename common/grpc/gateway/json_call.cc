@@ -2,6 +2,7 @@
 
 #include <limits>
 #include <memory>
+#include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -59,12 +60,9 @@ JsonCall::JsonCall(JsonCallEnvironment* environment,
       splitter_(args.limits.max_decoding_overhead / kFieldOverheadBytes),
       request_memory_(args.limits.request_budget, ClientOf(args.headers, connection_),
                       kMinChargedRequestBytes),
+      slow_client_timer_(&connection_->loop(), this),
       response_memory_(args.limits.response_budget, request_memory_.client(),
                        kMinChargedResponseBytes) {}
-
-JsonCall::~JsonCall() {
-  if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
-}
 
 // --- Request -------------------------------------------------------------------------------------
 
@@ -95,7 +93,7 @@ void JsonCall::ChargeToInnerCallClient() {
 void JsonCall::OnData(absl::string_view bytes) {
   unreleased_bytes_ += bytes.size();
   const bool wants_data = !finished_ && inner_call_->wants_messages() && expects_message();
-  if (wants_data && splitter_.buffered_bytes() == 0) waiting_since_ = now();
+  if (wants_data && splitter_.buffered_bytes() == 0) slow_client_timer_.RestartWait();
   if (wants_data) splitter_.Add(bytes);
   ChargeRequestMemory();
   ProcessRequest();
@@ -116,8 +114,8 @@ void JsonCall::ChargeRequestMemory() {
                                                      buffered_bytes, " vs. ", max_bytes, ")")));
   } else if (!request_memory_.Resize(buffered_bytes)) {
     Finish(environment_.limits.out_of_memory_error);
-  } else if (!slow_client_timer_) {
-    StartSlowClientTimer();
+  } else if (!slow_client_timer_.is_monitoring()) {
+    slow_client_timer_.Monitor(monitored_budget());
   }
 }
 
@@ -236,8 +234,8 @@ void JsonCall::SendJson(size_t frame_bytes) {
   converted_bytes_ += frame_bytes;
   if (!method_.server_streaming()) return;  // Buffer the text until the status is known.
   body.Append(std::exchange(response_json_, {}));
-  waiting_since_ = now();
-  StartSlowClientTimer();
+  slow_client_timer_.RestartWait();
+  slow_client_timer_.Monitor(monitored_budget());
   Respond(200);
 }
 
@@ -261,8 +259,8 @@ void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
   const HeaderList failure_headers = status.ok() ? HeaderList() : trailers;
   body.Append(std::exchange(response_json_, {}));
   body.End(std::move(trailers));
-  waiting_since_ = now();
-  StartSlowClientTimer();
+  slow_client_timer_.RestartWait();
+  slow_client_timer_.Monitor(monitored_budget());
   Respond(HttpStatusFor(status.code()), failure_headers);
 }
 
@@ -278,30 +276,22 @@ void JsonCall::Respond(int http_status, const HeaderList& extra_headers) {
 
 // --- Slow clients --------------------------------------------------------------------------------
 
-const MemoryShare& JsonCall::monitored_memory() const {
-  return finished_ || body.unsent() > 0 ? response_memory_ : request_memory_;
-}
-
-void JsonCall::StartSlowClientTimer() {
-  if (slow_client_timer_) connection_->loop().CancelTimer(*slow_client_timer_);
-  slow_client_timer_.reset();
-  if (monitored_memory().charged_bytes() == 0) return;
-  last_shortage_count_ = monitored_memory().shortage_count();
-  slow_client_timer_ =
-      connection_->loop().AddTimer(kMemoryPressureTimeout, [this] { CheckSlowClient(); });
-}
-
-void JsonCall::CheckSlowClient() {
-  slow_client_timer_.reset();
-  if (offloaded_) return;  // The delay is not caused by the client.
-  const size_t bytes = BytesForTimeout(monitored_memory().charged_bytes(), body.unsent());
-  const absl::Duration timeout = TransferTimeoutUnderPressure(bytes);
-  const bool is_slow = monitored_memory().charged_bytes() > 0 && now() - waiting_since_ >= timeout;
-  if (!is_slow || monitored_memory().shortage_count() == last_shortage_count_)
-    return StartSlowClientTimer();
-  if (finished_ || body.unsent() > 0) {
-    return connection_->session().Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
+const MemoryBudget* JsonCall::monitored_budget() const {
+  if (has_pending_response()) {
+    return response_memory_.charged_bytes() > 0 ? environment_.limits.response_budget : nullptr;
   }
+  return request_memory_.charged_bytes() > 0 ? environment_.limits.request_budget : nullptr;
+}
+
+SlowClientTimer::Transfer JsonCall::PendingTransfer() const {
+  if (offloaded_) return {};  // The delay is not caused by the client.
+  const MemoryShare& memory = has_pending_response() ? response_memory_ : request_memory_;
+  return {.budget = monitored_budget(),
+          .bytes = BytesForTimeout(memory.charged_bytes(), body.unsent())};
+}
+
+void JsonCall::EvictSlowClient() {
+  if (has_pending_response()) return connection_->session().Reset(this, NGHTTP2_ENHANCE_YOUR_CALM);
   Finish(environment_.limits.out_of_memory_error);
 }
 
@@ -310,7 +300,7 @@ void JsonCall::CheckStall(absl::Duration limit) {
   const size_t bytes = finished_ ? BytesForTimeout(response_memory_.charged_bytes(), body.unsent())
                                  : splitter_.buffered_bytes();
   const absl::Duration timeout = TransferTimeout(bytes, limit);
-  if (now() - waiting_since_ < timeout) return;
+  if (slow_client_timer_.elapsed() < timeout) return;
   if (finished_) {  // Before Finish(), the inner call handles slow readers.
     connection_->session().Reset(this, NGHTTP2_CANCEL);
   } else if (bytes > 0) {

@@ -14,7 +14,6 @@
 #include <cstddef>
 #include <cstdint>
 #include <functional>
-#include <optional>
 #include <string>
 
 #include "absl/status/status.h"
@@ -26,6 +25,7 @@
 #include "common/grpc/gateway/json_codec.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
+#include "common/grpc/slow_client_timer.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
@@ -42,12 +42,14 @@ struct JsonCallEnvironment {
   FairPool conversion_pool;  // Converts messages that are too large for the event loop.
 };
 
-class JsonCall final : public Exchange, private Http2Stream, private HttpSession {
+class JsonCall final : public Exchange,
+                       private Http2Stream,
+                       private HttpSession,
+                       private SlowClientTimer::Delegate {
  public:
   // All arguments except `args` must outlive the call. `factory` creates the inner call.
   JsonCall(JsonCallEnvironment* environment, const google::protobuf::MethodDescriptor& method,
            const GrpcMethods::mapped_type& factory, const GrpcCallArgs& args);
-  ~JsonCall() override;
 
  private:
   // Interface to the client's stream.
@@ -95,11 +97,12 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   void Finish(const absl::Status& status, HeaderList trailers = {});
   void Respond(int http_status, const HeaderList& extra_headers = {});
 
-  // Under memory pressure, a client that holds memory must make progress quickly. The timer
-  // monitors the request until a response is pending, and then monitors the response.
-  void StartSlowClientTimer();
-  void CheckSlowClient();
-  const MemoryShare& monitored_memory() const;
+  // The timer monitors the request until a response is pending, and then monitors the response.
+  SlowClientTimer::Transfer PendingTransfer() const override;
+  void EvictSlowClient() override;
+  bool has_pending_response() const { return finished_ || body.unsent() > 0; }
+  // Returns the budget that the monitored transfer holds memory from, or null if it holds none.
+  const MemoryBudget* monitored_budget() const;
 
   // Runs `work` and then `continuation`. If `bytes` is large, `work` runs on the conversion pool.
   // The call does no other processing in between.
@@ -108,8 +111,6 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   void CloseInnerCall();
   // Deletes the call once the client's stream is closed and no task is pending.
   void MaybeDelete();
-
-  absl::Duration now() const { return connection_->loop().now(); }
 
   JsonCallEnvironment& environment_;
   const google::protobuf::MethodDescriptor& method_;
@@ -128,10 +129,7 @@ class JsonCall final : public Exchange, private Http2Stream, private HttpSession
   bool message_delivered_ = false;       // The inner call has received a message.
   bool client_half_closed_ = false;      // The client has finished sending.
   bool half_close_delivered_ = false;    // The inner call has seen the half-close.
-  // When the call started waiting for the rest of an object or for the client to read a response.
-  absl::Duration waiting_since_;
-  std::optional<EventLoop::TimerId> slow_client_timer_;
-  uint64_t last_shortage_count_ = 0;  // The shortage_count() at the last check.
+  SlowClientTimer slow_client_timer_;
 
   std::string origin_;   // The browser's origin, which the gateway has allowed. May be empty.
   HeaderList metadata_;  // Response headers of the inner call.

@@ -1,0 +1,33 @@
+#include "common/grpc/slow_client_timer.h"
+
+namespace synod {
+namespace {
+
+constexpr absl::Duration kSlowClientCheckInterval = absl::Seconds(1);
+
+absl::Duration TransferTimeoutUnderPressure(size_t bytes) {
+  return absl::Seconds(1) + absl::Seconds(1) * bytes / (2 << 20);
+}
+
+}  // namespace
+
+void SlowClientTimer::Monitor(const MemoryBudget* budget) {
+  if (next_check_) loop_->CancelTimer(*next_check_);
+  next_check_.reset();
+  if (budget == nullptr) return;
+  last_shortage_count_ = budget->shortage_count();
+  next_check_ = loop_->AddTimer(kSlowClientCheckInterval, [this] { Check(); });
+}
+
+void SlowClientTimer::Check() {
+  next_check_.reset();
+  const Transfer transfer = delegate_->PendingTransfer();
+  if (transfer.budget == nullptr) return;
+  const bool is_slow =
+      !transfer.exempt && elapsed() >= TransferTimeoutUnderPressure(transfer.bytes);
+  const bool had_shortage = transfer.budget->shortage_count() != last_shortage_count_;
+  if (is_slow && had_shortage) return delegate_->EvictSlowClient();
+  Monitor(transfer.budget);
+}
+
+}  // namespace synod
