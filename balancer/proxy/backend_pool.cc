@@ -6,11 +6,11 @@
 #include <utility>
 
 #include "absl/algorithm/container.h"
-#include "absl/status/statusor.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/descriptor_budget.h"
+#include "common/net/backoff.h"
+#include "common/net/dialer.h"
 #include "common/net/socket.h"
-#include "common/net/transport.h"
 
 namespace synod::balancer {
 namespace {
@@ -39,20 +39,35 @@ ClientConnectionOptions ConnectionOptions(const ProxyOptions& options, bool ping
   return connection;
 }
 
+DialerOptions BackendDialerOptions(const ProxyOptions& options, const std::string& address,
+                                   WorkPool* resolver) {
+  return {.host_port = address,
+          .tls = options.backend_tls.get(),
+          .tls_server_name = TlsServerName(address, options.backend_dns_name),
+          .resolver = options.resolve,
+          .resolver_pool = resolver,
+          .connect = options.connect};
+}
+
 }  // namespace
 
 // The connections to one backend for one traffic class.
 class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
  public:
   ConnectionGroup(BackendPool* pool, std::string address)
-      : pool_(pool), address_(std::move(address)) {}
+      : pool_(pool),
+        address_(std::move(address)),
+        dialer_(pool->loop_, BackendDialerOptions(pool->options_, address_, pool->resolver_),
+                [this](Dialer::Result transport) { OnDialed(std::move(transport)); }) {}
 
   void RequestStream(Waiter* waiter);
   void CancelRequest(Waiter* waiter);
   void Retire();
   void CheckLiveness();
   const std::vector<std::unique_ptr<ClientConnection>>& connections() const { return connections_; }
-  bool empty() const { return connections_.empty() && pending_lookups_ == 0 && waiters_.empty(); }
+  bool empty() const {
+    return connections_.empty() && dialer_.pending_attempts() == 0 && waiters_.empty();
+  }
 
   void OnReady() override;
   void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) override;
@@ -65,9 +80,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   int LiveConnectionCount() const;  // Returns the number of opening or ready connections.
   bool CanOpenConnection() const;
   bool OpenConnection();  // Opens another connection. Returns false if that fails immediately.
-  void StartConnecting();
-  void OnResolved(const absl::StatusOr<std::vector<SocketAddress>>& addresses);
-  TlsSession NewTlsSession(int fd) const;  // Returns null if TLS is disabled.
+  void OnDialed(Dialer::Result transport);
   void OnOpenFailed(absl::string_view reason);
   void ServeWaiters();
   void FailWaiters(bool unreachable, const std::string& reason);
@@ -76,13 +89,10 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   BackendPool* pool_;
   const std::string address_;
   std::vector<std::unique_ptr<ClientConnection>> connections_;
-  int pending_lookups_ = 0;
-  size_t connect_attempts_ = 0;  // Used to rotate through the resolved addresses.
-  size_t address_count_ = 1;     // Number of addresses in the last DNS result.
-  size_t connect_failures_ = 0;  // Failed connection attempts since the last success.
+  Dialer dialer_;
   std::deque<Waiter*> waiters_;
   StreamShares stream_shares_;
-  absl::Duration backoff_;
+  Backoff backoff_{kInitialBackoff, kMaxBackoff};
   absl::Duration next_connect_time_ = -absl::InfiniteDuration();
   std::string last_error_;
 };
@@ -139,8 +149,8 @@ void BackendPool::ConnectionGroup::CheckLiveness() {
 }
 
 void BackendPool::ConnectionGroup::OnReady() {
-  connect_failures_ = 0;
-  backoff_ = absl::ZeroDuration();
+  dialer_.RecordSuccess();
+  backoff_.Reset();
   next_connect_time_ = -absl::InfiniteDuration();
   ServeWaiters();
 }
@@ -172,7 +182,8 @@ ClientConnection* BackendPool::ConnectionGroup::FindLeastLoaded() const {
 }
 
 int BackendPool::ConnectionGroup::ConnectingCount() const {
-  return pending_lookups_ + static_cast<int>(absl::c_count_if(connections_, [](const auto& c) {
+  return dialer_.pending_attempts() +
+         static_cast<int>(absl::c_count_if(connections_, [](const auto& c) {
            return c->state() == ClientConnection::State::kConnecting;
          }));
 }
@@ -192,42 +203,14 @@ bool BackendPool::ConnectionGroup::CanOpenConnection() const {
 
 bool BackendPool::ConnectionGroup::OpenConnection() {
   const int previous_live_count = LiveConnectionCount();
-  StartConnecting();
+  dialer_.Dial();
   return LiveConnectionCount() > previous_live_count;
 }
 
-void BackendPool::ConnectionGroup::StartConnecting() {
-  // A numeric address, the common case, does not need the resolver thread.
-  const auto numeric_addresses = Resolve(address_, /*numeric_only=*/true);
-  if (numeric_addresses.ok()) return OnResolved(numeric_addresses);
-  // Capturing `this` is safe because SetView() keeps groups with a pending lookup.
-  const bool posted = pool_->resolver_->Post([this, loop = pool_->loop_] {
-    if (loop->stopping()) return;
-    loop->Post([this, resolved = pool_->options_.resolve(address_)] {
-      --pending_lookups_;
-      OnResolved(resolved);
-    });
-  });
-  if (!posted) return OnOpenFailed("too many pending DNS lookups");
-  ++pending_lookups_;
-}
-
-TlsSession BackendPool::ConnectionGroup::NewTlsSession(int fd) const {
-  TlsContext* const tls = pool_->options_.backend_tls.get();
-  return tls == nullptr
-             ? nullptr
-             : tls->Connect(fd, TlsServerName(address_, pool_->options_.backend_dns_name));
-}
-
-void BackendPool::ConnectionGroup::OnResolved(
-    const absl::StatusOr<std::vector<SocketAddress>>& addresses) {
-  if (!addresses.ok()) return OnOpenFailed(addresses.status().message());
-  address_count_ = addresses->size();
-  const absl::StatusOr<int> fd =
-      pool_->options_.connect((*addresses)[connect_attempts_++ % addresses->size()]);
-  if (!fd.ok()) return OnOpenFailed(fd.status().message());
+void BackendPool::ConnectionGroup::OnDialed(Dialer::Result transport) {
+  if (!transport.ok()) return OnOpenFailed(transport.status().message());
   connections_.push_back(std::make_unique<ClientConnection>(
-      pool_->loop_, std::make_unique<Transport>(*fd, NewTlsSession(*fd)),
+      pool_->loop_, *std::move(transport),
       ConnectionOptions(pool_->options_, pool_->pings_enabled_), this));
   ++pool_->total_connections_;
   connections_.back()->Start();
@@ -236,9 +219,9 @@ void BackendPool::ConnectionGroup::OnResolved(
 void BackendPool::ConnectionGroup::OnOpenFailed(absl::string_view reason) {
   last_error_ = std::string(reason);
   // Try the other addresses that the name resolves to before backing off.
-  if (++connect_failures_ % address_count_ != 0 && !waiters_.empty()) return StartConnecting();
-  backoff_ = std::clamp(backoff_ * 2, kInitialBackoff, kMaxBackoff);
-  next_connect_time_ = pool_->loop_->now() + backoff_;
+  if (dialer_.RecordFailure() && !waiters_.empty()) return dialer_.Dial();
+  backoff_.Increase();
+  next_connect_time_ = pool_->loop_->now() + backoff_.delay();
   if (ConnectingCount() == 0)
     FailWaiters(/*unreachable=*/LiveConnectionCount() == 0,
                 LiveConnectionCount() == 0 ? last_error_ : StreamsExhaustedMessage());

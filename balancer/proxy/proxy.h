@@ -19,6 +19,7 @@
 #include "common/base/work_pool.h"
 #include "common/http/server/server.h"
 #include "common/log/logger.h"
+#include "common/net/name_lookup.h"
 #include "common/net/socket.h"
 #include "common/tls/tls_context.h"
 
@@ -41,8 +42,7 @@ struct ProxyOptions {
   AllowedHosts allowed_hosts = {};
 
   // Resolves a backend's name. May block.
-  std::function<absl::StatusOr<std::vector<SocketAddress>>(const std::string&)> resolve =
-      [](const std::string& name) { return Resolve(name, /*numeric_only=*/false); };
+  NameLookup::Resolver resolve = NameLookup::SystemResolver;
   // Starts a non-blocking connection to a backend and returns the socket.
   std::function<absl::StatusOr<int>(const SocketAddress&)> connect = StartConnect;
 

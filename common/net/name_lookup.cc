@@ -9,17 +9,29 @@ NameLookup::Result NameLookup::SystemResolver(const std::string& host_port) {
   return Resolve(host_port, /*numeric_only=*/false);
 }
 
-NameLookup::NameLookup(EventLoop* loop, const Resolver& resolver, const std::string& host_port,
-                       std::function<void(const Result&)> done)
-    : scope_(loop) {
-  const auto deliver = [poster = scope_.poster(), done = std::move(done)](const Result& result) {
-    poster.Post([done, result] { done(result); });
+NameLookup::NameLookup(EventLoop* loop, Resolver resolver, WorkPool* pool)
+    : loop_(loop), resolver_(std::move(resolver)), pool_(pool), scope_(loop) {}
+
+absl::Status NameLookup::Start(const std::string& host_port,
+                               std::function<void(const Result&)> done) {
+  // This object may be destroyed during the lookup, so only the posted task may use `this`.
+  const auto resolve = [this, poster = scope_.poster(), resolver = resolver_, host_port, done] {
+    poster.Post([this, done, result = resolver(host_port)] {
+      in_progress_ = false;
+      done(result);
+    });
   };
-  if (const Result numeric = Resolve(host_port, /*numeric_only=*/true); numeric.ok()) {
-    deliver(numeric);
+  if (pool_ == nullptr) {
+    std::thread(resolve).detach();
   } else {
-    std::thread([deliver, resolver, host_port] { deliver(resolver(host_port)); }).detach();
+    // The pool's destructor runs the queued tasks, which must not delay shutdown.
+    const bool posted = pool_->Post([loop = loop_, resolve] {
+      if (!loop->stopping()) resolve();
+    });
+    if (!posted) return absl::UnavailableError("too many pending DNS lookups");
   }
+  in_progress_ = true;
+  return absl::OkStatus();
 }
 
 }  // namespace synod

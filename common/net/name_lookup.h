@@ -1,8 +1,8 @@
-// Resolves one host name without blocking the event loop.
+// Resolves host names, one at a time, without blocking the event loop. Dialer uses this class.
 //
-// getaddrinfo cannot be interrupted, so each lookup runs on its own detached thread. A lookup that
-// hangs therefore delays neither other lookups nor shutdown. To bound the number of threads, the
-// caller must wait for a lookup to finish before resolving the same name again.
+// getaddrinfo cannot be interrupted, so by default each lookup runs on its own detached thread. A
+// lookup that hangs therefore delays neither other lookups nor shutdown. A program that resolves
+// many names can bound the number of threads with a pool instead.
 //
 // Thread safety: none; the event loop owns it.
 #ifndef SYNOD_COMMON_NET_NAME_LOOKUP_H_
@@ -12,7 +12,9 @@
 #include <string>
 #include <vector>
 
+#include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "common/base/work_pool.h"
 #include "common/net/event_loop.h"
 #include "common/net/socket.h"
 #include "common/net/task_scope.h"
@@ -28,13 +30,22 @@ class NameLookup {
 
   static Result SystemResolver(const std::string& host_port);
 
-  // Starts resolving `host_port`. A numeric address needs neither a thread nor `resolver`. `done`
-  // runs in a later task on the loop and may destroy the lookup. It does not run if the lookup is
-  // destroyed first.
-  NameLookup(EventLoop* loop, const Resolver& resolver, const std::string& host_port,
-             std::function<void(const Result&)> done);
+  // If `pool` is not null, it runs the lookups and must be destroyed before `loop`.
+  NameLookup(EventLoop* loop, Resolver resolver, WorkPool* pool);
+
+  // Starts resolving `host_port`. `done` runs in a later task on the loop, unless this object is
+  // destroyed first. Returns Unavailable, and never calls `done`, if the pool is full.
+  // Precondition: !in_progress().
+  absl::Status Start(const std::string& host_port, std::function<void(const Result&)> done);
+
+  // Returns true from a successful Start() until just before `done` runs.
+  bool in_progress() const { return in_progress_; }
 
  private:
+  EventLoop* const loop_;
+  const Resolver resolver_;
+  WorkPool* const pool_;
+  bool in_progress_ = false;
   TaskScope scope_;
 };
 

@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/grpc/client_call.h"
-#include "common/net/transport.h"
+#include "common/net/socket.h"
 #include "services/peers/hello.h"
 
 namespace synod::peers {
@@ -17,17 +17,14 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
       : PeerConnection(deps, peer, observer) {}
   ~DialedConnection() override { deps().loop->CancelTimer(handshake_timer_); }
 
-  absl::Status Start(const DialTarget& target) {
-    auto http = ConnectToPeerPort(deps().loop, target, deps().options.client_tls.get(), this);
-    if (!http.ok()) return http.status();
-    http_ = *std::move(http);
-    authority_ = target.url.address.ToString();
+  void Start(DialedTransport dialed) {
+    http_ = StartPeerPortConnection(deps().loop, std::move(dialed.transport), this);
+    authority_ = dialed.url.address.ToString();
     handshake_timer_ = deps().loop->AddTimer(kHandshakeTimeout, [this] {
       if (!in_handshake()) return;
       Close(absl::UnavailableError(absl::StrCat("connected, but received no hello within ",
                                                 absl::FormatDuration(kHandshakeTimeout))));
     });
-    return absl::OkStatus();
   }
 
  private:
@@ -103,20 +100,25 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<ClientConnection>> ConnectToPeerPort(
-    EventLoop* loop, const DialTarget& target, TlsContext* tls,
-    ClientConnection::Observer* observer) {
-  const bool https = target.url.scheme == "https";
-  if (https && tls == nullptr) {
-    return absl::UnavailableError(
-        "peer TLS is not configured; set --peer-cert-file, --peer-key-file and "
-        "--peer-trusted-ca-file");
+DialerOptions PeerPortDialerOptions(const Url& url, TlsContext* tls) {
+  DialerOptions options{.host_port = url.address.ToString()};
+  if (url.scheme != "https") return options;
+  options.tls = tls;
+  options.tls_server_name = url.address.host;
+  if (tls == nullptr) {  // Never fall back to plaintext.
+    options.connect = [](const SocketAddress&) -> absl::StatusOr<int> {
+      return absl::UnavailableError(
+          "peer TLS is not configured; set --peer-cert-file, --peer-key-file and "
+          "--peer-trusted-ca-file");
+    };
   }
-  const absl::StatusOr<int> socket = StartConnect(target.address);
-  if (!socket.ok()) return socket.status();
-  LimitUnsentBytes(*socket, kMaxUnsentSocketBytes);
-  auto transport = std::make_unique<Transport>(
-      *socket, https ? tls->Connect(*socket, target.url.address.host) : nullptr);
+  return options;
+}
+
+std::unique_ptr<ClientConnection> StartPeerPortConnection(EventLoop* loop,
+                                                          std::unique_ptr<Transport> transport,
+                                                          ClientConnection::Observer* observer) {
+  LimitUnsentBytes(transport->fd(), kMaxUnsentSocketBytes);
   ClientConnectionOptions options;
   options.session.stream_window = kStreamWindowBytes;
   options.session.connection_window = kConnectionWindowBytes;
@@ -127,11 +129,11 @@ absl::StatusOr<std::unique_ptr<ClientConnection>> ConnectToPeerPort(
   return http;
 }
 
-absl::StatusOr<std::unique_ptr<PeerConnection>> DialPeer(const LinkDeps& deps, NodeId peer,
-                                                         const DialTarget& target,
-                                                         PeerConnection::Observer* observer) {
+std::unique_ptr<PeerConnection> StartDialedConnection(const LinkDeps& deps, NodeId peer,
+                                                      DialedTransport dialed,
+                                                      PeerConnection::Observer* observer) {
   auto connection = std::make_unique<DialedConnection>(deps, peer, observer);
-  if (absl::Status status = connection->Start(target); !status.ok()) return status;
+  connection->Start(std::move(dialed));
   return connection;
 }
 

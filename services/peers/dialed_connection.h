@@ -6,33 +6,37 @@
 
 #include <memory>
 
-#include "absl/status/statusor.h"
 #include "common/base/ids.h"
 #include "common/http/client_connection.h"
+#include "common/net/dialer.h"
 #include "common/net/event_loop.h"
-#include "common/net/socket.h"
+#include "common/net/transport.h"
 #include "common/net/url.h"
 #include "common/tls/tls_context.h"
 #include "services/peers/peer_connection.h"
 
 namespace synod::peers {
 
-struct DialTarget {
-  Url url;  // Determines whether TLS is used and which host name the certificate must match.
-  SocketAddress address;  // One of the host's addresses.
+// Returns the options for dialing the peer port at `url`. `tls` is used only for an https URL. If
+// it is needed but null, each attempt fails with Unavailable.
+DialerOptions PeerPortDialerOptions(const Url& url, TlsContext* tls);
+
+// Starts an HTTP/2 connection to a peer port on a transport from a Dialer.
+std::unique_ptr<ClientConnection> StartPeerPortConnection(EventLoop* loop,
+                                                          std::unique_ptr<Transport> transport,
+                                                          ClientConnection::Observer* observer);
+
+// A transport that is connecting to the peer port at `url`.
+struct DialedTransport {
+  Url url;
+  std::unique_ptr<Transport> transport;
 };
 
-// Starts an HTTP/2 connection to a peer port. Returns Unavailable if the connection cannot be
-// started, for example if the URL is https and `tls` is null.
-absl::StatusOr<std::unique_ptr<ClientConnection>> ConnectToPeerPort(
-    EventLoop* loop, const DialTarget& target, TlsContext* tls,
-    ClientConnection::Observer* observer);
-
-// Connects to `peer` and runs the dialer's side of the handshake. See ConnectToPeerPort() for
-// errors. The observer is not called before this function returns.
-absl::StatusOr<std::unique_ptr<PeerConnection>> DialPeer(const LinkDeps& deps, NodeId peer,
-                                                         const DialTarget& target,
-                                                         PeerConnection::Observer* observer);
+// Runs the dialer's side of the handshake with `peer`. The observer is not called before this
+// function returns.
+std::unique_ptr<PeerConnection> StartDialedConnection(const LinkDeps& deps, NodeId peer,
+                                                      DialedTransport dialed,
+                                                      PeerConnection::Observer* observer);
 
 }  // namespace synod::peers
 

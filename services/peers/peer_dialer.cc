@@ -1,9 +1,9 @@
 #include "services/peers/peer_dialer.h"
 
-#include <algorithm>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
+#include "absl/time/time.h"
 
 namespace synod::peers {
 namespace {
@@ -19,52 +19,58 @@ constexpr absl::Duration kSlowLookupThreshold = absl::Seconds(2);
 PeerDialer::PeerDialer(const LinkDeps& deps, NodeId peer, Callbacks callbacks)
     : deps_(deps),
       callbacks_(std::move(callbacks)),
+      backoff_(kMinBackoff, kMaxBackoff),
       random_(deps.options.self.value() ^ (peer.value() << 1)) {}
 
 bool PeerDialer::SetUrls(std::vector<Url> urls) {
   if (urls == urls_) return false;
   urls_ = std::move(urls);
-  Cancel();
-  lookup_.reset();
-  attempt_index_ = 0;
-  backoff_ = absl::ZeroDuration();
+  CancelTimer();
+  dialers_.clear();
+  for (const Url& peer_url : urls_) {
+    DialerOptions options = PeerPortDialerOptions(peer_url, deps_.options.client_tls.get());
+    options.resolver = deps_.options.resolver;
+    dialers_.push_back(std::make_unique<Dialer>(
+        deps_.loop, std::move(options),
+        [this](Dialer::Result transport) { OnDialed(std::move(transport)); }));
+  }
+  url_index_ = 0;
+  backoff_.Reset();
   return true;
 }
 
 void PeerDialer::Schedule() {
-  if (std::exchange(attempt_pending_, true)) return;
-  timer_ = deps_.loop->AddTimer(backoff_ * (0.5 + 0.5 * random_.NextDouble()),
-                                [this] { StartLookup(); });
+  if (timer_) return;
+  timer_ = deps_.loop->AddTimer(backoff_.delay() * (0.5 + 0.5 * random_.NextDouble()),
+                                [this] { Dial(); });
 }
 
 void PeerDialer::Cancel() {
-  attempt_pending_ = false;
-  backoff_ = kMinBackoff;
   CancelTimer();
+  for (const auto& dialer : dialers_) dialer->Cancel();
+  // Restart at the minimum delay. Only the first attempt after SetUrls() is immediate.
+  backoff_.Reset();
+  backoff_.Increase();
 }
 
-void PeerDialer::StartLookup() {
-  if (!lookup_) {
-    if (backoff_ > absl::ZeroDuration()) ++attempt_index_;
-    lookup_.emplace(deps_.loop, deps_.options.resolver, url().address.ToString(),
-                    [this](const NameLookup::Result& addresses) { OnLookupDone(addresses); });
+void PeerDialer::Dial() {
+  // Keep the URL while its lookup is running, so that a hung resolver blocks one thread per peer.
+  const bool is_first_attempt = backoff_.delay() == absl::ZeroDuration();
+  if (!is_first_attempt && !dialers_[url_index_]->is_resolving()) {
+    url_index_ = (url_index_ + 1) % urls_.size();
   }
-  backoff_ = std::clamp(2 * backoff_, kMinBackoff, kMaxBackoff);
+  backoff_.Increase();
   timer_ = deps_.loop->AddTimer(kSlowLookupThreshold, [this] {
-    callbacks_.on_lookup_failed(absl::UnavailableError(absl::StrCat(
+    callbacks_.on_failed(absl::UnavailableError(absl::StrCat(
         "name resolution has not finished within ", absl::FormatDuration(kSlowLookupThreshold))));
   });
+  dialers_[url_index_]->Dial();
 }
 
-void PeerDialer::OnLookupDone(const NameLookup::Result& addresses) {
-  lookup_.reset();
-  if (!std::exchange(attempt_pending_, false)) return;
+void PeerDialer::OnDialed(Dialer::Result transport) {
   CancelTimer();
-  if (addresses.ok()) {
-    return callbacks_.dial(
-        {url(), (*addresses)[attempt_index_ / urls_.size() % addresses->size()]});
-  }
-  callbacks_.on_lookup_failed(absl::UnavailableError(addresses.status().message()));
+  if (transport.ok()) return callbacks_.on_dialed({url(), *std::move(transport)});
+  callbacks_.on_failed(absl::UnavailableError(transport.status().message()));
   Schedule();
 }
 

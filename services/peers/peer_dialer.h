@@ -1,5 +1,6 @@
-// Schedules connection attempts to one peer. Applies the backoff, resolves the host name, and
-// rotates through the peer's URLs and their addresses.
+// Schedules connection attempts to one peer. Waits for a jittered backoff before each attempt, and
+// rotates through the peer's URLs. Each URL has its own Dialer (common/net/dialer.h), which
+// resolves the host name and rotates through its addresses.
 //
 // Thread safety: not thread-safe. The event loop owns the dialer.
 #ifndef SYNOD_SERVICES_PEERS_PEER_DIALER_H_
@@ -7,15 +8,16 @@
 
 #include <cstddef>
 #include <functional>
+#include <memory>
 #include <optional>
 #include <vector>
 
 #include "absl/status/status.h"
-#include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "common/base/random.h"
+#include "common/net/backoff.h"
+#include "common/net/dialer.h"
 #include "common/net/event_loop.h"
-#include "common/net/name_lookup.h"
 #include "common/net/url.h"
 #include "services/peers/dialed_connection.h"
 
@@ -24,10 +26,11 @@ namespace synod::peers {
 class PeerDialer {
  public:
   struct Callbacks {
-    // Starts a connection attempt. Call Schedule() again if it fails.
-    std::function<void(const DialTarget& target)> dial;
-    // Called when name resolution fails or is slow. The dialer keeps trying.
-    std::function<void(const absl::Status& reason)> on_lookup_failed;
+    // Starts the handshake. Call Schedule() again if the handshake fails.
+    std::function<void(DialedTransport dialed)> on_dialed;
+    // Called when name resolution fails or is slow, and when connecting fails immediately. The
+    // dialer keeps trying.
+    std::function<void(const absl::Status& reason)> on_failed;
   };
 
   PeerDialer(const LinkDeps& deps, NodeId peer, Callbacks callbacks);
@@ -38,7 +41,7 @@ class PeerDialer {
   bool SetUrls(std::vector<Url> urls);
 
   // Returns the URL of the latest attempt.
-  const Url& url() const { return urls_[attempt_index_ % urls_.size()]; }
+  const Url& url() const { return urls_[url_index_]; }
 
   // Schedules one attempt after the backoff, unless one is already pending.
   void Schedule();
@@ -46,20 +49,19 @@ class PeerDialer {
   void Cancel();
 
  private:
-  void StartLookup();
-  void OnLookupDone(const NameLookup::Result& addresses);
+  void Dial();
+  void OnDialed(Dialer::Result transport);
   void CancelTimer();
 
   const LinkDeps& deps_;
   const Callbacks callbacks_;
   std::vector<Url> urls_;
-  size_t attempt_index_ = 0;
-  bool attempt_pending_ = false;
-  absl::Duration backoff_;  // Zero before the first attempt.
+  std::vector<std::unique_ptr<Dialer>> dialers_;  // One for each URL.
+  size_t url_index_ = 0;
+  Backoff backoff_;  // Zero before the first attempt.
   Random random_;
-  std::optional<EventLoop::TimerId> timer_;  // Backoff timer, then slow-lookup timer.
-  // Not reset by Cancel(), so that a hung resolver blocks at most one thread per peer.
-  std::optional<NameLookup> lookup_;
+  // The backoff timer, then the slow-lookup timer. Set while an attempt is pending.
+  std::optional<EventLoop::TimerId> timer_;
 };
 
 }  // namespace synod::peers

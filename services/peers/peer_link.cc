@@ -20,8 +20,8 @@ PeerLink::PeerLink(const LinkDeps& deps, NodeId peer)
       reporter_(
           [this](const absl::Status& status) { deps_.options.on_link_changed(peer_, status); }),
       dialer_(deps, peer,
-              {.dial = [this](const DialTarget& target) { Dial(target); },
-               .on_lookup_failed = [this](const absl::Status& reason) { OnDialFailed(reason); }}),
+              {.on_dialed = [this](DialedTransport dialed) { OnDialed(std::move(dialed)); },
+               .on_failed = [this](const absl::Status& reason) { OnDialFailed(reason); }}),
       scope_(deps.loop) {}
 
 void PeerLink::SetUrls(std::vector<Url> urls) {
@@ -30,14 +30,8 @@ void PeerLink::SetUrls(std::vector<Url> urls) {
   dialer_.Schedule();
 }
 
-void PeerLink::Dial(const DialTarget& target) {
-  auto connection = DialPeer(deps_, peer_, target, this);
-  if (connection.ok()) {
-    dialing_connection_ = *std::move(connection);
-  } else {
-    OnDialFailed(connection.status());
-    dialer_.Schedule();
-  }
+void PeerLink::OnDialed(DialedTransport dialed) {
+  dialing_connection_ = StartDialedConnection(deps_, peer_, std::move(dialed), this);
 }
 
 void PeerLink::OnDialFailed(const absl::Status& reason) {

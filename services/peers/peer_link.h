@@ -67,7 +67,7 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   void OnClosed(PeerConnection* connection, const absl::Status& reason) override;
   void OnFlush() override;
 
-  void Dial(const DialTarget& target);
+  void OnDialed(DialedTransport dialed);
   void OnDialFailed(const absl::Status& reason);
   // Closes and deletes a connection that has been detached from the link.
   void Discard(std::unique_ptr<PeerConnection> connection, const absl::Status& reason);
@@ -80,8 +80,8 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   LinkReporter reporter_;
   PeerDialer dialer_;
   std::unique_ptr<PeerConnection> open_connection_;
-  std::unique_ptr<PeerConnection>
-      dialing_connection_;  // Outbound handshake. Null while open_ is set.
+  // Outbound handshake. Null while open_connection_ is set.
+  std::unique_ptr<PeerConnection> dialing_connection_;
   std::unique_ptr<PeerConnection> accepting_connection_;  // Inbound handshake.
   bool awaiting_drain_ = false;  // Whether sending is waiting for OnDrained().
   bool retired_ = false;

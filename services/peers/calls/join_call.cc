@@ -8,8 +8,8 @@
 #include "common/base/clock.h"
 #include "common/grpc/client_call.h"
 #include "common/grpc/message_reader.h"
+#include "common/net/dialer.h"
 #include "common/net/event_loop.h"
-#include "common/net/name_lookup.h"
 #include "services/peers/codec/member_codec.h"
 #include "services/peers/codec/peer_codec.h"
 #include "services/peers/dialed_connection.h"
@@ -23,20 +23,19 @@ constexpr size_t kMaxJoinResponseBytes = 1 << 20;
 class JoinCall final : private GrpcClientCall, private ClientConnection::Observer {
  public:
   JoinCall(const Url& url, TlsContext* tls, const paxos::v1::JoinRequest& request)
-      : GrpcClientCall(kMaxJoinResponseBytes), url_(url), tls_(tls), request_(request) {}
+      : GrpcClientCall(kMaxJoinResponseBytes),
+        url_(url),
+        request_(request),
+        dialer_(&loop_, PeerPortDialerOptions(url, tls),
+                [this](Dialer::Result transport) { OnDialed(std::move(transport)); }) {}
 
   absl::StatusOr<paxos::v1::JoinResponse> Run(absl::Duration timeout) {
-    const NameLookup lookup(&loop_, NameLookup::SystemResolver, url_.address.ToString(),
-                            [this](const NameLookup::Result& addresses) {
-                              if (!addresses.ok()) return Stop(addresses.status());
-                              addresses_ = *addresses;
-                              ConnectToNextAddress();
-                            });
     loop_.AddTimer(timeout, [this, timeout] {
       Stop(absl::DeadlineExceededError(
-          absl::StrCat(addresses_.empty() ? "name resolution has not finished" : "no response",
+          absl::StrCat(dialer_.is_resolving() ? "name resolution has not finished" : "no response",
                        " within ", absl::FormatDuration(timeout))));
     });
+    dialer_.Dial();
     loop_.Run();
     if (!result_->ok()) return *result_;
     if (!parsed_) return absl::InternalError("the response is missing or cannot be parsed");
@@ -44,15 +43,14 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
 
  private:
-  void ConnectToNextAddress() {
-    auto http = ConnectToPeerPort(&loop_, {url_, addresses_[next_address_index_++]}, tls_, this);
-    if (!http.ok()) return OnConnectFailed(http.status());
-    http_ = *std::move(http);
+  void OnDialed(Dialer::Result transport) {
+    if (!transport.ok()) return OnConnectFailed(transport.status());
+    http_ = StartPeerPortConnection(&loop_, *std::move(transport), this);
   }
 
   void OnConnectFailed(const absl::Status& reason) {
-    if (result_ || next_address_index_ == addresses_.size()) return Stop(reason);
-    ConnectToNextAddress();
+    if (result_ || !dialer_.RecordFailure()) return Stop(reason);
+    dialer_.DialNextAddress();
   }
 
   void OnReady() override {
@@ -80,12 +78,10 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
 
   const Url& url_;
-  TlsContext* const tls_;
   const paxos::v1::JoinRequest& request_;
   const SystemClock clock_;
   EventLoop loop_{&clock_};
-  std::vector<SocketAddress> addresses_;
-  size_t next_address_index_ = 0;
+  Dialer dialer_;
   std::unique_ptr<ClientConnection> http_;
   paxos::v1::JoinResponse response_;
   bool parsed_ = false;

@@ -4,9 +4,9 @@ synod_test(common_test
     base/cluster_uuid_test.cc base/descriptor_budget_test.cc base/fair_share_test.cc
     base/memory_budget_test.cc base/random_test.cc base/steady_wait_test.cc base/utf8_test.cc
     config/flags_test.cc log/log_test.cc tls/certificates_test.cc
-    net/url_test.cc
+    net/dialer_test.cc net/url_test.cc
   DEPS
-    synod::base synod::config synod::log synod::metrics synod::tls synod::url
+    synod::base synod::config synod::log synod::metrics synod::net synod::tls synod::url
     absl::synchronization)
 synod_test(etcd_test SOURCES etcd/etcd_test.cc DEPS synod::etcd)
 synod_test(grpc_service_test

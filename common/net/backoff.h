@@ -1,0 +1,35 @@
+// Exponential backoff between connection attempts.
+//
+// Thread safety: none.
+#ifndef SYNOD_COMMON_NET_BACKOFF_H_
+#define SYNOD_COMMON_NET_BACKOFF_H_
+
+#include <algorithm>
+
+#include "absl/time/time.h"
+
+namespace synod {
+
+class Backoff {
+ public:
+  // Precondition: 0 < min_delay <= max_delay.
+  Backoff(absl::Duration min_delay, absl::Duration max_delay)
+      : min_delay_(min_delay), max_delay_(max_delay) {}
+
+  // Returns the time to wait before the next attempt. It is zero until Increase() is called.
+  absl::Duration delay() const { return delay_; }
+
+  // Raises a zero delay to `min_delay`, and doubles any other delay up to `max_delay`.
+  void Increase() { delay_ = std::clamp(2 * delay_, min_delay_, max_delay_); }
+  // Sets the delay to zero.
+  void Reset() { delay_ = absl::ZeroDuration(); }
+
+ private:
+  const absl::Duration min_delay_;
+  const absl::Duration max_delay_;
+  absl::Duration delay_;
+};
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_NET_BACKOFF_H_

@@ -1,0 +1,90 @@
+// Opens outgoing connections to one host:port without blocking the event loop.
+//
+// An attempt resolves the name, starts connecting to the next of its addresses, and passes the
+// transport to the owner of the dialer. The owner runs its protocol's handshake, so only the owner
+// learns whether the attempt has succeeded. The owner also decides when to dial again, using
+// Backoff (backoff.h).
+//
+// A dialer runs at most one lookup at a time, so a hung resolver blocks at most one thread per
+// dialer. Attempts that start during a lookup share its result.
+//
+// Thread safety: none; the event loop owns it.
+#ifndef SYNOD_COMMON_NET_DIALER_H_
+#define SYNOD_COMMON_NET_DIALER_H_
+
+#include <cstddef>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "common/base/work_pool.h"
+#include "common/net/event_loop.h"
+#include "common/net/name_lookup.h"
+#include "common/net/socket.h"
+#include "common/net/transport.h"
+#include "common/tls/tls_context.h"
+
+namespace synod {
+
+struct DialerOptions {
+  std::string host_port = {};
+  TlsContext* tls = nullptr;         // Null disables TLS. Must outlive the dialer.
+  std::string tls_server_name = {};  // The name that the server's certificate must be valid for.
+
+  // See NameLookup. Neither is used if the host is a numeric address.
+  NameLookup::Resolver resolver = NameLookup::SystemResolver;
+  WorkPool* resolver_pool = nullptr;
+
+  // Starts a non-blocking connection and returns the socket.
+  std::function<absl::StatusOr<int>(const SocketAddress&)> connect = StartConnect;
+};
+
+class Dialer {
+ public:
+  // A transport that is still connecting, or the error from the lookup or from starting to connect.
+  using Result = absl::StatusOr<std::unique_ptr<Transport>>;
+
+  // `on_dialed` receives the result of each attempt. It may call the dialer's methods but must not
+  // destroy the dialer. Destroying the dialer cancels its attempts. `loop` must outlive the dialer.
+  Dialer(EventLoop* loop, DialerOptions options, std::function<void(Result)> on_dialed);
+
+  // Starts an attempt. Calls `on_dialed` before returning if the host is a numeric address or if
+  // the lookup cannot be started.
+  void Dial();
+  // Like Dial(), but reuses the addresses from the last successful lookup and always calls
+  // `on_dialed` before returning. Precondition: a lookup has succeeded.
+  void DialNextAddress();
+  // Cancels the attempts that are waiting for the lookup. The lookup itself continues.
+  void Cancel() { pending_attempts_ = 0; }
+
+  // Records that an attempt has failed, either in the dialer or in the owner's handshake. Returns
+  // true if another address is left to try. Returns false after one failure per address, at which
+  // point the owner should back off, and then starts counting again.
+  bool RecordFailure();
+  // Records that a handshake has succeeded, which resets the count of failures.
+  void RecordSuccess() { consecutive_failures_ = 0; }
+
+  // Returns the number of attempts that are waiting for the lookup.
+  int pending_attempts() const { return pending_attempts_; }
+  // Returns whether a lookup is in progress, even if its attempts have been cancelled.
+  bool is_resolving() const { return lookup_.in_progress(); }
+
+ private:
+  void OnLookupDone(const NameLookup::Result& addresses);
+  // Ends one attempt, either with the lookup's error or by connecting to one of `addresses`.
+  void FinishAttempt(const NameLookup::Result& addresses);
+
+  const DialerOptions options_;
+  const std::function<void(Result)> on_dialed_;
+  NameLookup lookup_;
+  int pending_attempts_ = 0;
+  std::vector<SocketAddress> addresses_;  // From the last successful lookup.
+  size_t next_address_index_ = 0;         // Used modulo the number of addresses.
+  size_t consecutive_failures_ = 0;
+};
+
+}  // namespace synod
+
+#endif  // SYNOD_COMMON_NET_DIALER_H_
