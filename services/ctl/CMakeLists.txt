@@ -1,29 +1,34 @@
 # synodctl is an ordinary client. It accesses the cluster only through the public API.
+#
+#   program.h   parses the command line and runs one command
+#   commands/   the flags and the implementation of each command
+#   client/     connections, authentication and retries
+#   output/     JSON and table formatting
 synod_library(ctl
   SOURCES
+    client/http_get.cc
+    client/long_running_command.cc
+    client/password.cc
+    client/session.cc
     commands/auth_commands.cc
     commands/balancer_commands.cc
-    child_program.cc
+    commands/child_program.cc
     commands/cluster_commands.cc
-    completion.cc
-    http_get.cc
-    output/json.cc
+    commands/completion.cc
     commands/kv_commands.cc
     commands/lease_commands.cc
     commands/lock_commands.cc
-    long_running_command.cc
     commands/maintenance_commands.cc
     commands/member_commands.cc
     commands/node_commands.cc
-    password.cc
-    program.cc
     commands/role_commands.cc
-    session.cc
     commands/snapshot_commands.cc
-    output/table.cc
     commands/txn_script.cc
     commands/user_commands.cc
     commands/watch_command.cc
+    output/json.cc
+    output/table.cc
+    program.cc
   DEPS synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS synod::backup synod::grpc_credentials synod::net synod::node synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")

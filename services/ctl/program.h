@@ -2,7 +2,7 @@
 #ifndef SYNOD_SERVICES_CTL_PROGRAM_H_
 #define SYNOD_SERVICES_CTL_PROGRAM_H_
 
-#include "services/ctl/session.h"
+#include "services/ctl/client/session.h"
 
 namespace synod::ctl {
 

@@ -3,8 +3,8 @@
 #include <iostream>
 
 #include "etcd/auth.grpc.pb.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {

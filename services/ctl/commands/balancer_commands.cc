@@ -9,9 +9,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"
 #include "absl/strings/str_split.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/table.h"
-#include "services/ctl/unary_call.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 
 namespace synod::ctl {

@@ -15,10 +15,10 @@
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/json.h"
 #include "services/ctl/output/table.h"
-#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {

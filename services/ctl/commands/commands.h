@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "absl/types/span.h"
-#include "services/ctl/session.h"
+#include "services/ctl/client/session.h"
 
 namespace CLI {
 class App;

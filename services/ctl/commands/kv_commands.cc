@@ -9,9 +9,9 @@
 
 #include "absl/strings/str_cat.h"
 #include "etcd/kv.grpc.pb.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/commands/txn_script.h"
-#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {

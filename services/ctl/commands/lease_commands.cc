@@ -13,8 +13,8 @@
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
 #include "etcd/lease.grpc.pb.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {

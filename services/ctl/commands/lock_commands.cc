@@ -9,10 +9,10 @@
 #include "etcd/election.grpc.pb.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/lock.grpc.pb.h"
-#include "services/ctl/child_program.h"
+#include "services/ctl/client/long_running_command.h"
+#include "services/ctl/client/unary_call.h"
+#include "services/ctl/commands/child_program.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/long_running_command.h"
-#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {

@@ -5,8 +5,8 @@
 #include <string>
 
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {

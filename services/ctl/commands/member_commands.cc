@@ -12,8 +12,8 @@
 #include "absl/strings/str_split.h"
 #include "etcd/cluster.grpc.pb.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
-#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {

@@ -16,10 +16,10 @@
 #include "absl/time/clock.h"
 #include "common/tls/certificates.h"
 #include "etcd/maintenance.grpc.pb.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/json.h"
 #include "services/ctl/output/table.h"
-#include "services/ctl/unary_call.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
 
 namespace synod::ctl {

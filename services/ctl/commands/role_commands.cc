@@ -8,10 +8,10 @@
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "etcd/auth.grpc.pb.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/commands/txn_script.h"
 #include "services/ctl/output/format_role.h"
-#include "services/ctl/unary_call.h"
 
 namespace synod::ctl {
 namespace {

@@ -21,9 +21,9 @@
 #include "common/base/sha256.h"
 #include "etcd/maintenance.grpc.pb.h"
 #include "services/backup/backup_file.h"
+#include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/table.h"
-#include "services/ctl/unary_call.h"
 #include "services/node/restore.h"
 
 namespace synod::ctl {

@@ -1,6 +1,6 @@
 // Functions for making a unary RPC and printing its response.
-#ifndef SYNOD_SERVICES_CTL_UNARY_CALL_H_
-#define SYNOD_SERVICES_CTL_UNARY_CALL_H_
+#ifndef SYNOD_SERVICES_CTL_CLIENT_UNARY_CALL_H_
+#define SYNOD_SERVICES_CTL_CLIENT_UNARY_CALL_H_
 
 #include <grpcpp/grpcpp.h>
 
@@ -8,8 +8,8 @@
 #include <memory>
 
 #include "absl/status/statusor.h"
+#include "services/ctl/client/session.h"
 #include "services/ctl/output/json.h"
-#include "services/ctl/session.h"
 
 namespace synod::ctl {
 
@@ -56,4 +56,4 @@ ExitCode CallAndPrint(const Session& session, UnaryMethod<Service, Request, Resp
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_CTL_UNARY_CALL_H_
+#endif  // SYNOD_SERVICES_CTL_CLIENT_UNARY_CALL_H_

@@ -1,4 +1,4 @@
-#include "services/ctl/session.h"
+#include "services/ctl/client/session.h"
 
 #include <chrono>
 #include <iostream>
@@ -13,9 +13,9 @@
 #include "common/tls/tls_context.h"
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/cluster.grpc.pb.h"
-#include "services/ctl/http_get.h"
-#include "services/ctl/password.h"
-#include "services/ctl/unary_call.h"
+#include "services/ctl/client/http_get.h"
+#include "services/ctl/client/password.h"
+#include "services/ctl/client/unary_call.h"
 
 namespace synod::ctl {
 namespace {

@@ -1,11 +1,11 @@
-#include "services/ctl/long_running_command.h"
+#include "services/ctl/client/long_running_command.h"
 
 #include <algorithm>
 #include <csignal>
 
 #include "absl/time/clock.h"
 #include "etcd/lease.grpc.pb.h"
-#include "services/ctl/unary_call.h"
+#include "services/ctl/client/unary_call.h"
 
 namespace synod::ctl {
 namespace {

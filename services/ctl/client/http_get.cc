@@ -1,4 +1,4 @@
-#include "services/ctl/http_get.h"
+#include "services/ctl/client/http_get.h"
 
 #include <poll.h>
 #include <sys/epoll.h>

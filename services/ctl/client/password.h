@@ -1,6 +1,6 @@
 // Password prompts with terminal echo disabled.
-#ifndef SYNOD_SERVICES_CTL_PASSWORD_H_
-#define SYNOD_SERVICES_CTL_PASSWORD_H_
+#ifndef SYNOD_SERVICES_CTL_CLIENT_PASSWORD_H_
+#define SYNOD_SERVICES_CTL_CLIENT_PASSWORD_H_
 
 #include <string>
 
@@ -17,4 +17,4 @@ absl::StatusOr<std::string> ReadNewPassword(const std::string& user);
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_CTL_PASSWORD_H_
+#endif  // SYNOD_SERVICES_CTL_CLIENT_PASSWORD_H_

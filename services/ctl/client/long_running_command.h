@@ -2,8 +2,8 @@
 // blocking calls that a signal cancels, and keeps a lease alive for the duration of the command.
 //
 // Not thread-safe. An internal thread handles signals and renews the lease.
-#ifndef SYNOD_SERVICES_CTL_LONG_RUNNING_COMMAND_H_
-#define SYNOD_SERVICES_CTL_LONG_RUNNING_COMMAND_H_
+#ifndef SYNOD_SERVICES_CTL_CLIENT_LONG_RUNNING_COMMAND_H_
+#define SYNOD_SERVICES_CTL_CLIENT_LONG_RUNNING_COMMAND_H_
 
 #include <grpcpp/grpcpp.h>
 
@@ -18,7 +18,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
-#include "services/ctl/session.h"
+#include "services/ctl/client/session.h"
 
 namespace synod::ctl {
 
@@ -73,4 +73,4 @@ class LongRunningCommand {
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_CTL_LONG_RUNNING_COMMAND_H_
+#endif  // SYNOD_SERVICES_CTL_CLIENT_LONG_RUNNING_COMMAND_H_

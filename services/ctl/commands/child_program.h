@@ -1,11 +1,11 @@
 // Runs the child process of the `lock` and `watch` commands.
-#ifndef SYNOD_SERVICES_CTL_CHILD_PROGRAM_H_
-#define SYNOD_SERVICES_CTL_CHILD_PROGRAM_H_
+#ifndef SYNOD_SERVICES_CTL_COMMANDS_CHILD_PROGRAM_H_
+#define SYNOD_SERVICES_CTL_COMMANDS_CHILD_PROGRAM_H_
 
 #include <string>
 #include <vector>
 
-#include "services/ctl/session.h"
+#include "services/ctl/client/session.h"
 
 namespace synod::ctl {
 
@@ -16,4 +16,4 @@ ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> e
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_CTL_CHILD_PROGRAM_H_
+#endif  // SYNOD_SERVICES_CTL_COMMANDS_CHILD_PROGRAM_H_

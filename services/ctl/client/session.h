@@ -1,8 +1,8 @@
 // State shared by all commands: global flags, connections and exit codes.
 //
 // Not thread-safe. Commands run on the main thread.
-#ifndef SYNOD_SERVICES_CTL_SESSION_H_
-#define SYNOD_SERVICES_CTL_SESSION_H_
+#ifndef SYNOD_SERVICES_CTL_CLIENT_SESSION_H_
+#define SYNOD_SERVICES_CTL_CLIENT_SESSION_H_
 
 #include <grpcpp/grpcpp.h>
 
@@ -107,4 +107,4 @@ absl::Status ToAbslStatus(const grpc::Status& status);
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_CTL_SESSION_H_
+#endif  // SYNOD_SERVICES_CTL_CLIENT_SESSION_H_

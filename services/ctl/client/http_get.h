@@ -1,6 +1,6 @@
 // A blocking HTTP GET. Unlike the gRPC library, it reports why a TLS handshake failed.
-#ifndef SYNOD_SERVICES_CTL_HTTP_GET_H_
-#define SYNOD_SERVICES_CTL_HTTP_GET_H_
+#ifndef SYNOD_SERVICES_CTL_CLIENT_HTTP_GET_H_
+#define SYNOD_SERVICES_CTL_CLIENT_HTTP_GET_H_
 
 #include <string>
 
@@ -20,4 +20,4 @@ absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_vie
 
 }  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_CTL_HTTP_GET_H_
+#endif  // SYNOD_SERVICES_CTL_CLIENT_HTTP_GET_H_

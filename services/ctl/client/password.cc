@@ -1,4 +1,4 @@
-#include "services/ctl/password.h"
+#include "services/ctl/client/password.h"
 
 #include <unistd.h>
 
