@@ -1,5 +1,5 @@
 synod_library(url
-  SOURCES url.cc
+  SOURCES initial_cluster.cc url.cc
   DEPS absl::status absl::statusor absl::strings)
 
 # Sockets, the event loop and the dialer.

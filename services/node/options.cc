@@ -5,7 +5,6 @@
 
 #include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/str_join.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::node {
@@ -15,7 +14,7 @@ namespace {
 struct RawOptions {
   std::string listen_client_urls = "http://localhost:2379";
   std::string advertise_client_urls;
-  std::string listen_peer_urls = "http://localhost:2380";
+  std::string listen_peer_urls = kDefaultPeerUrl;
   std::string initial_advertise_peer_urls;
   std::string listen_metrics_urls;
   std::string initial_cluster;
@@ -118,10 +117,6 @@ bool HasHttpsUrl(const std::vector<Url>& urls) {
                      [](const Url& url) { return url.scheme == "https"; });
 }
 
-std::string JoinUrls(const std::vector<Url>& urls) {
-  return absl::StrJoin(urls, ",", [](std::string* out, const Url& url) { *out += url.ToString(); });
-}
-
 absl::Status ReadListeners(const RawOptions& raw, NodeOptions& options) {
   auto clients = ReadUrls("listen-client-urls", raw.listen_client_urls);
   if (!clients.ok()) return clients.status();
@@ -153,31 +148,12 @@ absl::Status ReadListeners(const RawOptions& raw, NodeOptions& options) {
 }
 
 absl::Status ReadCluster(const RawOptions& raw, NodeOptions& options) {
-  auto advertised_urls =
-      ReadUrls("initial-advertise-peer-urls", raw.initial_advertise_peer_urls.empty()
-                                                  ? raw.listen_peer_urls
-                                                  : raw.initial_advertise_peer_urls);
-  if (!advertised_urls.ok()) return advertised_urls.status();
-  if (raw.initial_cluster.empty()) {
-    options.initial_cluster = {{options.name, *std::move(advertised_urls)}};
-    return absl::OkStatus();
-  }
-  auto members = ParseCluster(raw.initial_cluster);
-  if (!members.ok()) return FlagError("initial-cluster", members.status().message());
-  const auto self =
-      std::find_if(members->begin(), members->end(),
-                   [&](const ClusterMember& member) { return member.name == options.name; });
-  if (self == members->end()) {
-    return FlagError("initial-cluster", absl::StrCat("has no entry for --name=", options.name));
-  }
-  if (!raw.initial_advertise_peer_urls.empty() &&
-      !std::is_permutation(advertised_urls->begin(), advertised_urls->end(),
-                           self->peer_urls.begin(), self->peer_urls.end())) {
-    return FlagError(
-        "initial-cluster",
-        absl::StrCat("lists ", options.name, " with URLs ", JoinUrls(self->peer_urls),
-                     ", but --initial-advertise-peer-urls is ", JoinUrls(*advertised_urls)));
-  }
+  auto members =
+      ParseInitialCluster({.name = options.name,
+                           .initial_cluster = raw.initial_cluster,
+                           .initial_advertise_peer_urls = raw.initial_advertise_peer_urls,
+                           .listen_peer_urls = raw.listen_peer_urls});
+  if (!members.ok()) return members.status();
   options.initial_cluster = *std::move(members);
   return absl::OkStatus();
 }
@@ -293,7 +269,7 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   if (parsed.outcome == FlagsOutcome::kExit) return parsed;
 
   if (options.name.empty()) return FlagError("name", "must not be empty");
-  if (options.data_dir.empty()) options.data_dir = options.name + ".synod";
+  if (options.data_dir.empty()) options.data_dir = DefaultDataDir(options.name);
   options.join_existing = raw.initial_cluster_state == "existing";
   options.log.level = *ParseLogLevel(raw.log_level);
   options.log.format = raw.log_format == "json" ? LogFormat::kJson : LogFormat::kText;

@@ -12,6 +12,7 @@
 #include "absl/time/time.h"
 #include "common/config/flags.h"
 #include "common/log/logger.h"
+#include "common/net/initial_cluster.h"
 #include "common/net/url.h"
 #include "common/tls/tls_files.h"
 #include "services/api/auth/passwords.h"
@@ -20,7 +21,7 @@
 namespace synod::node {
 
 struct NodeOptions {
-  std::string name = "default";
+  std::string name = kDefaultMemberName;
   std::string data_dir;
 
   std::vector<Url> listen_client_urls;
@@ -34,7 +35,7 @@ struct NodeOptions {
   bool may_dial_tls = false;      // Whether outgoing peer connections may use TLS (peer_tls).
 
   std::vector<ClusterMember> initial_cluster;  // Includes this node.
-  std::string initial_cluster_token = "etcd-cluster";
+  std::string initial_cluster_token = kDefaultClusterToken;
   bool join_existing = false;  // --initial-cluster-state=existing
 
   absl::Duration heartbeat_interval = absl::Milliseconds(100);
