@@ -1,14 +1,12 @@
 #include "services/node/restore.h"
 
-#include <utility>
-
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "common/net/initial_cluster.h"
 #include "services/backup/backup_file.h"
 #include "services/node/data_dir.h"
 #include "services/node/identity.h"
 #include "services/node/membership.h"
-#include "services/node/options.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/snapshot.h"
@@ -19,12 +17,8 @@ namespace {
 // The restored state is treated as applied through this slot.
 constexpr Slot kRestoredSlot{1};
 
-absl::StatusOr<NodeOptions> ParseFlags(const std::vector<std::string>& flags) {
-  std::vector<const char*> arguments = {"synod-node"};
-  for (const std::string& flag : flags) arguments.push_back(flag.c_str());
-  auto parsed = ParseNodeOptions(static_cast<int>(arguments.size()), arguments.data(), {});
-  if (!parsed.ok()) return parsed.status();
-  return std::move(parsed->options);
+std::string ValueOrDefault(const std::string& value, absl::string_view default_value) {
+  return value.empty() ? std::string(default_value) : value;
 }
 
 absl::Status AnnotateBackupError(const absl::Status& status) {
@@ -53,17 +47,21 @@ absl::Status CreateLog(const std::string& dir, const Identity& identity) {
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options) {
   storage::Env* const env = storage::Env::Posix();
-  const absl::StatusOr<NodeOptions> node = ParseFlags(options.flags);
-  if (!node.ok()) return node.status();
-  const std::string& dir = node->data_dir;
+  const std::string name = ValueOrDefault(options.name, kDefaultMemberName);
+  const std::string dir = ValueOrDefault(options.data_dir, DefaultDataDir(name));
+  const std::string token = ValueOrDefault(options.initial_cluster_token, kDefaultClusterToken);
+  const auto members =
+      ParseInitialCluster({.name = name,
+                           .initial_cluster = options.initial_cluster,
+                           .initial_advertise_peer_urls = options.initial_advertise_peer_urls});
+  if (!members.ok()) return members.status();
   if (const auto entries = env->List(dir); entries.ok() && !entries->empty()) {
     return absl::FailedPreconditionError(
         absl::StrCat("--data-dir ", dir, " is not empty; specify a new directory"));
   }
   const absl::StatusOr<uint32_t> hash = backup::HashRecords(backup);
   if (!hash.ok()) return AnnotateBackupError(hash.status());
-  Identity identity = DeriveIdentity(node->name, node->initial_cluster,
-                                     RestoredClusterToken(node->initial_cluster_token));
+  Identity identity = DeriveIdentity(name, *members, RestoredClusterToken(token));
   identity.cluster =
       RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
   const paxos::ConfigurationHistory configurations(InitialConfiguration(identity));

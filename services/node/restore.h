@@ -10,7 +10,6 @@
 
 #include <cstdint>
 #include <string>
-#include <vector>
 
 #include "absl/status/statusor.h"
 #include "services/backup/bolt_file.h"
@@ -18,16 +17,21 @@
 namespace synod::node {
 
 struct RestoreOptions {
-  // The synod-node flags that determine the member's identity and data directory, such as
-  // "--name=n1".
-  std::vector<std::string> flags;
+  // The values of the synod-node flags with the same names. An empty string selects synod-node's
+  // default.
+  std::string name = {};
+  std::string data_dir = {};
+  std::string initial_cluster = {};
+  std::string initial_advertise_peer_urls = {};
+  std::string initial_cluster_token = {};
+
   // Amount added to the backup's revision. Must be at least 1 (backup/backup_file.h).
   int64_t bump_revision = 1;
 };
 
-// Restores `backup` and returns the path of the data directory. Invalid flags cause the same errors
-// as in synod-node. Returns FailedPrecondition if the directory is not empty. If the backup cannot
-// be imported, the directory is left empty.
+// Restores `backup` and returns the path of the data directory. Invalid options cause the same
+// errors as in synod-node. Returns FailedPrecondition if the directory is not empty. If the backup
+// cannot be imported, the directory is left empty.
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options);
 

@@ -38,14 +38,20 @@ constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
 struct SnapshotArguments {
   std::string file;
   bool skip_hash_check = false;
-  int64_t revision_bump = kDefaultRevisionBump;
-  // Flags that restore forwards to the node's flag parser. An empty value means unset.
-  std::vector<std::pair<std::string, std::string>> node_flags = {
-      {"name", ""},
-      {"data-dir", ""},
-      {"initial-cluster", ""},
-      {"initial-cluster-token", ""},
-      {"initial-advertise-peer-urls", ""}};
+  node::RestoreOptions restore = {.bump_revision = kDefaultRevisionBump};
+};
+
+// The synod-node flags that restore accepts.
+struct NodeFlag {
+  const char* name;
+  std::string node::RestoreOptions::*value;
+};
+constexpr NodeFlag kNodeFlags[] = {
+    {"--name", &node::RestoreOptions::name},
+    {"--data-dir", &node::RestoreOptions::data_dir},
+    {"--initial-cluster", &node::RestoreOptions::initial_cluster},
+    {"--initial-cluster-token", &node::RestoreOptions::initial_cluster_token},
+    {"--initial-advertise-peer-urls", &node::RestoreOptions::initial_advertise_peer_urls},
 };
 
 // A progress line on stderr that is updated in place. Shown only if stderr is a terminal.
@@ -208,8 +214,18 @@ ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) 
   return kOk;
 }
 
+// Returns the flags that are set in `options`, in the form that synod-node accepts.
+std::string FormatNodeFlags(const node::RestoreOptions& options) {
+  std::vector<std::string> flags;
+  for (const NodeFlag& flag : kNodeFlags) {
+    const std::string& value = options.*flag.value;
+    if (!value.empty()) flags.push_back(absl::StrCat(flag.name, "=", value));
+  }
+  return absl::StrJoin(flags, " ");
+}
+
 ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
-  if (arguments.revision_bump < 1) {
+  if (arguments.restore.bump_revision < 1) {
     return Session::FailInput(absl::InvalidArgumentError(
         "--bump-revision must be at least 1 so that existing watchers detect the restore"));
   }
@@ -219,17 +235,13 @@ ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
   const auto file =
       backup::OpenBackup(arguments.file, check, [&](uint64_t bytes) { progress.Add(bytes); });
   if (!file.ok()) return FailWithFileError(arguments, file.status());
-  node::RestoreOptions options{.flags = {}, .bump_revision = arguments.revision_bump};
-  for (const auto& [flag, value] : arguments.node_flags) {
-    if (!value.empty()) options.flags.push_back(absl::StrCat("--", flag, "=", value));
-  }
   SetPrivateUmask();
-  const auto dir = node::RestoreDataDir(*file, options);
+  const auto dir = node::RestoreDataDir(*file, arguments.restore);
   if (!dir.ok()) return Session::Fail(dir.status());
   std::cout
       << "Restored into " << *dir << "\n"
       << "Restore all other members from the same file, then start each member with:\n  synod-node "
-      << absl::StrJoin(options.flags, " ") << " ...\n";
+      << FormatNodeFlags(arguments.restore) << " ...\n";
   return kOk;
 }
 
@@ -256,14 +268,15 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
       add("restore",
           "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
           Restore);
-  for (auto& [flag, value] : arguments->node_flags) {
-    restore->add_option("--" + flag, value, "Value of the restored member's --" + flag + " flag");
+  for (const NodeFlag& flag : kNodeFlags) {
+    restore->add_option(flag.name, arguments->restore.*flag.value,
+                        absl::StrCat("Value of the restored member's ", flag.name, " flag"));
   }
   restore->add_flag(
       "--skip-hash-check", arguments->skip_hash_check,
       "Skip the integrity hash check (required for a file copied from a data directory)");
   restore
-      ->add_option("--bump-revision", arguments->revision_bump,
+      ->add_option("--bump-revision", arguments->restore.bump_revision,
                    "Amount to add to the latest revision after the restore")
       ->capture_default_str();
   restore->add_flag("--mark-compacted")

@@ -40,11 +40,12 @@ class RestoreTest : public ClusterTest {
         absl::StrJoin(node.initial_cluster, ",", [](std::string* out, const ClusterMember& member) {
           absl::StrAppend(out, member.name, "=", member.peer_urls[0].ToString());
         });
-    return RestoreDataDir(
-               backup::OpenInMemory(backup_).value(),
-               {{"--name=" + node.name, "--data-dir=" + node.data_dir,
-                 "--initial-cluster=" + cluster, "--initial-advertise-peer-urls=" + PeerUrl(i)},
-                1000})
+    return RestoreDataDir(backup::OpenInMemory(backup_).value(),
+                          {.name = node.name,
+                           .data_dir = node.data_dir,
+                           .initial_cluster = cluster,
+                           .initial_advertise_peer_urls = PeerUrl(i),
+                           .bump_revision = 1000})
         .status();
   }
 
