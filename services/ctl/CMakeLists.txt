@@ -4,6 +4,7 @@
 #   commands/   the flags and the implementation of each command
 #   client/     connections, authentication and retries
 #   output/     JSON and table formatting
+#   restore/    creates a data directory from a backup, without a running cluster
 synod_library(ctl
   SOURCES
     client/http_get.cc
@@ -29,8 +30,11 @@ synod_library(ctl
     output/json.cc
     output/table.cc
     program.cc
+    restore/restore.cc
   DEPS synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
-  PRIVATE_DEPS synod::backup synod::grpc_credentials synod::net synod::node synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
+  PRIVATE_DEPS
+    synod::backup synod::grpc_credentials synod::net synod::node synod::rocksdb_engine
+    synod::storage synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")
 # Every command includes CLI11, which is header-only and slow to compile, so this library is always
 # a unity build. The code is network-bound, so it is not worth optimizing.

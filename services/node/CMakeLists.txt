@@ -4,7 +4,7 @@ synod_library(node
     cluster_files.cc cluster_identity.cc
     data_dir.cc http_endpoints.cc identity.cc bootstrap.cc lease_router.cc load_meter.cc
     member_changes.cc membership.cc metrics.cc node.cc node_backend.cc options.cc
-    restore.cc snapshot_receiver.cc disk_space_monitor.cc status_cache.cc threads.cc
+    snapshot_receiver.cc disk_space_monitor.cc status_cache.cc threads.cc
   DEPS
     synod::api synod::backup synod::config synod::group synod::log synod::metrics synod::peers
     synod::storage synod::url

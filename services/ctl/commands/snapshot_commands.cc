@@ -24,7 +24,7 @@
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/table.h"
-#include "services/node/restore.h"
+#include "services/ctl/restore/restore.h"
 
 namespace synod::ctl {
 namespace {
@@ -38,20 +38,20 @@ constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
 struct SnapshotArguments {
   std::string file;
   bool skip_hash_check = false;
-  node::RestoreOptions restore = {.bump_revision = kDefaultRevisionBump};
+  RestoreOptions restore = {.bump_revision = kDefaultRevisionBump};
 };
 
 // The synod-node flags that restore accepts.
 struct NodeFlag {
   const char* name;
-  std::string node::RestoreOptions::*value;
+  std::string RestoreOptions::*value;
 };
 constexpr NodeFlag kNodeFlags[] = {
-    {"--name", &node::RestoreOptions::name},
-    {"--data-dir", &node::RestoreOptions::data_dir},
-    {"--initial-cluster", &node::RestoreOptions::initial_cluster},
-    {"--initial-cluster-token", &node::RestoreOptions::initial_cluster_token},
-    {"--initial-advertise-peer-urls", &node::RestoreOptions::initial_advertise_peer_urls},
+    {"--name", &RestoreOptions::name},
+    {"--data-dir", &RestoreOptions::data_dir},
+    {"--initial-cluster", &RestoreOptions::initial_cluster},
+    {"--initial-cluster-token", &RestoreOptions::initial_cluster_token},
+    {"--initial-advertise-peer-urls", &RestoreOptions::initial_advertise_peer_urls},
 };
 
 // A progress line on stderr that is updated in place. Shown only if stderr is a terminal.
@@ -215,7 +215,7 @@ ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) 
 }
 
 // Returns the flags that are set in `options`, in the form that synod-node accepts.
-std::string FormatNodeFlags(const node::RestoreOptions& options) {
+std::string FormatNodeFlags(const RestoreOptions& options) {
   std::vector<std::string> flags;
   for (const NodeFlag& flag : kNodeFlags) {
     const std::string& value = options.*flag.value;
@@ -236,7 +236,7 @@ ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
       backup::OpenBackup(arguments.file, check, [&](uint64_t bytes) { progress.Add(bytes); });
   if (!file.ok()) return FailWithFileError(arguments, file.status());
   SetPrivateUmask();
-  const auto dir = node::RestoreDataDir(*file, arguments.restore);
+  const auto dir = RestoreDataDir(*file, arguments.restore);
   if (!dir.ok()) return Session::Fail(dir.status());
   std::cout
       << "Restored into " << *dir << "\n"

@@ -1,4 +1,4 @@
-#include "services/node/restore.h"
+#include "services/ctl/restore/restore.h"
 
 #include "absl/strings/str_cat.h"
 #include "common/base/random.h"
@@ -11,7 +11,7 @@
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/snapshot.h"
 
-namespace synod::node {
+namespace synod::ctl {
 namespace {
 
 // The restored state is treated as applied through this slot.
@@ -33,13 +33,13 @@ absl::Status ImportState(const backup::BoltFile& backup, const std::string& dir,
   return AnnotateBackupError(backup::Import(backup, options, engine->get()));
 }
 
-absl::Status CreateLog(const std::string& dir, const Identity& identity) {
+absl::Status CreateLog(const std::string& dir, const node::Identity& identity) {
   auto log = storage::AcceptorLog::Open(storage::Env::Posix(), {.dir = dir,
                                                                 .cluster = identity.cluster,
                                                                 .node = identity.self,
                                                                 .new_incarnation = RandomNumber()});
   if (!log.ok()) return log.status();
-  return (*log)->TruncateThrough(kGroup, kRestoredSlot, storage::TruncationKind::kDurable);
+  return (*log)->TruncateThrough(node::kGroup, kRestoredSlot, storage::TruncationKind::kDurable);
 }
 
 }  // namespace
@@ -61,10 +61,10 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   }
   const absl::StatusOr<uint32_t> hash = backup::HashRecords(backup);
   if (!hash.ok()) return AnnotateBackupError(hash.status());
-  Identity identity = DeriveIdentity(name, *members, RestoredClusterToken(token));
+  node::Identity identity = node::DeriveIdentity(name, *members, node::RestoredClusterToken(token));
   identity.cluster =
-      RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
-  const paxos::ConfigurationHistory configurations(InitialConfiguration(identity));
+      node::RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
+  const paxos::ConfigurationHistory configurations(node::InitialConfiguration(identity));
   // Create the log last. A node does not start without a log, so a partial restore is never used.
   const std::string state_dir = dir + "/state";
   absl::Status status = ImportState(backup, state_dir,
@@ -80,4 +80,4 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   return dir;
 }
 
-}  // namespace synod::node
+}  // namespace synod::ctl

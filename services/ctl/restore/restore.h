@@ -5,8 +5,8 @@
 // member that joins later or loses its state must fetch a snapshot from another member.
 //
 // Thread safety: this is a free function that blocks on the disk.
-#ifndef SYNOD_SERVICES_NODE_RESTORE_H_
-#define SYNOD_SERVICES_NODE_RESTORE_H_
+#ifndef SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_
+#define SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_
 
 #include <cstdint>
 #include <string>
@@ -14,7 +14,7 @@
 #include "absl/status/statusor.h"
 #include "services/backup/bolt_file.h"
 
-namespace synod::node {
+namespace synod::ctl {
 
 struct RestoreOptions {
   // The values of the synod-node flags with the same names. An empty string selects synod-node's
@@ -35,6 +35,6 @@ struct RestoreOptions {
 absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
                                            const RestoreOptions& options);
 
-}  // namespace synod::node
+}  // namespace synod::ctl
 
-#endif  // SYNOD_SERVICES_NODE_RESTORE_H_
+#endif  // SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_
