@@ -13,6 +13,7 @@
 #include "common/tls/tls_context.h"
 #include "etcd/auth.grpc.pb.h"
 #include "etcd/cluster.grpc.pb.h"
+#include "etcd/maintenance.grpc.pb.h"
 #include "services/ctl/client/http_get.h"
 #include "services/ctl/client/password.h"
 #include "services/ctl/client/unary_call.h"
@@ -191,6 +192,18 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
       absl::StrCat("cannot connect to ", absl::StrJoin(endpoints_, " or "), " within ",
                    absl::FormatDuration(dial_timeout_),
                    "; check --endpoints and that the server is running", TlsHint(tls)));
+}
+
+std::shared_ptr<grpc::Channel> Session::FindEndpoint(Role role) const {
+  using etcdserverpb::Maintenance;
+  for (const std::string& endpoint : endpoints_) {
+    const auto channel = ConnectTo(endpoint);
+    const auto status = Call<Maintenance>(*this, channel, &Maintenance::Stub::Status, {});
+    if (!status.ok()) continue;
+    const bool is_leader = status->leader() == status->header().member_id();
+    if (is_leader == (role == Role::kLeader)) return *channel;
+  }
+  return nullptr;
 }
 
 absl::StatusOr<std::string> Session::FetchHttp(const std::string& endpoint,

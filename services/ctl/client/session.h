@@ -70,6 +70,10 @@ class Session {
   // callers should add it.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;
 
+  // Returns a channel to the first endpoint whose member has `role`, or null if there is none.
+  enum class Role { kLeader, kFollower };
+  std::shared_ptr<grpc::Channel> FindEndpoint(Role role) const;
+
   // Returns the response body of an HTTP GET of `path`, or the reason the request failed.
   absl::StatusOr<std::string> FetchHttp(const std::string& endpoint, absl::string_view path) const;
 

@@ -109,11 +109,7 @@ ExitCode MemberPromote(const Session& session, const MemberArguments& arguments)
 
 // Returns a channel to the endpoint that is the leader. Only the leader can transfer leadership.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToLeader(const Session& session) {
-  for (const std::string& endpoint : session.endpoints()) {
-    auto channel = session.ConnectTo(endpoint);
-    const auto status = Call<pb::Maintenance>(session, channel, &pb::Maintenance::Stub::Status, {});
-    if (status.ok() && status->leader() == status->header().member_id()) return channel;
-  }
+  if (auto channel = session.FindEndpoint(Session::Role::kLeader)) return channel;
   return absl::NotFoundError("no leader endpoint found; list all members in --endpoints");
 }
 

@@ -137,11 +137,8 @@ class AtomicFileWriter {
 
 // Connects to a follower if there is one, to keep the backup load off the leader.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& session) {
-  for (const std::string& endpoint : session.endpoints()) {
-    if (session.endpoints().size() == 1) break;
-    auto channel = session.ConnectTo(endpoint);
-    const auto status = Call<Maintenance>(session, channel, &Maintenance::Stub::Status, {});
-    if (status.ok() && status->leader() != status->header().member_id()) return channel;
+  if (session.endpoints().size() > 1) {
+    if (auto channel = session.FindEndpoint(Session::Role::kFollower)) return channel;
   }
   return session.Connect();
 }
