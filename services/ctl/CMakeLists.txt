@@ -10,6 +10,7 @@ synod_library(ctl
     client/http_get.cc
     client/long_running_command.cc
     client/password.cc
+    client/retry.cc
     client/session.cc
     commands/auth_commands.cc
     commands/balancer_commands.cc

@@ -3,16 +3,14 @@
 #include <algorithm>
 #include <csignal>
 
-#include "absl/time/clock.h"
 #include "etcd/lease.grpc.pb.h"
+#include "services/ctl/client/retry.h"
 #include "services/ctl/client/unary_call.h"
 
 namespace synod::ctl {
 namespace {
 
 namespace pb = etcdserverpb;
-
-constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
 
 sigset_t TerminationSignals() {
   sigset_t signals;
@@ -112,25 +110,27 @@ LongRunningCommand::ExitReason LongRunningCommand::Wait() {
 }
 
 absl::Status LongRunningCommand::Call(Method method) {
-  while (true) {
-    const auto channel = session_.Connect();
-    absl::Status status = channel.status();
+  const auto attempt = [&](const std::shared_ptr<grpc::Channel>& channel) {
     grpc::ClientContext context;
     session_.AddToken(context);
-    {
-      absl::MutexLock lock(&mutex_);
-      active_context_ = &context;
-      if (exit_reason_ != ExitReason::kNone) context.TryCancel();
-    }
-    if (channel.ok()) status = ToAbslStatus(method(*channel, &context));
-    {
-      absl::MutexLock lock(&mutex_);
-      active_context_ = nullptr;
-      if (exit_reason_ != ExitReason::kNone) return absl::CancelledError("context canceled");
-    }
-    if (!absl::IsUnavailable(status)) return status;
-    absl::SleepFor(kRetryInterval);
-  }
+    SetActiveContext(&context);
+    const grpc::Status call_status = method(channel, &context);
+    SetActiveContext(nullptr);
+    return ToAbslStatus(call_status);
+  };
+  const auto is_cancelled = [this] {
+    absl::MutexLock lock(&mutex_);
+    return exit_reason_ != ExitReason::kNone;
+  };
+  const absl::Status status =
+      RetryWhileUnavailable(session_, session_.Connect(), attempt, is_cancelled);
+  return is_cancelled() ? absl::CancelledError("context canceled") : status;
+}
+
+void LongRunningCommand::SetActiveContext(grpc::ClientContext* context) {
+  absl::MutexLock lock(&mutex_);
+  active_context_ = context;
+  if (context != nullptr && exit_reason_ != ExitReason::kNone) context->TryCancel();
 }
 
 absl::Status LongRunningCommand::Revoke() {

@@ -57,6 +57,8 @@ class LongRunningCommand {
   // Sends one keep-alive request and updates `lease_expiry_`. Returns false if the request fails.
   bool Renew();
   void SetExitReason(ExitReason reason);
+  // Sets the call that is canceled once there is an exit reason. `context` may be null.
+  void SetActiveContext(grpc::ClientContext* context);
 
   const Session& session_;
   const int64_t lease_;

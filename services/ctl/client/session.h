@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
@@ -49,6 +50,9 @@ struct GlobalFlags {
 
 class Session {
  public:
+  // Sends one RPC on the given channel, with a new context, and returns the status of the RPC.
+  using Attempt = absl::FunctionRef<absl::Status(const std::shared_ptr<grpc::Channel>&)>;
+
   // Creates a session. Endpoints have the form host:port, http://host:port or https://host:port.
   // Returns InvalidArgument for a malformed endpoint or duration, or an invalid TLS file.
   static absl::StatusOr<Session> Make(const GlobalFlags& flags);

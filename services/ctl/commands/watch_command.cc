@@ -3,16 +3,17 @@
 #include <iostream>
 #include <memory>
 #include <string>
+#include <utility>
 #include <vector>
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/ascii.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
-#include "absl/time/clock.h"
 #include "common/base/utf8.h"
 #include "common/etcd/metadata.h"
 #include "etcd/watch.grpc.pb.h"
+#include "services/ctl/client/retry.h"
 #include "services/ctl/commands/child_program.h"
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/commands/txn_script.h"
@@ -22,8 +23,6 @@ namespace synod::ctl {
 namespace {
 
 namespace pb = etcdserverpb;
-
-constexpr absl::Duration kWatchRetryInterval = absl::Milliseconds(500);
 
 struct WatchFlags {
   std::string key;
@@ -155,21 +154,18 @@ ExitCode Watch(const Session& session, const WatchFlags& flags) {
         "-w table is not supported by this command; use simple or json"));
   }
   pb::WatchCreateRequest watch = MakeWatchRequest(flags);
-  auto channel = session.Connect();
-  if (!channel.ok()) return Session::Fail(channel.status());
-  while (true) {
-    absl::Status status = channel.status();
-    if (status.ok()) status = RunWatchStream(session, *channel, flags.program, watch);
-    if (absl::IsCancelled(status)) {
-      std::cerr << "watch was canceled (" << status.message() << ")\n"
-                << "Error: watch is canceled by the server\n";
-      return kInterrupted;
-    }
-    if (!absl::IsUnavailable(status)) return Session::Fail(status);
-    // Like etcdctl, resume the watch as soon as an endpoint is available.
-    absl::SleepFor(kWatchRetryInterval);
-    channel = session.Connect();
-  }
+  auto first_channel = session.Connect();
+  if (!first_channel.ok()) return Session::Fail(first_channel.status());
+  const auto run_stream = [&](const std::shared_ptr<grpc::Channel>& channel) {
+    return RunWatchStream(session, channel, flags.program, watch);
+  };
+  // Like etcdctl, resume the watch as soon as an endpoint is available.
+  const absl::Status status =
+      RetryWhileUnavailable(session, std::move(first_channel), run_stream, [] { return false; });
+  if (!absl::IsCancelled(status)) return Session::Fail(status);
+  std::cerr << "watch was canceled (" << status.message() << ")\n"
+            << "Error: watch is canceled by the server\n";
+  return kInterrupted;
 }
 
 }  // namespace
