@@ -16,6 +16,7 @@
 #include "etcd/maintenance.grpc.pb.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 #include "synod/cluster/v1/cluster.grpc.pb.h"
+#include "tests/unit/ctl/run_synodctl.h"
 
 namespace synod::ctl {
 namespace {
@@ -122,24 +123,8 @@ class FakeBalancer final : public balancer::v1::Admin::Service {
   std::unique_ptr<grpc::Server> server_;
 };
 
-struct Outcome {
-  ExitCode code;
-  std::string output;
-};
-
 class ProgramTest : public ::testing::Test {
  protected:
-  static Outcome RunWithEndpoints(const std::string& endpoints,
-                                  const std::vector<std::string>& arguments) {
-    const std::string endpoints_flag = absl::StrCat("--endpoints=", endpoints);
-    std::vector<const char*> argv = {"synodctl", endpoints_flag.c_str()};
-    for (const std::string& argument : arguments) argv.push_back(argument.c_str());
-    ::testing::internal::CaptureStdout();
-    ::testing::internal::CaptureStderr();
-    const ExitCode code = ctl::Run(static_cast<int>(argv.size()), argv.data());
-    return {code,
-            ::testing::internal::GetCapturedStdout() + ::testing::internal::GetCapturedStderr()};
-  }
   Outcome RunOnNode(const std::vector<std::string>& arguments) {
     return RunWithEndpoints(node.address(), arguments);
   }
