@@ -83,13 +83,17 @@ bool LongRunningCommand::Renew() {
   const auto channel = session_.Connect();
   if (!channel.ok()) return false;
   const absl::Duration send_time = clock_.Monotonic();
-  const auto context = session_.NewContext();
-  const auto stream = pb::Lease::NewStub(*channel)->LeaseKeepAlive(context.get());
   pb::LeaseKeepAliveRequest request;
   request.set_id(lease_);
   pb::LeaseKeepAliveResponse response;
-  const bool received = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
-  if (!stream->Finish().ok() || !received) return false;
+  bool received = false;
+  const auto attempt = [&](const std::shared_ptr<grpc::Channel>& connection) {
+    const auto context = session_.NewContext();
+    const auto stream = pb::Lease::NewStub(connection)->LeaseKeepAlive(context.get());
+    received = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
+    return ToAbslStatus(stream->Finish());
+  };
+  if (!session_.CallWithTokenRefresh(*channel, attempt).ok() || !received) return false;
   lease_expiry_ = send_time + absl::Seconds(response.ttl());  // The TTL is 0 if the lease is gone.
   return true;
 }

@@ -9,7 +9,8 @@ absl::Status RetryWhileUnavailable(const Session& session,
                                    Session::Attempt attempt,
                                    absl::FunctionRef<bool()> is_cancelled) {
   while (true) {
-    absl::Status status = channel.ok() ? attempt(*channel) : channel.status();
+    absl::Status status =
+        channel.ok() ? session.CallWithTokenRefresh(*channel, attempt) : channel.status();
     if (!absl::IsUnavailable(status) || is_cancelled()) return status;
     absl::SleepFor(kRetryInterval);
     channel = session.Connect();

@@ -18,9 +18,9 @@ namespace synod::ctl {
 
 inline constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
 
-// Runs `attempt` on `channel`. While the connection or the attempt fails with Unavailable and
-// `is_cancelled` returns false, waits for kRetryInterval, reconnects and tries again. Returns the
-// status of the last connection or attempt.
+// Runs `attempt` on `channel`, and refreshes the auth token if necessary. While the connection or
+// the attempt fails with Unavailable and `is_cancelled` returns false, waits for kRetryInterval,
+// reconnects and tries again. Returns the status of the last connection or attempt.
 absl::Status RetryWhileUnavailable(const Session& session,
                                    absl::StatusOr<std::shared_ptr<grpc::Channel>> channel,
                                    Session::Attempt attempt,

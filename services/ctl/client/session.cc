@@ -138,24 +138,41 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectTo(
     const std::string& endpoint) const {
   auto channel = Dial(endpoint);
   if (!channel.ok() || endpoint == admin_endpoint_) return channel;
-  if (const absl::Status status = Authenticate(*channel); !status.ok()) return status;
+  if (const absl::Status status = EnsureToken(*channel); !status.ok()) return status;
   return channel;
 }
 
+absl::Status Session::EnsureToken(const std::shared_ptr<grpc::Channel>& channel) const {
+  if (user_.empty() || !token_->Get().empty()) return absl::OkStatus();
+  return Authenticate(channel);
+}
+
 absl::Status Session::Authenticate(const std::shared_ptr<grpc::Channel>& channel) const {
-  if (user_.empty() || !token_.empty()) return absl::OkStatus();
   etcdserverpb::AuthenticateRequest request;
   request.set_name(user_);
   request.set_password(password_);
   etcdserverpb::AuthenticateResponse response;
-  const auto context = NewContext();
-  const grpc::Status status =
-      etcdserverpb::Auth::NewStub(channel)->Authenticate(context.get(), request, &response);
+  grpc::ClientContext context;
+  context.set_deadline(DeadlineAfter(command_timeout_));
+  const absl::Status status = ToAbslStatus(
+      etcdserverpb::Auth::NewStub(channel)->Authenticate(&context, request, &response));
+  if (absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
+    return absl::UnavailableError(status.message());
+  }
   // The only precondition of Authenticate is that authentication is enabled.
-  if (status.error_code() == grpc::StatusCode::FAILED_PRECONDITION) return absl::OkStatus();
-  if (!status.ok()) return absl::UnauthenticatedError(status.error_message());
-  token_ = response.token();
+  if (!status.ok() && !absl::IsFailedPrecondition(status)) {
+    return absl::UnauthenticatedError(status.message());
+  }
+  token_->Set(response.token());
   return absl::OkStatus();
+}
+
+absl::Status Session::CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>& channel,
+                                           Attempt attempt) const {
+  absl::Status status = attempt(channel);
+  if (!absl::IsUnauthenticated(status) || token_->Get().empty()) return status;
+  status = Authenticate(channel);
+  return status.ok() ? attempt(channel) : status;
 }
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& endpoint) const {
@@ -184,7 +201,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
   for (const std::string& endpoint : endpoints_) {
     auto channel = Dial(endpoint);
     if (!channel.ok()) continue;
-    if (const absl::Status status = Authenticate(*channel); !status.ok()) return status;
+    if (const absl::Status status = EnsureToken(*channel); !status.ok()) return status;
     return channel;
   }
   const bool tls = absl::StartsWith(endpoints_.front(), kTlsScheme);
@@ -219,7 +236,8 @@ std::unique_ptr<grpc::ClientContext> Session::NewContext() const {
 }
 
 void Session::AddToken(grpc::ClientContext& context) const {
-  if (!token_.empty()) context.AddMetadata(etcd::kTokenKey, token_);
+  const std::string token = token_->Get();
+  if (!token.empty()) context.AddMetadata(etcd::kTokenKey, token);
 }
 
 ExitCode Session::Fail(const absl::Status& status) {

@@ -1,6 +1,6 @@
 // State shared by all commands: global flags, connections and exit codes.
 //
-// Not thread-safe. Commands run on the main thread.
+// Thread safety: a Session is safe for concurrent use. Copies of a Session share the auth token.
 #ifndef SYNOD_SERVICES_CTL_CLIENT_SESSION_H_
 #define SYNOD_SERVICES_CTL_CLIENT_SESSION_H_
 
@@ -10,9 +10,11 @@
 #include <string>
 #include <vector>
 
+#include "absl/base/thread_annotations.h"
 #include "absl/functional/function_ref.h"
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/tls/tls_files.h"
 
@@ -68,7 +70,8 @@ class Session {
 
   // Returns a channel to the first endpoint that accepts a connection within the dial timeout.
   // Returns Unavailable, listing all endpoints, if none does. Returns Unauthenticated with the
-  // server's message if authentication fails.
+  // server's message if authentication is rejected, or Unavailable if authentication times out or
+  // the cluster has no quorum.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> Connect() const;
   // Like Connect(), but for a specific endpoint. The error does not include the endpoint, so
   // callers should add it.
@@ -86,17 +89,41 @@ class Session {
   // Adds the auth token, if there is one, to the call's metadata.
   void AddToken(grpc::ClientContext& context) const;
 
+  // Runs `attempt` on `channel`. If the server rejects the auth token, for example because the
+  // token has expired, obtains a new token and runs `attempt` once more. Returns the status of the
+  // last attempt, or the error of the authentication as described for Connect().
+  absl::Status CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>& channel,
+                                    Attempt attempt) const;
+
   // Writes "Error: ..." to stderr and returns the exit code for `status`.
   static ExitCode Fail(const absl::Status& status);
   // Like Fail(), but for input that is rejected before it is sent. Returns kInvalidInput.
   static ExitCode FailInput(const absl::Status& status);
 
  private:
+  // The auth token, which is valid on all members.
+  class Token {
+   public:
+    std::string Get() const {
+      absl::MutexLock lock(&mutex_);
+      return value_;
+    }
+    void Set(const std::string& value) {
+      absl::MutexLock lock(&mutex_);
+      value_ = value;
+    }
+
+   private:
+    mutable absl::Mutex mutex_;
+    std::string value_ ABSL_GUARDED_BY(mutex_);  // Empty if there is no token.
+  };
+
   Session() = default;
 
   absl::StatusOr<std::shared_ptr<grpc::Channel>> Dial(const std::string& endpoint) const;
-  // Obtains an auth token if a user is set and there is no token yet. Succeeds without a token if
-  // authentication is disabled.
+  // Calls Authenticate() if a user is set and there is no token yet.
+  absl::Status EnsureToken(const std::shared_ptr<grpc::Channel>& channel) const;
+  // Replaces the token with a new one, or clears the token if authentication is disabled.
   absl::Status Authenticate(const std::shared_ptr<grpc::Channel>& channel) const;
 
   std::vector<std::string> endpoints_;
@@ -108,7 +135,7 @@ class Session {
   absl::Duration command_timeout_;
   std::string user_;
   std::string password_;
-  mutable std::string token_;  // Auth token. Valid on all nodes.
+  std::shared_ptr<Token> token_ = std::make_shared<Token>();
 };
 
 absl::Status ToAbslStatus(const grpc::Status& status);

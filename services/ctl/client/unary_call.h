@@ -17,19 +17,22 @@ template <class Service, class Request, class Response>
 using UnaryMethod = grpc::Status (Service::Stub::*)(grpc::ClientContext*, const Request&,
                                                     Response*);
 
-// Calls `method` with the command timeout. Returns the response, or the error of `channel` or of
-// the RPC.
+// Calls `method` with the command timeout, and refreshes the auth token if necessary. Returns the
+// response, or the error of `channel` or of the RPC.
 template <class Service, class Request, class Response>
 absl::StatusOr<Response> Call(const Session& session,
                               const absl::StatusOr<std::shared_ptr<grpc::Channel>>& channel,
                               UnaryMethod<Service, Request, Response> method,
                               const Request& request) {
   if (!channel.ok()) return channel.status();
-  const auto stub = Service::NewStub(*channel);
-  const auto context = session.NewContext();
   Response response;
-  const grpc::Status status = (stub.get()->*method)(context.get(), request, &response);
-  if (!status.ok()) return ToAbslStatus(status);
+  const auto attempt = [&](const std::shared_ptr<grpc::Channel>& connection) {
+    const auto stub = Service::NewStub(connection);
+    const auto context = session.NewContext();
+    return ToAbslStatus((stub.get()->*method)(context.get(), request, &response));
+  };
+  const absl::Status status = session.CallWithTokenRefresh(*channel, attempt);
+  if (!status.ok()) return status;
   return response;
 }
 

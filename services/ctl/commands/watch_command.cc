@@ -8,6 +8,7 @@
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/ascii.h"
+#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/utf8.h"
@@ -110,9 +111,22 @@ bool RunForEvents(const std::vector<std::string>& program, const pb::WatchRespon
          });
 }
 
-// Prints events until the stream ends, and returns the stream's status. Returns Cancelled with the
-// reason if the server cancels the watch. Advances the start revision of `watch` so that the caller
-// can resume on a new stream.
+// Returns the reason why the server canceled a watch, as Unauthenticated if the server rejected the
+// auth token and as Cancelled otherwise.
+absl::Status CancellationStatus(const pb::WatchResponse& response) {
+  if (response.compact_revision() != 0) {
+    return absl::CancelledError("etcdserver: mvcc: required revision has been compacted");
+  }
+  // etcd's API reports the status code of a rejected watch only as part of this text.
+  const std::string& reason = response.cancel_reason();
+  return absl::StartsWith(reason, "rpc error: code = Unauthenticated ")
+             ? absl::UnauthenticatedError(reason)
+             : absl::CancelledError(reason);
+}
+
+// Prints events until the stream ends, and returns the stream's status, or CancellationStatus() if
+// the server cancels the watch. Advances the start revision of `watch` so that the caller can
+// resume on a new stream.
 absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
                             const std::vector<std::string>& program,
                             pb::WatchCreateRequest& watch) {
@@ -130,12 +144,7 @@ absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::
     return status;
   };
   for (pb::WatchResponse response; stream->Read(&response);) {
-    if (response.canceled()) {
-      return cancel_stream(
-          absl::CancelledError(response.compact_revision() != 0
-                                   ? "etcdserver: mvcc: required revision has been compacted"
-                                   : response.cancel_reason()));
-    }
+    if (response.canceled()) return cancel_stream(CancellationStatus(response));
     if (!response.events().empty()) {
       watch.set_start_revision(response.events().rbegin()->kv().mod_revision() + 1);
     } else if (!response.created() || watch.start_revision() == 0) {

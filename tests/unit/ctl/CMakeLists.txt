@@ -1,5 +1,5 @@
 synod_test(ctl_test
-  SOURCES json_test.cc program_test.cc table_test.cc txn_script_test.cc
+  SOURCES json_test.cc long_running_test.cc program_test.cc table_test.cc txn_script_test.cc
   DEPS synod::ctl)
 
 synod_command_test(ctl_completion

@@ -1,0 +1,120 @@
+// Tests that long-running commands survive the events that occur while they run.
+#include <gmock/gmock.h>
+#include <grpcpp/grpcpp.h>
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <csignal>
+#include <memory>
+#include <string>
+
+#include "absl/strings/str_cat.h"
+#include "common/etcd/metadata.h"
+#include "etcd/auth.grpc.pb.h"
+#include "etcd/lease.grpc.pb.h"
+#include "etcd/lock.grpc.pb.h"
+#include "etcd/watch.grpc.pb.h"
+#include "tests/unit/ctl/run_synodctl.h"
+
+namespace synod::ctl {
+namespace {
+
+namespace pb = etcdserverpb;
+using ::testing::HasSubstr;
+
+// A member whose auth tokens expire after one call. Calls without a token are accepted.
+class FakeMember final : public pb::Auth::Service,
+                         public pb::Lease::Service,
+                         public pb::Watch::Service,
+                         public v3lockpb::Lock::Service {
+ public:
+  FakeMember() {
+    grpc::ServerBuilder builder;
+    builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
+    builder.RegisterService(static_cast<pb::Auth::Service*>(this));
+    builder.RegisterService(static_cast<pb::Lease::Service*>(this));
+    builder.RegisterService(static_cast<pb::Watch::Service*>(this));
+    builder.RegisterService(static_cast<v3lockpb::Lock::Service*>(this));
+    server_ = builder.BuildAndStart();
+  }
+
+  std::string address() const { return absl::StrCat("127.0.0.1:", port_); }
+
+ private:
+  grpc::Status UseToken(const grpc::ServerContext& context) {
+    const auto token = context.client_metadata().find(etcd::kTokenKey);
+    if (token == context.client_metadata().end()) return grpc::Status::OK;
+    if (std::string(token->second.data(), token->second.size()) != absl::StrCat(token_.load())) {
+      return {grpc::StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token"};
+    }
+    ++token_;
+    return grpc::Status::OK;
+  }
+
+  grpc::Status Authenticate(grpc::ServerContext*, const pb::AuthenticateRequest*,
+                            pb::AuthenticateResponse* response) override {
+    response->set_token(absl::StrCat(token_.load()));
+    return grpc::Status::OK;
+  }
+  grpc::Status LeaseGrant(grpc::ServerContext* context, const pb::LeaseGrantRequest* request,
+                          pb::LeaseGrantResponse* response) override {
+    response->set_id(7);
+    response->set_ttl(request->ttl());
+    return UseToken(*context);
+  }
+  grpc::Status LeaseRevoke(grpc::ServerContext* context, const pb::LeaseRevokeRequest*,
+                           pb::LeaseRevokeResponse*) override {
+    return UseToken(*context);
+  }
+  grpc::Status Lock(grpc::ServerContext* context, const v3lockpb::LockRequest*,
+                    v3lockpb::LockResponse*) override {
+    return UseToken(*context);
+  }
+  // Fails the first stream with UNAVAILABLE. Cancels the watch on every later stream.
+  grpc::Status Watch(
+      grpc::ServerContext* context,
+      grpc::ServerReaderWriter<pb::WatchResponse, pb::WatchRequest>* stream) override {
+    const bool has_valid_token = UseToken(*context).ok();
+    if (++watch_count_ == 1) return {grpc::StatusCode::UNAVAILABLE, "etcdserver: no leader"};
+    pb::WatchResponse response;
+    response.set_created(true);
+    response.set_canceled(true);
+    response.set_cancel_reason(
+        has_valid_token
+            ? "resumed"
+            : "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");
+    stream->Write(response);
+    return grpc::Status::OK;
+  }
+
+  std::atomic<int> token_ = 1;  // The only valid token.
+  std::atomic<int> watch_count_ = 0;
+  int port_ = 0;
+  std::unique_ptr<grpc::Server> server_;
+};
+
+class LongRunningTest : public ::testing::Test {
+ protected:
+  // The lock command blocks signals, so the signal mask is restored after each test.
+  LongRunningTest() { pthread_sigmask(SIG_SETMASK, nullptr, &signal_mask_); }
+  ~LongRunningTest() override { pthread_sigmask(SIG_SETMASK, &signal_mask_, nullptr); }
+
+ private:
+  sigset_t signal_mask_;
+};
+
+TEST_F(LongRunningTest, LockRefreshesExpiredToken) {
+  FakeMember member;
+  const Outcome outcome =
+      RunWithEndpoints(member.address(), {"--user=u:p", "lock", "l", "--ttl=600", "true"});
+  EXPECT_EQ(outcome.code, kOk) << outcome.output;
+}
+
+TEST_F(LongRunningTest, WatchRefreshesExpiredTokenWhenItResumes) {
+  FakeMember member;
+  EXPECT_THAT(RunWithEndpoints(member.address(), {"--user=u:p", "watch", "k"}).output,
+              HasSubstr("watch was canceled (resumed)"));
+}
+
+}  // namespace
+}  // namespace synod::ctl
