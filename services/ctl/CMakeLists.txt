@@ -8,6 +8,7 @@
 synod_library(ctl
   SOURCES
     client/http_get.cc
+    client/lease_renewer.cc
     client/long_running_command.cc
     client/password.cc
     client/retry.cc

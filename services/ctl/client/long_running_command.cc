@@ -1,6 +1,5 @@
 #include "services/ctl/client/long_running_command.h"
 
-#include <algorithm>
 #include <csignal>
 
 #include "etcd/lease.grpc.pb.h"
@@ -45,8 +44,7 @@ absl::StatusOr<std::unique_ptr<LongRunningCommand>> LongRunningCommand::Start(
 LongRunningCommand::LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl)
     : session_(*session),
       lease_(lease),
-      ttl_(ttl),
-      lease_expiry_(clock_.Monotonic() + ttl),
+      renewer_(session, lease, ttl),
       thread_([this] { Run(); }) {}
 
 LongRunningCommand::~LongRunningCommand() {
@@ -60,10 +58,8 @@ LongRunningCommand::~LongRunningCommand() {
 
 void LongRunningCommand::Run() {
   const sigset_t signals = TerminationSignals();
-  const absl::Duration interval = lease_ == 0 ? absl::Hours(1) : ttl_ / 3;
-  absl::Duration delay = interval;
   while (true) {
-    const timespec timeout = absl::ToTimespec(delay);
+    const timespec timeout = absl::ToTimespec(lease_ == 0 ? absl::Hours(1) : renewer_.delay());
     const bool signaled = sigtimedwait(&signals, nullptr, &timeout) > 0;
     {
       absl::MutexLock lock(&mutex_);
@@ -71,31 +67,11 @@ void LongRunningCommand::Run() {
     }
     if (signaled) {
       SetExitReason(ExitReason::kSignal);
-      delay = std::min(delay, interval);
     } else if (lease_ != 0) {
-      delay = Renew() ? interval : std::min(interval, kRetryInterval);
-      if (clock_.Monotonic() >= lease_expiry_) SetExitReason(ExitReason::kLeaseExpired);
+      renewer_.Renew().IgnoreError();  // A failure matters only if the lease expires.
+      if (renewer_.MayHaveExpired()) SetExitReason(ExitReason::kLeaseExpired);
     }
   }
-}
-
-bool LongRunningCommand::Renew() {
-  const auto channel = session_.Connect();
-  if (!channel.ok()) return false;
-  const absl::Duration send_time = clock_.Monotonic();
-  pb::LeaseKeepAliveRequest request;
-  request.set_id(lease_);
-  pb::LeaseKeepAliveResponse response;
-  bool received = false;
-  const auto attempt = [&](const std::shared_ptr<grpc::Channel>& connection) {
-    const auto context = session_.NewContext();
-    const auto stream = pb::Lease::NewStub(connection)->LeaseKeepAlive(context.get());
-    received = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
-    return ToAbslStatus(stream->Finish());
-  };
-  if (!session_.CallWithTokenRefresh(*channel, attempt).ok() || !received) return false;
-  lease_expiry_ = send_time + absl::Seconds(response.ttl());  // The TTL is 0 if the lease is gone.
-  return true;
 }
 
 void LongRunningCommand::SetExitReason(ExitReason reason) {

@@ -17,7 +17,7 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/base/clock.h"
+#include "services/ctl/client/lease_renewer.h"
 #include "services/ctl/client/session.h"
 
 namespace synod::ctl {
@@ -54,17 +54,13 @@ class LongRunningCommand {
   LongRunningCommand(const Session* session, int64_t lease, absl::Duration ttl);
 
   void Run();
-  // Sends one keep-alive request and updates `lease_expiry_`. Returns false if the request fails.
-  bool Renew();
   void SetExitReason(ExitReason reason);
   // Sets the call that is canceled once there is an exit reason. `context` may be null.
   void SetActiveContext(grpc::ClientContext* context);
 
   const Session& session_;
   const int64_t lease_;
-  const absl::Duration ttl_;
-  const SystemClock clock_;
-  absl::Duration lease_expiry_;  // Monotonic time. Accessed only by `thread_`.
+  LeaseRenewer renewer_;  // Accessed only by `thread_`.
 
   absl::Mutex mutex_;
   ExitReason exit_reason_ ABSL_GUARDED_BY(mutex_) = ExitReason::kNone;

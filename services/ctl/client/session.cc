@@ -198,9 +198,16 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& 
 }
 
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Connect() const {
-  for (const std::string& endpoint : endpoints_) {
-    auto channel = Dial(endpoint);
+  size_t index = 0;
+  return ConnectStartingAt(&index);
+}
+
+absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectStartingAt(size_t* index) const {
+  for (size_t offset = 0; offset < endpoints_.size(); ++offset) {
+    const size_t candidate = (*index + offset) % endpoints_.size();
+    auto channel = Dial(endpoints_[candidate]);
     if (!channel.ok()) continue;
+    *index = candidate;
     if (const absl::Status status = EnsureToken(*channel); !status.ok()) return status;
     return channel;
   }

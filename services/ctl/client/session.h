@@ -6,6 +6,7 @@
 
 #include <grpcpp/grpcpp.h>
 
+#include <cstddef>
 #include <memory>
 #include <string>
 #include <vector>
@@ -73,6 +74,9 @@ class Session {
   // server's message if authentication is rejected, or Unavailable if authentication times out or
   // the cluster has no quorum.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> Connect() const;
+  // Like Connect(), but starts with endpoints()[*index] and wraps around. Sets `*index` to the
+  // endpoint that accepted the connection.
+  absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectStartingAt(size_t* index) const;
   // Like Connect(), but for a specific endpoint. The error does not include the endpoint, so
   // callers should add it.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;

@@ -13,6 +13,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
 #include "etcd/lease.grpc.pb.h"
+#include "services/ctl/client/lease_renewer.h"
 #include "services/ctl/client/unary_call.h"
 #include "services/ctl/commands/commands.h"
 
@@ -135,34 +136,33 @@ ExitCode ListLeases(const Session& session) {
   return kOk;
 }
 
-// Renews the lease every TTL/3 until it expires or is revoked.
+// Renews the lease until it expires or is revoked. If no member responds, retries for as long as
+// the last renewal keeps the lease alive.
 ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
-  const auto channel = session.Connect();
-  if (!channel.ok()) return Session::Fail(channel.status());
-  grpc::ClientContext context;
-  session.AddToken(context);
-  const auto stream = Lease::NewStub(*channel)->LeaseKeepAlive(&context);
-  LeaseKeepAliveRequest request;
-  request.set_id(id);
-  LeaseKeepAliveResponse response;
-  while (stream->Write(request) && stream->Read(&response)) {
-    if (response.ttl() == 0 && once) {
+  LeaseRenewer renewer(&session, id, /*ttl=*/absl::ZeroDuration());
+  for (;; absl::SleepFor(renewer.delay())) {
+    const auto response = renewer.Renew();
+    if (!response.ok()) {
+      const absl::Status& status = response.status();
+      const bool is_transient = absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status);
+      if (is_transient && !renewer.MayHaveExpired()) continue;
+      return Session::Fail(status);
+    }
+    if (response->ttl() == 0 && once) {
       Session::Fail(absl::NotFoundError("etcdserver: requested lease not found"));
       return kBadConnection;  // Matches etcdctl.
     }
-    if (response.ttl() == 0) {
+    if (response->ttl() == 0) {
       std::cout << LeaseLabel(id) << " expired or revoked.\n";
       return kOk;
     }
     if (session.json()) {
-      PrintJson(response.header(), {{"ID", id}, {"TTL", response.ttl()}});
+      PrintJson(response->header(), {{"ID", id}, {"TTL", response->ttl()}});
     } else {
-      std::cout << LeaseLabel(id) << " keepalived with TTL(" << response.ttl() << ")" << std::endl;
+      std::cout << LeaseLabel(id) << " keepalived with TTL(" << response->ttl() << ")" << std::endl;
     }
     if (once) return kOk;
-    absl::SleepFor(absl::Seconds(response.ttl()) / 3);
   }
-  return Session::Fail(ToAbslStatus(stream->Finish()));
 }
 
 }  // namespace

@@ -5,8 +5,11 @@
 
 #include <atomic>
 #include <csignal>
+#include <cstdint>
 #include <memory>
 #include <string>
+#include <utility>
+#include <vector>
 
 #include "absl/strings/str_cat.h"
 #include "common/etcd/metadata.h"
@@ -28,7 +31,9 @@ class FakeMember final : public pb::Auth::Service,
                          public pb::Watch::Service,
                          public v3lockpb::Lock::Service {
  public:
-  FakeMember() {
+  // The member responds to one keep-alive request with each of `ttls`, and then becomes
+  // unavailable.
+  explicit FakeMember(std::vector<int64_t> ttls = {}) : ttls_(std::move(ttls)) {
     grpc::ServerBuilder builder;
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
     builder.RegisterService(static_cast<pb::Auth::Service*>(this));
@@ -66,6 +71,20 @@ class FakeMember final : public pb::Auth::Service,
                            pb::LeaseRevokeResponse*) override {
     return UseToken(*context);
   }
+  grpc::Status LeaseKeepAlive(
+      grpc::ServerContext* context,
+      grpc::ServerReaderWriter<pb::LeaseKeepAliveResponse, pb::LeaseKeepAliveRequest>* stream)
+      override {
+    if (grpc::Status status = UseToken(*context); !status.ok()) return status;
+    for (pb::LeaseKeepAliveRequest request; stream->Read(&request);) {
+      const size_t index = renewal_count_++;
+      if (index >= ttls_.size()) return {grpc::StatusCode::UNAVAILABLE, "etcdserver: no leader"};
+      pb::LeaseKeepAliveResponse response;
+      response.set_ttl(ttls_[index]);
+      stream->Write(response);
+    }
+    return grpc::Status::OK;
+  }
   grpc::Status Lock(grpc::ServerContext* context, const v3lockpb::LockRequest*,
                     v3lockpb::LockResponse*) override {
     return UseToken(*context);
@@ -87,6 +106,8 @@ class FakeMember final : public pb::Auth::Service,
     return grpc::Status::OK;
   }
 
+  const std::vector<int64_t> ttls_;
+  std::atomic<size_t> renewal_count_ = 0;
   std::atomic<int> token_ = 1;  // The only valid token.
   std::atomic<int> watch_count_ = 0;
   int port_ = 0;
@@ -114,6 +135,29 @@ TEST_F(LongRunningTest, WatchRefreshesExpiredTokenWhenItResumes) {
   FakeMember member;
   EXPECT_THAT(RunWithEndpoints(member.address(), {"--user=u:p", "watch", "k"}).output,
               HasSubstr("watch was canceled (resumed)"));
+}
+
+TEST_F(LongRunningTest, KeepAliveRefreshesExpiredToken) {
+  FakeMember member(std::vector<int64_t>{1, 0});
+  EXPECT_EQ(RunWithEndpoints(member.address(), {"--user=u:p", "lease", "keep-alive", "7"}).output,
+            "lease 0000000000000007 keepalived with TTL(1)\n"
+            "lease 0000000000000007 expired or revoked.\n");
+}
+
+TEST_F(LongRunningTest, KeepAliveFailsOverToNextEndpoint) {
+  FakeMember first(std::vector<int64_t>{3});
+  FakeMember second(std::vector<int64_t>{0});
+  const std::string endpoints = absl::StrCat(first.address(), ",", second.address());
+  EXPECT_EQ(RunWithEndpoints(endpoints, {"lease", "keep-alive", "7"}).output,
+            "lease 0000000000000007 keepalived with TTL(3)\n"
+            "lease 0000000000000007 expired or revoked.\n");
+}
+
+TEST_F(LongRunningTest, KeepAliveFailsIfNoMemberRespondsWithinTtl) {
+  FakeMember member(std::vector<int64_t>{1});
+  const Outcome outcome = RunWithEndpoints(member.address(), {"lease", "keep-alive", "7"});
+  EXPECT_EQ(outcome.code, kBadConnection);
+  EXPECT_THAT(outcome.output, HasSubstr("Error: etcdserver: no leader"));
 }
 
 }  // namespace
