@@ -153,7 +153,7 @@ absl::Status Session::Authenticate(const std::shared_ptr<grpc::Channel>& channel
   request.set_password(password_);
   etcdserverpb::AuthenticateResponse response;
   grpc::ClientContext context;
-  context.set_deadline(DeadlineAfter(command_timeout_));
+  context.set_deadline(CommandDeadline());
   const absl::Status status = ToAbslStatus(
       etcdserverpb::Auth::NewStub(channel)->Authenticate(&context, request, &response));
   if (absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
@@ -235,9 +235,13 @@ absl::StatusOr<std::string> Session::FetchHttp(const std::string& endpoint,
   return HttpGet(absl::StripPrefix(endpoint, "http://"), path, tls_files_, dial_timeout_);
 }
 
+std::chrono::system_clock::time_point Session::CommandDeadline() const {
+  return DeadlineAfter(command_timeout_);
+}
+
 std::unique_ptr<grpc::ClientContext> Session::NewContext() const {
   auto context = std::make_unique<grpc::ClientContext>();
-  context->set_deadline(DeadlineAfter(command_timeout_));
+  context->set_deadline(CommandDeadline());
   AddToken(*context);
   return context;
 }

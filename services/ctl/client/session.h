@@ -6,6 +6,7 @@
 
 #include <grpcpp/grpcpp.h>
 
+#include <chrono>
 #include <cstddef>
 #include <memory>
 #include <string>
@@ -88,6 +89,8 @@ class Session {
   // Returns the response body of an HTTP GET of `path`, or the reason the request failed.
   absl::StatusOr<std::string> FetchHttp(const std::string& endpoint, absl::string_view path) const;
 
+  // Returns the time at which the command timeout expires if it starts now.
+  std::chrono::system_clock::time_point CommandDeadline() const;
   // Returns a context with the auth token and a deadline based on the command timeout.
   std::unique_ptr<grpc::ClientContext> NewContext() const;
   // Adds the auth token, if there is one, to the call's metadata.

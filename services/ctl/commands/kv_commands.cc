@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "absl/functional/function_ref.h"
 #include "absl/strings/str_cat.h"
 #include "etcd/kv.grpc.pb.h"
 #include "services/ctl/client/unary_call.h"
@@ -119,21 +120,53 @@ RangeRequest MakeRangeRequest(const GetFlags& flags) {
   return request;
 }
 
+// Calls RangeStream and passes each chunk to `on_chunk`. The command timeout applies to each wait
+// for the server, because a large range may take arbitrarily long. Only gRPC's asynchronous API
+// supports such a timeout.
+absl::Status ReadRangeStream(const Session& session, KV::Stub& stub, const RangeRequest& request,
+                             absl::FunctionRef<void(const RangeResponse&)> on_chunk) {
+  grpc::CompletionQueue queue;
+  grpc::ClientContext context;
+  session.AddToken(context);
+  void* tag =
+      &context;  // The value is irrelevant, because only one operation is pending at a time.
+  bool timed_out = false;
+  // Waits for the pending operation and returns whether it succeeded.
+  const auto await_operation = [&] {
+    bool ok = false;
+    if (queue.AsyncNext(&tag, &ok, session.CommandDeadline()) == grpc::CompletionQueue::TIMEOUT) {
+      timed_out = true;
+      context.TryCancel();
+      queue.Next(&tag, &ok);
+    }
+    return ok;
+  };
+  const auto reader = stub.AsyncRangeStream(&context, request, &queue, tag);
+  RangeStreamResponse chunk;
+  for (bool is_open = await_operation(); is_open;) {
+    reader->Read(&chunk, tag);
+    is_open = await_operation();
+    if (is_open) on_chunk(chunk.range_response());
+  }
+  grpc::Status status;
+  reader->Finish(&status, tag);
+  await_operation();
+  // The message is the one that gRPC uses for an expired deadline.
+  return timed_out ? absl::DeadlineExceededError("Deadline Exceeded") : ToAbslStatus(status);
+}
+
 // Prints each chunk as it arrives. JSON output is a single object, so it is buffered until the
 // stream ends.
 ExitCode GetStreaming(const Session& session, const GetFlags& flags) {
   const auto channel = session.Connect();
   if (!channel.ok()) return Session::Fail(channel.status());
-  const auto context = session.NewContext();
-  const auto stub = KV::NewStub(*channel);
-  const auto reader = stub->RangeStream(context.get(), MakeRangeRequest(flags));
   RangeResponse merged;
-  for (RangeStreamResponse chunk; reader->Read(&chunk);) {
-    session.json() ? merged.MergeFrom(chunk.range_response())
-                   : Print(chunk.range_response(), flags.value_only);
-  }
-  if (const absl::Status status = ToAbslStatus(reader->Finish()); !status.ok())
-    return Session::Fail(status);
+  const auto on_chunk = [&](const RangeResponse& chunk) {
+    session.json() ? merged.MergeFrom(chunk) : Print(chunk, flags.value_only);
+  };
+  const absl::Status status =
+      ReadRangeStream(session, *KV::NewStub(*channel), MakeRangeRequest(flags), on_chunk);
+  if (!status.ok()) return Session::Fail(status);
   if (session.json()) std::cout << ToJson(merged) << "\n";
   return kOk;
 }

@@ -1,5 +1,7 @@
 synod_test(ctl_test
-  SOURCES json_test.cc long_running_test.cc program_test.cc table_test.cc txn_script_test.cc
+  SOURCES
+    download_test.cc json_test.cc long_running_test.cc program_test.cc table_test.cc
+    txn_script_test.cc
   DEPS synod::ctl)
 
 synod_command_test(ctl_completion
