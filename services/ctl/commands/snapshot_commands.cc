@@ -25,6 +25,7 @@
 #include "services/ctl/commands/commands.h"
 #include "services/ctl/output/table.h"
 #include "services/ctl/restore/restore.h"
+#include "services/storage/env.h"
 
 namespace synod::ctl {
 namespace {
@@ -122,7 +123,9 @@ class AtomicFileWriter {
     if (fsync(fd_) != 0 || std::rename(temp_path_.c_str(), path_.c_str()) != 0)
       return IoError("sync and rename");
     close(std::exchange(fd_, -1));
-    return absl::OkStatus();
+    // The rename is not durable until the directory is synced.
+    const std::filesystem::path dir = std::filesystem::path(path_).parent_path();
+    return storage::Env::Posix()->SyncDir(dir.empty() ? "." : dir.string());
   }
 
  private:

@@ -4,12 +4,16 @@
 #include <gtest/gtest.h>
 
 #include <chrono>
+#include <filesystem>
 #include <memory>
 #include <string>
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
+#include "common/base/sha256.h"
 #include "etcd/kv.grpc.pb.h"
+#include "etcd/maintenance.grpc.pb.h"
+#include "tests/support/process/temp_dir.h"
 #include "tests/unit/ctl/run_synodctl.h"
 
 namespace synod::ctl {
@@ -17,13 +21,15 @@ namespace {
 
 namespace pb = etcdserverpb;
 using ::testing::HasSubstr;
+using ::testing::StartsWith;
 
-class FakeChunkServer final : public pb::KV::Service {
+class FakeChunkServer final : public pb::KV::Service, public pb::Maintenance::Service {
  public:
   FakeChunkServer() {
     grpc::ServerBuilder builder;
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
     builder.RegisterService(static_cast<pb::KV::Service*>(this));
+    builder.RegisterService(static_cast<pb::Maintenance::Service*>(this));
     server_ = builder.BuildAndStart();
   }
   ~FakeChunkServer() override { stopping_.Notify(); }
@@ -43,6 +49,17 @@ class FakeChunkServer final : public pb::KV::Service {
       writer->Write(chunk);
     }
     if (request->key() == "stall") stopping_.WaitForNotification();
+    return grpc::Status::OK;
+  }
+  grpc::Status Snapshot(grpc::ServerContext*, const pb::SnapshotRequest*,
+                        grpc::ServerWriter<pb::SnapshotResponse>* writer) override {
+    pb::SnapshotResponse chunk;
+    chunk.set_blob("contents");
+    writer->Write(chunk);
+    Sha256 hash;
+    hash.Add(chunk.blob());
+    chunk.set_blob(hash.Finish());
+    writer->Write(chunk);
     return grpc::Status::OK;
   }
 
@@ -65,6 +82,20 @@ TEST(DownloadTest, GetStreamTimesOutIfServerStalls) {
       RunWithEndpoints(server.address(), {"get", "stall", "--stream", "--command-timeout=100ms"});
   EXPECT_EQ(outcome.code, kBadConnection);
   EXPECT_THAT(outcome.output, HasSubstr("Error: Deadline Exceeded"));
+}
+
+// The command syncs the directory of the file, which a bare file name does not mention.
+TEST(DownloadTest, SnapshotSaveAcceptsPathWithOrWithoutDirectory) {
+  FakeChunkServer server;
+  const testing::TempDir dir;
+  const std::filesystem::path original_dir = std::filesystem::current_path();
+  std::filesystem::current_path(dir.path());
+  for (const std::string& path : {dir / "absolute.db", std::string("relative.db")}) {
+    const Outcome outcome = RunWithEndpoints(server.address(), {"snapshot", "save", path});
+    EXPECT_EQ(outcome.code, kOk) << outcome.output;
+    EXPECT_THAT(testing::ReadFile(path), StartsWith("contents"));
+  }
+  std::filesystem::current_path(original_dir);
 }
 
 }  // namespace
