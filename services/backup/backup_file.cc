@@ -124,7 +124,9 @@ absl::StatusOr<kv::Revision> CompactedRevision(const BoltFile& backup) {
     if (!bytes.ok()) return bytes.status();
     if (bytes->empty()) continue;
     RevisionKey key;
-    if (!DecodeRevisionKey(*bytes, &key)) return CorruptionError("invalid compaction revision");
+    if (!DecodeRevisionKey(*bytes, &key) || key.revision > kMaxRevision) {
+      return CorruptionError("invalid compaction revision");
+    }
     max_revision = std::max(max_revision, key.revision);
   }
   return max_revision;

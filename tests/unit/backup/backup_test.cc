@@ -2,6 +2,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <limits>
 #include <string>
 #include <utility>
 #include <vector>
@@ -10,6 +11,7 @@
 #include "absl/strings/str_join.h"
 #include "services/backup/backup_file.h"
 #include "services/backup/backup_stream.h"
+#include "services/backup/bolt_writer.h"
 #include "services/backup/etcd_store.h"
 #include "tests/support/process/temp_dir.h"
 #include "tests/unit/backup/in_memory_file.h"
@@ -221,6 +223,31 @@ TEST_F(BackupTest, LastRecordHasStoreRevision) {
       });
   EXPECT_TRUE(status.ok()) << status;
   EXPECT_EQ(last_key.revision, store.revision());
+}
+
+// Returns a backup that has no keys and was compacted at `revision`.
+std::string BackupCompactedAt(kv::Revision revision) {
+  std::string pages;
+  BoltWriter writer(&pages);
+  writer.BeginBucket(kKeyBucket);
+  writer.BeginBucket(kMetaBucket);
+  writer.Add(kFinishedCompactionKey, EncodeRevisionKey({revision}));
+  writer.Finish();
+  return BoltWriter::FileHeader(writer.page_count()) + pages;
+}
+
+// A compaction can remove the newest records, if they are tombstones.
+TEST_F(BackupTest, AcceptsCompactionRevisionAboveAllRecords) {
+  RestoredStore restored(BackupCompactedAt(7));
+  ASSERT_TRUE(restored.status().ok()) << restored.status();
+  EXPECT_EQ(restored.View()->revision(), 8);
+}
+
+TEST_F(BackupTest, RejectsCompactionRevisionOutOfRange) {
+  for (const kv::Revision revision : {kv::Revision{-1}, std::numeric_limits<kv::Revision>::max()}) {
+    EXPECT_THAT(RestoredStore(BackupCompactedAt(revision)).status().message(),
+                HasSubstr("invalid compaction revision"));
+  }
 }
 
 TEST_F(BackupTest, StopsWhenCancelled) {
