@@ -35,7 +35,7 @@ synod_library(ctl
     restore/restore.cc
   DEPS synod::base synod::tls absl::status absl::statusor absl::strings absl::time synod::stubs
   PRIVATE_DEPS
-    synod::backup synod::grpc_credentials synod::net synod::node synod::rocksdb_engine
+    synod::backup synod::grpc_credentials synod::membership synod::net synod::rocksdb_engine
     synod::storage synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")
 # Every command includes CLI11, which is header-only and slow to compile, so this library is always

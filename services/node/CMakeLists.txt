@@ -6,7 +6,7 @@ synod_library(node
     member_changes.cc membership.cc metrics.cc node.cc node_backend.cc options.cc
     snapshot_receiver.cc disk_space_monitor.cc status_cache.cc threads.cc
   DEPS
-    synod::api synod::backup synod::config synod::group synod::log synod::metrics synod::peers
+    synod::api synod::config synod::group synod::log synod::metrics synod::peers
     synod::storage synod::url
     absl::synchronization prometheus-cpp::core
   PRIVATE_DEPS synod::rocksdb_engine OpenSSL::Crypto)

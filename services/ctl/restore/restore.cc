@@ -4,9 +4,8 @@
 #include "common/base/random.h"
 #include "common/net/initial_cluster.h"
 #include "services/backup/backup_file.h"
-#include "services/node/data_dir.h"
-#include "services/node/identity.h"
-#include "services/node/membership.h"
+#include "services/cluster/membership/identity.h"
+#include "services/paxos/configuration.h"
 #include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/log/acceptor_log.h"
 #include "services/storage/snapshot/snapshot.h"
@@ -33,13 +32,13 @@ absl::Status ImportState(const backup::BoltFile& backup, const std::string& dir,
   return AnnotateBackupError(backup::Import(backup, options, engine->get()));
 }
 
-absl::Status CreateLog(const std::string& dir, const node::Identity& identity) {
+absl::Status CreateLog(const std::string& dir, const cluster::Identity& identity) {
   auto log = storage::AcceptorLog::Open(storage::Env::Posix(), {.dir = dir,
                                                                 .cluster = identity.cluster,
                                                                 .node = identity.self,
                                                                 .new_incarnation = RandomNumber()});
   if (!log.ok()) return log.status();
-  return (*log)->TruncateThrough(node::kGroup, kRestoredSlot, storage::TruncationKind::kDurable);
+  return (*log)->TruncateThrough(kRestoredSlot, storage::TruncationKind::kDurable);
 }
 
 }  // namespace
@@ -61,10 +60,11 @@ absl::StatusOr<std::string> RestoreDataDir(const backup::BoltFile& backup,
   }
   const absl::StatusOr<uint32_t> hash = backup::HashRecords(backup);
   if (!hash.ok()) return AnnotateBackupError(hash.status());
-  node::Identity identity = node::DeriveIdentity(name, *members, node::RestoredClusterToken(token));
+  cluster::Identity identity =
+      cluster::DeriveIdentity(name, *members, cluster::RestoredClusterToken(token));
   identity.cluster =
-      node::RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
-  const paxos::ConfigurationHistory configurations(node::InitialConfiguration(identity));
+      cluster::RestoredClusterId(identity.cluster, absl::StrCat(*hash, " ", options.bump_revision));
+  const paxos::ConfigurationHistory configurations(cluster::InitialConfiguration(identity));
   // Create the log last. A node does not start without a log, so a partial restore is never used.
   const std::string state_dir = dir + "/state";
   absl::Status status = ImportState(backup, state_dir,
