@@ -21,8 +21,8 @@
 #include "services/group/requests/member_change.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/command/command.h"
+#include "services/kv/model/types.h"
 #include "services/kv/state_machine.h"
-#include "services/kv/types.h"
 
 namespace synod::api {
 

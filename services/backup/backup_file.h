@@ -15,7 +15,7 @@
 #include "absl/status/statusor.h"
 #include "common/base/ids.h"
 #include "services/backup/bolt_file.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::backup {

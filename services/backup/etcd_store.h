@@ -19,7 +19,7 @@
 #include <string>
 
 #include "absl/strings/string_view.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::backup {
 

@@ -11,7 +11,7 @@
 #include "absl/time/time.h"
 #include "absl/types/span.h"
 #include "services/group/apply/applied_state.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"
 #include "services/paxos/ready.h"

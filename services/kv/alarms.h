@@ -14,7 +14,7 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {

@@ -31,8 +31,8 @@
 #include "services/kv/auth/access.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
+#include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
-#include "services/kv/types.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {

@@ -16,12 +16,12 @@
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
 #include "services/kv/auth/auth_store.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/mvcc/write_set.h"
 #include "services/kv/state_machine.h"
-#include "services/kv/types.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {

@@ -10,10 +10,10 @@
 #include <vector>
 
 #include "absl/status/statusor.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/mutation.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/read/range.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

@@ -28,8 +28,8 @@
 #include <vector>
 
 #include "common/base/fair_share.h"
+#include "services/kv/model/types.h"
 #include "services/kv/state_machine.h"
-#include "services/kv/types.h"
 #include "services/watch/watcher.h"
 #include "services/watch/watcher_group.h"
 

@@ -15,7 +15,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
 #include "common/base/client_id.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "services/watch/range_index.h"
 
 namespace synod::watch {

@@ -17,9 +17,9 @@
 
 #include "absl/functional/function_ref.h"
 #include "absl/strings/string_view.h"
+#include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/state_machine.h"
-#include "services/kv/types.h"
 #include "services/watch/range_index.h"
 #include "services/watch/watcher.h"
 

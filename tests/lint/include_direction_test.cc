@@ -41,7 +41,7 @@ struct ForbiddenIncludeCase {
 TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
   const ForbiddenIncludeCase cases[] = {
       {"common/a.cc", "\"services/paxos/ballot.h\"", "may include only common"},
-      {"services/paxos/a.cc", "\"services/kv/types.h\"", "may include only services/paxos"},
+      {"services/paxos/a.cc", "\"services/kv/model/types.h\"", "may include only services/paxos"},
       {"services/paxos/a.cc", "\"synod/paxos/v1/peer.pb.h\"", "may include only"},
       {"services/paxos/a.cc", "<thread>", "pure"},
       {"services/kv/a.cc", "\"services/storage/env.h\"", "services/storage/engine/engine.h"},
@@ -52,7 +52,7 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"services/node/a.cc", "\"balancer/view/view.h\"", "may include only"},
       {"services/node/a.cc", "<grpcpp/grpcpp.h>", "grpcpp/ is restricted to common/grpc"},
       {"services/node/a.cc", "\"rocksdb/db.h\"", "rocksdb/ is restricted to services/storage"},
-      {"services/ctl/a.cc", "\"services/kv/types.h\"", "may include only"},
+      {"services/ctl/a.cc", "\"services/kv/model/types.h\"", "may include only"},
       {"balancer/view/a.h", "\"balancer/policies/policy.h\"", "may include only"},
       {"balancer/proxy/a.h", "\"balancer/control/admin.h\"", "may include only"},
       {"balancer/control/a.cc", "\"services/paxos/ballot.h\"", "may include only"},

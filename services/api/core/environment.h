@@ -22,7 +22,7 @@
 #include "services/api/core/server_options.h"
 #include "services/api/core/startup_gate.h"
 #include "services/api/core/write_scheduler.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::api {
 

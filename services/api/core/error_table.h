@@ -10,7 +10,7 @@
 
 #include "absl/status/status.h"
 #include "services/api/backend.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::api {
 

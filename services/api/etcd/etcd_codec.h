@@ -12,7 +12,7 @@
 
 #include "absl/status/status.h"
 #include "etcd/kv.pb.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::api {
 

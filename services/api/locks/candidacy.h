@@ -22,7 +22,7 @@
 #include "absl/status/status.h"
 #include "services/api/locks/candidates.h"
 #include "services/api/locks/waiting_call.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::api {
 

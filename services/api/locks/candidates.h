@@ -14,8 +14,8 @@
 
 #include "absl/strings/string_view.h"
 #include "services/kv/auth/access.h"
+#include "services/kv/model/types.h"
 #include "services/kv/state_machine.h"
-#include "services/kv/types.h"
 
 namespace synod::api {
 

@@ -15,7 +15,7 @@
 #include "absl/status/status.h"
 #include "common/base/client_id.h"
 #include "common/base/memory_budget.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "services/watch/hub.h"
 #include "services/watch/watcher.h"
 

@@ -21,7 +21,7 @@
 #include "absl/container/btree_map.h"
 #include "absl/container/btree_set.h"
 #include "absl/time/time.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::group {
 

@@ -5,7 +5,7 @@
 #include <cstdint>
 #include <functional>
 
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::group {
 

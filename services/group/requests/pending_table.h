@@ -23,7 +23,7 @@
 #include "common/base/ids.h"
 #include "services/group/requests/completion_pool.h"
 #include "services/group/requests/outcome.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "services/paxos/value.h"
 
 namespace synod::group {

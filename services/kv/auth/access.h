@@ -16,8 +16,8 @@
 #include "absl/status/statusor.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
-#include "services/kv/key_range.h"
-#include "services/kv/types.h"
+#include "services/kv/model/key_range.h"
+#include "services/kv/model/types.h"
 
 namespace synod::kv {
 

@@ -17,8 +17,8 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/key_set.h"
-#include "services/kv/types.h"
+#include "services/kv/model/key_set.h"
+#include "services/kv/model/types.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {

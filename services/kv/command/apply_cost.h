@@ -8,7 +8,7 @@
 
 #include <cstdint>
 
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::kv {
 

@@ -7,7 +7,7 @@
 #include <type_traits>
 
 #include "services/kv/command/field_codec.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::kv {
 

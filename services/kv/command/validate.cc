@@ -7,7 +7,7 @@
 
 #include "absl/strings/string_view.h"
 #include "services/kv/command/command.h"
-#include "services/kv/key_set.h"
+#include "services/kv/model/key_set.h"
 
 namespace synod::kv {
 namespace {

@@ -3,7 +3,7 @@
 #ifndef SYNOD_SERVICES_KV_COMMAND_VALIDATE_H_
 #define SYNOD_SERVICES_KV_COMMAND_VALIDATE_H_
 
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::kv {
 

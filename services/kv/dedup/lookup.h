@@ -10,8 +10,8 @@
 #include "absl/status/statusor.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/versions.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

@@ -15,8 +15,8 @@
 #include "absl/strings/string_view.h"
 #include "services/kv/command/field_codec.h"
 #include "services/kv/dedup/request_id.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/versions.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

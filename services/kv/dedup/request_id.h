@@ -8,7 +8,7 @@
 #include <string>
 
 #include "absl/strings/string_view.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::kv {
 

@@ -40,9 +40,9 @@
 #include "services/kv/command/command.h"
 #include "services/kv/dedup/large_responses.h"
 #include "services/kv/dedup/records.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/write_set.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

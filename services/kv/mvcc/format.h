@@ -34,8 +34,8 @@
 
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/position.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

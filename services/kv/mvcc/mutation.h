@@ -12,9 +12,9 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/write_set.h"
 #include "services/kv/read/range.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

@@ -5,7 +5,7 @@
 #include <compare>
 #include <cstdint>
 
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::kv {
 

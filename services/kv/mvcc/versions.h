@@ -18,7 +18,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "services/kv/key_range.h"
+#include "services/kv/model/key_range.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/version_cache.h"

@@ -10,8 +10,8 @@
 
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/position.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

@@ -6,10 +6,10 @@
 #include <memory>
 
 #include "services/kv/auth/auth_store.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/kv/state_machine.h"
-#include "services/kv/types.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {

@@ -10,7 +10,7 @@
 #include <limits>
 
 #include "absl/strings/string_view.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::kv {
 

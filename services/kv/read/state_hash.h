@@ -5,8 +5,8 @@
 #include <cstdint>
 
 #include "absl/status/statusor.h"
+#include "services/kv/model/types.h"
 #include "services/kv/mvcc/versions.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

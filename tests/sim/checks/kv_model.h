@@ -17,7 +17,7 @@
 
 #include "common/base/ids.h"
 #include "services/kv/command/command.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "tests/sim/checks/request_id_model.h"
 
 namespace synod::sim {

@@ -19,7 +19,7 @@
 #include <map>
 
 #include "absl/time/time.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "tests/sim/world/format.h"
 #include "tests/sim/world/world.h"
 

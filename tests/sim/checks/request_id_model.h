@@ -11,7 +11,7 @@
 #include <string>
 #include <utility>
 
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::sim {
 

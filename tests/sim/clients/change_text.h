@@ -5,7 +5,7 @@
 #include <string>
 
 #include "absl/strings/str_cat.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::sim {
 

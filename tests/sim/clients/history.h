@@ -11,7 +11,7 @@
 
 #include "absl/time/time.h"
 #include "common/base/ids.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "services/paxos/value.h"
 
 namespace synod::sim {

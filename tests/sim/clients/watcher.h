@@ -14,7 +14,7 @@
 #include <vector>
 
 #include "common/base/random.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 #include "services/paxos/value.h"
 #include "services/watch/watcher.h"
 #include "tests/sim/node/node.h"

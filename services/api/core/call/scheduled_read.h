@@ -14,7 +14,7 @@
 #include "absl/time/time.h"
 #include "services/api/core/call/admitted_call.h"
 #include "services/api/core/call/call_deadline.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::api {
 

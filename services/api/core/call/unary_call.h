@@ -14,7 +14,7 @@
 #include "common/grpc/service.h"
 #include "services/api/core/call/call.h"
 #include "services/api/core/environment.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::api {
 

@@ -17,7 +17,7 @@
 #include "services/api/core/call/call_deadline.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/command/command.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::api {
 

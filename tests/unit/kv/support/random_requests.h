@@ -5,7 +5,7 @@
 #include <string>
 
 #include "common/base/random.h"
-#include "services/kv/types.h"
+#include "services/kv/model/types.h"
 
 namespace synod::kv {
 

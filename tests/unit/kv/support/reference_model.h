@@ -8,9 +8,9 @@
 #include <string>
 #include <vector>
 
+#include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/state_machine.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

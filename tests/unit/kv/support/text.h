@@ -4,9 +4,9 @@
 
 #include <string>
 
+#include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/state_machine.h"
-#include "services/kv/types.h"
 
 namespace synod::kv {
 

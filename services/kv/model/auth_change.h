@@ -2,8 +2,8 @@
 //
 // The semantics are those of etcd (server/auth/store.go). AuthStore (auth_store.h) applies the
 // changes. Names are arbitrary byte strings.
-#ifndef SYNOD_SERVICES_KV_AUTH_AUTH_CHANGE_H_
-#define SYNOD_SERVICES_KV_AUTH_AUTH_CHANGE_H_
+#ifndef SYNOD_SERVICES_KV_MODEL_AUTH_CHANGE_H_
+#define SYNOD_SERVICES_KV_MODEL_AUTH_CHANGE_H_
 
 #include <cstdint>
 #include <string>
@@ -88,4 +88,4 @@ using AuthChange =
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_AUTH_AUTH_CHANGE_H_
+#endif  // SYNOD_SERVICES_KV_MODEL_AUTH_CHANGE_H_

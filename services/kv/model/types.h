@@ -4,8 +4,8 @@
 // converts to and from protobuf. Every field has a default initializer, so designated initializers
 // may omit fields. Revisions are int64, as in etcd's wire format, and an empty store has revision
 // 1.
-#ifndef SYNOD_SERVICES_KV_TYPES_H_
-#define SYNOD_SERVICES_KV_TYPES_H_
+#ifndef SYNOD_SERVICES_KV_MODEL_TYPES_H_
+#define SYNOD_SERVICES_KV_MODEL_TYPES_H_
 
 #include <compare>
 #include <cstdint>
@@ -18,7 +18,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
-#include "services/kv/auth/auth_change.h"
+#include "services/kv/model/auth_change.h"
 
 namespace synod::kv {
 
@@ -341,4 +341,4 @@ struct Result {
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_TYPES_H_
+#endif  // SYNOD_SERVICES_KV_MODEL_TYPES_H_

@@ -1,8 +1,8 @@
 // Key ranges, in the form used by etcd requests and as explicit bounds.
 //
 // Thread safety: all functions are stateless.
-#ifndef SYNOD_SERVICES_KV_KEY_RANGE_H_
-#define SYNOD_SERVICES_KV_KEY_RANGE_H_
+#ifndef SYNOD_SERVICES_KV_MODEL_KEY_RANGE_H_
+#define SYNOD_SERVICES_KV_MODEL_KEY_RANGE_H_
 
 #include <string>
 
@@ -31,4 +31,4 @@ Span Intersect(const Span& a, const Span& b);
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_KEY_RANGE_H_
+#endif  // SYNOD_SERVICES_KV_MODEL_KEY_RANGE_H_

@@ -1,8 +1,8 @@
 // A set of keys, stored as disjoint, non-adjacent ranges.
 //
 // Not thread-safe.
-#ifndef SYNOD_SERVICES_KV_KEY_SET_H_
-#define SYNOD_SERVICES_KV_KEY_SET_H_
+#ifndef SYNOD_SERVICES_KV_MODEL_KEY_SET_H_
+#define SYNOD_SERVICES_KV_MODEL_KEY_SET_H_
 
 #include <cstddef>
 #include <functional>
@@ -11,7 +11,7 @@
 #include <string>
 
 #include "absl/strings/string_view.h"
-#include "services/kv/key_range.h"
+#include "services/kv/model/key_range.h"
 
 namespace synod::kv {
 
@@ -41,4 +41,4 @@ class KeySet {
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_KEY_SET_H_
+#endif  // SYNOD_SERVICES_KV_MODEL_KEY_SET_H_

@@ -1,4 +1,4 @@
-#include "services/kv/key_range.h"
+#include "services/kv/model/key_range.h"
 
 #include <algorithm>
 #include <utility>

@@ -1,4 +1,4 @@
-#include "services/kv/key_set.h"
+#include "services/kv/model/key_set.h"
 
 #include <algorithm>
 #include <iterator>
