@@ -14,11 +14,11 @@
 #include "services/kv/alarms.h"
 #include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
+#include "services/kv/model/request_budget.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/mutation.h"
 #include "services/kv/mvcc/write_set.h"
-#include "services/kv/read/request_budget.h"
 
 namespace synod::kv {
 

@@ -19,10 +19,10 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "services/kv/model/key_range.h"
+#include "services/kv/model/request_budget.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/version_cache.h"
-#include "services/kv/read/request_budget.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {

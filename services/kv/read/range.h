@@ -5,9 +5,9 @@
 #define SYNOD_SERVICES_KV_READ_RANGE_H_
 
 #include "absl/status/statusor.h"
+#include "services/kv/model/request_budget.h"
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/versions.h"
-#include "services/kv/read/request_budget.h"
 
 namespace synod::kv {
 

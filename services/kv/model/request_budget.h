@@ -2,8 +2,8 @@
 // that exceeds a limit is aborted, so that it cannot exhaust memory or block later writes.
 //
 // Not thread-safe.
-#ifndef SYNOD_SERVICES_KV_READ_REQUEST_BUDGET_H_
-#define SYNOD_SERVICES_KV_READ_REQUEST_BUDGET_H_
+#ifndef SYNOD_SERVICES_KV_MODEL_REQUEST_BUDGET_H_
+#define SYNOD_SERVICES_KV_MODEL_REQUEST_BUDGET_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -72,4 +72,4 @@ class RequestBudget {
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_READ_REQUEST_BUDGET_H_
+#endif  // SYNOD_SERVICES_KV_MODEL_REQUEST_BUDGET_H_
