@@ -18,6 +18,7 @@
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/mutation.h"
+#include "services/kv/mvcc/versions.h"
 #include "services/kv/mvcc/write_set.h"
 
 namespace synod::kv {

@@ -12,9 +12,10 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
+#include "services/kv/model/request_budget.h"
 #include "services/kv/model/types.h"
+#include "services/kv/mvcc/versions.h"
 #include "services/kv/mvcc/write_set.h"
-#include "services/kv/read/range.h"
 
 namespace synod::kv {
 

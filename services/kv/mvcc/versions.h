@@ -106,6 +106,12 @@ class EngineVersions final : public Versions {
   const CacheRef cache_ref_;
 };
 
+// The range of revisions that can be read in a state of the store.
+struct RevisionBounds {
+  Revision revision = 1;           // newest revision
+  Revision compact_revision = -1;  // oldest readable revision
+};
+
 // A read sees all changes that precede this position.
 using ReadBound = Position;
 inline constexpr ReadBound kNewest{std::numeric_limits<Revision>::max(), 0};
@@ -124,6 +130,10 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 // Visits the keys of a kDeleteKeys record in ascending order until `visit` returns false.
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
+
+// Scanning the two buckets at the ends of a range counts as this many keys against the request
+// budget.
+inline constexpr int64_t kRangeBaseCost = 128;
 
 // Options for WalkLiveKeys() and WalkLiveKeysInSpan().
 struct ReadOptions {

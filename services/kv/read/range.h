@@ -11,16 +11,6 @@
 
 namespace synod::kv {
 
-// The range of revisions that can be read in a state of the store.
-struct RevisionBounds {
-  Revision revision = 1;           // newest revision
-  Revision compact_revision = -1;  // oldest readable revision
-};
-
-// Scanning the two buckets at the ends of a range counts as this many keys against the request
-// budget.
-inline constexpr int64_t kRangeBaseCost = 128;
-
 // Checks that the revision of a standalone Range is within `bounds`. Zero and negative values mean
 // the newest revision. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
 Error CheckRevision(const RangeRequest& request, RevisionBounds bounds);
