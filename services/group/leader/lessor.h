@@ -8,13 +8,14 @@
 //   expiry      An expired lease is revoked through the log. Small leases are revoked in batches
 //               and large leases one at a time, so that other writes are applied in between.
 //   checkpoint  The deadline of a lease that is not being renewed is written to the log once.
-//               While such leases exist, the leader advances the lease clock (kv/leases.h), so
-//               that the next leader continues their TTLs instead of restarting them.
+//               While such leases exist, the leader advances the lease clock (kv/lease/leases.h),
+//               so that the next leader continues their TTLs instead of restarting them.
 //
 // Invariants:
 //   1. A lease does not expire until its TTL has elapsed since the last acknowledged renewal, even
 //      across leader changes. The takeover invalidates the decisions of previous leaders
-//      (kv/leases.h), and the extra election timeout covers the maximum delay of an acknowledgment.
+//      (kv/lease/leases.h), and the extra election timeout covers the maximum delay of an
+//      acknowledgment.
 //   2. The log never holds an earlier deadline than an acknowledged renewal granted. The first
 //      renewal after a checkpoint therefore goes through the log, as in etcd.
 //   3. Every proposal names the grant that it refers to, because a lease ID can be revoked and

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "services/kv/leases.h"
+#include "services/kv/lease/leases.h"
 #include "services/kv/mvcc/versions.h"
 
 namespace synod::kv {

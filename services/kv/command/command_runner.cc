@@ -9,7 +9,7 @@
 #include "services/kv/auth/access.h"
 #include "services/kv/dedup/lookup.h"
 #include "services/kv/dedup/table.h"
-#include "services/kv/leases.h"
+#include "services/kv/lease/leases.h"
 #include "services/kv/txn.h"
 
 namespace synod::kv {

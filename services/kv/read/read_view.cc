@@ -7,7 +7,7 @@
 
 #include "services/kv/alarms.h"
 #include "services/kv/dedup/lookup.h"
-#include "services/kv/leases.h"
+#include "services/kv/lease/leases.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/read/range.h"

@@ -10,7 +10,7 @@
 
 #include "absl/strings/str_format.h"
 #include "common/base/random.h"
-#include "services/kv/leases.h"
+#include "services/kv/lease/leases.h"
 #include "tests/unit/kv/support/change_list.h"
 #include "tests/unit/kv/support/store.h"
 

@@ -1,5 +1,5 @@
 // Tests lease grants, revocations and checkpoints in the state machine, including crash recovery.
-#include "services/kv/leases.h"
+#include "services/kv/lease/leases.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

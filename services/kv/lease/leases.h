@@ -14,8 +14,8 @@
 // them.
 //
 // Thread safety: all functions are stateless. See versions.h for status codes.
-#ifndef SYNOD_SERVICES_KV_LEASES_H_
-#define SYNOD_SERVICES_KV_LEASES_H_
+#ifndef SYNOD_SERVICES_KV_LEASE_LEASES_H_
+#define SYNOD_SERVICES_KV_LEASE_LEASES_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -81,4 +81,4 @@ absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_LEASES_H_
+#endif  // SYNOD_SERVICES_KV_LEASE_LEASES_H_

@@ -1,4 +1,4 @@
-#include "services/kv/leases.h"
+#include "services/kv/lease/leases.h"
 
 #include <algorithm>
 #include <string>
