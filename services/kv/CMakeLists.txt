@@ -2,8 +2,8 @@
 # sockets or disk I/O of its own.
 synod_library(kv
   SOURCES
-    alarms.cc read/changes.cc command/command.cc command/command_runner.cc model/key_range.cc model/key_set.cc
-    lease/leases.cc read/range.cc read/read_view.cc read/state_hash.cc state_machine.cc store_import.cc txn.cc
+    alarms.cc read/changes.cc command/command.cc command_runner.cc model/key_range.cc model/key_set.cc
+    lease/leases.cc read/range.cc snapshot_view.cc read/state_hash.cc state_machine.cc store_import.cc txn.cc
     command/apply_cost.cc command/validate.cc
     auth/access.cc auth/auth_store.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc

@@ -11,14 +11,14 @@
 #include "common/base/check.h"
 #include "common/base/format.h"
 #include "services/kv/alarms.h"
-#include "services/kv/command/command_runner.h"
+#include "services/kv/command_runner.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/format.h"
 #include "services/kv/mvcc/sweeper.h"
 #include "services/kv/mvcc/version_cache.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/kv/mvcc/write_set.h"
-#include "services/kv/read/read_view.h"
+#include "services/kv/snapshot_view.h"
 
 namespace synod::kv {
 namespace {

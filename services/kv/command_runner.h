@@ -2,8 +2,8 @@
 // the state machine that does not deal with the engine, snapshots, or views.
 //
 // A runner is used for a single slot. Not thread-safe.
-#ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_RUNNER_H_
-#define SYNOD_SERVICES_KV_COMMAND_COMMAND_RUNNER_H_
+#ifndef SYNOD_SERVICES_KV_COMMAND_RUNNER_H_
+#define SYNOD_SERVICES_KV_COMMAND_RUNNER_H_
 
 #include <cstddef>
 #include <memory>
@@ -90,4 +90,4 @@ class CommandRunner {
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_COMMAND_COMMAND_RUNNER_H_
+#endif  // SYNOD_SERVICES_KV_COMMAND_RUNNER_H_

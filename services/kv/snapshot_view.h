@@ -1,6 +1,6 @@
 // A ReadView backed by an engine snapshot.
-#ifndef SYNOD_SERVICES_KV_READ_READ_VIEW_H_
-#define SYNOD_SERVICES_KV_READ_READ_VIEW_H_
+#ifndef SYNOD_SERVICES_KV_SNAPSHOT_VIEW_H_
+#define SYNOD_SERVICES_KV_SNAPSHOT_VIEW_H_
 
 #include <atomic>
 #include <memory>
@@ -31,4 +31,4 @@ std::shared_ptr<const ReadView> OpenView(
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_SERVICES_KV_READ_READ_VIEW_H_
+#endif  // SYNOD_SERVICES_KV_SNAPSHOT_VIEW_H_

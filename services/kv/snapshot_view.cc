@@ -1,4 +1,4 @@
-#include "services/kv/read/read_view.h"
+#include "services/kv/snapshot_view.h"
 
 #include <optional>
 #include <string>

@@ -1,4 +1,4 @@
-#include "services/kv/command/command_runner.h"
+#include "services/kv/command_runner.h"
 
 #include <optional>
 #include <string>
