@@ -2,14 +2,17 @@
 # sockets or disk I/O of its own.
 synod_library(kv
   SOURCES
-    alarms.cc read/changes.cc command/command.cc command_runner.cc model/key_range.cc model/key_set.cc
-    lease/leases.cc read/range.cc snapshot_view.cc read/state_hash.cc state_machine.cc store_import.cc txn.cc
-    command/apply_cost.cc command/validate.cc
+    model/key_range.cc model/key_set.cc
+    command/apply_cost.cc command/command.cc command/validate.cc
+    mvcc/buckets.cc mvcc/buckets_write.cc mvcc/format.cc mvcc/mutation.cc mvcc/pending_records.cc
+    mvcc/skip_path.cc mvcc/sweeper.cc mvcc/version_cache.cc mvcc/versions.cc mvcc/write_set.cc
+    read/changes.cc read/range.cc read/state_hash.cc
+    lease/leases.cc
     auth/access.cc auth/auth_store.cc
     dedup/large_responses.cc dedup/lookup.cc dedup/records.cc dedup/request_id.cc
     dedup/response_codec.cc dedup/session.cc dedup/table.cc
-    mvcc/buckets.cc mvcc/buckets_write.cc mvcc/format.cc mvcc/mutation.cc mvcc/pending_records.cc
-    mvcc/skip_path.cc mvcc/sweeper.cc mvcc/version_cache.cc mvcc/versions.cc mvcc/write_set.cc
+    alarms.cc command_runner.cc read_view.cc snapshot_view.cc state_machine.cc store_import.cc
+    txn.cc
   DEPS
     synod::base synod::engine absl::btree absl::flat_hash_map absl::function_ref
     absl::inlined_vector absl::synchronization

@@ -227,14 +227,6 @@ class SnapshotView final : public ReadView {
 
 }  // namespace
 
-ReadResult<RangeResponse> ReadView::Range(const RangeRequest& request, ReadLimits limits) const {
-  std::vector<KeyValue> kvs;
-  ReadResult<RangeResponse> result =
-      Range(request, limits, [&kvs](const KeyValueView& view) { kvs.push_back(ToKeyValue(view)); });
-  result.response.kvs = std::move(kvs);
-  return result;
-}
-
 std::shared_ptr<const ReadView> OpenView(
     storage::Engine& engine, const MemoryState& newest, const MemoryState& next,
     std::shared_ptr<const std::atomic<Revision>> dropped_revision) {

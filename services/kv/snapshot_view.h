@@ -9,7 +9,7 @@
 #include "services/kv/model/types.h"
 #include "services/kv/mvcc/buckets.h"
 #include "services/kv/mvcc/version_cache.h"
-#include "services/kv/state_machine.h"
+#include "services/kv/read_view.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {

@@ -15,9 +15,7 @@
 
 #include <cstddef>
 #include <cstdint>
-#include <limits>
 #include <memory>
-#include <optional>
 #include <string>
 #include <vector>
 
@@ -28,97 +26,12 @@
 #include "absl/types/span.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
-#include "services/kv/auth/access.h"
-#include "services/kv/auth/auth_store.h"
 #include "services/kv/command/command.h"
 #include "services/kv/model/types.h"
-#include "services/kv/read/changes.h"
+#include "services/kv/read_view.h"
 #include "services/storage/engine/engine.h"
 
 namespace synod::kv {
-
-// The result of a read. Storage failures are reported as kCorrupt.
-template <class T>
-struct ReadResult {
-  Error error = Error::kNone;
-  T response;
-};
-
-// Returns true if the read has been canceled, which ends it with kCancelled. Called on the reading
-// thread every few hundred keys.
-using IsCancelled = absl::FunctionRef<bool()>;
-
-struct ReadLimits {
-  IsCancelled is_cancelled;
-  size_t max_response_bytes =
-      std::numeric_limits<size_t>::max();  // A larger response fails with kResponseTooLarge.
-};
-
-// An immutable view of the store after one Apply(). Thread-safe. A view pins engine files, so it
-// should be held only for the duration of a request.
-class ReadView {
- public:
-  virtual ~ReadView() = default;
-  virtual Slot applied() const = 0;
-  virtual Revision revision() const = 0;
-  virtual Revision compact_revision() const = 0;
-
-  // Passes the key-value pairs to `sink` and returns the other fields in the response. On error,
-  // all output is invalid. Precondition: Validate(request) is kNone.
-  virtual ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
-                                          KeyValueSink sink) const = 0;
-  // Like the overload above, but returns the key-value pairs in the response.
-  ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits) const;
-  ReadResult<RangeResponse> Range(const RangeRequest& request) const {
-    return Range(request, {[] { return false; }});
-  }
-
-  // Precondition: Validate() returns kNone and IsReadOnly(request) is true.
-  virtual ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const = 0;
-  ReadResult<TxnResponse> Txn(const TxnRequest& request) const {
-    return Txn(request, {[] { return false; }});
-  }
-
-  // Hashes the keys at `revision` and every change from the compaction revision up to `revision`. A
-  // `revision` <= 0 means the newest. Replicas with the same compaction revision return the same
-  // hash for the same `revision`, regardless of what they have applied since. The hash differs from
-  // etcd's. Reads the whole store in constant memory. Also returns kCompacted if a concurrent
-  // compaction drops the required history.
-  virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const = 0;
-
-  // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns
-  // false. `sub` orders the changes within one revision. Uses constant memory.
-  using KeyValueVisitor = absl::FunctionRef<bool(const KeyValue& kv, uint32_t sub)>;
-  virtual Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const = 0;
-
-  // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
-  // readable for a while. Returns kCompacted once it has been dropped.
-  virtual ReadResult<ChangeCursor> Changes(const ChangeCursor& from,
-                                           ChangeReader& reader) const = 0;
-
-  // Returns the alarms of `type`, or all alarms for kNone, sorted by member ID.
-  virtual ReadResult<AlarmResponse> Alarms(AlarmType type) const = 0;
-
-  // Returns the users and roles.
-  virtual const AuthStore& auth() const = 0;
-  // Returns kNone if `principal` has the required access, or the authorization error otherwise.
-  // Assumes that authentication is enabled. Reads the engine only to check the keys of leases, and
-  // calls `is_cancelled` before each seek.
-  virtual Error Authorize(const Principal& principal, const RequiredAccess& access,
-                          IsCancelled is_cancelled) const = 0;
-
-  // Looks up `command` in the deduplication table (dedup/lookup.h). Returns the stored result or a
-  // deduplication error, or nullopt if the write has not executed yet. Precondition:
-  // command.header.is_deduplicated().
-  virtual ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const = 0;
-
-  // Returns up to `limit` leases with IDs above `after_id`. IDs are ordered as unsigned numbers and
-  // are never 0.
-  virtual ReadResult<std::vector<Lease>> Leases(int64_t after_id, size_t limit) const = 0;
-  virtual ReadResult<std::optional<Lease>> FindLease(int64_t id) const = 0;
-  // Returns the keys attached to the lease, in ascending order.
-  virtual ReadResult<std::vector<std::string>> KeysOfLease(int64_t id, ReadLimits limits) const = 0;
-};
 
 // The commands of one slot, in order. Empty for no-ops and configurations.
 struct SlotCommands {

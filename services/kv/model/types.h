@@ -276,7 +276,7 @@ enum class Error : uint8_t {
   kUndecodable,    // the command was not proposed because replicas could not decode it
   kNoSpace,        // a NOSPACE alarm is active (alarms.h)
   kCorrupt,  // a CORRUPT alarm is active, or the engine could not read its data and the node stops
-  kCancelled,         // reads only: the caller canceled the read (IsCancelled, state_machine.h)
+  kCancelled,         // reads only: the caller canceled the read (IsCancelled, read_view.h)
   kResponseTooLarge,  // the response exceeds kMaxResultBytes or the limit of the read
   kTooManyKeys,       // writes only: would examine more than kMaxKeysPerCommand keys
   kResponseDropped,   // writes only: the write was applied, but its response was discarded
