@@ -46,6 +46,7 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"services/paxos/a.cc", "<thread>", "pure"},
       {"services/kv/a.cc", "\"services/storage/env.h\"", "services/storage/engine/engine.h"},
       {"services/kv/a.cc", "<chrono>", "pure"},
+      {"services/kv/mvcc/a.cc", "\"services/kv/state_machine.h\"", "may include only"},
       {"services/group/a.cc", "<thread>", "pure"},
       {"services/group/a.cc", "\"services/peers/peer_link.h\"", "may include only"},
       {"services/storage/a.cc", "\"services/api/backend.h\"", "may include only"},
