@@ -28,7 +28,6 @@
 #include "balancer/options.h"
 #include "balancer/proxy/proxy.h"
 #include "common/base/clock.h"
-#include "common/base/core_files.h"
 #include "common/config/flags.h"
 #include "common/grpc/credentials.h"
 #include "common/grpc/library_logging.h"
@@ -36,6 +35,7 @@
 #include "common/http/server/server.h"
 #include "common/log/logger.h"
 #include "common/metrics/certificate_endpoints.h"
+#include "common/process/core_files.h"
 #include "common/tls/certificates.h"
 #include "common/tls/tls_context.h"
 

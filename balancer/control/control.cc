@@ -13,9 +13,9 @@
 #include "balancer/control/transitions.h"
 #include "balancer/control/view_builder.h"
 #include "balancer/control/view_updater.h"
-#include "common/base/steady_wait.h"
-#include "common/base/work_pool.h"
 #include "common/net/socket.h"
+#include "common/sync/steady_wait.h"
+#include "common/sync/work_pool.h"
 
 namespace synod::balancer {
 namespace {

@@ -7,7 +7,7 @@
 
 #include "absl/algorithm/container.h"
 #include "absl/strings/str_cat.h"
-#include "common/base/descriptor_budget.h"
+#include "common/limits/descriptor_budget.h"
 #include "common/net/backoff.h"
 #include "common/net/dialer.h"
 #include "common/net/socket.h"

@@ -16,11 +16,11 @@
 #include "absl/time/time.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
-#include "common/base/work_pool.h"
 #include "common/http/server/server.h"
 #include "common/log/logger.h"
 #include "common/net/name_lookup.h"
 #include "common/net/socket.h"
+#include "common/sync/work_pool.h"
 #include "common/tls/tls_context.h"
 
 namespace synod::balancer {

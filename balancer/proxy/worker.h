@@ -15,9 +15,9 @@
 #include "balancer/proxy/backend_pool.h"
 #include "balancer/proxy/proxy.h"
 #include "balancer/view/view.h"
-#include "common/base/work_pool.h"
 #include "common/http/server/server_connection.h"
 #include "common/net/event_loop.h"
+#include "common/sync/work_pool.h"
 
 namespace synod::balancer {
 

@@ -26,13 +26,13 @@
 #include "absl/strings/string_view.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/base/memory_budget.h"
 #include "common/grpc/message_reader.h"
 #include "common/grpc/slow_client_timer.h"
 #include "common/http/header_list.h"
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
 #include "common/http/server/server_connection.h"
+#include "common/limits/memory_budget.h"
 #include "common/net/event_loop.h"
 
 namespace google::protobuf {

@@ -15,7 +15,7 @@
 #include <optional>
 
 #include "absl/time/time.h"
-#include "common/base/memory_budget.h"
+#include "common/limits/memory_budget.h"
 #include "common/net/event_loop.h"
 
 namespace synod {

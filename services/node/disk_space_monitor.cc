@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/await_result.h"
+#include "common/sync/await_result.h"
 
 namespace synod::node {
 namespace {

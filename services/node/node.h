@@ -16,9 +16,9 @@
 
 #include "absl/status/statusor.h"
 #include "common/base/clock.h"
-#include "common/base/hook.h"
-#include "common/base/work_pool.h"
 #include "common/log/logger.h"
+#include "common/sync/hook.h"
+#include "common/sync/work_pool.h"
 #include "services/api/backend.h"
 #include "services/group/apply/applied_members.h"
 #include "services/group/fatal.h"

@@ -4,8 +4,8 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/await_result.h"
-#include "common/base/steady_wait.h"
+#include "common/sync/await_result.h"
+#include "common/sync/steady_wait.h"
 #include "services/kv/command/command.h"
 #include "services/node/cluster_files.h"
 #include "services/node/membership.h"

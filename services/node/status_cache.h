@@ -17,7 +17,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/base/hook.h"
+#include "common/sync/hook.h"
 #include "services/api/backend.h"
 #include "services/paxos/replica.h"
 #include "services/peers/peer_transport.h"

@@ -27,7 +27,7 @@
 #include <cstdint>
 #include <vector>
 
-#include "common/base/fair_share.h"
+#include "common/limits/fair_share.h"
 #include "services/kv/model/types.h"
 #include "services/kv/state_machine.h"
 #include "services/watch/watcher.h"

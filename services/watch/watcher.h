@@ -14,7 +14,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/types/span.h"
-#include "common/base/client_id.h"
+#include "common/limits/client_id.h"
 #include "services/kv/model/types.h"
 #include "services/watch/range_index.h"
 

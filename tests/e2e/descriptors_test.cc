@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/descriptor_budget.h"
+#include "common/limits/descriptor_budget.h"
 #include "gtest/gtest.h"
 #include "tests/e2e/support/cluster.h"
 #include "tests/support/await.h"

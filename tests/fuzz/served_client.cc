@@ -4,11 +4,11 @@
 #include <string>
 
 #include "common/base/check.h"
-#include "common/base/memory_budget.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/gateway/json_gateway.h"
 #include "common/grpc/service.h"
 #include "common/http/server/server_connection.h"
+#include "common/limits/memory_budget.h"
 #include "tests/fuzz/connection.h"
 
 namespace synod::fuzz {

@@ -20,8 +20,6 @@
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "common/base/fair_pool.h"
-#include "common/base/memory_budget.h"
 #include "common/grpc/gateway/json_codec.h"
 #include "common/grpc/server_call.h"
 #include "common/grpc/service.h"
@@ -30,6 +28,8 @@
 #include "common/http/http2_stream.h"
 #include "common/http/http_session.h"
 #include "common/http/server/server_connection.h"
+#include "common/limits/fair_pool.h"
+#include "common/limits/memory_budget.h"
 #include "common/net/event_loop.h"
 
 namespace synod {

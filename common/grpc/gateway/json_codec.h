@@ -17,7 +17,7 @@
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
 #include "absl/strings/string_view.h"
-#include "common/base/memory_budget.h"
+#include "common/limits/memory_budget.h"
 
 namespace synod {
 

@@ -9,10 +9,10 @@
 #include "absl/memory/memory.h"
 #include "absl/strings/strip.h"
 #include "common/base/check.h"
-#include "common/base/descriptor_budget.h"
 #include "common/http/server/connection_limit.h"
 #include "common/http/server/endpoint_exchange.h"
 #include "common/http/server/server_thread.h"
+#include "common/limits/descriptor_budget.h"
 #include "common/net/socket.h"
 
 namespace synod {

@@ -16,8 +16,8 @@
 
 namespace synod {
 
-// Determines a server's share of the file descriptors (common/base/descriptor_budget.h), and which
-// connections it may evict to admit a new one when that share is used up.
+// Determines a server's share of the file descriptors (common/limits/descriptor_budget.h), and
+// which connections it may evict to admit a new one when that share is used up.
 enum class ListenerRole : uint8_t {
   // Peers, metrics, and administration. May evict any connection without an active request.
   kControl,

@@ -10,7 +10,7 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "common/base/descriptor_budget.h"
+#include "common/limits/descriptor_budget.h"
 #include "common/net/socket.h"
 
 namespace synod {

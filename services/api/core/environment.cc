@@ -3,8 +3,8 @@
 #include <cstddef>
 #include <utility>
 
-#include "common/base/fair_share.h"
 #include "common/etcd/metadata.h"
+#include "common/limits/fair_share.h"
 
 namespace synod::api {
 namespace {

@@ -9,10 +9,10 @@
 #include <string>
 
 #include "common/base/clock.h"
-#include "common/base/fair_pool.h"
 #include "common/base/ids.h"
-#include "common/base/memory_budget.h"
 #include "common/grpc/server_call.h"
+#include "common/limits/fair_pool.h"
+#include "common/limits/memory_budget.h"
 #include "etcd/header.pb.h"
 #include "services/api/auth/revocation_monitor.h"
 #include "services/api/auth/tokens.h"

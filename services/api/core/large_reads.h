@@ -14,9 +14,9 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/fair_pool.h"
-#include "common/base/fair_share.h"
-#include "common/base/memory_budget.h"
+#include "common/limits/fair_pool.h"
+#include "common/limits/fair_share.h"
+#include "common/limits/memory_budget.h"
 
 namespace synod::api {
 

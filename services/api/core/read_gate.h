@@ -13,8 +13,8 @@
 
 #include "absl/functional/any_invocable.h"
 #include "absl/time/time.h"
-#include "common/base/client_id.h"
-#include "common/base/fair_share.h"
+#include "common/limits/client_id.h"
+#include "common/limits/fair_share.h"
 #include "common/net/event_loop.h"
 #include "services/api/backend.h"
 #include "services/group/requests/outcome.h"

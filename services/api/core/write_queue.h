@@ -24,9 +24,9 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "common/base/client_id.h"
-#include "common/base/fair_queue.h"
-#include "common/base/fair_share.h"
+#include "common/limits/client_id.h"
+#include "common/limits/fair_queue.h"
+#include "common/limits/fair_share.h"
 
 namespace synod::api {
 

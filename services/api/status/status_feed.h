@@ -9,7 +9,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "common/base/steady_wait.h"
+#include "common/sync/steady_wait.h"
 #include "services/api/backend.h"
 
 namespace synod::api {

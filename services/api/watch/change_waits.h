@@ -13,8 +13,8 @@
 #include <vector>
 
 #include "absl/status/status.h"
-#include "common/base/client_id.h"
-#include "common/base/memory_budget.h"
+#include "common/limits/client_id.h"
+#include "common/limits/memory_budget.h"
 #include "services/kv/model/types.h"
 #include "services/watch/hub.h"
 #include "services/watch/watcher.h"

@@ -13,7 +13,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
-#include "common/base/work_pool.h"
+#include "common/sync/work_pool.h"
 #include "services/group/leader/lease_query.h"
 #include "services/peers/peer_transport.h"
 

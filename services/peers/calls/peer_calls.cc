@@ -7,7 +7,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/clock.h"
-#include "common/base/steady_wait.h"
+#include "common/sync/steady_wait.h"
 #include "services/peers/codec/member_codec.h"
 #include "synod/paxos/v1/peer.pb.h"
 

@@ -7,7 +7,7 @@
 
 #include <memory>
 
-#include "common/base/descriptor_budget.h"
+#include "common/limits/descriptor_budget.h"
 
 namespace synod::storage {
 namespace {

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "absl/synchronization/mutex.h"
-#include "common/base/steady_wait.h"
+#include "common/sync/steady_wait.h"
 #include "services/node/bootstrap.h"
 #include "services/node/identity.h"
 #include "services/storage/env.h"

@@ -14,7 +14,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/steady_wait.h"
+#include "common/sync/steady_wait.h"
 #include "services/peers/calls/peer_calls.h"
 #include "services/peers/peer_transport.h"
 

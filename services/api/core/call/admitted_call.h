@@ -13,9 +13,9 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "common/base/memory_budget.h"
 #include "common/etcd/methods.h"
 #include "common/grpc/server_call.h"
+#include "common/limits/memory_budget.h"
 #include "services/api/auth/revocation_monitor.h"
 #include "services/api/core/call/authorizer.h"
 #include "services/api/core/environment.h"

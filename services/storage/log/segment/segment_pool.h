@@ -24,7 +24,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/steady_wait.h"
+#include "common/sync/steady_wait.h"
 #include "services/storage/env.h"
 #include "services/storage/log/format/identity.h"
 #include "services/storage/log/segment/segment.h"

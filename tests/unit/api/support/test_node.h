@@ -12,7 +12,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
-#include "common/base/hook.h"
+#include "common/sync/hook.h"
 #include "services/api/backend.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/engine/engine.h"

@@ -1,4 +1,4 @@
-#include "common/base/descriptor_budget.h"
+#include "common/limits/descriptor_budget.h"
 
 #include "gtest/gtest.h"
 

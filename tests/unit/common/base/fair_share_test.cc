@@ -1,4 +1,4 @@
-#include "common/base/fair_share.h"
+#include "common/limits/fair_share.h"
 
 #include <gtest/gtest.h>
 
@@ -7,7 +7,7 @@
 #include <string>
 
 #include "absl/synchronization/notification.h"
-#include "common/base/fair_pool.h"
+#include "common/limits/fair_pool.h"
 
 namespace synod {
 namespace {

@@ -1,4 +1,4 @@
-#include "common/base/memory_budget.h"
+#include "common/limits/memory_budget.h"
 
 #include <gtest/gtest.h>
 

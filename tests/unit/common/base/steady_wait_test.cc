@@ -1,6 +1,6 @@
 // Tests waits that are based on the monotonic clock. A test cannot change the system clock, so
 // these tests check only that waits end at the right time.
-#include "common/base/steady_wait.h"
+#include "common/sync/steady_wait.h"
 
 #include <thread>
 

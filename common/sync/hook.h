@@ -1,8 +1,8 @@
 // A replaceable callback that one component invokes and another component sets.
 //
 // Thread-safe.
-#ifndef SYNOD_COMMON_BASE_HOOK_H_
-#define SYNOD_COMMON_BASE_HOOK_H_
+#ifndef SYNOD_COMMON_SYNC_HOOK_H_
+#define SYNOD_COMMON_SYNC_HOOK_H_
 
 #include <functional>
 #include <utility>
@@ -33,4 +33,4 @@ class Hook {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_HOOK_H_
+#endif  // SYNOD_COMMON_SYNC_HOOK_H_

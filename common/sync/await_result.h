@@ -1,8 +1,8 @@
 // Blocks until a callback-based call completes:
 //   const Failure failure = AwaitResult<Failure>([&](auto done) { node.Read(deadline, done); });
 // Do not use it on threads that must not block.
-#ifndef SYNOD_COMMON_BASE_AWAIT_RESULT_H_
-#define SYNOD_COMMON_BASE_AWAIT_RESULT_H_
+#ifndef SYNOD_COMMON_SYNC_AWAIT_RESULT_H_
+#define SYNOD_COMMON_SYNC_AWAIT_RESULT_H_
 
 #include <utility>
 
@@ -26,4 +26,4 @@ Result AwaitResult(StartCall start_call) {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_AWAIT_RESULT_H_
+#endif  // SYNOD_COMMON_SYNC_AWAIT_RESULT_H_

@@ -1,6 +1,6 @@
 // A memory limit shared by the calls of all clients and divided as described in fair_share.h.
-#ifndef SYNOD_COMMON_BASE_MEMORY_BUDGET_H_
-#define SYNOD_COMMON_BASE_MEMORY_BUDGET_H_
+#ifndef SYNOD_COMMON_LIMITS_MEMORY_BUDGET_H_
+#define SYNOD_COMMON_LIMITS_MEMORY_BUDGET_H_
 
 #include <atomic>
 #include <cstddef>
@@ -9,9 +9,9 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/functional/function_ref.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/client_id.h"
-#include "common/base/fair_share.h"
-#include "common/base/steady_wait.h"
+#include "common/limits/client_id.h"
+#include "common/limits/fair_share.h"
+#include "common/sync/steady_wait.h"
 
 namespace synod {
 
@@ -90,4 +90,4 @@ class MemoryShare {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_MEMORY_BUDGET_H_
+#endif  // SYNOD_COMMON_LIMITS_MEMORY_BUDGET_H_

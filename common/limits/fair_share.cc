@@ -1,4 +1,4 @@
-#include "common/base/fair_share.h"
+#include "common/limits/fair_share.h"
 
 namespace synod {
 

@@ -5,8 +5,8 @@
 // node, the two admin ports in a balancer.
 //
 // Thread safety: all functions are thread-safe.
-#ifndef SYNOD_COMMON_BASE_DESCRIPTOR_BUDGET_H_
-#define SYNOD_COMMON_BASE_DESCRIPTOR_BUDGET_H_
+#ifndef SYNOD_COMMON_LIMITS_DESCRIPTOR_BUDGET_H_
+#define SYNOD_COMMON_LIMITS_DESCRIPTOR_BUDGET_H_
 
 #include <cstddef>
 
@@ -35,4 +35,4 @@ struct DescriptorBudget {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_DESCRIPTOR_BUDGET_H_
+#endif  // SYNOD_COMMON_LIMITS_DESCRIPTOR_BUDGET_H_

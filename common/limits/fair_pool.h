@@ -3,18 +3,18 @@
 // FairQueue decides the order, and FairShare divides the queue slots.
 //
 // Thread safety: Post() may be called from any thread.
-#ifndef SYNOD_COMMON_BASE_FAIR_POOL_H_
-#define SYNOD_COMMON_BASE_FAIR_POOL_H_
+#ifndef SYNOD_COMMON_LIMITS_FAIR_POOL_H_
+#define SYNOD_COMMON_LIMITS_FAIR_POOL_H_
 
 #include <cstddef>
 #include <functional>
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "common/base/client_id.h"
-#include "common/base/fair_queue.h"
-#include "common/base/fair_share.h"
-#include "common/base/work_pool.h"
+#include "common/limits/client_id.h"
+#include "common/limits/fair_queue.h"
+#include "common/limits/fair_share.h"
+#include "common/sync/work_pool.h"
 
 namespace synod {
 
@@ -43,4 +43,4 @@ class FairPool {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_FAIR_POOL_H_
+#endif  // SYNOD_COMMON_LIMITS_FAIR_POOL_H_

@@ -1,6 +1,6 @@
 // Identifies the client that a request's resource usage is charged to (see fair_share.h).
-#ifndef SYNOD_COMMON_BASE_CLIENT_ID_H_
-#define SYNOD_COMMON_BASE_CLIENT_ID_H_
+#ifndef SYNOD_COMMON_LIMITS_CLIENT_ID_H_
+#define SYNOD_COMMON_LIMITS_CLIENT_ID_H_
 
 #include <array>
 #include <compare>
@@ -46,4 +46,4 @@ struct ClientId {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_CLIENT_ID_H_
+#endif  // SYNOD_COMMON_LIMITS_CLIENT_ID_H_

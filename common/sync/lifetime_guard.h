@@ -1,8 +1,8 @@
 // Lets a callback on another thread use an object only while that object exists.
 //
 // Thread safety: thread-safe.
-#ifndef SYNOD_COMMON_BASE_LIFETIME_GUARD_H_
-#define SYNOD_COMMON_BASE_LIFETIME_GUARD_H_
+#ifndef SYNOD_COMMON_SYNC_LIFETIME_GUARD_H_
+#define SYNOD_COMMON_SYNC_LIFETIME_GUARD_H_
 
 #include <memory>
 
@@ -56,4 +56,4 @@ class LifetimeGuard {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_LIFETIME_GUARD_H_
+#endif  // SYNOD_COMMON_SYNC_LIFETIME_GUARD_H_

@@ -5,8 +5,8 @@
 // next tick and for any wait that cluster liveness depends on.
 //
 // Thread safety: thread-safe.
-#ifndef SYNOD_COMMON_BASE_STEADY_WAIT_H_
-#define SYNOD_COMMON_BASE_STEADY_WAIT_H_
+#ifndef SYNOD_COMMON_SYNC_STEADY_WAIT_H_
+#define SYNOD_COMMON_SYNC_STEADY_WAIT_H_
 
 #include <algorithm>
 #include <chrono>
@@ -88,4 +88,4 @@ class Event {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_STEADY_WAIT_H_
+#endif  // SYNOD_COMMON_SYNC_STEADY_WAIT_H_

@@ -1,6 +1,6 @@
 // Keeps passwords, tokens, private keys, and user data out of core dumps.
-#ifndef SYNOD_COMMON_BASE_CORE_FILES_H_
-#define SYNOD_COMMON_BASE_CORE_FILES_H_
+#ifndef SYNOD_COMMON_PROCESS_CORE_FILES_H_
+#define SYNOD_COMMON_PROCESS_CORE_FILES_H_
 
 #include <fstream>
 
@@ -15,4 +15,4 @@ inline void ExcludeMemoryFromCoreDumps() {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_CORE_FILES_H_
+#endif  // SYNOD_COMMON_PROCESS_CORE_FILES_H_

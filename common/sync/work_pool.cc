@@ -1,4 +1,4 @@
-#include "common/base/work_pool.h"
+#include "common/sync/work_pool.h"
 
 #include <utility>
 

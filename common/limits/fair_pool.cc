@@ -1,4 +1,4 @@
-#include "common/base/fair_pool.h"
+#include "common/limits/fair_pool.h"
 
 #include <limits>
 #include <utility>

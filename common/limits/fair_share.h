@@ -9,15 +9,15 @@
 // Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches",
 // 1998.
 // Thread safety: none. MemoryBudget is the thread-safe form.
-#ifndef SYNOD_COMMON_BASE_FAIR_SHARE_H_
-#define SYNOD_COMMON_BASE_FAIR_SHARE_H_
+#ifndef SYNOD_COMMON_LIMITS_FAIR_SHARE_H_
+#define SYNOD_COMMON_LIMITS_FAIR_SHARE_H_
 
 #include <array>
 #include <cstddef>
 #include <cstdint>
 #include <unordered_map>
 
-#include "common/base/client_id.h"
+#include "common/limits/client_id.h"
 
 namespace synod {
 
@@ -58,4 +58,4 @@ class FairShare {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_FAIR_SHARE_H_
+#endif  // SYNOD_COMMON_LIMITS_FAIR_SHARE_H_

@@ -2,8 +2,8 @@
 // block.
 //
 // Thread safety: Post() may be called from any thread.
-#ifndef SYNOD_COMMON_BASE_WORK_POOL_H_
-#define SYNOD_COMMON_BASE_WORK_POOL_H_
+#ifndef SYNOD_COMMON_SYNC_WORK_POOL_H_
+#define SYNOD_COMMON_SYNC_WORK_POOL_H_
 
 #include <cstddef>
 #include <deque>
@@ -48,4 +48,4 @@ class WorkPool {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_WORK_POOL_H_
+#endif  // SYNOD_COMMON_SYNC_WORK_POOL_H_

@@ -1,6 +1,6 @@
 // Protects the files in a data directory from other users of the machine.
-#ifndef SYNOD_COMMON_BASE_PRIVATE_FILES_H_
-#define SYNOD_COMMON_BASE_PRIVATE_FILES_H_
+#ifndef SYNOD_COMMON_PROCESS_PRIVATE_FILES_H_
+#define SYNOD_COMMON_PROCESS_PRIVATE_FILES_H_
 
 #include <sys/stat.h>
 
@@ -14,4 +14,4 @@ inline void SetPrivateUmask() {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_PRIVATE_FILES_H_
+#endif  // SYNOD_COMMON_PROCESS_PRIVATE_FILES_H_

@@ -5,8 +5,8 @@
 // The queue is unbounded. Its owner limits it with a FairShare.
 //
 // Thread safety: none.
-#ifndef SYNOD_COMMON_BASE_FAIR_QUEUE_H_
-#define SYNOD_COMMON_BASE_FAIR_QUEUE_H_
+#ifndef SYNOD_COMMON_LIMITS_FAIR_QUEUE_H_
+#define SYNOD_COMMON_LIMITS_FAIR_QUEUE_H_
 
 #include <cstdint>
 #include <iterator>
@@ -16,7 +16,7 @@
 #include <unordered_map>
 #include <utility>
 
-#include "common/base/client_id.h"
+#include "common/limits/client_id.h"
 
 namespace synod {
 
@@ -86,4 +86,4 @@ class FairQueue {
 
 }  // namespace synod
 
-#endif  // SYNOD_COMMON_BASE_FAIR_QUEUE_H_
+#endif  // SYNOD_COMMON_LIMITS_FAIR_QUEUE_H_
