@@ -22,8 +22,8 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "balancer/control/admin/admin_server.h"
-#include "balancer/control/admin/status_handlers.h"
+#include "balancer/admin/admin_server.h"
+#include "balancer/admin/status_handlers.h"
 #include "balancer/control/control.h"
 #include "balancer/options.h"
 #include "balancer/proxy/proxy.h"

@@ -1,5 +1,6 @@
 # The control plane. The control_core library contains the decision logic and performs no I/O. The
-# control library adds the backend streams, the control loop and the admin listeners.
+# control library adds the backend streams, the control loop and the admin listeners. The listeners
+# (balancer/admin) share this target so that the gRPC headers are compiled only once.
 synod_library(control_core
   SOURCES
     cluster_map.cc
@@ -12,14 +13,14 @@ synod_library(control_core
 
 synod_library(control
   SOURCES
-    admin/admin_server.cc
-    control.cc
     backend_monitor.cc
+    control.cc
     from_proto.cc
-    admin/metrics.cc
-    admin/state.cc
-    admin/status_handlers.cc
     transitions.cc
+    ../admin/admin_server.cc
+    ../admin/metrics.cc
+    ../admin/state.cc
+    ../admin/status_handlers.cc
   DEPS synod::control_core synod::proxy synod::log synod::metrics synod::stubs
   PRIVATE_DEPS
     absl::synchronization

@@ -55,7 +55,8 @@ const std::vector<Rule>& Rules() {
       {"balancer/view", {"common"}},
       {"balancer/policies", {"common", "balancer/view"}},
       {"balancer/proxy", {"common", "balancer/view", "balancer/policies"}},
-      {"balancer/control", {"common", "protos", "balancer"}},
+      {"balancer/control", {"common", "protos", "balancer/view", "balancer/policies"}},
+      {"balancer/admin", {"common", "protos", "balancer"}},
       {"balancer", {"common"}},
   };
   return rules;
@@ -70,13 +71,13 @@ struct Library {
 const std::vector<Library>& RestrictedLibraries() {
   static const auto& libraries = *new std::vector<Library>{
       {"grpc/", {"common/grpc", "services/api", "services/ctl", "balancer/control"}},
-      {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control"}},
+      {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control", "balancer/admin"}},
       {"google/protobuf/",
        {"common/grpc", "services/peers", "services/api", "services/ctl", "balancer/control"}},
       {"rocksdb/", {"services/storage"}},
       {"nghttp2/", {"common/http"}},
       {"spdlog/", {"common/log"}},
-      {"prometheus/", {"common/metrics", "services/group", "services/node", "balancer/control"}},
+      {"prometheus/", {"common/metrics", "services/group", "services/node", "balancer/admin"}},
   };
   return libraries;
 }

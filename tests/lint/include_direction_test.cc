@@ -26,7 +26,7 @@ TEST(IncludeDirectionTest, AcceptsAllowedIncludes) {
                   {"services/kv/a.cc", "#include \"services/storage/engine/engine.h\"\n"},
                   {"services/peers/a.cc", "#include \"synod/paxos/v1/peer.pb.h\"\n"},
                   {"services/node/main.cc", "#include \"services/api/backend.h\"\n"},
-                  {"balancer/main.cc", "#include \"balancer/control/admin.h\"\n"},
+                  {"balancer/main.cc", "#include \"balancer/admin/state.h\"\n"},
                   {"common/config/flags.cc", "#include \"absl/strings/str_cat.h\"\n"},
               }),
               IsEmpty());
@@ -55,7 +55,8 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"services/node/a.cc", "\"rocksdb/db.h\"", "rocksdb/ is restricted to services/storage"},
       {"services/ctl/a.cc", "\"services/kv/model/types.h\"", "may include only"},
       {"balancer/view/a.h", "\"balancer/policies/policy.h\"", "may include only"},
-      {"balancer/proxy/a.h", "\"balancer/control/admin.h\"", "may include only"},
+      {"balancer/proxy/a.h", "\"balancer/control/control.h\"", "may include only"},
+      {"balancer/control/a.cc", "\"balancer/admin/state.h\"", "may include only"},
       {"balancer/control/a.cc", "\"services/paxos/ballot.h\"", "may include only"},
       {"balancer/main.cc", "\"tests/support/process/process.h\"", "may include only"},
   };

@@ -33,12 +33,12 @@ constexpr std::array kPatterns = {
 
 // Files and directories that may use the wall clock.
 constexpr std::array kAllowedPaths = {
-    "common/base/clock.h",                     // The clock abstraction itself.
-    "services/api/",                           // gRPC deadlines use the wall clock.
-    "services/ctl/",                           // gRPC deadlines.
-    "balancer/control/subscription.h",         // gRPC deadlines.
-    "balancer/control/admin/admin_server.cc",  // gRPC deadlines.
-    "balancer/proxy/proxy.cc",                 // Seeds a random number generator.
+    "common/base/clock.h",              // The clock abstraction itself.
+    "services/api/",                    // gRPC deadlines use the wall clock.
+    "services/ctl/",                    // gRPC deadlines.
+    "balancer/control/subscription.h",  // gRPC deadlines.
+    "balancer/admin/admin_server.cc",   // gRPC deadlines.
+    "balancer/proxy/proxy.cc",          // Seeds a random number generator.
     // The age of a cluster must survive restarts.
     "services/node/cluster_identity.cc",
     // Certificate expiration is in wall-clock time.

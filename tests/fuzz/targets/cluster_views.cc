@@ -5,7 +5,7 @@
 #include <array>
 #include <memory>
 
-#include "balancer/control/admin/state.h"
+#include "balancer/admin/state.h"
 #include "balancer/control/from_proto.h"
 #include "balancer/control/view_updater.h"
 #include "balancer/policies/router.h"

@@ -7,8 +7,8 @@
 #include <nlohmann/json.hpp>
 
 #include "absl/strings/str_cat.h"
-#include "balancer/control/admin/admin_server.h"
-#include "balancer/control/admin/status_handlers.h"
+#include "balancer/admin/admin_server.h"
+#include "balancer/admin/status_handlers.h"
 #include "gmock/gmock.h"
 #include "grpc/health/v1/health.grpc.pb.h"
 #include "gtest/gtest.h"

@@ -1,4 +1,4 @@
-#include "balancer/control/admin/admin_server.h"
+#include "balancer/admin/admin_server.h"
 
 #include <grpcpp/ext/channelz_service_plugin.h>
 #include <grpcpp/ext/proto_server_reflection_plugin.h>
@@ -15,7 +15,7 @@
 #include <utility>
 
 #include "absl/memory/memory.h"
-#include "balancer/control/admin/state.h"
+#include "balancer/admin/state.h"
 #include "synod/balancer/v1/admin.grpc.pb.h"
 
 namespace synod::balancer {

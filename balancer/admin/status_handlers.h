@@ -1,13 +1,13 @@
 // HTTP status endpoints of the balancer, served on the admin listener and the client port.
-#ifndef SYNOD_BALANCER_CONTROL_ADMIN_STATUS_HANDLERS_H_
-#define SYNOD_BALANCER_CONTROL_ADMIN_STATUS_HANDLERS_H_
+#ifndef SYNOD_BALANCER_ADMIN_STATUS_HANDLERS_H_
+#define SYNOD_BALANCER_ADMIN_STATUS_HANDLERS_H_
 
 #include <functional>
 #include <map>
 #include <memory>
 #include <string>
 
-#include "balancer/control/admin/state.h"
+#include "balancer/admin/state.h"
 #include "common/base/clock.h"
 #include "common/http/server/endpoints.h"
 
@@ -38,4 +38,4 @@ std::map<std::string, HttpHandler> FilterClientPortHandlers(
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_ADMIN_STATUS_HANDLERS_H_
+#endif  // SYNOD_BALANCER_ADMIN_STATUS_HANDLERS_H_

@@ -6,8 +6,8 @@
 // The gRPC server does not listen on the port itself, because it cannot limit the number of
 // connections and would need a separate TLS configuration. Instead, a Proxy accepts the connections
 // and forwards the calls to the gRPC server over a socket pair.
-#ifndef SYNOD_BALANCER_CONTROL_ADMIN_ADMIN_SERVER_H_
-#define SYNOD_BALANCER_CONTROL_ADMIN_ADMIN_SERVER_H_
+#ifndef SYNOD_BALANCER_ADMIN_ADMIN_SERVER_H_
+#define SYNOD_BALANCER_ADMIN_ADMIN_SERVER_H_
 
 #include <grpcpp/server.h>
 
@@ -51,4 +51,4 @@ class AdminServer {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_ADMIN_ADMIN_SERVER_H_
+#endif  // SYNOD_BALANCER_ADMIN_ADMIN_SERVER_H_

@@ -1,4 +1,4 @@
-#include "balancer/control/admin/state.h"
+#include "balancer/admin/state.h"
 
 #include <nlohmann/json.hpp>
 #include <optional>

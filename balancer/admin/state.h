@@ -1,6 +1,6 @@
 // Exports the balancer's state for the admin API, /state and /metrics.
-#ifndef SYNOD_BALANCER_CONTROL_ADMIN_STATE_H_
-#define SYNOD_BALANCER_CONTROL_ADMIN_STATE_H_
+#ifndef SYNOD_BALANCER_ADMIN_STATE_H_
+#define SYNOD_BALANCER_ADMIN_STATE_H_
 
 #include <prometheus/metric_family.h>
 
@@ -40,4 +40,4 @@ std::vector<prometheus::MetricFamily> CollectMetrics(const View& view,
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_ADMIN_STATE_H_
+#endif  // SYNOD_BALANCER_ADMIN_STATE_H_

@@ -5,7 +5,7 @@
 #include <utility>
 #include <vector>
 
-#include "balancer/control/admin/state.h"
+#include "balancer/admin/state.h"
 
 namespace synod::balancer {
 namespace {

@@ -1,4 +1,4 @@
-#include "balancer/control/admin/status_handlers.h"
+#include "balancer/admin/status_handlers.h"
 
 #include <algorithm>
 #include <utility>
