@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "absl/strings/str_format.h"
-#include "balancer/control/settings.h"
+#include "balancer/control/core/settings.h"
 #include "balancer/policies/policy.h"
 
 namespace synod::balancer {

@@ -3,12 +3,12 @@
 # (balancer/admin) share this target so that the gRPC headers are compiled only once.
 synod_library(control_core
   SOURCES
-    cluster_map.cc
-    ejection.cc
-    load_weights.cc
-    settings.cc
-    view_builder.cc
-    view_updater.cc
+    core/cluster_map.cc
+    core/ejection.cc
+    core/load_weights.cc
+    core/settings.cc
+    core/view_builder.cc
+    core/view_updater.cc
   DEPS synod::policies synod::url)
 
 synod_library(control

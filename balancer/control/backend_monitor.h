@@ -18,7 +18,7 @@
 
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
-#include "balancer/control/observed.h"
+#include "balancer/control/core/observed.h"
 #include "common/base/clock.h"
 
 namespace grpc {

@@ -17,7 +17,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "balancer/control/backend_monitor.h"
-#include "balancer/control/settings.h"
+#include "balancer/control/core/settings.h"
 #include "balancer/view/view.h"
 #include "common/base/clock.h"
 #include "common/log/logger.h"

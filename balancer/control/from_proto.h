@@ -9,7 +9,7 @@
 
 #include <string>
 
-#include "balancer/control/observed.h"
+#include "balancer/control/core/observed.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::balancer {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <string>
 
-#include "balancer/control/settings.h"
+#include "balancer/control/core/settings.h"
 
 namespace synod::balancer {
 namespace {

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "balancer/control/observed.h"
+#include "balancer/control/core/observed.h"
 #include "balancer/view/view.h"
 #include "common/log/logger.h"
 

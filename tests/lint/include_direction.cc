@@ -55,6 +55,7 @@ const std::vector<Rule>& Rules() {
       {"balancer/view", {"common"}},
       {"balancer/policies", {"common", "balancer/view"}},
       {"balancer/proxy", {"common", "balancer/view", "balancer/policies"}},
+      {"balancer/control/core", {"common", "balancer/view", "balancer/policies"}},
       {"balancer/control", {"common", "protos", "balancer/view", "balancer/policies"}},
       {"balancer/admin", {"common", "protos", "balancer"}},
       {"balancer", {"common"}},

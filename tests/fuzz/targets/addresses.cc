@@ -1,7 +1,7 @@
 // Fuzzes the parsers for addresses from operators and peers. Every accepted address must round-trip
 // through its string form.
 #include "absl/strings/str_cat.h"
-#include "balancer/control/settings.h"
+#include "balancer/control/core/settings.h"
 #include "common/base/check.h"
 #include "common/net/url.h"
 #include "tests/fuzz/target.h"

@@ -6,8 +6,8 @@
 #include <memory>
 
 #include "balancer/admin/state.h"
+#include "balancer/control/core/view_updater.h"
 #include "balancer/control/from_proto.h"
-#include "balancer/control/view_updater.h"
 #include "balancer/policies/router.h"
 #include "common/base/check.h"
 #include "synod/balancer/v1/admin.pb.h"

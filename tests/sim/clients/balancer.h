@@ -16,7 +16,7 @@
 #include <utility>
 #include <vector>
 
-#include "balancer/control/view_updater.h"
+#include "balancer/control/core/view_updater.h"
 #include "balancer/policies/retry.h"
 #include "balancer/policies/router.h"
 #include "common/base/random.h"

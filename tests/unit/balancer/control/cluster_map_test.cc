@@ -1,4 +1,4 @@
-#include "balancer/control/cluster_map.h"
+#include "balancer/control/core/cluster_map.h"
 
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"

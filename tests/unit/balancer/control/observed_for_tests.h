@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "balancer/control/observed.h"
+#include "balancer/control/core/observed.h"
 
 namespace synod::balancer {
 

@@ -1,4 +1,4 @@
-#include "balancer/control/settings.h"
+#include "balancer/control/core/settings.h"
 
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"

@@ -1,4 +1,4 @@
-#include "balancer/control/settings.h"
+#include "balancer/control/core/settings.h"
 
 #include <algorithm>
 #include <iterator>

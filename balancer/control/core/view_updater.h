@@ -3,19 +3,19 @@
 // control.cc.
 //
 // Deterministic, so the simulator runs it unmodified. Not thread-safe.
-#ifndef SYNOD_BALANCER_CONTROL_VIEW_UPDATER_H_
-#define SYNOD_BALANCER_CONTROL_VIEW_UPDATER_H_
+#ifndef SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
+#define SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
 
 #include <memory>
 #include <string>
 #include <vector>
 
 #include "absl/time/time.h"
-#include "balancer/control/cluster_map.h"
-#include "balancer/control/ejection.h"
-#include "balancer/control/load_weights.h"
-#include "balancer/control/observed.h"
-#include "balancer/control/view_builder.h"
+#include "balancer/control/core/cluster_map.h"
+#include "balancer/control/core/ejection.h"
+#include "balancer/control/core/load_weights.h"
+#include "balancer/control/core/observed.h"
+#include "balancer/control/core/view_builder.h"
 #include "balancer/view/view.h"
 
 namespace synod::balancer {
@@ -48,4 +48,4 @@ class ViewUpdater {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_VIEW_UPDATER_H_
+#endif  // SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_

@@ -1,7 +1,7 @@
 // The observed state of the backends, which is the input to ClusterMap and BuildView(). Fields
 // mirror those of synod.cluster.v1. Addresses have the form host:port.
-#ifndef SYNOD_BALANCER_CONTROL_OBSERVED_H_
-#define SYNOD_BALANCER_CONTROL_OBSERVED_H_
+#ifndef SYNOD_BALANCER_CONTROL_CORE_OBSERVED_H_
+#define SYNOD_BALANCER_CONTROL_CORE_OBSERVED_H_
 
 #include <compare>
 #include <cstddef>
@@ -71,4 +71,4 @@ using ObservedBackends = std::map<std::string, ObservedBackend>;
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_OBSERVED_H_
+#endif  // SYNOD_BALANCER_CONTROL_CORE_OBSERVED_H_

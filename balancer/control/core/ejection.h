@@ -9,8 +9,8 @@
 // and always eject with five. The 10% ejection limit is replaced by MinActiveBackends().
 //
 // Not thread-safe.
-#ifndef SYNOD_BALANCER_CONTROL_EJECTION_H_
-#define SYNOD_BALANCER_CONTROL_EJECTION_H_
+#ifndef SYNOD_BALANCER_CONTROL_CORE_EJECTION_H_
+#define SYNOD_BALANCER_CONTROL_CORE_EJECTION_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -62,4 +62,4 @@ class OutlierDetector {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_EJECTION_H_
+#endif  // SYNOD_BALANCER_CONTROL_CORE_EJECTION_H_

@@ -1,4 +1,4 @@
-#include "balancer/control/view_builder.h"
+#include "balancer/control/core/view_builder.h"
 
 #include <algorithm>
 #include <tuple>

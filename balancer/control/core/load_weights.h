@@ -11,15 +11,15 @@
 // update creates a new View.
 //
 // Not thread-safe.
-#ifndef SYNOD_BALANCER_CONTROL_LOAD_WEIGHTS_H_
-#define SYNOD_BALANCER_CONTROL_LOAD_WEIGHTS_H_
+#ifndef SYNOD_BALANCER_CONTROL_CORE_LOAD_WEIGHTS_H_
+#define SYNOD_BALANCER_CONTROL_CORE_LOAD_WEIGHTS_H_
 
 #include <cstdint>
 #include <map>
 #include <string>
 
 #include "absl/time/time.h"
-#include "balancer/control/observed.h"
+#include "balancer/control/core/observed.h"
 
 namespace synod::balancer {
 
@@ -55,4 +55,4 @@ class LoadWeights {
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_LOAD_WEIGHTS_H_
+#endif  // SYNOD_BALANCER_CONTROL_CORE_LOAD_WEIGHTS_H_

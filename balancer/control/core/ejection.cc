@@ -1,4 +1,4 @@
-#include "balancer/control/ejection.h"
+#include "balancer/control/core/ejection.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "balancer/control/load_weights.h"
+#include "balancer/control/core/load_weights.h"
 
 #include <algorithm>
 #include <cmath>

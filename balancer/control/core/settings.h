@@ -2,8 +2,8 @@
 //
 // All functions are pure. Invalid input results in an InvalidArgument error that quotes the input
 // and describes the valid values.
-#ifndef SYNOD_BALANCER_CONTROL_SETTINGS_H_
-#define SYNOD_BALANCER_CONTROL_SETTINGS_H_
+#ifndef SYNOD_BALANCER_CONTROL_CORE_SETTINGS_H_
+#define SYNOD_BALANCER_CONTROL_CORE_SETTINGS_H_
 
 #include <cstdint>
 #include <map>
@@ -66,4 +66,4 @@ std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::s
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_SETTINGS_H_
+#endif  // SYNOD_BALANCER_CONTROL_CORE_SETTINGS_H_

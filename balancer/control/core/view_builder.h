@@ -1,7 +1,7 @@
 // Computes the View that the workers use for routing. This code is pure. All I/O (streams, health
 // checks, DNS resolution and publishing) is in control.cc.
-#ifndef SYNOD_BALANCER_CONTROL_VIEW_BUILDER_H_
-#define SYNOD_BALANCER_CONTROL_VIEW_BUILDER_H_
+#ifndef SYNOD_BALANCER_CONTROL_CORE_VIEW_BUILDER_H_
+#define SYNOD_BALANCER_CONTROL_CORE_VIEW_BUILDER_H_
 
 #include <map>
 #include <memory>
@@ -10,9 +10,9 @@
 #include <vector>
 
 #include "absl/time/time.h"
-#include "balancer/control/cluster_map.h"
-#include "balancer/control/observed.h"
-#include "balancer/control/settings.h"
+#include "balancer/control/core/cluster_map.h"
+#include "balancer/control/core/observed.h"
+#include "balancer/control/core/settings.h"
 #include "balancer/view/view.h"
 
 namespace synod::balancer {
@@ -64,4 +64,4 @@ std::vector<std::string> ValidWeightNames(const View& view);
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_VIEW_BUILDER_H_
+#endif  // SYNOD_BALANCER_CONTROL_CORE_VIEW_BUILDER_H_

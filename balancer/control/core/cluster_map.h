@@ -15,8 +15,8 @@
 //   report the same new UUID, as they do after a restore.
 //
 // Not thread-safe.
-#ifndef SYNOD_BALANCER_CONTROL_CLUSTER_MAP_H_
-#define SYNOD_BALANCER_CONTROL_CLUSTER_MAP_H_
+#ifndef SYNOD_BALANCER_CONTROL_CORE_CLUSTER_MAP_H_
+#define SYNOD_BALANCER_CONTROL_CORE_CLUSTER_MAP_H_
 
 #include <cstdint>
 #include <map>
@@ -25,7 +25,7 @@
 #include <string>
 #include <vector>
 
-#include "balancer/control/observed.h"
+#include "balancer/control/core/observed.h"
 #include "common/base/cluster_uuid.h"
 
 namespace synod::balancer {
@@ -101,4 +101,4 @@ std::set<std::string> AddressesToMonitor(const ClusterMap& cluster,
 
 }  // namespace synod::balancer
 
-#endif  // SYNOD_BALANCER_CONTROL_CLUSTER_MAP_H_
+#endif  // SYNOD_BALANCER_CONTROL_CORE_CLUSTER_MAP_H_

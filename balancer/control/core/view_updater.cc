@@ -1,4 +1,4 @@
-#include "balancer/control/view_updater.h"
+#include "balancer/control/core/view_updater.h"
 
 #include <algorithm>
 #include <utility>
