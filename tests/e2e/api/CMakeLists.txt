@@ -1,0 +1,9 @@
+# End-to-end tests of the API and load balancing.
+synod_e2e_test(auth_test ARGS --gtest_filter=-*/Newest)
+# The newest etcd is not a Debian package; the go_clients fixture builds it.
+synod_command_test(auth_clients_test COMMAND auth_test --gtest_filter=*/Newest BUILD auth_test
+  LABELS clients TIMEOUT 300 PROPERTIES RUN_SERIAL TRUE FIXTURES_REQUIRED go_clients)
+synod_e2e_test(lease_test)
+synod_e2e_test(lock_test)
+synod_e2e_test(policies_test)
+synod_e2e_test(watch_e2e_test)

@@ -1,0 +1,12 @@
+# End-to-end tests of failures and recovery.
+synod_e2e_test(cluster_identity_test)
+synod_e2e_test(corruption_test)
+target_link_libraries(corruption_test PRIVATE synod::kv synod::rocksdb_engine)
+synod_e2e_test(failover_test)
+synod_e2e_test(full_disk_test)
+synod_e2e_test(log_bound_test)
+synod_e2e_test(peer_links_test)
+target_compile_definitions(peer_links_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
+synod_e2e_test(reconfiguration_test)
+target_link_libraries(reconfiguration_test PRIVATE synod::test_stubs)
+synod_e2e_test(restore_test)

@@ -1,0 +1,7 @@
+# End-to-end tests of security and invalid input.
+synod_e2e_test(bad_input_test)
+synod_e2e_test(certificates_test)
+synod_e2e_test(exposure_test)
+synod_e2e_test(malformed_requests_test)
+synod_e2e_test(tls_test)
+add_dependencies(tls_test synod-bench)
