@@ -1,6 +1,7 @@
 synod_library(bench
   SOURCES
-    client.cc report/histogram.cc load.cc report/plot.cc cpu_time.cc report/report.cc worker.cc workload.cc
+    load/client.cc load/cpu_time.cc load/histogram.cc load/load.cc load/worker.cc load/workload.cc
+    report/plot.cc report/report.cc
   DEPS synod::base synod::http synod::net synod::tls absl::status absl::statusor absl::strings absl::time
   PRIVATE_DEPS
     synod::grpc_service synod::grpc_text synod::protos synod::url absl::str_format nlohmann_json::nlohmann_json)
@@ -8,7 +9,9 @@ synod_binary(synod-bench SOURCES main.cc DEPS synod::allocator synod::bench syno
 synod_binary(bench-plot SOURCES report/plot_main.cc DEPS synod::bench nlohmann_json::nlohmann_json)
 synod_binary(watch-bench SOURCES micro/watch.cc DEPS synod::bench synod::stubs absl::synchronization)
 synod_test(bench_test
-  SOURCES report/histogram_test.cc load_test.cc report/report_test.cc schedule_test.cc workload_test.cc
+  SOURCES
+    load/histogram_test.cc load/load_test.cc load/schedule_test.cc load/workload_test.cc
+    report/report_test.cc
   DEPS synod::bench synod::grpc_service synod::protos nlohmann_json::nlohmann_json
   LABELS integration)
 

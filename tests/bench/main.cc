@@ -13,7 +13,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_split.h"
 #include "common/config/flags.h"
-#include "tests/bench/load.h"
+#include "tests/bench/load/load.h"
 #include "tests/bench/report/plot.h"
 #include "tests/bench/report/report.h"
 

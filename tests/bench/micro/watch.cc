@@ -26,8 +26,8 @@
 #include "common/base/random.h"
 #include "etcd/kv.grpc.pb.h"
 #include "etcd/watch.grpc.pb.h"
-#include "tests/bench/cpu_time.h"
-#include "tests/bench/report/histogram.h"
+#include "tests/bench/load/cpu_time.h"
+#include "tests/bench/load/histogram.h"
 
 namespace synod::bench {
 namespace {

@@ -6,8 +6,8 @@
 #include <utility>
 #include <vector>
 
-#include "tests/bench/load.h"
-#include "tests/bench/report/histogram.h"
+#include "tests/bench/load/histogram.h"
+#include "tests/bench/load/load.h"
 #include "tests/bench/report/plot.h"
 
 namespace synod::bench {

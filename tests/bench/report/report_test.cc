@@ -6,7 +6,7 @@
 
 #include <nlohmann/json.hpp>
 
-#include "tests/bench/cpu_time.h"
+#include "tests/bench/load/cpu_time.h"
 #include "tests/bench/report/plot.h"
 
 namespace synod::bench {

@@ -1,4 +1,4 @@
-#include "tests/bench/schedule.h"
+#include "tests/bench/load/schedule.h"
 
 #include <gtest/gtest.h>
 

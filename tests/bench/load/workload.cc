@@ -1,4 +1,4 @@
-#include "tests/bench/workload.h"
+#include "tests/bench/load/workload.h"
 
 #include <algorithm>
 #include <array>

@@ -4,8 +4,8 @@
 // Protocol reference: doc/PROTOCOL-HTTP2.md in grpc/grpc.
 //
 // Not thread-safe. One event loop owns a connection and its calls.
-#ifndef SYNOD_TESTS_BENCH_CLIENT_H_
-#define SYNOD_TESTS_BENCH_CLIENT_H_
+#ifndef SYNOD_TESTS_BENCH_LOAD_CLIENT_H_
+#define SYNOD_TESTS_BENCH_LOAD_CLIENT_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -113,4 +113,4 @@ HeaderList RequestHeaders(absl::string_view authority, absl::string_view path,
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_TESTS_BENCH_CLIENT_H_
+#endif  // SYNOD_TESTS_BENCH_LOAD_CLIENT_H_

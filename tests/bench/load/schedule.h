@@ -6,8 +6,8 @@
 // it delays.
 //
 // All times are monotonic. Not thread-safe.
-#ifndef SYNOD_TESTS_BENCH_SCHEDULE_H_
-#define SYNOD_TESTS_BENCH_SCHEDULE_H_
+#ifndef SYNOD_TESTS_BENCH_LOAD_SCHEDULE_H_
+#define SYNOD_TESTS_BENCH_LOAD_SCHEDULE_H_
 
 #include <algorithm>
 #include <cstdint>
@@ -59,4 +59,4 @@ class Schedule {
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_TESTS_BENCH_SCHEDULE_H_
+#endif  // SYNOD_TESTS_BENCH_LOAD_SCHEDULE_H_

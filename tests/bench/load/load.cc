@@ -1,4 +1,4 @@
-#include "tests/bench/load.h"
+#include "tests/bench/load/load.h"
 
 #include <unistd.h>
 
@@ -11,9 +11,9 @@
 #include "common/base/clock.h"
 #include "common/log/logger.h"
 #include "common/net/socket.h"
-#include "tests/bench/cpu_time.h"
-#include "tests/bench/schedule.h"
-#include "tests/bench/worker.h"
+#include "tests/bench/load/cpu_time.h"
+#include "tests/bench/load/schedule.h"
+#include "tests/bench/load/worker.h"
 
 namespace synod::bench {
 namespace {

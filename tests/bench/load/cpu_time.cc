@@ -1,4 +1,4 @@
-#include "tests/bench/cpu_time.h"
+#include "tests/bench/load/cpu_time.h"
 
 #include <unistd.h>
 

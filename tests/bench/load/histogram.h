@@ -3,8 +3,8 @@
 // Debian packages for Go and Java but not for C++.
 //
 // Not thread-safe. Use one histogram per thread and merge them at the end.
-#ifndef SYNOD_TESTS_BENCH_REPORT_HISTOGRAM_H_
-#define SYNOD_TESTS_BENCH_REPORT_HISTOGRAM_H_
+#ifndef SYNOD_TESTS_BENCH_LOAD_HISTOGRAM_H_
+#define SYNOD_TESTS_BENCH_LOAD_HISTOGRAM_H_
 
 #include <cstdint>
 #include <vector>
@@ -36,4 +36,4 @@ class Histogram {
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_TESTS_BENCH_REPORT_HISTOGRAM_H_
+#endif  // SYNOD_TESTS_BENCH_LOAD_HISTOGRAM_H_

@@ -1,4 +1,4 @@
-#include "tests/bench/report/histogram.h"
+#include "tests/bench/load/histogram.h"
 
 #include <algorithm>
 #include <bit>

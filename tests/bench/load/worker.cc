@@ -1,4 +1,4 @@
-#include "tests/bench/worker.h"
+#include "tests/bench/load/worker.h"
 
 #include <sys/epoll.h>
 #include <sys/timerfd.h>

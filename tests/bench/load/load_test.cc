@@ -1,5 +1,5 @@
 // Tests the load generator against a minimal gRPC server that returns canned responses.
-#include "tests/bench/load.h"
+#include "tests/bench/load/load.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -16,8 +16,8 @@
 #include "common/http/server/server.h"
 #include "common/net/socket.h"
 #include "etcd/kv.pb.h"
-#include "tests/bench/schedule.h"
-#include "tests/bench/worker.h"
+#include "tests/bench/load/schedule.h"
+#include "tests/bench/load/worker.h"
 
 namespace synod::bench {
 namespace {

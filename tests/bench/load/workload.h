@@ -1,7 +1,7 @@
 // Generates benchmark requests. Each request is encoded once as a template, and each call writes
 // its keys into a copy of the template.
-#ifndef SYNOD_TESTS_BENCH_WORKLOAD_H_
-#define SYNOD_TESTS_BENCH_WORKLOAD_H_
+#ifndef SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_
+#define SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -94,4 +94,4 @@ class Workload {
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_TESTS_BENCH_WORKLOAD_H_
+#endif  // SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_

@@ -1,7 +1,7 @@
 // A Worker generates one thread's share of the load. It owns an event loop, its connections and the
 // calls in flight on them.
-#ifndef SYNOD_TESTS_BENCH_WORKER_H_
-#define SYNOD_TESTS_BENCH_WORKER_H_
+#ifndef SYNOD_TESTS_BENCH_LOAD_WORKER_H_
+#define SYNOD_TESTS_BENCH_LOAD_WORKER_H_
 
 #include <array>
 #include <atomic>
@@ -19,10 +19,10 @@
 #include "common/http/header_list.h"
 #include "common/net/event_loop.h"
 #include "common/tls/tls_context.h"
-#include "tests/bench/client.h"
-#include "tests/bench/report/histogram.h"
-#include "tests/bench/schedule.h"
-#include "tests/bench/workload.h"
+#include "tests/bench/load/client.h"
+#include "tests/bench/load/histogram.h"
+#include "tests/bench/load/schedule.h"
+#include "tests/bench/load/workload.h"
 
 namespace synod::bench {
 
@@ -100,4 +100,4 @@ class Worker final : public ClientConnection::Observer {
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_TESTS_BENCH_WORKER_H_
+#endif  // SYNOD_TESTS_BENCH_LOAD_WORKER_H_

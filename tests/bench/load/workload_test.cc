@@ -1,4 +1,4 @@
-#include "tests/bench/workload.h"
+#include "tests/bench/load/workload.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

@@ -1,4 +1,4 @@
-#include "tests/bench/client.h"
+#include "tests/bench/load/client.h"
 
 #include <utility>
 

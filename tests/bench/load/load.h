@@ -1,7 +1,7 @@
 // Load generator for etcd's KV service. Keeps calls in flight on several connections. Latency is
 // measured from the scheduled start of a call (see schedule.h) until its response has been read.
-#ifndef SYNOD_TESTS_BENCH_LOAD_H_
-#define SYNOD_TESTS_BENCH_LOAD_H_
+#ifndef SYNOD_TESTS_BENCH_LOAD_LOAD_H_
+#define SYNOD_TESTS_BENCH_LOAD_LOAD_H_
 
 #include <array>
 #include <cstdint>
@@ -12,8 +12,8 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "tests/bench/report/histogram.h"
-#include "tests/bench/workload.h"
+#include "tests/bench/load/histogram.h"
+#include "tests/bench/load/workload.h"
 
 namespace synod::bench {
 
@@ -65,4 +65,4 @@ absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
 
 }  // namespace synod::bench
 
-#endif  // SYNOD_TESTS_BENCH_LOAD_H_
+#endif  // SYNOD_TESTS_BENCH_LOAD_LOAD_H_
