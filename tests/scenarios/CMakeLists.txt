@@ -1,20 +1,20 @@
 # Scripted scenarios for small clusters, and the runner that checks their output (docs/testing.md).
-synod_library(scenario_format SOURCES format.cc DEPS synod::base synod::paxos absl::strings)
+synod_library(scenario_format SOURCES cluster/format.cc DEPS synod::base synod::paxos absl::strings)
 
 synod_library(scenarios
   SOURCES
+    cluster/cluster.cc
+    cluster/disk_damage.cc
+    cluster/network.cc
+    cluster/node.cc
+    cluster/node_group.cc
     commands/arguments.cc
-    cluster.cc
     commands/commands.cc
-    disk_damage.cc
     commands/fault_commands.cc
+    commands/inspection_commands.cc
     commands/membership_commands.cc
-    network.cc
-    node.cc
-    node_group.cc
     runner.cc
     script.cc
-    commands/inspection_commands.cc
   DEPS synod::base synod::fault_env synod::paxos synod::group synod::scenario_format synod::storage)
 target_compile_definitions(synod_scenarios PUBLIC
   SYNOD_SCENARIOS_DIR="${CMAKE_CURRENT_SOURCE_DIR}")

@@ -9,7 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
-#include "tests/scenarios/cluster.h"
+#include "tests/scenarios/cluster/cluster.h"
 #include "tests/scenarios/commands/arguments.h"
 #include "tests/scenarios/commands/commands.h"
 

@@ -9,7 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/strings/str_split.h"
 #include "absl/strings/strip.h"
-#include "tests/scenarios/format.h"
+#include "tests/scenarios/cluster/format.h"
 
 namespace synod::scenarios {
 namespace {

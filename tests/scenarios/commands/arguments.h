@@ -13,8 +13,8 @@
 
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
-#include "tests/scenarios/cluster.h"
-#include "tests/scenarios/network.h"
+#include "tests/scenarios/cluster/cluster.h"
+#include "tests/scenarios/cluster/network.h"
 
 namespace synod::scenarios {
 

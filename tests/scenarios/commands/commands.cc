@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "absl/strings/str_cat.h"
-#include "tests/scenarios/format.h"
+#include "tests/scenarios/cluster/format.h"
 
 namespace synod::scenarios {
 namespace {

@@ -5,7 +5,7 @@
 #include <vector>
 
 #include "absl/strings/string_view.h"
-#include "tests/scenarios/cluster.h"
+#include "tests/scenarios/cluster/cluster.h"
 #include "tests/scenarios/commands/arguments.h"
 
 namespace synod::scenarios {

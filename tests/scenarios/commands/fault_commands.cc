@@ -1,8 +1,8 @@
 // Commands that inject faults and recover from them.
 #include "absl/strings/str_cat.h"
+#include "tests/scenarios/cluster/disk_damage.h"
+#include "tests/scenarios/cluster/format.h"
 #include "tests/scenarios/commands/commands.h"
-#include "tests/scenarios/disk_damage.h"
-#include "tests/scenarios/format.h"
 
 namespace synod::scenarios {
 namespace {

@@ -4,8 +4,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
+#include "tests/scenarios/cluster/format.h"
 #include "tests/scenarios/commands/commands.h"
-#include "tests/scenarios/format.h"
 
 namespace synod::scenarios {
 namespace {

@@ -6,8 +6,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/paxos/configuration.h"
+#include "tests/scenarios/cluster/format.h"
 #include "tests/scenarios/commands/commands.h"
-#include "tests/scenarios/format.h"
 
 namespace synod::scenarios {
 namespace {

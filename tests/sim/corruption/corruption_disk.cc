@@ -4,8 +4,8 @@
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
-#include "tests/scenarios/disk_damage.h"
-#include "tests/scenarios/node.h"
+#include "tests/scenarios/cluster/disk_damage.h"
+#include "tests/scenarios/cluster/node.h"
 #include "tests/sim/corruption/corruption_matrix.h"
 
 namespace synod::sim {

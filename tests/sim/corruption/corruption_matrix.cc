@@ -6,7 +6,7 @@
 #include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
-#include "tests/scenarios/cluster.h"
+#include "tests/scenarios/cluster/cluster.h"
 #include "tests/support/configuration_of.h"
 
 namespace synod::sim {

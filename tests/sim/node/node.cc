@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "tests/scenarios/format.h"
+#include "tests/scenarios/cluster/format.h"
 #include "tests/sim/checks/kv_model.h"
 #include "tests/sim/world/format.h"
 #include "tests/support/null_telemetry.h"

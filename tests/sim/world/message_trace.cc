@@ -3,7 +3,7 @@
 #include <string>
 #include <variant>
 
-#include "tests/scenarios/format.h"
+#include "tests/scenarios/cluster/format.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "common/base/check.h"
-#include "tests/scenarios/node.h"
+#include "tests/scenarios/cluster/node.h"
 #include "tests/support/configuration_of.h"
 #include "tests/support/null_telemetry.h"
 

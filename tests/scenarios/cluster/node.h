@@ -3,8 +3,8 @@
 // The clock advances in ticks. The state machine records the applied values.
 //
 // Not thread-safe.
-#ifndef SYNOD_TESTS_SCENARIOS_NODE_H_
-#define SYNOD_TESTS_SCENARIOS_NODE_H_
+#ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_NODE_H_
+#define SYNOD_TESTS_SCENARIOS_CLUSTER_NODE_H_
 
 #include <cstdint>
 #include <deque>
@@ -20,8 +20,8 @@
 #include "services/group/group.h"
 #include "services/paxos/replica.h"
 #include "services/storage/log/acceptor_log.h"
-#include "tests/scenarios/network.h"
-#include "tests/scenarios/transcript.h"
+#include "tests/scenarios/cluster/network.h"
+#include "tests/scenarios/cluster/transcript.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
 #include "tests/unit/storage/support/fault_env.h"
@@ -172,4 +172,4 @@ class Node final : private group::Host {
 
 }  // namespace synod::scenarios
 
-#endif  // SYNOD_TESTS_SCENARIOS_NODE_H_
+#endif  // SYNOD_TESTS_SCENARIOS_CLUSTER_NODE_H_

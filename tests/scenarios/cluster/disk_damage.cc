@@ -1,4 +1,4 @@
-#include "tests/scenarios/disk_damage.h"
+#include "tests/scenarios/cluster/disk_damage.h"
 
 #include <algorithm>
 #include <cstdint>

@@ -1,6 +1,6 @@
 // Functions that corrupt a specific record in the acceptor log of a crashed node.
-#ifndef SYNOD_TESTS_SCENARIOS_DISK_DAMAGE_H_
-#define SYNOD_TESTS_SCENARIOS_DISK_DAMAGE_H_
+#ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_DISK_DAMAGE_H_
+#define SYNOD_TESTS_SCENARIOS_CLUSTER_DISK_DAMAGE_H_
 
 #include <string>
 
@@ -32,4 +32,4 @@ void CorruptPromises(const LogLocation& log);
 
 }  // namespace synod::scenarios
 
-#endif  // SYNOD_TESTS_SCENARIOS_DISK_DAMAGE_H_
+#endif  // SYNOD_TESTS_SCENARIOS_CLUSTER_DISK_DAMAGE_H_

@@ -1,9 +1,9 @@
-#include "tests/scenarios/network.h"
+#include "tests/scenarios/cluster/network.h"
 
 #include <algorithm>
 #include <iterator>
 
-#include "tests/scenarios/format.h"
+#include "tests/scenarios/cluster/format.h"
 
 namespace synod::scenarios {
 

@@ -1,9 +1,9 @@
-#include "tests/scenarios/node.h"
+#include "tests/scenarios/cluster/node.h"
 
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "services/group/recovery.h"
-#include "tests/scenarios/format.h"
+#include "tests/scenarios/cluster/format.h"
 
 namespace synod::scenarios {
 namespace {

@@ -2,8 +2,8 @@
 // delivers or drops them.
 //
 // Not thread-safe.
-#ifndef SYNOD_TESTS_SCENARIOS_NETWORK_H_
-#define SYNOD_TESTS_SCENARIOS_NETWORK_H_
+#ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_NETWORK_H_
+#define SYNOD_TESTS_SCENARIOS_CLUSTER_NETWORK_H_
 
 #include <deque>
 #include <functional>
@@ -57,4 +57,4 @@ class Network {
 
 }  // namespace synod::scenarios
 
-#endif  // SYNOD_TESTS_SCENARIOS_NETWORK_H_
+#endif  // SYNOD_TESTS_SCENARIOS_CLUSTER_NETWORK_H_

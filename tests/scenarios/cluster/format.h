@@ -1,8 +1,8 @@
 // One-line formatting of Paxos messages, records, values and configurations for scenarios and
 // simulator traces. Random numbers (boot IDs, read IDs and incarnations not assigned by a script)
 // are omitted so that the output is deterministic.
-#ifndef SYNOD_TESTS_SCENARIOS_FORMAT_H_
-#define SYNOD_TESTS_SCENARIOS_FORMAT_H_
+#ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
+#define SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 
 #include <string>
 #include <vector>
@@ -51,4 +51,4 @@ std::string FormatRecoveredState(const paxos::RecoveredState& recovered);
 
 }  // namespace synod::scenarios
 
-#endif  // SYNOD_TESTS_SCENARIOS_FORMAT_H_
+#endif  // SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_

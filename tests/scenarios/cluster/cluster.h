@@ -2,8 +2,8 @@
 // only on explicit calls.
 //
 // Not thread-safe.
-#ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_H_
-#define SYNOD_TESTS_SCENARIOS_CLUSTER_H_
+#ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_CLUSTER_H_
+#define SYNOD_TESTS_SCENARIOS_CLUSTER_CLUSTER_H_
 
 #include <cstddef>
 #include <map>
@@ -11,9 +11,9 @@
 #include <vector>
 
 #include "common/base/ids.h"
-#include "tests/scenarios/network.h"
-#include "tests/scenarios/node.h"
-#include "tests/scenarios/transcript.h"
+#include "tests/scenarios/cluster/network.h"
+#include "tests/scenarios/cluster/node.h"
+#include "tests/scenarios/cluster/transcript.h"
 
 namespace synod::scenarios {
 
@@ -69,4 +69,4 @@ class Cluster {
 
 }  // namespace synod::scenarios
 
-#endif  // SYNOD_TESTS_SCENARIOS_CLUSTER_H_
+#endif  // SYNOD_TESTS_SCENARIOS_CLUSTER_CLUSTER_H_

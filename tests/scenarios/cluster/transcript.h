@@ -1,8 +1,8 @@
 // Collects the output lines of a scenario command, which are recorded in the script.
 //
 // Not thread-safe.
-#ifndef SYNOD_TESTS_SCENARIOS_TRANSCRIPT_H_
-#define SYNOD_TESTS_SCENARIOS_TRANSCRIPT_H_
+#ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_TRANSCRIPT_H_
+#define SYNOD_TESTS_SCENARIOS_CLUSTER_TRANSCRIPT_H_
 
 #include <string>
 #include <utility>
@@ -43,4 +43,4 @@ class Transcript {
 
 }  // namespace synod::scenarios
 
-#endif  // SYNOD_TESTS_SCENARIOS_TRANSCRIPT_H_
+#endif  // SYNOD_TESTS_SCENARIOS_CLUSTER_TRANSCRIPT_H_

@@ -1,4 +1,4 @@
-#include "tests/scenarios/format.h"
+#include "tests/scenarios/cluster/format.h"
 
 #include <algorithm>
 #include <array>

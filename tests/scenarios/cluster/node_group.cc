@@ -1,8 +1,8 @@
 // The part of Node that creates the group and reports its activity to the transcript.
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
-#include "tests/scenarios/format.h"
-#include "tests/scenarios/node.h"
+#include "tests/scenarios/cluster/format.h"
+#include "tests/scenarios/cluster/node.h"
 #include "tests/support/forwarding_replica.h"
 #include "tests/support/null_telemetry.h"
 

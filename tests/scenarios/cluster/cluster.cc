@@ -1,11 +1,11 @@
-#include "tests/scenarios/cluster.h"
+#include "tests/scenarios/cluster/cluster.h"
 
 #include <algorithm>
 #include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "tests/scenarios/format.h"
+#include "tests/scenarios/cluster/format.h"
 #include "tests/support/configuration_of.h"
 
 namespace synod::scenarios {
