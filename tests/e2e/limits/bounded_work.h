@@ -1,0 +1,72 @@
+// Measurements and requests shared by the files of bounded_work_test. The test measures the latency
+// of concurrent puts and the peak memory usage of each node.
+//
+// The functions report errors as test failures. BackgroundPutLoad must be used from one thread.
+#ifndef SYNOD_TESTS_E2E_LIMITS_BOUNDED_WORK_H_
+#define SYNOD_TESTS_E2E_LIMITS_BOUNDED_WORK_H_
+
+#include <sys/types.h>
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <thread>
+#include <vector>
+
+#include "absl/strings/string_view.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "tests/e2e/support/client.h"
+#include "tests/e2e/support/cluster.h"
+
+namespace synod::e2e {
+
+inline constexpr absl::Duration kTimeout = absl::Seconds(60);
+inline constexpr uint64_t kMiB = 1 << 20;
+// Limit on the peak resident set size of a node.
+inline constexpr uint64_t kMaxNodeRssBytes = 1024 * kMiB;
+
+// Returns the numeric code and the message, separated by a space. The text of an OK status is "0 ".
+std::string StatusText(const grpc::Status& status);
+
+// Returns a field of /proc/<pid>/status ("VmHWM", "VmRSS" or "RssAnon"), in bytes.
+uint64_t ProcessMemoryBytes(pid_t pid, absl::string_view name);
+
+void ExpectNodesRunningWithPeakRssBelow(Cluster& cluster, uint64_t max_rss_bytes);
+
+// Four clients that send 200 puts per second in total.
+class BackgroundPutLoad {
+ public:
+  explicit BackgroundPutLoad(const std::string& address);
+  ~BackgroundPutLoad() { Stop(); }
+
+  // Stops the clients and prints their statistics. Returns the first error, or an empty string.
+  std::string Stop();
+
+ private:
+  static constexpr int kClients = 4;
+  static constexpr absl::Duration kInterval = absl::Milliseconds(20);
+
+  void Run(const std::string& address, int client_index);
+
+  std::atomic<bool> stop_{false};
+  absl::Mutex mutex_;
+  int put_count_ = 0;
+  absl::Duration max_latency_;
+  std::string first_error_;
+  std::vector<std::thread> threads_;
+};
+
+// Returns a transaction operation that reads the keys in [prefix, end).
+etcdserverpb::RequestOp RangeOp(const std::string& prefix, const std::string& end);
+
+// Writes 18 MB under big/.
+void PutBigValues(Client& client);
+
+// Runs `call` on `clients` threads concurrently, passing the index of each thread.
+void RunConcurrently(int clients, const std::function<void(int)>& call);
+
+}  // namespace synod::e2e
+
+#endif  // SYNOD_TESTS_E2E_LIMITS_BOUNDED_WORK_H_
