@@ -1,14 +1,16 @@
-// Tests the control plane against in-process fake nodes that send scripted views over real gRPC
-// streams. The tests are in one file because they share the fixture that runs those nodes.
+// Tests cluster discovery, settings, ejection and name resolution in the control plane.
 #include "balancer/control/control.h"
 
-#include "absl/strings/str_cat.h"
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/synchronization/mutex.h"
 #include "gmock/gmock.h"
 #include "gtest/gtest.h"
 #include "tests/support/await.h"
-#include "tests/support/process/delay_proxy.h"
-#include "tests/support/process/tcp_ports.h"
-#include "tests/support/stepped_clock.h"
+#include "tests/unit/balancer/control/control_fixture.h"
 #include "tests/unit/balancer/control/fake_node.h"
 
 namespace synod::balancer {
@@ -16,54 +18,7 @@ namespace {
 
 using enum BackendState;
 using ::synod::testing::Await;
-using ::synod::testing::DelayProxy;
-using ::synod::testing::FreePorts;
-using ::synod::testing::Loopback;
 using ::testing::HasSubstr;
-
-constexpr absl::Duration kTimeout = absl::Seconds(10);
-
-class ControlTest : public ::testing::Test {
- protected:
-  void Start(std::vector<std::string> seeds, ControlOptions options = {}) {
-    std::sort(seeds.begin(), seeds.end());
-    options.seeds.addresses = std::move(seeds);
-    options.tick_interval = absl::Milliseconds(5);
-    options.monitor.retry_interval = absl::Milliseconds(20);
-    options.monitor.health_check_interval = absl::Milliseconds(20);
-    control_ = Control::Start(std::move(options), &log_, &clock_);
-  }
-  void StartWithNodes(const std::vector<std::unique_ptr<FakeNode>>& nodes,
-                      ControlOptions options = {}) {
-    std::vector<std::string> seeds;
-    for (const auto& node : nodes) seeds.push_back(node->address());
-    Start(std::move(seeds), std::move(options));
-  }
-
-  // Returns the backend with the given name or address, or an empty Backend if there is none.
-  Backend GetBackend(absl::string_view name) {
-    const auto view = control_->view();
-    for (const Backend& backend : view->backends) {
-      if (backend.name == name || backend.address == name) return backend;
-    }
-    return {};
-  }
-  bool AwaitState(absl::string_view name, BackendState state) {
-    return Await(kTimeout,
-                 [&] { return !GetBackend(name).name.empty() && GetBackend(name).state == state; });
-  }
-  std::string Leader() {
-    const auto view = control_->view();
-    return view->leader_index ? view->backends[*view->leader_index].name : "";
-  }
-  bool AwaitLeader(absl::string_view name) {
-    return Await(kTimeout, [&] { return Leader() == name; });
-  }
-
-  testing::SteppedClock clock_;
-  Logger log_{LogOptions{.level = LogLevel::kError}, &clock_};
-  std::unique_ptr<Control> control_;
-};
 
 TEST_F(ControlTest, DiscoversClusterFromOneSeed) {
   const auto nodes = StartFakeCluster(3);
@@ -71,16 +26,6 @@ TEST_F(ControlTest, DiscoversClusterFromOneSeed) {
   for (const char* name : {"n1", "n2", "n3"}) EXPECT_TRUE(AwaitState(name, kReady)) << name;
   EXPECT_EQ(control_->view()->cluster_id, 0xc1);
   EXPECT_TRUE(control_->AwaitReady(absl::ZeroDuration()));
-}
-
-// By default, gRPC uses the proxy from the environment even for loopback addresses.
-TEST_F(ControlTest, IgnoresHttpProxyEnvironmentVariable) {
-  setenv("http_proxy", "http://127.0.0.1:9", 1);
-  const auto nodes = StartFakeCluster(1);
-  StartWithNodes(nodes);
-  EXPECT_TRUE(AwaitState("n1", kReady)) << GetBackend(nodes[0]->address()).reason;
-  control_.reset();
-  unsetenv("http_proxy");
 }
 
 TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
@@ -100,33 +45,6 @@ TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
   ASSERT_TRUE(Await(kTimeout, [&] { return GetBackend("n2").applied_slot == 777; }));
   EXPECT_EQ(Leader(), "n3");
   EXPECT_EQ(control_->view()->leader_ballot_round, 6);
-}
-
-TEST_F(ControlTest, ReconnectsToRestartedNode) {
-  auto nodes = StartFakeCluster(3);
-  StartWithNodes(nodes);
-  ASSERT_TRUE(AwaitState("n1", kReady));
-  ASSERT_TRUE(AwaitState("n3", kReady));
-  const auto view = FakeView(nodes, 2, 0, 0);
-  const int port = nodes[2]->port();
-  nodes[2].reset();
-  EXPECT_TRUE(AwaitState("n3", kConnecting));
-  EXPECT_THAT(GetBackend("n3").reason,
-              ::testing::MatchesRegex("cannot be reached: [ -~]+|the connection was closed"));
-  EXPECT_EQ(GetBackend("n1").state, kReady);
-  nodes[2] = std::make_unique<FakeNode>(FakeNode::Services(), port);
-  nodes[2]->SetView(view);
-  EXPECT_TRUE(AwaitState("n3", kReady));
-}
-
-// A stream is cancelled when the server shuts down or when the balancer reconnects.
-TEST_F(ControlTest, ReportsCancelledStreamAsClosedConnection) {
-  auto nodes = StartFakeCluster(3);
-  StartWithNodes(nodes);
-  ASSERT_TRUE(AwaitState("n3", kReady));
-  nodes[2]->EndViewStreams(grpc::Status::CANCELLED);
-  EXPECT_TRUE(AwaitState("n3", kConnecting));
-  EXPECT_EQ(GetBackend("n3").reason, "the connection was closed");
 }
 
 TEST_F(ControlTest, DiscoversNewMemberAndItsPromotion) {
@@ -183,86 +101,6 @@ TEST_F(ControlTest, AdoptClusterRequiresUuidReportedByBackend) {
   EXPECT_EQ(control_->view()->cluster_uuid, uuid);
   EXPECT_EQ(GetBackend("n1").state, kReady);
   EXPECT_EQ(GetBackend("n2").state, kUnhealthy);
-}
-
-TEST_F(ControlTest, TracksHealthStatus) {
-  const auto nodes = StartFakeCluster(3);
-  StartWithNodes(nodes);
-  ASSERT_TRUE(AwaitState("n2", kReady));
-  nodes[1]->SetServing(false);
-  EXPECT_TRUE(AwaitState("n2", kUnhealthy));
-  EXPECT_TRUE(GetBackend("n2").is_last_resort);
-  nodes[1]->SetServing(true);
-  EXPECT_TRUE(AwaitState("n2", kReady));
-}
-
-TEST_F(ControlTest, ReportsBackendThatIsNotSynodNode) {
-  FakeNode generic_server({.cluster = false});
-  Start({generic_server.address()});
-  EXPECT_TRUE(AwaitState(generic_server.address(), kUnhealthy));
-  EXPECT_THAT(GetBackend(generic_server.address()).reason, HasSubstr("--generic"));
-}
-
-TEST_F(ControlTest, GenericModeDoesNotRequireHealthService) {
-  FakeNode healthy({.cluster = false});
-  FakeNode node_without_health_service({.cluster = false, .health = false});
-  ControlOptions options;
-  options.generic = true;
-  Start({healthy.address(), node_without_health_service.address()}, std::move(options));
-  EXPECT_TRUE(AwaitState(healthy.address(), kReady));
-  EXPECT_TRUE(AwaitState(node_without_health_service.address(), kReady));
-  healthy.SetServing(false);
-  EXPECT_TRUE(AwaitState(healthy.address(), kUnhealthy));
-}
-
-TEST_F(ControlTest, GenericModeDetectsStoppedServerWithoutHealthService) {
-  auto node_without_health_service =
-      std::make_unique<FakeNode>(FakeNode::Services{.cluster = false, .health = false});
-  ControlOptions options;
-  options.generic = true;
-  const std::string address = node_without_health_service->address();
-  Start({address}, std::move(options));
-  ASSERT_TRUE(AwaitState(address, kReady));
-  node_without_health_service.reset();
-  EXPECT_TRUE(AwaitState(address, kConnecting));
-}
-
-// The relay stops forwarding data but keeps its connections open.
-TEST_F(ControlTest, ReconnectsToUnresponsiveNode) {
-  const auto nodes = StartFakeCluster(1);
-  const int port = FreePorts(1)[0];
-  DelayProxy relay(port, nodes[0]->port());
-  auto view = FakeView(nodes, 0, 0, 0);
-  view.mutable_members(0)->set_client_urls(0, "http://" + Loopback(port));
-  nodes[0]->SetView(view);
-  ControlOptions options;
-  options.monitor.idle_timeout = absl::Milliseconds(500);
-  Start({Loopback(port)}, std::move(options));
-  ASSERT_TRUE(AwaitState("n1", kReady));
-  for (const uint64_t slot : {777, 778}) {
-    relay.Freeze();
-    view.set_applied_slot(slot);
-    nodes[0]->SetView(view);
-    EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend("n1").applied_slot == slot; })) << slot;
-  }
-}
-
-TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
-  FakeNode node({.cluster = false});
-  const int port = FreePorts(1)[0];
-  DelayProxy relay(port, node.port());
-  ControlOptions options;
-  options.generic = true;
-  options.monitor.health_check_timeout = absl::Milliseconds(200);
-  options.monitor.idle_timeout = absl::Seconds(1);
-  Start({Loopback(port)}, std::move(options));
-  ASSERT_TRUE(AwaitState(Loopback(port), kReady));
-  relay.Freeze();
-  EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend(Loopback(port)).is_last_resort; }))
-      << "a backend whose health checks time out must remain a last resort";
-  EXPECT_TRUE(AwaitState(Loopback(port), kReady));
-  node.SetServing(false);
-  EXPECT_TRUE(AwaitState(Loopback(port), kUnhealthy));
 }
 
 TEST_F(ControlTest, PublishesChangesBeforeReturning) {

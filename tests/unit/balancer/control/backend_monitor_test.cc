@@ -1,0 +1,143 @@
+// Tests how the control plane tracks the connection to each backend and the health of the backend.
+#include <cstdint>
+#include <cstdlib>
+#include <memory>
+#include <string>
+#include <utility>
+
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+#include "tests/support/await.h"
+#include "tests/support/process/delay_proxy.h"
+#include "tests/support/process/tcp_ports.h"
+#include "tests/unit/balancer/control/control_fixture.h"
+#include "tests/unit/balancer/control/fake_node.h"
+
+namespace synod::balancer {
+namespace {
+
+using ::synod::testing::Await;
+using ::synod::testing::DelayProxy;
+using ::synod::testing::FreePorts;
+using ::synod::testing::Loopback;
+using ::testing::HasSubstr;
+
+// By default, gRPC uses the proxy from the environment even for loopback addresses.
+TEST_F(ControlTest, IgnoresHttpProxyEnvironmentVariable) {
+  setenv("http_proxy", "http://127.0.0.1:9", 1);
+  const auto nodes = StartFakeCluster(1);
+  StartWithNodes(nodes);
+  EXPECT_TRUE(AwaitState("n1", BackendState::kReady)) << GetBackend(nodes[0]->address()).reason;
+  control_.reset();
+  unsetenv("http_proxy");
+}
+
+TEST_F(ControlTest, ReconnectsToRestartedNode) {
+  auto nodes = StartFakeCluster(3);
+  StartWithNodes(nodes);
+  ASSERT_TRUE(AwaitState("n1", BackendState::kReady));
+  ASSERT_TRUE(AwaitState("n3", BackendState::kReady));
+  const auto view = FakeView(nodes, 2, 0, 0);
+  const int port = nodes[2]->port();
+  nodes[2].reset();
+  EXPECT_TRUE(AwaitState("n3", BackendState::kConnecting));
+  EXPECT_THAT(GetBackend("n3").reason,
+              ::testing::MatchesRegex("cannot be reached: [ -~]+|the connection was closed"));
+  EXPECT_EQ(GetBackend("n1").state, BackendState::kReady);
+  nodes[2] = std::make_unique<FakeNode>(FakeNode::Services(), port);
+  nodes[2]->SetView(view);
+  EXPECT_TRUE(AwaitState("n3", BackendState::kReady));
+}
+
+// A stream is cancelled when the server shuts down or when the balancer reconnects.
+TEST_F(ControlTest, ReportsCancelledStreamAsClosedConnection) {
+  auto nodes = StartFakeCluster(3);
+  StartWithNodes(nodes);
+  ASSERT_TRUE(AwaitState("n3", BackendState::kReady));
+  nodes[2]->EndViewStreams(grpc::Status::CANCELLED);
+  EXPECT_TRUE(AwaitState("n3", BackendState::kConnecting));
+  EXPECT_EQ(GetBackend("n3").reason, "the connection was closed");
+}
+
+TEST_F(ControlTest, TracksHealthStatus) {
+  const auto nodes = StartFakeCluster(3);
+  StartWithNodes(nodes);
+  ASSERT_TRUE(AwaitState("n2", BackendState::kReady));
+  nodes[1]->SetServing(false);
+  EXPECT_TRUE(AwaitState("n2", BackendState::kUnhealthy));
+  EXPECT_TRUE(GetBackend("n2").is_last_resort);
+  nodes[1]->SetServing(true);
+  EXPECT_TRUE(AwaitState("n2", BackendState::kReady));
+}
+
+TEST_F(ControlTest, ReportsBackendThatIsNotSynodNode) {
+  FakeNode generic_server({.cluster = false});
+  Start({generic_server.address()});
+  EXPECT_TRUE(AwaitState(generic_server.address(), BackendState::kUnhealthy));
+  EXPECT_THAT(GetBackend(generic_server.address()).reason, HasSubstr("--generic"));
+}
+
+TEST_F(ControlTest, GenericModeDoesNotRequireHealthService) {
+  FakeNode healthy({.cluster = false});
+  FakeNode node_without_health_service({.cluster = false, .health = false});
+  ControlOptions options;
+  options.generic = true;
+  Start({healthy.address(), node_without_health_service.address()}, std::move(options));
+  EXPECT_TRUE(AwaitState(healthy.address(), BackendState::kReady));
+  EXPECT_TRUE(AwaitState(node_without_health_service.address(), BackendState::kReady));
+  healthy.SetServing(false);
+  EXPECT_TRUE(AwaitState(healthy.address(), BackendState::kUnhealthy));
+}
+
+TEST_F(ControlTest, GenericModeDetectsStoppedServerWithoutHealthService) {
+  auto node_without_health_service =
+      std::make_unique<FakeNode>(FakeNode::Services{.cluster = false, .health = false});
+  ControlOptions options;
+  options.generic = true;
+  const std::string address = node_without_health_service->address();
+  Start({address}, std::move(options));
+  ASSERT_TRUE(AwaitState(address, BackendState::kReady));
+  node_without_health_service.reset();
+  EXPECT_TRUE(AwaitState(address, BackendState::kConnecting));
+}
+
+// The relay stops forwarding data but keeps its connections open.
+TEST_F(ControlTest, ReconnectsToUnresponsiveNode) {
+  const auto nodes = StartFakeCluster(1);
+  const int port = FreePorts(1)[0];
+  DelayProxy relay(port, nodes[0]->port());
+  auto view = FakeView(nodes, 0, 0, 0);
+  view.mutable_members(0)->set_client_urls(0, "http://" + Loopback(port));
+  nodes[0]->SetView(view);
+  ControlOptions options;
+  options.monitor.idle_timeout = absl::Milliseconds(500);
+  Start({Loopback(port)}, std::move(options));
+  ASSERT_TRUE(AwaitState("n1", BackendState::kReady));
+  for (const uint64_t slot : {777, 778}) {
+    relay.Freeze();
+    view.set_applied_slot(slot);
+    nodes[0]->SetView(view);
+    EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend("n1").applied_slot == slot; })) << slot;
+  }
+}
+
+TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
+  FakeNode node({.cluster = false});
+  const int port = FreePorts(1)[0];
+  DelayProxy relay(port, node.port());
+  ControlOptions options;
+  options.generic = true;
+  options.monitor.health_check_timeout = absl::Milliseconds(200);
+  options.monitor.idle_timeout = absl::Seconds(1);
+  Start({Loopback(port)}, std::move(options));
+  ASSERT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
+  relay.Freeze();
+  EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend(Loopback(port)).is_last_resort; }))
+      << "a backend whose health checks time out must remain a last resort";
+  EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
+  node.SetServing(false);
+  EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kUnhealthy));
+}
+
+}  // namespace
+}  // namespace synod::balancer
