@@ -11,9 +11,12 @@ synod_binary(watch-bench SOURCES micro/watch.cc DEPS synod::bench synod::stubs a
 synod_test(bench_test
   SOURCES
     load/histogram_test.cc load/load_test.cc load/schedule_test.cc load/workload_test.cc
-    report/report_test.cc
-  DEPS synod::bench synod::grpc_service synod::protos nlohmann_json::nlohmann_json
+    program_test.cc report/report_test.cc
+  DEPS
+    synod::bench synod::grpc_service synod::protos synod::test_support nlohmann_json::nlohmann_json
   LABELS integration)
+target_compile_definitions(bench_test PRIVATE SYNOD_BENCH_PROGRAM="$<TARGET_FILE:synod-bench>")
+add_dependencies(bench_test synod-bench)
 
 # Microbenchmarks that are only run manually (see docs/benchmarks.md).
 synod_binary(log-sync-bench SOURCES micro/log_sync.cc DEPS synod::storage)

@@ -101,18 +101,25 @@ void ShowProgress(const LoadOptions& load, const Progress& progress, uint64_t& p
   previous_calls = progress.calls;
 }
 
-bool WriteFile(const std::string& path, const std::string& text) {
+// Does nothing if `path` is empty. Prints an error and returns false if the write fails.
+bool WriteFile(const std::string& path, const std::string& text,
+               std::ios::openmode mode = std::ios::trunc) {
   if (path.empty()) return true;
-  std::ofstream file(path);
+  std::ofstream file(path, mode);
   file << text;
   file.close();
   if (!file) std::cerr << "synod-bench: cannot write " << path << "\n";
   return static_cast<bool>(file);
 }
 
+// Like WriteFile(), but leaves the contents of an existing file unchanged.
+bool CheckWritable(const std::string& path) {
+  return WriteFile(path, "", std::ios::app);
+}
+
 int Run(const Settings& settings) {
-  // Check that the output files are writable before starting a long run.
-  if (!WriteFile(settings.json_path, "") || !WriteFile(settings.svg_path, "")) return 1;
+  // Reject an unwritable path before a long run, but keep earlier results in case the run fails.
+  if (!CheckWritable(settings.json_path) || !CheckWritable(settings.svg_path)) return 1;
   std::function<void(const Progress&)> on_progress;
   uint64_t previous_calls = 0;
   const bool is_terminal = isatty(STDERR_FILENO) != 0;
