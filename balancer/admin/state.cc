@@ -32,6 +32,7 @@ nlohmann::json BackendJson(const View& view, const Backend& backend, absl::Durat
       {"role", view.generic ? "" : std::string(BackendRoleName(backend.role))},
       {"state", std::string(BackendStateName(backend.state))},
       {"reason", backend.reason},
+      {"unreachable", backend.is_unreachable},
       {"cluster_uuid", backend.cluster_uuid},
       {"leader", &backend == view.ConfirmedLeader()},
       {"weight", ToJsonOrNull(backend.weight)},

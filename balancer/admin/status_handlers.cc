@@ -84,8 +84,8 @@ function row(backend, before, seconds) {
   if (backend.role && backend.role !== "voter") name.append(" " + backend.role);
   if (backend.name !== backend.address) name.append(element("div", backend.address, "reason"));
   const state = element("td", "");
-  const unreachable = backend.reason.startsWith("cannot be reached");
-  state.append(element("span", backend.state, "state " + (unreachable ? "unhealthy" : backend.state)));
+  const color = backend.unreachable ? "unhealthy" : backend.state;
+  state.append(element("span", backend.state, "state " + color));
   if (backend.reason) state.append(element("div", backend.reason, "reason"));
   node.append(name, state);
   for (const text of [rate(backend.calls_total, before, seconds), count(backend.calls_in_flight),

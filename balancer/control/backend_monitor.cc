@@ -153,8 +153,12 @@ class GrpcBackendMonitor final : public BackendMonitor {
           received_since_tick_ = true;
           on_update_([&](ObservedBackend& observed) {
             observed.has_cluster_service = status.error_code() != grpc::StatusCode::UNIMPLEMENTED;
-            observed.connected = !observed.has_cluster_service;
-            observed.error = observed.connected ? "" : DisconnectReason(status);
+            if (observed.has_cluster_service) {
+              MarkDisconnected(status, observed);
+            } else {
+              observed.connected = true;
+              observed.error.clear();
+            }
           });
         });
   }
@@ -217,15 +221,17 @@ class GrpcBackendMonitor final : public BackendMonitor {
     on_update_([&](ObservedBackend& observed) {
       observed.health = Health::kUnknown;
       if (!options_.generic) return;
-      observed.connected = false;
+      MarkDisconnected(status, observed);
       observed.timed_out =
           reconnecting_ || status.error_code() == grpc::StatusCode::DEADLINE_EXCEEDED;
-      observed.error = DisconnectReason(status);
     });
   }
 
-  std::string DisconnectReason(const grpc::Status& status) const {
-    return reconnecting_ ? "not responding; reconnecting" : DescribeError(status);
+  void MarkDisconnected(const grpc::Status& status, ObservedBackend& observed) const {
+    const bool reconnecting = reconnecting_;
+    observed.connected = false;
+    observed.unreachable = !reconnecting && IndicatesUnreachable(status);
+    observed.error = reconnecting ? "not responding; reconnecting" : DescribeError(status);
   }
 
   const std::string address_;

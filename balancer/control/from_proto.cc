@@ -10,6 +10,17 @@
 #include "common/net/url.h"
 
 namespace synod::balancer {
+namespace {
+
+// Returns the last part of the message, which holds the cause. gRPC errors have the form "failed to
+// connect to all addresses; last error: UNKNOWN: ipv4:...: <cause>".
+std::string RootCause(const grpc::Status& status) {
+  const std::string message = status.error_message();
+  const size_t colon = message.rfind(": ");
+  return colon == std::string::npos ? message : message.substr(colon + 2);
+}
+
+}  // namespace
 
 NodeView FromProto(const cluster::v1::View& message) {
   NodeView view;
@@ -49,15 +60,15 @@ NodeView FromProto(const cluster::v1::View& message) {
   return view;
 }
 
-// Keeps only the last part of the message, which holds the cause. gRPC errors have the form "failed
-// to connect to all addresses; last error: UNKNOWN: ipv4:...: <cause>".
-std::string DescribeError(const grpc::Status& status) {
-  const std::string message = status.error_message();
-  const size_t colon = message.rfind(": ");
-  const std::string cause = colon == std::string::npos ? message : message.substr(colon + 2);
+bool IndicatesUnreachable(const grpc::Status& status) {
   // A server that shuts down cancels its streams.
   const bool closed_normally = status.ok() || status.error_code() == grpc::StatusCode::CANCELLED;
-  if (closed_normally || cause.empty()) return "the connection was closed";
+  return !closed_normally && !RootCause(status).empty();
+}
+
+std::string DescribeError(const grpc::Status& status) {
+  if (!IndicatesUnreachable(status)) return "the connection was closed";
+  const std::string cause = RootCause(status);
   return absl::StrCat("cannot be reached: ", IsUtf8(cause) ? cause : absl::CHexEscape(cause));
 }
 

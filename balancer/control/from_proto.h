@@ -17,6 +17,10 @@ namespace synod::balancer {
 // Converts a view message, skipping invalid client URLs.
 NodeView FromProto(const cluster::v1::View& message);
 
+// Returns true if a call ended because the node cannot be reached. Returns false if the node closed
+// the connection normally or if `status` names no cause.
+bool IndicatesUnreachable(const grpc::Status& status);
+
 // Returns a human-readable reason why a call to a node ended unexpectedly.
 std::string DescribeError(const grpc::Status& status);
 

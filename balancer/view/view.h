@@ -37,6 +37,8 @@ struct Backend {
   // serve serializable reads, which only the node can distinguish from linearizable reads. In
   // generic mode, true if health checks time out, because other calls may still succeed.
   bool is_last_resort = false;
+  // True if the state is kConnecting because the backend cannot be reached. Not used for routing.
+  bool is_unreachable = false;
   std::optional<uint32_t> weight;  // Static or load-based weight, or nullopt if unknown.
   uint64_t applied_slot = 0;
   absl::Duration quorum_contact_age;

@@ -61,6 +61,9 @@ struct ObservedBackend {
   bool connected = false;
   std::string error;       // Reason why the backend is not connected.
   bool timed_out = false;  // True if the error was a timeout rather than a connection failure.
+  // True if the backend cannot be reached, as opposed to having closed the connection or being
+  // reconnected after the idle timeout. Ignored while `connected` is true.
+  bool unreachable = false;
   Health health = Health::kUnknown;
   bool has_cluster_service = true;   // False if WatchView returned UNIMPLEMENTED.
   std::optional<NodeView> view;      // Latest view. Kept after the connection is lost.

@@ -122,6 +122,8 @@ class Builder {
   void SetState(Backend& backend) const {
     const ObservedBackend& observed = ObservedStateOf(backend.address);
     std::tie(backend.state, backend.reason) = StateOf(backend, observed);
+    backend.is_unreachable =
+        backend.state == BackendState::kConnecting && !observed.connected && observed.unreachable;
     // A reachable node of this cluster rejects the requests that it cannot serve, so it is safe to
     // try. In generic mode, a backend whose health checks time out may still serve other calls.
     backend.is_last_resort = inputs_.generic

@@ -226,7 +226,21 @@ TEST_F(AdminTest, StateJsonHasExpectedFields) {
     }
     EXPECT_EQ(backend["leader"], backend["name"] == "n2");
     EXPECT_TRUE(backend["weight"].is_null());
+    EXPECT_EQ(backend.at("unreachable"), false);
   }
+}
+
+// The status page uses the field to color the state.
+TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
+  nodes_[2].reset();
+  EXPECT_TRUE(Await(absl::Seconds(10), [this] {
+    const auto state = nlohmann::json::parse(Get("/state").body);
+    for (const auto& backend : state["backends"]) {
+      if (backend.at("unreachable").get<bool>() != (backend["name"] == "n3")) return false;
+    }
+    return true;
+  }));
+  EXPECT_THAT(Get("/").body, HasSubstr("backend.unreachable"));
 }
 
 // The latency estimate decays toward zero without samples, and reporting "0.00 ms" would be

@@ -57,6 +57,7 @@ TEST_F(ControlTest, ReportsCancelledStreamAsClosedConnection) {
   nodes[2]->EndViewStreams(grpc::Status::CANCELLED);
   EXPECT_TRUE(AwaitState("n3", BackendState::kConnecting));
   EXPECT_EQ(GetBackend("n3").reason, "the connection was closed");
+  EXPECT_FALSE(GetBackend("n3").is_unreachable);
 }
 
 TEST_F(ControlTest, TracksHealthStatus) {

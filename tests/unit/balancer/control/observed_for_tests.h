@@ -56,6 +56,7 @@ inline ObservedBackend ReachableBackend(NodeView view) {
 inline ObservedBackend UnreachableBackend() {
   ObservedBackend observed;
   observed.error = "cannot be reached: Connection refused";
+  observed.unreachable = true;
   return observed;
 }
 

@@ -80,6 +80,15 @@ TEST_F(ViewBuilderTest, TakesAlarmsFromMostUpToDateNode) {
   EXPECT_THAT(Build().alarms, SizeIs(0)) << "the alarm was disarmed, and n2 lags";
 }
 
+TEST_F(ViewBuilderTest, MarksOnlyConnectingBackendAsUnreachable) {
+  observed(1).unreachable = true;
+  EXPECT_FALSE(Build().backends[0].is_unreachable) << "the backend has reconnected";
+  observed(1).connected = false;
+  EXPECT_TRUE(Build().backends[0].is_unreachable);
+  inputs_.desired.drained = {"n1"};
+  EXPECT_FALSE(Build().backends[0].is_unreachable) << "the state is draining";
+}
+
 TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
   struct Case {
     const char* name;
