@@ -3,6 +3,7 @@ synod_test(lint_test
     document_names_test.cc
     include_direction.cc
     include_direction_test.cc
+    source_tree.cc
     wall_clock.cc
     wall_clock_test.cc)
 target_compile_definitions(lint_test PRIVATE SYNOD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")

@@ -1,9 +1,6 @@
 #include "tests/lint/include_direction.h"
 
 #include <algorithm>
-#include <filesystem>
-#include <fstream>
-#include <sstream>
 
 namespace synod::lint {
 namespace {
@@ -121,19 +118,6 @@ const Rule* RuleFor(const std::string& path) {
   return best;
 }
 
-// Returns the header named by an #include line, or an empty string for any other line.
-std::string IncludedHeader(const std::string& line) {
-  size_t position = line.find_first_not_of(" \t");
-  if (position == std::string::npos || line[position] != '#') return "";
-  position = line.find_first_not_of(" \t", position + 1);
-  if (position == std::string::npos || line.compare(position, 7, "include") != 0) return "";
-  size_t open = line.find_first_of("\"<", position + 7);
-  if (open == std::string::npos) return "";
-  size_t close = line.find_first_of("\">", open + 1);
-  if (close == std::string::npos) return "";
-  return line.substr(open + 1, close - open - 1);
-}
-
 // Adds the protos/ prefix to generated headers, which are included without it.
 std::string LocationOf(const std::string& header) {
   return header.ends_with(".pb.h") ? "protos/" + header : header;
@@ -170,21 +154,6 @@ std::string FindViolation(const Rule& rule, const std::string& path, const std::
 
 }  // namespace
 
-SourceTree ReadSourceTree(const std::string& root) {
-  namespace fs = std::filesystem;
-  SourceTree tree;
-  for (const char* top_directory : {"common", "services", "balancer"}) {
-    for (const auto& entry : fs::recursive_directory_iterator(fs::path(root) / top_directory)) {
-      const std::string extension = entry.path().extension().string();
-      if (!entry.is_regular_file() || (extension != ".h" && extension != ".cc")) continue;
-      std::stringstream text;
-      text << std::ifstream(entry.path()).rdbuf();
-      tree[fs::relative(entry.path(), root).generic_string()] = text.str();
-    }
-  }
-  return tree;
-}
-
 std::vector<std::string> ForbiddenIncludes(const SourceTree& tree) {
   std::vector<std::string> violations;
   for (const auto& [path, text] : tree) {
@@ -193,11 +162,8 @@ std::vector<std::string> ForbiddenIncludes(const SourceTree& tree) {
       violations.push_back(path + ": no rule for its directory in tests/lint/include_direction.cc");
       continue;
     }
-    std::istringstream lines(text);
-    std::string line;
-    for (int line_number = 1; std::getline(lines, line); ++line_number) {
-      const std::string header = IncludedHeader(line);
-      const std::string violation = header.empty() ? "" : FindViolation(*rule, path, header);
+    for (const auto& [line_number, header] : IncludesOf(text)) {
+      const std::string violation = FindViolation(*rule, path, header);
       if (violation.empty()) continue;
       violations.push_back(path + ":" + std::to_string(line_number) + ": " + rule->directory +
                            " must not include " + header + " (" + violation + ")");

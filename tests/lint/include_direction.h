@@ -7,17 +7,12 @@
 #ifndef SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 #define SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 
-#include <map>
 #include <string>
 #include <vector>
 
+#include "tests/lint/source_tree.h"
+
 namespace synod::lint {
-
-// Maps a path relative to the root, with forward slashes, to the contents of the file.
-using SourceTree = std::map<std::string, std::string>;
-
-// Reads all .h and .cc files in common/, services/ and balancer/ under `root`.
-SourceTree ReadSourceTree(const std::string& root);
 
 // Returns one message per forbidden include, sorted by path. Example:
 //   services/paxos/replica.cc:12: services/paxos must not include services/kv/store.h (...)

@@ -15,7 +15,7 @@ using ::testing::IsEmpty;
 using ::testing::StartsWith;
 
 TEST(IncludeDirectionTest, TreeHasNoForbiddenInclude) {
-  const SourceTree tree = ReadSourceTree(SYNOD_SOURCE_DIR);
+  const SourceTree tree = ReadProductionSources(SYNOD_SOURCE_DIR);
   ASSERT_TRUE(tree.contains("common/base/check.h")) << "the sources were not found";
   EXPECT_THAT(ForbiddenIncludes(tree), IsEmpty());
 }

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "tests/lint/include_direction.h"
+#include "tests/lint/source_tree.h"
 
 namespace synod::lint {
 

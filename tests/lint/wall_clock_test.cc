@@ -11,7 +11,7 @@ using ::testing::IsEmpty;
 using ::testing::StartsWith;
 
 TEST(WallClockTest, TreeHasNoForbiddenUse) {
-  const SourceTree tree = ReadSourceTree(SYNOD_SOURCE_DIR);
+  const SourceTree tree = ReadProductionSources(SYNOD_SOURCE_DIR);
   ASSERT_TRUE(tree.contains("common/base/clock.h")) << "the sources were not found";
   EXPECT_THAT(WallClockUses(tree), IsEmpty());
 }
