@@ -1,8 +1,12 @@
 synod_test(lint_test
   SOURCES
     document_names_test.cc
+    include_cycles.cc
+    include_cycles_test.cc
     include_direction.cc
     include_direction_test.cc
+    size_limits.cc
+    size_limits_test.cc
     source_tree.cc
     wall_clock.cc
     wall_clock_test.cc)

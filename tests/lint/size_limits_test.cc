@@ -1,0 +1,55 @@
+// Checks that the source tree is within the size limits and that the checker detects violations in
+// synthetic trees.
+#include "tests/lint/size_limits.h"
+
+#include "gmock/gmock.h"
+#include "gtest/gtest.h"
+
+namespace synod::lint {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::IsEmpty;
+using ::testing::StartsWith;
+
+SourceTree TreeWithFiles(const std::string& directory, int count) {
+  SourceTree tree;
+  for (int i = 0; i < count; ++i) tree.emplace(directory + "/" + std::to_string(i) + ".cc", "");
+  return tree;
+}
+
+TEST(SizeLimitsTest, TreeIsWithinLimits) {
+  const SourceTree tree = ReadAllFiles(SYNOD_SOURCE_DIR);
+  ASSERT_TRUE(tree.contains("tests/lint/CMakeLists.txt")) << "the sources were not found";
+  EXPECT_THAT(OversizedDirectories(tree), IsEmpty());
+  EXPECT_THAT(OversizedFiles(tree), IsEmpty());
+}
+
+TEST(SizeLimitsTest, CountsFilesOfAnyTypeButNotSubdirectories) {
+  SourceTree tree = TreeWithFiles("common/a", 22);
+  tree.merge(TreeWithFiles("common/a/b", 22));
+  EXPECT_THAT(OversizedDirectories(tree), IsEmpty());
+  tree.emplace("common/a/CMakeLists.txt", "");
+  EXPECT_THAT(OversizedDirectories(tree), ElementsAre(StartsWith("common/a: 23 files")));
+}
+
+TEST(SizeLimitsTest, ExemptsOnlyPaxosDirectory) {
+  SourceTree tree = TreeWithFiles("services/paxos", 23);
+  tree.merge(TreeWithFiles("services/paxos/a", 23));
+  EXPECT_THAT(OversizedDirectories(tree), ElementsAre(StartsWith("services/paxos/a: 23 files")));
+}
+
+TEST(SizeLimitsTest, CatchesLongCppFiles) {
+  const std::string longest_allowed(400, '\n');
+  const SourceTree tree = {
+      {"common/a.cc", longest_allowed},
+      {"common/b.cc", longest_allowed + "\n"},
+      {"common/c.h", longest_allowed + "// no newline"},
+      {"common/d.txt", longest_allowed + "\n"},
+  };
+  EXPECT_THAT(OversizedFiles(tree), ElementsAre(StartsWith("common/b.cc: 401 lines"),
+                                                StartsWith("common/c.h: 401 lines")));
+}
+
+}  // namespace
+}  // namespace synod::lint
