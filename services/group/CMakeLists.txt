@@ -1,11 +1,19 @@
-# The replication pipeline of one Paxos group. Threads, the clock, the disk and the network are
-# injected, so the simulator runs this same code. The production workers are in node/threads.h.
+# The replication pipeline. Threads, the clock, the disk and the network are injected, so the
+# simulator runs this same code. The production workers are in node/threads.h.
+#
+#   group.h     connects the stages of the pipeline
+#   pipeline/   the stages: inbox, driver, log writer, applier, catch-up sender and leader tasks
+#   requests/   client requests that are waiting for a result
+#   snapshot/   snapshots of the applied state, for members that are far behind
+#   runtime/    workers, mailboxes, ticks and metrics
 synod_library(group
   SOURCES
-    requests/completion_pool.cc apply/applied_state.cc apply/applier.cc driver.cc group.cc inbox.cc log_writer.cc metrics.cc
-    requests/pending_table.cc requests/read_batcher.cc recovery.cc snapshot/snapshot_store.cc snapshot/catch_up_sender.cc
-    leader/compactor.cc leader/corruption_checker.cc leader/leader_tasks.cc leader/lease_expiry_queue.cc
-    leader/lessor.cc
+    group.cc recovery.cc
+    pipeline/applied_state.cc pipeline/applier.cc pipeline/catch_up_sender.cc pipeline/driver.cc
+    pipeline/inbox.cc pipeline/leader_tasks.cc pipeline/log_writer.cc
+    requests/completion_pool.cc requests/pending_table.cc requests/read_batcher.cc
+    runtime/metrics.cc snapshot/snapshot_store.cc
+    leader/compactor.cc leader/corruption_checker.cc leader/lease_expiry_queue.cc leader/lessor.cc
   DEPS
     synod::base synod::kv synod::log synod::metrics synod::paxos synod::storage
     absl::any_invocable absl::btree absl::function_ref absl::span absl::synchronization

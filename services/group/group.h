@@ -20,18 +20,18 @@
 #include <string>
 #include <vector>
 
-#include "services/group/apply/applier.h"
-#include "services/group/driver.h"
-#include "services/group/host.h"
-#include "services/group/inbox.h"
-#include "services/group/leader/leader_tasks.h"
-#include "services/group/log_writer.h"
+#include "services/group/pipeline/applier.h"
+#include "services/group/pipeline/catch_up_sender.h"
+#include "services/group/pipeline/driver.h"
+#include "services/group/pipeline/host.h"
+#include "services/group/pipeline/inbox.h"
+#include "services/group/pipeline/leader_tasks.h"
+#include "services/group/pipeline/log_writer.h"
 #include "services/group/requests/completion_pool.h"
 #include "services/group/requests/outcome.h"
 #include "services/group/requests/pending_table.h"
 #include "services/group/requests/read_batcher.h"
-#include "services/group/snapshot/catch_up_sender.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/worker.h"
 #include "services/kv/command/command.h"
 #include "services/paxos/replica.h"
 

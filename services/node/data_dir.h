@@ -21,7 +21,7 @@
 #include "absl/status/statusor.h"
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
-#include "services/group/apply/applied_state.h"
+#include "services/group/pipeline/applied_state.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
 #include "services/storage/env.h"

@@ -10,9 +10,9 @@
 
 #include "absl/time/time.h"
 #include "common/base/clock.h"
-#include "services/group/leader/leader_tasks.h"
 #include "services/group/leader/lease_query.h"
 #include "services/group/leader/lessor.h"
+#include "services/group/pipeline/leader_tasks.h"
 #include "services/node/status_cache.h"
 #include "services/peers/calls/lease_link.h"
 

@@ -26,7 +26,7 @@
 #include "common/log/logger.h"
 #include "services/api/backend.h"
 #include "services/group/apply/applied_members.h"
-#include "services/group/leader/leader_tasks.h"
+#include "services/group/pipeline/leader_tasks.h"
 #include "services/node/membership.h"
 #include "services/node/status_cache.h"
 

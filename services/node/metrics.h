@@ -13,7 +13,7 @@
 #include <cstdint>
 
 #include "services/api/core/call_observer.h"
-#include "services/group/metrics.h"
+#include "services/group/runtime/metrics.h"
 
 namespace synod::node {
 

@@ -5,7 +5,7 @@
 #include <memory>
 
 #include "common/net/event_loop.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/worker.h"
 
 namespace synod::node {
 

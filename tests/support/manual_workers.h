@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "common/base/clock.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/worker.h"
 
 namespace synod::testing {
 

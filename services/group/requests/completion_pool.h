@@ -15,7 +15,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/functional/any_invocable.h"
 #include "absl/synchronization/mutex.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/worker.h"
 
 namespace synod::group {
 

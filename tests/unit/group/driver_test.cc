@@ -1,6 +1,6 @@
 // Tests the driver with the real Paxos core. Covers load shedding, failing calls on a leader
 // change, and delaying replies until the log is synced.
-#include "services/group/driver.h"
+#include "services/group/pipeline/driver.h"
 
 #include <gtest/gtest.h>
 

@@ -4,7 +4,7 @@
 
 #include <memory>
 
-#include "services/group/apply/applied_state.h"
+#include "services/group/pipeline/applied_state.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::group {

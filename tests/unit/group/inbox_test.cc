@@ -1,4 +1,4 @@
-#include "services/group/inbox.h"
+#include "services/group/pipeline/inbox.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "services/group/log_budget.h"
+#include "services/group/pipeline/log_budget.h"
 
 #include <gtest/gtest.h>
 

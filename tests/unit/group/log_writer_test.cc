@@ -1,6 +1,6 @@
 // Tests the log writer on a full disk. The writer must acknowledge only durable records, lose no
 // records, and resume when space becomes available.
-#include "services/group/log_writer.h"
+#include "services/group/pipeline/log_writer.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "services/group/ticks.h"
+#include "services/group/runtime/ticks.h"
 
 #include <gtest/gtest.h>
 

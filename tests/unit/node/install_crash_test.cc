@@ -16,7 +16,7 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/group/log_writer.h"
+#include "services/group/pipeline/log_writer.h"
 #include "services/kv/command/command.h"
 #include "services/node/data_dir.h"
 #include "services/node/snapshot_receiver.h"

@@ -15,7 +15,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
 #include "common/sync/steady_wait.h"
-#include "services/group/apply/applier.h"
+#include "services/group/pipeline/applier.h"
 #include "services/group/snapshot/snapshot_store.h"
 #include "services/kv/command/command.h"
 #include "services/node/data_dir.h"

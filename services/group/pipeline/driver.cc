@@ -1,4 +1,4 @@
-#include "services/group/driver.h"
+#include "services/group/pipeline/driver.h"
 
 #include <algorithm>
 #include <iterator>
@@ -6,7 +6,7 @@
 #include <utility>
 #include <variant>
 
-#include "services/group/log_budget.h"
+#include "services/group/pipeline/log_budget.h"
 
 namespace synod::group {
 namespace {

@@ -1,6 +1,6 @@
 // Prometheus metrics of a group. All metrics are thread-safe.
-#ifndef SYNOD_SERVICES_GROUP_METRICS_H_
-#define SYNOD_SERVICES_GROUP_METRICS_H_
+#ifndef SYNOD_SERVICES_GROUP_RUNTIME_METRICS_H_
+#define SYNOD_SERVICES_GROUP_RUNTIME_METRICS_H_
 
 #include <prometheus/counter.h>
 #include <prometheus/gauge.h>
@@ -46,4 +46,4 @@ struct GroupMetrics {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_METRICS_H_
+#endif  // SYNOD_SERVICES_GROUP_RUNTIME_METRICS_H_

@@ -1,4 +1,4 @@
-#include "services/group/apply/applied_state.h"
+#include "services/group/pipeline/applied_state.h"
 
 namespace synod::group {
 

@@ -6,8 +6,8 @@
 // invalid when this replica loses leadership. The next leader runs the same tasks.
 //
 // Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
-#ifndef SYNOD_SERVICES_GROUP_LEADER_LEADER_TASKS_H_
-#define SYNOD_SERVICES_GROUP_LEADER_LEADER_TASKS_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_LEADER_TASKS_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_LEADER_TASKS_H_
 
 #include <functional>
 #include <map>
@@ -18,7 +18,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/base/clock.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/worker.h"
 #include "services/paxos/replica.h"
 
 namespace synod::group {
@@ -75,4 +75,4 @@ class LeaderTasks {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_LEADER_LEADER_TASKS_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_LEADER_TASKS_H_

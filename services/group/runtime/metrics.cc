@@ -1,4 +1,4 @@
-#include "services/group/metrics.h"
+#include "services/group/runtime/metrics.h"
 
 #include "common/metrics/instruments.h"
 

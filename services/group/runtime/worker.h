@@ -3,8 +3,8 @@
 //
 // In production, each worker has its own thread (threads.h). The simulator runs the same components
 // as events in virtual time.
-#ifndef SYNOD_SERVICES_GROUP_WORKER_H_
-#define SYNOD_SERVICES_GROUP_WORKER_H_
+#ifndef SYNOD_SERVICES_GROUP_RUNTIME_WORKER_H_
+#define SYNOD_SERVICES_GROUP_RUNTIME_WORKER_H_
 
 #include <cstdint>
 #include <functional>
@@ -54,4 +54,4 @@ class WorkerFactory {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_WORKER_H_
+#endif  // SYNOD_SERVICES_GROUP_RUNTIME_WORKER_H_

@@ -1,6 +1,6 @@
 // Handling of unrecoverable errors. It is safer for a replica to crash than to lose a promise.
-#ifndef SYNOD_SERVICES_GROUP_FATAL_H_
-#define SYNOD_SERVICES_GROUP_FATAL_H_
+#ifndef SYNOD_SERVICES_GROUP_RUNTIME_FATAL_H_
+#define SYNOD_SERVICES_GROUP_RUNTIME_FATAL_H_
 
 #include <functional>
 
@@ -15,4 +15,4 @@ using FatalHandler = std::function<void(absl::string_view operation, const absl:
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_FATAL_H_
+#endif  // SYNOD_SERVICES_GROUP_RUNTIME_FATAL_H_

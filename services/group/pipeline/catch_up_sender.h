@@ -5,19 +5,19 @@
 // member retries if it gets no response.
 //
 // Thread safety: Post() is thread-safe.
-#ifndef SYNOD_SERVICES_GROUP_SNAPSHOT_CATCH_UP_SENDER_H_
-#define SYNOD_SERVICES_GROUP_SNAPSHOT_CATCH_UP_SENDER_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_CATCH_UP_SENDER_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_CATCH_UP_SENDER_H_
 
 #include <memory>
 #include <vector>
 
 #include "common/base/ids.h"
 #include "common/log/logger.h"
-#include "services/group/apply/applier.h"
-#include "services/group/host.h"
-#include "services/group/mailbox.h"
-#include "services/group/metrics.h"
-#include "services/group/worker.h"
+#include "services/group/pipeline/applier.h"
+#include "services/group/pipeline/host.h"
+#include "services/group/runtime/mailbox.h"
+#include "services/group/runtime/metrics.h"
+#include "services/group/runtime/worker.h"
 #include "services/paxos/ready.h"
 #include "services/storage/log/acceptor_log.h"
 
@@ -53,4 +53,4 @@ class CatchUpSender {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_SNAPSHOT_CATCH_UP_SENDER_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_CATCH_UP_SENDER_H_

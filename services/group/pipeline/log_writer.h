@@ -7,8 +7,8 @@
 // in the meantime because they may free space.
 //
 // Thread safety: Post(), the truncation methods and the accessors are thread-safe.
-#ifndef SYNOD_SERVICES_GROUP_LOG_WRITER_H_
-#define SYNOD_SERVICES_GROUP_LOG_WRITER_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_LOG_WRITER_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_LOG_WRITER_H_
 
 #include <atomic>
 #include <cstddef>
@@ -20,11 +20,11 @@
 
 #include "common/base/clock.h"
 #include "common/log/logger.h"
-#include "services/group/fatal.h"
-#include "services/group/mailbox.h"
-#include "services/group/metrics.h"
-#include "services/group/stall_meter.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/fatal.h"
+#include "services/group/runtime/mailbox.h"
+#include "services/group/runtime/metrics.h"
+#include "services/group/runtime/stall_meter.h"
+#include "services/group/runtime/worker.h"
 #include "services/paxos/ready.h"
 #include "services/storage/log/acceptor_log.h"
 
@@ -135,4 +135,4 @@ class LogWriter {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_LOG_WRITER_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_LOG_WRITER_H_

@@ -1,4 +1,4 @@
-#include "services/group/apply/applier.h"
+#include "services/group/pipeline/applier.h"
 
 #include <algorithm>
 #include <list>

@@ -1,4 +1,4 @@
-#include "services/group/snapshot/catch_up_sender.h"
+#include "services/group/pipeline/catch_up_sender.h"
 
 #include <utility>
 

@@ -4,8 +4,8 @@
 //
 // Thread safety: AppliedState is thread-safe. Replace() may be called only while the applier is
 // paused (applier.h).
-#ifndef SYNOD_SERVICES_GROUP_APPLY_APPLIED_STATE_H_
-#define SYNOD_SERVICES_GROUP_APPLY_APPLIED_STATE_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_APPLIED_STATE_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_APPLIED_STATE_H_
 
 #include <memory>
 #include <string>
@@ -48,4 +48,4 @@ class AppliedState {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_APPLY_APPLIED_STATE_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_APPLIED_STATE_H_

@@ -6,8 +6,8 @@
 // worker. After an engine failure, no further slots are applied (host.h).
 //
 // Thread safety: all public methods are thread-safe.
-#ifndef SYNOD_SERVICES_GROUP_APPLY_APPLIER_H_
-#define SYNOD_SERVICES_GROUP_APPLY_APPLIER_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_APPLIER_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_APPLIER_H_
 
 #include <atomic>
 #include <cstddef>
@@ -22,15 +22,15 @@
 #include "absl/status/statusor.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
-#include "services/group/apply/applied_state.h"
-#include "services/group/host.h"
-#include "services/group/inbox.h"
-#include "services/group/mailbox.h"
-#include "services/group/metrics.h"
+#include "services/group/pipeline/applied_state.h"
+#include "services/group/pipeline/host.h"
+#include "services/group/pipeline/inbox.h"
 #include "services/group/requests/pending_table.h"
 #include "services/group/requests/read_batcher.h"
-#include "services/group/stall_meter.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/mailbox.h"
+#include "services/group/runtime/metrics.h"
+#include "services/group/runtime/stall_meter.h"
+#include "services/group/runtime/worker.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"
 
@@ -133,4 +133,4 @@ class Applier {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_APPLY_APPLIER_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_APPLIER_H_

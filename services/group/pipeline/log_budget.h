@@ -1,7 +1,7 @@
 // Computes the truncation point for a log that exceeds its size limit. The limit prevents an
 // unavailable member from filling the disks of its peers. That member catches up from a snapshot.
-#ifndef SYNOD_SERVICES_GROUP_LOG_BUDGET_H_
-#define SYNOD_SERVICES_GROUP_LOG_BUDGET_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_
 
 #include <cstdint>
 
@@ -30,4 +30,4 @@ inline Slot TruncationSlotForLimit(const LogUsage& usage, uint64_t max_bytes) {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_LOG_BUDGET_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_

@@ -7,8 +7,8 @@
 // With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s.
 // Pre-vote, phase 1 and the first slot take three round trips and two syncs, or about 10 ms. Writes
 // therefore resume within about one second, which is half of the failover target.
-#ifndef SYNOD_SERVICES_GROUP_TICKS_H_
-#define SYNOD_SERVICES_GROUP_TICKS_H_
+#ifndef SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
+#define SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 
 #include <algorithm>
 #include <cstdint>
@@ -60,4 +60,4 @@ class Ticks {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_TICKS_H_
+#endif  // SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_

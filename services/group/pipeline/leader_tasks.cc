@@ -1,4 +1,4 @@
-#include "services/group/leader/leader_tasks.h"
+#include "services/group/pipeline/leader_tasks.h"
 
 #include <utility>
 

@@ -5,8 +5,8 @@
 // tolerates. Notifications are coalesced to their latest value and do not count toward the limits.
 //
 // Thread safety: only the driver calls Take(). All other methods are thread-safe.
-#ifndef SYNOD_SERVICES_GROUP_INBOX_H_
-#define SYNOD_SERVICES_GROUP_INBOX_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_INBOX_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_INBOX_H_
 
 #include <atomic>
 #include <cstddef>
@@ -17,7 +17,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "common/base/ids.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/worker.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"
 #include "services/paxos/ready.h"
@@ -95,4 +95,4 @@ class Inbox {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_INBOX_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_INBOX_H_

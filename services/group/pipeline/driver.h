@@ -10,8 +10,8 @@
 // threshold, peer messages that carry values are dropped as well.
 //
 // Thread safety: not thread-safe. The driver runs on a single worker.
-#ifndef SYNOD_SERVICES_GROUP_DRIVER_H_
-#define SYNOD_SERVICES_GROUP_DRIVER_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_DRIVER_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_DRIVER_H_
 
 #include <cstddef>
 #include <cstdint>
@@ -20,15 +20,15 @@
 
 #include "common/base/clock.h"
 #include "common/log/logger.h"
-#include "services/group/apply/applier.h"
-#include "services/group/host.h"
-#include "services/group/inbox.h"
-#include "services/group/leader/leader_tasks.h"
-#include "services/group/log_writer.h"
-#include "services/group/metrics.h"
+#include "services/group/pipeline/applier.h"
+#include "services/group/pipeline/host.h"
+#include "services/group/pipeline/inbox.h"
+#include "services/group/pipeline/leader_tasks.h"
+#include "services/group/pipeline/log_writer.h"
 #include "services/group/requests/pending_table.h"
 #include "services/group/requests/read_batcher.h"
-#include "services/group/ticks.h"
+#include "services/group/runtime/metrics.h"
+#include "services/group/runtime/ticks.h"
 #include "services/paxos/replica.h"
 
 namespace synod::group {
@@ -114,4 +114,4 @@ class Driver {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_DRIVER_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_DRIVER_H_

@@ -1,4 +1,4 @@
-#include "services/group/log_writer.h"
+#include "services/group/pipeline/log_writer.h"
 
 #include <algorithm>
 #include <iterator>

@@ -1,8 +1,8 @@
 // The interface between a group and the process that hosts it.
 //
 // All methods are called on the group's workers and must not block.
-#ifndef SYNOD_SERVICES_GROUP_HOST_H_
-#define SYNOD_SERVICES_GROUP_HOST_H_
+#ifndef SYNOD_SERVICES_GROUP_PIPELINE_HOST_H_
+#define SYNOD_SERVICES_GROUP_PIPELINE_HOST_H_
 
 #include <vector>
 
@@ -10,7 +10,7 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "absl/types/span.h"
-#include "services/group/apply/applied_state.h"
+#include "services/group/pipeline/applied_state.h"
 #include "services/kv/model/types.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/message.h"
@@ -57,4 +57,4 @@ class Host {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_HOST_H_
+#endif  // SYNOD_SERVICES_GROUP_PIPELINE_HOST_H_

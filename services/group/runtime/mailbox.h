@@ -7,8 +7,8 @@
 //
 // Thread safety: Post(), PostAll() and backlog() are thread-safe. Only the worker calls Take() and
 // MarkDone().
-#ifndef SYNOD_SERVICES_GROUP_MAILBOX_H_
-#define SYNOD_SERVICES_GROUP_MAILBOX_H_
+#ifndef SYNOD_SERVICES_GROUP_RUNTIME_MAILBOX_H_
+#define SYNOD_SERVICES_GROUP_RUNTIME_MAILBOX_H_
 
 #include <atomic>
 #include <cstddef>
@@ -18,7 +18,7 @@
 
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
-#include "services/group/worker.h"
+#include "services/group/runtime/worker.h"
 
 namespace synod::group {
 
@@ -76,4 +76,4 @@ class Mailbox {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_MAILBOX_H_
+#endif  // SYNOD_SERVICES_GROUP_RUNTIME_MAILBOX_H_

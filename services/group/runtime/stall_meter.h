@@ -2,8 +2,8 @@
 // disk.
 //
 // Thread safety: only the measured thread calls Begin() and End(). Age() is thread-safe.
-#ifndef SYNOD_SERVICES_GROUP_STALL_METER_H_
-#define SYNOD_SERVICES_GROUP_STALL_METER_H_
+#ifndef SYNOD_SERVICES_GROUP_RUNTIME_STALL_METER_H_
+#define SYNOD_SERVICES_GROUP_RUNTIME_STALL_METER_H_
 
 #include <atomic>
 #include <cstdint>
@@ -41,4 +41,4 @@ class StallMeter {
 
 }  // namespace synod::group
 
-#endif  // SYNOD_SERVICES_GROUP_STALL_METER_H_
+#endif  // SYNOD_SERVICES_GROUP_RUNTIME_STALL_METER_H_
