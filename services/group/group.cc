@@ -1,5 +1,6 @@
 #include "services/group/group.h"
 
+#include <functional>
 #include <utility>
 #include <variant>
 #include <vector>
@@ -16,6 +17,11 @@ Group::Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Re
              Recovered recovered)
     : deps_(deps),
       is_decodable_(options.is_decodable),
+      log_writer_({deps.log, deps.metrics, deps.logger, deps.clock},
+                  deps.workers->New(WorkerKind::kLog),
+                  {std::bind_front(&Group::OnDurable, this),
+                   std::bind_front(&Host::OnLogFailure, deps.host)},
+                  options.disk_full_retry_interval),
       pending_(options.self, options.first_sequence, kMaxPendingProposals, &completions_),
       completions_(*deps.workers, options.completion_workers),
       reads_(kMaxPendingReads, deps.state->Get()->machine->applied(), &completions_),
@@ -28,8 +34,8 @@ Group::Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Re
       catch_up_sender_(options.self, {deps.log, &applier_, deps.host, deps.metrics, deps.logger},
                        deps.workers->New(WorkerKind::kCatchUp)),
       driver_(options.driver,
-              {&inbox_, &pending_, &reads_, &leader_tasks_, deps.log_writer, this, &applier_,
-               deps.host, deps.metrics, deps.logger, deps.clock},
+              {&inbox_, &pending_, &reads_, &leader_tasks_, &log_writer_, &applier_, deps.host,
+               deps.metrics, deps.logger, deps.clock},
               std::move(core), recovered.truncated_through) {}
 
 Group::~Group() {
@@ -37,6 +43,7 @@ Group::~Group() {
 }
 
 void Group::Start() {
+  log_writer_.Start();
   completions_.Start();
   applier_.Start();
   catch_up_sender_.Start();
@@ -55,6 +62,7 @@ void Group::StopWorkers() {
   leader_tasks_.Stop();
   catch_up_sender_.Stop();
   applier_.Stop();
+  log_writer_.Stop();
 }
 
 void Group::RejectCalls() {
@@ -112,10 +120,10 @@ void Group::AwaitReadable(absl::Duration deadline, ReadCallback done) {
   }
 }
 
-void Group::OnDurable(LogWriter::DeferredWork release) {
-  if (!release.messages.empty()) deps_.host->Send(std::move(release.messages));
-  catch_up_sender_.Post(std::move(release.learn_replies));
-  if (release.token != 0) inbox_.PostPersisted(release.token);
+void Group::OnDurable(LogWriter::DeferredWork work) {
+  if (!work.messages.empty()) deps_.host->Send(std::move(work.messages));
+  catch_up_sender_.Post(std::move(work.learn_replies));
+  if (work.token != 0) inbox_.PostPersisted(work.token);
 }
 
 void Group::UpdateMetrics() {

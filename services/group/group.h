@@ -1,7 +1,7 @@
-// The local replica of one Paxos group, including its consensus core, its state machine and its
+// The local replica of the Paxos group, including its consensus core, its state machine and its
 // pending requests.
 //
-//   clients --commands, reads--> inbox --> driver --records--> log writer (one per process)
+//   clients --commands, reads--> inbox --> driver --records--> log writer
 //   peers --------messages-----> inbox      |  ^                    | after the sync
 //                                           |  +---- persisted -----+--> peers
 //                                           +--chosen--> applier --> completion pool --> clients
@@ -13,6 +13,7 @@
 #ifndef SYNOD_SERVICES_GROUP_GROUP_H_
 #define SYNOD_SERVICES_GROUP_GROUP_H_
 
+#include <algorithm>
 #include <atomic>
 #include <cstdint>
 #include <memory>
@@ -37,7 +38,7 @@
 
 namespace synod::group {
 
-class Group final : private LogWriter::Client {
+class Group final {
  public:
   struct Options {
     NodeId self;
@@ -46,6 +47,7 @@ class Group final : private LogWriter::Client {
     // First sequence number for command IDs. Must exceed all those used before a restart.
     uint64_t first_sequence = 1;
     size_t completion_workers = 1;
+    absl::Duration disk_full_retry_interval = absl::Seconds(1);  // See LogWriter.
     // Returns whether the state machine can decode a request. A chosen request that cannot be
     // decoded stops every replica, so such requests are never proposed.
     bool (*is_decodable)(absl::string_view request) = kv::IsDecodable;
@@ -54,8 +56,7 @@ class Group final : private LogWriter::Client {
   // All dependencies must outlive the group.
   struct Deps {
     WorkerFactory* workers;
-    const storage::AcceptorLog* log;
-    LogWriter* log_writer;
+    storage::AcceptorLog* log;
     AppliedState* state;
     Host* host;
     GroupMetrics* metrics;
@@ -101,19 +102,26 @@ class Group final : private LogWriter::Client {
 
   const Deps& deps() const { return deps_; }
   LeaderTasks& leader_tasks() { return leader_tasks_; }
+  LogWriter& log_writer() { return log_writer_; }
   Applier& applier() { return applier_; }
   const Applier& applier() const { return applier_; }
+
+  // Returns the age of the current log write or apply operation, whichever is older.
+  absl::Duration stalled_for() const {
+    return std::max(log_writer_.stalled_for(), applier_.stalled_for());
+  }
 
   // Updates the metrics that are computed on demand.
   void UpdateMetrics();
 
  private:
-  void OnDurable(LogWriter::DeferredWork work) override;
+  void OnDurable(LogWriter::DeferredWork work);
   void StopWorkers();
 
   const Deps deps_;
   bool (*const is_decodable_)(absl::string_view request);
   std::atomic<bool> rejecting_{false};
+  LogWriter log_writer_;
   PendingTable pending_;  // Must outlive the completions, which release memory to it.
   CompletionPool completions_;
   ReadBatcher reads_;

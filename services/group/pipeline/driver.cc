@@ -115,9 +115,8 @@ void Driver::ProcessReady() {
     if (!ready.messages.empty()) deps_.host->Send(std::move(ready.messages));
     if (!ready.records.empty() || !ready.messages_after_sync.empty() ||
         !ready.learn_replies.empty()) {
-      deps_.log->Post(
-          deps_.log_client, std::move(ready.records),
-          {ready.token, std::move(ready.messages_after_sync), std::move(ready.learn_replies)});
+      deps_.log->Post(std::move(ready.records), {ready.token, std::move(ready.messages_after_sync),
+                                                 std::move(ready.learn_replies)});
     }
     if (!ready.chosen.empty()) deps_.applier->Post(std::move(ready.chosen));
     if (ready.snapshot_fetch) deps_.host->FetchSnapshot(*ready.snapshot_fetch);

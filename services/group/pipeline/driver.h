@@ -55,7 +55,6 @@ class Driver {
     ReadBatcher* reads;
     LeaderTasks* leader_tasks;
     LogWriter* log;
-    LogWriter::Client* log_client;  // Notified when records are durable.
     Applier* applier;
     Host* host;
     GroupMetrics* metrics;

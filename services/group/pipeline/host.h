@@ -1,4 +1,4 @@
-// The interface between a group and the process that hosts it.
+// The interface between the group and the member that hosts it (cluster/local_member.h).
 //
 // All methods are called on the group's workers and must not block.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_HOST_H_
@@ -49,6 +49,9 @@ class Host {
   // of the two is called, and only once.
   virtual void OnWiped() = 0;
   virtual void OnRemoved() = 0;
+
+  // Called when `operation` fails on the acceptor log. The process must stop (fatal.h).
+  virtual void OnLogFailure(absl::string_view operation, const absl::Status& error) = 0;
 
   // Called when `operation` fails on `state`. The group does not retry the operation.
   virtual void OnStateFailure(const State& state, absl::string_view operation,

@@ -29,10 +29,10 @@ void Append(std::vector<T>& to, std::vector<T> from) {
 
 }  // namespace
 
-LogWriter::LogWriter(const Deps& deps, std::unique_ptr<Worker> worker, FatalHandler fatal,
+LogWriter::LogWriter(const Deps& deps, std::unique_ptr<Worker> worker, Callbacks callbacks,
                      absl::Duration disk_full_retry_interval)
     : deps_(deps),
-      fatal_(std::move(fatal)),
+      callbacks_(std::move(callbacks)),
       disk_full_retry_interval_(disk_full_retry_interval),
       worker_(std::move(worker)),
       mailbox_(worker_.get()),
@@ -43,10 +43,10 @@ void LogWriter::Start() {
   worker_->Start([this] { return RunOnce(); });
 }
 
-void LogWriter::Post(Client* client, std::vector<paxos::Record> records, DeferredWork work) {
+void LogWriter::Post(std::vector<paxos::Record> records, DeferredWork work) {
   size_t cost = 0;
   for (const paxos::Record& record : records) cost += RecordCost(record);
-  mailbox_.Post({client, std::move(records), std::move(work), {}, cost}, cost);
+  mailbox_.Post({std::move(records), std::move(work), {}, cost}, cost);
 }
 
 void LogWriter::TruncateThrough(Slot slot) {
@@ -55,7 +55,7 @@ void LogWriter::TruncateThrough(Slot slot) {
 
 void LogWriter::TruncateDurably(Slot slot, std::function<void()> done) {
   pending_truncations_.fetch_add(1, std::memory_order_relaxed);
-  mailbox_.Post({nullptr, {}, {}, {slot, std::move(done)}, 0}, 0);
+  mailbox_.Post({{}, {}, {slot, std::move(done)}, 0}, 0);
 }
 
 std::optional<uint64_t> LogWriter::size_bytes_if_stable() const {
@@ -147,30 +147,29 @@ absl::Duration LogWriter::WaitForSpace(const absl::Status& status) {
   return disk_full_retry_interval_;
 }
 
-// Merges the deferred work of consecutive items of the same client into a single callback.
+// Merges the deferred work of all held items into a single callback.
 void LogWriter::ReleaseHeldItems() {
   std::vector<Item> items = std::exchange(held_items_, {});
   appended_count_ = 0;
   synced_ = false;
   stall_meter_.End();
   size_t cost = 0;
-  for (const Item& item : items) cost += item.cost_bytes;
+  DeferredWork work;
+  for (Item& item : items) {
+    cost += item.cost_bytes;
+    work.token = std::max(work.token, item.work.token);
+    Append(work.messages, std::move(item.work.messages));
+    Append(work.learn_replies, std::move(item.work.learn_replies));
+  }
   mailbox_.MarkDone(cost);
-  for (size_t i = 0; i < items.size();) {
-    Client* const client = items[i].client;
-    DeferredWork work;
-    for (; i < items.size() && items[i].client == client; ++i) {
-      work.token = std::max(work.token, items[i].work.token);
-      Append(work.messages, std::move(items[i].work.messages));
-      Append(work.learn_replies, std::move(items[i].work.learn_replies));
-    }
-    if (client != nullptr) client->OnDurable(std::move(work));
+  if (work.token != 0 || !work.messages.empty() || !work.learn_replies.empty()) {
+    callbacks_.on_durable(std::move(work));
   }
 }
 
 absl::Duration LogWriter::Fail(absl::string_view operation, const absl::Status& error) {
   failed_ = true;
-  fatal_(operation, error);
+  callbacks_.fatal(operation, error);
   return absl::InfiniteDuration();
 }
 

@@ -41,15 +41,11 @@ class LogWriter {
     std::vector<paxos::LearnReply> learn_replies;
   };
 
-  // Callback interface that the group implements.
-  class Client {
-   public:
-    // Called when the records posted with `work`, and all earlier records, are durable. Runs on the
-    // log writer's worker and must not block.
-    virtual void OnDurable(DeferredWork work) = 0;
-
-   protected:
-    ~Client() = default;
+  // Both callbacks run on the log writer's worker and must not block.
+  struct Callbacks {
+    // Called when the records posted with `work`, and all earlier records, are durable.
+    std::function<void(DeferredWork work)> on_durable;
+    FatalHandler fatal;
   };
 
   // All dependencies must outlive the writer.
@@ -61,15 +57,15 @@ class LogWriter {
   };
 
   // While the disk is full, writes are retried every `disk_full_retry_interval`.
-  LogWriter(const Deps& deps, std::unique_ptr<Worker> worker, FatalHandler fatal,
+  LogWriter(const Deps& deps, std::unique_ptr<Worker> worker, Callbacks callbacks,
             absl::Duration disk_full_retry_interval = absl::Seconds(1));
 
   void Start();
   // Stops writing. Records that are not yet durable are discarded, as in a crash.
   void Stop() { worker_->Stop(); }
 
-  // `client` must remain valid until the writer has stopped.
-  void Post(Client* client, std::vector<paxos::Record> records, DeferredWork work);
+  // Queues `records`. `work` is passed to `on_durable` once the records are durable.
+  void Post(std::vector<paxos::Record> records, DeferredWork work);
 
   // Lazily truncates all slots up to and including `slot`.
   void TruncateThrough(Slot slot);
@@ -94,7 +90,6 @@ class LogWriter {
     std::function<void()> done;  // Set if the truncation must be durable.
   };
   struct Item {
-    Client* client = nullptr;  // Null for a truncation.
     std::vector<paxos::Record> records;
     DeferredWork work;
     Truncation truncation;
@@ -114,7 +109,7 @@ class LogWriter {
   absl::Duration Fail(absl::string_view operation, const absl::Status& error);
 
   const Deps deps_;
-  const FatalHandler fatal_;
+  const Callbacks callbacks_;
   const absl::Duration disk_full_retry_interval_;
   const std::unique_ptr<Worker> worker_;
   Mailbox<Item> mailbox_;

@@ -43,7 +43,8 @@ enum class WorkerKind : uint8_t {
   kCatchUp,      // Catch-up responses to lagging members.
   kLeaderTasks,  // Leader tasks (leader_tasks.h).
   kCompletion,   // Client completion callbacks.
-  kMaintenance,  // Process-wide tasks, such as disk space checks and snapshot cleanup.
+  kSnapshot,     // Snapshot downloads and installation.
+  kMaintenance,  // Slow background work, such as disk space checks and defragmentation.
 };
 
 class WorkerFactory {

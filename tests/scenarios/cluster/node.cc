@@ -72,7 +72,6 @@ absl::Status Node::Start() {
 
 void Node::Crash() {
   group_.reset();
-  log_writer_.reset();
   log_.reset();
   unapplied_values_.clear();
   workers_.Release(group::WorkerKind::kLog);
@@ -135,7 +134,7 @@ void Node::TransferLeadership(NodeId to) {
 
 void Node::TruncateLog() {
   Flush();
-  log_writer_->TruncateDurably(state_.slot, [] {});
+  group_->log_writer().TruncateDurably(state_.slot, [] {});
   workers_.Run();
 }
 
@@ -173,7 +172,7 @@ void Node::FetchSnapshot(const paxos::SnapshotFetch& fetch) {
     return group_->OnFetchDone({});
   }
   source->second->Flush();
-  log_writer_->TruncateDurably(
+  group_->log_writer().TruncateDurably(
       source->second->state_.slot,
       [this, from = fetch.from, state = source->second->state_] { InstallSnapshot(from, state); });
 }

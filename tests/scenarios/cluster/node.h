@@ -141,6 +141,7 @@ class Node final : private group::Host {
   void OnConfigurationChanged(const paxos::ConfigurationHistory&) override {}
   void OnWiped() override {}  // a real node would exit
   void OnRemoved() override {}
+  void OnLogFailure(absl::string_view operation, const absl::Status& error) override;
   void OnStateFailure(const group::State&, absl::string_view, const absl::Status&) override;
 
   void InstallSnapshot(NodeId from, State snapshot);
@@ -165,7 +166,6 @@ class Node final : private group::Host {
   paxos::ReplicaStatus reported_status_;           // last status written to the transcript
   group::AppliedState applied_state_{nullptr};
   std::unique_ptr<storage::AcceptorLog> log_;
-  std::unique_ptr<group::LogWriter> log_writer_;
   paxos::Replica* core_ = nullptr;  // owned by group_
   std::unique_ptr<group::Group> group_;
 };

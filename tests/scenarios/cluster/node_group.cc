@@ -113,12 +113,6 @@ std::shared_ptr<group::State> Node::NewState() {
 
 void Node::MakeGroup(paxos::RecoveredState recovered) {
   testing::NullTelemetry& telemetry = testing::NullTelemetry::ForThisThread();
-  log_writer_ = std::make_unique<group::LogWriter>(
-      group::LogWriter::Deps{log_.get(), &telemetry.metrics, &telemetry.logger, &clock_},
-      workers_.New(group::WorkerKind::kLog),
-      [](absl::string_view operation, const absl::Status& error) {
-        SYNOD_CHECK(false) << operation << ": " << error;
-      });
   applied_state_.Replace(NewState());
 
   group::Group::Options options{
@@ -146,12 +140,15 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
   reported_status_ = status();
   group_ = std::make_unique<group::Group>(
       options,
-      group::Group::Deps{&workers_, log_.get(), log_writer_.get(),
+      group::Group::Deps{&workers_, log_.get(),
                          options_.state == nullptr ? &applied_state_ : options_.state, this,
                          &telemetry.metrics, &telemetry.logger, &clock_},
       std::move(core), group_state);
-  log_writer_->Start();
   group_->Start();
+}
+
+void Node::OnLogFailure(absl::string_view operation, const absl::Status& error) {
+  SYNOD_CHECK(false) << operation << ": " << error;
 }
 
 void Node::Tick() {

@@ -19,7 +19,7 @@ namespace {
 
 constexpr absl::Duration kRetryInterval = absl::Seconds(1);
 
-class LogWriterTest : public ::testing::Test, private LogWriter::Client {
+class LogWriterTest : public ::testing::Test {
  protected:
   LogWriterTest() { writer_->Start(); }
 
@@ -39,7 +39,7 @@ class LogWriterTest : public ::testing::Test, private LogWriter::Client {
       const paxos::Value value =
           paxos::Value::FromCommands({{{NodeId(1), slot}, std::string(3000, 'x')}});
       writer_->Post(
-          this, {paxos::AcceptedRecord{Slot(slot), {1, NodeId(1)}, value, Slot()}},
+          {paxos::AcceptedRecord{Slot(slot), {1, NodeId(1)}, value, Slot()}},
           {slot, {{NodeId(1), NodeId(2), paxos::Accepted{{1, NodeId(1)}, Slot(slot)}}}, {}});
     }
   }
@@ -70,16 +70,14 @@ class LogWriterTest : public ::testing::Test, private LogWriter::Client {
   size_t sent_messages_ = 0;
   std::unique_ptr<LogWriter> writer_ = std::make_unique<LogWriter>(
       LogWriter::Deps{log_.get(), &metrics_, &logger_, &clock_}, workers_.New(WorkerKind::kLog),
-      [](absl::string_view operation, const absl::Status& error) {
-        ADD_FAILURE() << operation << ": " << error;
-      },
+      LogWriter::Callbacks{[this](LogWriter::DeferredWork work) {
+                             sent_messages_ += work.messages.size();
+                             persisted_token_ = work.token;
+                           },
+                           [](absl::string_view operation, const absl::Status& error) {
+                             ADD_FAILURE() << operation << ": " << error;
+                           }},
       kRetryInterval);
-
- private:
-  void OnDurable(LogWriter::DeferredWork release) override {
-    sent_messages_ += release.messages.size();
-    persisted_token_ = release.token;
-  }
 };
 
 TEST_F(LogWriterTest, ReleasesBatchAfterSingleSync) {
