@@ -113,17 +113,17 @@ class LoopService final : public HttpService {
 // Adapts the backend's clock for use by client connections.
 class NodeClock final : public Clock {
  public:
-  explicit NodeClock(const Backend* backend) : backend_(backend) {}
+  explicit NodeClock(const cluster::Backend* backend) : backend_(backend) {}
   absl::Duration Monotonic() const override { return backend_->Now(); }
   absl::Time Wall() const override { return absl::Now(); }
 
  private:
-  const Backend* const backend_;
+  const cluster::Backend* const backend_;
 };
 
 class GrpcClientServer final : public ClientServer {
  public:
-  GrpcClientServer(ClientServerOptions options, Backend* backend)
+  GrpcClientServer(ClientServerOptions options, cluster::Backend* backend)
       : environment_(std::move(options), backend),
         clock_(backend),
         health_({"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease",
@@ -145,7 +145,7 @@ class GrpcClientServer final : public ClientServer {
     if (!server.ok()) return server.status();
     server_ = *std::move(server);
     feed_.emplace(environment_.backend, [this](bool changed) {
-      const NodeStatus status = environment_.backend->Status();
+      const cluster::NodeStatus status = environment_.backend->Status();
       const ClientServerOptions& server_options = environment_.options;
       const absl::Duration now = environment_.backend->Now();
       if (status.leader) last_leader_seen_time_ = now;
@@ -202,7 +202,7 @@ class GrpcClientServer final : public ClientServer {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<ClientServer>> ClientServer::Start(ClientServerOptions options,
-                                                                  Backend* backend) {
+                                                                  cluster::Backend* backend) {
   auto server = std::make_unique<GrpcClientServer>(std::move(options), backend);
   if (absl::Status status = server->Start(); !status.ok()) return status;
   return server;

@@ -9,8 +9,8 @@
 
 #include "absl/status/statusor.h"
 #include "absl/time/time.h"
-#include "services/api/backend.h"
 #include "services/api/core/server_options.h"
+#include "services/cluster/interface/backend.h"
 
 namespace synod::api {
 
@@ -19,7 +19,7 @@ class ClientServer {
   // Starts the server. Returns FailedPrecondition if an address is already in use. `backend` must
   // outlive the server.
   static absl::StatusOr<std::unique_ptr<ClientServer>> Start(ClientServerOptions options,
-                                                             Backend* backend);
+                                                             cluster::Backend* backend);
   virtual ~ClientServer() = default;
 
   virtual std::vector<uint16_t> ports() const = 0;

@@ -8,9 +8,9 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
-#include "services/node/data_dir.h"
-#include "services/node/identity.h"
-#include "services/node/membership.h"
+#include "services/cluster/membership/identity.h"
+#include "services/cluster/membership/membership_rules.h"
+#include "services/node/disk/data_dir.h"
 #include "services/peers/calls/join_call.h"
 #include "services/storage/env.h"
 #include "services/storage/log/format/identity.h"
@@ -26,15 +26,15 @@ constexpr absl::Duration kJoinTimeout = absl::Seconds(20);
 
 std::vector<std::string> LocalPeerUrls(const NodeOptions& options) {
   for (const ClusterMember& member : options.initial_cluster) {
-    if (member.name == options.name) return SortedUrlStrings(member.peer_urls);
+    if (member.name == options.name) return cluster::SortedUrlStrings(member.peer_urls);
   }
   return {};
 }
 
-RunningCluster ToRunningCluster(const peers::JoinResult& result) {
+RunningCluster ToRunningCluster(const cluster::JoinResult& result) {
   RunningCluster running{result.cluster, result.member, result.configuration_version, {}};
-  for (const group::Member& member : result.members) {
-    std::vector<Url> urls = ParsePeerUrls(member.peer_urls);
+  for (const cluster::Member& member : result.members) {
+    std::vector<Url> urls = cluster::ParsePeerUrls(member.peer_urls);
     if (member.id != result.member && !urls.empty()) running.peers[member.id] = std::move(urls);
   }
   running.cluster_uuid = result.cluster_uuid;
@@ -43,7 +43,7 @@ RunningCluster ToRunningCluster(const peers::JoinResult& result) {
 
 // Result of querying every member once.
 struct DiscoveryRound {
-  std::optional<peers::JoinResult> newest_result;
+  std::optional<cluster::JoinResult> newest_result;
   std::set<std::string> cluster_uuids;  // UUIDs of the clusters that list this node.
   bool member_not_found = false;        // At least one member returned NotFound.
   absl::Status failure = absl::UnavailableError("--initial-cluster lists no other member");
@@ -53,7 +53,7 @@ DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& 
                                const std::vector<std::string>& local_urls,
                                ClusterUuid expected_uuid) {
   // Query in parallel so that a slow DNS lookup does not delay the other requests.
-  std::vector<std::pair<const ClusterMember*, std::future<absl::StatusOr<peers::JoinResult>>>>
+  std::vector<std::pair<const ClusterMember*, std::future<absl::StatusOr<cluster::JoinResult>>>>
       calls;
   for (const ClusterMember& member : options.initial_cluster) {
     if (member.name == options.name || callbacks.stop_requested()) continue;
@@ -138,17 +138,21 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
 
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks) {
   const std::string& token = options.initial_cluster_token;
-  const Identity derived = DeriveIdentity(options.name, options.initial_cluster, token);
+  const cluster::Identity derived =
+      cluster::DeriveIdentity(options.name, options.initial_cluster, token);
   const auto stored =
       storage::ReadIdentity(storage::Env::Posix(), absl::StrCat(options.data_dir, "/log"));
   if (stored.ok()) {
-    const Identity restored =
-        DeriveIdentity(options.name, options.initial_cluster, RestoredClusterToken(token));
+    const cluster::Identity restored = cluster::DeriveIdentity(
+        options.name, options.initial_cluster, cluster::RestoredClusterToken(token));
     if (stored->node == derived.self && stored->cluster == derived.cluster) {
-      return NodeIdentity{stored->cluster, stored->node, InitialConfiguration(derived), {}};
+      return NodeIdentity{
+          stored->cluster, stored->node, cluster::InitialConfiguration(derived), {}};
     }
-    if (stored->node == restored.self && IsRestoredClusterId(stored->cluster, restored.cluster)) {
-      return NodeIdentity{stored->cluster, stored->node, InitialConfiguration(restored), {}, true};
+    if (stored->node == restored.self &&
+        cluster::IsRestoredClusterId(stored->cluster, restored.cluster)) {
+      return NodeIdentity{
+          stored->cluster, stored->node, cluster::InitialConfiguration(restored), {}, true};
     }
     if (options.join_existing) return NodeIdentity{stored->cluster, stored->node, {}, {}};
   } else if (absl::IsNotFound(stored.status()) && options.join_existing) {
@@ -160,7 +164,7 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
     return NodeIdentity{running->cluster, running->self, {}, *std::move(running)};
   }
   // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
-  return NodeIdentity{derived.cluster, derived.self, InitialConfiguration(derived), {}};
+  return NodeIdentity{derived.cluster, derived.self, cluster::InitialConfiguration(derived), {}};
 }
 
 }  // namespace synod::node

@@ -32,7 +32,7 @@ struct RunningCluster {
   ClusterId cluster;
   NodeId self;
   uint64_t configuration_version = 0;
-  peers::PeerUrls peers;  // Excludes this node.
+  cluster::PeerUrls peers;  // Excludes this node.
   ClusterUuid cluster_uuid = {};
 };
 
@@ -40,8 +40,8 @@ struct RunningCluster {
 struct JoinCallbacks {
   // Queries `url` for the member that has `peer_urls`, like peers::RequestJoin(). Must be
   // thread-safe.
-  std::function<absl::StatusOr<peers::JoinResult>(const Url& url,
-                                                  const std::vector<std::string>& peer_urls)>
+  std::function<absl::StatusOr<cluster::JoinResult>(const Url& url,
+                                                    const std::vector<std::string>& peer_urls)>
       request_join;
   // Called when no member has responded. Waits before the next attempt, or returns false to stop
   // retrying.

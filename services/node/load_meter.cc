@@ -12,7 +12,7 @@ absl::Duration ProcessCpuTime() {
   return absl::DurationFromTimeval(usage.ru_utime) + absl::DurationFromTimeval(usage.ru_stime);
 }
 
-api::LoadReport LoadMeter::Report(absl::Duration now, const Totals& totals) {
+cluster::LoadReport LoadMeter::Report(absl::Duration now, const Totals& totals) {
   absl::MutexLock lock(&mutex_);
   const absl::Duration elapsed = now - sampled_at_;
   if (has_sample_ && elapsed < absl::Seconds(1)) return report_;

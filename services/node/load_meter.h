@@ -7,7 +7,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "services/api/backend.h"
+#include "services/cluster/interface/backend.h"
 
 namespace synod::node {
 
@@ -28,7 +28,7 @@ class LoadMeter {
 
   // Returns the rates for the latest sampling interval. A new sample is taken at most once per
   // second. The caller fills in the in-flight and queue counts.
-  api::LoadReport Report(absl::Duration now, const Totals& totals);
+  cluster::LoadReport Report(absl::Duration now, const Totals& totals);
 
  private:
   const int cores_;
@@ -37,7 +37,7 @@ class LoadMeter {
   bool has_sample_ ABSL_GUARDED_BY(mutex_) = false;
   absl::Duration sampled_at_ ABSL_GUARDED_BY(mutex_);
   Totals sample_ ABSL_GUARDED_BY(mutex_);
-  api::LoadReport report_ ABSL_GUARDED_BY(mutex_);
+  cluster::LoadReport report_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::node

@@ -8,7 +8,7 @@
 
 #include "common/base/random.h"
 #include "common/tls/tls_context.h"
-#include "services/node/identity.h"
+#include "services/cluster/membership/identity.h"
 #include "services/peers/calls/peer_calls.h"
 
 namespace synod::node {
@@ -29,8 +29,8 @@ std::vector<std::string> UrlStrings(const std::vector<Url>& urls) {
   return texts;
 }
 
-api::NodeStatus MakeStaticStatus(const NodeOptions& options, const NodeIdentity& self) {
-  api::NodeStatus status;
+cluster::NodeStatus MakeStaticStatus(const NodeOptions& options, const NodeIdentity& self) {
+  cluster::NodeStatus status;
   status.cluster = self.cluster;
   status.self = self.self;
   status.name = options.name;
@@ -38,11 +38,11 @@ api::NodeStatus MakeStaticStatus(const NodeOptions& options, const NodeIdentity&
   return status;
 }
 
-ClusterIdentity::Options IdentityOptions(const NodeIdentity& self, const DataDir& data) {
-  ClusterIdentity::Options options{.uuid = data.cluster_uuid(),
-                                   .incarnation = data.log()->incarnation(),
-                                   .peer_incarnations = data.log()->State().incarnations,
-                                   .restored = self.restored};
+cluster::ClusterIdentity::Options IdentityOptions(const NodeIdentity& self, const DataDir& data) {
+  cluster::ClusterIdentity::Options options{.uuid = data.cluster_uuid(),
+                                            .incarnation = data.log()->incarnation(),
+                                            .peer_incarnations = data.log()->State().incarnations,
+                                            .restored = self.restored};
   if (self.initial_configuration)
     options.bootstrap_members.insert(self.initial_configuration->voters().begin(),
                                      self.initial_configuration->voters().end());
@@ -140,7 +140,7 @@ absl::Status Node::Listen(std::shared_ptr<TlsContext> client_tls) {
   transport.configuration_version = [this] { return members_.version(); };
   transport.identity_for = [this](NodeId peer) { return cluster_identity_.IdentityFor(peer); };
   transport.accept_identity = std::bind_front(&Node::AcceptIdentity, this);
-  transport.on_peer_introduced = [this](NodeId peer, peers::PeerIntroduction introduction) {
+  transport.on_peer_introduced = [this](NodeId peer, cluster::PeerIntroduction introduction) {
     status_cache_.SetIntroduction(peer, std::move(introduction));
   };
   transport.on_link_changed = [this](NodeId peer, const absl::Status& status) {
@@ -158,13 +158,13 @@ absl::Status Node::Listen(std::shared_ptr<TlsContext> client_tls) {
     if (!started_.load()) return absl::UnavailableError("this node is starting");
     return HashStore(revision, is_cancelled);
   };
-  transport.change_members = [this](group::MemberChange change, absl::Duration timeout,
-                                    group::MemberChangeCallback done) {
+  transport.change_members = [this](cluster::MemberChange change, absl::Duration timeout,
+                                    cluster::MemberChangeCallback done) {
     return HandleForwardedChange(std::move(change), timeout, std::move(done));
   };
-  transport.query_leases = [this](std::vector<group::LeaseQuery> queries, absl::Duration timeout,
-                                  const group::LeaseResultsCallback& done) {
-    if (!started_.load()) return done(std::vector<group::LeaseResult>(queries.size()));
+  transport.query_leases = [this](std::vector<cluster::LeaseQuery> queries, absl::Duration timeout,
+                                  const cluster::LeaseResultsCallback& done) {
+    if (!started_.load()) return done(std::vector<cluster::LeaseResult>(queries.size()));
     lessor_->Query(std::move(queries), clock_->Monotonic() + timeout, done);
   };
   auto started = peers::PeerTransport::Start(
@@ -220,8 +220,8 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
       paxos::Replica::New(std::move(replica), std::move(recovered)), std::move(group_state));
   snapshot_receiver_.emplace(
       node_identity_.cluster,
-      SnapshotReceiver::Deps{data_dir_->state_directories(), data_dir_->state(),
-                             &kv_group().applier(), logger_, clock_},
+      cluster::SnapshotReceiver::Deps{data_dir_->state_directories(), data_dir_->state(),
+                                      &kv_group().applier(), logger_, clock_},
       [this](Slot slot) { return TruncateLogDurably(slot); }, callbacks_.fatal);
 
   // Create all handlers before accepting requests from peers and clients.
@@ -230,10 +230,10 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
   snapshot_fetch_pool_.emplace(1, 2);
   peer_call_pool_.emplace(1, 256);
   disk_space_monitor_.emplace(
-      DiskSpaceMonitor::Limits{static_cast<uint64_t>(options_.disk_reserve_bytes),
-                               static_cast<uint64_t>(options_.quota_backend_bytes)},
-      DiskSpaceMonitor::Probes{[this] { return FreeBytes(options_.data_dir); },
-                               [this] { return data_dir_->log()->low_on_space(); }},
+      cluster::DiskSpaceMonitor::Limits{static_cast<uint64_t>(options_.disk_reserve_bytes),
+                                        static_cast<uint64_t>(options_.quota_backend_bytes)},
+      cluster::DiskSpaceMonitor::Probes{[this] { return FreeBytes(options_.data_dir); },
+                                        [this] { return data_dir_->log()->low_on_space(); }},
       this, logger_);
   StartLeaderTasks();
   log_writer_.Start();
@@ -246,10 +246,11 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
 void Node::StartLeaderTasks() {
   const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
   member_changes_.emplace(
-      MemberChanges::Options{node_identity_.self, options_.election_timeout,
-                             ticks.election_ticks()},
-      MemberChanges::Deps{&kv_group().leader_tasks(), &members_, &status_cache_, logger_, clock_},
-      MemberChanges::Callbacks{
+      cluster::MemberChanges::Options{node_identity_.self, options_.election_timeout,
+                                      ticks.election_ticks()},
+      cluster::MemberChanges::Deps{&kv_group().leader_tasks(), &members_, &status_cache_, logger_,
+                                   clock_},
+      cluster::MemberChanges::Callbacks{
           [this](absl::Duration deadline, group::ReadCallback done) {
             kv_group().AwaitReadable(deadline, std::move(done));
           },
@@ -258,7 +259,7 @@ void Node::StartLeaderTasks() {
                                std::move(done));
           },
           [this](NodeId to) { kv_group().TransferLeadership(to); },
-          [this](NodeId leader, const group::MemberChange& change, absl::Duration deadline,
+          [this](NodeId leader, const cluster::MemberChange& change, absl::Duration deadline,
                  const auto& done) {
             const bool posted = peer_call_pool_->Post([=, this] {
               const absl::Duration remaining = deadline - clock_->Monotonic();
@@ -272,7 +273,7 @@ void Node::StartLeaderTasks() {
             if (!posted) done(absl::FailedPreconditionError("too many pending membership changes"));
           },
       });
-  lessor_.emplace(group::Lessor::Options{.election_timeout = options_.election_timeout},
+  lessor_.emplace(cluster::Lessor::Options{.election_timeout = options_.election_timeout},
                   &kv_group());
   lease_link_.emplace(transport_.get(), options_.election_timeout);
   lease_router_.emplace(LeaseRouter::Deps{&kv_group().leader_tasks(), &*lessor_, &*lease_link_,
@@ -280,14 +281,14 @@ void Node::StartLeaderTasks() {
   if (options_.corrupt_check_time > absl::ZeroDuration()) {
     corruption_checker_.emplace(
         options_.corrupt_check_time, &kv_group(),
-        [this](const group::CorruptionChecker::HashQuery& query, const auto& done) {
+        [this](const cluster::CorruptionChecker::HashQuery& query, const auto& done) {
           const bool posted = peer_call_pool_->Post([=, this] { done(FetchMemberHash(query)); });
           if (!posted) done(absl::ResourceExhaustedError("too many pending hash requests"));
         });
   }
   if (options_.retention_period > absl::ZeroDuration() || options_.retention_revisions > 0) {
     compactor_.emplace(
-        group::Compactor::Retention{options_.retention_period, options_.retention_revisions},
+        cluster::Compactor::Retention{options_.retention_period, options_.retention_revisions},
         &kv_group());
   }
 }

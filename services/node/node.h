@@ -2,7 +2,7 @@
 // monitors) and hosts the Paxos group (services/group). It also implements the backend of the etcd
 // API.
 //
-// Thread safety: see api::Backend.
+// Thread safety: see cluster::Backend.
 #ifndef SYNOD_SERVICES_NODE_NODE_H_
 #define SYNOD_SERVICES_NODE_NODE_H_
 
@@ -19,33 +19,33 @@
 #include "common/log/logger.h"
 #include "common/sync/hook.h"
 #include "common/sync/work_pool.h"
-#include "services/api/backend.h"
-#include "services/group/apply/applied_members.h"
+#include "services/cluster/interface/backend.h"
+#include "services/cluster/lease/lease_router.h"
+#include "services/cluster/lease/lessor.h"
+#include "services/cluster/maintenance/compactor.h"
+#include "services/cluster/maintenance/corruption_checker.h"
+#include "services/cluster/maintenance/disk_space_monitor.h"
+#include "services/cluster/membership/applied_members.h"
+#include "services/cluster/membership/cluster_identity.h"
+#include "services/cluster/membership/member_changes.h"
+#include "services/cluster/snapshot/snapshot_receiver.h"
+#include "services/cluster/status/status_cache.h"
 #include "services/group/group.h"
-#include "services/group/leader/compactor.h"
-#include "services/group/leader/corruption_checker.h"
-#include "services/group/leader/lessor.h"
 #include "services/group/pipeline/host.h"
 #include "services/group/runtime/fatal.h"
 #include "services/group/snapshot/snapshot_store.h"
 #include "services/node/bootstrap.h"
-#include "services/node/cluster_identity.h"
-#include "services/node/data_dir.h"
-#include "services/node/disk_space_monitor.h"
-#include "services/node/lease_router.h"
+#include "services/node/disk/data_dir.h"
 #include "services/node/load_meter.h"
-#include "services/node/member_changes.h"
 #include "services/node/metrics.h"
 #include "services/node/options.h"
-#include "services/node/snapshot_receiver.h"
-#include "services/node/status_cache.h"
 #include "services/node/threads.h"
 #include "services/peers/calls/lease_link.h"
 #include "services/peers/peer_transport.h"
 
 namespace synod::node {
 
-class Node final : public api::Backend, private group::Host {
+class Node final : public cluster::Backend, private group::Host {
  public:
   // Shutdown callbacks.
   struct Callbacks {
@@ -77,18 +77,18 @@ class Node final : public api::Backend, private group::Host {
 
   void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
   void AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
-  void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                  group::LeaseOutcomeCallback done) override;
-  void ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                     group::MemberChangeCallback done) override;
+  void QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
+                  cluster::LeaseOutcomeCallback done) override;
+  void ChangeMembers(cluster::MemberChange change, absl::Duration deadline,
+                     cluster::MemberChangeCallback done) override;
   void MoveLeader(NodeId to, absl::Duration deadline, TransferCallback done) override;
   std::shared_ptr<const kv::ReadView> View() const override;
   kv::Error CheckAdmission(const kv::Request& request,
                            const kv::CommandHeader& header) const override;
   void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                   std::function<void(absl::Status)> done) override;
-  api::NodeStatus Status() const override;
-  api::DatabaseSize Size() const override;
+  cluster::NodeStatus Status() const override;
+  cluster::DatabaseSize Size() const override;
   uint64_t ballot_round() const override { return status_cache_.ballot_round(); }
   void SetStatusChangeCallback(std::function<void()> changed) override {
     status_cache_.OnChange(std::move(changed));
@@ -128,14 +128,14 @@ class Node final : public api::Backend, private group::Host {
 
   // Peer transport callbacks.
   void Receive(std::vector<paxos::Message> messages);
-  bool AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity);
+  bool AcceptIdentity(NodeId peer, const cluster::PeerIdentity& identity);
   void OnLinkChanged(NodeId peer, const absl::Status& status);
-  absl::StatusOr<peers::JoinResult> HandleJoin(const std::vector<std::string>& peer_urls) const;
+  absl::StatusOr<cluster::JoinResult> HandleJoin(const std::vector<std::string>& peer_urls) const;
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::IsCancelled is_cancelled);
   absl::StatusOr<kv::HashResponse> FetchMemberHash(
-      const group::CorruptionChecker::HashQuery& query);
-  bool HandleForwardedChange(group::MemberChange change, absl::Duration timeout,
-                             group::MemberChangeCallback done);
+      const cluster::CorruptionChecker::HashQuery& query);
+  bool HandleForwardedChange(cluster::MemberChange change, absl::Duration timeout,
+                             cluster::MemberChangeCallback done);
 
   void StopDuplicateCluster(NodeId peer, ClusterUuid existing);
   void StopAfterRemoval(absl::string_view reason);
@@ -155,11 +155,11 @@ class Node final : public api::Backend, private group::Host {
 
   // Declared in dependency order.
   const std::unique_ptr<DataDir> data_dir_;
-  ClusterIdentity cluster_identity_;
+  cluster::ClusterIdentity cluster_identity_;
   NodeMetrics metrics_;
-  StatusCache status_cache_;
+  cluster::StatusCache status_cache_;
   Hook applied_hook_;
-  group::AppliedMembers members_;
+  cluster::AppliedMembers members_;
   mutable LoadMeter load_meter_;
   ThreadWorkerFactory threads_;
   group::LogWriter log_writer_;
@@ -170,20 +170,20 @@ class Node final : public api::Backend, private group::Host {
   std::unique_ptr<peers::PeerTransport> transport_;
   std::optional<ThreadWorkerFactory> group_threads_;
   std::unique_ptr<group::Group> group_;  // Set once, during startup.
-  std::optional<SnapshotReceiver> snapshot_receiver_;
+  std::optional<cluster::SnapshotReceiver> snapshot_receiver_;
   std::atomic<bool> started_{false};  // Set once peer requests can be handled.
   std::optional<WorkPool> defragment_pool_;
   std::optional<WorkPool> connect_pool_;  // Runs ConnectToMembers().
   std::optional<WorkPool> snapshot_fetch_pool_;
   // Runs long blocking calls to members, including this one, one call at a time.
   std::optional<WorkPool> peer_call_pool_;
-  std::optional<MemberChanges> member_changes_;
+  std::optional<cluster::MemberChanges> member_changes_;
   std::optional<peers::LeaseLink> lease_link_;
-  std::optional<group::Lessor> lessor_;
+  std::optional<cluster::Lessor> lessor_;
   std::optional<LeaseRouter> lease_router_;
-  std::optional<group::CorruptionChecker> corruption_checker_;
-  std::optional<group::Compactor> compactor_;
-  std::optional<DiskSpaceMonitor> disk_space_monitor_;
+  std::optional<cluster::CorruptionChecker> corruption_checker_;
+  std::optional<cluster::Compactor> compactor_;
+  std::optional<cluster::DiskSpaceMonitor> disk_space_monitor_;
   const std::unique_ptr<group::Worker> maintenance_worker_;
 };
 

@@ -6,9 +6,9 @@
 #include "absl/strings/str_cat.h"
 #include "common/sync/await_result.h"
 #include "common/sync/steady_wait.h"
+#include "services/cluster/membership/membership_rules.h"
 #include "services/kv/command/command.h"
-#include "services/node/cluster_files.h"
-#include "services/node/membership.h"
+#include "services/node/disk/cluster_files.h"
 #include "services/node/node.h"
 #include "services/peers/calls/peer_calls.h"
 
@@ -50,13 +50,13 @@ void Node::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
   kv_group().AwaitReadable(deadline, std::move(done));
 }
 
-void Node::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                      group::LeaseOutcomeCallback done) {
+void Node::QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
+                      cluster::LeaseOutcomeCallback done) {
   lease_router_->Query(query, deadline, std::move(done));
 }
 
-void Node::ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                         group::MemberChangeCallback done) {
+void Node::ChangeMembers(cluster::MemberChange change, absl::Duration deadline,
+                         cluster::MemberChangeCallback done) {
   member_changes_->Change(std::move(change), deadline, /*forwarded=*/false, std::move(done));
 }
 
@@ -88,8 +88,8 @@ void Node::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
   }
 }
 
-api::NodeStatus Node::Status() const {
-  api::NodeStatus status = status_cache_.Read(clock_->Monotonic());
+cluster::NodeStatus Node::Status() const {
+  cluster::NodeStatus status = status_cache_.Read(clock_->Monotonic());
   status.cluster_uuid = cluster_identity_.uuid();
   status.applied = kv_group().applier().applied();
   status.stall_duration = std::max(log_writer_.stalled_for(), kv_group().applier().stalled_for());
@@ -100,7 +100,7 @@ api::NodeStatus Node::Status() const {
   return status;
 }
 
-api::DatabaseSize Node::Size() const {
+cluster::DatabaseSize Node::Size() const {
   const std::shared_ptr<group::State> state = data_dir_->state()->Get();
   return {state->engine->SizeBytes(), state->engine->SizeInUseBytes()};
 }
@@ -156,8 +156,8 @@ void Node::PublishMembers(const paxos::ConfigurationHistory& configurations) {
       !status.ok()) {
     return callbacks_.fatal("applying a configuration", status);
   }
-  status_cache_.SetMembers(group::VersionOf(configurations),
-                           MembersOf(*configurations.latest().configuration));
+  status_cache_.SetMembers(cluster::VersionOf(configurations),
+                           cluster::MembersOf(*configurations.latest().configuration));
 }
 
 void Node::OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) {
@@ -169,18 +169,18 @@ void Node::OnConfigurationChanged(const paxos::ConfigurationHistory& configurati
 
 void Node::ConnectToMembers() {
   const paxos::ConfigurationHistory configurations = members_.Get();
-  peers::PeerUrls peers;
+  cluster::PeerUrls peers;
   if (!configurations.empty()) {
     peers = PeerUrlsOf(configurations);
   } else if (node_identity_.running_cluster) {
     peers = node_identity_.running_cluster->peers;
   }
   peers.erase(node_identity_.self);
-  transport_->SetPeers(std::move(peers), group::VersionOf(configurations));
+  transport_->SetPeers(std::move(peers), cluster::VersionOf(configurations));
 }
 
-bool Node::AcceptIdentity(NodeId peer, const peers::PeerIdentity& identity) {
-  using Verdict = ClusterIdentity::Verdict;
+bool Node::AcceptIdentity(NodeId peer, const cluster::PeerIdentity& identity) {
+  using Verdict = cluster::ClusterIdentity::Verdict;
   const Verdict verdict = cluster_identity_.Check(peer, identity);
   if (verdict == Verdict::kSameCluster) return true;
   if (verdict != Verdict::kOtherCluster && !identity_conflict_.exchange(true)) {
@@ -241,7 +241,7 @@ void Node::OnWiped() {
           "directories of all members and restart them instead")));
 }
 
-absl::StatusOr<peers::JoinResult> Node::HandleJoin(
+absl::StatusOr<cluster::JoinResult> Node::HandleJoin(
     const std::vector<std::string>& peer_urls) const {
   const paxos::ConfigurationHistory configurations = members_.Get();
   if (configurations.empty())
@@ -249,12 +249,12 @@ absl::StatusOr<peers::JoinResult> Node::HandleJoin(
   const paxos::Configuration& latest = *configurations.latest().configuration;
   const NodeId member = FindByPeerUrls(latest, peer_urls);
   if (!member) return absl::NotFoundError("no member has these peer URLs");
-  return peers::JoinResult{node_identity_.cluster, member, group::VersionOf(configurations),
-                           MembersOf(latest), cluster_identity_.uuid()};
+  return cluster::JoinResult{node_identity_.cluster, member, cluster::VersionOf(configurations),
+                             cluster::MembersOf(latest), cluster_identity_.uuid()};
 }
 
-bool Node::HandleForwardedChange(group::MemberChange change, absl::Duration timeout,
-                                 group::MemberChangeCallback done) {
+bool Node::HandleForwardedChange(cluster::MemberChange change, absl::Duration timeout,
+                                 cluster::MemberChangeCallback done) {
   if (!started_.load() || !status_cache_.Read(clock_->Monotonic()).is_leader) return false;
   member_changes_->Change(std::move(change), clock_->Monotonic() + timeout, /*forwarded=*/true,
                           std::move(done));
@@ -325,7 +325,7 @@ absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision,
 }
 
 absl::StatusOr<kv::HashResponse> Node::FetchMemberHash(
-    const group::CorruptionChecker::HashQuery& query) {
+    const cluster::CorruptionChecker::HashQuery& query) {
   const auto& [member, revision, round_cancelled] = query;
   const auto is_cancelled = [&] { return stopping_.load() || round_cancelled(); };
   if (member == node_identity_.self) return HashStore(revision, is_cancelled);

@@ -61,11 +61,12 @@ struct NodeOptions {
   // needs the truncated slots. That member then catches up from a snapshot.
   int64_t max_log_bytes = 1 << 30;
 
-  // Interval between corruption checks (group/leader/corruption_checker.h). Zero disables them,
-  // which is etcd's default. A check costs each member about four CPU seconds per gigabyte.
+  // Interval between corruption checks (cluster/maintenance/corruption_checker.h). Zero disables
+  // them, which is etcd's default. A check costs each member about four CPU seconds per gigabyte.
   absl::Duration corrupt_check_time = absl::Hours(12);
 
-  // History retained by auto-compaction (group/leader/compactor.h). Zero retains all history.
+  // History retained by auto-compaction (cluster/maintenance/compactor.h). Zero retains all
+  // history.
   absl::Duration retention_period;
   int64_t retention_revisions = 0;
 

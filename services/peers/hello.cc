@@ -41,7 +41,7 @@ paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to) {
   for (const std::string& url : options.introduction.client_urls) hello.add_client_urls(url);
   hello.set_name(options.introduction.name);
   hello.set_configuration_version(options.configuration_version());
-  const PeerIdentity identity = options.identity_for(to);
+  const cluster::PeerIdentity identity = options.identity_for(to);
   hello.set_cluster_uuid(identity.cluster_uuid.ToString());
   hello.set_incarnation(identity.incarnation);
   hello.set_receiver_incarnation(identity.receiver_incarnation);

@@ -190,7 +190,7 @@ class JoinServerCall final : public GrpcCall {
     response.set_cluster_uuid(join_result->cluster_uuid.ToString());
     response.set_member_id(join_result->member.value());
     response.set_configuration_version(join_result->configuration_version);
-    for (const group::Member& member : join_result->members) {
+    for (const cluster::Member& member : join_result->members) {
       EncodeMember(member, *response.add_members());
     }
     Finish(absl::OkStatus(), {}, GrpcFrame(response));

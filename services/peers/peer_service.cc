@@ -54,7 +54,7 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
 void PeerService::ChangeMembers(const IncomingCall& call) const {
   auto change = DecodeMemberChange(call.request.change_members());
   if (!change.ok()) return call.respond(change.status());
-  const auto done = [respond = call.respond](const group::MemberOutcome& outcome) {
+  const auto done = [respond = call.respond](const cluster::MemberOutcome& outcome) {
     paxos::v1::Response response;
     EncodeMemberOutcome(outcome, *response.mutable_change_members());
     respond(std::move(response));
@@ -70,13 +70,13 @@ void PeerService::QueryLeases(const IncomingCall& call) const {
     return call.respond(absl::InvalidArgumentError(absl::StrCat(
         "the request contains ", encoded.size(), " leases; the limit is ", kMaxLeaseQueries)));
   }
-  std::vector<group::LeaseQuery> queries;
+  std::vector<cluster::LeaseQuery> queries;
   for (const paxos::v1::LeaseQuery& query : encoded) {
     queries.push_back({static_cast<int64_t>(query.id()), query.renew(), query.grant()});
   }
-  const auto done = [respond = call.respond](const std::vector<group::LeaseResult>& results) {
+  const auto done = [respond = call.respond](const std::vector<cluster::LeaseResult>& results) {
     paxos::v1::Response response;
-    for (const group::LeaseResult& result : results) {
+    for (const cluster::LeaseResult& result : results) {
       paxos::v1::LeaseResult& out = *response.mutable_leases()->add_results();
       out.set_kind(static_cast<uint32_t>(result.kind));
       out.set_seconds(static_cast<uint64_t>(result.ttl_seconds));

@@ -46,7 +46,7 @@ class LoopPeerTransport final : public PeerTransport {
 
   EventLoop* loop() override { return deps_.loop; }
 
-  void SetPeers(PeerUrls peers, uint64_t configuration_version) override {
+  void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) override {
     SYNOD_CHECK(!peers.contains(options_.self)) << "self=" << options_.self;
     RunOnLoop([&] {
       configuration_version_ = configuration_version;
@@ -116,7 +116,7 @@ class LoopPeerTransport final : public PeerTransport {
   }
 
   // Keeps or creates a link for each of `peers`. Removes and returns all other links.
-  Links ReplaceLinks(const PeerUrls& peers) {
+  Links ReplaceLinks(const cluster::PeerUrls& peers) {
     absl::WriterMutexLock lock(&mutex_);
     Links removed_links = std::exchange(links_, {});
     for (const auto& [peer, urls] : peers) {

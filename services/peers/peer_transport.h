@@ -27,12 +27,12 @@
 #include "common/net/name_lookup.h"
 #include "common/net/url.h"
 #include "common/tls/tls_context.h"
-#include "services/group/leader/lease_query.h"
-#include "services/group/requests/member_change.h"
+#include "services/cluster/interface/lease_query.h"
+#include "services/cluster/interface/member_change.h"
+#include "services/cluster/interface/peer_info.h"
 #include "services/group/snapshot/snapshot_source.h"
 #include "services/kv/state_machine.h"
 #include "services/paxos/message.h"
-#include "services/peers/peer_identity.h"
 
 namespace synod::paxos::v1 {
 class Request;
@@ -42,7 +42,7 @@ class Response;
 namespace synod::peers {
 
 // The peer URLs of each member. Every member has at least one.
-using PeerUrls = std::map<NodeId, std::vector<Url>>;
+using cluster::PeerUrls = std::map<NodeId, std::vector<Url>>;
 
 // Maximum number of lease queries in one request.
 inline constexpr size_t kMaxLeaseQueries = 16'384;
@@ -58,7 +58,7 @@ struct JoinResult {
   ClusterId cluster;
   NodeId member;
   uint64_t configuration_version = 0;
-  std::vector<group::Member> members;  // All members of the cluster.
+  std::vector<cluster::Member> members;  // All members of the cluster.
   ClusterUuid cluster_uuid = {};
 };
 
@@ -78,22 +78,24 @@ struct PeerTransportOptions {
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
 
   // Sent to peers in the hello.
-  PeerIntroduction introduction;
+  cluster::PeerIntroduction introduction;
 
   // Returns the version of the newest configuration that includes this node. Sent to peers in the
   // hello.
   std::function<uint64_t()> configuration_version;
 
   // Returns the identity to send in a hello to `peer`.
-  std::function<PeerIdentity(NodeId peer)> identity_for = [](NodeId) { return PeerIdentity(); };
+  std::function<cluster::PeerIdentity(NodeId peer)> identity_for = [](NodeId) {
+    return cluster::PeerIdentity();
+  };
 
   // Returns false if the identity in a peer's hello belongs to another cluster. The hello is then
   // rejected before the sender's membership is checked.
-  std::function<bool(NodeId peer, const PeerIdentity&)> accept_identity =
-      [](NodeId, const PeerIdentity&) { return true; };
+  std::function<bool(NodeId peer, const cluster::PeerIdentity&)> accept_identity =
+      [](NodeId, const cluster::PeerIdentity&) { return true; };
 
   // Called with the metadata that a peer advertised when it connected.
-  std::function<void(NodeId peer, PeerIntroduction introduction)> on_peer_introduced;
+  std::function<void(NodeId peer, cluster::PeerIntroduction introduction)> on_peer_introduced;
 
   // Called when a connection to a peer opens (OK), ends or cannot be established. NotFound means
   // that the peer reports this node as removed from the cluster. A failure is reported again only
@@ -101,7 +103,8 @@ struct PeerTransportOptions {
   std::function<void(NodeId peer, const absl::Status&)> on_link_changed;
 
   // Looks up the member with these peer URLs. Returns NotFound if there is none.
-  std::function<absl::StatusOr<JoinResult>(const std::vector<std::string>& peer_urls)> join;
+  std::function<absl::StatusOr<cluster::JoinResult>(const std::vector<std::string>& peer_urls)>
+      join;
 
   // Opens a snapshot of the state at `min_slot` or later. If `id` is nonzero, opens exactly that
   // snapshot or returns NotFound if it no longer exists. Runs on a worker thread and may block.
@@ -118,13 +121,13 @@ struct PeerTransportOptions {
 
   // Starts a membership change. If this node is not the leader, returns false without calling
   // `done`.
-  std::function<bool(group::MemberChange change, absl::Duration timeout,
-                     group::MemberChangeCallback done)>
+  std::function<bool(cluster::MemberChange change, absl::Duration timeout,
+                     cluster::MemberChangeCallback done)>
       change_members;
 
   // Executes the lease queries. If this node is not the leader, every result is kRetry.
-  std::function<void(std::vector<group::LeaseQuery> queries, absl::Duration timeout,
-                     group::LeaseResultsCallback done)>
+  std::function<void(std::vector<cluster::LeaseQuery> queries, absl::Duration timeout,
+                     cluster::LeaseResultsCallback done)>
       query_leases;
 };
 
@@ -149,7 +152,7 @@ class PeerTransport {
   // Replaces the set of peers with the peers of the given configuration version. `peers` must not
   // contain this node. An open connection survives a change of its peer's URLs. Blocks until the
   // change is in effect, so it must not be called from a callback.
-  virtual void SetPeers(PeerUrls peers, uint64_t configuration_version) = 0;
+  virtual void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) = 0;
 
   // Sends the messages without blocking. Messages to unknown peers are dropped.
   virtual void Send(std::vector<paxos::Message> messages) = 0;

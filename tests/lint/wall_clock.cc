@@ -40,7 +40,7 @@ constexpr std::array kAllowedPaths = {
     "balancer/admin/admin_server.cc",   // gRPC deadlines.
     "balancer/proxy/proxy.cc",          // Seeds a random number generator.
     // The age of a cluster must survive restarts.
-    "services/node/cluster_identity.cc",
+    "services/cluster/membership/cluster_identity.cc",
     // Certificate expiration is in wall-clock time.
     "balancer/main.cc",
     "common/tls/certificates.cc",

@@ -12,7 +12,7 @@
 #include "absl/container/flat_hash_set.h"
 #include "common/net/event_loop.h"
 #include "services/api/auth/credentials.h"
-#include "services/api/backend.h"
+#include "services/cluster/interface/backend.h"
 #include "services/kv/auth/auth_store.h"
 
 namespace synod::api {
@@ -28,7 +28,8 @@ class RevocationMonitor {
   };
 
   // `backend` and `loop` must outlive the monitor, and the monitor must outlive its calls.
-  RevocationMonitor(const Backend* backend, EventLoop* loop) : backend_(*backend), loop_(*loop) {}
+  RevocationMonitor(const cluster::Backend* backend, EventLoop* loop)
+      : backend_(*backend), loop_(*loop) {}
 
   void Add(Call* call);
   // Has no effect if the call was not added.
@@ -38,7 +39,7 @@ class RevocationMonitor {
   void SchedulePoll();
   void Poll();
 
-  const Backend& backend_;
+  const cluster::Backend& backend_;
   EventLoop& loop_;
   absl::flat_hash_set<Call*> calls_;
   std::optional<EventLoop::TimerId> timer_;  // Set while there are calls.

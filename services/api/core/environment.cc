@@ -27,7 +27,7 @@ constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 
 }  // namespace
 
-CallEnvironment::CallEnvironment(ClientServerOptions server_options, Backend* node_backend)
+CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Backend* node_backend)
     : backend(node_backend),
       options(std::move(server_options)),
       request_budget(kRequestBudgetBytes),
@@ -46,7 +46,7 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, Backend* no
       tokens(options.tokens != nullptr
                  ? options.tokens
                  : std::make_shared<const TokenProvider>(nullptr, kDefaultTokenTtl, &clock)) {
-  const NodeStatus status = backend->Status();
+  const cluster::NodeStatus status = backend->Status();
   cluster = status.cluster;
   self = status.self;
   name = status.name;

@@ -16,12 +16,12 @@
 #include "etcd/header.pb.h"
 #include "services/api/auth/revocation_monitor.h"
 #include "services/api/auth/tokens.h"
-#include "services/api/backend.h"
 #include "services/api/core/large_reads.h"
 #include "services/api/core/read_gate.h"
 #include "services/api/core/server_options.h"
 #include "services/api/core/startup_gate.h"
 #include "services/api/core/write_scheduler.h"
+#include "services/cluster/interface/backend.h"
 #include "services/kv/model/types.h"
 
 namespace synod::api {
@@ -29,13 +29,13 @@ namespace synod::api {
 // State shared by all calls of a server. Must outlive the calls.
 struct CallEnvironment {
   // `node_backend` must outlive this object.
-  CallEnvironment(ClientServerOptions server_options, Backend* node_backend);
+  CallEnvironment(ClientServerOptions server_options, cluster::Backend* node_backend);
 
   // Returns the common name of the client certificate, or an empty string if the name must not be
   // used for authentication.
   std::string CertificateName(const GrpcCallArgs& args) const;
 
-  Backend* const backend;
+  cluster::Backend* const backend;
   const ClientServerOptions options;
 
   // Immutable fields copied from the backend's status.

@@ -134,27 +134,27 @@ absl::Status ToStatus(kv::Error error) {
   }
 }
 
-absl::Status ToStatus(group::MemberRejection rejection) {
+absl::Status ToStatus(cluster::MemberRejection rejection) {
   switch (rejection) {
-    case group::MemberRejection::kNone:
+    case cluster::MemberRejection::kNone:
       return absl::OkStatus();
-    case group::MemberRejection::kNotFound:
+    case cluster::MemberRejection::kNotFound:
       return {kNotFound, "etcdserver: member not found"};
-    case group::MemberRejection::kPeerUrlExists:
+    case cluster::MemberRejection::kPeerUrlExists:
       return {kFailedPrecondition, "etcdserver: Peer URLs already exists"};
-    case group::MemberRejection::kIsVoter:
+    case cluster::MemberRejection::kIsVoter:
       return {kFailedPrecondition, "etcdserver: can only promote a learner member"};
-    case group::MemberRejection::kNotReady:
+    case cluster::MemberRejection::kNotReady:
       return {kFailedPrecondition,
               "etcdserver: can only promote a learner member which is in sync with leader"};
-    case group::MemberRejection::kTooManyNonVoting:
+    case cluster::MemberRejection::kTooManyNonVoting:
       return {kFailedPrecondition, "etcdserver: too many learner members in cluster"};
-    case group::MemberRejection::kNotEnoughStarted:
+    case cluster::MemberRejection::kNotEnoughStarted:
       // etcd returns the client-side form of this error, which has no gRPC status code.
       return NotExecuted(
           Reason::kRejected,
           {kUnknown, "etcdserver: re-configuration failed due to not enough started members"});
-    case group::MemberRejection::kUnhealthy:
+    case cluster::MemberRejection::kUnhealthy:
       break;
   }
   return NotExecuted(Reason::kUnhealthy, {kUnavailable, "etcdserver: unhealthy cluster"});

@@ -9,14 +9,14 @@
 #include <cstddef>
 
 #include "absl/status/status.h"
-#include "services/api/backend.h"
+#include "services/cluster/interface/backend.h"
 #include "services/kv/model/types.h"
 
 namespace synod::api {
 
 // These return OK for kNone. kResponseTooLarge is reported with the size limit for writes.
 absl::Status ToStatus(kv::Error error);
-absl::Status ToStatus(group::MemberRejection rejection);
+absl::Status ToStatus(cluster::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);
 
 // An etcd error that has no counterpart in the enums above.

@@ -16,7 +16,7 @@
 #include "common/limits/client_id.h"
 #include "common/limits/fair_share.h"
 #include "common/net/event_loop.h"
-#include "services/api/backend.h"
+#include "services/cluster/interface/backend.h"
 #include "services/group/requests/outcome.h"
 
 namespace synod::api {
@@ -32,7 +32,7 @@ class ReadGate final : public EventLoop::Handler {
   static constexpr size_t kMaxChargedReads = 60 << 10;
 
   // `backend` and `loop` must outlive the gate.
-  ReadGate(Backend* backend, EventLoop* loop) : backend_(backend), loop_(loop) {}
+  ReadGate(cluster::Backend* backend, EventLoop* loop) : backend_(backend), loop_(loop) {}
 
   // Runs `done` once the backend's view reflects every write acknowledged by any member before this
   // call. Fails soon after `deadline` (on the backend's clock), or immediately with kOverloaded if
@@ -52,7 +52,7 @@ class ReadGate final : public EventLoop::Handler {
   void SendBatch(std::shared_ptr<Batch> batch);
   void OnBatchDone(std::shared_ptr<Batch> batch, group::Failure failure);
 
-  Backend* const backend_;
+  cluster::Backend* const backend_;
   EventLoop* const loop_;
   Batch next_batch_;  // Reads that arrived in the current loop iteration.
   size_t uncharged_read_count_ = 0;

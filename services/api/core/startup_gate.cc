@@ -2,7 +2,7 @@
 
 namespace synod::api {
 
-void StartupGate::Probe(Backend& backend, absl::Duration timeout) {
+void StartupGate::Probe(cluster::Backend& backend, absl::Duration timeout) {
   if (is_open() || state_->probing.exchange(true)) return;
   backend.AwaitReadable(backend.Now() + timeout, [state = state_](group::Failure failure) {
     if (failure == group::Failure::kNone) state->open.store(true, std::memory_order_release);

@@ -12,7 +12,7 @@
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "services/api/backend.h"
+#include "services/cluster/interface/backend.h"
 
 namespace synod::api {
 
@@ -25,7 +25,7 @@ class StartupGate {
 
   // Starts a linearizable read, unless the gate is open or the previous read is still pending. The
   // read may outlive the gate.
-  void Probe(Backend& backend, absl::Duration timeout);
+  void Probe(cluster::Backend& backend, absl::Duration timeout);
 
  private:
   struct State {

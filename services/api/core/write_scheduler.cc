@@ -16,7 +16,7 @@ constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 
 }  // namespace
 
-WriteScheduler::WriteScheduler(Backend* backend)
+WriteScheduler::WriteScheduler(cluster::Backend* backend)
     : backend_(backend), queue_(kMaxWaitingWrites), thread_([this] { Run(); }) {}
 
 WriteScheduler::~WriteScheduler() {

@@ -18,8 +18,8 @@
 #include "absl/time/time.h"
 #include "common/sync/lifetime_guard.h"
 #include "common/sync/steady_wait.h"
-#include "services/api/backend.h"
 #include "services/api/core/write_queue.h"
+#include "services/cluster/interface/backend.h"
 
 namespace synod::api {
 
@@ -31,7 +31,7 @@ class WriteScheduler {
   static constexpr int64_t kMaxUnqueuedCost = 2048;
 
   // `backend` must outlive this object.
-  explicit WriteScheduler(Backend* backend);
+  explicit WriteScheduler(cluster::Backend* backend);
   WriteScheduler(const WriteScheduler&) = delete;
   WriteScheduler& operator=(const WriteScheduler&) = delete;
 
@@ -59,7 +59,7 @@ class WriteScheduler {
   void RunAfterApplierCatchesUp(std::function<void(absl::Duration)> release);
   void Run();
 
-  Backend* const backend_;
+  cluster::Backend* const backend_;
   LifetimeGuard lifetime_;
   std::atomic<int64_t> unqueued_cost_{0};
   absl::Mutex mutex_;

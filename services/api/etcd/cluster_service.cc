@@ -19,7 +19,7 @@ namespace pb = etcdserverpb;
 // As in etcd, the headers of membership responses carry no revision.
 constexpr kv::Revision kNoRevision = 0;
 
-void FillMember(const group::Member& member, pb::Member& out) {
+void FillMember(const cluster::Member& member, pb::Member& out) {
   out.set_id(member.id.value());
   out.set_name(member.name);
   for (const std::string& url : member.peer_urls) out.add_peerurls(url);
@@ -38,7 +38,7 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
 
  private:
   void Read(const kv::ReadView& view) override {
-    for (const group::Member& member : backend().Status().members)
+    for (const cluster::Member& member : backend().Status().members)
       FillMember(member, *response_.add_members());
     FillHeader(kNoRevision, response_.mutable_header());
     Complete(view.revision());
@@ -49,21 +49,21 @@ class MemberListCall final : public UnaryCall<pb::MemberListRequest, pb::MemberL
 };
 
 // Converts a request to a membership change. Returns nullopt if the peer URLs are invalid.
-std::optional<group::MemberChange> ToMemberChange(const pb::MemberAddRequest& request) {
+std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberAddRequest& request) {
   auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
   if (!urls.ok()) return std::nullopt;
-  return group::AddMember{*std::move(urls), request.islearner()};
+  return cluster::AddMember{*std::move(urls), request.islearner()};
 }
-std::optional<group::MemberChange> ToMemberChange(const pb::MemberRemoveRequest& request) {
-  return group::RemoveMember{NodeId(request.id())};
+std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberRemoveRequest& request) {
+  return cluster::RemoveMember{NodeId(request.id())};
 }
-std::optional<group::MemberChange> ToMemberChange(const pb::MemberUpdateRequest& request) {
+std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberUpdateRequest& request) {
   auto urls = NormalizePeerUrls({request.peerurls().begin(), request.peerurls().end()});
   if (!urls.ok()) return std::nullopt;
-  return group::UpdateMember{NodeId(request.id()), *std::move(urls)};
+  return cluster::UpdateMember{NodeId(request.id()), *std::move(urls)};
 }
-std::optional<group::MemberChange> ToMemberChange(const pb::MemberPromoteRequest& request) {
-  return group::PromoteMember{NodeId(request.id())};
+std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberPromoteRequest& request) {
+  return cluster::PromoteMember{NodeId(request.id())};
 }
 
 // MemberAdd, MemberRemove, MemberUpdate and MemberPromote.
@@ -82,16 +82,16 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
  private:
   void OnAuthorized() override {
     this->backend().ChangeMembers(*std::move(change_), this->Deadline(),
-                                  [this](group::MemberOutcome outcome) { OnChanged(outcome); });
+                                  [this](cluster::MemberOutcome outcome) { OnChanged(outcome); });
   }
 
-  void OnChanged(const group::MemberOutcome& outcome) {
+  void OnChanged(const cluster::MemberOutcome& outcome) {
     if (outcome.failure != group::Failure::kNone)
       return this->Fail(this->FailureToStatus(outcome.failure));
-    if (outcome.rejection != group::MemberRejection::kNone) {
+    if (outcome.rejection != cluster::MemberRejection::kNone) {
       return this->Fail(ToStatus(outcome.rejection));
     }
-    for (const group::Member& member : outcome.members) {
+    for (const cluster::Member& member : outcome.members) {
       FillMember(member, *this->response_.add_members());
       if constexpr (std::is_same_v<Response, pb::MemberAddResponse>) {
         if (member.id == outcome.added_id) FillMember(member, *this->response_.mutable_member());
@@ -101,7 +101,7 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
     this->Complete(this->backend().View()->revision());
   }
 
-  std::optional<group::MemberChange> change_;
+  std::optional<cluster::MemberChange> change_;
 };
 
 }  // namespace

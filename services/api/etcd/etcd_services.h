@@ -11,7 +11,7 @@ namespace synod::api {
 // Range, RangeStream, Put, DeleteRange, Txn and Compact.
 void RegisterKvService(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// All Lease methods. Expiry is handled by the leader (see group/leader/lessor.h).
+// All Lease methods. Expiry is handled by the leader (see cluster/lease/lessor.h).
 void RegisterLeaseService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // MemberList, MemberAdd, MemberRemove, MemberUpdate and MemberPromote.

@@ -94,12 +94,12 @@ class LeaseTimeToLiveCall final
       if (keys.error != kv::Error::kNone) return FailRead(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
     }
-    const group::LeaseQuery query{.id = request_.id(), .grant_id = lease.response->grant};
+    const cluster::LeaseQuery query{.id = request_.id(), .grant_id = lease.response->grant};
     backend().QueryLease(query, Deadline(),
-                         [this, revision = view.revision()](const group::LeaseOutcome& outcome) {
+                         [this, revision = view.revision()](const cluster::LeaseOutcome& outcome) {
                            if (outcome.failure != group::Failure::kNone)
                              return Fail(FailureToStatus(outcome.failure));
-                           if (outcome.result.kind == group::LeaseResult::Kind::kNotFound) {
+                           if (outcome.result.kind == cluster::LeaseResult::Kind::kNotFound) {
                              return ReplyLeaseNotFound(revision);
                            }
                            response_.set_ttl(outcome.result.ttl_seconds);
@@ -286,7 +286,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     if (grant_id.ok() && *grant_id != 0) return Renew(renewal_ref, *grant_id);
     if (grant_id.ok()) {
       return OnRenewalDone(renewal_ref.sequence,
-                           {.result = {group::LeaseResult::Kind::kNotFound, 0}});
+                           {.result = {cluster::LeaseResult::Kind::kNotFound, 0}});
     }
     --outstanding_renewals_;
     End(grant_id.status());
@@ -294,15 +294,15 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   // A nonzero `grant_id` restricts the renewal to the lease that was authorized.
   void Renew(RenewalRef renewal_ref, int64_t grant_id) {
-    const group::LeaseQuery query{.id = renewal_ref.id, .renew = true, .grant_id = grant_id};
+    const cluster::LeaseQuery query{.id = renewal_ref.id, .renew = true, .grant_id = grant_id};
     server_.backend->QueryLease(
-        query, Deadline(), [this, renewal_ref](const group::LeaseOutcome& outcome) {
+        query, Deadline(), [this, renewal_ref](const cluster::LeaseOutcome& outcome) {
           loop_.Post(
               [this, renewal_ref, outcome] { OnRenewalDone(renewal_ref.sequence, outcome); });
         });
   }
 
-  void OnRenewalDone(uint64_t sequence, const group::LeaseOutcome& outcome) {
+  void OnRenewalDone(uint64_t sequence, const cluster::LeaseOutcome& outcome) {
     --outstanding_renewals_;
     if (outcome.failure == group::Failure::kNone) {
       Renewal& renewal = renewals_[sequence - first_sequence_];

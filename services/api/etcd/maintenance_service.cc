@@ -43,23 +43,23 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
  private:
   // The caller cannot be authorized yet, so this reports nothing about the data or other members.
   void ReplyWhileStarting() {
-    const NodeStatus status = backend().Status();
+    const cluster::NodeStatus status = backend().Status();
     response_.set_version(kEtcdVersion);
     if (!status.leader) {
       response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
     }
     response_.add_errors(std::string(StillStartingError().message()));
-    for (const group::Member& member : status.members) {
+    for (const cluster::Member& member : status.members) {
       if (member.id == status.self) response_.set_islearner(member.non_voting);
     }
     Reply(/*revision=*/0);
   }
 
   void Read(const kv::ReadView& view) override {
-    const NodeStatus status = backend().Status();
+    const cluster::NodeStatus status = backend().Status();
     response_.set_version(kEtcdVersion);
     response_.set_storageversion(kEtcdVersion);
-    const DatabaseSize size = backend().Size();
+    const cluster::DatabaseSize size = backend().Size();
     response_.set_dbsize(static_cast<int64_t>(size.bytes));
     response_.set_dbsizeinuse(static_cast<int64_t>(size.in_use_bytes));
     response_.set_dbsizequota(static_cast<int64_t>(status.db_size_quota_bytes));
@@ -70,7 +70,7 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
     if (!status.leader) {
       response_.add_errors(std::string(ToStatus(group::Failure::kNoLeader).message()));
     }
-    for (const group::Member& member : status.members) {
+    for (const cluster::Member& member : status.members) {
       if (member.id == status.self) response_.set_islearner(member.non_voting);
     }
     for (const kv::Alarm& alarm : view.Alarms(kv::AlarmType::kNone).response.alarms) {
@@ -216,15 +216,15 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
   // As in etcd, the response is empty.
   void OnAuthorized() override {
     const NodeId transferee(request_.targetid());
-    backend().MoveLeader(transferee, Deadline(), [this](TransferOutcome outcome) {
+    backend().MoveLeader(transferee, Deadline(), [this](cluster::TransferOutcome outcome) {
       switch (outcome) {
-        case TransferOutcome::kDone:
+        case cluster::TransferOutcome::kDone:
           return Complete(backend().View()->revision());
-        case TransferOutcome::kNotLeader:
+        case cluster::TransferOutcome::kNotLeader:
           return Fail(ToStatus(errors::kNotLeader));
-        case TransferOutcome::kBadTransferee:
+        case cluster::TransferOutcome::kBadTransferee:
           return Fail(ToStatus(errors::kBadLeaderTransferee));
-        case TransferOutcome::kTimeout:
+        case cluster::TransferOutcome::kTimeout:
           return Fail(ToStatus(group::Failure::kTimeout));
       }
     });

@@ -4,7 +4,7 @@
 
 namespace synod::api {
 
-StatusFeed::StatusFeed(Backend* backend, PollCallback poll)
+StatusFeed::StatusFeed(cluster::Backend* backend, PollCallback poll)
     : backend_(backend), poll_(std::move(poll)) {
   backend_->SetStatusChangeCallback([this] {
     absl::MutexLock lock(&mutex_);

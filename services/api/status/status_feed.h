@@ -10,7 +10,7 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/sync/steady_wait.h"
-#include "services/api/backend.h"
+#include "services/cluster/interface/backend.h"
 
 namespace synod::api {
 
@@ -21,7 +21,7 @@ class StatusFeed {
   using PollCallback = std::function<absl::Duration(bool changed)>;
 
   // The first poll starts immediately. `backend` must outlive the feed.
-  StatusFeed(Backend* backend, PollCallback poll);
+  StatusFeed(cluster::Backend* backend, PollCallback poll);
   StatusFeed(const StatusFeed&) = delete;
   StatusFeed& operator=(const StatusFeed&) = delete;
 
@@ -31,7 +31,7 @@ class StatusFeed {
  private:
   void Run();
 
-  Backend* const backend_;
+  cluster::Backend* const backend_;
   const PollCallback poll_;
   absl::Mutex mutex_;
   SteadyCondVar wake_;

@@ -19,14 +19,14 @@ namespace wire = cluster::v1;
 constexpr absl::Duration kDefaultInterval = absl::Seconds(1);
 constexpr absl::Duration kMinInterval = absl::Milliseconds(20);
 
-wire::View ViewOf(const Backend& backend) {
-  const NodeStatus status = backend.Status();
+wire::View ViewOf(const cluster::Backend& backend) {
+  const cluster::NodeStatus status = backend.Status();
   wire::View view;
   view.set_cluster_id(status.cluster.value());
   view.set_cluster_uuid(status.cluster_uuid.ToString());
   view.set_member_id(status.self.value());
   view.set_name(status.name);
-  for (const group::Member& member : status.members)
+  for (const cluster::Member& member : status.members)
     peers::EncodeMember(member, *view.add_members());
   view.set_configuration_version(status.configuration_version);
   view.set_leader_id(status.leader.value());

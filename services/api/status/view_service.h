@@ -20,8 +20,8 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/grpc/service.h"
-#include "services/api/backend.h"
 #include "services/api/status/latest_stream.h"
+#include "services/cluster/interface/backend.h"
 #include "synod/cluster/v1/cluster.pb.h"
 
 namespace synod::api {
@@ -80,7 +80,7 @@ class ViewService final
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const CallEnvironment& environment_;
-  Backend* const backend_;
+  cluster::Backend* const backend_;
   absl::Mutex mutex_;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
   std::map<std::pair<const ServerConnection*, Stream*>, StreamState> streams_

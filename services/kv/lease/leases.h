@@ -1,5 +1,5 @@
 // The replicated lease state, which records the existing leases and the keys attached to each. The
-// leader decides when a lease expires (group/leader/lessor.h) and proposes its revocation.
+// leader decides when a lease expires (cluster/lease/lessor.h) and proposes its revocation.
 //
 // Grant numbers. Clients may reuse a lease ID, so every grant gets a unique number. A command that
 // is based on earlier state carries that number and never affects a later lease with the same ID.

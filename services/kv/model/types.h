@@ -157,7 +157,7 @@ struct AlarmResponse {
 };
 
 // The replicated state of a lease. Only the leader knows the exact remaining TTL
-// (group/leader/lessor.h).
+// (cluster/lease/lessor.h).
 struct Lease {
   int64_t id = 0;             // nonzero
   int64_t ttl = 0;            // granted TTL, in seconds

@@ -90,18 +90,18 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
 
 }  // namespace
 
-absl::StatusOr<JoinResult> RequestJoin(const Url& url, TlsContext* tls,
-                                       const std::vector<std::string>& peer_urls,
-                                       absl::Duration timeout) {
+absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
+                                                const std::vector<std::string>& peer_urls,
+                                                absl::Duration timeout) {
   paxos::v1::JoinRequest request;
   request.set_protocol_version(kPeerProtocolVersion);
   request.mutable_peer_urls()->Assign(peer_urls.begin(), peer_urls.end());
   const auto response = JoinCall(url, tls, request).Run(timeout);
   if (!response.ok()) return response.status();
-  JoinResult join_result{ClusterId(response->cluster_id()),
-                         NodeId(response->member_id()),
-                         response->configuration_version(),
-                         {}};
+  cluster::JoinResult join_result{ClusterId(response->cluster_id()),
+                                  NodeId(response->member_id()),
+                                  response->configuration_version(),
+                                  {}};
   for (const cluster::v1::Member& member : response->members()) {
     join_result.members.push_back(DecodeMember(member));
   }

@@ -22,9 +22,9 @@ namespace synod::peers {
 //   NotFound                       No member has these peer URLs.
 //   FailedPrecondition             The peer uses a different version of the peer protocol.
 //   Unavailable, DeadlineExceeded  The peer is unreachable or does not respond.
-absl::StatusOr<JoinResult> RequestJoin(const Url& url, TlsContext* tls,
-                                       const std::vector<std::string>& peer_urls,
-                                       absl::Duration timeout);
+absl::StatusOr<cluster::JoinResult> RequestJoin(const Url& url, TlsContext* tls,
+                                                const std::vector<std::string>& peer_urls,
+                                                absl::Duration timeout);
 
 }  // namespace synod::peers
 

@@ -12,7 +12,7 @@ constexpr size_t kMaxQueuedQueries = 16 * kMaxLeaseQueries;
 
 }  // namespace
 
-void LeaseLink::Query(NodeId leader, const group::LeaseQuery& query, ResultCallback done) {
+void LeaseLink::Query(NodeId leader, const cluster::LeaseQuery& query, ResultCallback done) {
   {
     absl::MutexLock lock(&mutex_);
     leader_ = leader;
@@ -22,13 +22,13 @@ void LeaseLink::Query(NodeId leader, const group::LeaseQuery& query, ResultCallb
       return;
     }
   }
-  done(group::LeaseResult());
+  done(cluster::LeaseResult());
 }
 
 void LeaseLink::SendBatches() {
   while (true) {
     NodeId leader;
-    std::vector<group::LeaseQuery> queries;
+    std::vector<cluster::LeaseQuery> queries;
     std::vector<ResultCallback> callbacks;
     {
       absl::MutexLock lock(&mutex_);
@@ -43,7 +43,7 @@ void LeaseLink::SendBatches() {
     const auto results =
         QueryLeases({transport_, leader}, queries, timeout_, [this] { return stopping_.load(); });
     for (size_t i = 0; i < callbacks.size(); ++i) {
-      callbacks[i](results.ok() ? (*results)[i] : group::LeaseResult());
+      callbacks[i](results.ok() ? (*results)[i] : cluster::LeaseResult());
     }
   }
 }

@@ -14,7 +14,7 @@
 #include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "common/sync/work_pool.h"
-#include "services/group/leader/lease_query.h"
+#include "services/cluster/interface/lease_query.h"
 #include "services/peers/peer_transport.h"
 
 namespace synod::peers {
@@ -23,7 +23,7 @@ class LeaseLink {
  public:
   // Called once and must not block. It runs on the link's thread, so that responding to clients
   // does not delay Paxos messages. If the queue is full, it runs inside Query() instead.
-  using ResultCallback = std::function<void(group::LeaseResult)>;
+  using ResultCallback = std::function<void(cluster::LeaseResult)>;
 
   // `transport` must outlive the link. `timeout` applies to each call.
   LeaseLink(PeerTransport* transport, absl::Duration timeout)
@@ -32,11 +32,11 @@ class LeaseLink {
   ~LeaseLink() { stopping_.store(true); }
 
   // Sends the request to `leader`. If the call fails, the result is kRetry.
-  void Query(NodeId leader, const group::LeaseQuery& query, ResultCallback done);
+  void Query(NodeId leader, const cluster::LeaseQuery& query, ResultCallback done);
 
  private:
   struct PendingQuery {
-    group::LeaseQuery query;
+    cluster::LeaseQuery query;
     ResultCallback done;
   };
 

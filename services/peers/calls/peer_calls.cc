@@ -103,10 +103,10 @@ absl::Status ReceiveSnapshot(Callee sender, const SnapshotRequest& request,
 
 }  // namespace
 
-absl::StatusOr<group::MemberOutcome> ForwardMemberChange(Callee leader,
-                                                         const group::MemberChange& change,
-                                                         absl::Duration timeout,
-                                                         kv::IsCancelled is_cancelled) {
+absl::StatusOr<cluster::MemberOutcome> ForwardMemberChange(Callee leader,
+                                                           const cluster::MemberChange& change,
+                                                           absl::Duration timeout,
+                                                           kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
   EncodeMemberChange(change, *request.mutable_change_members());
   const auto response = PendingCall(leader, std::move(request))
@@ -115,11 +115,11 @@ absl::StatusOr<group::MemberOutcome> ForwardMemberChange(Callee leader,
   return DecodeMemberOutcome(response->change_members());
 }
 
-absl::StatusOr<std::vector<group::LeaseResult>> QueryLeases(
-    Callee leader, const std::vector<group::LeaseQuery>& queries, absl::Duration timeout,
+absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
+    Callee leader, const std::vector<cluster::LeaseQuery>& queries, absl::Duration timeout,
     kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
-  for (const group::LeaseQuery& query : queries) {
+  for (const cluster::LeaseQuery& query : queries) {
     paxos::v1::LeaseQuery& out = *request.mutable_leases()->add_queries();
     out.set_id(static_cast<uint64_t>(query.id));
     out.set_renew(query.renew);
@@ -128,11 +128,11 @@ absl::StatusOr<std::vector<group::LeaseResult>> QueryLeases(
   const auto response = PendingCall(leader, std::move(request))
                             .Wait(paxos::v1::Response::kLeases, timeout, is_cancelled);
   if (!response.ok()) return response.status();
-  std::vector<group::LeaseResult> results;
+  std::vector<cluster::LeaseResult> results;
   for (const paxos::v1::LeaseResult& in : response->leases().results()) {
-    if (in.kind() > static_cast<uint32_t>(group::LeaseResult::Kind::kOk)) break;
+    if (in.kind() > static_cast<uint32_t>(cluster::LeaseResult::Kind::kOk)) break;
     results.push_back(
-        {static_cast<group::LeaseResult::Kind>(in.kind()), static_cast<int64_t>(in.seconds())});
+        {static_cast<cluster::LeaseResult::Kind>(in.kind()), static_cast<int64_t>(in.seconds())});
   }
   if (results.size() != queries.size()) {
     return absl::InternalError("the response does not have a valid result for each lease");

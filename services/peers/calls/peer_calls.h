@@ -17,8 +17,8 @@
 #include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
-#include "services/group/leader/lease_query.h"
-#include "services/group/requests/member_change.h"
+#include "services/cluster/interface/lease_query.h"
+#include "services/cluster/interface/member_change.h"
 #include "services/group/snapshot/snapshot_source.h"
 #include "services/peers/peer_transport.h"
 
@@ -33,14 +33,14 @@ struct Callee {
 // Forwards a membership change to the leader. FailedPrecondition, which is also returned if the
 // callee is not the leader, guarantees that nothing has changed. After any other error, the outcome
 // is unknown.
-absl::StatusOr<group::MemberOutcome> ForwardMemberChange(Callee leader,
-                                                         const group::MemberChange& change,
-                                                         absl::Duration timeout,
-                                                         kv::IsCancelled is_cancelled);
+absl::StatusOr<cluster::MemberOutcome> ForwardMemberChange(Callee leader,
+                                                           const cluster::MemberChange& change,
+                                                           absl::Duration timeout,
+                                                           kv::IsCancelled is_cancelled);
 
 // Forwards at most kMaxLeaseQueries queries to the leader and returns their results in order.
-absl::StatusOr<std::vector<group::LeaseResult>> QueryLeases(
-    Callee leader, const std::vector<group::LeaseQuery>& queries, absl::Duration timeout,
+absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
+    Callee leader, const std::vector<cluster::LeaseQuery>& queries, absl::Duration timeout,
     kv::IsCancelled is_cancelled);
 
 // Returns the hash of the callee's store at a revision that this node has applied. Returns

@@ -16,18 +16,18 @@ class ChangeEncoder {
  public:
   explicit ChangeEncoder(paxos::v1::ChangeMembersRequest& out) : out_(out) {}
 
-  void operator()(const group::AddMember& change) {
+  void operator()(const cluster::AddMember& change) {
     auto* out = out_.mutable_add();
     out->mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
     out->set_non_voting(change.non_voting);
   }
-  void operator()(const group::RemoveMember& change) { out_.set_remove(change.id.value()); }
-  void operator()(const group::UpdateMember& change) {
+  void operator()(const cluster::RemoveMember& change) { out_.set_remove(change.id.value()); }
+  void operator()(const cluster::UpdateMember& change) {
     auto* out = out_.mutable_update();
     out->set_id(change.id.value());
     out->mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   }
-  void operator()(const group::PromoteMember& change) { out_.set_promote(change.id.value()); }
+  void operator()(const cluster::PromoteMember& change) { out_.set_promote(change.id.value()); }
 
  private:
   paxos::v1::ChangeMembersRequest& out_;
@@ -35,7 +35,7 @@ class ChangeEncoder {
 
 }  // namespace
 
-void EncodeMember(const group::Member& member, cluster::v1::Member& out) {
+void EncodeMember(const cluster::Member& member, cluster::v1::Member& out) {
   out.set_id(member.id.value());
   out.set_name(member.name);
   out.mutable_peer_urls()->Assign(member.peer_urls.begin(), member.peer_urls.end());
@@ -43,54 +43,55 @@ void EncodeMember(const group::Member& member, cluster::v1::Member& out) {
   out.set_non_voting(member.non_voting);
 }
 
-group::Member DecodeMember(const cluster::v1::Member& in) {
+cluster::Member DecodeMember(const cluster::v1::Member& in) {
   return {NodeId(in.id()), in.name(), ToVector(in.peer_urls()), ToVector(in.client_urls()),
           in.non_voting()};
 }
 
-void EncodeMemberChange(const group::MemberChange& change, paxos::v1::ChangeMembersRequest& out) {
+void EncodeMemberChange(const cluster::MemberChange& change, paxos::v1::ChangeMembersRequest& out) {
   std::visit(ChangeEncoder(out), change);
 }
 
-absl::StatusOr<group::MemberChange> DecodeMemberChange(const paxos::v1::ChangeMembersRequest& in) {
+absl::StatusOr<cluster::MemberChange> DecodeMemberChange(
+    const paxos::v1::ChangeMembersRequest& in) {
   using Request = paxos::v1::ChangeMembersRequest;
   switch (in.change_case()) {
     case Request::kAdd: {
       auto urls = NormalizePeerUrls(ToVector(in.add().peer_urls()));
       if (!urls.ok()) return urls.status();
-      return group::AddMember{*std::move(urls), in.add().non_voting()};
+      return cluster::AddMember{*std::move(urls), in.add().non_voting()};
     }
     case Request::kRemove:
-      return group::RemoveMember{NodeId(in.remove())};
+      return cluster::RemoveMember{NodeId(in.remove())};
     case Request::kUpdate: {
       auto urls = NormalizePeerUrls(ToVector(in.update().peer_urls()));
       if (!urls.ok()) return urls.status();
-      return group::UpdateMember{NodeId(in.update().id()), *std::move(urls)};
+      return cluster::UpdateMember{NodeId(in.update().id()), *std::move(urls)};
     }
     case Request::kPromote:
-      return group::PromoteMember{NodeId(in.promote())};
+      return cluster::PromoteMember{NodeId(in.promote())};
     case Request::CHANGE_NOT_SET:
       break;
   }
   return absl::InvalidArgumentError("member change: missing or of an unknown kind");
 }
 
-void EncodeMemberOutcome(const group::MemberOutcome& outcome,
+void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
                          paxos::v1::ChangeMembersResponse& out) {
   out.set_failure(static_cast<uint32_t>(outcome.failure));
   out.set_rejection(static_cast<uint32_t>(outcome.rejection));
   out.set_member(outcome.added_id.value());
-  for (const group::Member& member : outcome.members) EncodeMember(member, *out.add_members());
+  for (const cluster::Member& member : outcome.members) EncodeMember(member, *out.add_members());
 }
 
-group::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in) {
+cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in) {
   if (in.failure() > static_cast<uint32_t>(group::Failure::kTimeoutNotApplied) ||
-      in.rejection() > static_cast<uint32_t>(group::MemberRejection::kUnhealthy)) {
-    return {group::Failure::kTimeout, group::MemberRejection::kNone, {}, {}};
+      in.rejection() > static_cast<uint32_t>(cluster::MemberRejection::kUnhealthy)) {
+    return {group::Failure::kTimeout, cluster::MemberRejection::kNone, {}, {}};
   }
-  group::MemberOutcome outcome;
+  cluster::MemberOutcome outcome;
   outcome.failure = static_cast<group::Failure>(in.failure());
-  outcome.rejection = static_cast<group::MemberRejection>(in.rejection());
+  outcome.rejection = static_cast<cluster::MemberRejection>(in.rejection());
   outcome.added_id = NodeId(in.member());
   for (const cluster::v1::Member& member : in.members()) {
     outcome.members.push_back(DecodeMember(member));

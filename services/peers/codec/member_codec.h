@@ -5,25 +5,25 @@
 #define SYNOD_SERVICES_PEERS_CODEC_MEMBER_CODEC_H_
 
 #include "absl/status/statusor.h"
-#include "services/group/requests/member_change.h"
+#include "services/cluster/interface/member_change.h"
 #include "synod/cluster/v1/cluster.pb.h"
 #include "synod/paxos/v1/peer.pb.h"
 
 namespace synod::peers {
 
-void EncodeMember(const group::Member& member, cluster::v1::Member& out);
-group::Member DecodeMember(const cluster::v1::Member& in);
+void EncodeMember(const cluster::Member& member, cluster::v1::Member& out);
+cluster::Member DecodeMember(const cluster::v1::Member& in);
 
-void EncodeMemberChange(const group::MemberChange& change, paxos::v1::ChangeMembersRequest& out);
+void EncodeMemberChange(const cluster::MemberChange& change, paxos::v1::ChangeMembersRequest& out);
 
 // Returns InvalidArgument if the change is missing, is of an unknown kind or has invalid peer URLs.
-absl::StatusOr<group::MemberChange> DecodeMemberChange(const paxos::v1::ChangeMembersRequest& in);
+absl::StatusOr<cluster::MemberChange> DecodeMemberChange(const paxos::v1::ChangeMembersRequest& in);
 
-void EncodeMemberOutcome(const group::MemberOutcome& outcome,
+void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
                          paxos::v1::ChangeMembersResponse& out);
 
 // Decodes unrecognized failure and rejection codes as a failure with an unknown outcome.
-group::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in);
+cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in);
 
 }  // namespace synod::peers
 

@@ -92,7 +92,7 @@ class AcceptorLog {
  public:
   // Opens or creates the log in options.dir. Corrupt, truncated or missing segments do not cause a
   // failure. State() and damage() report what was lost in them. A torn tail of unacknowledged bytes
-  // is dropped. The caller must hold the directory lock (node/data_dir.h).
+  // is dropped. The caller must hold the directory lock (node/disk/data_dir.h).
   //
   // Returns FailedPrecondition if the directory belongs to another cluster or node or has an
   // unsupported format. Returns DataLoss if the node must never vote again, because the identity or

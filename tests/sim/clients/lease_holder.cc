@@ -124,15 +124,15 @@ void LeaseHolder::Renew() {
   // Retry on a random node if there is no response.
   ScheduleStep(kLeaseRequestTimeout / 4, [this] { Renew(); });
   RandomNode().QueryLease({.id = lease_id_, .renew = true, .grant_id = grant_id_},
-                          [this, step = step_](group::LeaseResult response) {
+                          [this, step = step_](cluster::LeaseResult response) {
                             if (!active_ || step != step_) return;
                             switch (response.kind) {
-                              case group::LeaseResult::Kind::kRetry:
+                              case cluster::LeaseResult::Kind::kRetry:
                                 return ScheduleStep(kLeaseRetryDelay, [this] { Renew(); });
-                              case group::LeaseResult::Kind::kNotFound:
+                              case cluster::LeaseResult::Kind::kNotFound:
                                 deps_.lease_checker.OnNotFound(grant_id_);
                                 return ScheduleStep(kLeaseRetryDelay, [this] { Grant(); });
-                              case group::LeaseResult::Kind::kOk:
+                              case cluster::LeaseResult::Kind::kOk:
                                 last_renewal_time_ = world_.loop.now();
                                 return RenewLater();
                             }

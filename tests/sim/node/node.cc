@@ -149,17 +149,17 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
                          boot.storage.state.get(), this, &telemetry.metrics, &telemetry.logger,
                          &clock_},
       std::move(core), std::move(recovered_group_state));
-  boot.corruption_checker = std::make_unique<group::CorruptionChecker>(
+  boot.corruption_checker = std::make_unique<cluster::CorruptionChecker>(
       options_.corruption_check_interval, boot.group.get(),
-      [this](const group::CorruptionChecker::HashQuery& query, const auto& done) {
+      [this](const cluster::CorruptionChecker::HashQuery& query, const auto& done) {
         process_.After(options_.hash_latency, [=, this] {
           done(nodes_[query.member.value() - 1]->HashStore(query.revision));
         });
       });
   if (lease_checker_ == nullptr) return;
-  boot.lessor = std::make_unique<group::Lessor>(
-      group::Lessor::Options{.election_timeout =
-                                 options_.replica.election_ticks * options_.tick_interval},
+  boot.lessor = std::make_unique<cluster::Lessor>(
+      cluster::Lessor::Options{.election_timeout =
+                                   options_.replica.election_ticks * options_.tick_interval},
       boot.group.get());
 }
 

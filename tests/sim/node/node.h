@@ -14,9 +14,9 @@
 
 #include "common/base/random.h"
 #include "services/api/locks/candidates.h"
+#include "services/cluster/lease/lessor.h"
+#include "services/cluster/maintenance/corruption_checker.h"
 #include "services/group/group.h"
-#include "services/group/leader/corruption_checker.h"
-#include "services/group/leader/lessor.h"
 #include "services/group/pipeline/host.h"
 #include "services/kv/command/command.h"
 #include "services/paxos/replica.h"
@@ -174,8 +174,8 @@ class Node final : private group::Host {
   void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done);
   // QueryLease() runs the query on this node if it is the leader, and otherwise forwards the query
   // to the known leader. `done` runs at most once.
-  using LeaseCallback = std::function<void(group::LeaseResult)>;
-  void QueryLease(const group::LeaseQuery& query, LeaseCallback done);
+  using LeaseCallback = std::function<void(cluster::LeaseResult)>;
+  void QueryLease(const cluster::LeaseQuery& query, LeaseCallback done);
   // Runs `on_granted` if a linearizable read finds that `own_key` holds the lock.
   void RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,
                    std::function<void()> on_granted);
@@ -217,8 +217,8 @@ class Node final : private group::Host {
     std::unique_ptr<Workers> workers;
     std::unique_ptr<group::LogWriter> log_writer;
     std::unique_ptr<group::Group> group;
-    std::unique_ptr<group::CorruptionChecker> corruption_checker;
-    std::unique_ptr<group::Lessor> lessor;
+    std::unique_ptr<cluster::CorruptionChecker> corruption_checker;
+    std::unique_ptr<cluster::Lessor> lessor;
     paxos::Replica* core = nullptr;  // Owned by `group`.
     std::unique_ptr<SnapshotSender> snapshot_sender;
     std::unique_ptr<SnapshotReceiver> snapshot_receiver;
@@ -289,7 +289,7 @@ class Node final : private group::Host {
 
   // Client requests (node_requests.cc, node_watch.cc).
   void ServeRead(const PendingRead& read);
-  void QueryLessor(const group::LeaseQuery& query, LeaseCallback done);
+  void QueryLessor(const cluster::LeaseQuery& query, LeaseCallback done);
   static watch::Hub MakeHub();
   void WakeHub();
 

@@ -78,13 +78,13 @@ void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, Read
                               });
 }
 
-void Node::QueryLease(const group::LeaseQuery& query, LeaseCallback done) {
+void Node::QueryLease(const cluster::LeaseQuery& query, LeaseCallback done) {
   if (!HasJoined() || paused()) return done({});
   const paxos::ReplicaStatus status = boot_->core->status();
   if (status.leader == id()) return QueryLessor(query, std::move(done));
   if (!status.leader) return done({});
   Node& leader = *nodes_[status.leader.value() - 1];
-  const auto respond = [this, &leader, done](group::LeaseResult response) {
+  const auto respond = [this, &leader, done](cluster::LeaseResult response) {
     network_.SendBulk(leader.id(), id(), [response, done] { done(response); });
   };
   network_.SendBulk(id(), leader.id(), [&leader, query, respond] {
@@ -94,12 +94,12 @@ void Node::QueryLease(const group::LeaseQuery& query, LeaseCallback done) {
   });
 }
 
-void Node::QueryLessor(const group::LeaseQuery& query, LeaseCallback done) {
+void Node::QueryLessor(const cluster::LeaseQuery& query, LeaseCallback done) {
   if (!HasJoined()) return done({});
   boot_->lessor->Query({query}, clock_.Monotonic() + request_timeout_,
-                       [this, query, done](const std::vector<group::LeaseResult>& responses) {
-                         const group::LeaseResult& response = responses.front();
-                         if (query.renew && response.kind == group::LeaseResult::Kind::kOk) {
+                       [this, query, done](const std::vector<cluster::LeaseResult>& responses) {
+                         const cluster::LeaseResult& response = responses.front();
+                         if (query.renew && response.kind == cluster::LeaseResult::Kind::kOk) {
                            lease_checker_->OnRenewed(
                                query.grant_id,
                                response.ttl_seconds + IsInjected(Bug::kOverstateRenewal));

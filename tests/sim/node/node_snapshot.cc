@@ -1,5 +1,5 @@
 // Sends, fetches, and installs snapshots for the simulated node. In production, node::Node and
-// node::SnapshotReceiver do this on their own threads.
+// cluster::SnapshotReceiver do this on their own threads.
 #include <algorithm>
 #include <optional>
 #include <utility>
@@ -114,7 +114,7 @@ void Node::StartFetch(const paxos::SnapshotFetch& fetch) {
   });
 }
 
-// Mirrors the installation steps of node::SnapshotReceiver.
+// Mirrors the installation steps of cluster::SnapshotReceiver.
 void Node::InstallSnapshot() {
   const Slot slot = boot_->storage.directories->incoming()->descriptor.slot;
   world_.Record(id(), "fetched", {{"slot", slot.value()}});

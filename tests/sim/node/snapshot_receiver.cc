@@ -5,7 +5,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr int kMaxFetchAttempts = 5;  // Same as in node::SnapshotReceiver.
+constexpr int kMaxFetchAttempts = 5;  // Same as in cluster::SnapshotReceiver.
 
 }  // namespace
 

@@ -1,5 +1,6 @@
-// Downloads snapshots for a simulated node. Mirrors node::SnapshotReceiver in virtual time, using
-// the production storage::SnapshotDownload on the node's disk. An instance lasts for one boot.
+// Downloads snapshots for a simulated node. Mirrors cluster::SnapshotReceiver in virtual time,
+// using the production storage::SnapshotDownload on the node's disk. An instance lasts for one
+// boot.
 #ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_RECEIVER_H_
 #define SYNOD_TESTS_SIM_NODE_SNAPSHOT_RECEIVER_H_
 
@@ -42,7 +43,7 @@ class SnapshotReceiver {
  private:
   void StartAttempt();
   void ArmTimeout();
-  // Handles a failed attempt in the same way as node::SnapshotReceiver::Download().
+  // Handles a failed attempt in the same way as cluster::SnapshotReceiver::Download().
   void Retry(const absl::Status& status);
   void FinishFetch(const absl::Status& status);
   absl::Status StartDownload(const storage::SnapshotDescriptor& descriptor);

@@ -10,8 +10,8 @@ namespace {
 // The expected values are copied from etcd's api/v3rpc/rpctypes/error.go.
 TEST(ErrorTableTest, MatchesEtcdCodesAndMessages) {
   using enum kv::Error;
+  using cluster::MemberRejection;
   using group::Failure;
-  using group::MemberRejection;
   const std::tuple<absl::Status, int, const char*> cases[] = {
       {ToStatus(kEmptyKey), 3, "etcdserver: key is not provided"},
       {ToStatus(kKeyNotFound), 3, "etcdserver: key not found"},
@@ -84,7 +84,7 @@ TEST(ErrorTableTest, MatchesEtcdCodesAndMessages) {
 TEST(ErrorTableTest, MapsNoneToOk) {
   EXPECT_TRUE(ToStatus(kv::Error::kNone).ok());
   EXPECT_TRUE(ToStatus(group::Failure::kNone).ok());
-  EXPECT_TRUE(ToStatus(group::MemberRejection::kNone).ok());
+  EXPECT_TRUE(ToStatus(cluster::MemberRejection::kNone).ok());
 }
 
 TEST(ErrorTableTest, SynodErrorsSuggestRemedy) {

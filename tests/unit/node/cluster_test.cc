@@ -65,8 +65,8 @@ TEST_F(ClusterTest, MembersLearnPeerClientUrls) {
   // A peer sends its client URLs before its first Paxos message, so the leader's URLs are known
   // once a write has succeeded.
   MustPut(0, "key", "value");
-  const api::NodeStatus status = nodes_[0]->Status();
-  for (const group::Member& member : status.members) {
+  const cluster::NodeStatus status = nodes_[0]->Status();
+  for (const cluster::Member& member : status.members) {
     if (member.id != status.leader) continue;
     EXPECT_THAT(member.client_urls,
                 ::testing::ElementsAre(absl::StrCat("http://clients-of-", member.name, ":1")));
@@ -151,7 +151,7 @@ TEST_F(ClusterTest, ResignTransfersLeadership) {
   const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
   while (nodes_[leader]->Status().is_leader && clock_.Monotonic() < deadline)
     nodes_[leader]->Resign();
-  EXPECT_TRUE(AwaitStatus(leader, [](const api::NodeStatus& status) {
+  EXPECT_TRUE(AwaitStatus(leader, [](const cluster::NodeStatus& status) {
     return !status.is_leader && status.leader && status.leader != status.self;
   }));
   MustPut(leader, "k", "v");

@@ -1,5 +1,5 @@
 // Tests for opening corrupt or incomplete data directories.
-#include "services/node/data_dir.h"
+#include "services/node/disk/data_dir.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

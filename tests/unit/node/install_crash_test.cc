@@ -16,10 +16,10 @@
 #include <vector>
 
 #include "absl/strings/str_cat.h"
+#include "services/cluster/snapshot/snapshot_receiver.h"
 #include "services/group/pipeline/log_writer.h"
 #include "services/kv/command/command.h"
-#include "services/node/data_dir.h"
-#include "services/node/snapshot_receiver.h"
+#include "services/node/disk/data_dir.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "tests/support/configuration_of.h"
 #include "tests/support/manual_clock.h"
@@ -227,7 +227,7 @@ class InstallCrashTest : public ::testing::Test {
     group::LogWriter log({node.log(), &metrics_, &log_, &clock_},
                          workers.New(group::WorkerKind::kLog), on_fatal_error);
     log.Start();
-    SnapshotReceiver receiver(
+    cluster::SnapshotReceiver receiver(
         kCluster, {node.state_directories(), node.state(), &group->applier(), &log_, &clock_},
         [&](Slot slot) {
           bool truncated = false;

@@ -8,8 +8,8 @@
 
 #include "absl/synchronization/mutex.h"
 #include "common/sync/steady_wait.h"
+#include "services/cluster/membership/identity.h"
 #include "services/node/bootstrap.h"
-#include "services/node/identity.h"
 #include "services/storage/env.h"
 #include "services/storage/log/format/identity.h"
 #include "tests/support/process/temp_dir.h"
@@ -23,13 +23,13 @@ using ::testing::IsEmpty;
 using ::testing::Pair;
 using ::testing::UnorderedElementsAre;
 
-using JoinResponseOr = absl::StatusOr<peers::JoinResult>;
+using JoinResponseOr = absl::StatusOr<cluster::JoinResult>;
 
 const absl::Status kUnreachableError = absl::UnavailableError("connection refused");
 const absl::Status kNotMemberError = absl::NotFoundError("no member has these peer URLs");
 
 JoinResponseOr MakeJoinResponse(uint64_t member, uint64_t version) {
-  peers::JoinResult response;
+  cluster::JoinResult response;
   response.cluster = ClusterId(0xc1);
   response.member = NodeId(member);
   response.configuration_version = version;
@@ -73,8 +73,9 @@ class JoiningTest : public ::testing::Test {
     ASSERT_TRUE(env->CreateDirs(options_.data_dir + "/log").ok());
     ASSERT_TRUE(storage::WriteIdentity(env, options_.data_dir + "/log", {cluster, node}).ok());
   }
-  Identity IdentityFromFlags() const {
-    return DeriveIdentity(options_.name, options_.initial_cluster, options_.initial_cluster_token);
+  cluster::Identity IdentityFromFlags() const {
+    return cluster::DeriveIdentity(options_.name, options_.initial_cluster,
+                                   options_.initial_cluster_token);
   }
 
   const testing::TempDir dir_;

@@ -6,12 +6,12 @@
 namespace synod::node {
 namespace {
 
-using Kind = group::LeaseResult::Kind;
+using Kind = cluster::LeaseResult::Kind;
 
 class LeasesTest : public ClusterTest {
  protected:
-  group::LeaseOutcome QueryLease(size_t i, int64_t id, bool renew) {
-    return AwaitResult<group::LeaseOutcome>([&](auto done) {
+  cluster::LeaseOutcome QueryLease(size_t i, int64_t id, bool renew) {
+    return AwaitResult<cluster::LeaseOutcome>([&](auto done) {
       nodes_[i]->QueryLease({id, renew}, nodes_[i]->Now() + kLongTimeout, done);
     });
   }
@@ -33,13 +33,13 @@ TEST_F(LeasesTest, GrantedLeaseIsImmediatelyVisibleOnAllMembers) {
     const size_t granting_node = static_cast<size_t>(id) % 3;
     const size_t renewing_node = static_cast<size_t>(id / 3) % 3;
     ASSERT_NO_FATAL_FAILURE(MustGrant(granting_node, id, 60));
-    const group::LeaseOutcome renewal = QueryLease(renewing_node, id, /*renew=*/true);
+    const cluster::LeaseOutcome renewal = QueryLease(renewing_node, id, /*renew=*/true);
     ASSERT_EQ(renewal.failure, group::Failure::kNone);
-    ASSERT_EQ(renewal.result, (group::LeaseResult{Kind::kOk, 60})) << id;
+    ASSERT_EQ(renewal.result, (cluster::LeaseResult{Kind::kOk, 60})) << id;
   }
   for (size_t i = 0; i < 3; ++i) {
     EXPECT_EQ(QueryLease(i, 4711, /*renew=*/true).result.kind, Kind::kNotFound);
-    const group::LeaseResult ttl_result = QueryLease(i, 1, /*renew=*/false).result;
+    const cluster::LeaseResult ttl_result = QueryLease(i, 1, /*renew=*/false).result;
     EXPECT_EQ(ttl_result.kind, Kind::kOk);
     EXPECT_LE(ttl_result.ttl_seconds, 60);
   }
@@ -51,10 +51,10 @@ TEST_F(LeasesTest, RenewalsContinueAfterLeaderFailure) {
   const size_t leader = AwaitLeader();
   const size_t follower = (leader + 1) % 3;
   ASSERT_NO_FATAL_FAILURE(MustGrant(follower, 1, 60));
-  EXPECT_EQ(QueryLease(follower, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kOk, 60}));
+  EXPECT_EQ(QueryLease(follower, 1, /*renew=*/true).result, (cluster::LeaseResult{Kind::kOk, 60}));
   nodes_[leader].reset();
   // The renewal waits for a new leader.
-  EXPECT_EQ(QueryLease(follower, 1, /*renew=*/true).result, (group::LeaseResult{Kind::kOk, 60}));
+  EXPECT_EQ(QueryLease(follower, 1, /*renew=*/true).result, (cluster::LeaseResult{Kind::kOk, 60}));
 }
 
 TEST_F(LeasesTest, LeaseExpiresAfterLeaderFailure) {

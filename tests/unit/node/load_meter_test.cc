@@ -10,7 +10,7 @@ TEST(LoadMeterTest, ReportsRatesOverLastFullInterval) {
   EXPECT_LT(meter.Report(absl::Seconds(100), {}).cpu_utilization, 0) << "no samples yet";
   const LoadMeter::Totals totals{absl::Seconds(2), 3000, 20};
   EXPECT_LT(meter.Report(absl::Seconds(100.5), totals).cpu_utilization, 0) << "interval too short";
-  const api::LoadReport report = meter.Report(absl::Seconds(102), totals);
+  const cluster::LoadReport report = meter.Report(absl::Seconds(102), totals);
   EXPECT_DOUBLE_EQ(report.cpu_utilization, 0.5) << "one of the two cores is busy";
   EXPECT_DOUBLE_EQ(report.requests_per_second, 1500);
   EXPECT_DOUBLE_EQ(report.errors_per_second, 10);

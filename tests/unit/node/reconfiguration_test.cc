@@ -13,22 +13,22 @@
 namespace synod::node {
 namespace {
 
-using group::AddMember;
+using cluster::AddMember;
+using cluster::MemberRejection;
+using cluster::RemoveMember;
 using group::Failure;
-using group::MemberRejection;
-using group::RemoveMember;
 using ::testing::HasSubstr;
 
 class ReconfigurationTest : public ClusterTest {
  protected:
   void Remove(size_t via_node, NodeId id) {
-    const group::MemberOutcome outcome = ChangeMembershipWhenHealthy(via_node, RemoveMember{id});
+    const cluster::MemberOutcome outcome = ChangeMembershipWhenHealthy(via_node, RemoveMember{id});
     ASSERT_EQ(outcome.failure, Failure::kNone);
     ASSERT_EQ(outcome.rejection, MemberRejection::kNone);
   }
 
-  api::TransferOutcome MoveLeader(size_t via_node, NodeId transferee) {
-    return AwaitResult<api::TransferOutcome>([&](auto done) {
+  cluster::TransferOutcome MoveLeader(size_t via_node, NodeId transferee) {
+    return AwaitResult<cluster::TransferOutcome>([&](auto done) {
       nodes_[via_node]->MoveLeader(transferee, nodes_[via_node]->Now() + kLongTimeout, done);
     });
   }
@@ -46,7 +46,7 @@ TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
     EXPECT_EQ(Get(i, "first"), "1");
     EXPECT_EQ(Get(i, "second"), "2");
     EXPECT_EQ(Get(i, "third"), "3");
-    EXPECT_TRUE(AwaitStatus(i, [](const api::NodeStatus& status) {
+    EXPECT_TRUE(AwaitStatus(i, [](const cluster::NodeStatus& status) {
       return status.members.size() == 3 && status.configuration_version > 1;
     }));
   }
@@ -185,11 +185,11 @@ TEST_F(ReconfigurationTest, OnlyLeaderAcceptsMoveLeader) {
   const size_t leader = AwaitLeader();
   const size_t other_node = (leader + 1) % 3;
   EXPECT_EQ(MoveLeader(other_node, nodes_[other_node]->Status().self),
-            api::TransferOutcome::kNotLeader);
-  EXPECT_EQ(MoveLeader(leader, NodeId(12345)), api::TransferOutcome::kBadTransferee);
-  EXPECT_EQ(MoveLeader(leader, nodes_[other_node]->Status().self), api::TransferOutcome::kDone);
+            cluster::TransferOutcome::kNotLeader);
+  EXPECT_EQ(MoveLeader(leader, NodeId(12345)), cluster::TransferOutcome::kBadTransferee);
+  EXPECT_EQ(MoveLeader(leader, nodes_[other_node]->Status().self), cluster::TransferOutcome::kDone);
   EXPECT_TRUE(
-      AwaitStatus(other_node, [](const api::NodeStatus& status) { return status.is_leader; }));
+      AwaitStatus(other_node, [](const cluster::NodeStatus& status) { return status.is_leader; }));
 }
 
 TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
@@ -217,7 +217,7 @@ TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
         testing::Await(kLongTimeout, [&] { return acknowledged > acknowledged_before + 200; }));
     const NodeId transferee_id = nodes_[(leader + 1) % 3]->Status().self;
     if (moves % 2 == 0) {
-      EXPECT_EQ(MoveLeader(leader, transferee_id), api::TransferOutcome::kDone);
+      EXPECT_EQ(MoveLeader(leader, transferee_id), cluster::TransferOutcome::kDone);
     } else {
       nodes_[leader]->Resign();
     }

@@ -15,11 +15,11 @@
 #include "absl/strings/str_cat.h"
 #include "absl/synchronization/notification.h"
 #include "common/sync/steady_wait.h"
+#include "services/cluster/snapshot/snapshot_receiver.h"
 #include "services/group/pipeline/applier.h"
 #include "services/group/snapshot/snapshot_store.h"
 #include "services/kv/command/command.h"
-#include "services/node/data_dir.h"
-#include "services/node/snapshot_receiver.h"
+#include "services/node/disk/data_dir.h"
 #include "services/peers/peer_transport.h"
 #include "tests/support/await.h"
 #include "tests/support/configuration_of.h"
@@ -88,7 +88,7 @@ peers::PeerTransportOptions TransportOptions(NodeId self) {
   options.self = self;
   options.listen = "127.0.0.1:0";
   options.configuration_version = [] { return 1; };
-  options.on_peer_introduced = [](NodeId, const peers::PeerIntroduction&) {};
+  options.on_peer_introduced = [](NodeId, const cluster::PeerIntroduction&) {};
   options.on_link_changed = [](NodeId, const absl::Status&) {};
   return options;
 }
@@ -177,7 +177,7 @@ class SnapshotFetchTest : public ::testing::Test {
 
   std::vector<std::string> steps_;
   absl::Status truncate_status_;
-  SnapshotReceiver receiver_{
+  cluster::SnapshotReceiver receiver_{
       kCluster,
       {directories_.get(), &state_, &group_->applier(), &log_, &clock_},
       [this](Slot slot) {

@@ -80,19 +80,20 @@ class ClusterTest : public ::testing::Test {
 
   std::string PeerUrl(size_t i) const { return options_[i].listen_peer_url.ToString(); }
 
-  group::MemberOutcome ChangeMembership(size_t i, group::MemberChange change,
-                                        absl::Duration timeout = kLongTimeout) {
-    return AwaitResult<group::MemberOutcome>([&](auto done) {
+  cluster::MemberOutcome ChangeMembership(size_t i, cluster::MemberChange change,
+                                          absl::Duration timeout = kLongTimeout) {
+    return AwaitResult<cluster::MemberOutcome>([&](auto done) {
       nodes_[i]->ChangeMembers(std::move(change), nodes_[i]->Now() + timeout, done);
     });
   }
 
   // Retries the change while the leader considers the cluster unhealthy, such as after an election.
-  group::MemberOutcome ChangeMembershipWhenHealthy(size_t i, const group::MemberChange& change) {
-    group::MemberOutcome outcome;
+  cluster::MemberOutcome ChangeMembershipWhenHealthy(size_t i,
+                                                     const cluster::MemberChange& change) {
+    cluster::MemberOutcome outcome;
     testing::Await(kLongTimeout, [&] {
       outcome = ChangeMembership(i, change);
-      return outcome.rejection != group::MemberRejection::kUnhealthy;
+      return outcome.rejection != cluster::MemberRejection::kUnhealthy;
     });
     return outcome;
   }
@@ -101,21 +102,21 @@ class ClusterTest : public ::testing::Test {
   void AddVoter() {
     const size_t via_node = FirstRunningNode();
     const size_t joining_node = DefineJoiningNode();
-    const group::MemberOutcome outcome =
-        ChangeMembershipWhenHealthy(via_node, group::AddMember{{PeerUrl(joining_node)}, false});
+    const cluster::MemberOutcome outcome =
+        ChangeMembershipWhenHealthy(via_node, cluster::AddMember{{PeerUrl(joining_node)}, false});
     ASSERT_EQ(outcome.failure, group::Failure::kNone);
-    ASSERT_EQ(outcome.rejection, group::MemberRejection::kNone);
+    ASSERT_EQ(outcome.rejection, cluster::MemberRejection::kNone);
     ASSERT_NO_FATAL_FAILURE(Start(joining_node));
-    ASSERT_TRUE(AwaitStatus(via_node, [&](const api::NodeStatus& status) {
+    ASSERT_TRUE(AwaitStatus(via_node, [&](const cluster::NodeStatus& status) {
       return IsVoter(status, outcome.added_id);
     }));
     AwaitServing(joining_node);
   }
 
-  static bool IsVoter(const api::NodeStatus& status, NodeId id) {
+  static bool IsVoter(const cluster::NodeStatus& status, NodeId id) {
     return std::any_of(
         status.members.begin(), status.members.end(),
-        [&](const group::Member& member) { return member.id == id && !member.non_voting; });
+        [&](const cluster::Member& member) { return member.id == id && !member.non_voting; });
   }
 
   // Waits until the status of node `i` satisfies `condition`, rechecking on every OnChange
@@ -146,8 +147,9 @@ class ClusterTest : public ::testing::Test {
   }
 
   ClusterUuid AwaitClusterUuid(size_t i) {
-    EXPECT_TRUE(AwaitStatus(
-        i, [](const api::NodeStatus& status) { return static_cast<bool>(status.cluster_uuid); }));
+    EXPECT_TRUE(AwaitStatus(i, [](const cluster::NodeStatus& status) {
+      return static_cast<bool>(status.cluster_uuid);
+    }));
     return nodes_[i]->Status().cluster_uuid;
   }
 

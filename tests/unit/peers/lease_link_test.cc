@@ -12,7 +12,7 @@
 namespace synod::peers {
 namespace {
 
-using group::LeaseResult;
+using cluster::LeaseResult;
 using Kind = LeaseResult::Kind;
 
 std::future<LeaseResult> Query(LeaseLink& link, NodeId leader, int64_t id) {

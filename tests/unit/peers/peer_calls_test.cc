@@ -20,7 +20,7 @@ namespace synod::peers {
 namespace {
 
 const auto kNeverCancelled = [] { return false; };
-const group::MemberChange kAddMember = group::AddMember{{"http://new:1"}, false};
+const cluster::MemberChange kAddMember = cluster::AddMember{{"http://new:1"}, false};
 
 TEST(JoinCallTest, ReturnsIdsOfKnownMember) {
   PeerNode a(1);
@@ -155,9 +155,9 @@ TEST_P(PeerCallsTest, OnlyLeaderAcceptsMembershipChange) {
 
 TEST_P(PeerCallsTest, LeaderValidatesUrlsOfForwardedChange) {
   callee_.BecomeLeader();
-  EXPECT_TRUE(absl::IsInvalidArgument(
-      ForwardMemberChange(callee(), group::AddMember{{}, false}, kPeerTestTimeout, kNeverCancelled)
-          .status()));
+  EXPECT_TRUE(absl::IsInvalidArgument(ForwardMemberChange(callee(), cluster::AddMember{{}, false},
+                                                          kPeerTestTimeout, kNeverCancelled)
+                                          .status()));
 }
 
 TEST_P(PeerCallsTest, UnsentChangeFailsWithFailedPrecondition) {
@@ -180,10 +180,10 @@ TEST_P(PeerCallsTest, RemovedMemberReceivesRemovalResponse) {
   callee_.BecomeLeader();
   callee_.HoldChanges();
   auto outcome = std::async(std::launch::async, [&] {
-    return ForwardMemberChange(callee(), group::RemoveMember{caller_.id()}, kPeerTestTimeout,
+    return ForwardMemberChange(callee(), cluster::RemoveMember{caller_.id()}, kPeerTestTimeout,
                                kNeverCancelled);
   });
-  const group::MemberChangeCallback respond = callee_.TakeHeldChange();
+  const cluster::MemberChangeCallback respond = callee_.TakeHeldChange();
   ASSERT_TRUE(respond);
   callee_.transport().SetPeers({}, 2);
   respond({});

@@ -50,13 +50,15 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
   options.listen = "127.0.0.1:0";
   options.introduction = {absl::StrCat("n", id), {absl::StrCat("http://n", id, ":2379")}};
   options.configuration_version = [] { return 1; };
-  options.on_peer_introduced = [this](NodeId peer, PeerIntroduction introduction) {
+  options.on_peer_introduced = [this](NodeId peer, cluster::PeerIntroduction introduction) {
     absl::MutexLock lock(&mutex_);
     introductions_[peer] = std::move(introduction);
   };
-  options.join = [](const std::vector<std::string>& peer_urls) -> absl::StatusOr<JoinResult> {
+  options.join =
+      [](const std::vector<std::string>& peer_urls) -> absl::StatusOr<cluster::JoinResult> {
     if (peer_urls == std::vector<std::string>{"http://known:1"}) {
-      return JoinResult{kCluster, NodeId(77), 5, {{NodeId(8), "n8", {"http://a:1"}, {}, false}}};
+      return cluster::JoinResult{
+          kCluster, NodeId(77), 5, {{NodeId(8), "n8", {"http://a:1"}, {}, false}}};
     }
     return absl::NotFoundError("no such member");
   };
@@ -79,8 +81,8 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
     if (revision < kStoreHash.revision) return absl::OutOfRangeError("compacted");
     return kStoreHash;
   };
-  options.change_members = [this](group::MemberChange change, absl::Duration timeout,
-                                  group::MemberChangeCallback done) {
+  options.change_members = [this](cluster::MemberChange change, absl::Duration timeout,
+                                  cluster::MemberChangeCallback done) {
     absl::MutexLock lock(&mutex_);
     if (!is_leader_) return false;
     change_timeout_ = timeout;
@@ -88,14 +90,14 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
       held_changes_.push_back(std::move(done));
       return true;
     }
-    group::MemberOutcome outcome;
+    cluster::MemberOutcome outcome;
     outcome.added_id = NodeId(9);
-    outcome.members = {{NodeId(9), "n9", std::get<group::AddMember>(change).peer_urls, {}, true}};
+    outcome.members = {{NodeId(9), "n9", std::get<cluster::AddMember>(change).peer_urls, {}, true}};
     done(outcome);
     return true;
   };
-  options.query_leases = [this](std::vector<group::LeaseQuery> queries, absl::Duration,
-                                group::LeaseResultsCallback done) {
+  options.query_leases = [this](std::vector<cluster::LeaseQuery> queries, absl::Duration,
+                                cluster::LeaseResultsCallback done) {
     absl::MutexLock lock(&mutex_);
     lease_calls_.push_back({std::move(queries), std::move(done)});
   };
@@ -116,13 +118,13 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
 
 PeerNode::~PeerNode() {
   SetReceiveBlocked(false);
-  std::vector<group::MemberChangeCallback> held_callbacks;
+  std::vector<cluster::MemberChangeCallback> held_callbacks;
   {
     absl::MutexLock lock(&mutex_);
     holds_changes_ = false;
     held_callbacks.swap(held_changes_);
   }
-  for (const group::MemberChangeCallback& done : held_callbacks) done({});
+  for (const cluster::MemberChangeCallback& done : held_callbacks) done({});
 }
 
 void ConnectBothWays(PeerNode& a, PeerNode& b) {

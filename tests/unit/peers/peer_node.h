@@ -102,8 +102,8 @@ class PeerNode {
   }
   // The lease queries received in one call. The test must call `done` with a result for each.
   struct LeaseCall {
-    std::vector<group::LeaseQuery> queries;
-    group::LeaseResultsCallback done;
+    std::vector<cluster::LeaseQuery> queries;
+    cluster::LeaseResultsCallback done;
   };
   LeaseCall TakeLeaseCall() {
     absl::MutexLock lock(&mutex_);
@@ -117,12 +117,12 @@ class PeerNode {
     absl::MutexLock lock(&mutex_);
     return change_timeout_;
   }
-  PeerIntroduction introduction(NodeId peer) {
+  cluster::PeerIntroduction introduction(NodeId peer) {
     absl::MutexLock lock(&mutex_);
     return introductions_[peer];
   }
   // Waits until the leader holds a change, and returns its callback, which the test must call.
-  group::MemberChangeCallback TakeHeldChange() {
+  cluster::MemberChangeCallback TakeHeldChange() {
     absl::MutexLock lock(&mutex_);
     const auto has_held_change = [this] { return !held_changes_.empty(); };
     if (!mutex_.AwaitWithTimeout(absl::Condition(&has_held_change), kPeerTestTimeout))
@@ -146,11 +146,11 @@ class PeerNode {
   absl::Mutex mutex_;
   std::map<NodeId, std::vector<absl::Status>> link_reports_;
   std::vector<paxos::Message> received_;
-  std::map<NodeId, PeerIntroduction> introductions_;
+  std::map<NodeId, cluster::PeerIntroduction> introductions_;
   bool receive_blocked_ = false;
   bool is_leader_ = false;
   bool holds_changes_ = false;
-  std::vector<group::MemberChangeCallback> held_changes_;
+  std::vector<cluster::MemberChangeCallback> held_changes_;
   std::deque<LeaseCall> lease_calls_;
   absl::Duration change_timeout_;
   // Must be last because its callbacks use the other fields.

@@ -31,12 +31,12 @@
 #include "common/grpc/server_call.h"
 #include "common/limits/memory_budget.h"
 #include "etcd/header.pb.h"
-#include "services/api/backend.h"
 #include "services/api/core/call/admitted_call.h"
 #include "services/api/core/call/call_deadline.h"
 #include "services/api/core/call/scheduled_read.h"
 #include "services/api/core/call/write_submitter.h"
 #include "services/api/core/environment.h"
+#include "services/cluster/interface/backend.h"
 #include "services/kv/auth/access.h"
 
 namespace synod::api {
@@ -53,7 +53,7 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   // Called if the client disconnects or the server stops after Begin().
   virtual void OnAbandon() {}
 
-  Backend& backend() { return *environment().backend; }
+  cluster::Backend& backend() { return *environment().backend; }
   const ClientServerOptions& options() const { return environment().options; }
 
   // Parses the request metadata. On error, the caller must fail the call with the returned status.

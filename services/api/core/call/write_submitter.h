@@ -12,9 +12,9 @@
 
 #include "absl/status/status.h"
 #include "absl/strings/string_view.h"
-#include "services/api/backend.h"
 #include "services/api/core/call/admitted_call.h"
 #include "services/api/core/call/call_deadline.h"
+#include "services/cluster/interface/backend.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/command/command.h"
 #include "services/kv/model/types.h"
@@ -57,7 +57,7 @@ class WriteSubmitter {
   bool has_written() const { return has_written_; }
 
  private:
-  Backend& backend() const { return *call_.environment().backend; }
+  cluster::Backend& backend() const { return *call_.environment().backend; }
 
   // Returns an error if the local state shows that the write would be rejected. Resolves the
   // caller's principal if one is required.

@@ -53,7 +53,7 @@ class MemberServiceTest : public ::testing::Test {
 TEST_F(MemberServiceTest, AddReturnsNewMemberAndMemberList) {
   harness_.node.SetMemberOutcome(
       {group::Failure::kNone,
-       group::MemberRejection::kNone,
+       cluster::MemberRejection::kNone,
        NodeId(0xa3),
        {{NodeId(0xa1), "n1", {"http://n1:2380"}, {"http://n1:2379"}, false},
         {NodeId(0xa3), "", {"http://n3:2380", "http://n3:2381"}, {}, true}}});
@@ -62,7 +62,7 @@ TEST_F(MemberServiceTest, AddReturnsNewMemberAndMemberList) {
       Add({"http://n3:2381", "http://n3:2380", "http://n3:2381"}, true, &response);
   ASSERT_TRUE(status.ok()) << status.error_message();
 
-  const auto change = std::get<group::AddMember>(harness_.node.last_change());
+  const auto change = std::get<cluster::AddMember>(harness_.node.last_change());
   EXPECT_THAT(change.peer_urls, ElementsAre("http://n3:2380", "http://n3:2381"));
   EXPECT_TRUE(change.non_voting);
   EXPECT_EQ(response.header().cluster_id(), 0xc1u);
@@ -80,7 +80,7 @@ TEST_F(MemberServiceTest, RemoveAndUpdatePassArgumentsToBackend) {
     request.set_id(0xa2);
     etcdserverpb::MemberRemoveResponse response;
     ASSERT_TRUE(cluster_->MemberRemove(&context, request, &response).ok());
-    EXPECT_EQ(std::get<group::RemoveMember>(harness_.node.last_change()).id, NodeId(0xa2));
+    EXPECT_EQ(std::get<cluster::RemoveMember>(harness_.node.last_change()).id, NodeId(0xa2));
   }
   Context context;
   etcdserverpb::MemberUpdateRequest request;
@@ -88,7 +88,7 @@ TEST_F(MemberServiceTest, RemoveAndUpdatePassArgumentsToBackend) {
   request.add_peerurls("http://elsewhere:2380");
   etcdserverpb::MemberUpdateResponse response;
   ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &response).ok());
-  const auto change = std::get<group::UpdateMember>(harness_.node.last_change());
+  const auto change = std::get<cluster::UpdateMember>(harness_.node.last_change());
   EXPECT_EQ(change.id, NodeId(0xa2));
   EXPECT_THAT(change.peer_urls, ElementsAre("http://elsewhere:2380"));
 }
@@ -96,7 +96,7 @@ TEST_F(MemberServiceTest, RemoveAndUpdatePassArgumentsToBackend) {
 TEST_F(MemberServiceTest, AddAndUpdateAcceptHttpsPeerUrls) {
   etcdserverpb::MemberAddResponse add_response;
   ASSERT_TRUE(Add({"https://n3:2380"}, false, &add_response).ok());
-  EXPECT_THAT(std::get<group::AddMember>(harness_.node.last_change()).peer_urls,
+  EXPECT_THAT(std::get<cluster::AddMember>(harness_.node.last_change()).peer_urls,
               ElementsAre("https://n3:2380"));
 
   Context context;
@@ -105,7 +105,7 @@ TEST_F(MemberServiceTest, AddAndUpdateAcceptHttpsPeerUrls) {
   request.add_peerurls("https://elsewhere:2380");
   etcdserverpb::MemberUpdateResponse update_response;
   ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &update_response).ok());
-  EXPECT_THAT(std::get<group::UpdateMember>(harness_.node.last_change()).peer_urls,
+  EXPECT_THAT(std::get<cluster::UpdateMember>(harness_.node.last_change()).peer_urls,
               ElementsAre("https://elsewhere:2380"));
 }
 
@@ -121,23 +121,23 @@ TEST_F(MemberServiceTest, RejectsInvalidPeerUrls) {
 
 TEST_F(MemberServiceTest, MapsRejectionsToEtcdErrors) {
   const struct {
-    group::MemberRejection rejection;
+    cluster::MemberRejection rejection;
     grpc::StatusCode code;
     const char* text;
   } cases[] = {
-      {group::MemberRejection::kNotFound, grpc::StatusCode::NOT_FOUND,
+      {cluster::MemberRejection::kNotFound, grpc::StatusCode::NOT_FOUND,
        "etcdserver: member not found"},
-      {group::MemberRejection::kPeerUrlExists, grpc::StatusCode::FAILED_PRECONDITION,
+      {cluster::MemberRejection::kPeerUrlExists, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: Peer URLs already exists"},
-      {group::MemberRejection::kIsVoter, grpc::StatusCode::FAILED_PRECONDITION,
+      {cluster::MemberRejection::kIsVoter, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: can only promote a learner member"},
-      {group::MemberRejection::kNotReady, grpc::StatusCode::FAILED_PRECONDITION,
+      {cluster::MemberRejection::kNotReady, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: can only promote a learner member which is in sync with leader"},
-      {group::MemberRejection::kTooManyNonVoting, grpc::StatusCode::FAILED_PRECONDITION,
+      {cluster::MemberRejection::kTooManyNonVoting, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: too many learner members in cluster"},
-      {group::MemberRejection::kNotEnoughStarted, grpc::StatusCode::UNKNOWN,
+      {cluster::MemberRejection::kNotEnoughStarted, grpc::StatusCode::UNKNOWN,
        "etcdserver: re-configuration failed due to not enough started members"},
-      {group::MemberRejection::kUnhealthy, grpc::StatusCode::UNAVAILABLE,
+      {cluster::MemberRejection::kUnhealthy, grpc::StatusCode::UNAVAILABLE,
        "etcdserver: unhealthy cluster"},
   };
   for (const auto& expected : cases) {
@@ -150,7 +150,7 @@ TEST_F(MemberServiceTest, MapsRejectionsToEtcdErrors) {
 
 TEST_F(MemberServiceTest, DistinguishesNodeFailuresFromRejections) {
   harness_.node.SetMemberOutcome(
-      {group::Failure::kNoLeader, group::MemberRejection::kNone, {}, {}});
+      {group::Failure::kNoLeader, cluster::MemberRejection::kNone, {}, {}});
   const grpc::Status status = Promote(0xa2);
   EXPECT_EQ(status.error_code(), grpc::StatusCode::UNAVAILABLE);
   EXPECT_EQ(status.error_message(), "etcdserver: no leader");
@@ -161,15 +161,16 @@ TEST_F(MemberServiceTest, MapsMoveLeaderOutcomesToEtcdErrors) {
   EXPECT_EQ(harness_.node.last_transferee(), NodeId(0xa2));
 
   const struct {
-    TransferOutcome outcome;
+    cluster::TransferOutcome outcome;
     grpc::StatusCode code;
     const char* text;
   } cases[] = {
-      {TransferOutcome::kNotLeader, grpc::StatusCode::FAILED_PRECONDITION,
+      {cluster::TransferOutcome::kNotLeader, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: not leader"},
-      {TransferOutcome::kBadTransferee, grpc::StatusCode::FAILED_PRECONDITION,
+      {cluster::TransferOutcome::kBadTransferee, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: bad leader transferee"},
-      {TransferOutcome::kTimeout, grpc::StatusCode::UNAVAILABLE, "etcdserver: request timed out"},
+      {cluster::TransferOutcome::kTimeout, grpc::StatusCode::UNAVAILABLE,
+       "etcdserver: request timed out"},
   };
   for (const auto& expected : cases) {
     harness_.node.SetTransferOutcome(expected.outcome);

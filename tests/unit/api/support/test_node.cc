@@ -57,24 +57,24 @@ void TestNode::SetStalledFor(absl::Duration duration) {
   status_.stall_duration = duration;
 }
 
-void TestNode::SetMembers(std::vector<group::Member> members) {
+void TestNode::SetMembers(std::vector<cluster::Member> members) {
   UpdateStatus([&]() ABSL_NO_THREAD_SAFETY_ANALYSIS {
     status_.members = std::move(members);
     ++status_.configuration_version;
   });
 }
 
-void TestNode::SetMemberOutcome(group::MemberOutcome outcome) {
+void TestNode::SetMemberOutcome(cluster::MemberOutcome outcome) {
   absl::MutexLock lock(&mutex_);
   member_outcome_ = std::move(outcome);
 }
 
-void TestNode::SetTransferOutcome(TransferOutcome outcome) {
+void TestNode::SetTransferOutcome(cluster::TransferOutcome outcome) {
   absl::MutexLock lock(&mutex_);
   transfer_outcome_ = outcome;
 }
 
-group::MemberChange TestNode::last_change() const {
+cluster::MemberChange TestNode::last_change() const {
   absl::MutexLock lock(&mutex_);
   return last_change_;
 }
@@ -150,10 +150,10 @@ void TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) 
 }
 
 // Renewals report the full TTL. Other queries report one second less.
-void TestNode::QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                          group::LeaseOutcomeCallback done) {
+void TestNode::QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
+                          cluster::LeaseOutcomeCallback done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {
-    using Kind = group::LeaseResult::Kind;
+    using Kind = cluster::LeaseResult::Kind;
     const auto lease = machine_->View()->FindLease(query.id).response;
     if (!lease || (query.grant_id != 0 && query.grant_id != lease->grant)) {
       return done({failure, {Kind::kNotFound, 0}});
@@ -162,9 +162,9 @@ void TestNode::QueryLease(const group::LeaseQuery& query, absl::Duration deadlin
   });
 }
 
-void TestNode::ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                             group::MemberChangeCallback done) {
-  group::MemberOutcome outcome;
+void TestNode::ChangeMembers(cluster::MemberChange change, absl::Duration deadline,
+                             cluster::MemberChangeCallback done) {
+  cluster::MemberOutcome outcome;
   {
     absl::MutexLock lock(&mutex_);
     last_change_ = std::move(change);
@@ -173,12 +173,12 @@ void TestNode::ChangeMembers(group::MemberChange change, absl::Duration deadline
   Enqueue(deadline, [outcome = std::move(outcome), done = std::move(done)](group::Failure failure) {
     done(failure == group::Failure::kNone
              ? outcome
-             : group::MemberOutcome{failure, group::MemberRejection::kNone, {}, {}});
+             : cluster::MemberOutcome{failure, cluster::MemberRejection::kNone, {}, {}});
   });
 }
 
 void TestNode::MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) {
-  TransferOutcome outcome;
+  cluster::TransferOutcome outcome;
   {
     absl::MutexLock lock(&mutex_);
     last_transferee_ = transferee;
@@ -219,9 +219,9 @@ void TestNode::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
           [status, done = std::move(done)](group::Failure) { done(status); });
 }
 
-NodeStatus TestNode::Status() const {
+cluster::NodeStatus TestNode::Status() const {
   absl::MutexLock lock(&mutex_);
-  NodeStatus status = status_;
+  cluster::NodeStatus status = status_;
   status.applied = View()->applied();
   status.chosen = status.applied + 1;
   return status;

@@ -13,7 +13,7 @@
 #include "absl/synchronization/mutex.h"
 #include "common/base/clock.h"
 #include "common/sync/hook.h"
-#include "services/api/backend.h"
+#include "services/cluster/interface/backend.h"
 #include "services/kv/state_machine.h"
 #include "services/storage/engine/engine.h"
 #include "tests/unit/api/support/range_hold.h"
@@ -21,7 +21,7 @@
 
 namespace synod::api {
 
-class TestNode final : public Backend {
+class TestNode final : public cluster::Backend {
  public:
   TestNode();
 
@@ -33,7 +33,7 @@ class TestNode final : public Backend {
   void SetLeader(NodeId leader);
   void SetQuorumContactAge(absl::Duration age);
   void SetStalledFor(absl::Duration duration);
-  void SetMembers(std::vector<group::Member> members);
+  void SetMembers(std::vector<cluster::Member> members);
 
   // Defers `request` until the next AwaitReadable() or Propose() call. Simulates a lagging member.
   void ApplyOnNextSync(const kv::Request& request);
@@ -51,10 +51,10 @@ class TestNode final : public Backend {
   void Advance(absl::Duration duration) { clock_offset_ms_ += absl::ToInt64Milliseconds(duration); }
 
   // Set the outcome of subsequent membership changes and leadership transfers.
-  void SetMemberOutcome(group::MemberOutcome outcome);
-  void SetTransferOutcome(TransferOutcome outcome);
+  void SetMemberOutcome(cluster::MemberOutcome outcome);
+  void SetTransferOutcome(cluster::TransferOutcome outcome);
   // Return the most recently requested membership change and transferee.
-  group::MemberChange last_change() const;
+  cluster::MemberChange last_change() const;
   NodeId last_transferee() const;
 
   // Returns the header of the last applied command.
@@ -77,18 +77,18 @@ class TestNode final : public Backend {
 
   void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
   void AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
-  void QueryLease(const group::LeaseQuery& query, absl::Duration deadline,
-                  group::LeaseOutcomeCallback done) override;
-  void ChangeMembers(group::MemberChange change, absl::Duration deadline,
-                     group::MemberChangeCallback done) override;
+  void QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
+                  cluster::LeaseOutcomeCallback done) override;
+  void ChangeMembers(cluster::MemberChange change, absl::Duration deadline,
+                     cluster::MemberChangeCallback done) override;
   void MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) override;
   std::shared_ptr<const kv::ReadView> View() const override;
   kv::Error CheckAdmission(const kv::Request& request,
                            const kv::CommandHeader& header) const override;
   void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
                   std::function<void(absl::Status)> done) override;
-  NodeStatus Status() const override;
-  DatabaseSize Size() const override { return {4096, 1024}; }
+  cluster::NodeStatus Status() const override;
+  cluster::DatabaseSize Size() const override { return {4096, 1024}; }
   uint64_t ballot_round() const override { return 7; }
   void SetStatusChangeCallback(std::function<void()> callback) override;
   void SetApplyCallback(std::function<void()> callback) override {
@@ -122,10 +122,11 @@ class TestNode final : public Backend {
   kv::CommandHeader last_header_ ABSL_GUARDED_BY(mutex_);
   std::optional<kv::Request> deferred_request_ ABSL_GUARDED_BY(mutex_);
   absl::Duration last_proposal_timeout_ ABSL_GUARDED_BY(mutex_);
-  NodeStatus status_ ABSL_GUARDED_BY(mutex_);
-  group::MemberOutcome member_outcome_ ABSL_GUARDED_BY(mutex_);
-  TransferOutcome transfer_outcome_ ABSL_GUARDED_BY(mutex_) = TransferOutcome::kDone;
-  group::MemberChange last_change_ ABSL_GUARDED_BY(mutex_);
+  cluster::NodeStatus status_ ABSL_GUARDED_BY(mutex_);
+  cluster::MemberOutcome member_outcome_ ABSL_GUARDED_BY(mutex_);
+  cluster::TransferOutcome transfer_outcome_ ABSL_GUARDED_BY(mutex_) =
+      cluster::TransferOutcome::kDone;
+  cluster::MemberChange last_change_ ABSL_GUARDED_BY(mutex_);
   NodeId last_transferee_ ABSL_GUARDED_BY(mutex_);
   std::function<void()> on_change_ ABSL_GUARDED_BY(mutex_);
 

@@ -1,0 +1,132 @@
+// The interface between the gRPC services and the node. Implemented in services/node and faked in
+// tests.
+//
+// Thread safety: all methods may be called from any thread. Completion callbacks run exactly once,
+// on the node's completion pool, and may perform short reads.
+#ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
+#define SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
+#include "services/cluster/interface/lease_query.h"
+#include "services/cluster/interface/member_change.h"
+#include "services/group/requests/outcome.h"
+#include "services/kv/command/command.h"
+#include "services/kv/model/types.h"
+#include "services/kv/state_machine.h"
+
+namespace synod::cluster {
+
+struct LoadReport {
+  double cpu_utilization = -1;
+  double requests_per_second = 0;
+  double errors_per_second = 0;
+  uint32_t requests_in_flight = 0;
+};
+
+// Approximate snapshot of the node's state for Status, view streams and response headers.
+struct NodeStatus {
+  ClusterId cluster;
+  ClusterUuid cluster_uuid = {};  // Nil until the node learns it, then immutable.
+  NodeId self;
+  std::string name;
+  std::vector<Member> members;         // Sorted by ID.
+  uint64_t configuration_version = 0;  // Increases with each membership change. 0 if unknown.
+  NodeId leader;                       // NodeId() if unknown.
+  uint64_t ballot_round = 0;           // Reported as etcd's raft_term.
+  NodeId ballot_node;
+  bool is_leader = false;  // True if this node is the leader and may serve requests.
+  Slot chosen;
+  Slot applied;
+  absl::Duration quorum_contact_age;
+  absl::Duration stall_duration;     // Age of the current log write or apply operation.
+  uint64_t db_size_quota_bytes = 0;  // 0 means no quota.
+  LoadReport load;
+};
+
+struct DatabaseSize {
+  uint64_t bytes = 0;
+  uint64_t in_use_bytes = 0;
+};
+
+// Outcome of a leadership transfer.
+enum class TransferOutcome : uint8_t {
+  kDone,           // The transferee is now the leader.
+  kNotLeader,      // This member is not, or is no longer, the leader.
+  kBadTransferee,  // The transferee is not a voting member.
+  kTimeout,        // The transferee did not take over in time.
+};
+
+class Backend {
+ public:
+  using TransferCallback = std::function<void(TransferOutcome)>;
+
+  virtual ~Backend() = default;
+
+  // Proposes `command`, forwarding it to the leader if necessary. `done` runs when this replica has
+  // applied the command, or with a failure no later than `deadline`. Precondition: the request is
+  // valid and within the size limit.
+  virtual void Propose(kv::Command command, absl::Duration deadline,
+                       group::ProposeCallback done) = 0;
+
+  // Runs `done` once View() reflects every write acknowledged by any member before this call.
+  virtual void AwaitReadable(absl::Duration deadline, group::ReadCallback done) = 0;
+
+  // Queries or renews a lease on the leader. `done` runs no later than `deadline`.
+  virtual void QueryLease(const LeaseQuery& query, absl::Duration deadline,
+                          LeaseOutcomeCallback done) = 0;
+
+  // Submits a membership change to the leader. `done` runs when the leader has applied or rejected
+  // the change, or with a failure no later than `deadline`. Precondition: if the change has a list
+  // of peer URLs, the list is nonempty and well-formed.
+  virtual void ChangeMembers(MemberChange change, absl::Duration deadline,
+                             MemberChangeCallback done) = 0;
+
+  // Transfers leadership to `transferee`. This member must be the leader.
+  virtual void MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) = 0;
+
+  // Returns the latest applied state, which is sufficient for serializable reads.
+  virtual std::shared_ptr<const kv::ReadView> View() const = 0;
+
+  // Checks a request against the local state (see StateMachine::Precheck). Returns an error if an
+  // active alarm blocks the request or a required principal is missing, and kNone otherwise.
+  virtual kv::Error CheckAdmission(const kv::Request& request,
+                                   const kv::CommandHeader& header) const = 0;
+
+  // Reclaims the disk space of deleted data in this member's database, which may take minutes.
+  // Completes with Cancelled soon after `*cancel` becomes true, or with FailedPrecondition if a
+  // defragmentation is already in progress.
+  virtual void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
+                          std::function<void(absl::Status)> done) = 0;
+
+  virtual NodeStatus Status() const = 0;
+
+  // Returns the database size. Expensive, because the storage engine inspects all of its files.
+  virtual DatabaseSize Size() const = 0;
+
+  // Returns the current ballot round. Cheap enough to call for every response header.
+  virtual uint64_t ballot_round() const = 0;
+
+  // Sets the callback that runs whenever the membership, leader or role may have changed. The
+  // callback must not block and may be null. The previous callback does not run after this returns.
+  virtual void SetStatusChangeCallback(std::function<void()> callback) = 0;
+
+  // Like SetStatusChangeCallback(), but the callback runs whenever View() may have advanced.
+  virtual void SetApplyCallback(std::function<void()> callback) = 0;
+
+  // Returns the node's monotonic time. All deadlines in this interface use this clock.
+  virtual absl::Duration Now() const = 0;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_

@@ -1,0 +1,72 @@
+// Value types for etcd's Cluster service, which lists the members and changes the membership.
+#ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_MEMBER_CHANGE_H_
+#define SYNOD_SERVICES_CLUSTER_INTERFACE_MEMBER_CHANGE_H_
+
+#include <cstdint>
+#include <functional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "common/base/ids.h"
+#include "services/group/requests/outcome.h"
+
+namespace synod::cluster {
+
+struct Member {
+  NodeId id;
+  std::string name;  // Empty until the member has started.
+  std::vector<std::string> peer_urls;
+  std::vector<std::string> client_urls;  // Empty until the member has reported them.
+  bool non_voting = false;
+};
+
+// Adds a member, initially as non-voting. Unless `non_voting` is set, the member is promoted
+// automatically once it has caught up.
+struct AddMember {
+  std::vector<std::string> peer_urls;
+  bool non_voting = false;
+};
+
+struct RemoveMember {
+  NodeId id;
+};
+
+struct UpdateMember {
+  NodeId id;
+  std::vector<std::string> peer_urls;
+};
+
+struct PromoteMember {
+  NodeId id;
+};
+
+using MemberChange = std::variant<AddMember, RemoveMember, UpdateMember, PromoteMember>;
+
+// Reason why a membership change was rejected. error_table.h maps each value to an etcd error. The
+// numeric values are part of the peer protocol.
+enum class MemberRejection : uint8_t {
+  kNone = 0,
+  kNotFound = 1,
+  kPeerUrlExists = 2,
+  kIsVoter = 3,
+  kNotReady = 4,          // The member is too far behind or has never connected.
+  kTooManyNonVoting = 5,  // The limit on non-voting members or on cluster size was reached.
+  kNotEnoughStarted = 6,  // The started members would no longer form a majority.
+  kUnhealthy = 7,         // Too few members are connected for the change to be safe.
+};
+
+struct MemberOutcome {
+  group::Failure failure = group::Failure::kNone;
+  MemberRejection rejection = MemberRejection::kNone;  // Valid if `failure` is kNone.
+
+  // Valid only if the change succeeded.
+  NodeId added_id;
+  std::vector<Member> members;  // Membership after the change.
+};
+
+using MemberChangeCallback = std::function<void(MemberOutcome)>;
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_INTERFACE_MEMBER_CHANGE_H_

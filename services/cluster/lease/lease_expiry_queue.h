@@ -1,0 +1,100 @@
+// Tracks lease expiration times, which are kept in the leader's memory and are not replicated. The
+// caller supplies the current time.
+//
+// A lease is either active or expired. An expired lease is being revoked through the log and can no
+// longer be renewed.
+//
+// The log may hold a deadline for a lease (a checkpoint), which the next leader honors. The
+// checkpoint must be cleared before a renewal is acknowledged, or the next leader would expire the
+// lease too early. This class therefore tracks the checkpoint state of each lease.
+//
+// Uses on the order of 100 bytes per lease. Not thread-safe.
+#ifndef SYNOD_SERVICES_CLUSTER_LEASE_LEASE_EXPIRY_QUEUE_H_
+#define SYNOD_SERVICES_CLUSTER_LEASE_LEASE_EXPIRY_QUEUE_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/container/btree_map.h"
+#include "absl/container/btree_set.h"
+#include "absl/time/time.h"
+#include "services/kv/model/types.h"
+
+namespace synod::cluster {
+
+// Identifies one grant of a lease ID (see kv::Lease). LeaseExpiryQueue ignores a reference to a
+// revoked grant, even if the lease ID has been reused.
+struct GrantRef {
+  int64_t id = 0;
+  int64_t grant_id = 0;
+
+  friend bool operator==(const GrantRef&, const GrantRef&) = default;
+};
+
+class LeaseExpiryQueue {
+ public:
+  // Whether the log holds a checkpoint for a lease. kPending means that an update is in flight.
+  enum class CheckpointState : uint8_t { kNone, kStored, kPending };
+
+  struct Entry {
+    int64_t grant_id = 0;
+    int64_t ttl = 0;                       // seconds
+    absl::Duration expiry{};               // monotonic
+    absl::Duration checkpoint_due_time{};  // Time at which a checkpoint is due.
+    bool revoking = false;                 // Set once TakeExpired() has returned the lease.
+    CheckpointState checkpoint_state = CheckpointState::kNone;
+  };
+
+  // Returns null if the lease is unknown.
+  const Entry* Find(int64_t id) const;
+  size_t size() const { return leases_.size(); }
+
+  // Starts tracking a new lease, replacing any existing entry with the same ID.
+  void Grant(GrantRef ref, int64_t ttl, absl::Duration now);
+  // Starts tracking a lease that was granted under a previous leader, unless it is already tracked.
+  void TakeOver(const kv::Lease& lease, absl::Duration now, absl::Duration extension);
+  // Restores the full TTL. Precondition: the lease is known, is not being revoked, and its
+  // checkpoint state is not kPending.
+  void Renew(int64_t id, absl::Duration now);
+  void Remove(GrantRef ref);
+
+  // Returns up to `limit` expired leases, earliest expiry first, and marks them as being revoked.
+  std::vector<GrantRef> TakeExpired(absl::Duration now, size_t limit);
+  // Reschedules a lease whose revocation failed. TakeExpired() returns it again at `retry_time`.
+  void RetryExpiry(GrantRef ref, absl::Duration retry_time);
+
+  // Scans one page of leases, starting at `first_id`, and returns those whose checkpoint is due.
+  // They remain kPending until SetCheckpointState() is called. A checkpoint is due
+  //   - immediately for a lease that was taken over,
+  //   - two seconds after a grant, and
+  //   - half a TTL, but at most five minutes, after a renewal (clients renew every TTL/3).
+  struct CheckpointPage {
+    struct DueLease {
+      GrantRef ref;
+      absl::Duration expiry;
+    };
+    std::vector<DueLease> due_leases;
+    // Earliest expiry among the leases in the page that already have a checkpoint.
+    std::optional<absl::Duration> earliest_expiry;
+    std::optional<int64_t> next_page_id;  // first ID of the next page, if there is one
+  };
+  CheckpointPage TakeCheckpoints(int64_t first_id, absl::Duration now);
+  // Records whether the log now holds a checkpoint for the lease.
+  void SetCheckpointState(GrantRef ref, CheckpointState checkpoint_state);
+
+ private:
+  using Leases = absl::btree_map<int64_t, Entry>;
+
+  Leases::iterator FindGrant(GrantRef ref);
+  void Schedule(Leases::iterator lease, absl::Duration expiry, absl::Duration checkpoint_due_time);
+
+  Leases leases_;
+  absl::btree_set<std::pair<absl::Duration, int64_t>> expiries_;  // Excludes revocations in flight.
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_LEASE_LEASE_EXPIRY_QUEUE_H_

@@ -1,0 +1,115 @@
+// Revokes expired leases, renews leases and reports their remaining TTL. Active only on the leader
+// (leader_tasks.h).
+//
+//   takeover    A new leader claims the leases through the log. It then resets each lease to its
+//               full or checkpointed TTL, plus one election timeout.
+//   renewal     A renewal is acknowledged once a quorum has confirmed this replica's leadership
+//               after the request arrived. Nothing is written to the log.
+//   expiry      An expired lease is revoked through the log. Small leases are revoked in batches
+//               and large leases one at a time, so that other writes are applied in between.
+//   checkpoint  The deadline of a lease that is not being renewed is written to the log once.
+//               While such leases exist, the leader advances the lease clock (kv/lease/leases.h),
+//               so that the next leader continues their TTLs instead of restarting them.
+//
+// Invariants:
+//   1. A lease does not expire until its TTL has elapsed since the last acknowledged renewal, even
+//      across leader changes. The takeover invalidates the decisions of previous leaders
+//      (kv/lease/leases.h), and the extra election timeout covers the maximum delay of an
+//      acknowledgment.
+//   2. The log never holds an earlier deadline than an acknowledged renewal granted. The first
+//      renewal after a checkpoint therefore goes through the log, as in etcd.
+//   3. Every proposal names the grant that it refers to, because a lease ID can be revoked and
+//      granted again while the proposal is in flight.
+//
+// Thread safety: all methods are thread-safe.
+#ifndef SYNOD_SERVICES_CLUSTER_LEASE_LESSOR_H_
+#define SYNOD_SERVICES_CLUSTER_LEASE_LESSOR_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <deque>
+#include <functional>
+#include <optional>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "absl/types/span.h"
+#include "services/cluster/interface/lease_query.h"
+#include "services/cluster/lease/lease_expiry_queue.h"
+#include "services/group/group.h"
+
+namespace synod::cluster {
+
+class Lessor {
+ public:
+  struct Options {
+    absl::Duration election_timeout;
+  };
+
+  // The lessor must remain alive until the group has stopped.
+  Lessor(const Options& options, group::Group* group);
+
+  // Evaluates the queries and runs `done` exactly once, no later than `deadline`.
+  void Query(std::vector<LeaseQuery> queries, absl::Duration deadline, LeaseResultsCallback done);
+
+  // Must be called with every applied result, in order (Host::OnResults).
+  void OnApplied(absl::Span<const kv::Result> results);
+
+ private:
+  using DoneCallback = std::function<void()>;
+  using Deadlines = std::vector<kv::LeaseCheckpointRequest::Deadline>;
+
+  // State that is reset on each takeover.
+  struct TakeoverState {
+    absl::Duration start_time{};            // Monotonic time of the takeover.
+    absl::Duration lease_clock_origin{};    // Monotonic time at which the lease clock is zero.
+    absl::Duration last_checkpoint_time{};  // monotonic
+    size_t small_revocations_in_flight = 0;
+    bool large_revocation_active = false;  // Also true during the pause after a revocation.
+    std::deque<GrantRef> large_revocation_queue{};  // Expired leases with many keys.
+  };
+
+  bool HasTakenOver(const paxos::Ballot& ballot);
+  void TakeOver(const paxos::Ballot& ballot, DoneCallback done);
+  // Adds the stored leases with IDs greater than `after_id` to the expiry queue, one page at a
+  // time.
+  void LoadLeases(const paxos::Ballot& ballot, int64_t after_id, DoneCallback done);
+  void RevokeExpired();
+  void OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest& request,
+                 const group::ProposeOutcome& outcome);
+  void AllowLargeRevocation(const paxos::Ballot& ballot);
+  // Writes the checkpoints that are due, page by page, starting at lease `first_id`.
+  void WriteCheckpoints(const paxos::Ballot& ballot, int64_t first_id, DoneCallback done);
+  // Precondition: the checkpoint state of the leases in `request` is kPending.
+  void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
+                         DoneCallback done);
+  // Evaluates one query. If the lease has a checkpoint that must be cleared before it can be
+  // renewed, adds the lease to `checkpoints_to_clear`.
+  LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view,
+                       Deadlines& checkpoints_to_clear) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  // Proposes `request`, tagged with `ballot`. The outcome is known unless this replica loses
+  // leadership.
+  void Propose(const paxos::Ballot& ballot, const kv::Request& request,
+               group::ProposeCallback done);
+  bool IsActiveAt(const paxos::Ballot& ballot) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+    return expiry_queue_.has_value() && ballot_ == ballot;
+  }
+  absl::Duration Now() const { return deps_.clock->Monotonic(); }
+
+  const Options options_;
+  group::Group* const group_;
+  const group::Group::Deps& deps_;
+
+  absl::Mutex mutex_;
+  paxos::Ballot ballot_ ABSL_GUARDED_BY(mutex_);  // Ballot of the last takeover.
+  std::optional<LeaseExpiryQueue> expiry_queue_
+      ABSL_GUARDED_BY(mutex_);  // Reset when leadership is lost.
+  TakeoverState takeover_ ABSL_GUARDED_BY(mutex_);
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_LEASE_LESSOR_H_

@@ -1,0 +1,49 @@
+// Implements etcd's periodic and revision-based auto-compaction. Compaction is a leader task
+// (leader_tasks.h), but every member samples the current revision so that a new leader can continue
+// the schedule.
+//
+// Source: etcd, server/etcdserver/api/v3compactor.
+// Thread safety: runs on the group's workers.
+#ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_COMPACTOR_H_
+#define SYNOD_SERVICES_CLUSTER_MAINTENANCE_COMPACTOR_H_
+
+#include <cstddef>
+#include <deque>
+#include <functional>
+
+#include "absl/time/time.h"
+#include "services/group/group.h"
+
+namespace synod::cluster {
+
+class Compactor {
+ public:
+  // Amount of history to retain. One of the fields must be nonzero.
+  struct Retention {
+    // Checked every tenth of this period, or every six minutes if that is shorter.
+    absl::Duration period{};
+    kv::Revision revisions = 0;  // Checked every five minutes.
+  };
+
+  // The compactor must remain alive until the group has stopped.
+  Compactor(const Retention& retention, group::Group* group);
+
+ private:
+  void SampleRevision();
+  // Returns the revision to compact to, or zero if no compaction is due.
+  kv::Revision NextCompactRevision() const;
+  void Compact(const paxos::Ballot& ballot, kv::Revision revision, std::function<void()> done);
+
+  const Retention retention_;
+  group::Group* const group_;
+  const group::Group::Deps& deps_;
+  const absl::Duration check_interval_;        // Interval between checks.
+  std::deque<kv::Revision> revision_samples_;  // Samples within the retention period.
+  kv::Revision compacted_revision_ = 0;        // Last revision that this member compacted to.
+  absl::Duration last_compaction_time_;        // Time of the last compaction, or the start time.
+  absl::Duration compaction_delay_;            // Delay until the next compaction.
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_MAINTENANCE_COMPACTOR_H_

@@ -1,0 +1,75 @@
+// Compares the data of all members and raises etcd's CORRUPT alarm for any member that diverges.
+// Writes are then rejected until an operator disarms the alarm.
+//
+// The check compares hashes at a fixed revision (kv::ReadView::Hash), so members can be queried
+// sequentially while the cluster keeps serving. It detects errors that checksums cannot, such as
+// values that were corrupted before they were stored or a log that was applied differently. A
+// member that does not respond or cannot read its own blocks is skipped, because neither failure is
+// evidence of divergence.
+//
+// The check is a leader task and is canceled when this member loses leadership. A mismatch that has
+// already been found remains valid under any leader, so its alarms may be proposed through the next
+// leader.
+//
+// Thread safety: runs on the group's workers and on the threads that complete hash requests.
+#ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_CORRUPTION_CHECKER_H_
+#define SYNOD_SERVICES_CLUSTER_MAINTENANCE_CORRUPTION_CHECKER_H_
+
+#include <cstddef>
+#include <functional>
+#include <memory>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/types/span.h"
+#include "common/base/ids.h"
+#include "services/group/group.h"
+
+namespace synod::cluster {
+
+struct MemberHash {
+  NodeId member;
+  kv::HashResponse hash;  // Computed at the same revision on all members.
+  bool is_voter = true;
+};
+
+// Returns the members whose data cannot be trusted, in ascending order. Hashes are comparable only
+// if they have the same compaction revision. If comparable hashes differ, every member whose hash
+// is not shared by a majority of the `voter_count` voters is divergent. Without such a majority,
+// all compared members are divergent.
+std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count);
+
+class CorruptionChecker {
+ public:
+  // Request for the hash of a member, possibly this one, at a locally applied revision.
+  struct HashQuery {
+    NodeId member;
+    kv::Revision revision = 0;
+    std::function<bool()> is_cancelled;  // Returns true once the result is no longer needed.
+  };
+  // Must not block. The callback must run exactly once, on any thread, before the group is
+  // destroyed.
+  using HashFetcher =
+      std::function<void(HashQuery query, std::function<void(absl::StatusOr<kv::HashResponse>)>)>;
+
+  // Runs the check every `interval` while this member leads a multi-member cluster. The checker
+  // must remain alive until the group has stopped.
+  CorruptionChecker(absl::Duration interval, group::Group* group, HashFetcher fetch_hash);
+
+ private:
+  struct Round;
+
+  void FetchNextHash(const std::shared_ptr<Round>& round);
+  void CompareHashes(const Round& round);
+  // `ballot` is the ballot at which the mismatch was found. The number of attempts is limited
+  // because a much later alarm could name a member that has since been replaced.
+  void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts_left);
+
+  group::Group* const group_;
+  const group::Group::Deps& deps_;
+  const HashFetcher fetch_hash_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_MAINTENANCE_CORRUPTION_CHECKER_H_

@@ -1,0 +1,83 @@
+#include "services/cluster/maintenance/disk_space_monitor.h"
+
+#include <sys/statvfs.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "common/sync/await_result.h"
+
+namespace synod::cluster {
+namespace {
+
+// Timeout of each read and proposal. The next poll retries after a failure.
+constexpr absl::Duration kAlarmCallTimeout = absl::Seconds(1);
+
+}  // namespace
+
+absl::StatusOr<uint64_t> FreeBytes(const std::string& path) {
+  struct statvfs info {};
+  if (statvfs(path.c_str(), &info) != 0) {
+    return absl::ErrnoToStatus(errno, absl::StrCat("free space of ", path));
+  }
+  return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
+}
+
+DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, Backend* backend, Logger* logger)
+    : limits_(limits),
+      probes_(std::move(probes)),
+      backend_(backend),
+      logger_(logger),
+      self_(backend->Status().self) {}
+
+void DiskSpaceMonitor::Poll() {
+  if (LowSpaceReason().empty() || IsAlarmActive()) return;
+  // The local state may be stale, and the operator may have freed space and disarmed the alarm.
+  // Recheck both conditions after a linearizable read.
+  const auto read_failure = AwaitResult<group::Failure>(
+      [&](auto done) { backend_->AwaitReadable(backend_->Now() + kAlarmCallTimeout, done); });
+  if (read_failure != group::Failure::kNone || IsAlarmActive()) return;
+  const std::string reason = LowSpaceReason();
+  if (reason.empty()) return;
+  logger_
+      ->Error(
+          "low on space; raising NOSPACE alarm to stop writes; free up space, then run 'etcdctl "
+          "alarm disarm'")
+      .With("reason", reason);
+  AwaitResult<group::ProposeOutcome>([&](auto done) {
+    backend_->Propose({kv::AlarmRequest{.action = kv::AlarmAction::kActivate,
+                                        .alarm = {self_, kv::AlarmType::kNoSpace}},
+                       {.member = self_}},
+                      backend_->Now() + kAlarmCallTimeout, done);
+  });
+}
+
+std::string DiskSpaceMonitor::LowSpaceReason() {
+  if (limits_.quota_bytes > 0) {
+    const uint64_t size = backend_->Size().bytes;
+    if (size >= limits_.quota_bytes) {
+      return absl::StrCat("database size (", size, " bytes) has reached --quota-backend-bytes (",
+                          limits_.quota_bytes, ")");
+    }
+  }
+  if (probes_.log_low_on_space()) return "cannot allocate the next log segment";
+  if (limits_.reserve_bytes == 0) return "";
+  const auto free_bytes = probes_.free_bytes();
+  if (!free_bytes.ok()) {
+    logger_->Warn("failed to check free disk space").With("error", free_bytes.status().message());
+    return "";
+  }
+  if (*free_bytes >= limits_.reserve_bytes) return "";
+  return absl::StrCat("free disk space (", *free_bytes, " bytes) is below --disk-reserve-bytes (",
+                      limits_.reserve_bytes, ")");
+}
+
+bool DiskSpaceMonitor::IsAlarmActive() const {
+  const auto alarms = backend_->View()->Alarms(kv::AlarmType::kNoSpace).response.alarms;
+  return std::any_of(alarms.begin(), alarms.end(),
+                     [this](const kv::Alarm& alarm) { return alarm.member == self_; });
+}
+
+}  // namespace synod::cluster

@@ -1,0 +1,59 @@
+// Monitors disk space and raises etcd's NOSPACE alarm for this member while there is still enough
+// space for log writes, compactions, deletes and flushes.
+//
+// The monitor never disarms the alarm. As in etcd, the operator does so after freeing space. An
+// alarm that is disarmed too early is raised again by the next poll.
+//
+// Thread safety: not thread-safe.
+#ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_
+#define SYNOD_SERVICES_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_
+
+#include <cstdint>
+#include <functional>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "common/base/ids.h"
+#include "common/log/logger.h"
+#include "services/cluster/interface/backend.h"
+
+namespace synod::cluster {
+
+// Returns the space available to unprivileged users on the file system that contains `path`. Error
+// messages include the path.
+absl::StatusOr<uint64_t> FreeBytes(const std::string& path);
+
+class DiskSpaceMonitor {
+ public:
+  // Zero disables a limit. The alarm is always raised when the log exhausts its own reserve.
+  struct Limits {
+    uint64_t reserve_bytes = 0;  // Minimum free disk space.
+    uint64_t quota_bytes = 0;    // Database size at which the alarm is raised.
+  };
+  struct Probes {
+    std::function<absl::StatusOr<uint64_t>()> free_bytes;
+    std::function<bool()> log_low_on_space;  // See storage::AcceptorLog.
+  };
+
+  // `backend` and `logger` must outlive this object.
+  DiskSpaceMonitor(Limits limits, Probes probes, Backend* backend, Logger* logger);
+
+  // Raises the alarm if space is low and the alarm is not already active. Blocks for at most a few
+  // seconds. If the cluster does not respond, the next call retries. Call this frequently, because
+  // writes between two calls consume the reserve.
+  void Poll();
+
+ private:
+  std::string LowSpaceReason();  // Returns an empty string if there is enough space.
+  bool IsAlarmActive() const;    // Checks only the local state.
+
+  const Limits limits_;
+  const Probes probes_;
+  Backend* const backend_;
+  Logger* const logger_;
+  const NodeId self_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_

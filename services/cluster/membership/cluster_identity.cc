@@ -1,0 +1,82 @@
+#include "services/cluster/membership/cluster_identity.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+
+namespace synod::cluster {
+namespace {
+
+bool IsIncarnationMismatch(uint64_t expected, uint64_t actual) {
+  return expected != 0 && expected != actual;
+}
+
+}  // namespace
+
+ClusterIdentity::ClusterIdentity(Options options, const Clock* clock)
+    : options_(std::move(options)),
+      clock_(clock),
+      uuid_(options_.uuid),
+      members_(options_.bootstrap_members),
+      incarnations_(options_.peer_incarnations) {}
+
+ClusterUuid ClusterIdentity::GenerateCandidateUuid() const {
+  return ClusterUuid::Generate(clock_->Wall());
+}
+
+ClusterUuid ClusterIdentity::uuid() const {
+  absl::MutexLock lock(&mutex_);
+  return uuid_;
+}
+
+absl::Status ClusterIdentity::Update(const paxos::Configuration& configuration) {
+  absl::MutexLock lock(&mutex_);
+  if (const ClusterUuid chosen_uuid = configuration.cluster_uuid()) {
+    if (uuid_ && uuid_ != chosen_uuid) {
+      return absl::DataLossError(absl::StrCat(
+          "the replicated state belongs to cluster ", chosen_uuid.ToString(),
+          ", but the data directory belongs to ", uuid_.ToString(), "; replace this member"));
+    }
+    uuid_ = chosen_uuid;
+  }
+  members_.clear();
+  for (const paxos::ConfigMember& member : configuration.members()) {
+    members_.insert(member.id);
+    if (member.incarnation != 0) incarnations_[member.id] = member.incarnation;
+  }
+  return absl::OkStatus();
+}
+
+PeerIdentity ClusterIdentity::IdentityFor(NodeId peer) const {
+  absl::MutexLock lock(&mutex_);
+  return {uuid_, options_.incarnation, members_.contains(peer) ? IncarnationOf(peer) : 0};
+}
+
+ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer, const PeerIdentity& remote) const {
+  absl::MutexLock lock(&mutex_);
+  const bool own_incarnation_mismatch =
+      IsIncarnationMismatch(remote.receiver_incarnation, options_.incarnation);
+  const bool same_cluster =
+      uuid_ && remote.cluster_uuid
+          ? uuid_ == remote.cluster_uuid
+          : !own_incarnation_mismatch &&
+                !IsIncarnationMismatch(IncarnationOf(peer), remote.incarnation);
+  if (same_cluster) return Verdict::kSameCluster;
+  if (!own_incarnation_mismatch || options_.restored) return Verdict::kOtherCluster;
+  // A sole bootstrap member needs no peers, so it would create the duplicate cluster after a
+  // restart.
+  if (!uuid_) return members_.size() == 1 ? Verdict::kDuplicateCluster : Verdict::kWiped;
+  // If both clusters list both nodes, it is impossible to tell which cluster is the original,
+  // because the peer may be running on a stale disk.
+  const bool is_newly_bootstrapped = members_ == options_.bootstrap_members &&
+                                     clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
+  return is_newly_bootstrapped && !members_.contains(peer) ? Verdict::kDuplicateCluster
+                                                           : Verdict::kOtherCluster;
+}
+
+uint64_t ClusterIdentity::IncarnationOf(NodeId peer) const {
+  const auto found = incarnations_.find(peer);
+  return found == incarnations_.end() ? 0 : found->second;
+}
+
+}  // namespace synod::cluster

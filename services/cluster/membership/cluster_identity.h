@@ -1,0 +1,92 @@
+// Decides whether a peer belongs to this node's cluster or to another cluster with the same IDs.
+//
+// If both members know their cluster UUID, they compare UUIDs. A bootstrap member does not know the
+// UUID until it has applied the first leader's configuration. Until then, the members compare log
+// incarnations instead, and each must match the incarnation that the other has recorded.
+//
+// Thread safety: thread-safe.
+#ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_CLUSTER_IDENTITY_H_
+#define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_CLUSTER_IDENTITY_H_
+
+#include <cstdint>
+#include <map>
+#include <set>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/base/clock.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
+#include "services/cluster/interface/peer_info.h"
+#include "services/paxos/configuration.h"
+
+namespace synod::cluster {
+
+class ClusterIdentity {
+ public:
+  // How long a cluster is considered new. After this period, a cluster never shuts down as a
+  // duplicate, so a leftover member of a previous cluster cannot cause an outage.
+  static constexpr absl::Duration kNewClusterPeriod = absl::Hours(1);
+
+  struct Options {
+    ClusterUuid uuid = {};     // nil if the data directory does not record one
+    uint64_t incarnation = 0;  // the incarnation of this node's log
+    // The incarnations of other members, as recorded in this node's log.
+    std::map<NodeId, uint64_t> peer_incarnations = {};
+    // The members of the first configuration. Empty if this node joined later.
+    std::set<NodeId> bootstrap_members = {};
+    bool restored = false;  // Whether the data directory was restored from a backup.
+  };
+
+  enum class Verdict {
+    kSameCluster,
+    // Reject the peer and keep running.
+    kOtherCluster,
+    // Stop. The peer's cluster has recorded an earlier log incarnation for this node, and this node
+    // has no cluster UUID.
+    kWiped,
+    // Stop permanently. This node is bootstrapping, or has just bootstrapped, a second cluster with
+    // the flags of the peer's cluster, which has since added members and still lists this node.
+    kDuplicateCluster,
+  };
+
+  // `clock` must outlive this object.
+  ClusterIdentity(Options options, const Clock* clock);
+
+  // Returns a new UUID for this node to propose if it becomes the cluster's first leader.
+  ClusterUuid GenerateCandidateUuid() const;
+
+  // Returns the cluster UUID, or nil if it is not known yet. Once set, the UUID never changes.
+  ClusterUuid uuid() const;
+
+  // Updates the UUID and the members from the latest applied configuration. Returns DataLoss, and
+  // changes nothing, if the configuration's UUID differs from the known UUID.
+  absl::Status Update(const paxos::Configuration& configuration);
+
+  // Returns the identity that this node sends to `peer`.
+  PeerIdentity IdentityFor(NodeId peer) const;
+
+  // Checks the identity received from `peer`.
+  Verdict Check(NodeId peer, const PeerIdentity& remote) const;
+
+  // Returns whether to trust a peer's report that this node was removed. A restored member that
+  // does not know its UUID yet may have connected to a member of the cluster that it replaces.
+  bool ShouldTrustRemovalReport() const { return !options_.restored || uuid(); }
+
+ private:
+  uint64_t IncarnationOf(NodeId peer) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
+
+  const Options options_;
+  const Clock* const clock_;
+
+  mutable absl::Mutex mutex_;
+  ClusterUuid uuid_ ABSL_GUARDED_BY(mutex_);
+  std::set<NodeId> members_ ABSL_GUARDED_BY(mutex_);
+  std::map<NodeId, uint64_t> incarnations_ ABSL_GUARDED_BY(mutex_);  // includes former members
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_MEMBERSHIP_CLUSTER_IDENTITY_H_

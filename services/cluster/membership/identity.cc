@@ -1,0 +1,75 @@
+#include "services/cluster/membership/identity.h"
+
+#include <openssl/sha.h>
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "absl/strings/str_join.h"
+#include "common/base/check.h"
+
+namespace synod::cluster {
+namespace {
+
+// Bits of a restored cluster's ID that depend on the backup. The other bits depend only on the
+// flags.
+constexpr uint64_t kBackupHashMask = 0xffff'ffff;
+
+uint64_t Sha1Prefix(const std::string& text) {
+  std::array<unsigned char, SHA_DIGEST_LENGTH> digest;
+  SHA1(reinterpret_cast<const unsigned char*>(text.data()), text.size(), digest.data());
+  uint64_t prefix = 0;
+  for (int i = 0; i < 8; ++i) prefix = prefix << 8 | digest[i];
+  return prefix;
+}
+
+ClusterId ClusterIdOf(const std::vector<IdentifiedMember>& members) {
+  std::string text;
+  for (const IdentifiedMember& member : members) {
+    for (int shift = 56; shift >= 0; shift -= 8) {
+      text += static_cast<char>(member.id.value() >> shift & 0xff);
+    }
+  }
+  return ClusterId(Sha1Prefix(text));
+}
+
+}  // namespace
+
+Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>& members,
+                        absl::string_view token) {
+  Identity identity;
+  for (const ClusterMember& member : members) {
+    std::vector<std::string> urls = SortedUrlStrings(member.peer_urls);
+    const NodeId id(Sha1Prefix(absl::StrCat(absl::StrJoin(urls, ""), token)));
+    if (member.name == name) identity.self = id;
+    identity.members.push_back({id, member.name, std::move(urls)});
+  }
+  std::sort(identity.members.begin(), identity.members.end(),
+            [](const auto& a, const auto& b) { return a.id < b.id; });
+  SYNOD_CHECK(identity.self) << "name=" << name << " is not among the members";
+  identity.cluster = ClusterIdOf(identity.members);
+  return identity;
+}
+
+std::string RestoredClusterToken(absl::string_view token) {
+  return absl::StrCat(token, " restored");
+}
+
+ClusterId RestoredClusterId(ClusterId derived_id, absl::string_view contents) {
+  return ClusterId(derived_id.value() ^ (Sha1Prefix(std::string(contents)) & kBackupHashMask));
+}
+
+bool IsRestoredClusterId(ClusterId id, ClusterId derived_id) {
+  return (id.value() | kBackupHashMask) == (derived_id.value() | kBackupHashMask);
+}
+
+std::vector<std::string> SortedUrlStrings(const std::vector<Url>& urls) {
+  std::vector<std::string> texts;
+  for (const Url& url : urls) texts.push_back(url.ToString());
+  std::sort(texts.begin(), texts.end());
+  return texts;
+}
+
+}  // namespace synod::cluster

@@ -1,0 +1,216 @@
+#include "services/cluster/membership/member_changes.h"
+
+#include <algorithm>
+#include <map>
+#include <utility>
+
+#include "common/base/random.h"
+#include "services/cluster/membership/identity.h"
+
+namespace synod::cluster {
+namespace {
+
+using group::Failure;
+
+// Limit on concurrent changes. Each pending change polls, so excess requests are rejected.
+constexpr int kMaxChangesInFlight = 256;
+
+// Polling interval for transient conditions.
+constexpr absl::Duration kChangeRetryDelay = absl::Milliseconds(10);
+
+// Minimum age of a stable connection, in election timeouts. With the default election timeout, this
+// equals etcd's HealthInterval of five seconds.
+constexpr int kStableConnectionTimeouts = 5;
+
+// Timeout of an automatic promotion, after which it is retried.
+constexpr absl::Duration kPromotionTimeout = absl::Seconds(5);
+
+MemberOutcome FailedOutcome(Failure failure) {
+  return {failure, MemberRejection::kNone, {}, {}};
+}
+
+}  // namespace
+
+struct MemberChanges::Call {
+  MemberChange change;
+  absl::Duration deadline;
+  bool forwarded = false;
+  MemberChangeCallback done;
+  bool transfer_attempted = false;  // Used when the leader itself is being removed.
+};
+
+MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
+    : options_(options), deps_(deps), callbacks_(std::move(callbacks)) {
+  // Poll often enough that a promotion is delayed by less than an election timeout.
+  deps_.leader_tasks->RunEvery(options_.election_timeout / 4,
+                               [this](const paxos::ReplicaStatus&, std::function<void()> done) {
+                                 PromoteReadyMember(std::move(done));
+                               });
+}
+
+void MemberChanges::Change(MemberChange change, absl::Duration deadline, bool forwarded,
+                           MemberChangeCallback done) {
+  if (in_flight_.fetch_add(1) >= kMaxChangesInFlight) {
+    in_flight_.fetch_sub(1);
+    return done(FailedOutcome(Failure::kOverloaded));
+  }
+  const auto on_done = [this, done = std::move(done)](MemberOutcome outcome) {
+    in_flight_.fetch_sub(1);
+    done(std::move(outcome));
+  };
+  Attempt(std::make_shared<Call>(Call{std::move(change), deadline, forwarded, on_done}));
+}
+
+void MemberChanges::Attempt(const CallPtr& call) {
+  const NodeStatus status = deps_.status_cache->Read(Now());
+  if (status.is_leader) return AttemptAsLeader(call);
+  if (!status.leader || status.leader == options_.self) return RetryLater(call, Failure::kNoLeader);
+  if (call->forwarded) return call->done(FailedOutcome(Failure::kNoLeader));
+  ForwardToLeader(status.leader, call);
+}
+
+void MemberChanges::RetryLater(const CallPtr& call, Failure failure) {
+  if (Now() >= call->deadline) return call->done(FailedOutcome(failure));
+  if (!deps_.leader_tasks->RunAfter(kChangeRetryDelay, [this, call] { Attempt(call); })) {
+    call->done(FailedOutcome(Failure::kStopped));
+  }
+}
+
+void MemberChanges::AttemptAsLeader(const CallPtr& call) {
+  // Use a linearizable read so that a change is never rejected based on a stale configuration.
+  callbacks_.await_readable(call->deadline, [this, call](Failure failure) {
+    if (failure == Failure::kNoLeader) return RetryLater(call, failure);
+    if (failure != Failure::kNone) return call->done(FailedOutcome(failure));
+    ValidateAndPropose(call);
+  });
+}
+
+void MemberChanges::ValidateAndPropose(const CallPtr& call) {
+  const paxos::ConfigurationHistory history = deps_.members->Get();
+  // Only one change may be in progress. Wait until the previous change has taken effect.
+  if (history.empty() ||
+      deps_.status_cache->Read(Now()).chosen.next() < history.latest().effective_from) {
+    return RetryLater(call, Failure::kSuperseded);
+  }
+  const paxos::Configuration& current = *history.latest().configuration;
+  const NextConfiguration next =
+      ApplyChange(current, call->change, ObserveMembers(), RandomNumber());
+  if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
+  if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
+      !std::exchange(call->transfer_attempted, true)) {
+    // The next attempt is forwarded to the new leader.
+    const NodeId successor = ChooseSuccessor(*next.configuration);
+    if (successor)
+      return TransferLeadership(successor, call->deadline, [this, call] { Attempt(call); });
+  }
+  callbacks_.propose(
+      paxos::ConfigurationChange{history.latest().chosen_at, *next.configuration}.Encode(),
+      call->deadline, [this, call, added = next.added_id](const group::ProposeOutcome& outcome) {
+        if (outcome.failure == Failure::kSuperseded) return RetryLater(call, outcome.failure);
+        if (outcome.failure != Failure::kNone) return call->done(FailedOutcome(outcome.failure));
+        call->done({Failure::kNone, MemberRejection::kNone, added,
+                    deps_.status_cache->Read(Now()).members});
+      });
+}
+
+void MemberChanges::ForwardToLeader(NodeId leader, const CallPtr& call) {
+  callbacks_.forward_change(leader, call->change, call->deadline,
+                            [this, call](absl::StatusOr<MemberOutcome> result) {
+                              // Nothing was proposed, so it is safe to retry with a new leader.
+                              if (absl::IsFailedPrecondition(result.status()) ||
+                                  (result.ok() && result->failure == Failure::kNoLeader)) {
+                                return RetryLater(call, Failure::kNoLeader);
+                              }
+                              if (result.ok()) return call->done(*std::move(result));
+                              call->done(FailedOutcome(absl::IsCancelled(result.status())
+                                                           ? Failure::kStopped
+                                                           : Failure::kTimeoutLeaderFailed));
+                            });
+}
+
+void MemberChanges::PromoteReadyMember(std::function<void()> done) {
+  const paxos::ConfigurationHistory history = deps_.members->Get();
+  const NodeId member_id =
+      history.empty() ? NodeId()
+                      : FindPromotableMember(*history.latest().configuration, ObserveMembers());
+  if (!member_id) return done();
+  Change(PromoteMember{member_id}, Now() + kPromotionTimeout, /*forwarded=*/true,
+         [this, member_id, done = std::move(done)](const MemberOutcome& outcome) {
+           if (outcome.failure == Failure::kNone && outcome.rejection == MemberRejection::kNone) {
+             deps_.logger->Info("member caught up; promoted to voter")
+                 .With("member", HexId(member_id));
+           }
+           done();
+         });
+}
+
+void MemberChanges::MoveLeader(NodeId to, absl::Duration deadline, Backend::TransferCallback done) {
+  if (!deps_.status_cache->Read(Now()).is_leader) return done(TransferOutcome::kNotLeader);
+  const paxos::ConfigurationHistory history = deps_.members->Get();
+  if (history.empty() || !history.latest().configuration->IsVoter(to)) {
+    return done(TransferOutcome::kBadTransferee);
+  }
+  if (to == options_.self) return done(TransferOutcome::kDone);
+  TransferLeadership(to, deadline, [this, to, done = std::move(done)] {
+    done(deps_.status_cache->Read(Now()).leader == to ? TransferOutcome::kDone
+                                                      : TransferOutcome::kTimeout);
+  });
+}
+
+void MemberChanges::Resign(absl::Duration deadline, std::function<void()> done) {
+  const paxos::ConfigurationHistory history = deps_.members->Get();
+  const bool is_leader = deps_.status_cache->Read(Now()).is_leader && !history.empty();
+  const NodeId successor = is_leader ? ChooseSuccessor(*history.latest().configuration) : NodeId();
+  if (!successor) return done();
+  TransferLeadership(successor, deadline, std::move(done));
+}
+
+NodeId MemberChanges::ChooseSuccessor(const paxos::Configuration& configuration) const {
+  paxos::MemberProgress best;
+  for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
+    if (member.id == options_.self || !configuration.IsVoter(member.id)) continue;
+    if (member.ticks_since_contact > options_.max_silent_ticks) continue;
+    if (!best.id || member.chosen_through > best.chosen_through) best = member;
+  }
+  return best.id;
+}
+
+void MemberChanges::TransferLeadership(NodeId to, absl::Duration deadline,
+                                       std::function<void()> done) {
+  deps_.logger->Info("transferring leadership").With("to", HexId(to));
+  callbacks_.transfer_leadership(to);
+  AwaitSuccessor(std::min(deadline, Now() + options_.election_timeout), std::move(done));
+}
+
+void MemberChanges::AwaitSuccessor(absl::Duration deadline, std::function<void()> done) {
+  const NodeId leader = deps_.status_cache->Read(Now()).leader;
+  const bool has_new_leader = leader && leader != options_.self;
+  if (has_new_leader || Now() >= deadline ||
+      !deps_.leader_tasks->RunAfter(kChangeRetryDelay,
+                                    [this, deadline, done] { AwaitSuccessor(deadline, done); })) {
+    done();
+  }
+}
+
+ObservedMembers MemberChanges::ObserveMembers() const {
+  ObservedMembers observed;
+  observed.self = options_.self;
+  observed.names = deps_.status_cache->names();
+  observed.chosen_through = deps_.status_cache->Read(Now()).chosen;
+  const std::map<NodeId, absl::Duration> links = deps_.status_cache->link_up_times();
+  const absl::Duration stable_cutoff =
+      Now() - kStableConnectionTimeouts * options_.election_timeout;
+  for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
+    // A new leader resets `ticks_since_contact` when it is elected, even for members that have
+    // never responded, so also require an established connection.
+    const auto link = links.find(member.id);
+    if (link != links.end() && member.ticks_since_contact <= options_.max_silent_ticks) {
+      observed.connected.insert(member.id);
+      if (link->second <= stable_cutoff) observed.stably_connected.insert(member.id);
+    }
+    observed.non_voting_progress[member.id] = {member.incarnation, member.chosen_through};
+  }
+  return observed;
+}
+
+}  // namespace synod::cluster

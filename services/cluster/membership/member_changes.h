@@ -1,0 +1,107 @@
+// Handles membership changes and leadership transfers.
+//
+// The leader makes all membership changes, and other nodes forward their requests to it. The leader
+// reads the latest configuration with a linearizable read, validates the change (membership.h) and
+// proposes the result. If another change takes effect first, the leader retries. A leader that is
+// being removed transfers leadership first.
+//
+// A leader task (leader_tasks.h) promotes non-voting members that are marked for automatic
+// promotion. Changes are not tagged with a ballot, because a change takes effect only if it is
+// based on the latest configuration.
+//
+// Thread safety: all public methods are thread-safe and non-blocking. `done` may run before the
+// method returns.
+#ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_CHANGES_H_
+#define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_CHANGES_H_
+
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "absl/status/statusor.h"
+#include "absl/time/time.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/log/logger.h"
+#include "services/cluster/interface/backend.h"
+#include "services/cluster/membership/applied_members.h"
+#include "services/cluster/membership/membership_rules.h"
+#include "services/cluster/status/status_cache.h"
+#include "services/group/pipeline/leader_tasks.h"
+
+namespace synod::cluster {
+
+class MemberChanges {
+ public:
+  struct Options {
+    NodeId self;
+    absl::Duration election_timeout;
+    int max_silent_ticks = 0;  // A member that is silent for longer is considered disconnected.
+  };
+
+  // All dependencies must outlive this object.
+  struct Deps {
+    group::LeaderTasks* leader_tasks;
+    const AppliedMembers* members;
+    const StatusCache* status_cache;
+    Logger* logger;
+    const Clock* clock;
+  };
+
+  // The callbacks must not block. Each `done` must run exactly once, before this object is
+  // destroyed.
+  struct Callbacks {
+    std::function<void(absl::Duration deadline, group::ReadCallback done)> await_readable;
+    // `payload` is an encoded paxos::ConfigurationChange.
+    std::function<void(std::string payload, absl::Duration deadline, group::ProposeCallback done)>
+        propose;
+    std::function<void(NodeId to)> transfer_leadership;
+    // Forwards the change to the leader. Returns the errors of peers::ForwardMemberChange(), or
+    // Cancelled shortly after shutdown begins.
+    std::function<void(NodeId leader, MemberChange change, absl::Duration deadline,
+                       std::function<void(absl::StatusOr<MemberOutcome>)> done)>
+        forward_change;
+  };
+
+  MemberChanges(Options options, Deps deps, Callbacks callbacks);
+
+  // See Backend. `forwarded` is true if another node sent the change to this node as the
+  // leader.
+  void Change(MemberChange change, absl::Duration deadline, bool forwarded,
+              MemberChangeCallback done);
+  void MoveLeader(NodeId to, absl::Duration deadline, Backend::TransferCallback done);
+
+  // Transfers leadership if this node is the leader and a successor is available. Runs `done`
+  // afterward, no later than `deadline`.
+  void Resign(absl::Duration deadline, std::function<void()> done);
+
+ private:
+  struct Call;
+  using CallPtr = std::shared_ptr<Call>;
+
+  void Attempt(const CallPtr& call);
+  // Schedules another attempt, or fails the call with `failure` if its deadline has expired.
+  void RetryLater(const CallPtr& call, group::Failure failure);
+  void AttemptAsLeader(const CallPtr& call);
+  void ValidateAndPropose(const CallPtr& call);
+  void ForwardToLeader(NodeId leader, const CallPtr& call);
+  void PromoteReadyMember(std::function<void()> done);
+
+  // Returns the most up-to-date connected voter, or NodeId() if there is none.
+  NodeId ChooseSuccessor(const paxos::Configuration& configuration) const;
+  // Runs `done` when another member becomes the leader, or after at most one election timeout.
+  void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> done);
+  void AwaitSuccessor(absl::Duration deadline, std::function<void()> done);
+  ObservedMembers ObserveMembers() const;
+  absl::Duration Now() const { return deps_.clock->Monotonic(); }
+
+  const Options options_;
+  const Deps deps_;
+  const Callbacks callbacks_;
+  std::atomic<int> in_flight_{0};  // Number of changes in progress.
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_CHANGES_H_

@@ -1,0 +1,314 @@
+#include "services/cluster/membership/membership_rules.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "common/base/bytes.h"
+
+namespace synod::cluster {
+namespace {
+
+using paxos::ConfigMember;
+using paxos::Configuration;
+
+constexpr uint32_t kAttributesFormat = 1;
+
+// etcd's default for --max-learners.
+constexpr int kMaxNonVoting = 1;
+
+// A member must have at least 90% of the chosen slots to be promoted. Otherwise, it could stall the
+// cluster while it catches up.
+constexpr uint64_t kReadyNumerator = 9;
+constexpr uint64_t kReadyDenominator = 10;
+
+// Maximum lag for automatic promotion, in slots.
+constexpr uint64_t kMaxAutoPromoteLagSlots = 1024;
+
+MemberAttributes AttributesOf(const ConfigMember& member) {
+  auto attributes = MemberAttributes::Parse(member.attributes);
+  return attributes.ok() ? *std::move(attributes) : MemberAttributes();
+}
+
+bool IsOrWillBeVoter(const ConfigMember& member) {
+  return member.voter || AttributesOf(member).auto_promote;
+}
+
+bool HasStarted(const ConfigMember& member, const ObservedMembers& observed) {
+  return observed.names.count(member.id) != 0 || !AttributesOf(member).name.empty();
+}
+
+bool IsConnected(NodeId member, const ObservedMembers& observed) {
+  return member == observed.self || observed.connected.count(member) != 0;
+}
+
+bool IsStablyConnected(NodeId member, const ObservedMembers& observed) {
+  return member == observed.self || observed.stably_connected.count(member) != 0;
+}
+
+// Counts of current and future voters.
+struct VoterCount {
+  size_t members = 0;
+  size_t started = 0;
+};
+
+VoterCount CountVoters(const Configuration& current, const ObservedMembers& observed,
+                       NodeId excluded_id) {
+  VoterCount count;
+  for (const ConfigMember& member : current.members()) {
+    if (member.id == excluded_id || !IsOrWillBeVoter(member)) continue;
+    ++count.members;
+    if (HasStarted(member, observed)) ++count.started;
+  }
+  return count;
+}
+
+size_t QuorumSize(size_t voters) {
+  return voters / 2 + 1;
+}
+
+bool IsQuorum(size_t count, size_t total) {
+  return count >= QuorumSize(total);
+}
+
+bool IsPeerUrlInUse(const Configuration& current, const std::vector<std::string>& urls,
+                    NodeId excluded_id) {
+  for (const ConfigMember& member : current.members()) {
+    if (member.id == excluded_id) continue;
+    for (const std::string& used_url : AttributesOf(member).peer_urls) {
+      if (std::find(urls.begin(), urls.end(), used_url) != urls.end()) return true;
+    }
+  }
+  return false;
+}
+
+NextConfiguration RejectChange(MemberRejection rejection) {
+  return {rejection, std::nullopt, NodeId()};
+}
+
+NextConfiguration AllowChange(std::vector<ConfigMember> members, NodeId added_id = NodeId()) {
+  return {MemberRejection::kNone, Configuration(std::move(members)), added_id};
+}
+
+std::vector<ConfigMember> ReplaceMember(const Configuration& current, ConfigMember replacement) {
+  std::vector<ConfigMember> members = current.members();
+  for (ConfigMember& member : members) {
+    if (member.id == replacement.id) member = std::move(replacement);
+  }
+  return members;
+}
+
+class ChangeVisitor {
+ public:
+  ChangeVisitor(const Configuration& current, const ObservedMembers& observed, uint64_t random)
+      : current_(current), observed_(observed), random_(random) {}
+
+  NextConfiguration operator()(const AddMember& change) const {
+    if (IsPeerUrlInUse(current_, change.peer_urls, NodeId()))
+      return RejectChange(MemberRejection::kPeerUrlExists);
+    if (change.non_voting) {
+      const auto stays_non_voting = [](const ConfigMember& member) {
+        return !IsOrWillBeVoter(member);
+      };
+      if (std::count_if(current_.members().begin(), current_.members().end(), stays_non_voting) >=
+          kMaxNonVoting) {
+        return RejectChange(MemberRejection::kTooManyNonVoting);
+      }
+    } else if (const VoterCount count = CountVoters(current_, observed_, NodeId());
+               // A single-member cluster may always grow, because there is no other way to repair
+               // it.
+               count.members > 1 && !IsQuorum(count.started, count.members + 1)) {
+      return RejectChange(MemberRejection::kNotEnoughStarted);
+    }
+    if (CountStablyConnectedVoters() != current_.voters().size())
+      return RejectChange(MemberRejection::kUnhealthy);
+    if (current_.members().size() >= Configuration::kMaxMembers ||
+        current_.voters().size() >= Configuration::kMaxVoters) {
+      return RejectChange(MemberRejection::kTooManyNonVoting);
+    }
+    ConfigMember new_member;
+    new_member.id = NewMemberId();
+    new_member.voter = false;
+    new_member.attributes = MemberAttributes{"", change.peer_urls, !change.non_voting}.Encode();
+    std::vector<ConfigMember> members = current_.members();
+    const NodeId id = new_member.id;
+    members.push_back(std::move(new_member));
+    return AllowChange(std::move(members), id);
+  }
+
+  NextConfiguration operator()(const RemoveMember& change) const {
+    const ConfigMember* member = current_.Find(change.id);
+    if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
+    if (member->voter) {
+      const VoterCount remaining = CountVoters(current_, observed_, change.id);
+      // Reject the change if no voter would remain or if too few of the remaining voters have
+      // started.
+      if (current_.voters().size() == 1 || !IsQuorum(remaining.started, remaining.members)) {
+        return RejectChange(MemberRejection::kNotEnoughStarted);
+      }
+      // A disconnected member is not part of the active quorum, so removing it is safe.
+      if (IsConnected(change.id, observed_) &&
+          CountStablyConnectedVoters() < 1 + QuorumSize(current_.voters().size() - 1)) {
+        return RejectChange(MemberRejection::kUnhealthy);
+      }
+    }
+    std::vector<ConfigMember> members = current_.members();
+    members.erase(members.begin() + (member - current_.members().data()));
+    return AllowChange(std::move(members));
+  }
+
+  NextConfiguration operator()(const UpdateMember& change) const {
+    const ConfigMember* member = current_.Find(change.id);
+    if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
+    if (IsPeerUrlInUse(current_, change.peer_urls, change.id)) {
+      return RejectChange(MemberRejection::kPeerUrlExists);
+    }
+    ConfigMember updated = *member;
+    MemberAttributes attributes = AttributesOf(*member);
+    attributes.peer_urls = change.peer_urls;
+    updated.attributes = attributes.Encode();
+    return AllowChange(ReplaceMember(current_, std::move(updated)));
+  }
+
+  NextConfiguration operator()(const PromoteMember& change) const {
+    const ConfigMember* member = current_.Find(change.id);
+    if (member == nullptr) return RejectChange(MemberRejection::kNotFound);
+    if (member->voter) return RejectChange(MemberRejection::kIsVoter);
+    const auto progress = observed_.non_voting_progress.find(change.id);
+    if (progress == observed_.non_voting_progress.end() || progress->second.incarnation == 0 ||
+        progress->second.chosen_through.value() * kReadyDenominator <
+            observed_.chosen_through.value() * kReadyNumerator) {
+      return RejectChange(MemberRejection::kNotReady);
+    }
+    const VoterCount others = CountVoters(current_, observed_, change.id);
+    if (!IsQuorum(others.started + 1, others.members + 1)) {
+      return RejectChange(MemberRejection::kNotEnoughStarted);
+    }
+    if (current_.voters().size() >= Configuration::kMaxVoters) {
+      return RejectChange(MemberRejection::kUnhealthy);
+    }
+    ConfigMember voter = *member;
+    voter.voter = true;
+    voter.incarnation = progress->second.incarnation;
+    MemberAttributes attributes = AttributesOf(*member);
+    attributes.auto_promote = false;
+    const auto name = observed_.names.find(change.id);
+    if (name != observed_.names.end()) attributes.name = name->second;
+    voter.attributes = attributes.Encode();
+    return AllowChange(ReplaceMember(current_, std::move(voter)));
+  }
+
+ private:
+  size_t CountStablyConnectedVoters() const {
+    return static_cast<size_t>(
+        std::count_if(current_.voters().begin(), current_.voters().end(),
+                      [this](NodeId voter) { return IsStablyConnected(voter, observed_); }));
+  }
+
+  NodeId NewMemberId() const {
+    NodeId id(random_);
+    while (!id || current_.Contains(id)) id = NodeId(id.value() + 1);
+    return id;
+  }
+
+  const Configuration& current_;
+  const ObservedMembers& observed_;
+  const uint64_t random_;
+};
+
+}  // namespace
+
+std::string MemberAttributes::Encode() const {
+  std::string out;
+  AppendFixed(out, kAttributesFormat);
+  AppendBytes(out, name);
+  AppendFixed(out, static_cast<uint32_t>(peer_urls.size()));
+  for (const std::string& url : peer_urls) AppendBytes(out, url);
+  AppendFixed(out, static_cast<uint8_t>(auto_promote));
+  return out;
+}
+
+absl::StatusOr<MemberAttributes> MemberAttributes::Parse(absl::string_view bytes) {
+  ByteReader reader(bytes);
+  MemberAttributes attributes;
+  const auto format = reader.ReadFixed<uint32_t>();
+  attributes.name = std::string(reader.ReadBytes());
+  for (auto remaining = reader.ReadFixed<uint32_t>(); remaining > 0 && reader.ok(); --remaining) {
+    attributes.peer_urls.emplace_back(reader.ReadBytes());
+  }
+  const auto auto_promote = reader.ReadFixed<uint8_t>();
+  attributes.auto_promote = auto_promote != 0;
+  if (!reader.done() || format != kAttributesFormat || auto_promote > 1 ||
+      attributes.peer_urls.empty()) {
+    return absl::DataLossError("cannot parse member attributes");
+  }
+  return attributes;
+}
+
+Configuration InitialConfiguration(const Identity& identity) {
+  std::vector<ConfigMember> members;
+  for (const IdentifiedMember& member : identity.members) {
+    const MemberAttributes attributes{member.name, member.peer_urls, false};
+    members.push_back({member.id, true, 0, attributes.Encode()});
+  }
+  return Configuration(std::move(members));
+}
+
+std::vector<Member> MembersOf(const Configuration& configuration) {
+  std::vector<Member> members;
+  for (const ConfigMember& member : configuration.members()) {
+    MemberAttributes attributes = AttributesOf(member);
+    members.push_back({member.id,
+                       std::move(attributes.name),
+                       std::move(attributes.peer_urls),
+                       {},
+                       !member.voter});
+  }
+  return members;
+}
+
+std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts) {
+  std::vector<Url> urls;
+  for (const std::string& text : texts) {
+    if (auto url = ParseUrl(text); url.ok()) urls.push_back(*std::move(url));
+  }
+  return urls;
+}
+
+std::map<NodeId, std::vector<Url>> PeerUrlsOf(const paxos::ConfigurationHistory& history) {
+  std::map<NodeId, std::vector<Url>> peers;
+  for (const paxos::ConfigurationHistory::Epoch& epoch : history) {
+    for (const ConfigMember& member : epoch.configuration->members()) {
+      std::vector<Url> urls = ParsePeerUrls(AttributesOf(member).peer_urls);
+      if (!urls.empty()) peers[member.id] = std::move(urls);
+    }
+  }
+  return peers;
+}
+
+NodeId FindByPeerUrls(const Configuration& configuration, std::vector<std::string> peer_urls) {
+  std::sort(peer_urls.begin(), peer_urls.end());
+  for (const ConfigMember& member : configuration.members()) {
+    if (AttributesOf(member).peer_urls == peer_urls) return member.id;
+  }
+  return NodeId();
+}
+
+NextConfiguration ApplyChange(const Configuration& current, const MemberChange& change,
+                              const ObservedMembers& observed, uint64_t random) {
+  return std::visit(ChangeVisitor(current, observed, random), change);
+}
+
+NodeId FindPromotableMember(const Configuration& current, const ObservedMembers& observed) {
+  for (const ConfigMember& member : current.members()) {
+    if (member.voter || !AttributesOf(member).auto_promote) continue;
+    const auto progress = observed.non_voting_progress.find(member.id);
+    if (progress != observed.non_voting_progress.end() && IsConnected(member.id, observed) &&
+        progress->second.chosen_through + kMaxAutoPromoteLagSlots >= observed.chosen_through &&
+        ApplyChange(current, PromoteMember{member.id}, observed, 0).configuration) {
+      return member.id;
+    }
+  }
+  return NodeId();
+}
+
+}  // namespace synod::cluster

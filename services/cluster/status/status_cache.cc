@@ -1,0 +1,90 @@
+#include "services/cluster/status/status_cache.h"
+
+#include <algorithm>
+
+namespace synod::cluster {
+
+void StatusCache::Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact) {
+  bool changed = false;
+  {
+    absl::MutexLock lock(&mutex_);
+    changed = status.leader_ballot != replica_status_.leader_ballot ||
+              status.leader_serving != replica_status_.leader_serving;
+    replica_status_ = status;
+    last_contact_ = last_contact;
+  }
+  ballot_round_.store(status.promised.round, std::memory_order_relaxed);
+  if (changed) change_hook_.Call();
+}
+
+void StatusCache::SetMembers(uint64_t configuration_version, std::vector<Member> members) {
+  {
+    absl::MutexLock lock(&mutex_);
+    base_status_.configuration_version = configuration_version;
+    base_status_.members = std::move(members);
+  }
+  change_hook_.Call();
+}
+
+void StatusCache::SetIntroduction(NodeId node, PeerIntroduction introduction) {
+  {
+    absl::MutexLock lock(&mutex_);
+    PeerIntroduction& known = introductions_[node];
+    if (known.name == introduction.name && known.client_urls == introduction.client_urls) return;
+    known = std::move(introduction);
+  }
+  change_hook_.Call();
+}
+
+void StatusCache::PublishProgress(std::vector<paxos::MemberProgress> progress) {
+  absl::MutexLock lock(&mutex_);
+  progress_ = std::move(progress);
+}
+
+void StatusCache::SetLink(NodeId peer, bool up, absl::Duration now) {
+  absl::MutexLock lock(&mutex_);
+  if (up) {
+    link_up_times_.emplace(peer, now);
+  } else {
+    link_up_times_.erase(peer);
+  }
+}
+
+std::map<NodeId, absl::Duration> StatusCache::link_up_times() const {
+  absl::MutexLock lock(&mutex_);
+  return link_up_times_;
+}
+
+std::vector<paxos::MemberProgress> StatusCache::progress() const {
+  absl::MutexLock lock(&mutex_);
+  return progress_;
+}
+
+std::map<NodeId, std::string> StatusCache::names() const {
+  absl::MutexLock lock(&mutex_);
+  std::map<NodeId, std::string> names;
+  for (const auto& [node, introduction] : introductions_) names[node] = introduction.name;
+  return names;
+}
+
+NodeStatus StatusCache::Read(absl::Duration now) const {
+  absl::MutexLock lock(&mutex_);
+  NodeStatus status = base_status_;
+  for (Member& member : status.members) {
+    const auto introduction = introductions_.find(member.id);
+    if (introduction == introductions_.end()) continue;
+    if (member.name.empty()) member.name = introduction->second.name;
+    member.client_urls = introduction->second.client_urls;
+  }
+  status.leader = replica_status_.leader;
+  const paxos::Ballot& ballot =
+      replica_status_.leader_ballot ? replica_status_.leader_ballot : replica_status_.promised;
+  status.ballot_round = ballot.round;
+  status.ballot_node = ballot.node;
+  status.is_leader = replica_status_.leader_serving;
+  status.chosen = replica_status_.chosen_through;
+  status.quorum_contact_age = std::max(absl::ZeroDuration(), now - last_contact_);
+  return status;
+}
+
+}  // namespace synod::cluster

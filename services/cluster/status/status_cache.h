@@ -1,0 +1,84 @@
+// Caches the node's status. Each part is written by the thread that owns it and can be read from
+// any thread.
+//
+// Thread safety: all methods are thread-safe. Only the driver calls Publish() and
+// PublishProgress().
+#ifndef SYNOD_SERVICES_CLUSTER_STATUS_STATUS_CACHE_H_
+#define SYNOD_SERVICES_CLUSTER_STATUS_STATUS_CACHE_H_
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/sync/hook.h"
+#include "services/cluster/interface/backend.h"
+#include "services/paxos/replica.h"
+#include "services/peers/peer_transport.h"
+
+namespace synod::cluster {
+
+class StatusCache {
+ public:
+  // `base_status` holds the fields that never change, such as the cluster ID, member ID and name.
+  explicit StatusCache(NodeStatus base_status) : base_status_(std::move(base_status)) {}
+
+  // Sets the members of the latest applied configuration (see MembersOf()) and runs the change
+  // callback.
+  void SetMembers(uint64_t configuration_version, std::vector<Member> members);
+
+  // Sets the replica status, and runs the change callback if the leader or the role has changed.
+  // `last_contact` is the monotonic time of the last contact with a quorum (on the leader) or with
+  // the leader (on a follower).
+  void Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact);
+
+  // Sets the progress of the other members. `progress` is empty unless this replica is the leader.
+  void PublishProgress(std::vector<paxos::MemberProgress> progress);
+
+  // Sets the name and client URLs of `node`, which may be this node. Runs the change callback if
+  // they have changed.
+  void SetIntroduction(NodeId node, PeerIntroduction introduction);
+
+  // Records that the connection to `peer` went up or down at time `now`.
+  void SetLink(NodeId peer, bool up, absl::Duration now);
+
+  // Returns, for each connected peer, the time at which the current connection was established.
+  std::map<NodeId, absl::Duration> link_up_times() const;
+
+  // Returns the value from the last PublishProgress() call.
+  std::vector<paxos::MemberProgress> progress() const;
+
+  // Returns the names received through SetIntroduction() since startup.
+  std::map<NodeId, std::string> names() const;
+
+  // Returns the latest status. The caller fills in the applied slot, stall time, sizes and load.
+  NodeStatus Read(absl::Duration now) const;
+
+  uint64_t ballot_round() const { return ballot_round_.load(std::memory_order_relaxed); }
+
+  // See Backend.
+  void OnChange(std::function<void()> changed) { change_hook_.Set(std::move(changed)); }
+
+ private:
+  std::atomic<uint64_t> ballot_round_{0};
+
+  mutable absl::Mutex mutex_;
+  NodeStatus base_status_ ABSL_GUARDED_BY(mutex_);  // Also holds the members.
+  std::map<NodeId, PeerIntroduction> introductions_ ABSL_GUARDED_BY(mutex_);
+  paxos::ReplicaStatus replica_status_ ABSL_GUARDED_BY(mutex_);
+  std::vector<paxos::MemberProgress> progress_ ABSL_GUARDED_BY(mutex_);
+  std::map<NodeId, absl::Duration> link_up_times_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration last_contact_ ABSL_GUARDED_BY(mutex_);
+
+  Hook change_hook_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_STATUS_STATUS_CACHE_H_

@@ -1,0 +1,57 @@
+#include "services/node/disk/cluster_files.h"
+
+#include <optional>
+
+#include "absl/strings/str_cat.h"
+#include "services/storage/durable_file.h"
+#include "services/storage/sealed.h"
+
+namespace synod::node {
+namespace {
+
+constexpr absl::string_view kUuidFile = "cluster-uuid";
+constexpr absl::string_view kUuidMagic = "SYNDUID1";
+constexpr absl::string_view kDuplicateFile = "duplicate-cluster";
+
+absl::StatusOr<std::string> ReadSmallFile(storage::Env* env, const std::string& path) {
+  constexpr size_t kMaxBytes = 4096;
+  const auto file = env->Open(path);
+  if (!file.ok()) return file.status();
+  return (*file)->ReadAt(0, kMaxBytes);
+}
+
+}  // namespace
+
+absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string& data_dir) {
+  const std::string path = absl::StrCat(data_dir, "/log/", kUuidFile);
+  const auto bytes = ReadSmallFile(env, path);
+  if (absl::IsNotFound(bytes.status())) return ClusterUuid();
+  if (!bytes.ok()) return bytes.status();
+  const auto text = storage::Unseal(path, kUuidMagic, *bytes);
+  if (!text.ok()) return text.status();
+  const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(*text);
+  if (!uuid) return absl::DataLossError(absl::StrCat(path, ": not a UUID"));
+  return *uuid;
+}
+
+absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, ClusterUuid uuid) {
+  return storage::WriteDurably(env, data_dir + "/log", kUuidFile,
+                               storage::Seal(kUuidMagic, uuid.ToString()));
+}
+
+absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,
+                                  absl::string_view message) {
+  return storage::WriteDurably(env, data_dir, kDuplicateFile, message);
+}
+
+absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data_dir) {
+  const std::string path = absl::StrCat(data_dir, "/", kDuplicateFile);
+  const auto message = ReadSmallFile(env, path);
+  if (absl::IsNotFound(message.status())) return absl::OkStatus();
+  if (!message.ok()) return message.status();
+  return absl::FailedPreconditionError(
+      absl::StrCat(*message, ". To keep the new cluster instead, stop all members of the existing ",
+                   "cluster and delete ", path));
+}
+
+}  // namespace synod::node

@@ -1,0 +1,37 @@
+// The two files in a data directory that record which cluster it belongs to:
+//
+//   log/cluster-uuid    A copy of the cluster UUID, so that a member that loses its state can
+//                       still identify its cluster before it connects to a peer.
+//   duplicate-cluster   Present if the node stopped because it had bootstrapped a second cluster
+//                       with the flags of an existing cluster. Holds the error message.
+//
+// Thread safety: these are free functions that block on the disk.
+#ifndef SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
+#define SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
+
+#include <string>
+
+#include "absl/status/status.h"
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "common/base/cluster_uuid.h"
+#include "services/storage/env.h"
+
+namespace synod::node {
+
+// Returns the nil UUID if there is no file, and DataLoss if the file is corrupt.
+absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string& data_dir);
+
+// Writes the file atomically and durably. Precondition: log/ exists.
+absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, ClusterUuid uuid);
+
+// Durably records that the node must not start from this directory again.
+absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,
+                                  absl::string_view message);
+
+// Returns FailedPrecondition, with the recorded message, if the directory is marked.
+absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data_dir);
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_

@@ -1,0 +1,130 @@
+// Opens and recovers the persistent state of a node:
+//
+//   <data-dir>/log/                the acceptor log, including the member identity
+//   <data-dir>/log/cluster-uuid    a copy of the cluster UUID (cluster_files.h)
+//   <data-dir>/state/, state-2/    the current state and the target of an incoming snapshot
+//   <data-dir>/state-control       which state is current (storage/snapshot/state_directories.h)
+//   <data-dir>/state.damaged-<n>/  a corrupt state, retained for inspection
+//   <data-dir>/snapshots/          snapshots created for other members
+//
+// The directory is locked against other processes for the lifetime of the DataDir object.
+#ifndef SYNOD_SERVICES_NODE_DISK_DATA_DIR_H_
+#define SYNOD_SERVICES_NODE_DISK_DATA_DIR_H_
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
+#include "services/group/pipeline/applied_state.h"
+#include "services/paxos/configuration.h"
+#include "services/paxos/record.h"
+#include "services/storage/env.h"
+#include "services/storage/log/acceptor_log.h"
+#include "services/storage/snapshot/state_directories.h"
+
+namespace synod::node {
+
+// Opens or creates the engine in `dir`, together with its state machine. Returns DataLoss if the
+// state is corrupt or was marked with MarkCorrupt().
+absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir);
+
+// Like OpenState(), but also verifies every block of the database. Returns Cancelled soon after
+// `is_cancelled` returns true.
+absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(const std::string& dir,
+                                                                std::function<bool()> is_cancelled);
+
+// Durably marks `state` as corrupt, so that the next startup quarantines it. Used for corruption
+// that is detected at run time in a block that OpenState() does not read.
+absl::Status MarkCorrupt(const group::State& state, absl::string_view reason);
+
+// Returns DataLoss, with recovery instructions, if the directory has a state but no log.
+absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir);
+
+class DataDir {
+ public:
+  struct Options {
+    std::string path;
+    ClusterId cluster;
+    NodeId self;
+
+    // Initial configuration of the cluster, if known. Used only if the log has never been
+    // truncated.
+    std::optional<paxos::Configuration> initial_configuration;
+
+    uint64_t new_incarnation = 0;  // Random incarnation to use if a new log is created.
+
+    std::function<bool()> stop_requested = [] { return false; };
+
+    // File system for the log and the state directories. The engine does its own I/O.
+    storage::Env* env = storage::Env::Posix();
+    storage::AcceptorLogOptions log = {};  // Segment options. Open() sets the other fields.
+  };
+
+  // Opens and locks the directory. Errors:
+  //   - FailedPrecondition: the directory is in use, belongs to another cluster or member, or has a
+  //     newer format. It is left unmodified.
+  //   - PermissionDenied: the directory is not accessible.
+  //   - DataLoss: this node's promises cannot be recovered, or there is a state but no log.
+  //   - Cancelled: shutdown was requested.
+  //
+  // A missing or corrupt state is not an error. A corrupt state is quarantined, and the state is
+  // rebuilt from the log or from another member. An interrupted snapshot installation is completed.
+  static absl::StatusOr<std::unique_ptr<DataDir>> Open(Options options);
+
+  ~DataDir();
+  DataDir(const DataDir&) = delete;
+  DataDir& operator=(const DataDir&) = delete;
+
+  const std::string& path() const { return options_.path; }
+  storage::AcceptorLog* log() const { return log_.get(); }
+  group::AppliedState* state() const { return state_.get(); }
+  storage::StateDirectories* state_directories() const { return directories_.get(); }
+
+  // Returns the UUID of the directory's cluster, or nil if none is recorded yet.
+  ClusterUuid cluster_uuid() const { return cluster_uuid_; }
+
+  // Durably records the UUID unless it is nil or already recorded. Returns FailedPrecondition if
+  // another UUID is recorded. Must not run concurrently with itself or cluster_uuid().
+  absl::Status RecordClusterUuid(ClusterUuid uuid);
+
+  // Returns the replica state recovered from the log and the engine. May be called only once. The
+  // configuration history is empty if the membership must be obtained from another member.
+  paxos::RecoveredState TakeRecoveredState() { return std::move(recovered_); }
+
+  // Returns one line for each problem that was found and handled during recovery.
+  const std::vector<std::string>& warnings() const { return warnings_; }
+
+  // Deletes all quarantined states except the newest two, and returns one message per deletion.
+  // Call this only if the current state and log are intact. Otherwise, a quarantined state may be
+  // the only copy of the data.
+  std::vector<std::string> PruneCorruptStates() const;
+
+ private:
+  DataDir(Options options, int lock_fd) : options_(std::move(options)), lock_fd_(lock_fd) {}
+  absl::Status Load();
+  absl::Status LoadLog();
+  absl::Status LoadState();
+  absl::Status LoadClusterUuid(const paxos::ConfigurationHistory& configurations);
+  absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState();
+  absl::Status FinishSnapshotInstall();
+  absl::StatusOr<paxos::ConfigurationHistory> LoadConfigurations() const;
+
+  const Options options_;
+  const int lock_fd_;  // File descriptor of the locked directory.
+  std::unique_ptr<storage::AcceptorLog> log_;
+  std::unique_ptr<storage::StateDirectories> directories_;
+  std::unique_ptr<group::AppliedState> state_;
+  paxos::RecoveredState recovered_;
+  ClusterUuid cluster_uuid_;
+  std::vector<std::string> warnings_;
+};
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_DISK_DATA_DIR_H_

@@ -1,0 +1,166 @@
+#include "services/cluster/maintenance/corruption_checker.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/kv/command/command.h"
+#include "tests/unit/group/empty_state.h"
+#include "tests/unit/group/group_harness.h"
+
+namespace synod::cluster {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::IsEmpty;
+
+MemberHash Hash(uint64_t member, uint32_t hash, kv::Revision compact_revision = -1) {
+  return {NodeId(member), {.hash = hash, .compact_revision = compact_revision, .revision = 9}};
+}
+
+TEST(FindDivergentMembersTest, ReturnsMembersThatDifferFromMajority) {
+  const NodeId node1(1), node2(2), node3(3);
+  EXPECT_THAT(FindDivergentMembers({}, 3), IsEmpty());
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7)}, 3), IsEmpty());
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 7)}, 3), IsEmpty());
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 7)}, 3), ElementsAre(node2));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 8), Hash(2, 7), Hash(3, 7)}, 3), ElementsAre(node1))
+      << "the leader itself diverges";
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8), Hash(4, 9), Hash(5, 7)}, 5),
+              ElementsAre(node3, NodeId(4)));
+}
+
+TEST(FindDivergentMembersTest, ReturnsAllMembersIfNoMajorityAgrees) {
+  const NodeId node1(1), node2(2), node3(3);
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 2), ElementsAre(node1, node2));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8)}, 3), ElementsAre(node1, node2))
+      << "one member is unreachable";
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 9)}, 3),
+              ElementsAre(node1, node2, node3));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8)}, 5),
+              ElementsAre(node1, node2, node3));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8), Hash(4, 8)}, 4),
+              ElementsAre(node1, node2, node3, NodeId(4)));
+}
+
+TEST(FindDivergentMembersTest, ChecksNonVotersButExcludesThemFromMajority) {
+  MemberHash non_voter = Hash(4, 8);
+  non_voter.is_voter = false;
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), non_voter}, 3), ElementsAre(NodeId(4)));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), non_voter}, 1), ElementsAre(NodeId(4)));
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), non_voter}, 3),
+              ElementsAre(NodeId(1), NodeId(2), NodeId(4)));
+}
+
+// Members at different compaction revisions hash different data, so their hashes are not
+// comparable.
+TEST(FindDivergentMembersTest, ComparesOnlyHashesWithSameCompactRevision) {
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 8, 4)}, 3), IsEmpty());
+  EXPECT_THAT(FindDivergentMembers({Hash(1, 7, 3), Hash(2, 8, 4), Hash(3, 9, 4)}, 3),
+              ElementsAre(NodeId(2), NodeId(3)));
+}
+
+constexpr absl::Duration kCheckInterval = absl::Minutes(1);
+
+// The group's only voter compares its hash with the hashes of two non-voting members.
+class CorruptionCheckerTest : public ::testing::Test {
+ protected:
+  CorruptionCheckerTest() {
+    Put("v");
+    while (state_.View()->revision() < 2) group_.AdvanceTime(absl::Milliseconds(100));
+  }
+
+  void Put(const std::string& value) {
+    group_->Propose(paxos::CommandKind::kRequest,
+                    kv::EncodeCommand(kv::PutRequest{.key = "k", .value = value}),
+                    absl::InfiniteDuration(), [](const group::ProposeOutcome&) {});
+    group_.Run();
+  }
+
+  absl::StatusOr<kv::HashResponse> MatchingHash(kv::Revision revision = 2) {
+    return state_.View()->Hash(revision, [] { return false; }).response;
+  }
+  absl::StatusOr<kv::HashResponse> MismatchedHash() {
+    kv::HashResponse hash = *MatchingHash();
+    ++hash.hash;
+    return hash;
+  }
+
+  std::vector<kv::Alarm> ActiveAlarms() {
+    return state_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
+  }
+
+  static constexpr kv::Alarm kAlarm{NodeId(3), kv::AlarmType::kCorrupt};
+
+  group::AppliedState state_{EmptyState()};
+  group::GroupHarness group_{&state_, 5'000, 50'000,
+                             paxos::Configuration({{group::GroupHarness::kSelf, true, 0, {}},
+                                                   {NodeId(2), false, 0, {}},
+                                                   {NodeId(3), false, 0, {}}})};
+  std::vector<CorruptionChecker::HashQuery> queries_;
+  std::map<NodeId, std::function<absl::StatusOr<kv::HashResponse>()>> responders_ = {
+      {group::GroupHarness::kSelf, [this] { return MatchingHash(); }},
+      {NodeId(2), [this] { return MatchingHash(); }},
+      {NodeId(3), [this] { return MismatchedHash(); }}};
+  CorruptionChecker checker_{kCheckInterval, &*group_,
+                             [this](CorruptionChecker::HashQuery query, const auto& done) {
+                               queries_.push_back(std::move(query));
+                               done(responders_[queries_.back().member]());
+                             }};
+};
+
+TEST_F(CorruptionCheckerTest, RaisesNoAlarmWhenHashesMatch) {
+  responders_[NodeId(3)] = responders_[NodeId(2)];
+  group_.AdvanceTime(kCheckInterval);
+  ASSERT_EQ(queries_.size(), 3u);
+  for (const CorruptionChecker::HashQuery& query : queries_) EXPECT_EQ(query.revision, 2);
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(CorruptionCheckerTest, RaisesAlarmForDivergentMember) {
+  group_.AdvanceTime(kCheckInterval);
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kAlarm));
+}
+
+TEST_F(CorruptionCheckerTest, SkipsMemberWhoseHashRequestFails) {
+  responders_[NodeId(3)] = [] { return absl::DataLossError("failed to read the local store"); };
+  group_.AdvanceTime(kCheckInterval);
+  EXPECT_EQ(queries_.size(), 3u);
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(CorruptionCheckerTest, AbortsOnLeaderChange) {
+  responders_[NodeId(2)] = [this] {
+    EXPECT_FALSE(queries_.back().is_cancelled());
+    group_.Receive(NodeId(2), {paxos::Heartbeat{{99, NodeId(2)}, Slot(), 1, Slot()}});
+    group_.Run();
+    EXPECT_TRUE(queries_.back().is_cancelled());
+    return MismatchedHash();
+  };
+  group_.AdvanceTime(kCheckInterval);
+  EXPECT_EQ(queries_.size(), 2u) << "the third member must not be queried";
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(CorruptionCheckerTest, RetriesRejectedAlarm) {
+  responders_[NodeId(3)] = [this] {
+    group_.Hold(group::WorkerKind::kLog);
+    Put(std::string(5'000, 'v'));  // The backlog causes further commands to be rejected.
+    return MismatchedHash();
+  };
+  group_.AdvanceTime(kCheckInterval);
+  group_.Release(group::WorkerKind::kLog);
+  group_.Run();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  group_.AdvanceTime(absl::Milliseconds(500));
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kAlarm));
+}
+
+}  // namespace
+}  // namespace synod::cluster

@@ -1,0 +1,152 @@
+#include "services/cluster/maintenance/disk_space_monitor.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+#include <vector>
+
+#include "tests/unit/api/support/test_node.h"
+
+namespace synod::cluster {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+using ::testing::IsEmpty;
+using ::testing::SizeIs;
+
+class DiskSpaceMonitorTest : public ::testing::Test {
+ protected:
+  // TestNode reports a database size of 4096 bytes.
+  DiskSpaceMonitor MakeMonitor(DiskSpaceMonitor::Limits limits) {
+    return {
+        limits, {[this] { return free_bytes_; }, [this] { return log_space_low_; }}, &node_, &log_};
+  }
+
+  std::vector<kv::Alarm> ActiveAlarms() {
+    return node_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
+  }
+  Slot applied_slot() { return node_.Status().applied; }
+
+  void Disarm() {
+    node_.Apply(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate, .alarm = kOwnAlarm});
+  }
+
+  static constexpr kv::Alarm kOwnAlarm{NodeId(0xa1), kv::AlarmType::kNoSpace};
+
+  SystemClock clock_;
+  absl::StatusOr<uint64_t> free_bytes_ = 100;
+  bool log_space_low_ = false;
+  api::TestNode node_;
+  Logger log_{{}, &clock_, [](absl::string_view) {}};
+};
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmBelowReserve) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 100});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  free_bytes_ = 99;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmAtQuota) {
+  DiskSpaceMonitor below_quota_monitor = MakeMonitor({.quota_bytes = 4097});
+  below_quota_monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  DiskSpaceMonitor at_quota_monitor = MakeMonitor({.quota_bytes = 4096});
+  at_quota_monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenLogSpaceIsLow) {
+  DiskSpaceMonitor monitor = MakeMonitor({});
+  log_space_low_ = true;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, NeverRaisesAlarmWithoutLimits) {
+  DiskSpaceMonitor monitor = MakeMonitor({});
+  free_bytes_ = 0;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmOnceAndAgainAfterEarlyDisarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  for (int i = 0; i < 5; ++i) monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+  EXPECT_EQ(applied_slot(), Slot(1));
+  Disarm();
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, LaggingMemberDoesNotRaiseDuplicateAlarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  node_.ApplyOnNextSync(kv::AlarmRequest{.alarm = kOwnAlarm});
+  monitor.Poll();
+  EXPECT_EQ(applied_slot(), Slot(1));
+}
+
+TEST_F(DiskSpaceMonitorTest, RechecksFreeSpaceBeforeRaisingAlarm) {
+  // The first reading is stale: it was taken before space was freed and the alarm was disarmed. The
+  // second reading is current.
+  int probes = 0;
+  const auto free_bytes = [&] { return ++probes == 1 ? 100 : 5000; };
+  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {free_bytes, [] { return false; }}, &node_,
+                           &log_);
+  monitor.Poll();
+  EXPECT_EQ(probes, 2);
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, NeverClearsAlarm) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+  free_bytes_ = 5000;
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+  Disarm();
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesOwnAlarmDespiteOtherMembersAlarm) {
+  node_.Apply(kv::AlarmRequest{.alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), SizeIs(2));
+}
+
+TEST_F(DiskSpaceMonitorTest, RetriesAfterFailure) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  node_.FailWith(group::Failure::kNoLeader);
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+  node_.FailWith(group::Failure::kNone);
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
+}
+
+TEST_F(DiskSpaceMonitorTest, RaisesNoAlarmWhenFreeSpaceQueryFails) {
+  DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
+  free_bytes_ = absl::InternalError("free space of /x: I/O error");
+  monitor.Poll();
+  EXPECT_THAT(ActiveAlarms(), IsEmpty());
+}
+
+TEST(FreeBytesTest, ReportsFreeSpaceOrNotFound) {
+  const auto free_bytes = FreeBytes("/");
+  ASSERT_TRUE(free_bytes.ok()) << free_bytes.status();
+  EXPECT_GT(*free_bytes, 0u);
+  const absl::Status missing_path_status = FreeBytes("/no such place").status();
+  EXPECT_EQ(missing_path_status.code(), absl::StatusCode::kNotFound);
+  EXPECT_THAT(std::string(missing_path_status.message()), HasSubstr("/no such place"));
+}
+
+}  // namespace
+}  // namespace synod::cluster

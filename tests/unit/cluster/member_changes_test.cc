@@ -1,0 +1,348 @@
+// Tests for the forwarding and ordering of membership changes. See membership_test.cc for the
+// resulting configurations.
+#include "services/cluster/membership/member_changes.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "tests/support/manual_clock.h"
+#include "tests/support/manual_workers.h"
+#include "tests/unit/cluster/members.h"
+
+namespace synod::cluster {
+namespace {
+
+using group::Failure;
+using paxos::ConfigMember;
+using paxos::Configuration;
+using paxos::ConfigurationChange;
+using paxos::ConfigurationHistory;
+using ::testing::ElementsAre;
+using ::testing::IsEmpty;
+
+constexpr uint64_t kWindow = 4;
+constexpr absl::Duration kTestElectionTimeout = absl::Seconds(1);
+constexpr absl::Duration kTestRequestTimeout = absl::Seconds(60);
+const NodeId kSelf(1);
+
+class MemberChangesTest : public ::testing::Test {
+ protected:
+  MemberChangesTest() {
+    tasks_.Start();
+    SetLeader(kSelf);
+    status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 0}});
+    for (const uint64_t id : {2, 3}) status_cache_.SetLink(NodeId(id), true, absl::ZeroDuration());
+  }
+
+  // Makes `leader` the serving leader. NodeId() means that there is no leader.
+  void SetLeader(NodeId leader) {
+    paxos::ReplicaStatus status;
+    status.leader = leader;
+    status.leader_ballot = {++round_, leader};
+    status.leader_serving = leader == kSelf;
+    status.chosen_through = chosen_through_;
+    status_cache_.Publish(status, clock_.Monotonic());
+    tasks_.OnStatus(status);
+  }
+
+  // Chooses and applies the last proposed change, and advances to the slot where it takes effect.
+  void ApplyLastProposal() {
+    ConfigurationHistory history = members_.Get();
+    chosen_through_ = chosen_through_.next();
+    ASSERT_TRUE(history.Choose(chosen_through_,
+                               paxos::Value::FromCommands({{{kSelf, chosen_through_.value()},
+                                                            proposals_.back().Encode(),
+                                                            paxos::CommandKind::kConfiguration}}),
+                               kWindow));
+    members_.Set(std::move(history));
+    chosen_through_ = chosen_through_ + kWindow;
+    SetLeader(kSelf);
+  }
+
+  void AdvanceTime(absl::Duration duration) {
+    clock_.Advance(duration);
+    tasks_.RunAfter(absl::ZeroDuration(), [] {});  // Wakes the task worker.
+    workers_.Run();
+  }
+
+  // Calls `begin` and advances the clock until its callback runs. Returns the callback's argument.
+  template <class Result, class Begin>
+  Result Await(Begin begin) {
+    std::optional<Result> result;
+    begin([&result](Result value) { result = std::move(value); });
+    while (!result) AdvanceTime(absl::Milliseconds(10));
+    return *std::move(result);
+  }
+
+  MemberOutcome Change(const MemberChange& change, bool forwarded = false) {
+    return Await<MemberOutcome>(
+        [&](auto done) { changes_.Change(change, Deadline(), forwarded, done); });
+  }
+  TransferOutcome MoveLeader(NodeId to) {
+    return Await<TransferOutcome>([&](auto done) { changes_.MoveLeader(to, Deadline(), done); });
+  }
+  void Resign() {
+    Await<bool>([&](auto done) { changes_.Resign(Deadline(), [done] { done(true); }); });
+  }
+
+  absl::Duration Deadline() const { return clock_.Monotonic() + kTestRequestTimeout; }
+
+  testing::ManualClock clock_;
+  Logger log_{{}, &clock_, [](absl::string_view) {}};
+  testing::ManualWorkers workers_;
+  group::LeaderTasks tasks_{&clock_, workers_.New(group::WorkerKind::kLeaderTasks)};
+  Slot chosen_through_{100};
+  uint64_t round_ = 0;
+  StatusCache status_cache_{NodeStatus()};
+  AppliedMembers members_{kSelf,
+                          ConfigurationHistory(Configuration({Voter(1), Voter(2), Voter(3)})), 0};
+
+  std::function<void(const group::ReadCallback&)> on_read_ = [](const group::ReadCallback& done) {
+    done(Failure::kNone);
+  };
+  std::function<Failure()> on_propose_ = [this] {
+    ApplyLastProposal();
+    return Failure::kNone;
+  };
+  std::function<void(NodeId)> on_transfer_ = [this](NodeId to) { SetLeader(to); };
+  std::function<absl::StatusOr<MemberOutcome>()> on_forward_ = [] { return MemberOutcome(); };
+  std::vector<ConfigurationChange> proposals_;
+  std::vector<NodeId> transfer_targets_;
+  std::vector<NodeId> forward_targets_;
+  MemberChanges changes_{
+      {kSelf, kTestElectionTimeout, 10},
+      {&tasks_, &members_, &status_cache_, &log_, &clock_},
+      {[this](absl::Duration, const group::ReadCallback& done) { on_read_(done); },
+       [this](const std::string& payload, absl::Duration, const group::ProposeCallback& done) {
+         proposals_.push_back(*ConfigurationChange::Parse(payload));
+         done({on_propose_(), {}});
+       },
+       [this](NodeId to) {
+         transfer_targets_.push_back(to);
+         on_transfer_(to);
+       },
+       [this](NodeId leader, const MemberChange&, absl::Duration, const auto& done) {
+         forward_targets_.push_back(leader);
+         done(on_forward_());
+       }}};
+};
+
+TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {
+  const MemberOutcome outcome = Change(AddMember{{UrlOf(4)}, false});
+  EXPECT_EQ(outcome.failure, Failure::kNone);
+  EXPECT_EQ(outcome.rejection, MemberRejection::kNone);
+  ASSERT_EQ(proposals_.size(), 1u);
+  EXPECT_EQ(proposals_[0].base_slot, Slot());
+  EXPECT_TRUE(proposals_[0].next.Contains(outcome.added_id));
+  EXPECT_FALSE(proposals_[0].next.IsVoter(outcome.added_id));
+  EXPECT_THAT(forward_targets_, IsEmpty());
+}
+
+TEST_F(MemberChangesTest, RejectsInvalidChangeWithoutProposing) {
+  EXPECT_EQ(Change(RemoveMember{NodeId(9)}).rejection, MemberRejection::kNotFound);
+  EXPECT_THAT(proposals_, IsEmpty());
+}
+
+// Matches etcd, which requires a connection to have been up for five seconds.
+TEST_F(MemberChangesTest, RecentlyReconnectedVoterCountsAsUnhealthy) {
+  status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
+  status_cache_.SetLink(NodeId(2), true, clock_.Monotonic());
+  // Repeated reports do not reset the connection's age.
+  status_cache_.SetLink(NodeId(2), true, clock_.Monotonic() + absl::Seconds(4));
+  clock_.Advance(5 * kTestElectionTimeout - absl::Nanoseconds(1));
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
+  clock_.Advance(absl::Nanoseconds(1));
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kNone);
+}
+
+// A new leader has tracked responses only since its election, so a dead member still appears
+// responsive. As in etcd, a member that is not connected can be removed anyway.
+TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
+  status_cache_.PublishProgress({{NodeId(2), 0, Slot(), 3}, {NodeId(3), 73, Slot(95), 0}});
+  status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
+  EXPECT_EQ(Change(RemoveMember{NodeId(2)}).rejection, MemberRejection::kNone);
+}
+
+// Even a rejection must not be based on stale state.
+TEST_F(MemberChangesTest, RequiresLinearizableReadBeforeDeciding) {
+  on_read_ = [](const group::ReadCallback& done) { done(Failure::kTimeout); };
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kTimeout);
+  EXPECT_EQ(Change(RemoveMember{NodeId(9)}).failure, Failure::kTimeout);
+  EXPECT_THAT(proposals_, IsEmpty());
+}
+
+TEST_F(MemberChangesTest, FollowerForwardsChangeAtMostOneHop) {
+  SetLeader(NodeId(3));
+  on_forward_ = [] { return MemberOutcome{{}, MemberRejection::kUnhealthy, {}, {}}; };
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
+  EXPECT_THAT(forward_targets_, ElementsAre(NodeId(3)));
+  // A forwarded change is not forwarded again. The originating node locates the leader itself.
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}, /*forwarded=*/true).failure, Failure::kNoLeader);
+  EXPECT_EQ(forward_targets_.size(), 1u);
+  EXPECT_THAT(proposals_, IsEmpty());
+}
+
+TEST_F(MemberChangesTest, RetriesWhenForwardedToNonLeader) {
+  SetLeader(NodeId(3));
+  on_forward_ = [this]() -> absl::StatusOr<MemberOutcome> {
+    if (forward_targets_.size() == 1) return absl::FailedPreconditionError("not the leader");
+    if (forward_targets_.size() == 2) return MemberOutcome{Failure::kNoLeader, {}, {}, {}};
+    return MemberOutcome();
+  };
+  EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kNone);
+  EXPECT_EQ(forward_targets_.size(), 3u);
+}
+
+TEST_F(MemberChangesTest, DoesNotRetryAfterLostResponse) {
+  SetLeader(NodeId(3));
+  on_forward_ = [] { return absl::UnavailableError("connection reset"); };
+  EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kTimeoutLeaderFailed);
+  EXPECT_EQ(forward_targets_.size(), 1u);
+}
+
+TEST_F(MemberChangesTest, ReportsStoppedWhenShutdownCancelsForwarding) {
+  SetLeader(NodeId(3));
+  on_forward_ = [] { return absl::CancelledError("shutting down"); };
+  EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kStopped);
+}
+
+TEST_F(MemberChangesTest, WaitsForLeaderUntilDeadline) {
+  SetLeader(NodeId());
+  const absl::Duration deadline = Deadline();
+  EXPECT_EQ(Change(RemoveMember{NodeId(2)}).failure, Failure::kNoLeader);
+  EXPECT_EQ(clock_.Monotonic(), deadline);
+}
+
+TEST_F(MemberChangesTest, RecomputesSupersededChange) {
+  on_propose_ = [this] {
+    if (proposals_.size() == 1) {
+      const ConfigurationChange original_change = proposals_[0];
+      proposals_[0] = {Slot(), Configuration({Voter(1), Voter(3)})};
+      ApplyLastProposal();
+      proposals_[0] = original_change;
+      return Failure::kSuperseded;
+    }
+    ApplyLastProposal();
+    return Failure::kNone;
+  };
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kNone);
+  ASSERT_EQ(proposals_.size(), 2u);
+  EXPECT_EQ(proposals_[1].base_slot, Slot(101));
+  EXPECT_FALSE(proposals_[1].next.Contains(NodeId(2)))
+      << "the concurrent removal of member 2 must be preserved";
+}
+
+TEST_F(MemberChangesTest, WaitsForPreviousChangeToTakeEffect) {
+  // The previous change is chosen in slot 101 and takes effect in slot 105.
+  proposals_ = {{Slot(), Configuration({Voter(1), Voter(3)})}};
+  ApplyLastProposal();
+  proposals_.clear();
+  chosen_through_ = Slot(103);
+  SetLeader(kSelf);
+  int reads = 0;
+  on_read_ = [&](const group::ReadCallback& done) {
+    if (++reads == 3) {
+      EXPECT_THAT(proposals_, IsEmpty());
+      chosen_through_ = Slot(104);
+      SetLeader(kSelf);
+    }
+    done(Failure::kNone);
+  };
+  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kNone);
+  EXPECT_EQ(proposals_.size(), 1u);
+}
+
+TEST_F(MemberChangesTest, LeaderTransfersLeadershipBeforeOwnRemoval) {
+  EXPECT_EQ(Change(RemoveMember{kSelf}).failure, Failure::kNone);
+  EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(3)))
+      << "must transfer to the most up-to-date voter";
+  EXPECT_THAT(forward_targets_, ElementsAre(NodeId(3)));
+  EXPECT_THAT(proposals_, IsEmpty());
+}
+
+TEST_F(MemberChangesTest, DoesNotTransferToUnresponsiveMember) {
+  status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 11}});
+  Resign();
+  EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(2)));
+}
+
+TEST_F(MemberChangesTest, ResignSkipsTransferWithoutResponsiveVoter) {
+  status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 11}, {NodeId(3), 73, Slot(95), 11}});
+  Resign();
+  SetLeader(NodeId(2));
+  Resign();
+  EXPECT_THAT(transfer_targets_, IsEmpty());
+}
+
+TEST_F(MemberChangesTest, LeaderRemovesItselfWhenTransferFails) {
+  on_transfer_ = [this](NodeId) { clock_.Advance(kTestElectionTimeout); };
+  EXPECT_EQ(Change(RemoveMember{kSelf}).failure, Failure::kNone);
+  EXPECT_EQ(transfer_targets_.size(), 1u);
+  ASSERT_EQ(proposals_.size(), 1u);
+  EXPECT_FALSE(proposals_[0].next.Contains(kSelf));
+}
+
+TEST_F(MemberChangesTest, AutoPromotesCaughtUpLearner) {
+  proposals_ = {{Slot(), Configuration({Voter(1), Voter(2), Voter(3),
+                                        NonVotingMember(4, /*auto_promote=*/true)})}};
+  ApplyLastProposal();
+  proposals_.clear();
+  status_cache_.SetIntroduction(NodeId(4), {"n4", {}});
+  status_cache_.SetLink(NodeId(4), true, clock_.Monotonic());
+  status_cache_.PublishProgress({{NodeId(4), 74, chosen_through_, 0}});
+  AdvanceTime(kTestElectionTimeout / 4);
+  ASSERT_EQ(proposals_.size(), 1u);
+  EXPECT_TRUE(proposals_[0].next.IsVoter(NodeId(4)));
+  EXPECT_EQ(proposals_[0].next.Find(NodeId(4))->incarnation, 74u);
+}
+
+TEST_F(MemberChangesTest, MovesLeader) {
+  EXPECT_EQ(MoveLeader(NodeId(9)), TransferOutcome::kBadTransferee);
+  EXPECT_EQ(MoveLeader(kSelf), TransferOutcome::kDone);
+  EXPECT_THAT(transfer_targets_, IsEmpty());
+  EXPECT_EQ(MoveLeader(NodeId(2)), TransferOutcome::kDone);
+  EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(2)));
+  EXPECT_EQ(MoveLeader(NodeId(3)), TransferOutcome::kNotLeader);
+}
+
+TEST_F(MemberChangesTest, MoveLeaderTimesOutWithoutNewLeader) {
+  on_transfer_ = [this](NodeId) { clock_.Advance(kTestElectionTimeout); };
+  EXPECT_EQ(MoveLeader(NodeId(2)), TransferOutcome::kTimeout);
+}
+
+TEST_F(MemberChangesTest, ShutdownFailsPendingAndLaterChanges) {
+  SetLeader(NodeId());
+  std::vector<Failure> failures;
+  const auto record = [&](const MemberOutcome& outcome) { failures.push_back(outcome.failure); };
+  changes_.Change(RemoveMember{NodeId(2)}, Deadline(), false, record);
+  EXPECT_THAT(failures, IsEmpty());
+  tasks_.Shutdown();
+  changes_.Change(RemoveMember{NodeId(3)}, Deadline(), false, record);
+  EXPECT_THAT(failures, ElementsAre(Failure::kStopped, Failure::kStopped));
+}
+
+// The limit is needed because every pending change polls on the single LeaderTasks worker.
+TEST_F(MemberChangesTest, RejectsTooManyPendingChanges) {
+  SetLeader(NodeId());
+  std::vector<Failure> results;
+  const auto change = [&] {
+    changes_.Change(RemoveMember{NodeId(2)}, Deadline(), /*forwarded=*/false,
+                    [&](const MemberOutcome& outcome) { results.push_back(outcome.failure); });
+  };
+  for (int i = 0; i < 257; ++i) change();
+  EXPECT_THAT(results, ElementsAre(Failure::kOverloaded));
+  AdvanceTime(kTestRequestTimeout);
+  EXPECT_EQ(results.size(), 257);
+  change();
+  EXPECT_EQ(results.size(), 257) << "a new change must be queued, not rejected";
+  AdvanceTime(kTestRequestTimeout);
+}
+
+}  // namespace
+}  // namespace synod::cluster

@@ -1,0 +1,27 @@
+// Builders for test members. Member N has the peer URL http://hostN:2380.
+#ifndef SYNOD_TESTS_UNIT_CLUSTER_MEMBERS_H_
+#define SYNOD_TESTS_UNIT_CLUSTER_MEMBERS_H_
+
+#include <cstdint>
+#include <string>
+#include <utility>
+
+#include "services/cluster/membership/membership_rules.h"
+
+namespace synod::cluster {
+
+inline std::string UrlOf(uint64_t id) {
+  return "http://host" + std::to_string(id) + ":2380";
+}
+
+inline paxos::ConfigMember Voter(uint64_t id, std::string name = "n") {
+  return {NodeId(id), true, 0, MemberAttributes{std::move(name), {UrlOf(id)}, false}.Encode()};
+}
+
+inline paxos::ConfigMember NonVotingMember(uint64_t id, bool auto_promote) {
+  return {NodeId(id), false, 0, MemberAttributes{"", {UrlOf(id)}, auto_promote}.Encode()};
+}
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_TESTS_UNIT_CLUSTER_MEMBERS_H_
