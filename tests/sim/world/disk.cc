@@ -137,9 +137,9 @@ absl::StatusOr<std::string> Disk::Read(FileNumber file, uint64_t offset, size_t 
 }
 
 void Disk::MarkDirty(const Operation& write) {
-  if (!any_sync_failed_) return;
+  if (!any_sync_failed_ || write.data.empty()) return;
   const uint64_t first_sector = write.offset / kSectorSize;
-  const uint64_t last_sector = (write.offset + write.data.size()) / kSectorSize;
+  const uint64_t last_sector = (write.offset + write.data.size() - 1) / kSectorSize;
   for (auto* operations : {&unsynced_, &journal_}) {
     for (Operation& earlier : *operations) {
       const uint64_t sector = earlier.offset / kSectorSize;

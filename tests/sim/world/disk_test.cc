@@ -193,6 +193,33 @@ TEST(DiskTest, LaterSyncDoesNotCoverWritesOfFailedSync) {
   EXPECT_GT(num_lost, 0);
 }
 
+// The second write ends at a sector boundary, so it must not make the following sector dirty.
+TEST(DiskTest, RewriteAfterFailedSyncCoversOnlyItsOwnSectors) {
+  const std::string sector(kSectorSize, 'x');
+  int num_lost = 0;
+  for (uint64_t seed = 1; seed <= 50; ++seed) {
+    Coverage coverage;
+    Disk disk(Random(seed), coverage);
+    ASSERT_TRUE(disk.CreateDirs("d").ok());
+    auto file = disk.CreateZeroed("d/f", 2 * kSectorSize).value();
+    ASSERT_TRUE(file->Sync().ok());
+    ASSERT_TRUE(disk.SyncDir("d").ok());
+    disk.Settle();
+    ASSERT_TRUE(file->WriteAt(0, sector + sector).ok());
+    disk.SetErrorMode(Disk::ErrorMode::kSyncsFail);
+    EXPECT_FALSE(file->Sync().ok());
+    disk.SetErrorMode(Disk::ErrorMode::kNone);
+    ASSERT_TRUE(file->WriteAt(0, sector).ok());
+    ASSERT_TRUE(file->Sync().ok());
+    disk.Settle();
+    disk.LosePower();
+    file = disk.Open("d/f").value();
+    EXPECT_EQ(file->ReadAt(0, kSectorSize).value(), sector);
+    num_lost += file->ReadAt(kSectorSize, kSectorSize).value() == sector ? 0 : 1;
+  }
+  EXPECT_GT(num_lost, 0);
+}
+
 TEST(DiskTest, FullDiskRejectsGrowthButAllowsOverwrites) {
   Coverage coverage;
   Disk disk(Random(1), coverage);
