@@ -9,4 +9,5 @@ synod_library(memory_engine
   SOURCES memory_disk.cc memory_engine.cc memory_tree.cc
   DEPS synod::engine absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash)
+synod_library(fault_env SOURCES disk/fault_env.cc DEPS synod::storage)
 add_subdirectory(http2)

@@ -8,7 +8,7 @@
 #include "services/storage/sealed.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "tests/fuzz/target.h"
-#include "tests/unit/storage/support/fault_env.h"
+#include "tests/support/disk/fault_env.h"
 
 namespace synod::fuzz {
 namespace {

@@ -6,7 +6,7 @@
 
 #include "common/base/ids.h"
 #include "services/storage/log/format/record_codec.h"
-#include "tests/unit/storage/support/fault_env.h"
+#include "tests/support/disk/fault_env.h"
 
 namespace synod::scenarios {
 

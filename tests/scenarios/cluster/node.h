@@ -22,9 +22,9 @@
 #include "services/storage/log/acceptor_log.h"
 #include "tests/scenarios/cluster/network.h"
 #include "tests/scenarios/cluster/transcript.h"
+#include "tests/support/disk/fault_env.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
-#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::scenarios {
 

@@ -12,7 +12,7 @@
 #include <string>
 
 #include "tests/sim/corruption/corruption_case.h"
-#include "tests/unit/storage/support/fault_env.h"
+#include "tests/support/disk/fault_env.h"
 
 namespace synod::sim {
 

@@ -10,9 +10,9 @@
 #include <utility>
 #include <vector>
 
+#include "tests/support/disk/fault_env.h"
 #include "tests/support/manual_clock.h"
 #include "tests/support/manual_workers.h"
-#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::group {
 namespace {

@@ -11,8 +11,6 @@ synod_test(storage_env_test
   SOURCES posix_env_test.cc
   DEPS synod::storage synod::test_support)
 
-synod_library(fault_env SOURCES support/fault_env.cc DEPS synod::storage)
-
 synod_test(storage_log_test
   SOURCES acceptor_log_test.cc acceptor_log_open_test.cc acceptor_log_crash_test.cc
           acceptor_log_order_test.cc acceptor_log_reopened_test.cc log_format_test.cc

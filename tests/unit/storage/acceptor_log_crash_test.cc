@@ -12,8 +12,8 @@
 
 #include "common/base/random.h"
 #include "services/storage/log/acceptor_log.h"
+#include "tests/support/disk/fault_env.h"
 #include "tests/unit/storage/support/acceptor_log_fixture.h"
-#include "tests/unit/storage/support/fault_env.h"
 #include "tests/unit/storage/support/log_model.h"
 
 namespace synod::storage {

@@ -9,9 +9,9 @@
 #include "services/storage/snapshot/snapshot.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "services/storage/snapshot/state_directories.h"
+#include "tests/support/disk/fault_env.h"
 #include "tests/support/memory_engine.h"
 #include "tests/support/process/temp_dir.h"
-#include "tests/unit/storage/support/fault_env.h"
 
 namespace synod::storage {
 namespace {

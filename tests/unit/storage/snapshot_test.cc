@@ -14,7 +14,7 @@
 #include "common/base/random.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "services/storage/snapshot/state_directories.h"
-#include "tests/unit/storage/support/fault_env.h"
+#include "tests/support/disk/fault_env.h"
 #include "tests/unit/storage/support/next_format.h"
 
 namespace synod::storage {

@@ -11,7 +11,7 @@
 #include <vector>
 
 #include "services/storage/log/acceptor_log.h"
-#include "tests/unit/storage/support/fault_env.h"
+#include "tests/support/disk/fault_env.h"
 #include "tests/unit/storage/support/log_model.h"
 
 namespace synod::storage {

@@ -1,4 +1,4 @@
-#include "tests/unit/storage/support/fault_env.h"
+#include "tests/support/disk/fault_env.h"
 
 #include <algorithm>
 #include <utility>

@@ -3,8 +3,8 @@
 // can be made to fail from a given operation onward, so that a test can crash at every point.
 //
 // Thread safety: not thread-safe.
-#ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_FAULT_ENV_H_
-#define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_FAULT_ENV_H_
+#ifndef SYNOD_TESTS_SUPPORT_DISK_FAULT_ENV_H_
+#define SYNOD_TESTS_SUPPORT_DISK_FAULT_ENV_H_
 
 #include <cstdint>
 #include <functional>
@@ -91,4 +91,4 @@ class FaultEnv final : public Env {
 
 }  // namespace synod::storage
 
-#endif  // SYNOD_TESTS_UNIT_STORAGE_SUPPORT_FAULT_ENV_H_
+#endif  // SYNOD_TESTS_SUPPORT_DISK_FAULT_ENV_H_
