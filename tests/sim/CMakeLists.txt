@@ -11,10 +11,10 @@ synod_library(sim
     node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_requests.cc node/node_snapshot.cc
     node/node_storage.cc node/node_watch.cc node/observed_core.cc node/snapshot_sender.cc
     node/snapshot_receiver.cc
-    world/disk.cc world/disk_damage.cc world/event_loop.cc world/message_trace.cc world/network.cc
+    world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::group
-    synod::candidates synod::storage synod::watch
+    synod::candidates synod::fault_env synod::storage synod::watch
     absl::any_invocable absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::scenario_format)
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
@@ -41,7 +41,6 @@ synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget -
   PROPERTIES PASS_REGULAR_EXPRESSION "unsafe: 1:")
 
 synod_test(sim_checks_test SOURCES checks/checks_test.cc DEPS synod::sim LABELS sim)
-synod_test(sim_disk_test SOURCES world/disk_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_linearizer_test SOURCES checks/linearizer_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_schedule_test SOURCES faults/schedule_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_test SOURCES sim_test.cc DEPS synod::sim LABELS sim TIMEOUT 300)

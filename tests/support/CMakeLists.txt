@@ -9,5 +9,9 @@ synod_library(memory_engine
   SOURCES memory_disk.cc memory_engine.cc memory_tree.cc
   DEPS synod::engine absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash)
-synod_library(fault_env SOURCES disk/fault_env.cc DEPS synod::storage)
+# In-memory file system with fault injection. It is optimized because the simulator runs on it.
+synod_library(fault_env
+  SOURCES
+    disk/damage.cc disk/disk_image.cc disk/disk_state.cc disk/fault_env.cc disk/manifest_copies.cc
+  DEPS synod::base synod::storage absl::strings)
 add_subdirectory(http2)

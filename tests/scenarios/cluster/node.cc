@@ -76,7 +76,7 @@ void Node::Crash() {
   unapplied_values_.clear();
   workers_.Release(group::WorkerKind::kLog);
   paused_ = false;
-  disk_->KillProcess();
+  disk_->RestartProcess();
 }
 
 void Node::Wipe() {

@@ -1,80 +1,92 @@
 #include "tests/support/disk/fault_env.h"
 
 #include <algorithm>
-#include <utility>
+#include <initializer_list>
 
-#include "absl/strings/match.h"
 #include "absl/strings/str_cat.h"
 
 namespace synod::storage {
 namespace {
 
-constexpr uint64_t kSectorSize = 512;
+absl::Status NoSuchFileError(const std::string& path) {
+  return absl::NotFoundError(absl::StrCat(path, ": no such file"));
+}
 
 }  // namespace
 
 class FaultEnv::OpenFile final : public File {
  public:
-  OpenFile(FaultEnv* env, std::shared_ptr<Inode> inode) : env_(env), inode_(std::move(inode)) {}
+  OpenFile(FaultEnv& env, FileNumber file) : env_(env), file_(file) {}
 
   absl::Status WriteAt(uint64_t offset, absl::string_view data) override {
-    // A write that fails may still have reached the page cache.
-    const absl::Status status = env_->CountOperation();
-    if (env_->disk_full_ && inode_->data.size() < offset + data.size()) {
-      return absl::ResourceExhaustedError("write: no space left");
-    }
-    if (inode_->data.size() < offset + data.size()) inode_->data.resize(offset + data.size());
-    inode_->data.replace(offset, data.size(), data.data(), data.size());
-    for (uint64_t sector = offset / kSectorSize; sector * kSectorSize < offset + data.size();
-         ++sector) {
-      inode_->dirty_sectors.insert(sector);
-    }
-    return status;
+    // A write that fails because of FailFrom() still reaches the page cache.
+    const absl::Status count_status = env_.CountOperation();
+    const absl::Status status = env_.Issue({.kind = DiskOperation::Kind::kWrite,
+                                            .file = file_,
+                                            .offset = offset,
+                                            .data = std::string(data)});
+    return status.ok() ? count_status : status;
   }
 
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
-    if (const auto hook = std::exchange(env_->on_next_read, nullptr)) hook();
-    if (offset >= inode_->data.size()) return std::string();
-    const auto bad_sector = inode_->unreadable_sectors.lower_bound(offset / kSectorSize);
-    if (bad_sector != inode_->unreadable_sectors.end() &&
-        *bad_sector * kSectorSize < offset + size) {
-      return absl::UnknownError("injected: Input/output error");
-    }
-    return inode_->data.substr(offset, size);
+    if (env_.on_next_read) std::exchange(env_.on_next_read, nullptr)();
+    return env_.Read(file_, offset, size);
   }
 
   absl::Status Sync() override {
-    if (absl::Status status = env_->CountOperation(); !status.ok()) return status;
-    ++env_->file_syncs_;
-    inode_->durable_data.resize(inode_->data.size());
-    for (const uint64_t sector : inode_->dirty_sectors) {
-      const uint64_t start = sector * kSectorSize;
-      if (start >= inode_->data.size()) break;
-      const uint64_t size = std::min<uint64_t>(kSectorSize, inode_->data.size() - start);
-      inode_->durable_data.replace(start, size, inode_->data, start, size);
-    }
-    inode_->dirty_sectors.clear();
-    return absl::OkStatus();
+    absl::Status status = env_.CountOperation();
+    if (status.ok()) status = env_.Issue({.kind = DiskOperation::Kind::kSync, .file = file_});
+    if (status.ok()) ++env_.file_syncs_;
+    return status;
   }
 
-  absl::StatusOr<uint64_t> Size() const override { return inode_->data.size(); }
+  absl::StatusOr<uint64_t> Size() const override {
+    return env_.disk_.visible().contents[file_]->size();
+  }
 
  private:
-  FaultEnv* const env_;
-  const std::shared_ptr<Inode> inode_;
+  FaultEnv& env_;
+  const FileNumber file_;
 };
 
 std::unique_ptr<FaultEnv> FaultEnv::Clone() const {
   auto clone = std::make_unique<FaultEnv>();
-  clone->dirs_ = dirs_;
-  for (const auto& [path, inode] : names_) {
-    const auto copy = std::make_shared<Inode>(*inode);
-    copy->durable_data = copy->data;
-    copy->dirty_sectors.clear();
-    clone->names_[path] = copy;
-  }
-  clone->durable_names_ = clone->names_;
+  // The copy must be deep, because a caller may hold a reference from Contents().
+  clone->disk_.Reset(disk_.visible().DeepCopy());
+  clone->directories_ = directories_;
+  clone->next_file_ = next_file_;
   return clone;
+}
+
+void FaultEnv::KillProcess() {
+  process_alive_ = false;
+  disk_.KillProcess(random_);
+}
+
+void FaultEnv::LosePower() {
+  process_alive_ = false;
+  disk_.LosePower(random_, DiskState::SurvivalOdds());
+}
+
+void FaultEnv::StartProcess() {
+  process_alive_ = true;
+  fail_from_.reset();
+}
+
+void FaultEnv::RestartProcess() {
+  KillProcess();
+  StartProcess();
+}
+
+void FaultEnv::PowerCycle(Random& random) {
+  DiskState::SurvivalOdds odds;
+  odds.directory_change = random.NextDouble();
+  // Favor the extremes, which independent draws for each sector would rarely produce.
+  odds.sector = random.Chance(0.3) ? 1 : random.Chance(0.3) ? 0 : random.NextDouble();
+  disk_.LosePower(random, odds);
+  // If the power loss undid the removal of a file, the file's directory must exist again too.
+  for (const std::string& path : Paths()) CreateDirs(DirectoryOf(path)).IgnoreError();
+  StartProcess();
 }
 
 void FaultEnv::FailFrom(uint64_t operation) {
@@ -83,9 +95,100 @@ void FaultEnv::FailFrom(uint64_t operation) {
 }
 
 void FaultEnv::MakeUnreadable(const std::string& path, uint64_t offset, uint64_t size) {
-  for (uint64_t sector = offset / kSectorSize; sector * kSectorSize < offset + size; ++sector) {
-    names_.at(path)->unreadable_sectors.insert(sector);
+  const FileNumber file = disk_.visible().names.at(path);
+  for (uint64_t sector = offset / kDiskSectorSize; sector * kDiskSectorSize < offset + size;
+       ++sector) {
+    for (DiskImage* image : {&disk_.visible(), &disk_.durable()}) {
+      image->faults[{file, sector}].kind = SectorFault::Kind::kUnreadable;
+    }
   }
+}
+
+void FaultEnv::Wipe() {
+  disk_.Reset(DiskImage());
+  directories_.clear();
+}
+
+void FaultEnv::WipeUnder(const std::string& root) {
+  disk_.RemoveUnder(root);
+  std::erase_if(directories_, [&](const std::string& dir) { return IsAtOrBelow(dir, root); });
+}
+
+std::vector<std::string> FaultEnv::Paths() const {
+  std::vector<std::string> paths;
+  for (const auto& [path, file] : disk_.visible().names) paths.push_back(path);
+  return paths;
+}
+
+std::string& FaultEnv::Contents(const std::string& path) {
+  DiskImage& visible = disk_.visible();
+  return visible.contents[visible.names.at(path)].Mutable();
+}
+
+absl::StatusOr<std::unique_ptr<File>> FaultEnv::Open(const std::string& path) {
+  const auto found = disk_.visible().names.find(path);
+  if (found == disk_.visible().names.end()) return NoSuchFileError(path);
+  return std::make_unique<OpenFile>(*this, found->second);
+}
+
+absl::StatusOr<std::unique_ptr<File>> FaultEnv::CreateZeroed(const std::string& path,
+                                                             uint64_t size) {
+  if (absl::Status status = CountOperation(); !status.ok()) return status;
+  if (disk_.visible().names.contains(path)) {
+    return absl::AlreadyExistsError(absl::StrCat(path, ": already exists"));
+  }
+  const FileNumber file = next_file_++;
+  absl::Status status = Issue({.kind = DiskOperation::Kind::kLink, .file = file, .path = path});
+  if (!status.ok()) return status;
+  status =
+      Issue({.kind = DiskOperation::Kind::kWrite, .file = file, .data = std::string(size, '\0')});
+  if (!status.ok()) return status;
+  return std::make_unique<OpenFile>(*this, file);
+}
+
+absl::Status FaultEnv::Rename(const std::string& from, const std::string& to) {
+  if (absl::Status status = CountOperation(); !status.ok()) return status;
+  const auto found = disk_.visible().names.find(from);
+  if (found == disk_.visible().names.end()) return NoSuchFileError(from);
+  return Issue(
+      {.kind = DiskOperation::Kind::kRename, .file = found->second, .path = to, .old_path = from});
+}
+
+absl::Status FaultEnv::Remove(const std::string& path) {
+  if (absl::Status status = CountOperation(); !status.ok()) return status;
+  if (process_alive_ && directories_.contains(path)) {
+    if (!disk_.visible().PathsUnder(path).empty()) {
+      return absl::FailedPreconditionError(absl::StrCat(path, ": not empty"));
+    }
+    directories_.erase(path);
+    return absl::OkStatus();
+  }
+  if (!disk_.visible().names.contains(path)) return NoSuchFileError(path);
+  return Issue({.kind = DiskOperation::Kind::kUnlink, .path = path});
+}
+
+absl::Status FaultEnv::SyncDir(const std::string& dir) {
+  if (absl::Status status = CountOperation(); !status.ok()) return status;
+  return Issue({.kind = DiskOperation::Kind::kSyncDir, .path = dir});
+}
+
+absl::Status FaultEnv::CreateDirs(const std::string& dir) {
+  for (std::string path = dir; !path.empty(); path = DirectoryOf(path)) directories_.insert(path);
+  return absl::OkStatus();
+}
+
+absl::StatusOr<std::vector<std::string>> FaultEnv::List(const std::string& dir) {
+  if (!directories_.contains(dir)) {
+    return absl::NotFoundError(absl::StrCat(dir, ": no such directory"));
+  }
+  std::set<std::string> names;
+  for (const auto& [path, file] : disk_.visible().names) {
+    if (DirectoryOf(path) == dir) names.insert(path.substr(dir.size() + 1));
+  }
+  for (const std::string& path : directories_) {
+    if (DirectoryOf(path) == dir) names.insert(path.substr(dir.size() + 1));
+  }
+  return std::vector<std::string>(names.begin(), names.end());
 }
 
 absl::Status FaultEnv::CountOperation() {
@@ -94,119 +197,60 @@ absl::Status FaultEnv::CountOperation() {
   return absl::OkStatus();
 }
 
-void FaultEnv::LosePower(Random& random) {
-  fail_from_.reset();
-  const uint64_t num_surviving_changes = random.Below(unsynced_name_changes_.size() + 1);
-  for (uint64_t i = 0; i < num_surviving_changes; ++i)
-    Apply(unsynced_name_changes_[i], durable_names_);
-  unsynced_name_changes_.clear();
-  names_ = durable_names_;
-  const double survival_probability = random.Chance(0.3)   ? 1
-                                      : random.Chance(0.3) ? 0
-                                                           : random.NextDouble();
-  for (const auto& [path, inode] : names_) {
-    std::string& durable = inode->durable_data;
-    if (durable.size() < inode->data.size()) durable.resize(inode->data.size());
-    for (const uint64_t sector : inode->dirty_sectors) {
-      if (!random.Chance(survival_probability)) continue;
-      const uint64_t start = sector * kSectorSize;
-      const uint64_t size = std::min<uint64_t>(kSectorSize, inode->data.size() - start);
-      durable.replace(start, size, inode->data, start, size);
+absl::Status FaultEnv::Issue(DiskOperation operation) {
+  if (!process_alive_) return absl::CancelledError("the process is dead");
+  if (absl::Status status = InjectError(operation); !status.ok()) return status;
+  disk_.Issue(std::move(operation));
+  return absl::OkStatus();
+}
+
+absl::Status FaultEnv::InjectError(const DiskOperation& operation) {
+  using Kind = DiskOperation::Kind;
+  const bool needs_space =
+      operation.kind == Kind::kLink ||
+      (operation.kind == Kind::kWrite &&
+       operation.offset + operation.data.size() > disk_.visible().contents[operation.file]->size());
+  if (error_mode_ == ErrorMode::kFull && needs_space) {
+    disk_.Report(DiskEvent::kDiskFull);
+    return absl::ResourceExhaustedError("no space left on device");
+  }
+  const bool is_sync = operation.kind == Kind::kSync || operation.kind == Kind::kSyncDir;
+  if (error_mode_ != (is_sync ? ErrorMode::kSyncsFail : ErrorMode::kWritesFail)) {
+    return absl::OkStatus();
+  }
+  disk_.Report(is_sync ? DiskEvent::kSyncFailed : DiskEvent::kWriteFailed);
+  if (operation.kind == Kind::kSync) disk_.FailSync(operation.file);
+  return absl::UnavailableError("input/output error");
+}
+
+absl::StatusOr<std::string> FaultEnv::Read(FileNumber file, uint64_t offset, size_t size) {
+  DiskImage& visible = disk_.visible();
+  const std::string& contents = *visible.contents[file];
+  if (offset >= contents.size()) return std::string();
+  std::string bytes = contents.substr(offset, size);
+  if (bytes.empty() || visible.faults.empty()) return bytes;
+  for (uint64_t sector = offset / kDiskSectorSize; sector * kDiskSectorSize < offset + bytes.size();
+       ++sector) {
+    const auto found = visible.faults.find({file, sector});
+    if (found == visible.faults.end()) continue;
+    const SectorFault fault = found->second;
+    if (fault.kind == SectorFault::Kind::kUnreadable) {
+      return absl::DataLossError("input/output error");
     }
-    inode->dirty_sectors.clear();
-    inode->data = durable;
-  }
-}
-
-void FaultEnv::KillProcess() {
-  fail_from_.reset();
-}
-
-std::vector<std::string> FaultEnv::Paths() const {
-  std::vector<std::string> paths;
-  for (const auto& [path, inode] : names_) paths.push_back(path);
-  return paths;
-}
-
-std::string& FaultEnv::Contents(const std::string& path) {
-  return names_.at(path)->data;
-}
-
-absl::StatusOr<std::unique_ptr<File>> FaultEnv::Open(const std::string& path) {
-  const auto found = names_.find(path);
-  if (found == names_.end()) return absl::NotFoundError(absl::StrCat("open ", path));
-  return std::make_unique<OpenFile>(this, found->second);
-}
-
-absl::StatusOr<std::unique_ptr<File>> FaultEnv::CreateZeroed(const std::string& path,
-                                                             uint64_t size) {
-  if (absl::Status status = CountOperation(); !status.ok()) return status;
-  if (names_.contains(path)) return absl::AlreadyExistsError(absl::StrCat("create ", path));
-  if (disk_full_)
-    return absl::ResourceExhaustedError(absl::StrCat("create ", path, ": no space left"));
-  auto inode = std::make_shared<Inode>();
-  inode->data.assign(size, '\0');
-  ChangeNames({{path, inode}});
-  return std::make_unique<OpenFile>(this, std::move(inode));
-}
-
-absl::Status FaultEnv::Rename(const std::string& from, const std::string& to) {
-  if (absl::Status status = CountOperation(); !status.ok()) return status;
-  const auto found = names_.find(from);
-  if (found == names_.end()) return absl::NotFoundError(absl::StrCat("rename ", from));
-  ChangeNames({{to, found->second}, {from, nullptr}});
-  return absl::OkStatus();
-}
-
-absl::Status FaultEnv::Remove(const std::string& path) {
-  if (absl::Status status = CountOperation(); !status.ok()) return status;
-  if (!names_.contains(path)) return absl::NotFoundError(absl::StrCat("remove ", path));
-  ChangeNames({{path, nullptr}});
-  return absl::OkStatus();
-}
-
-absl::Status FaultEnv::SyncDir(const std::string& dir) {
-  if (absl::Status status = CountOperation(); !status.ok()) return status;
-  std::vector<NameChange> remaining_changes;
-  for (NameChange& change : unsynced_name_changes_) {
-    const std::string& path = change.front().first;
-    if (path.substr(0, path.rfind('/')) == dir) {
-      Apply(change, durable_names_);
-    } else {
-      remaining_changes.push_back(std::move(change));
+    if (fault.kind != SectorFault::Kind::kMisread) continue;
+    const std::string misread_bytes = contents.substr(
+        std::min<size_t>(fault.misread_sector * kDiskSectorSize, contents.size()), kDiskSectorSize);
+    for (size_t i = 0; i < misread_bytes.size(); ++i) {
+      const uint64_t position = sector * kDiskSectorSize + i;
+      if (position >= offset && position - offset < bytes.size()) {
+        bytes[position - offset] = misread_bytes[i];
+      }
     }
+    // The fault is transient, so the next read returns the actual contents.
+    visible.faults.erase(found);
+    disk_.durable().faults.erase({file, sector});
   }
-  unsynced_name_changes_ = std::move(remaining_changes);
-  return absl::OkStatus();
-}
-
-void FaultEnv::ChangeNames(NameChange change) {
-  Apply(change, names_);
-  unsynced_name_changes_.push_back(std::move(change));
-}
-
-void FaultEnv::Apply(const NameChange& change, Names& names) {
-  for (const auto& [path, inode] : change) {
-    if (inode) {
-      names[path] = inode;
-    } else {
-      names.erase(path);
-    }
-  }
-}
-
-absl::Status FaultEnv::CreateDirs(const std::string& dir) {
-  dirs_.insert(dir);
-  return absl::OkStatus();
-}
-
-absl::StatusOr<std::vector<std::string>> FaultEnv::List(const std::string& dir) {
-  if (!dirs_.contains(dir)) return absl::NotFoundError(absl::StrCat("list ", dir));
-  std::vector<std::string> names;
-  for (const auto& [path, inode] : names_) {
-    if (absl::StartsWith(path, dir + "/")) names.push_back(path.substr(dir.size() + 1));
-  }
-  return names;
+  return bytes;
 }
 
 }  // namespace synod::storage

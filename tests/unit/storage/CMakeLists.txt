@@ -8,8 +8,8 @@ synod_test(storage_kill_test
   LABELS integration)
 
 synod_test(storage_env_test
-  SOURCES posix_env_test.cc
-  DEPS synod::storage synod::test_support)
+  SOURCES fault_env_test.cc posix_env_test.cc
+  DEPS synod::fault_env synod::storage synod::test_support)
 
 synod_test(storage_log_test
   SOURCES acceptor_log_test.cc acceptor_log_open_test.cc acceptor_log_crash_test.cc

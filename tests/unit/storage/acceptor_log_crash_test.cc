@@ -29,9 +29,9 @@ class CrashingLog {
     RunWorkload();
     log_.reset();
     if (random_.Chance(0.3)) {
-      env_.KillProcess();
+      env_.RestartProcess();
     } else {
-      env_.LosePower(random_);
+      env_.PowerCycle(random_);
     }
     Recover();
   }
@@ -185,11 +185,11 @@ TEST(AcceptorLogCrashTest, ConsecutiveCrashesCorruptAtMostOneManifestCopy) {
       ASSERT_TRUE(PromiseRound(env, 1).ok());
       env.FailFrom(first_crash_point);
       first_finished = PromiseRound(env, 2).ok();
-      env.KillProcess();
+      env.RestartProcess();
       env.FailFrom(second_crash_point);
       second_finished = PromiseRound(env, 3).ok();
       Random random(100 * first_crash_point + second_crash_point);
-      env.LosePower(random);
+      env.PowerCycle(random);
       const absl::Status status = PromiseRound(env, 4);
       ASSERT_TRUE(status.ok()) << first_crash_point << ", " << second_crash_point << ": " << status;
     }

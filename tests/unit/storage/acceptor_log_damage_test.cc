@@ -172,7 +172,7 @@ TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
     ASSERT_TRUE(log->Append({{Accepted(22, 6, ValueOf(22, 2000))}}).ok());
     ASSERT_FALSE(log->Sync().ok());
   }
-  env_.KillProcess();
+  env_.RestartProcess();
   std::string& records = env_.Contents(RecordsFile(3));
   const size_t offset = records.find("22....");
   ASSERT_NE(offset, std::string::npos);
@@ -195,7 +195,7 @@ TEST_F(AcceptorLogDamageTest, TornTailInDamagedSegmentStaysDropped) {
     ASSERT_TRUE(log->Append({{Accepted(22, 6, ValueOf(22, 2000))}}).ok());
     ASSERT_FALSE(log->Sync().ok());
   }
-  env_.KillProcess();
+  env_.RestartProcess();
   std::string& records = env_.Contents(RecordsFile(3));
   const size_t torn_offset = records.find("22....");
   records[torn_offset + 1000] ^= 1;

@@ -206,9 +206,9 @@ TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
         finished = AcceptorLog::Open(env.get(), DamagedLogOptions()).ok();
         num_interrupted += !finished;
         if (seed % 2 == 0) {
-          env->KillProcess();
+          env->RestartProcess();
         } else {
-          env->LosePower(random);
+          env->PowerCycle(random);
         }
         const auto outcome = CheckRecovery(*env, label);
         ASSERT_TRUE(outcome) << label;
@@ -270,7 +270,7 @@ TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
     finished = (*log)->Sync().ok();
     log->reset();
     Random random(operation);
-    image->LosePower(random);
+    image->PowerCycle(random);
     const auto reopened = AcceptorLog::Open(image.get(), DamagedLogOptions());
     ASSERT_TRUE(reopened.ok()) << reopened.status();
     if ((*reopened)->State().lost_through) continue;

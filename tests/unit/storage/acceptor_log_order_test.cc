@@ -42,11 +42,11 @@ TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
     env.FailFrom(2);  // Fail the sync of the first copy.
     ASSERT_FALSE(log->Sync().ok());
     log.reset();
-    env.KillProcess();
+    env.RestartProcess();
     const paxos::Ballot promised = ReadPromisedBallot(env);
     ASSERT_EQ(promised.round, 5u);
     Random random(seed);
-    env.LosePower(random);
+    env.PowerCycle(random);
     for (const char copy : {'a', 'b'}) {
       const auto image = env.Clone();
       CorruptByte(*image, ManifestPath("log", copy), 10);
@@ -76,7 +76,7 @@ TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) 
       if (image->Contents(intact_path) == original_contents) continue;
       ++num_rewrites;
       Random random(operation);
-      image->LosePower(random);
+      image->PowerCycle(random);
       CorruptByte(*image, intact_path, 10);
       EXPECT_EQ(ReadPromisedBallot(*image).round, 5u) << "operation " << operation;
     }
@@ -99,7 +99,7 @@ TEST(AcceptorLogOrderTest, FullSegmentIdentifiersSurvivePowerLoss) {
     env.FailFrom(1);
     log.reset();
     Random random(seed);
-    env.LosePower(random);
+    env.PowerCycle(random);
     CorruptByte(env, RecordsPath("log", 1), kSegmentHeaderBytes + 10);
     log = AcceptorLog::Open(&env, Options()).value();
     const LogState state = log->State();

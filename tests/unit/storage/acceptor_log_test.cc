@@ -150,7 +150,7 @@ TEST_F(AcceptorLogTest, SyncErrorIsSticky) {
   ASSERT_TRUE(log_->Append({{Accepted(2, 1, ValueOf(2))}}).ok());
   const absl::Status first_error = log_->Sync();
   EXPECT_EQ(first_error.code(), absl::StatusCode::kInternal);
-  env_.KillProcess();  // The disk works again, but its contents are unknown.
+  env_.RestartProcess();  // The disk works again, but its contents are unknown.
   EXPECT_EQ(log_->Append({}), first_error);
   EXPECT_EQ(log_->Sync(), first_error);
   EXPECT_EQ(log_->TruncateThrough(Slot(1)), first_error);

@@ -340,9 +340,9 @@ TEST_F(SnapshotTest, InstallIsAtomicAcrossCrashes) {
         num_interrupted += !status.ok();
         finished = finished || (failing_operation == crash_point && status.ok());
         if (random.Chance(0.5)) {
-          env->KillProcess();
+          env->RestartProcess();
         } else {
-          env->LosePower(random);
+          env->PowerCycle(random);
         }
       }
       ASSERT_TRUE(StartAndInstall(*env).ok());

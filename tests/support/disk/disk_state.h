@@ -1,0 +1,126 @@
+// The durability model of FaultEnv. It tracks the files that a process sees, the files that are
+// certain to survive a power loss, and the operations that separate the two.
+//
+// A write or a directory change is visible as soon as it is issued. It then has three stages:
+//   1. In flight. Any crash discards a random suffix of the operations in flight, including syncs.
+//      Only an asynchronous disk has this stage.
+//   2. Settled. The operation survives the death of the process. A power loss discards a random
+//      suffix of the settled directory changes, and it keeps, loses or tears each sector of each
+//      settled write independently.
+//   3. Durable, once a sync that covers the operation has settled.
+//
+// Not thread-safe.
+#ifndef SYNOD_TESTS_SUPPORT_DISK_DISK_STATE_H_
+#define SYNOD_TESTS_SUPPORT_DISK_DISK_STATE_H_
+
+#include <array>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <set>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "common/base/random.h"
+#include "tests/support/disk/disk_image.h"
+
+namespace synod::storage {
+
+// The effects of injected faults, for callers that measure which cases a test has reached.
+enum class DiskEvent {
+  kWriteTorn,
+  kSectorLost,
+  kDirectoryEntryLost,
+  kWriteFailed,
+  kSyncFailed,
+  kDiskFull,
+};
+
+struct DiskOptions {
+  // If true, operations stay in flight until Settle(). The simulator needs this mode, because its
+  // disk operations return immediately but take virtual time to complete.
+  bool asynchronous = false;
+  // If true, a crash never tears a write to the only intact copy of an acceptor log's manifest.
+  bool protect_last_manifest_copy = false;
+  // Called for every event, if set. Must not call the disk.
+  std::function<void(DiskEvent)> on_event{};
+};
+
+class DiskState {
+ public:
+  // The probabilities with which the parts of settled operations survive a power loss.
+  struct SurvivalOdds {
+    double directory_change = 0.5;  // Applies only if all earlier changes have survived.
+    double sector = 0.5;            // A surviving sector may still be torn.
+  };
+
+  explicit DiskState(DiskOptions options) : options_(std::move(options)) {}
+
+  // Callers may modify the images directly to inject corruption.
+  DiskImage& visible() { return visible_; }
+  const DiskImage& visible() const { return visible_; }
+  DiskImage& durable() { return durable_; }
+  const DiskImage& durable() const { return durable_; }
+
+  // Passes `event` to DiskOptions::on_event.
+  void Report(DiskEvent event) const {
+    if (options_.on_event) options_.on_event(event);
+  }
+
+  // Makes the operation visible and puts it in flight. A synchronous disk settles it at once.
+  void Issue(DiskOperation operation);
+
+  // Settles all operations in flight.
+  void Settle();
+
+  // Records that a sync of `file` failed. Later syncs do not cover the earlier writes to the file,
+  // except in sectors that are written again.
+  void FailSync(FileNumber file);
+
+  // Makes all later operations of `kind`, which must be kSync or kSyncDir, ineffective.
+  void IgnoreSyncs(DiskOperation::Kind kind) { ignored_syncs_.insert(kind); }
+
+  // These methods simulate the two kinds of crash, as described at the top of this file.
+  void KillProcess(Random& random);
+  void LosePower(Random& random, const SurvivalOdds& odds);
+
+  // Discards all operations and makes `image` both visible and durable.
+  void Reset(DiskImage image);
+
+  // Durably removes the files at or below `root`.
+  void RemoveUnder(const std::string& root);
+
+  // These methods return true if a write to the file or the sector is not durable yet.
+  bool HasPendingWrite(FileNumber file) const;
+  bool HasPendingWrite(const FileSector& sector) const;
+
+  // Returns true if one of the last two writes to the sector's file overlaps the sector.
+  bool HasRecentWrite(const FileSector& sector) const;
+
+ private:
+  struct Extent {
+    uint64_t begin = 0;
+    uint64_t end = 0;
+  };
+
+  // Lets the next sync cover the sectors of `write` again after a failed sync.
+  void MarkDirty(const DiskOperation& write);
+  void SettleOperation(DiskOperation operation);
+  void SettleRandomPrefix(Random& random);
+  void PersistRandomSectors(const DiskOperation& write, double probability, Random& random);
+  bool IsProtected(FileNumber file) const;
+
+  const DiskOptions options_;
+  std::set<DiskOperation::Kind> ignored_syncs_;
+  bool any_sync_failed_ = false;  // Lets MarkDirty() skip its search in the common case.
+  DiskImage visible_;
+  DiskImage durable_;
+  std::vector<DiskOperation> in_flight_;
+  std::vector<DiskOperation> settled_;  // Contains no syncs and no durable operations.
+  std::map<FileNumber, std::array<Extent, 2>> recent_writes_;  // Newest first.
+};
+
+}  // namespace synod::storage
+
+#endif  // SYNOD_TESTS_SUPPORT_DISK_DISK_STATE_H_
