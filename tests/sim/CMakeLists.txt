@@ -2,7 +2,7 @@
 synod_library(sim
   SOURCES
     run.cc sweep.cc
-    checks/liveness_oracle.cc checks/coverage.cc checks/kv_model.cc checks/request_id_model.cc checks/linearizer.cc checks/observer.cc
+    checks/liveness_oracle.cc checks/coverage.cc checks/kv_model.cc checks/linearizer.cc checks/observer.cc
     checks/shadow_acceptor.cc checks/coverage_tracker.cc checks/witness.cc
     clients/balancer.cc clients/balancer_calls.cc clients/barriers.cc clients/client.cc
     clients/deliver.cc clients/lease_holder.cc clients/watcher.cc
@@ -14,7 +14,7 @@ synod_library(sim
     world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::group
-    synod::candidates synod::fault_env synod::storage synod::watch
+    synod::candidates synod::fault_env synod::reference_model synod::storage synod::watch
     absl::any_invocable absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::scenario_format)
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.

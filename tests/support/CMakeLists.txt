@@ -14,4 +14,12 @@ synod_library(fault_env
   SOURCES
     disk/damage.cc disk/disk_image.cc disk/disk_state.cc disk/fault_env.cc disk/manifest_copies.cc
   DEPS synod::base synod::storage absl::strings)
+# Reference model of the key-value store. It does not link synod::kv, so it cannot call the code
+# that it checks.
+synod_library(reference_model
+  SOURCES model/reference_model.cc model/request_id_model.cc
+  DEPS synod::base absl::statusor absl::strings)
+# GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
+target_compile_options(synod_reference_model PRIVATE
+  $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 add_subdirectory(http2)

@@ -18,7 +18,7 @@
 #include "common/base/ids.h"
 #include "services/kv/command/command.h"
 #include "services/kv/model/types.h"
-#include "tests/sim/checks/request_id_model.h"
+#include "tests/support/model/request_id_model.h"
 
 namespace synod::sim {
 
@@ -80,7 +80,7 @@ class KvModel {
   bool request_modified_keys_ = false;
   std::map<int64_t, int64_t> leases_;  // Grant numbers by lease ID.
   int64_t last_grant_number_ = 0;
-  RequestIdModel request_ids_;
+  kv::RequestIdModel request_ids_;
   std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that owns the leases.
 };
 

@@ -9,10 +9,9 @@ synod_test(kv_test
     mvcc/skip_path_test.cc mvcc/version_cache_test.cc
     read/changes_test.cc read/hash_test.cc read/range_test.cc
     support/random_requests.cc support/text.cc
-    support/reference_model.cc
-  DEPS synod::kv synod::memory_engine Threads::Threads
+  DEPS synod::kv synod::memory_engine synod::reference_model Threads::Threads
   SLOW KeyBudgetTest.*:LargeRangesTest.*:Seeds/ReferenceModelTest.*)
 
 # The only multithreaded kv test. tests/tsan.sh runs it under ThreadSanitizer.
 synod_test(kv_concurrent_test
-  SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine Threads::Threads)
+  SOURCES concurrent_reads_test.cc DEPS synod::kv synod::memory_engine synod::reference_model Threads::Threads)

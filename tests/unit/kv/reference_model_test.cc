@@ -1,6 +1,6 @@
 // Runs random histories against the store and the reference model. All results and reads must
 // match, regardless of cache size, bucket size, slot batching, flushes, crashes and replays.
-#include "tests/unit/kv/support/reference_model.h"
+#include "tests/support/model/reference_model.h"
 
 #include <gtest/gtest.h>
 

@@ -1,6 +1,5 @@
 synod_test(watch_test
   SOURCES
     hub_test.cc hub_model_test.cc range_index_test.cc ../kv/support/random_requests.cc ../kv/support/text.cc
-    ../kv/support/reference_model.cc
-  DEPS synod::watch synod::memory_engine
+  DEPS synod::watch synod::memory_engine synod::reference_model
   SLOW Seeds/HubModelTest.*)

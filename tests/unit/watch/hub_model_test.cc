@@ -14,8 +14,8 @@
 #include "common/base/random.h"
 #include "services/kv/mvcc/versions.h"
 #include "services/watch/hub.h"
+#include "tests/support/model/reference_model.h"
 #include "tests/unit/kv/support/random_requests.h"
-#include "tests/unit/kv/support/reference_model.h"
 #include "tests/unit/kv/support/store.h"
 #include "tests/unit/watch/recording_stream.h"
 

@@ -3,8 +3,8 @@
 // large to store.
 //
 // This class is a thread-compatible value type.
-#ifndef SYNOD_TESTS_SIM_CHECKS_REQUEST_ID_MODEL_H_
-#define SYNOD_TESTS_SIM_CHECKS_REQUEST_ID_MODEL_H_
+#ifndef SYNOD_TESTS_SUPPORT_MODEL_REQUEST_ID_MODEL_H_
+#define SYNOD_TESTS_SUPPORT_MODEL_REQUEST_ID_MODEL_H_
 
 #include <map>
 #include <optional>
@@ -13,29 +13,29 @@
 
 #include "services/kv/model/types.h"
 
-namespace synod::sim {
+namespace synod::kv {
 
 class RequestIdModel {
  public:
-  explicit RequestIdModel(const kv::DedupLimits& limits) : limits_(limits) {}
+  explicit RequestIdModel(const DedupLimits& limits) : limits_(limits) {}
 
   // Returns the stored result or a rejection if the write must not execute at `revision`, and
   // nullopt otherwise.
-  std::optional<kv::Result> Find(const std::string& request_id, kv::Revision revision) const;
+  std::optional<Result> Find(const std::string& request_id, Revision revision) const;
 
   // Records a successful write and evicts old entries. Returns the revision of the write, which is
   // `result.revision` + 1 if the store must advance by an empty revision.
-  kv::Revision Record(const std::string& request_id, kv::Result result);
+  Revision Record(const std::string& request_id, Result result);
 
  private:
-  using Key = std::pair<kv::Revision, std::string>;  // The ID's revision prefix and the full ID.
+  using Key = std::pair<Revision, std::string>;  // The ID's revision prefix and the full ID.
   static Key KeyOf(const std::string& request_id);
 
-  kv::DedupLimits limits_;
-  std::map<Key, kv::Result> results_;
-  kv::Revision max_evicted_revision_ = 0;
+  DedupLimits limits_;
+  std::map<Key, Result> results_;
+  Revision max_evicted_revision_ = 0;
 };
 
-}  // namespace synod::sim
+}  // namespace synod::kv
 
-#endif  // SYNOD_TESTS_SIM_CHECKS_REQUEST_ID_MODEL_H_
+#endif  // SYNOD_TESTS_SUPPORT_MODEL_REQUEST_ID_MODEL_H_

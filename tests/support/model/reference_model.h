@@ -1,7 +1,7 @@
 // A minimal reference implementation of the store that keeps a full copy of the key space for every
 // revision. It shares only the request types with the real store.
-#ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_REFERENCE_MODEL_H_
-#define SYNOD_TESTS_UNIT_KV_SUPPORT_REFERENCE_MODEL_H_
+#ifndef SYNOD_TESTS_SUPPORT_MODEL_REFERENCE_MODEL_H_
+#define SYNOD_TESTS_SUPPORT_MODEL_REFERENCE_MODEL_H_
 
 #include <map>
 #include <optional>
@@ -69,4 +69,4 @@ class ReferenceModel {
 
 }  // namespace synod::kv
 
-#endif  // SYNOD_TESTS_UNIT_KV_SUPPORT_REFERENCE_MODEL_H_
+#endif  // SYNOD_TESTS_SUPPORT_MODEL_REFERENCE_MODEL_H_

@@ -1,4 +1,4 @@
-#include "tests/unit/kv/support/reference_model.h"
+#include "tests/support/model/reference_model.h"
 
 #include <algorithm>
 #include <functional>

@@ -1,28 +1,27 @@
-#include "tests/sim/checks/request_id_model.h"
+#include "tests/support/model/request_id_model.h"
 
 #include <iterator>
 
-namespace synod::sim {
+namespace synod::kv {
 
 RequestIdModel::Key RequestIdModel::KeyOf(const std::string& request_id) {
   return {std::stoll(request_id), request_id};
 }
 
-std::optional<kv::Result> RequestIdModel::Find(const std::string& request_id,
-                                               kv::Revision revision) const {
+std::optional<Result> RequestIdModel::Find(const std::string& request_id, Revision revision) const {
   const Key key = KeyOf(request_id);
   if (const auto found = results_.find(key); found != results_.end()) return found->second;
   if (key.first > max_evicted_revision_) return std::nullopt;
-  return kv::Result{.error = kv::Error::kRequestIdTooOld, .response = {}, .revision = revision};
+  return Result{.error = Error::kRequestIdTooOld, .response = {}, .revision = revision};
 }
 
-kv::Revision RequestIdModel::Record(const std::string& request_id, kv::Result result) {
+Revision RequestIdModel::Record(const std::string& request_id, Result result) {
   result.is_duplicate = true;
-  kv::Result& stored = results_[KeyOf(request_id)] = std::move(result);
+  Result& stored = results_[KeyOf(request_id)] = std::move(result);
   const auto ids_at_current_revision =
       std::distance(results_.lower_bound({stored.revision, ""}), results_.end());
   if (ids_at_current_revision >= limits_.guaranteed_entries / 2) ++stored.revision;
-  const kv::Revision revision = stored.revision;
+  const Revision revision = stored.revision;
 
   const int64_t size = std::ssize(results_);
   if (size > limits_.max_entries &&
@@ -34,4 +33,4 @@ kv::Revision RequestIdModel::Record(const std::string& request_id, kv::Result re
   return revision;
 }
 
-}  // namespace synod::sim
+}  // namespace synod::kv
