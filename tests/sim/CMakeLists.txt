@@ -2,7 +2,7 @@
 synod_library(sim
   SOURCES
     run.cc sweep.cc
-    checks/liveness_oracle.cc checks/coverage.cc checks/kv_model.cc checks/linearizer.cc checks/observer.cc
+    checks/liveness_oracle.cc checks/coverage.cc checks/serialize_result.cc checks/linearizer.cc checks/observer.cc
     checks/shadow_acceptor.cc checks/coverage_tracker.cc checks/witness.cc
     clients/balancer.cc clients/balancer_calls.cc clients/barriers.cc clients/client.cc
     clients/deliver.cc clients/lease_holder.cc clients/watcher.cc

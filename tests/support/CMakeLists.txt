@@ -17,8 +17,9 @@ synod_library(fault_env
 # Reference model of the key-value store. It does not link synod::kv, so it cannot call the code
 # that it checks.
 synod_library(reference_model
-  SOURCES model/reference_model.cc model/request_id_model.cc
-  DEPS synod::base absl::statusor absl::strings)
+  SOURCES model/key_space.cc model/queries.cc model/reference_model.cc model/request_id_model.cc
+  DEPS synod::base absl::statusor absl::strings
+  PRIVATE_DEPS PkgConfig::xxhash)
 # GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
 target_compile_options(synod_reference_model PRIVATE
   $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)

@@ -7,11 +7,11 @@
 #include <utility>
 #include <vector>
 
-#include "tests/sim/checks/kv_model.h"
 #include "tests/sim/checks/observer.h"
 #include "tests/sim/checks/shadow_acceptor.h"
 #include "tests/sim/checks/witness.h"
 #include "tests/support/configuration_of.h"
+#include "tests/support/model/reference_model.h"
 
 namespace synod::sim {
 namespace {
@@ -53,14 +53,14 @@ class WitnessTest : public ::testing::Test {
   ReadOperation ReadAt(kv::Revision revision) const {
     ReadOperation read;
     read.request.key = "k";
-    read.reply = {Outcome::kOk, model_.Range(read.request, revision), revision};
+    read.reply = {Outcome::kOk, model_.RangeAt(read.request, revision), revision};
     return read;
   }
   WriteOperation& WriteAt(size_t index) { return std::get<WriteOperation>(history_[index].body); }
 
   std::string Check() const { return CheckHistory(log_, history_); }
 
-  KvModel model_;
+  kv::ReferenceModel model_;
   std::vector<paxos::Value> log_;
   History history_;
 };

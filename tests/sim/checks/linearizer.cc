@@ -9,14 +9,15 @@
 #include <variant>
 #include <vector>
 
-#include "tests/sim/checks/kv_model.h"
+#include "tests/sim/checks/serialize_result.h"
+#include "tests/support/model/reference_model.h"
 
 namespace synod::sim {
 namespace {
 
 constexpr size_t kMaxOperations = 512;
 using OperationSet = std::array<uint64_t, kMaxOperations / 64>;  // One bit per operation.
-using State = std::shared_ptr<const KvModel>;
+using State = std::shared_ptr<const kv::ReferenceModel>;
 
 void ToggleBit(OperationSet& operation_set, size_t operation) {
   operation_set[operation / 64] ^= uint64_t{1} << operation % 64;
@@ -47,13 +48,11 @@ kv::Revision RevisionOf(const Operation& operation) {
 State TryApply(const State& state, const Operation& operation) {
   if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
     if (state->revision() != read->reply.revision) return nullptr;
-    const kv::Error error = state->CheckRevision(read->request.revision);
-    if (error != read->reply.error) return nullptr;
-    const kv::Revision read_revision =
-        read->request.revision > 0 ? read->request.revision : state->revision();
-    const bool matches = error != kv::Error::kNone ||
-                         SerializeForComparison(state->Range(read->request, read_revision)) ==
-                             SerializeForComparison(read->reply.response);
+    const kv::ReadResult<kv::RangeResponse> expected = state->Range(read->request);
+    if (expected.error != read->reply.error) return nullptr;
+    const bool matches =
+        expected.error != kv::Error::kNone ||
+        SerializeForComparison(expected.response) == SerializeForComparison(read->reply.response);
     return matches ? state : nullptr;
   }
   const auto& write = std::get<WriteOperation>(operation.body);
@@ -62,7 +61,7 @@ State TryApply(const State& state, const Operation& operation) {
     const kv::Revision revision_delta = write.reply.result.revision - state->revision();
     if (revision_delta < 0 || revision_delta > 1) return nullptr;
   }
-  auto next = std::make_shared<KvModel>(*state);
+  auto next = std::make_shared<kv::ReferenceModel>(*state);
   const kv::Result result = next->Apply(write.request);
   const bool matches = HasKnownOutcome(operation) ? SerializeForComparison(result) ==
                                                         SerializeForComparison(write.reply.result)
@@ -190,7 +189,7 @@ class Search {
   std::list<Event> linearized_events_;
   std::vector<EventIterator> return_events_;
   std::multiset<kv::Revision> pending_revisions_;  // Revisions of the responses in events_.
-  State state_ = std::make_shared<KvModel>();
+  State state_ = std::make_shared<kv::ReferenceModel>();
   OperationSet linearized_operations_{};
   std::set<std::pair<OperationSet, uint64_t>>
       visited_;  // Pairs of linearized operations and the resulting state digest.

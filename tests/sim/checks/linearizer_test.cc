@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "tests/sim/checks/kv_model.h"
+#include "tests/support/model/reference_model.h"
 
 namespace synod::sim {
 namespace {
@@ -41,7 +41,7 @@ class HistoryBuilder {
     if (revision == 0) revision = model_.revision();
     ReadOperation read;
     read.request.key = "k";
-    read.reply = {Outcome::kOk, model_.Range(read.request, revision), revision};
+    read.reply = {Outcome::kOk, model_.RangeAt(read.request, revision), revision};
     Add(send_seconds, completion_seconds, std::move(read));
     return *this;
   }
@@ -70,7 +70,7 @@ class HistoryBuilder {
     operation.body = std::move(body);
   }
 
-  KvModel model_;
+  kv::ReferenceModel model_;
   History history_;
 };
 

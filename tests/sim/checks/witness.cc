@@ -8,8 +8,9 @@
 #include <utility>
 
 #include "services/kv/command/command.h"
-#include "tests/sim/checks/kv_model.h"
+#include "tests/sim/checks/serialize_result.h"
 #include "tests/sim/world/format.h"
+#include "tests/support/model/reference_model.h"
 
 namespace synod::sim {
 namespace {
@@ -154,7 +155,7 @@ class WitnessChecker {
     const kv::Revision read_revision =
         read.request.revision > 0 ? read.request.revision : read.reply.revision;
     const bool rejected = read.reply.error != kv::Error::kNone;
-    if (!rejected && SerializeForComparison(model_.Range(read.request, read_revision)) !=
+    if (!rejected && SerializeForComparison(model_.RangeAt(read.request, read_revision)) !=
                          SerializeForComparison(read.reply.response)) {
       ReportViolation(operation, Concat("W2: a read's result differs from the model's at revision ",
                                         read_revision));
@@ -243,7 +244,7 @@ class WitnessChecker {
   }
 
   const History& history_;
-  KvModel model_;
+  kv::ReferenceModel model_;
   std::string violation_;
   std::map<paxos::CommandId, const Operation*> writes_;
   std::map<paxos::CommandId, Position> applied_writes_;

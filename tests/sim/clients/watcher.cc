@@ -5,33 +5,21 @@
 
 #include "absl/strings/str_join.h"
 #include "services/kv/command/command.h"
-#include "tests/sim/checks/kv_model.h"
 #include "tests/sim/clients/change_text.h"
 #include "tests/sim/world/format.h"
+#include "tests/support/model/reference_model.h"
 
 namespace synod::sim {
 namespace {
 
 constexpr absl::Duration kMeanActionInterval = absl::Milliseconds(100);
 
-const kv::RangeRequest& AllKeys() {
-  static const auto& request =
-      *new kv::RangeRequest{.key = std::string(1, '\0'), .range_end = std::string(1, '\0')};
-  return request;
-}
-
 // Returns the sorted changes of the model's latest revision.
-std::vector<std::string> NewestChanges(const KvModel& model) {
-  std::map<std::string, std::string> changes;
-  for (const kv::KeyValue& kv : model.Range(AllKeys(), model.revision() - 1).kvs) {
-    changes[kv.key] = FormatDelete(kv.key);
-  }
-  for (const kv::KeyValue& kv : model.Range(AllKeys(), model.revision()).kvs) {
-    changes.erase(kv.key);
-    if (kv.mod_revision == model.revision()) changes[kv.key] = FormatPut(kv);
-  }
+std::vector<std::string> NewestChanges(const kv::ReferenceModel& model) {
   std::vector<std::string> texts;
-  for (const auto& [key, text] : changes) texts.push_back(text);
+  for (const kv::Change& change : model.ChangesAt(model.revision())) {
+    texts.push_back(change.deleted ? FormatDelete(change.kv.key) : FormatPut(change.kv));
+  }
   std::sort(texts.begin(), texts.end());
   return texts;
 }
@@ -140,7 +128,7 @@ void Watcher::OnCompacted(kv::Revision compact_revision) {
 
 std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
                            const kv::DedupLimits& dedup) const {
-  KvModel model(dedup);
+  kv::ReferenceModel model(dedup);
   const auto was_compacted = [this](kv::Revision revision) {
     const auto next_range = compacted_ranges_.upper_bound(revision);
     return next_range != compacted_ranges_.begin() && revision < std::prev(next_range)->second;

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "tests/scenarios/cluster/format.h"
-#include "tests/sim/checks/kv_model.h"
+#include "tests/sim/checks/serialize_result.h"
 #include "tests/sim/world/format.h"
 #include "tests/support/null_telemetry.h"
 

@@ -1,70 +1,92 @@
-// A minimal reference implementation of the store that keeps a full copy of the key space for every
-// revision. It shares only the request types with the real store.
+// A simple model of etcd's key-value semantics, against which the unit tests, the simulator and the
+// linearizer check the state machine. It shares only value types with the state machine and uses no
+// storage engine or encoding.
+//
+// The model covers ranges, puts, deletes, transactions, compactions, alarms, leases and request
+// IDs. It does not cover authentication, sessions, size limits or the remaining TTLs of leases.
+// Requests must be valid (services/kv/command/validate.h).
+//
+// This class is a thread-compatible value type. Copying it and calling digest() must stay cheap,
+// because the linearizer does both at every step of its search.
 #ifndef SYNOD_TESTS_SUPPORT_MODEL_REFERENCE_MODEL_H_
 #define SYNOD_TESTS_SUPPORT_MODEL_REFERENCE_MODEL_H_
 
+#include <cstdint>
 #include <map>
-#include <optional>
+#include <set>
 #include <string>
+#include <utility>
 #include <vector>
 
+#include "common/base/ids.h"
+#include "services/kv/command/command.h"
 #include "services/kv/model/types.h"
 #include "services/kv/read/changes.h"
 #include "services/kv/state_machine.h"
+#include "tests/support/model/key_space.h"
+#include "tests/support/model/request_id_model.h"
 
 namespace synod::kv {
 
 class ReferenceModel {
  public:
-  Result Apply(const Request& request);
+  ReferenceModel() : ReferenceModel(DedupLimits()) {}
+  explicit ReferenceModel(const DedupLimits& limits) : request_ids_(limits) {}
+
+  // Applies a command. `request` must not be an AuthRequest or an OpenSessionRequest.
+  Result Apply(const Request& request, const CommandHeader& header = {});
+
+  // These methods return what the methods of ReadView return.
   ReadResult<RangeResponse> Range(const RangeRequest& request) const;
   ReadResult<TxnResponse> ReadOnlyTxn(const TxnRequest& request) const;
   AlarmResponse AllAlarms() const;
   std::vector<Lease> Leases() const;
   std::vector<std::string> KeysOfLease(int64_t id) const;
-  // Returns the changes at `revision` in order, with previous key-value pairs as etcd reports them.
-  const std::vector<Change>& ChangesAt(Revision revision) const {
-    return changes_[static_cast<size_t>(revision - 1)];
+
+  // Returns the range as of `read_revision`, even if that revision has been compacted. Ignores
+  // `request.revision`.
+  RangeResponse RangeAt(const RangeRequest& request, Revision read_revision) const;
+
+  // Returns the changes at a revision in order, even if that revision has been compacted.
+  std::vector<Change> ChangesAt(Revision change_revision) const {
+    return keys_.ChangesAt(change_revision);
   }
 
-  Revision revision() const { return static_cast<Revision>(states_.size()); }
+  Revision revision() const { return revision_; }
   Revision compact_revision() const { return compact_revision_; }
 
+  // Returns a hash of the history of all keys and of the compaction revision. The hash does not
+  // cover leases, alarms or request IDs.
+  uint64_t digest() const { return keys_.digest() + static_cast<uint64_t>(compact_revision_); }
+
  private:
-  using State = std::map<std::string, KeyValue>;
-  struct PendingChanges {  // Uncommitted effects of one command.
-    State state;
-    std::vector<Change> changes{};
-    bool changed = false;
-    Error error = Error::kNone;
-  };
+  // The revision at which the current command writes. Apply() advances `revision_` afterward.
+  Revision write_revision() const { return revision_ + 1; }
 
-  // Returns the key-value pair as it was before the current command.
-  std::optional<KeyValue> PreviousKv(const std::string& key) const;
-  static std::vector<KeyValue> Select(const State& state, const std::string& key,
-                                      const std::string& range_end);
-  static bool EvaluateCompare(const State& state, const Compare& compare);
-  RangeResponse Read(const RangeRequest& request, const State& latest_state, bool changed) const;
+  Error CheckAlarms(const Request& request) const;
 
-  PutResponse Put(const PutRequest& request, PendingChanges& pending) const;
-  DeleteRangeResponse DeleteRange(const DeleteRangeRequest& request, PendingChanges& pending) const;
-  RangeResponse RangeInTxn(const RangeRequest& request, PendingChanges& pending) const;
-  TxnResponse Txn(const TxnRequest& request, PendingChanges& pending) const;
-  AlarmResponse ApplyAlarm(const AlarmRequest& request);
-  Result ApplyGrant(const LeaseGrantRequest& request);
-  Result ApplyRevoke(const LeaseRevokeRequest& request);
-  // Stores `pending` as the next revision if the command succeeded and changed any key.
-  void Commit(PendingChanges pending);
-  Error AlarmError(const Request& request) const;
+  // The following methods fill in `response` if they succeed. If they fail, they change nothing.
+  Error Execute(const Request& request, const CommandHeader& header, Response& response);
+  Error Put(const PutRequest& request, PutResponse& response);
+  Error DeleteRange(const DeleteRangeRequest& request, DeleteRangeResponse& response);
+  Error Txn(const TxnRequest& request, TxnResponse& response);
+  Error ExecuteInTxn(const Operation& operation, OperationResponse& response);
+  Error RangeInTxn(const RangeRequest& request, RangeResponse& response) const;
+  Error Compact(const CompactRequest& request);
+  Error ChangeAlarm(const AlarmRequest& request, AlarmResponse& response);
+  Error GrantLease(const LeaseGrantRequest& request, LeaseGrantResponse& response);
+  Error RevokeLease(const LeaseRevokeRequest& request, const CommandHeader& header,
+                    LeaseRevokeResponse& response);
+  Error CheckpointLeases(const CommandHeader& header);
 
-  const State& committed_state() const { return states_.back(); }
-
-  std::vector<State> states_ = {{}};                 // states_[r - 1]: the store at revision r
-  std::vector<std::vector<Change>> changes_ = {{}};  // Indexed like states_.
+  KeySpace keys_;
+  Revision revision_ = 1;
   Revision compact_revision_ = -1;
-  std::vector<Alarm> alarms_;
-  std::map<int64_t, Lease> leases_;  // by ID
-  int64_t last_grant_id_ = 0;
+  std::set<Alarm> alarms_;
+  std::map<int64_t, Lease> leases_;  // By ID.
+  int64_t last_grant_number_ = 0;
+  std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that owns the leases.
+  RequestIdModel request_ids_;
 };
 
 }  // namespace synod::kv

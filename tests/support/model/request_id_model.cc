@@ -1,5 +1,6 @@
 #include "tests/support/model/request_id_model.h"
 
+#include <cstdint>
 #include <iterator>
 
 namespace synod::kv {

@@ -60,7 +60,7 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
     std::vector<ExpectedEvent> expected;
     for (kv::Revision revision = std::max<kv::Revision>(2, request.start_revision);
          revision <= model_.revision(); ++revision) {
-      const std::vector<kv::Change>& changes = model_.ChangesAt(revision);
+      const std::vector<kv::Change> changes = model_.ChangesAt(revision);
       for (auto change = changes.begin(); change != changes.end(); ++change) {
         if (!kv::Contains(range, change->kv.key)) continue;
         if (change->deleted ? !request.include_deletes : !request.include_puts) continue;

@@ -1,0 +1,19 @@
+// Serializes the client-visible fields of results, so that equal results yield equal bytes. The
+// checks use the bytes to compare replicas with each other and with the reference model.
+//
+// All functions are stateless.
+#ifndef SYNOD_TESTS_SIM_CHECKS_SERIALIZE_RESULT_H_
+#define SYNOD_TESTS_SIM_CHECKS_SERIALIZE_RESULT_H_
+
+#include <string>
+
+#include "services/kv/model/types.h"
+
+namespace synod::sim {
+
+std::string SerializeForComparison(const kv::Result& result);
+std::string SerializeForComparison(const kv::RangeResponse& response);
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_CHECKS_SERIALIZE_RESULT_H_

@@ -1,0 +1,60 @@
+// Every version of every key in a ReferenceModel, including the versions that were compacted.
+//
+// This class is a thread-compatible value type. Copies share the existing versions, so a copy costs
+// one pointer per key.
+#ifndef SYNOD_TESTS_SUPPORT_MODEL_KEY_SPACE_H_
+#define SYNOD_TESTS_SUPPORT_MODEL_KEY_SPACE_H_
+
+#include <cstdint>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "services/kv/model/types.h"
+#include "services/kv/read/changes.h"
+
+namespace synod::kv {
+
+// Returned pointers stay valid until the KeySpace is destroyed or assigned to.
+class KeySpace {
+ public:
+  // Returns the pair as of `revision`, or null if the key did not exist at that revision.
+  const KeyValue* Find(const std::string& key, Revision revision) const;
+
+  // Returns the pairs in a range as of `revision`, in key order. As in etcd, an empty `range_end`
+  // selects a single key, and "\0" selects all keys from `key` on.
+  std::vector<const KeyValue*> Select(const std::string& key, const std::string& range_end,
+                                      Revision revision) const;
+
+  // Returns the changes at `revision` in order, with previous key-value pairs as etcd reports them.
+  std::vector<Change> ChangesAt(Revision revision) const;
+
+  // These methods record a change. Its revision must not be below that of any earlier change.
+  void Put(KeyValue kv);
+  void Delete(const std::string& key, Revision revision);
+
+  uint64_t num_changes() const { return num_changes_; }
+
+  // Returns a hash of all versions.
+  uint64_t digest() const { return digest_; }
+
+ private:
+  struct Entry {
+    KeyValue kv;        // Version 0 marks a deletion.
+    uint64_t sequence;  // Orders the changes within a revision.
+    std::shared_ptr<const Entry> previous;
+  };
+  using Entries = std::vector<std::shared_ptr<const Entry>>;
+
+  // Returns the position of `key`, or its insertion point.
+  Entries::const_iterator Seek(const std::string& key) const;
+  static const KeyValue* PairAt(const Entry* newest, Revision revision);
+
+  Entries newest_entries_;  // One for every key that was ever written, sorted by key.
+  uint64_t num_changes_ = 0;
+  uint64_t digest_ = 0;
+};
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_TESTS_SUPPORT_MODEL_KEY_SPACE_H_

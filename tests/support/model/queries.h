@@ -1,0 +1,20 @@
+// The parts of ReferenceModel that only read keys, which are ranges and comparisons.
+//
+// All functions are stateless.
+#ifndef SYNOD_TESTS_SUPPORT_MODEL_QUERIES_H_
+#define SYNOD_TESTS_SUPPORT_MODEL_QUERIES_H_
+
+#include "services/kv/model/types.h"
+#include "tests/support/model/key_space.h"
+
+namespace synod::kv {
+
+// Returns the range as of `revision`. Ignores `request.revision`.
+RangeResponse QueryRange(const KeySpace& keys, const RangeRequest& request, Revision revision);
+
+// Returns true if the comparison holds for every key in its range as of `revision`.
+bool QueryCompare(const KeySpace& keys, const Compare& compare, Revision revision);
+
+}  // namespace synod::kv
+
+#endif  // SYNOD_TESTS_SUPPORT_MODEL_QUERIES_H_
