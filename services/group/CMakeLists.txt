@@ -13,7 +13,6 @@ synod_library(group
     pipeline/inbox.cc pipeline/leader_tasks.cc pipeline/log_writer.cc
     requests/completion_pool.cc requests/pending_table.cc requests/read_batcher.cc
     runtime/metrics.cc snapshot/snapshot_store.cc
-    leader/compactor.cc leader/corruption_checker.cc leader/lease_expiry_queue.cc leader/lessor.cc
   DEPS
     synod::base synod::kv synod::log synod::metrics synod::paxos synod::storage
     absl::any_invocable absl::btree absl::function_ref absl::span absl::synchronization

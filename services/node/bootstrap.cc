@@ -9,7 +9,7 @@
 #include "absl/strings/str_join.h"
 #include "absl/time/clock.h"
 #include "services/cluster/membership/identity.h"
-#include "services/cluster/membership/membership_rules.h"
+#include "services/cluster/membership/member_attributes.h"
 #include "services/node/disk/data_dir.h"
 #include "services/peers/calls/join_call.h"
 #include "services/storage/env.h"

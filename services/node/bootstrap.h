@@ -79,11 +79,6 @@ struct NodeIdentity {
 
   // Whether the data directory was restored from a backup.
   bool restored = false;
-
-  // Returns the configuration version in the join response, or 0 if no join request was sent.
-  uint64_t join_version() const {
-    return running_cluster ? running_cluster->configuration_version : 0;
-  }
 };
 
 // Determines the identity according to the table above. Fails if DiscoverCluster() fails or the

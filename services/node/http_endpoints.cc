@@ -17,15 +17,15 @@ namespace {
 constexpr absl::Duration kReadTimeout = absl::Seconds(1);
 
 // Attempts a linearizable read. Returns the reason for the failure, or an empty string on success.
-std::string ReadFailureReason(Node& node) {
-  if (!node.Status().leader) return "NO LEADER";
+std::string ReadFailureReason(cluster::Backend& backend) {
+  if (!backend.Status().leader) return "NO LEADER";
   // Shared with the callback, which may run after the wait has timed out.
   struct PendingRead {
     Event done;
     group::Failure failure = group::Failure::kNone;
   };
   const auto pending = std::make_shared<PendingRead>();
-  node.AwaitReadable(node.Now() + kReadTimeout, [pending](group::Failure failure) {
+  backend.AwaitReadable(backend.Now() + kReadTimeout, [pending](group::Failure failure) {
     pending->failure = failure;
     pending->done.Notify();
   });
@@ -34,20 +34,20 @@ std::string ReadFailureReason(Node& node) {
   return pending->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
 }
 
-HttpResponse HandleHealth(Node& node, const HttpQuery& query) {
-  const std::vector<std::string> alarms = api::ActiveAlarms(*node.View());
+HttpResponse HandleHealth(cluster::Backend& backend, const HttpQuery& query) {
+  const std::vector<std::string> alarms = api::ActiveAlarms(*backend.View());
   return MakeHealthResponse(query, alarms, [&](bool serializable) {
-    return serializable ? "" : ReadFailureReason(node);
+    return serializable ? "" : ReadFailureReason(backend);
   });
 }
 
-HttpResponse HandleLivez(Node& node) {
-  node.View();
+HttpResponse HandleLivez(cluster::Backend& backend) {
+  backend.View();
   return {.body = "ok\n"};
 }
 
-HttpResponse HandleReadyz(Node& node) {
-  const std::string reason = ReadFailureReason(node);
+HttpResponse HandleReadyz(cluster::Backend& backend) {
+  const std::string reason = ReadFailureReason(backend);
   if (reason.empty()) return {.body = "ok\n"};
   return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
 }
@@ -57,9 +57,9 @@ HttpResponse HandleReadyz(Node& node) {
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node) {
   return {
       {"/metrics", [node](const HttpQuery&) { return MakeMetricsResponse(node->metrics()); }},
-      {"/health", [node](const HttpQuery& query) { return HandleHealth(*node, query); }},
-      {"/livez", [node](const HttpQuery&) { return HandleLivez(*node); }},
-      {"/readyz", [node](const HttpQuery&) { return HandleReadyz(*node); }},
+      {"/health", [node](const HttpQuery& query) { return HandleHealth(node->backend(), query); }},
+      {"/livez", [node](const HttpQuery&) { return HandleLivez(node->backend()); }},
+      {"/readyz", [node](const HttpQuery&) { return HandleReadyz(node->backend()); }},
       {"/version", [](const HttpQuery&) { return MakeVersionResponse(); }},
   };
 }

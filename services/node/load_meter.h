@@ -7,7 +7,7 @@
 #include "absl/base/thread_annotations.h"
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
-#include "services/cluster/interface/backend.h"
+#include "services/cluster/interface/node_status.h"
 
 namespace synod::node {
 

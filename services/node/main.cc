@@ -218,7 +218,7 @@ int Run(const NodeOptions& options) {
   client_options.tls = tls;
   client_options.observer = (*node)->call_observer();
   client_options.logger = &log;
-  auto client_server = api::ClientServer::Start(std::move(client_options), node->get());
+  auto client_server = api::ClientServer::Start(std::move(client_options), &(*node)->backend());
   if (!client_server.ok()) return Fail(client_server.status().message());
 
   std::unique_ptr<HttpServer> metrics_server;

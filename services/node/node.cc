@@ -1,19 +1,20 @@
 #include "services/node/node.h"
 
 #include <algorithm>
-#include <functional>
+#include <string>
 #include <thread>
 #include <utility>
-#include <vector>
 
+#include "absl/strings/str_cat.h"
 #include "common/base/random.h"
+#include "common/sync/steady_wait.h"
 #include "common/tls/tls_context.h"
-#include "services/cluster/membership/identity.h"
-#include "services/peers/calls/peer_calls.h"
+#include "services/node/disk/cluster_files.h"
 
 namespace synod::node {
 namespace {
 
+// Number of election timeouts that client requests wait for a leader.
 constexpr int kNoLeaderTimeoutFactor = 3;
 
 // Interval between disk space checks. A fast disk can write tens of MiB in this time.
@@ -23,171 +24,157 @@ int CpuCoreCount() {
   return std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
 }
 
-std::vector<std::string> UrlStrings(const std::vector<Url>& urls) {
-  std::vector<std::string> texts;
-  for (const Url& url : urls) texts.push_back(url.ToString());
-  return texts;
+// Obtains the membership from the running cluster, for a member that has a log but no state.
+absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
+                                                 const JoinCallbacks& callbacks,
+                                                 const NodeIdentity& identity, ClusterUuid uuid) {
+  auto running = DiscoverCluster(options, callbacks, uuid);
+  if (absl::IsUnavailable(running.status())) {
+    return absl::UnavailableError(absl::StrCat(
+        "this member has no state and must fetch it, but ", running.status().message(),
+        "; if the membership has changed, list the current members in --initial-cluster and set "
+        "--initial-cluster-state=existing"));
+  }
+  if (running.ok() && (running->cluster != identity.cluster || running->self != identity.self)) {
+    return absl::FailedPreconditionError(
+        absl::StrCat("--data-dir ", options.data_dir,
+                     " belongs to a member that is no longer in the cluster; start this node with "
+                     "an empty data directory"));
+  }
+  return running;
 }
 
-cluster::NodeStatus MakeStaticStatus(const NodeOptions& options, const NodeIdentity& self) {
+cluster::NodeStatus MakeStaticStatus(const NodeOptions& options, const NodeIdentity& identity) {
   cluster::NodeStatus status;
-  status.cluster = self.cluster;
-  status.self = self.self;
+  status.cluster = identity.cluster;
+  status.self = identity.self;
   status.name = options.name;
   status.db_size_quota_bytes = options.quota_backend_bytes;
   return status;
 }
 
-cluster::ClusterIdentity::Options IdentityOptions(const NodeIdentity& self, const DataDir& data) {
-  cluster::ClusterIdentity::Options options{.uuid = data.cluster_uuid(),
-                                            .incarnation = data.log()->incarnation(),
-                                            .peer_incarnations = data.log()->State().incarnations,
-                                            .restored = self.restored};
-  if (self.initial_configuration)
-    options.bootstrap_members.insert(self.initial_configuration->voters().begin(),
-                                     self.initial_configuration->voters().end());
+cluster::MembershipTracker::Options MakeMembershipOptions(const NodeIdentity& identity,
+                                                          const DataDir& data_dir) {
+  cluster::MembershipTracker::Options options{
+      .cluster = identity.cluster,
+      .self = identity.self,
+      .identity = {.uuid = data_dir.cluster_uuid(),
+                   .incarnation = data_dir.log()->incarnation(),
+                   .peer_incarnations = data_dir.log()->State().incarnations,
+                   .restored = identity.restored}};
+  if (identity.initial_configuration) {
+    const std::vector<NodeId>& voters = identity.initial_configuration->voters();
+    options.identity.bootstrap_members.insert(voters.begin(), voters.end());
+  }
+  if (identity.running_cluster) {
+    options.join_version = identity.running_cluster->configuration_version;
+    options.join_peers = identity.running_cluster->peers;
+  }
   return options;
+}
+
+absl::Status WipedError(const std::string& data_dir, NodeId self) {
+  return absl::FailedPreconditionError(absl::StrCat(
+      "the other members have recorded a different log for this member: --data-dir ", data_dir,
+      " was wiped or replaced, and its promises are lost. If it is still a member, remove it "
+      "(synodctl member remove ",
+      HexId(self),
+      "), add it again (synodctl member add), and start it with an empty data directory and "
+      "--initial-cluster-state=existing. If the cluster has never been available, empty the data "
+      "directories of all members and restart them instead"));
+}
+
+absl::Status DuplicateClusterError(NodeId self, NodeId peer, ClusterUuid existing_uuid) {
+  return absl::FailedPreconditionError(absl::StrCat(
+      "this node started with an empty data directory to bootstrap a new cluster, but member ",
+      HexId(peer), " of the existing cluster ", existing_uuid.ToString(),
+      " still lists it as a member. To rejoin, run 'synodctl member remove ", HexId(self),
+      "' and 'synodctl member add' there, empty the data directory, and start this node with "
+      "--initial-cluster-state=existing"));
+}
+
+cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_dir, NodeId self,
+                                                        Logger* logger,
+                                                        const Node::Callbacks& callbacks) {
+  const auto on_wiped = [=] { callbacks.fatal("joining the cluster", WipedError(data_dir, self)); };
+  const auto on_duplicate_cluster = [=](NodeId peer, ClusterUuid existing_uuid) {
+    const absl::Status error = DuplicateClusterError(self, peer, existing_uuid);
+    const absl::Status marked =
+        MarkDuplicateCluster(storage::Env::Posix(), data_dir, error.message());
+    if (!marked.ok()) {
+      logger->Error("cannot write the duplicate-cluster marker").With("error", marked.message());
+    }
+    callbacks.fatal("bootstrapping a cluster", error);
+  };
+  return {callbacks.on_removed, on_wiped, on_duplicate_cluster};
 }
 
 }  // namespace
 
-absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Logger* log,
+absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Logger* logger,
                                                   const Clock* clock, Callbacks callbacks) {
   std::shared_ptr<TlsContext> client_tls;
   if (options.may_dial_tls) {
-    auto loaded = TlsContext::Load(TlsContext::Side::kClient, options.peer_tls, clock, log);
+    auto loaded = TlsContext::Load(TlsContext::Side::kClient, options.peer_tls, clock, logger);
     if (!loaded.ok()) return loaded.status();
     client_tls = *std::move(loaded);
   }
-  auto self = Bootstrap(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls));
-  if (!self.ok()) return self.status();
-  auto data =
-      DataDir::Open({options.data_dir, self->cluster, self->self, self->initial_configuration,
-                     RandomNumber(), callbacks.stop_requested});
-  if (!data.ok()) return data.status();
-  for (const std::string& warning : (*data)->warnings()) log->Warn(warning);
-  paxos::RecoveredState recovered = (*data)->TakeRecoveredState();
-  if (recovered.configurations.empty() && !self->running_cluster) {
-    // Use a new timeout because reading a large log or snapshot may have taken minutes.
+  // Each use starts a new timeout, because opening the data directory may take minutes.
+  const auto join_callbacks = [&] {
+    return NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls);
+  };
+  auto identity = Bootstrap(options, join_callbacks());
+  if (!identity.ok()) return identity.status();
+  auto opened =
+      DataDir::Open({options.data_dir, identity->cluster, identity->self,
+                     identity->initial_configuration, RandomNumber(), callbacks.stop_requested});
+  if (!opened.ok()) return opened.status();
+  std::unique_ptr<DataDir> data_dir = *std::move(opened);
+  for (const std::string& warning : data_dir->warnings()) logger->Warn(warning);
+
+  paxos::RecoveredState recovered = data_dir->TakeRecoveredState();
+  if (recovered.configurations.empty() && !identity->running_cluster) {
     auto running =
-        DiscoverCluster(options, NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls),
-                        (*data)->cluster_uuid());
-    if (absl::IsUnavailable(running.status())) {
-      return absl::UnavailableError(absl::StrCat(
-          "this member has no state and must fetch it, but ", running.status().message(),
-          "; if the membership has changed, list the current members in --initial-cluster and set "
-          "--initial-cluster-state=existing"));
-    }
+        RediscoverCluster(options, join_callbacks(), *identity, data_dir->cluster_uuid());
     if (!running.ok()) return running.status();
-    if (running->cluster != self->cluster || running->self != self->self) {
-      return absl::FailedPreconditionError(absl::StrCat(
-          "--data-dir ", options.data_dir,
-          " belongs to a member that is no longer in the cluster; start this node with ",
-          "an empty data directory"));
+    identity->running_cluster = *std::move(running);
+  }
+  if (const std::optional<RunningCluster>& running = identity->running_cluster) {
+    if (auto status = data_dir->RecordClusterUuid(running->cluster_uuid); !status.ok()) {
+      return status;
     }
-    self->running_cluster = *std::move(running);
+    for (const auto& [peer, urls] : running->peers) recovered.contacts.push_back(peer);
   }
-  if (self->running_cluster) {
-    const absl::Status recorded = (*data)->RecordClusterUuid(self->running_cluster->cluster_uuid);
-    if (!recorded.ok()) return recorded;
-  }
+
   std::unique_ptr<Node> node(
-      new Node(options, *std::move(self), *std::move(data), log, clock, std::move(callbacks)));
-  if (auto status = node->Listen(std::move(client_tls)); !status.ok()) return status;
-  node->StartGroup(std::move(recovered));
+      new Node(options, *identity, std::move(data_dir), logger, clock, callbacks));
+  auto peer_endpoint = PeerEndpoint::Listen(
+      options, {&node->membership_, &node->status_cache_, client_tls, logger, clock});
+  if (!peer_endpoint.ok()) return peer_endpoint.status();
+  node->peer_endpoint_ = *std::move(peer_endpoint);
+  node->StartMember(std::move(recovered), callbacks.fatal);
+  node->StartMaintenance();
   return node;
 }
 
-Node::Node(const NodeOptions& options, NodeIdentity self, std::unique_ptr<DataDir> data,
-           Logger* log, const Clock* clock, Callbacks callbacks)
+Node::Node(const NodeOptions& options, const NodeIdentity& identity,
+           std::unique_ptr<DataDir> data_dir, Logger* logger, const Clock* clock,
+           const Callbacks& callbacks)
     : options_(options),
-      node_identity_(std::move(self)),
-      logger_(log),
+      logger_(logger),
       clock_(clock),
-      callbacks_(std::move(callbacks)),
-      data_dir_(std::move(data)),
-      cluster_identity_(IdentityOptions(node_identity_, *data_dir_), clock),
-      status_cache_(MakeStaticStatus(options_, node_identity_)),
-      members_(node_identity_.self, {}, node_identity_.join_version()),
+      data_dir_(std::move(data_dir)),
       load_meter_(CpuCoreCount()),
-      log_writer_({data_dir_->log(), &metrics_.group, log, clock},
-                  threads_.New(group::WorkerKind::kLog), callbacks_.fatal),
-      snapshots_(
-          {data_dir_->path() + "/snapshots", node_identity_.cluster}, storage::Env::Posix(),
-          [this](const std::string& dir) { return kv_group().applier().Checkpoint(dir); }, clock),
-      maintenance_worker_(threads_.New(group::WorkerKind::kMaintenance)) {
-  status_cache_.SetIntroduction(node_identity_.self,
-                                {options_.name, UrlStrings(options_.advertise_client_urls)});
-}
+      status_cache_(MakeStaticStatus(options, identity)),
+      membership_(MakeMembershipOptions(identity, *data_dir_), {&status_cache_, logger, clock},
+                  MakeStopCallbacks(options.data_dir, identity.self, logger, callbacks)) {}
 
-absl::Status Node::Listen(std::shared_ptr<TlsContext> client_tls) {
-  peers::PeerTransportOptions transport;
-  transport.cluster = node_identity_.cluster;
-  transport.self = node_identity_.self;
-  transport.listen = options_.listen_peer_url.address.ToString();
-  transport.logger = logger_;
-  transport.client_tls = std::move(client_tls);
-  if (options_.listen_peer_url.scheme == "https") {
-    auto loaded = TlsContext::Load(TlsContext::Side::kServer, options_.peer_tls, clock_, logger_);
-    if (!loaded.ok()) return loaded.status();
-    transport.server_tls = *std::move(loaded);
-  } else if (!options_.peer_tls.empty()) {
-    logger_
-        ->Warn("the peer port accepts plaintext; the peer TLS files apply only to https peer URLs")
-        .With("listen_peer_url", options_.listen_peer_url.ToString());
-  }
-  transport.introduction = {options_.name, UrlStrings(options_.advertise_client_urls)};
-  transport.configuration_version = [this] { return members_.version(); };
-  transport.identity_for = [this](NodeId peer) { return cluster_identity_.IdentityFor(peer); };
-  transport.accept_identity = std::bind_front(&Node::AcceptIdentity, this);
-  transport.on_peer_introduced = [this](NodeId peer, cluster::PeerIntroduction introduction) {
-    status_cache_.SetIntroduction(peer, std::move(introduction));
-  };
-  transport.on_link_changed = [this](NodeId peer, const absl::Status& status) {
-    OnLinkChanged(peer, status);
-  };
-  transport.join = [this](const auto& peer_urls) { return HandleJoin(peer_urls); };
-  transport.open_snapshot =
-      [this](Slot at_least,
-             uint64_t id) -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
-    if (!started_.load()) return absl::UnavailableError("this node is starting");
-    return snapshots_.Open(at_least, id);
-  };
-  transport.hash_store = [this](kv::Revision revision,
-                                kv::IsCancelled is_cancelled) -> absl::StatusOr<kv::HashResponse> {
-    if (!started_.load()) return absl::UnavailableError("this node is starting");
-    return HashStore(revision, is_cancelled);
-  };
-  transport.change_members = [this](cluster::MemberChange change, absl::Duration timeout,
-                                    cluster::MemberChangeCallback done) {
-    return HandleForwardedChange(std::move(change), timeout, std::move(done));
-  };
-  transport.query_leases = [this](std::vector<cluster::LeaseQuery> queries, absl::Duration timeout,
-                                  const cluster::LeaseResultsCallback& done) {
-    if (!started_.load()) return done(std::vector<cluster::LeaseResult>(queries.size()));
-    lessor_->Query(std::move(queries), clock_->Monotonic() + timeout, done);
-  };
-  auto started = peers::PeerTransport::Start(
-      std::move(transport),
-      [this](std::vector<paxos::Message> messages) { Receive(std::move(messages)); });
-  if (!started.ok()) return started.status();
-  transport_ = *std::move(started);
-  return absl::OkStatus();
-}
-
-void Node::StartGroup(paxos::RecoveredState recovered) {
-  if (!recovered.configurations.empty()) {
-    members_.Set(recovered.configurations);
-    PublishMembers(recovered.configurations);
-  }
-  if (node_identity_.running_cluster) {
-    for (const auto& [peer, urls] : node_identity_.running_cluster->peers)
-      recovered.contacts.push_back(peer);
-  }
+void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fatal) {
+  const cluster::NodeStatus status = status_cache_.Read(clock_->Monotonic());
   logger_->Info("recovered")
-      .With("node", HexId(node_identity_.self))
-      .With("cluster", HexId(node_identity_.cluster))
-      .With("cluster_uuid", cluster_identity_.uuid().ToString())
+      .With("node", HexId(status.self))
+      .With("cluster", HexId(status.cluster))
+      .With("cluster_uuid", membership_.identity().uuid().ToString())
       .With("promised", recovered.promised)
       .With("applied", recovered.applied)
       .With("chosen_beyond", recovered.chosen.size())
@@ -196,135 +183,104 @@ void Node::StartGroup(paxos::RecoveredState recovered) {
 
   const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
   paxos::ReplicaOptions replica;
-  replica.self = node_identity_.self;
+  replica.self = status.self;
   replica.seed = RandomNumber();
-  replica.candidate_uuid = cluster_identity_.GenerateCandidateUuid();
+  replica.candidate_uuid = membership_.identity().GenerateCandidateUuid();
   ticks.ApplyTo(replica);
 
-  group::Group::Options options{
-      .self = node_identity_.self,
-      .driver = {.ticks = ticks,
-                 .no_leader_timeout = kNoLeaderTimeoutFactor * options_.election_timeout,
-                 .max_log_bytes = static_cast<uint64_t>(options_.max_log_bytes)},
-      .applier = {.self = node_identity_.self,
-                  .window = replica.window,
-                  .flush_threshold_slots = static_cast<uint64_t>(options_.snapshot_count)},
-      .first_sequence = RandomNumber(),
-      .completion_workers = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))};
+  const cluster::LocalMember::Options options{
+      .group = {.self = status.self,
+                .driver = {.ticks = ticks,
+                           .no_leader_timeout = kNoLeaderTimeoutFactor * options_.election_timeout,
+                           .max_log_bytes = static_cast<uint64_t>(options_.max_log_bytes)},
+                .applier = {.self = status.self,
+                            .window = replica.window,
+                            .flush_threshold_slots =
+                                static_cast<uint64_t>(options_.snapshot_count)},
+                .first_sequence = RandomNumber(),
+                .completion_workers = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))},
+      .election_timeout = options_.election_timeout,
+      .corruption_check_interval = options_.corrupt_check_time,
+      .retention = {options_.retention_period, options_.retention_revisions}};
   group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
-  group_threads_.emplace(transport_->loop());
-  group_ = std::make_unique<group::Group>(
+  threads_.emplace(peer_endpoint_->loop());
+  member_ = std::make_unique<cluster::LocalMember>(
       options,
-      group::Group::Deps{&*group_threads_, data_dir_->log(), &log_writer_, data_dir_->state(), this,
-                         &metrics_.group, logger_, clock_},
+      cluster::LocalMember::Deps{&*threads_, data_dir_->log(), data_dir_->state(),
+                                 data_dir_->state_storage(), &membership_, &status_cache_,
+                                 peer_endpoint_->client(), &metrics_.group, logger_, clock_},
+      cluster::LocalMember::Callbacks{std::move(fatal), [this] { return MeasureLoad(); },
+                                      RandomNumber},
       paxos::Replica::New(std::move(replica), std::move(recovered)), std::move(group_state));
-  snapshot_receiver_.emplace(
-      node_identity_.cluster,
-      cluster::SnapshotReceiver::Deps{data_dir_->state_directories(), data_dir_->state(),
-                                      &kv_group().applier(), logger_, clock_},
-      [this](Slot slot) { return TruncateLogDurably(slot); }, callbacks_.fatal);
+  // Serve first, so that no message is dropped once the member has connected to its peers.
+  peer_endpoint_->Serve(member_.get());
+  member_->Start();
+}
 
-  // Create all handlers before accepting requests from peers and clients.
-  defragment_pool_.emplace(1, 1);
-  connect_pool_.emplace(1, 2);
-  snapshot_fetch_pool_.emplace(1, 2);
-  peer_call_pool_.emplace(1, 256);
+void Node::StartMaintenance() {
   disk_space_monitor_.emplace(
       cluster::DiskSpaceMonitor::Limits{static_cast<uint64_t>(options_.disk_reserve_bytes),
                                         static_cast<uint64_t>(options_.quota_backend_bytes)},
       cluster::DiskSpaceMonitor::Probes{[this] { return FreeBytes(options_.data_dir); },
                                         [this] { return data_dir_->log()->low_on_space(); }},
-      this, logger_);
-  StartLeaderTasks();
-  log_writer_.Start();
-  group_->Start();
-  maintenance_worker_->Start([this] { return RunMaintenance(); });
-  started_.store(true);
-  connect_pool_->Post([this] { ConnectToMembers(); });
+      member_.get(), logger_);
+  maintenance_worker_ = threads_->New(group::WorkerKind::kMaintenance);
+  maintenance_worker_->Start([this] {
+    disk_space_monitor_->Poll();
+    peer_endpoint_->RemoveIdleSnapshots();
+    RecordClusterUuid();
+    return kMaintenanceInterval;
+  });
 }
 
-void Node::StartLeaderTasks() {
-  const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
-  member_changes_.emplace(
-      cluster::MemberChanges::Options{node_identity_.self, options_.election_timeout,
-                                      ticks.election_ticks()},
-      cluster::MemberChanges::Deps{&kv_group().leader_tasks(), &members_, &status_cache_, logger_,
-                                   clock_},
-      cluster::MemberChanges::Callbacks{
-          [this](absl::Duration deadline, group::ReadCallback done) {
-            kv_group().AwaitReadable(deadline, std::move(done));
-          },
-          [this](std::string payload, absl::Duration deadline, group::ProposeCallback done) {
-            kv_group().Propose(paxos::CommandKind::kConfiguration, std::move(payload), deadline,
-                               std::move(done));
-          },
-          [this](NodeId to) { kv_group().TransferLeadership(to); },
-          [this](NodeId leader, const cluster::MemberChange& change, absl::Duration deadline,
-                 const auto& done) {
-            const bool posted = peer_call_pool_->Post([=, this] {
-              const absl::Duration remaining = deadline - clock_->Monotonic();
-              // The caller has timed out, so the change must not take effect later.
-              if (remaining <= absl::ZeroDuration())
-                return done(absl::FailedPreconditionError(
-                    "deadline exceeded before the change was forwarded"));
-              done(peers::ForwardMemberChange({transport_.get(), leader}, change, remaining,
-                                              [this] { return stopping_.load(); }));
-            });
-            if (!posted) done(absl::FailedPreconditionError("too many pending membership changes"));
-          },
-      });
-  lessor_.emplace(cluster::Lessor::Options{.election_timeout = options_.election_timeout},
-                  &kv_group());
-  lease_link_.emplace(transport_.get(), options_.election_timeout);
-  lease_router_.emplace(LeaseRouter::Deps{&kv_group().leader_tasks(), &*lessor_, &*lease_link_,
-                                          &status_cache_, clock_});
-  if (options_.corrupt_check_time > absl::ZeroDuration()) {
-    corruption_checker_.emplace(
-        options_.corrupt_check_time, &kv_group(),
-        [this](const cluster::CorruptionChecker::HashQuery& query, const auto& done) {
-          const bool posted = peer_call_pool_->Post([=, this] { done(FetchMemberHash(query)); });
-          if (!posted) done(absl::ResourceExhaustedError("too many pending hash requests"));
-        });
+Node::~Node() {
+  if (member_ != nullptr) {
+    peer_endpoint_->StopServing();
+    RejectClients();
+    maintenance_worker_->Stop();
+    member_->Stop();
   }
-  if (options_.retention_period > absl::ZeroDuration() || options_.retention_revisions > 0) {
-    compactor_.emplace(
-        cluster::Compactor::Retention{options_.retention_period, options_.retention_revisions},
-        &kv_group());
-  }
-}
-
-absl::Duration Node::RunMaintenance() {
-  disk_space_monitor_->Poll();
-  snapshots_.RemoveIdle();
+  peer_endpoint_.reset();  // Its threads may still be using the member.
   RecordClusterUuid();
-  return kMaintenanceInterval;
+  if (auto status = data_dir_->state()->Get()->engine->Flush(); !status.ok()) {
+    logger_->Error("flushing the state engine failed").With("error", status.message());
+  }
+}
+
+void Node::Resign() {
+  const auto done = std::make_shared<Event>();
+  member_->Resign(clock_->Monotonic() + options_.election_timeout, [done] { done->Notify(); });
+  done->WaitWithTimeout(options_.election_timeout);
+}
+
+void Node::RejectClients() {
+  peer_endpoint_->CancelCalls();
+  member_->RejectClients();
+}
+
+std::vector<prometheus::MetricFamily> Node::metrics() {
+  group::Group& replica_group = member_->group();
+  replica_group.UpdateMetrics();
+  metrics_.log_bytes.Set(static_cast<double>(replica_group.log_writer().size_bytes()));
+  metrics_.log_backlog_bytes.Set(static_cast<double>(replica_group.log_writer().backlog_bytes()));
+  metrics_.database_bytes.Set(static_cast<double>(data_dir_->state()->Get()->engine->SizeBytes()));
+  metrics_.cpu_seconds.Set(absl::ToDoubleSeconds(ProcessCpuTime()));
+  metrics_.log_lines_dropped.Set(static_cast<double>(logger_->dropped_total()));
+  return metrics_.registry.Collect();
+}
+
+cluster::LoadReport Node::MeasureLoad() {
+  cluster::LoadReport load = load_meter_.Report(
+      clock_->Monotonic(), {ProcessCpuTime(), static_cast<double>(metrics_.calls.finished_total()),
+                            static_cast<double>(metrics_.calls.errors_total())});
+  load.requests_in_flight = metrics_.calls.in_flight();
+  return load;
 }
 
 // A failure is not fatal because the replicated state holds the UUID and the write is retried.
 void Node::RecordClusterUuid() {
-  if (auto status = data_dir_->RecordClusterUuid(cluster_identity_.uuid()); !status.ok()) {
+  if (auto status = data_dir_->RecordClusterUuid(membership_.identity().uuid()); !status.ok()) {
     logger_->Warn("cannot record the cluster UUID").With("error", status.message());
-  }
-}
-
-Node::~Node() {
-  stopping_.store(true);
-  started_.store(false);
-  snapshots_.Stop();
-  if (group_) group_->RejectCalls();
-  maintenance_worker_->Stop();
-  if (snapshot_receiver_) snapshot_receiver_->Cancel();
-  defragment_pool_.reset();
-  if (group_) group_->Stop();
-  snapshot_fetch_pool_.reset();  // The group can request a snapshot until it has stopped.
-  peer_call_pool_.reset();
-  lease_link_.reset();
-  log_writer_.Stop();
-  connect_pool_.reset();
-  transport_.reset();
-  RecordClusterUuid();
-  if (auto status = data_dir_->state()->Get()->engine->Flush(); !status.ok()) {
-    logger_->Error("flushing the state engine failed").With("error", status.message());
   }
 }
 

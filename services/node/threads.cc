@@ -60,7 +60,7 @@ class ThreadWorker final : public group::Worker {
 
   std::atomic<bool> woken_{false};
   std::atomic<bool> stopping_{false};
-  std::mutex mutex_;  // Used only with `changed_`.
+  std::mutex mutex_;  // Used only with `wake_condition_`.
   std::condition_variable wake_condition_;
   std::thread thread_;
 };

@@ -132,22 +132,16 @@ PeerService::Result PeerService::ReadSnapshot(const IncomingCall& call) const {
   // There is no source if a read has failed, or if the connection on which the caller opened the
   // snapshot has been replaced.
   if (source == nullptr) return absl::UnavailableError("no snapshot transfer is in progress");
-  while (next.file < source->file_count() && next.offset >= source->FileBytes(next.file)) {
-    ++next.file;
-    next.offset = 0;
+  absl::StatusOr<group::SnapshotChunk> chunk = source->ReadNext(next);
+  if (!chunk.ok()) {
+    source.reset();
+    return chunk.status();
   }
   paxos::v1::Response response;
-  paxos::v1::SnapshotChunk& chunk = *response.mutable_snapshot_chunk();
-  if (next.file == source->file_count()) return response;
-  auto data = source->Read(next.file, next.offset);
-  if (!data.ok()) {
-    source.reset();
-    return data.status();
-  }
-  chunk.set_file(next.file);
-  chunk.set_offset(next.offset);
-  next.offset += data->size();
-  chunk.set_data(*std::move(data));
+  paxos::v1::SnapshotChunk& encoded = *response.mutable_snapshot_chunk();
+  encoded.set_file(chunk->file);
+  encoded.set_offset(chunk->offset);
+  encoded.set_data(std::move(chunk->data));
   return response;
 }
 

@@ -41,26 +41,8 @@ class Response;
 
 namespace synod::peers {
 
-// The peer URLs of each member. Every member has at least one.
-using cluster::PeerUrls = std::map<NodeId, std::vector<Url>>;
-
 // Maximum number of lease queries in one request.
 inline constexpr size_t kMaxLeaseQueries = 16'384;
-
-// The metadata that a node advertises when it connects.
-struct PeerIntroduction {
-  std::string name;
-  std::vector<std::string> client_urls;
-};
-
-// The IDs and cluster membership returned to a joining node.
-struct JoinResult {
-  ClusterId cluster;
-  NodeId member;
-  uint64_t configuration_version = 0;
-  std::vector<cluster::Member> members;  // All members of the cluster.
-  ClusterUuid cluster_uuid = {};
-};
 
 struct PeerTransportOptions {
   ClusterId cluster;

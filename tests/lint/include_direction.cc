@@ -38,11 +38,16 @@ const std::vector<Rule>& Rules() {
       {"services/watch", {"common", "services/kv"}},
       {"services/storage", {"common", "services/paxos"}},
       {"services/group", {"common", "services/paxos", "services/storage", "services/kv"}},
-      {"services/peers", {"common", "protos", "services/paxos", "services/kv", "services/group"}},
+      {"services/cluster",
+       {"common", "services/paxos", "services/storage", "services/kv", "services/group"}},
+      {"services/peers",
+       {"common", "protos", "services/paxos", "services/kv", "services/group",
+        "services/cluster/interface"}},
       {"services/backup", {"common", "protos", "services/kv", "services/storage/engine/engine.h"}},
       {"services/api",
-       {"common", "protos", "services/kv", "services/watch", "services/group",
-        "services/backup/backup_stream.h", "services/peers/codec/member_codec.h"}},
+       {"common", "protos", "services/kv", "services/watch", "services/group/requests/outcome.h",
+        "services/cluster/interface", "services/backup/backup_stream.h",
+        "services/peers/codec/member_codec.h"}},
       {"services/node", {"common", "services"}},
       {"services/ctl",
        {"common", "protos", "services/backup/backup_file.h", "services/storage/env.h"}},
@@ -82,9 +87,9 @@ const std::vector<Library>& RestrictedLibraries() {
 
 // Directories whose code must be deterministic, because the simulator replays it from a seed.
 const std::vector<std::string>& DeterministicDirectories() {
-  static const auto& directories =
-      *new std::vector<std::string>{"services/paxos", "services/kv",   "services/watch",
-                                    "services/group", "balancer/view", "balancer/policies"};
+  static const auto& directories = *new std::vector<std::string>{
+      "services/paxos",   "services/kv",   "services/watch",   "services/group",
+      "services/cluster", "balancer/view", "balancer/policies"};
   return directories;
 }
 

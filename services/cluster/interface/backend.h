@@ -1,5 +1,5 @@
-// The interface between the gRPC services and the node. Implemented in services/node and faked in
-// tests.
+// The interface through which the API serves client requests. Implemented by LocalMember and faked
+// in tests.
 //
 // Thread safety: all methods may be called from any thread. Completion callbacks run exactly once,
 // on the node's completion pool, and may perform short reads.
@@ -10,48 +10,19 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
-#include <string>
-#include <vector>
 
 #include "absl/status/status.h"
 #include "absl/time/time.h"
-#include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"
+#include "services/cluster/interface/node_status.h"
 #include "services/group/requests/outcome.h"
 #include "services/kv/command/command.h"
 #include "services/kv/model/types.h"
 #include "services/kv/state_machine.h"
 
 namespace synod::cluster {
-
-struct LoadReport {
-  double cpu_utilization = -1;
-  double requests_per_second = 0;
-  double errors_per_second = 0;
-  uint32_t requests_in_flight = 0;
-};
-
-// Approximate snapshot of the node's state for Status, view streams and response headers.
-struct NodeStatus {
-  ClusterId cluster;
-  ClusterUuid cluster_uuid = {};  // Nil until the node learns it, then immutable.
-  NodeId self;
-  std::string name;
-  std::vector<Member> members;         // Sorted by ID.
-  uint64_t configuration_version = 0;  // Increases with each membership change. 0 if unknown.
-  NodeId leader;                       // NodeId() if unknown.
-  uint64_t ballot_round = 0;           // Reported as etcd's raft_term.
-  NodeId ballot_node;
-  bool is_leader = false;  // True if this node is the leader and may serve requests.
-  Slot chosen;
-  Slot applied;
-  absl::Duration quorum_contact_age;
-  absl::Duration stall_duration;     // Age of the current log write or apply operation.
-  uint64_t db_size_quota_bytes = 0;  // 0 means no quota.
-  LoadReport load;
-};
 
 struct DatabaseSize {
   uint64_t bytes = 0;

@@ -1,14 +1,24 @@
-// The identity that members exchange to verify that they belong to the same cluster.
-// ClusterIdentity performs the check. The transport only carries the values.
+// The information that members exchange when they connect to each other or join a cluster.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_PEER_INFO_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_PEER_INFO_H_
 
 #include <cstdint>
+#include <map>
+#include <string>
+#include <vector>
 
 #include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
+#include "common/net/url.h"
+#include "services/cluster/interface/member_change.h"
 
 namespace synod::cluster {
 
+// The peer URLs of each member. Every member has at least one.
+using PeerUrls = std::map<NodeId, std::vector<Url>>;
+
+// The values that two members compare to verify that they belong to the same cluster. See
+// membership/cluster_identity.h.
 struct PeerIdentity {
   // Nil until the sender knows the UUID.
   ClusterUuid cluster_uuid = {};
@@ -16,6 +26,21 @@ struct PeerIdentity {
   uint64_t incarnation = 0;
   // The receiver's incarnation as recorded by the sender's cluster, or 0 if there is none.
   uint64_t receiver_incarnation = 0;
+};
+
+// The metadata that a node advertises when it connects.
+struct PeerIntroduction {
+  std::string name;
+  std::vector<std::string> client_urls;
+};
+
+// The IDs and cluster membership returned to a joining node.
+struct JoinResult {
+  ClusterId cluster;
+  NodeId member;
+  uint64_t configuration_version = 0;
+  std::vector<Member> members;  // All members of the cluster.
+  ClusterUuid cluster_uuid = {};
 };
 
 }  // namespace synod::cluster

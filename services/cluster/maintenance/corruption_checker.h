@@ -23,6 +23,7 @@
 #include "absl/status/statusor.h"
 #include "absl/types/span.h"
 #include "common/base/ids.h"
+#include "services/cluster/interface/peer_client.h"
 #include "services/group/group.h"
 
 namespace synod::cluster {
@@ -41,16 +42,8 @@ std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, si
 
 class CorruptionChecker {
  public:
-  // Request for the hash of a member, possibly this one, at a locally applied revision.
-  struct HashQuery {
-    NodeId member;
-    kv::Revision revision = 0;
-    std::function<bool()> is_cancelled;  // Returns true once the result is no longer needed.
-  };
-  // Must not block. The callback must run exactly once, on any thread, before the group is
-  // destroyed.
-  using HashFetcher =
-      std::function<void(HashQuery query, std::function<void(absl::StatusOr<kv::HashResponse>)>)>;
+  // See PeerClient::FetchHash(). The callback must run before the group is destroyed.
+  using HashFetcher = std::function<void(HashQuery query, HashCallback done)>;
 
   // Runs the check every `interval` while this member leads a multi-member cluster. The checker
   // must remain alive until the group has stopped.

@@ -1,9 +1,6 @@
 #include "services/cluster/maintenance/disk_space_monitor.h"
 
-#include <sys/statvfs.h>
-
 #include <algorithm>
-#include <cerrno>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -16,14 +13,6 @@ namespace {
 constexpr absl::Duration kAlarmCallTimeout = absl::Seconds(1);
 
 }  // namespace
-
-absl::StatusOr<uint64_t> FreeBytes(const std::string& path) {
-  struct statvfs info {};
-  if (statvfs(path.c_str(), &info) != 0) {
-    return absl::ErrnoToStatus(errno, absl::StrCat("free space of ", path));
-  }
-  return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
-}
 
 DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, Backend* backend, Logger* logger)
     : limits_(limits),

@@ -19,10 +19,6 @@
 
 namespace synod::cluster {
 
-// Returns the space available to unprivileged users on the file system that contains `path`. Error
-// messages include the path.
-absl::StatusOr<uint64_t> FreeBytes(const std::string& path);
-
 class DiskSpaceMonitor {
  public:
   // Zero disables a limit. The alarm is always raised when the log exhausts its own reserve.

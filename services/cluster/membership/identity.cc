@@ -9,6 +9,7 @@
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_join.h"
 #include "common/base/check.h"
+#include "services/cluster/membership/member_attributes.h"
 
 namespace synod::cluster {
 namespace {
@@ -51,6 +52,15 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
   SYNOD_CHECK(identity.self) << "name=" << name << " is not among the members";
   identity.cluster = ClusterIdOf(identity.members);
   return identity;
+}
+
+paxos::Configuration InitialConfiguration(const Identity& identity) {
+  std::vector<paxos::ConfigMember> members;
+  for (const IdentifiedMember& member : identity.members) {
+    const MemberAttributes attributes{member.name, member.peer_urls, false};
+    members.push_back({member.id, true, 0, attributes.Encode()});
+  }
+  return paxos::Configuration(std::move(members));
 }
 
 std::string RestoredClusterToken(absl::string_view token) {

@@ -14,6 +14,7 @@
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
 #include "common/net/url.h"
+#include "services/paxos/configuration.h"
 
 namespace synod::cluster {
 
@@ -32,6 +33,9 @@ struct Identity {
 // Precondition: `members` contains `name` exactly once and has no duplicate URLs.
 Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>& members,
                         absl::string_view token);
+
+// Returns the first configuration of a new cluster, in which all members are voters.
+paxos::Configuration InitialConfiguration(const Identity& identity);
 
 // Returns the token for a cluster that is restored from a backup. The distinct token excludes nodes
 // that have the same flags but an empty or old data directory. Otherwise, those nodes could form a

@@ -4,8 +4,7 @@
 #include <map>
 #include <utility>
 
-#include "common/base/random.h"
-#include "services/cluster/membership/identity.h"
+#include "services/cluster/status/leader_call.h"
 
 namespace synod::cluster {
 namespace {
@@ -15,8 +14,8 @@ using group::Failure;
 // Limit on concurrent changes. Each pending change polls, so excess requests are rejected.
 constexpr int kMaxChangesInFlight = 256;
 
-// Polling interval for transient conditions.
-constexpr absl::Duration kChangeRetryDelay = absl::Milliseconds(10);
+// Interval at which a leadership transfer checks for the new leader.
+constexpr absl::Duration kSuccessorPollInterval = absl::Milliseconds(10);
 
 // Minimum age of a stable connection, in election timeouts. With the default election timeout, this
 // equals etcd's HealthInterval of five seconds.
@@ -31,9 +30,25 @@ MemberOutcome FailedOutcome(Failure failure) {
 
 }  // namespace
 
-struct MemberChanges::Call {
+struct MemberChanges::Call final : LeaderCall {
+  Call(MemberChanges* member_changes, absl::Duration deadline)
+      : LeaderCall({member_changes->deps_.leader_tasks, member_changes->deps_.status_cache,
+                    member_changes->deps_.clock},
+                   deadline, kMinRetryDelay),
+        owner(member_changes) {}
+
+  void RunAsLeader() override { owner->AttemptAsLeader(SharedFromThis<Call>()); }
+
+  void ForwardTo(NodeId leader) override {
+    // A change is forwarded only once. The member that forwarded it finds the new leader itself.
+    if (forwarded) return Fail(Failure::kNoLeader);
+    owner->ForwardToLeader(leader, SharedFromThis<Call>());
+  }
+
+  void Fail(Failure failure) override { done(FailedOutcome(failure)); }
+
+  MemberChanges* const owner;
   MemberChange change;
-  absl::Duration deadline;
   bool forwarded = false;
   MemberChangeCallback done;
   bool transfer_attempted = false;  // Used when the leader itself is being removed.
@@ -54,33 +69,21 @@ void MemberChanges::Change(MemberChange change, absl::Duration deadline, bool fo
     in_flight_.fetch_sub(1);
     return done(FailedOutcome(Failure::kOverloaded));
   }
-  const auto on_done = [this, done = std::move(done)](MemberOutcome outcome) {
+  const auto call = std::make_shared<Call>(this, deadline);
+  call->change = std::move(change);
+  call->forwarded = forwarded;
+  call->done = [this, done = std::move(done)](MemberOutcome outcome) {
     in_flight_.fetch_sub(1);
     done(std::move(outcome));
   };
-  Attempt(std::make_shared<Call>(Call{std::move(change), deadline, forwarded, on_done}));
-}
-
-void MemberChanges::Attempt(const CallPtr& call) {
-  const NodeStatus status = deps_.status_cache->Read(Now());
-  if (status.is_leader) return AttemptAsLeader(call);
-  if (!status.leader || status.leader == options_.self) return RetryLater(call, Failure::kNoLeader);
-  if (call->forwarded) return call->done(FailedOutcome(Failure::kNoLeader));
-  ForwardToLeader(status.leader, call);
-}
-
-void MemberChanges::RetryLater(const CallPtr& call, Failure failure) {
-  if (Now() >= call->deadline) return call->done(FailedOutcome(failure));
-  if (!deps_.leader_tasks->RunAfter(kChangeRetryDelay, [this, call] { Attempt(call); })) {
-    call->done(FailedOutcome(Failure::kStopped));
-  }
+  call->Attempt();
 }
 
 void MemberChanges::AttemptAsLeader(const CallPtr& call) {
   // Use a linearizable read so that a change is never rejected based on a stale configuration.
-  callbacks_.await_readable(call->deadline, [this, call](Failure failure) {
-    if (failure == Failure::kNoLeader) return RetryLater(call, failure);
-    if (failure != Failure::kNone) return call->done(FailedOutcome(failure));
+  callbacks_.await_readable(call->deadline(), [this, call](Failure failure) {
+    if (failure == Failure::kNoLeader) return call->RetryLater(failure);
+    if (failure != Failure::kNone) return call->Fail(failure);
     ValidateAndPropose(call);
   });
 }
@@ -90,42 +93,41 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   // Only one change may be in progress. Wait until the previous change has taken effect.
   if (history.empty() ||
       deps_.status_cache->Read(Now()).chosen.next() < history.latest().effective_from) {
-    return RetryLater(call, Failure::kSuperseded);
+    return call->RetryLater(Failure::kSuperseded);
   }
   const paxos::Configuration& current = *history.latest().configuration;
   const NextConfiguration next =
-      ApplyChange(current, call->change, ObserveMembers(), RandomNumber());
+      ApplyChange(current, call->change, ObserveMembers(), callbacks_.random_member_id());
   if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
   if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
       !std::exchange(call->transfer_attempted, true)) {
     // The next attempt is forwarded to the new leader.
     const NodeId successor = ChooseSuccessor(*next.configuration);
     if (successor)
-      return TransferLeadership(successor, call->deadline, [this, call] { Attempt(call); });
+      return TransferLeadership(successor, call->deadline(), [call] { call->Attempt(); });
   }
   callbacks_.propose(
       paxos::ConfigurationChange{history.latest().chosen_at, *next.configuration}.Encode(),
-      call->deadline, [this, call, added = next.added_id](const group::ProposeOutcome& outcome) {
-        if (outcome.failure == Failure::kSuperseded) return RetryLater(call, outcome.failure);
-        if (outcome.failure != Failure::kNone) return call->done(FailedOutcome(outcome.failure));
+      call->deadline(), [this, call, added = next.added_id](const group::ProposeOutcome& outcome) {
+        if (outcome.failure == Failure::kSuperseded) return call->RetryLater(outcome.failure);
+        if (outcome.failure != Failure::kNone) return call->Fail(outcome.failure);
         call->done({Failure::kNone, MemberRejection::kNone, added,
                     deps_.status_cache->Read(Now()).members});
       });
 }
 
 void MemberChanges::ForwardToLeader(NodeId leader, const CallPtr& call) {
-  callbacks_.forward_change(leader, call->change, call->deadline,
-                            [this, call](absl::StatusOr<MemberOutcome> result) {
-                              // Nothing was proposed, so it is safe to retry with a new leader.
-                              if (absl::IsFailedPrecondition(result.status()) ||
-                                  (result.ok() && result->failure == Failure::kNoLeader)) {
-                                return RetryLater(call, Failure::kNoLeader);
-                              }
-                              if (result.ok()) return call->done(*std::move(result));
-                              call->done(FailedOutcome(absl::IsCancelled(result.status())
-                                                           ? Failure::kStopped
-                                                           : Failure::kTimeoutLeaderFailed));
-                            });
+  callbacks_.forward_change(
+      leader, call->change, call->deadline(), [call](absl::StatusOr<MemberOutcome> result) {
+        // Nothing was proposed, so it is safe to retry with a new leader.
+        if (absl::IsFailedPrecondition(result.status()) ||
+            (result.ok() && result->failure == Failure::kNoLeader)) {
+          return call->RetryLater(Failure::kNoLeader);
+        }
+        if (result.ok()) return call->done(*std::move(result));
+        call->Fail(absl::IsCancelled(result.status()) ? Failure::kStopped
+                                                      : Failure::kTimeoutLeaderFailed);
+      });
 }
 
 void MemberChanges::PromoteReadyMember(std::function<void()> done) {
@@ -186,7 +188,7 @@ void MemberChanges::AwaitSuccessor(absl::Duration deadline, std::function<void()
   const NodeId leader = deps_.status_cache->Read(Now()).leader;
   const bool has_new_leader = leader && leader != options_.self;
   if (has_new_leader || Now() >= deadline ||
-      !deps_.leader_tasks->RunAfter(kChangeRetryDelay,
+      !deps_.leader_tasks->RunAfter(kSuccessorPollInterval,
                                     [this, deadline, done] { AwaitSuccessor(deadline, done); })) {
     done();
   }

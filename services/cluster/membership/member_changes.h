@@ -1,9 +1,9 @@
 // Handles membership changes and leadership transfers.
 //
 // The leader makes all membership changes, and other nodes forward their requests to it. The leader
-// reads the latest configuration with a linearizable read, validates the change (membership.h) and
-// proposes the result. If another change takes effect first, the leader retries. A leader that is
-// being removed transfers leadership first.
+// reads the latest configuration with a linearizable read, validates the change
+// (membership_rules.h) and proposes the result. If another change takes effect first, the leader
+// retries. A leader that is being removed transfers leadership first.
 //
 // A leader task (leader_tasks.h) promotes non-voting members that are marked for automatic
 // promotion. Changes are not tagged with a ballot, because a change takes effect only if it is
@@ -15,6 +15,7 @@
 #define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_CHANGES_H_
 
 #include <atomic>
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <string>
@@ -25,6 +26,7 @@
 #include "common/base/ids.h"
 #include "common/log/logger.h"
 #include "services/cluster/interface/backend.h"
+#include "services/cluster/interface/peer_client.h"
 #include "services/cluster/membership/applied_members.h"
 #include "services/cluster/membership/membership_rules.h"
 #include "services/cluster/status/status_cache.h"
@@ -57,11 +59,12 @@ class MemberChanges {
     std::function<void(std::string payload, absl::Duration deadline, group::ProposeCallback done)>
         propose;
     std::function<void(NodeId to)> transfer_leadership;
-    // Forwards the change to the leader. Returns the errors of peers::ForwardMemberChange(), or
-    // Cancelled shortly after shutdown begins.
+    // See PeerClient::ForwardMemberChange().
     std::function<void(NodeId leader, MemberChange change, absl::Duration deadline,
-                       std::function<void(absl::StatusOr<MemberOutcome>)> done)>
+                       ForwardedChangeCallback done)>
         forward_change;
+    // Returns the random number from which the ID of a new member is derived.
+    std::function<uint64_t()> random_member_id;
   };
 
   MemberChanges(Options options, Deps deps, Callbacks callbacks);
@@ -80,9 +83,6 @@ class MemberChanges {
   struct Call;
   using CallPtr = std::shared_ptr<Call>;
 
-  void Attempt(const CallPtr& call);
-  // Schedules another attempt, or fails the call with `failure` if its deadline has expired.
-  void RetryLater(const CallPtr& call, group::Failure failure);
   void AttemptAsLeader(const CallPtr& call);
   void ValidateAndPropose(const CallPtr& call);
   void ForwardToLeader(NodeId leader, const CallPtr& call);

@@ -1,6 +1,5 @@
-// Defines the member attributes that are stored in a configuration, and the rules for membership
-// changes. The rules match etcd (server/etcdserver/server.go, api/membership/cluster.go) with
-// --strict-reconfig-check always enabled.
+// The rules for membership changes. They match etcd (server/etcdserver/server.go,
+// api/membership/cluster.go) with --strict-reconfig-check always enabled.
 //
 // Unlike in etcd, a new member starts as non-voting and is promoted automatically once it has
 // caught up, so that adding a member never causes a loss of quorum (AddMember, MemberAttributes).
@@ -15,46 +14,12 @@
 #include <optional>
 #include <set>
 #include <string>
-#include <vector>
 
-#include "absl/status/statusor.h"
-#include "absl/strings/string_view.h"
 #include "common/base/ids.h"
-#include "common/net/url.h"
 #include "services/cluster/interface/member_change.h"
-#include "services/cluster/membership/identity.h"
 #include "services/paxos/configuration.h"
 
 namespace synod::cluster {
-
-// The contents of ConfigMember::attributes. Client URLs and the names of non-voting members are
-// exchanged in the peer handshake instead.
-struct MemberAttributes {
-  std::string name;                    // Empty until the member is a voter.
-  std::vector<std::string> peer_urls;  // Sorted and nonempty.
-  bool auto_promote = false;           // Promote the member once it has caught up.
-
-  std::string Encode() const;
-  // Returns DataLoss if `bytes` is not a valid encoding.
-  static absl::StatusOr<MemberAttributes> Parse(absl::string_view bytes);
-};
-
-// Returns the first configuration of a new cluster, in which all members are voters.
-paxos::Configuration InitialConfiguration(const Identity& identity);
-
-// Returns the members as reported to clients, without the information from peer handshakes. A
-// member whose attributes cannot be parsed is returned with empty attributes.
-std::vector<Member> MembersOf(const paxos::Configuration& configuration);
-
-// Parses peer URLs and omits those that are malformed.
-std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts);
-
-// Returns the latest peer URLs of every member of any configuration in `history`.
-std::map<NodeId, std::vector<Url>> PeerUrlsOf(const paxos::ConfigurationHistory& history);
-
-// Returns the member with exactly these peer URLs, in any order, or NodeId() if there is none.
-NodeId FindByPeerUrls(const paxos::Configuration& configuration,
-                      std::vector<std::string> peer_urls);
 
 // Replication progress of a non-voting member, as seen by the leader.
 struct NonVotingProgress {

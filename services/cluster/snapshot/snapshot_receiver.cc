@@ -3,19 +3,10 @@
 #include <utility>
 
 #include "absl/strings/str_cat.h"
-#include "absl/time/clock.h"
-#include "services/node/disk/data_dir.h"
+#include "common/base/check.h"
 
 namespace synod::cluster {
 namespace {
-
-// Maximum number of download attempts before the replica tries another member. Broken connections
-// and corrupt files cause a retry.
-constexpr int kMaxDownloadAttempts = 5;
-
-// A download is aborted if no data arrives for this long. The sender may still be creating a large
-// snapshot. It retains that snapshot, so a later attempt can fetch it.
-constexpr absl::Duration kDownloadStallTimeout = absl::Seconds(30);
 
 // Maximum time to wait for reads of the old state to finish.
 constexpr absl::Duration kReaderDrainTimeout = absl::Seconds(60);
@@ -23,150 +14,150 @@ constexpr absl::Duration kReaderPollInterval = absl::Milliseconds(5);
 
 }  // namespace
 
-absl::StatusOr<Slot> SnapshotReceiver::Fetch(peers::Callee sender, Slot min_slot) {
-  if (is_cancelled()) return absl::CancelledError("the node is shutting down");
-  if (auto status = Download(sender, min_slot); !status.ok()) return status;
-  return Install();
+SnapshotReceiver::SnapshotReceiver(const Deps& deps, std::unique_ptr<group::Worker> worker,
+                                   Callbacks callbacks)
+    : deps_(deps), callbacks_(std::move(callbacks)), worker_(std::move(worker)) {}
+
+void SnapshotReceiver::Start() {
+  worker_->Start([this] { return RunOnce(); });
 }
 
-absl::Status SnapshotReceiver::Download(peers::Callee sender, Slot min_slot) {
-  const auto& incoming = deps_.directories->incoming();
-  // A snapshot left by an earlier attempt may now be too old.
-  if (incoming && incoming->descriptor.slot < min_slot) {
-    if (auto status = deps_.directories->Discard(); !status.ok()) return status;
-  }
-  // Reused across attempts to avoid rereading the files that have already been downloaded.
-  std::unique_ptr<storage::SnapshotDownload> download;
-  absl::Status status;
-  for (int i = 0; i < kMaxDownloadAttempts; ++i) {
-    if (incoming && incoming->complete) return absl::OkStatus();
-    status = DownloadRemaining(sender, min_slot, download);
-    if (absl::IsNotFound(status)) {
-      download.reset();
-      if (auto discarded = deps_.directories->Discard(); !discarded.ok()) return discarded;
-    } else if (!absl::IsUnavailable(status) && !absl::IsDataLoss(status) && !status.ok()) {
-      return status;
+void SnapshotReceiver::Stop() {
+  Cancel();
+  worker_->Stop();
+  fetcher_.reset();  // Closes the stream while the peer connections still exist.
+  new_state_.reset();
+}
+
+void SnapshotReceiver::Fetch(const paxos::SnapshotFetch& fetch) {
+  SYNOD_CHECK(step() == Step::kIdle) << "a snapshot is already being fetched";
+  fetch_ = fetch;
+  step_.store(Step::kDownload);
+  worker_->Wake();
+}
+
+void SnapshotReceiver::Cancel() {
+  cancelled_.store(true);
+  worker_->Wake();
+}
+
+absl::Duration SnapshotReceiver::RunOnce() {
+  switch (step()) {
+    case Step::kIdle:
+    case Step::kTruncateLog:
+      return absl::InfiniteDuration();
+    case Step::kDownload:
+      return Download();
+    case Step::kVerify:
+      if (auto status = VerifyAndPause(); !status.ok()) {
+        RejectSnapshot(status);
+        break;
+      }
+      // Truncate the log only when nothing else can fail. If the old state were kept after the
+      // truncation, a crash could lose its unflushed slots.
+      step_.store(Step::kTruncateLog);
+      deps_.log_writer->TruncateDurably(new_state_->machine->applied(), [this] {
+        step_.store(Step::kReplaceState);
+        worker_->Wake();
+      });
+      break;
+    case Step::kReplaceState:
+      ReplaceState();
+      break;
+    case Step::kSwapDirectories:
+      return SwapDirectories();
+    case Step::kFinish: {
+      // Copy the request, because the next Fetch() may overwrite it while `on_done` is running.
+      const paxos::SnapshotFetch fetch = fetch_;
+      step_.store(Step::kIdle);
+      callbacks_.on_done(fetch, result_);
+      break;
     }
   }
-  return status;
+  return absl::ZeroDuration();
 }
 
-absl::Status SnapshotReceiver::DownloadRemaining(
-    peers::Callee sender, Slot min_slot, std::unique_ptr<storage::SnapshotDownload>& download) {
-  peers::SnapshotRequest request{min_slot, {}};
-  const auto& incoming = deps_.directories->incoming();
-  const auto start_download = [&](const storage::SnapshotDescriptor& descriptor) -> absl::Status {
-    auto started = storage::SnapshotDownload::Start(storage::Env::Posix(), deps_.directories,
-                                                    descriptor, [this] { return is_cancelled(); });
-    if (!started.ok()) return started.status();
-    download = *std::move(started);
-    return absl::OkStatus();
-  };
-  if (incoming) {
-    const storage::SnapshotDescriptor descriptor = incoming->descriptor;
-    if (download == nullptr) {
-      if (auto status = start_download(descriptor); !status.ok()) return status;
-    }
-    if (const auto next = download->next()) {
-      request.start_position = {descriptor.id(), static_cast<uint32_t>(next->file), next->offset};
-    } else {
-      return download->Finish();
-    }
+absl::Duration SnapshotReceiver::Download() {
+  if (cancelled_.load()) {
+    SetResult(absl::CancelledError("the node is shutting down"));
+    return absl::ZeroDuration();
   }
-  uint64_t id = request.start_position.snapshot_id;
-  peers::SnapshotSink sink;
-  sink.begin = [&](absl::string_view bytes) -> absl::Status {
-    auto descriptor = storage::SnapshotDescriptor::Parse(bytes);
-    if (!descriptor.ok()) return descriptor.status();
-    if (descriptor->cluster != cluster_ || descriptor->slot < min_slot ||
-        (id != 0 && id != descriptor->id())) {
-      return absl::InvalidArgumentError("received snapshot does not match the request");
-    }
-    id = descriptor->id();
-    deps_.logger->Info("fetching a snapshot")
-        .With("from", HexId(sender.member))
-        .With("slot", descriptor->slot)
-        .With("bytes", descriptor->TotalBytes());
-    const absl::Status status =
-        download == nullptr ? start_download(*descriptor) : absl::OkStatus();
-    RecordProgress();
-    return status;
-  };
-  sink.write = [&](uint32_t file, uint64_t offset, absl::string_view data) -> absl::Status {
-    const absl::Status status = download->Write(id, {file, offset}, data);
-    RecordProgress();
-    return status;
-  };
-  if (auto status = StreamSnapshot(sender, request, sink); !status.ok()) return status;
-  if (download == nullptr || download->next()) {
-    return absl::UnavailableError("snapshot stream ended prematurely");
+  if (!fetcher_) {
+    fetcher_.emplace(fetch_, SnapshotFetcher::Deps{deps_.state_storage, deps_.peers, deps_.logger,
+                                                   deps_.clock, [this] { worker_->Wake(); },
+                                                   [this] { return cancelled_.load(); }});
   }
-  return download->Finish();
+  const absl::Duration delay = fetcher_->RunOnce();
+  if (!fetcher_->result()) return delay;
+  if (fetcher_->result()->ok()) {
+    fetcher_.reset();
+    step_.store(Step::kVerify);
+  } else {
+    SetResult(*fetcher_->result());
+  }
+  return absl::ZeroDuration();
 }
 
-absl::Status SnapshotReceiver::StreamSnapshot(peers::Callee sender,
-                                              const peers::SnapshotRequest& request,
-                                              const peers::SnapshotSink& sink) {
-  RecordProgress();
-  bool stalled = false;
-  const absl::Status status = peers::FetchSnapshot(sender, request, sink, [&] {
-    stalled = deps_.clock->Monotonic() - last_progress_time_ >= kDownloadStallTimeout;
-    return stalled || is_cancelled();
-  });
-  if (!stalled) return status;
-  return absl::DeadlineExceededError(
-      absl::StrCat("no snapshot data received for ", absl::FormatDuration(kDownloadStallTimeout)));
-}
-
-absl::StatusOr<Slot> SnapshotReceiver::Install() {
-  storage::StateDirectories& directories = *deps_.directories;
-  const Slot slot = directories.incoming()->descriptor.slot;
-  const std::weak_ptr<group::State> old_state = deps_.state->Get();
-  absl::Status status = ReplaceState(slot);
-  if (!status.ok()) {
-    // On shutdown, keep the files so that the next startup can resume the installation.
-    if (!absl::IsCancelled(status)) directories.Discard().IgnoreError();
-    return status;
-  }
-  // The node now serves the new state, so the installation cannot be rolled back.
-  const absl::Duration deadline = deps_.clock->Monotonic() + kReaderDrainTimeout;
-  while (!old_state.expired() && deps_.clock->Monotonic() < deadline)
-    absl::SleepFor(kReaderPollInterval);
-  if (status = directories.Install(); !status.ok()) {
-    fatal_("installing a snapshot", status);
-    return status;
-  }
-  deps_.logger->Info("snapshot installed").With("slot", slot);
-  return slot;
-}
-
-absl::Status SnapshotReceiver::ReplaceState(Slot slot) {
+absl::Status SnapshotReceiver::VerifyAndPause() {
+  const storage::StateDirectories& directories = *deps_.state_storage.directories;
   // Transfer checksums do not detect corruption that was already on the sender's disk, so verify
   // every block.
-  auto state =
-      OpenVerifiedState(deps_.directories->incoming_dir(), [this] { return is_cancelled(); });
+  auto state = deps_.state_storage.store->OpenVerified(directories.incoming_dir(),
+                                                       [this] { return cancelled_.load(); });
   if (!state.ok()) return state.status();
-  if (const Slot applied = (*state)->machine->applied(); applied != slot) {
+  const kv::StateMachine& machine = *(*state)->machine;
+  const Slot slot = directories.incoming()->descriptor.slot;
+  if (machine.applied() != slot) {
     return absl::DataLossError(absl::StrCat("snapshot slot mismatch: the descriptor has slot ",
                                             slot.value(), ", the state has slot ",
-                                            applied.value()));
+                                            machine.applied().value()));
   }
-  const Slot applied = deps_.applier->Pause();
-  absl::Status status =
-      applied < slot
-          ? ReplaceWhilePaused(*std::move(state))
-          : absl::FailedPreconditionError("the state has caught up without the snapshot");
-  if (!status.ok()) deps_.applier->Resume();
-  return status;
+  const auto configurations = paxos::ConfigurationHistory::Parse(machine.configurations());
+  if (!configurations.ok()) return configurations.status();
+  if (deps_.applier->Pause() >= slot) {
+    deps_.applier->Resume();
+    return absl::FailedPreconditionError("the state has caught up without the snapshot");
+  }
+  new_state_ = *std::move(state);
+  return absl::OkStatus();
 }
 
-// Truncates the log only when nothing else can fail. If the old state were kept after the
-// truncation, a crash could lose its unflushed slots.
-absl::Status SnapshotReceiver::ReplaceWhilePaused(std::shared_ptr<group::State> state) {
-  const auto configurations = paxos::ConfigurationHistory::Parse(state->machine->configurations());
-  if (!configurations.ok()) return configurations.status();
-  if (auto status = truncate_log_(state->machine->applied()); !status.ok()) return status;
-  return deps_.applier->Replace(std::move(state));
+void SnapshotReceiver::ReplaceState() {
+  old_state_ = deps_.state->Get();
+  if (auto status = deps_.applier->Replace(std::move(new_state_)); !status.ok()) {
+    deps_.applier->Resume();
+    return RejectSnapshot(status);
+  }
+  drain_deadline_ = deps_.clock->Monotonic() + kReaderDrainTimeout;
+  step_.store(Step::kSwapDirectories);
+}
+
+absl::Duration SnapshotReceiver::SwapDirectories() {
+  if (!old_state_.expired() && deps_.clock->Monotonic() < drain_deadline_) {
+    return kReaderPollInterval;
+  }
+  storage::StateDirectories& directories = *deps_.state_storage.directories;
+  const Slot slot = directories.incoming()->descriptor.slot;
+  if (auto status = directories.Install(); !status.ok()) {
+    callbacks_.fatal("installing a snapshot", status);
+    SetResult(status);
+  } else {
+    deps_.logger->Info("snapshot installed").With("slot", slot);
+    SetResult(slot);
+  }
+  return absl::ZeroDuration();
+}
+
+void SnapshotReceiver::RejectSnapshot(const absl::Status& error) {
+  // On shutdown, keep the files so that the next startup can resume the installation.
+  if (!absl::IsCancelled(error)) deps_.state_storage.directories->Discard().IgnoreError();
+  SetResult(error);
+}
+
+void SnapshotReceiver::SetResult(absl::StatusOr<Slot> result) {
+  result_ = std::move(result);
+  fetcher_.reset();
+  step_.store(Step::kFinish);
 }
 
 }  // namespace synod::cluster

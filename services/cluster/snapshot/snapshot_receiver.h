@@ -1,91 +1,119 @@
-// Fetches a snapshot from another member and installs it as this node's state:
+// Fetches a snapshot from another member and installs it as this member's state. The receiver is a
+// state machine that runs on its own worker. See Step for the sequence.
 //
-//   1. All files are downloaded, verified and synced, and the download is marked as complete.
-//   2. The new state is opened alongside the old state, and every block is verified so that
-//      corruption does not spread. The applier is then paused.
-//   3. The log is durably truncated through the snapshot's slot. Values in that range may not be
-//      the chosen values, and must not be served to other members.
-//   4. The state is replaced. Reads continue throughout, first on the old state and then on the new
-//      state.
-//   5. The directories are swapped with a single rename.
-//
-// A crash before step 3 changes nothing. After a later crash, the old state is behind the log's
-// truncation point, and the installation is completed at startup (data_dir.h). If the snapshot is
-// rejected before step 3, the log is left intact, because it may hold the only durable copy of
+// A crash before the log is truncated changes nothing. After a later crash, the old state is behind
+// the log's truncation point, and the installation is completed at startup (state_recovery.h). If
+// the snapshot is rejected, the log is left intact, because it may hold the only durable copy of
 // recently applied slots.
 //
-// Thread safety: Fetch() must be called from a single thread. Cancel() is thread-safe.
+// Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_RECEIVER_H_
 #define SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_RECEIVER_H_
 
 #include <atomic>
+#include <cstdint>
 #include <functional>
 #include <memory>
-#include <string>
+#include <optional>
 
-#include "absl/status/status.h"
 #include "absl/status/statusor.h"
+#include "absl/time/time.h"
 #include "common/base/clock.h"
 #include "common/base/ids.h"
 #include "common/log/logger.h"
+#include "services/cluster/interface/peer_client.h"
+#include "services/cluster/snapshot/snapshot_fetcher.h"
+#include "services/cluster/snapshot/state_store.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/group/pipeline/applier.h"
+#include "services/group/pipeline/log_writer.h"
 #include "services/group/runtime/fatal.h"
-#include "services/peers/calls/peer_calls.h"
-#include "services/storage/snapshot/snapshot_download.h"
-#include "services/storage/snapshot/state_directories.h"
+#include "services/group/runtime/worker.h"
+#include "services/paxos/ready.h"
 
 namespace synod::cluster {
 
 class SnapshotReceiver {
  public:
-  // All dependencies must outlive the receiver.
+  enum class Step : uint8_t {
+    kIdle,
+    // Download, verify and sync all files, and mark the download as complete.
+    kDownload,
+    // Open the new state alongside the old state, and verify every block so that corruption does
+    // not spread. Then pause the applier.
+    kVerify,
+    // Wait until the log is durably truncated through the snapshot's slot. The log's values in that
+    // range may differ from the chosen values, and must not be served to other members.
+    kTruncateLog,
+    // Replace the state. Reads continue throughout, first on the old state and then on the new one.
+    kReplaceState,
+    // Wait for the reads of the old state to finish, and swap the directories with a single rename.
+    kSwapDirectories,
+    // Report the result.
+    kFinish,
+  };
+
+  // All dependencies must outlive the receiver. `log_writer` and `peers` must stop running
+  // callbacks before the receiver is destroyed.
   struct Deps {
-    storage::StateDirectories* directories;  // Used exclusively by the receiver.
+    StateStorage state_storage;  // Its directories are used exclusively by the receiver.
     group::AppliedState* state;
     group::Applier* applier;
+    group::LogWriter* log_writer;
+    PeerClient* peers;
     Logger* logger;
     const Clock* clock;
   };
 
-  // Truncates the log through `slot`. Returns OK once the truncation is durable.
-  using TruncateLog = std::function<absl::Status(Slot slot)>;
+  // Both callbacks run on the receiver's worker.
+  struct Callbacks {
+    // Receives the slot of the installed snapshot. After an error, the state is unchanged.
+    std::function<void(const paxos::SnapshotFetch& fetch, absl::StatusOr<Slot> result)> on_done;
+    // Called if the directories cannot be swapped, because the state has already been replaced.
+    group::FatalHandler fatal;
+  };
 
-  SnapshotReceiver(ClusterId cluster, const Deps& deps, TruncateLog truncate_log,
-                   group::FatalHandler fatal)
-      : cluster_(cluster),
-        deps_(deps),
-        truncate_log_(std::move(truncate_log)),
-        fatal_(std::move(fatal)) {}
+  SnapshotReceiver(const Deps& deps, std::unique_ptr<group::Worker> worker, Callbacks callbacks);
 
-  // Fetches and installs a snapshot, and returns its slot. Blocks. On error, the state is unchanged
-  // and a partial download is kept for the next attempt. Returns DeadlineExceeded if the sender
-  // stalls, for example because its disk hangs while the connection stays alive.
-  absl::StatusOr<Slot> Fetch(peers::Callee sender, Slot min_slot);
+  void Start();
+  // Stops the worker and abandons the current fetch, as a crash would.
+  void Stop();
 
-  // Cancels the current fetch and all future fetches. Does not wait.
-  void Cancel() { cancelled_.store(true); }
+  // Starts to fetch and install a snapshot. Precondition: `on_done` has been called for the
+  // previous fetch.
+  void Fetch(const paxos::SnapshotFetch& fetch);
+
+  // Makes the current fetch and all future fetches fail with Cancelled, unless they have already
+  // passed kVerify. Does not wait.
+  void Cancel();
+
+  // Returns the step that is running or will run next.
+  Step step() const { return step_.load(); }
 
  private:
-  absl::Status Download(peers::Callee sender, Slot min_slot);
-  // Resumes `download`, or creates it if it is null.
-  absl::Status DownloadRemaining(peers::Callee sender, Slot min_slot,
-                                 std::unique_ptr<storage::SnapshotDownload>& download);
-  absl::Status StreamSnapshot(peers::Callee sender, const peers::SnapshotRequest& request,
-                              const peers::SnapshotSink& sink);
-  void RecordProgress() { last_progress_time_ = deps_.clock->Monotonic(); }
-  bool is_cancelled() const { return cancelled_.load(); }
-  absl::StatusOr<Slot> Install();
-  absl::Status ReplaceState(Slot slot);
-  absl::Status ReplaceWhilePaused(std::shared_ptr<group::State> state);
+  absl::Duration RunOnce();
+  absl::Duration Download();
+  absl::Status VerifyAndPause();
+  void ReplaceState();
+  absl::Duration SwapDirectories();
+  // Discards the downloaded snapshot and fails the fetch.
+  void RejectSnapshot(const absl::Status& error);
+  void SetResult(absl::StatusOr<Slot> result);
 
-  const ClusterId cluster_;
   const Deps deps_;
-  const TruncateLog truncate_log_;
-  const group::FatalHandler fatal_;
-
-  absl::Duration last_progress_time_;  // when the last chunk arrived
+  const Callbacks callbacks_;
   std::atomic<bool> cancelled_{false};
+  std::atomic<Step> step_{Step::kIdle};
+
+  // Fetch() sets `fetch_` while the step is kIdle. Otherwise, only the worker uses these fields.
+  paxos::SnapshotFetch fetch_;
+  std::optional<SnapshotFetcher> fetcher_;
+  std::shared_ptr<group::State> new_state_;
+  std::weak_ptr<group::State> old_state_;
+  absl::Duration drain_deadline_;
+  absl::StatusOr<Slot> result_;
+
+  const std::unique_ptr<group::Worker> worker_;
 };
 
 }  // namespace synod::cluster

@@ -18,9 +18,9 @@
 #include "absl/synchronization/mutex.h"
 #include "absl/time/time.h"
 #include "common/sync/hook.h"
-#include "services/cluster/interface/backend.h"
+#include "services/cluster/interface/node_status.h"
+#include "services/cluster/interface/peer_info.h"
 #include "services/paxos/replica.h"
-#include "services/peers/peer_transport.h"
 
 namespace synod::cluster {
 

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <string>
+#include <utility>
 
 #include "absl/status/statusor.h"
 
@@ -15,6 +16,13 @@ struct SnapshotPosition {
   uint64_t snapshot_id = 0;  // Snapshot ID. Zero selects the start of any snapshot.
   uint32_t file = 0;
   uint64_t offset = 0;
+};
+
+// A contiguous part of one file of a snapshot.
+struct SnapshotChunk {
+  uint32_t file = 0;
+  uint64_t offset = 0;
+  std::string data;
 };
 
 // Thread safety: thread-safe.
@@ -32,6 +40,21 @@ class SnapshotSource {
   // read.
   // Precondition: `offset` is less than the file size.
   virtual absl::StatusOr<std::string> Read(uint32_t file, uint64_t offset) const = 0;
+
+  // Reads the chunk at `position` and advances `position` past it. At the end of the snapshot,
+  // returns a chunk without data.
+  absl::StatusOr<SnapshotChunk> ReadNext(SnapshotPosition& position) const {
+    while (position.file < file_count() && position.offset >= FileBytes(position.file)) {
+      ++position.file;
+      position.offset = 0;
+    }
+    if (position.file == file_count()) return SnapshotChunk();
+    absl::StatusOr<std::string> data = Read(position.file, position.offset);
+    if (!data.ok()) return data.status();
+    SnapshotChunk chunk{position.file, position.offset, *std::move(data)};
+    position.offset += chunk.data.size();
+    return chunk;
+  }
 };
 
 }  // namespace synod::group

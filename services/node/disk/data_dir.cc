@@ -2,25 +2,19 @@
 
 #include <fcntl.h>
 #include <sys/file.h>
+#include <sys/statvfs.h>
 #include <unistd.h>
 
 #include <cerrno>
 #include <cstdint>
 #include <cstring>
-#include <map>
 
-#include "absl/strings/numbers.h"
 #include "absl/strings/str_cat.h"
-#include "absl/strings/strip.h"
-#include "common/base/clock.h"
-#include "services/group/recovery.h"
+#include "services/cluster/snapshot/state_recovery.h"
 #include "services/kv/state_machine.h"
 #include "services/node/disk/cluster_files.h"
-#include "services/storage/durable_file.h"
-#include "services/storage/engine/rocksdb_engine.h"
 #include "services/storage/env.h"
 #include "services/storage/log/format/identity.h"
-#include "services/storage/snapshot/snapshot.h"
 
 namespace synod::node {
 namespace {
@@ -28,53 +22,6 @@ namespace {
 absl::Status DataDirError(absl::StatusCode code, const std::string& path,
                           absl::string_view problem) {
   return absl::Status(code, absl::StrCat("--data-dir ", path, ": ", problem));
-}
-
-// Marker file that holds the error message. It is stored in the state directory so that it moves
-// with the state.
-constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
-constexpr size_t kMaxReasonBytes = 1 << 10;
-
-absl::Status CheckNotMarkedCorrupt(const std::string& dir) {
-  const auto marker = storage::Env::Posix()->Open(absl::StrCat(dir, "/", kCorruptMarkerFile));
-  if (absl::IsNotFound(marker.status())) return absl::OkStatus();
-  if (!marker.ok()) return marker.status();
-  const auto reason = (*marker)->ReadAt(0, kMaxReasonBytes);
-  return absl::DataLossError(reason.ok() ? *reason : "the state is marked as corrupt");
-}
-
-// Corrupt states are moved to <data-dir>/state.damaged-<n> for inspection. Higher numbers are
-// newer.
-constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
-constexpr size_t kMaxQuarantinedStates = 2;
-
-// Returns the paths of the quarantined states, keyed by number.
-absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::Env* env,
-                                                                      const std::string& data_dir) {
-  const auto names = env->List(data_dir);
-  if (!names.ok()) return names.status();
-  std::map<uint64_t, std::string> quarantined_states;
-  for (absl::string_view name : *names) {
-    uint64_t number = 0;
-    absl::string_view digits = name;
-    if (absl::ConsumePrefix(&digits, kQuarantinePrefix) && absl::SimpleAtoi(digits, &number)) {
-      quarantined_states[number] = absl::StrCat(data_dir, "/", name);
-    }
-  }
-  return quarantined_states;
-}
-
-// Durably moves `state`, a subdirectory of `data_dir`, into quarantine and returns its new path.
-absl::StatusOr<std::string> Quarantine(storage::Env* env, const std::string& data_dir,
-                                       const std::string& state) {
-  const auto quarantined_states = ListQuarantinedStates(env, data_dir);
-  if (!quarantined_states.ok()) return quarantined_states.status();
-  const uint64_t number = quarantined_states->empty() ? 1 : quarantined_states->rbegin()->first + 1;
-  const std::string quarantine_dir = absl::StrCat(data_dir, "/", kQuarantinePrefix, number);
-  auto status = env->Rename(state, quarantine_dir);
-  if (status.ok()) status = env->SyncDir(data_dir);
-  if (!status.ok()) return status;
-  return quarantine_dir;
 }
 
 // Locks the directory itself, to avoid creating a lock file in a directory that may belong to
@@ -93,39 +40,14 @@ absl::StatusOr<int> LockDirectory(const std::string& path) {
   return descriptor;
 }
 
-absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
-    const storage::RocksdbEngineOptions& options) {
-  if (auto status = CheckNotMarkedCorrupt(options.dir); !status.ok()) return status;
-  auto state = std::make_shared<group::State>();
-  state->dir = options.dir;
-  // The directory must be durable before the log is truncated in reliance on the state in it.
-  if (auto status = storage::Env::Posix()->CreateDirs(options.dir); !status.ok()) return status;
-  auto engine = storage::OpenRocksdbEngine(options);
-  if (!engine.ok()) return engine.status();
-  state->engine = *std::move(engine);
-  static const SystemClock kClock;
-  auto machine = kv::StateMachine::Open(state->engine.get(), {.clock = &kClock});
-  if (!machine.ok()) return machine.status();
-  state->machine = *std::move(machine);
-  return state;
-}
-
 }  // namespace
 
-absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir) {
-  return OpenStateWithOptions({dir});
-}
-
-absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(
-    const std::string& dir, std::function<bool()> is_cancelled) {
-  storage::RocksdbEngineOptions options{dir};
-  options.verify_checksums = true;
-  options.is_cancelled = std::move(is_cancelled);
-  return OpenStateWithOptions(options);
-}
-
-absl::Status MarkCorrupt(const group::State& state, absl::string_view reason) {
-  return storage::WriteDurably(storage::Env::Posix(), state.dir, kCorruptMarkerFile, reason);
+absl::StatusOr<uint64_t> FreeBytes(const std::string& path) {
+  struct statvfs info {};
+  if (statvfs(path.c_str(), &info) != 0) {
+    return absl::ErrnoToStatus(errno, absl::StrCat("free space of ", path));
+  }
+  return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
 }
 
 // Promises are logged before anything is applied, so a state without a log implies that the log was
@@ -178,16 +100,15 @@ absl::Status DataDir::Load() {
   // Quarantined states are not needed if the log is intact and the state covers all truncated
   // slots.
   if (log_->damage().empty() && applied >= log_->State().truncated_through) {
-    for (std::string& warning : PruneCorruptStates()) warnings_.push_back(std::move(warning));
+    for (std::string& warning : state_store_.PruneQuarantine()) {
+      warnings_.push_back(std::move(warning));
+    }
   }
-  auto values = log_->ReadAbove(applied);
-  if (!values.ok()) return values.status();
-  auto configurations = LoadConfigurations();
-  if (!configurations.ok()) return configurations.status();
-  if (auto status = LoadClusterUuid(*configurations); !status.ok()) return status;
-  recovered_ = group::Recover(log_->State(), log_->incarnation(), applied,
-                              *std::move(configurations), *std::move(values));
-  return absl::OkStatus();
+  auto recovered =
+      cluster::RecoverReplica(*log_, *state_->Get()->machine, options_.initial_configuration);
+  if (!recovered.ok()) return recovered.status();
+  recovered_ = *std::move(recovered);
+  return LoadClusterUuid(recovered_.configurations);
 }
 
 absl::Status DataDir::LoadLog() {
@@ -208,32 +129,8 @@ absl::Status DataDir::LoadState() {
   auto directories = storage::StateDirectories::Open(options_.env, options_.path);
   if (!directories.ok()) return directories.status();
   directories_ = *std::move(directories);
-  auto state = OpenOrReplaceState();
+  auto state = cluster::RecoverState(state_storage(), *log_, options_.stop_requested, warnings_);
   if (!state.ok()) return state.status();
-
-  switch (storage::ChooseIncomingAction(directories_->incoming(), options_.cluster,
-                                        (*state)->machine->applied())) {
-    case storage::IncomingAction::kNone:
-    case storage::IncomingAction::kResume:
-      break;
-    case storage::IncomingAction::kDiscard:
-      if (auto status = directories_->Discard(); !status.ok()) return status;
-      break;
-    case storage::IncomingAction::kInstall:
-      if (const auto verified =
-              OpenVerifiedState(directories_->incoming_dir(), options_.stop_requested);
-          !verified.ok()) {
-        if (!absl::IsDataLoss(verified.status())) return verified.status();
-        warnings_.push_back(
-            absl::StrCat("snapshot corrupt: ", verified.status().message(), "; not installed"));
-        if (auto status = directories_->Discard(); !status.ok()) return status;
-        break;
-      }
-      state->reset();
-      if (auto status = FinishSnapshotInstall(); !status.ok()) return status;
-      state = OpenOrReplaceState();
-      if (!state.ok()) return state.status();
-  }
   state_ = std::make_unique<group::AppliedState>(*std::move(state));
   return absl::OkStatus();
 }
@@ -262,55 +159,6 @@ absl::Status DataDir::RecordClusterUuid(ClusterUuid uuid) {
   if (auto status = WriteClusterUuid(options_.env, path(), uuid); !status.ok()) return status;
   cluster_uuid_ = uuid;
   return absl::OkStatus();
-}
-
-// A corrupt state can be rebuilt from the log and the other members.
-absl::StatusOr<std::shared_ptr<group::State>> DataDir::OpenOrReplaceState() {
-  const std::string dir = directories_->active_dir();
-  auto state = OpenState(dir);
-  if (state.ok() || !absl::IsDataLoss(state.status())) return state;
-  const auto quarantine_dir = Quarantine(options_.env, options_.path, dir);
-  if (!quarantine_dir.ok()) return quarantine_dir.status();
-  warnings_.push_back(absl::StrCat("state corrupt: ", state.status().message(), "; moved to ",
-                                   *quarantine_dir, " and will be rebuilt"));
-  return OpenState(dir);
-}
-
-// Prevents a disk with recurring corruption from filling up with copies of the database.
-std::vector<std::string> DataDir::PruneCorruptStates() const {
-  std::vector<std::string> warnings;
-  auto quarantined_states = ListQuarantinedStates(options_.env, options_.path);
-  if (!quarantined_states.ok()) return warnings;
-  for (; quarantined_states->size() > kMaxQuarantinedStates;
-       quarantined_states->erase(quarantined_states->begin())) {
-    const std::string& oldest = quarantined_states->begin()->second;
-    // A failed removal is retried on the next call.
-    if (!storage::RemoveDirectory(options_.env, oldest).ok()) continue;
-    warnings.push_back(absl::StrCat(
-        "removed ", oldest, "; the current state is intact and newer corrupt copies are retained"));
-  }
-  return warnings;
-}
-
-absl::Status DataDir::FinishSnapshotInstall() {
-  const Slot slot = directories_->incoming()->descriptor.slot;
-  auto status = log_->TruncateThrough(slot, storage::TruncationKind::kDurable);
-  if (status.ok()) status = directories_->Install();
-  if (status.ok()) {
-    warnings_.push_back(
-        absl::StrCat("completed interrupted installation of the snapshot at slot ", slot.value()));
-  }
-  return status;
-}
-
-absl::StatusOr<paxos::ConfigurationHistory> DataDir::LoadConfigurations() const {
-  const std::string& stored = state_->Get()->machine->configurations();
-  if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
-  // An untruncated log contains every change since the initial configuration.
-  const bool untruncated = !log_->State().truncated_through;
-  if (untruncated && options_.initial_configuration)
-    return paxos::ConfigurationHistory(*options_.initial_configuration);
-  return paxos::ConfigurationHistory();
 }
 
 }  // namespace synod::node

@@ -11,6 +11,7 @@
 #ifndef SYNOD_SERVICES_NODE_DISK_DATA_DIR_H_
 #define SYNOD_SERVICES_NODE_DISK_DATA_DIR_H_
 
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -22,6 +23,7 @@
 #include "common/base/cluster_uuid.h"
 #include "common/base/ids.h"
 #include "services/group/pipeline/applied_state.h"
+#include "services/node/disk/rocksdb_state_store.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
 #include "services/storage/env.h"
@@ -30,18 +32,9 @@
 
 namespace synod::node {
 
-// Opens or creates the engine in `dir`, together with its state machine. Returns DataLoss if the
-// state is corrupt or was marked with MarkCorrupt().
-absl::StatusOr<std::shared_ptr<group::State>> OpenState(const std::string& dir);
-
-// Like OpenState(), but also verifies every block of the database. Returns Cancelled soon after
-// `is_cancelled` returns true.
-absl::StatusOr<std::shared_ptr<group::State>> OpenVerifiedState(const std::string& dir,
-                                                                std::function<bool()> is_cancelled);
-
-// Durably marks `state` as corrupt, so that the next startup quarantines it. Used for corruption
-// that is detected at run time in a block that OpenState() does not read.
-absl::Status MarkCorrupt(const group::State& state, absl::string_view reason);
+// Returns the space available to unprivileged users on the file system that contains `path`. Error
+// messages include the path.
+absl::StatusOr<uint64_t> FreeBytes(const std::string& path);
 
 // Returns DataLoss, with recovery instructions, if the directory has a state but no log.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir);
@@ -84,7 +77,9 @@ class DataDir {
   const std::string& path() const { return options_.path; }
   storage::AcceptorLog* log() const { return log_.get(); }
   group::AppliedState* state() const { return state_.get(); }
-  storage::StateDirectories* state_directories() const { return directories_.get(); }
+  cluster::StateStorage state_storage() {
+    return {options_.cluster, options_.env, directories_.get(), &state_store_};
+  }
 
   // Returns the UUID of the directory's cluster, or nil if none is recorded yet.
   ClusterUuid cluster_uuid() const { return cluster_uuid_; }
@@ -100,23 +95,19 @@ class DataDir {
   // Returns one line for each problem that was found and handled during recovery.
   const std::vector<std::string>& warnings() const { return warnings_; }
 
-  // Deletes all quarantined states except the newest two, and returns one message per deletion.
-  // Call this only if the current state and log are intact. Otherwise, a quarantined state may be
-  // the only copy of the data.
-  std::vector<std::string> PruneCorruptStates() const;
-
  private:
-  DataDir(Options options, int lock_fd) : options_(std::move(options)), lock_fd_(lock_fd) {}
+  DataDir(Options options, int lock_fd)
+      : options_(std::move(options)),
+        lock_fd_(lock_fd),
+        state_store_(options_.env, options_.path) {}
   absl::Status Load();
   absl::Status LoadLog();
   absl::Status LoadState();
   absl::Status LoadClusterUuid(const paxos::ConfigurationHistory& configurations);
-  absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState();
-  absl::Status FinishSnapshotInstall();
-  absl::StatusOr<paxos::ConfigurationHistory> LoadConfigurations() const;
 
   const Options options_;
   const int lock_fd_;  // File descriptor of the locked directory.
+  RocksdbStateStore state_store_;
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<storage::StateDirectories> directories_;
   std::unique_ptr<group::AppliedState> state_;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <deque>
 #include <memory>
+#include <optional>
 #include <utility>
 
 #include "absl/strings/str_cat.h"
@@ -22,20 +23,24 @@ constexpr size_t kSnapshotWindowChunks = 4;
 // A call in progress. Destroying it cancels the call.
 class PendingCall {
  public:
-  PendingCall(Callee callee, paxos::v1::Request request)
+  // `on_done`, if not null, runs on the transport's event loop once done() is true.
+  PendingCall(Callee callee, paxos::v1::Request request, std::function<void()> on_done = nullptr)
       : callee_(callee),
         id_(callee.transport->Call(callee.member, std::move(request),
-                                   [state = state_](auto result) {
+                                   [state = state_, on_done = std::move(on_done)](auto result) {
                                      state->result = std::move(result);
                                      state->done.Notify();
+                                     if (on_done) on_done();
                                    })) {}
   PendingCall(const PendingCall&) = delete;
   PendingCall& operator=(const PendingCall&) = delete;
   ~PendingCall() {
-    if (!state_->done.HasBeenNotified()) callee_.transport->CancelCall(callee_.member, id_);
+    if (!done()) callee_.transport->CancelCall(callee_.member, id_);
   }
 
-  // Waits for the response, which must have a body of the `expected` kind. Call at most once.
+  bool done() const { return state_->done.HasBeenNotified(); }
+
+  // Waits until done() is true, and then calls TakeResponse().
   absl::StatusOr<paxos::v1::Response> Wait(paxos::v1::Response::BodyCase expected,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled) {
     const SystemClock clock;
@@ -48,6 +53,12 @@ class PendingCall {
       }
     } while (!state_->done.WaitWithTimeout(
         std::min(kCancellationPollInterval, deadline - clock.Monotonic())));
+    return TakeResponse(expected);
+  }
+
+  // Returns the response, which must have a body of the `expected` kind. Requires done(), and must
+  // be called at most once.
+  absl::StatusOr<paxos::v1::Response> TakeResponse(paxos::v1::Response::BodyCase expected) {
     if (state_->result.ok() && state_->result->body_case() != expected) {
       return absl::InternalError("the response does not match the request");
     }
@@ -71,35 +82,58 @@ paxos::v1::Request RequestWithTimeout(absl::Duration timeout) {
   return request;
 }
 
-absl::Status ReceiveSnapshot(Callee sender, const SnapshotRequest& request,
-                             const SnapshotSink& sink, kv::IsCancelled is_cancelled) {
-  paxos::v1::Request open_request;
-  open_request.mutable_open_snapshot()->set_at_least(request.min_slot.value());
-  open_request.mutable_open_snapshot()->set_snapshot(request.start_position.snapshot_id);
-  open_request.mutable_open_snapshot()->set_file(request.start_position.file);
-  open_request.mutable_open_snapshot()->set_offset(request.start_position.offset);
-  const auto open_response =
-      PendingCall(sender, std::move(open_request))
-          .Wait(paxos::v1::Response::kSnapshotDescriptor, absl::InfiniteDuration(), is_cancelled);
-  if (!open_response.ok()) return open_response.status();
-  if (absl::Status status = sink.begin(open_response->snapshot_descriptor()); !status.ok())
-    return status;
+// Opens the snapshot, and then keeps a window of read requests in flight.
+class RemoteSnapshotStream final : public cluster::SnapshotStream {
+ public:
+  RemoteSnapshotStream(Callee sender, const cluster::SnapshotRequest& request,
+                       std::function<void()> on_ready)
+      : sender_(sender), on_ready_(std::move(on_ready)) {
+    paxos::v1::Request open_request;
+    paxos::v1::OpenSnapshotRequest& body = *open_request.mutable_open_snapshot();
+    body.set_at_least(request.min_slot.value());
+    body.set_snapshot(request.start_position.snapshot_id);
+    body.set_file(request.start_position.file);
+    body.set_offset(request.start_position.offset);
+    calls_.emplace_back(sender_, std::move(open_request), on_ready_);
+  }
 
-  paxos::v1::Request read_request;
-  read_request.mutable_read_snapshot();
-  for (std::deque<PendingCall> window;; window.pop_front()) {
-    while (window.size() < kSnapshotWindowChunks) window.emplace_back(sender, read_request);
-    const auto response = window.front().Wait(paxos::v1::Response::kSnapshotChunk,
-                                              absl::InfiniteDuration(), is_cancelled);
-    if (!response.ok()) return response.status();
-    const paxos::v1::SnapshotChunk& chunk = response->snapshot_chunk();
-    if (chunk.data().empty()) return absl::OkStatus();
-    if (absl::Status status = sink.write(chunk.file(), chunk.offset(), chunk.data());
-        !status.ok()) {
-      return status;
+  ~RemoteSnapshotStream() override {
+    calls_.clear();
+    // The sender executes the close request even if the call is cancelled, so there is no need to
+    // wait for the response.
+    paxos::v1::Request close_request;
+    close_request.mutable_close_snapshot();
+    const PendingCall close_call(sender_, std::move(close_request));
+  }
+
+  std::optional<cluster::SnapshotMessage> Poll() override {
+    if (!calls_.front().done()) return std::nullopt;
+    const bool is_first = !std::exchange(opened_, true);
+    auto response = calls_.front().TakeResponse(is_first ? paxos::v1::Response::kSnapshotDescriptor
+                                                         : paxos::v1::Response::kSnapshotChunk);
+    calls_.pop_front();
+    if (!response.ok()) return cluster::SnapshotEnd{response.status()};
+    if (!is_first && response->snapshot_chunk().data().empty()) return cluster::SnapshotEnd();
+    FillWindow();
+    if (is_first) return cluster::SnapshotBegin{response->snapshot_descriptor()};
+    paxos::v1::SnapshotChunk& chunk = *response->mutable_snapshot_chunk();
+    return cluster::SnapshotChunk{chunk.file(), chunk.offset(), std::move(*chunk.mutable_data())};
+  }
+
+ private:
+  void FillWindow() {
+    paxos::v1::Request read_request;
+    read_request.mutable_read_snapshot();
+    while (calls_.size() < kSnapshotWindowChunks) {
+      calls_.emplace_back(sender_, read_request, on_ready_);
     }
   }
-}
+
+  const Callee sender_;
+  const std::function<void()> on_ready_;
+  std::deque<PendingCall> calls_;
+  bool opened_ = false;
+};
 
 }  // namespace
 
@@ -152,15 +186,10 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
   return kv::HashResponse{hash.hash(), hash.compact_revision(), revision};
 }
 
-absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
-                           kv::IsCancelled is_cancelled) {
-  const absl::Status status = ReceiveSnapshot(sender, request, sink, is_cancelled);
-  // The snapshot sender executes the close request even if the call is cancelled, so there is no
-  // need to wait for the response.
-  paxos::v1::Request close_request;
-  close_request.mutable_close_snapshot();
-  const PendingCall close_call(sender, std::move(close_request));
-  return status;
+std::unique_ptr<cluster::SnapshotStream> OpenSnapshotStream(Callee sender,
+                                                            const cluster::SnapshotRequest& request,
+                                                            std::function<void()> on_ready) {
+  return std::make_unique<RemoteSnapshotStream>(sender, request, std::move(on_ready));
 }
 
 }  // namespace synod::peers

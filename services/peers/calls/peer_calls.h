@@ -1,4 +1,5 @@
-// Typed, blocking calls to another member, over the connection of a PeerTransport.
+// Typed calls to another member, over the connection of a PeerTransport. All functions except
+// OpenSnapshotStream() block until the response arrives.
 //
 // Every call fails with FailedPrecondition if there is no connection, in which case nothing was
 // sent, and with Unavailable if the connection ends before the response. `is_cancelled` is polled
@@ -8,18 +9,17 @@
 #ifndef SYNOD_SERVICES_PEERS_CALLS_PEER_CALLS_H_
 #define SYNOD_SERVICES_PEERS_CALLS_PEER_CALLS_H_
 
-#include <cstdint>
 #include <functional>
+#include <memory>
 #include <vector>
 
 #include "absl/status/status.h"
 #include "absl/status/statusor.h"
-#include "absl/strings/string_view.h"
 #include "absl/time/time.h"
 #include "common/base/ids.h"
 #include "services/cluster/interface/lease_query.h"
 #include "services/cluster/interface/member_change.h"
-#include "services/group/snapshot/snapshot_source.h"
+#include "services/cluster/interface/peer_client.h"
 #include "services/peers/peer_transport.h"
 
 namespace synod::peers {
@@ -48,22 +48,12 @@ absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
 absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled);
 
-struct SnapshotRequest {
-  Slot min_slot;
-  group::SnapshotPosition start_position;
-};
-
-// Receives a snapshot on the calling thread. An error ends the transfer.
-struct SnapshotSink {
-  std::function<absl::Status(absl::string_view descriptor)> begin;  // Called once, before `write`.
-  std::function<absl::Status(uint32_t file, uint64_t offset, absl::string_view data)> write;
-};
-
-// Streams the sender's snapshot to `sink`, starting at the requested position. The sender stays at
-// most a few chunks ahead of the sink. Returns any error from the sink or the sender, such as
-// NotFound if the snapshot to resume no longer exists. There is no timeout.
-absl::Status FetchSnapshot(Callee sender, const SnapshotRequest& request, const SnapshotSink& sink,
-                           kv::IsCancelled is_cancelled);
+// Starts a snapshot transfer from `sender`, without blocking. The sender stays at most a few chunks
+// ahead of the stream's reader. The transport must outlive the stream. See
+// cluster::PeerClient::OpenSnapshot().
+std::unique_ptr<cluster::SnapshotStream> OpenSnapshotStream(Callee sender,
+                                                            const cluster::SnapshotRequest& request,
+                                                            std::function<void()> on_ready);
 
 }  // namespace synod::peers
 

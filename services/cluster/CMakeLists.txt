@@ -1,0 +1,28 @@
+# A cluster member, below the API. Threads, the clock, the disk and the network are injected, so the
+# simulator runs this same code.
+#
+#   local_member.h   connects the parts below to the replication group
+#   membership/      member IDs, the applied membership and membership changes
+#   lease/           lease renewal and expiry
+#   maintenance/     auto-compaction, defragmentation, the corruption check and the space alarm
+#   snapshot/        snapshot download and installation, and recovery at startup
+#   status/          the cached node status, and routing of requests to the leader
+#   interface/       the types and interfaces that the API and the peer transport use
+
+# Member IDs and attributes. A separate target because synodctl uses it to restore a backup.
+synod_library(membership
+  SOURCES membership/identity.cc membership/member_attributes.cc
+  DEPS synod::base synod::paxos synod::url
+  PRIVATE_DEPS OpenSSL::Crypto)
+
+synod_library(cluster
+  SOURCES
+    local_member.cc
+    lease/lease_expiry_queue.cc lease/lease_router.cc lease/lessor.cc
+    maintenance/compactor.cc maintenance/corruption_checker.cc maintenance/defragmenter.cc
+    maintenance/disk_space_monitor.cc maintenance/store_hash.cc
+    membership/cluster_identity.cc membership/member_changes.cc membership/membership_rules.cc
+    membership/membership_tracker.cc
+    snapshot/snapshot_fetcher.cc snapshot/snapshot_receiver.cc snapshot/state_recovery.cc
+    status/leader_call.cc status/status_cache.cc
+  DEPS synod::group synod::membership)

@@ -1,0 +1,46 @@
+// The status that a member reports to clients and balancers.
+#ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_NODE_STATUS_H_
+#define SYNOD_SERVICES_CLUSTER_INTERFACE_NODE_STATUS_H_
+
+#include <cstdint>
+#include <string>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "common/base/cluster_uuid.h"
+#include "common/base/ids.h"
+#include "services/cluster/interface/member_change.h"
+
+namespace synod::cluster {
+
+// The recent load of a node. Balancers use it to weight the nodes.
+struct LoadReport {
+  double cpu_utilization = -1;  // Fraction of all cores, from 0 to 1. Negative if unknown.
+  double requests_per_second = 0;
+  double errors_per_second = 0;
+  uint32_t requests_in_flight = 0;
+};
+
+// An approximate snapshot of the node's state, for Status, view streams and response headers.
+struct NodeStatus {
+  ClusterId cluster;
+  ClusterUuid cluster_uuid = {};  // Nil until the node learns it, then immutable.
+  NodeId self;
+  std::string name;
+  std::vector<Member> members;         // Sorted by ID.
+  uint64_t configuration_version = 0;  // Increases with each membership change. 0 if unknown.
+  NodeId leader;                       // NodeId() if unknown.
+  uint64_t ballot_round = 0;           // Reported as etcd's raft_term.
+  NodeId ballot_node;
+  bool is_leader = false;  // True if this node is the leader and may serve requests.
+  Slot chosen;
+  Slot applied;
+  absl::Duration quorum_contact_age;
+  absl::Duration stall_duration;     // Age of the current log write or apply operation.
+  uint64_t db_size_quota_bytes = 0;  // 0 means no quota.
+  LoadReport load;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_INTERFACE_NODE_STATUS_H_

@@ -1,0 +1,211 @@
+#include "services/cluster/local_member.h"
+
+#include <algorithm>
+#include <string>
+
+#include "services/kv/command/command.h"
+
+namespace synod::cluster {
+
+LocalMember::LocalMember(const Options& options, const Deps& deps, Callbacks callbacks,
+                         std::unique_ptr<paxos::Replica> core, group::Group::Recovered recovered)
+    : deps_(deps),
+      callbacks_(std::move(callbacks)),
+      group_(options.group,
+             {deps.workers, deps.log, deps.state, this, deps.metrics, deps.logger, deps.clock},
+             std::move(core), recovered),
+      snapshot_receiver_({deps.state_storage, deps.state, &group_.applier(), &group_.log_writer(),
+                          deps.peers, deps.logger, deps.clock},
+                         deps.workers->New(group::WorkerKind::kSnapshot),
+                         {std::bind_front(&LocalMember::OnFetchDone, this), callbacks_.fatal}),
+      member_changes_({options.group.self, options.election_timeout,
+                       options.group.driver.ticks.election_ticks()},
+                      {&group_.leader_tasks(), &deps.membership->members(), deps.status_cache,
+                       deps.logger, deps.clock},
+                      MakeMemberChangeCallbacks()),
+      lessor_({.election_timeout = options.election_timeout}, &group_),
+      lease_router_({&group_.leader_tasks(), deps.status_cache, deps.clock}, &lessor_, deps.peers),
+      defragmenter_(&group_) {
+  if (options.corruption_check_interval > absl::ZeroDuration()) {
+    corruption_checker_.emplace(options.corruption_check_interval, &group_,
+                                std::bind_front(&PeerClient::FetchHash, deps.peers));
+  }
+  if (options.retention.period > absl::ZeroDuration() || options.retention.revisions > 0) {
+    compactor_.emplace(options.retention, &group_);
+  }
+  if (!recovered.configurations.empty()) PublishMembers(recovered.configurations);
+}
+
+MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
+  return {
+      .await_readable = std::bind_front(&group::Group::AwaitReadable, &group_),
+      .propose =
+          std::bind_front(&group::Group::Propose, &group_, paxos::CommandKind::kConfiguration),
+      .transfer_leadership = std::bind_front(&group::Group::TransferLeadership, &group_),
+      .forward_change = std::bind_front(&PeerClient::ForwardMemberChange, deps_.peers),
+      .random_member_id = callbacks_.random_member_id,
+  };
+}
+
+void LocalMember::Start() {
+  // Connect before the applier starts, so that this call cannot overwrite a newer membership.
+  ConnectToMembers(deps_.membership->members().Get());
+  snapshot_receiver_.Start();
+  defragmenter_.Start();
+  group_.Start();
+}
+
+void LocalMember::RejectClients() {
+  deps_.membership->IgnoreRemoval();
+  snapshot_receiver_.Cancel();
+  group_.RejectCalls();
+}
+
+void LocalMember::Stop() {
+  RejectClients();
+  defragmenter_.Stop();
+  snapshot_receiver_.Stop();
+  group_.Stop();
+}
+
+// --- client requests ---------------------------------------------------------------------------
+
+void LocalMember::Propose(kv::Command command, absl::Duration deadline,
+                          group::ProposeCallback done) {
+  group_.Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(command.request, command.header),
+                 deadline, std::move(done));
+}
+
+void LocalMember::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
+  group_.AwaitReadable(deadline, std::move(done));
+}
+
+void LocalMember::QueryLease(const LeaseQuery& query, absl::Duration deadline,
+                             LeaseOutcomeCallback done) {
+  lease_router_.Query(query, deadline, std::move(done));
+}
+
+void LocalMember::ChangeMembers(MemberChange change, absl::Duration deadline,
+                                MemberChangeCallback done) {
+  member_changes_.Change(std::move(change), deadline, /*forwarded=*/false, std::move(done));
+}
+
+void LocalMember::MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) {
+  member_changes_.MoveLeader(transferee, deadline, std::move(done));
+}
+
+kv::Error LocalMember::CheckAdmission(const kv::Request& request,
+                                      const kv::CommandHeader& header) const {
+  return deps_.state->Get()->machine->Precheck(request, header);
+}
+
+void LocalMember::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
+                             std::function<void(absl::Status)> done) {
+  defragmenter_.Defragment(std::move(cancel), std::move(done));
+}
+
+NodeStatus LocalMember::Status() const {
+  NodeStatus status = deps_.status_cache->Read(Now());
+  status.cluster_uuid = deps_.membership->identity().uuid();
+  status.applied = group_.applier().applied();
+  status.stall_duration = group_.stalled_for();
+  status.load = callbacks_.measure_load();
+  return status;
+}
+
+DatabaseSize LocalMember::Size() const {
+  const std::shared_ptr<group::State> state = deps_.state->Get();
+  return {state->engine->SizeBytes(), state->engine->SizeInUseBytes()};
+}
+
+void LocalMember::SetStatusChangeCallback(std::function<void()> callback) {
+  deps_.status_cache->OnChange(std::move(callback));
+}
+
+void LocalMember::SetApplyCallback(std::function<void()> callback) {
+  apply_hook_.Set(std::move(callback));
+}
+
+// --- peer requests -----------------------------------------------------------------------------
+
+bool LocalMember::HandleForwardedChange(MemberChange change, absl::Duration timeout,
+                                        MemberChangeCallback done) {
+  if (!deps_.status_cache->Read(Now()).is_leader) return false;
+  member_changes_.Change(std::move(change), Now() + timeout, /*forwarded=*/true, std::move(done));
+  return true;
+}
+
+void LocalMember::HandleForwardedQueries(std::vector<LeaseQuery> queries, absl::Duration timeout,
+                                         LeaseResultsCallback done) {
+  lessor_.Query(std::move(queries), Now() + timeout, std::move(done));
+}
+
+// --- group events ------------------------------------------------------------------------------
+
+void LocalMember::Send(std::vector<paxos::Message> messages) {
+  deps_.peers->Send(std::move(messages));
+}
+
+void LocalMember::OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) {
+  deps_.status_cache->Publish(status, last_contact);
+}
+
+void LocalMember::OnProgress(std::vector<paxos::MemberProgress> progress) {
+  deps_.status_cache->PublishProgress(std::move(progress));
+}
+
+void LocalMember::OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) {
+  PublishMembers(configurations);
+  ConnectToMembers(configurations);
+}
+
+void LocalMember::PublishMembers(const paxos::ConfigurationHistory& configurations) {
+  if (auto status = deps_.membership->Update(configurations); !status.ok()) {
+    callbacks_.fatal("applying a configuration", status);
+  }
+}
+
+void LocalMember::ConnectToMembers(const paxos::ConfigurationHistory& configurations) {
+  deps_.peers->SetPeers(deps_.membership->PeersOf(configurations), VersionOf(configurations));
+}
+
+void LocalMember::FetchSnapshot(const paxos::SnapshotFetch& request) {
+  // A snapshot from before this member was added would make the member conclude that it has been
+  // removed.
+  paxos::SnapshotFetch fetch = request;
+  fetch.min_slot = std::max(request.min_slot, deps_.membership->join_slot());
+  snapshot_receiver_.Fetch(fetch);
+}
+
+void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
+                              const absl::StatusOr<Slot>& result) {
+  if (!result.ok()) {
+    deps_.logger->Warn("fetching a snapshot failed; will retry")
+        .With("peer", HexId(request.from))
+        .With("error", result.status().message());
+    return group_.OnFetchDone({});
+  }
+  for (const std::string& warning : deps_.state_storage.store->PruneQuarantine()) {
+    deps_.logger->Warn(warning);
+  }
+  group_.OnFetchDone({*result, deps_.membership->members().Get()});
+}
+
+void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& error) {
+  callbacks_.fatal(operation, error);
+}
+
+void LocalMember::OnStateFailure(const group::State& state, absl::string_view operation,
+                                 const absl::Status& error) {
+  // Mark a corrupt state, so that the next startup rebuilds it instead of failing on the same
+  // block.
+  if (absl::IsDataLoss(error)) {
+    const absl::Status marked = deps_.state_storage.store->MarkCorrupt(state.dir, error.message());
+    if (!marked.ok()) {
+      deps_.logger->Error("cannot mark the state as corrupt").With("error", marked.message());
+    }
+  }
+  callbacks_.fatal(operation, error);
+}
+
+}  // namespace synod::cluster

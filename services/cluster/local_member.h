@@ -1,0 +1,156 @@
+// The cluster member that this process runs. It combines the replication group (services/group)
+// with membership changes, leases, maintenance and snapshot transfer, and implements the backend of
+// the etcd API.
+//
+// Threads, the clock, the disk and the network are injected. synod-node and the simulator therefore
+// run the same code.
+//
+// Thread safety: all methods except Start() and Stop() are thread-safe.
+#ifndef SYNOD_SERVICES_CLUSTER_LOCAL_MEMBER_H_
+#define SYNOD_SERVICES_CLUSTER_LOCAL_MEMBER_H_
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "common/sync/hook.h"
+#include "services/cluster/interface/backend.h"
+#include "services/cluster/interface/peer_client.h"
+#include "services/cluster/lease/lease_router.h"
+#include "services/cluster/lease/lessor.h"
+#include "services/cluster/maintenance/compactor.h"
+#include "services/cluster/maintenance/corruption_checker.h"
+#include "services/cluster/maintenance/defragmenter.h"
+#include "services/cluster/membership/member_changes.h"
+#include "services/cluster/membership/membership_tracker.h"
+#include "services/cluster/snapshot/snapshot_receiver.h"
+#include "services/cluster/snapshot/state_store.h"
+#include "services/cluster/status/status_cache.h"
+#include "services/group/group.h"
+
+namespace synod::cluster {
+
+class LocalMember final : public Backend, private group::Host {
+ public:
+  struct Options {
+    group::Group::Options group;
+    absl::Duration election_timeout;
+    absl::Duration corruption_check_interval = {};  // Zero disables the corruption check.
+    Compactor::Retention retention = {};            // Zero disables auto-compaction.
+  };
+
+  // All dependencies must outlive the member.
+  struct Deps {
+    group::WorkerFactory* workers;
+    storage::AcceptorLog* log;
+    group::AppliedState* state;
+    StateStorage state_storage;
+    MembershipTracker* membership;
+    StatusCache* status_cache;
+    PeerClient* peers;
+    group::GroupMetrics* metrics;
+    Logger* logger;
+    const Clock* clock;
+  };
+
+  // The callbacks may run on any thread.
+  struct Callbacks {
+    group::FatalHandler fatal;
+    std::function<LoadReport()> measure_load;
+    std::function<uint64_t()> random_member_id;  // Returns the ID for a member that is being added.
+  };
+
+  // `core` and `recovered` must have been created from the same paxos::RecoveredState.
+  LocalMember(const Options& options, const Deps& deps, Callbacks callbacks,
+              std::unique_ptr<paxos::Replica> core, group::Group::Recovered recovered);
+
+  // Starts the workers and connects to the other members.
+  void Start();
+
+  // Fails all pending and future client requests with kStopped, and cancels snapshot downloads.
+  void RejectClients();
+
+  // Calls RejectClients() and stops the workers. A member whose workers are threads must be stopped
+  // before it is destroyed.
+  void Stop();
+
+  // Transfers leadership if this member is the leader and a successor is available. Runs `done`
+  // afterward, no later than `deadline`.
+  void Resign(absl::Duration deadline, std::function<void()> done) {
+    member_changes_.Resign(deadline, std::move(done));
+  }
+
+  // Backend implementation.
+  void Propose(kv::Command command, absl::Duration deadline, group::ProposeCallback done) override;
+  void AwaitReadable(absl::Duration deadline, group::ReadCallback done) override;
+  void QueryLease(const LeaseQuery& query, absl::Duration deadline,
+                  LeaseOutcomeCallback done) override;
+  void ChangeMembers(MemberChange change, absl::Duration deadline,
+                     MemberChangeCallback done) override;
+  void MoveLeader(NodeId transferee, absl::Duration deadline, TransferCallback done) override;
+  std::shared_ptr<const kv::ReadView> View() const override { return deps_.state->View(); }
+  kv::Error CheckAdmission(const kv::Request& request,
+                           const kv::CommandHeader& header) const override;
+  void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
+                  std::function<void(absl::Status)> done) override;
+  NodeStatus Status() const override;
+  DatabaseSize Size() const override;
+  uint64_t ballot_round() const override { return deps_.status_cache->ballot_round(); }
+  void SetStatusChangeCallback(std::function<void()> callback) override;
+  void SetApplyCallback(std::function<void()> callback) override;
+  absl::Duration Now() const override { return deps_.clock->Monotonic(); }
+
+  // Starts a membership change that a peer has forwarded. If this member is not the leader, returns
+  // false without calling `done`.
+  bool HandleForwardedChange(MemberChange change, absl::Duration timeout,
+                             MemberChangeCallback done);
+
+  // Evaluates lease queries that a peer has forwarded. If this member is not the leader, every
+  // result is kRetry.
+  void HandleForwardedQueries(std::vector<LeaseQuery> queries, absl::Duration timeout,
+                              LeaseResultsCallback done);
+
+  group::Group& group() { return group_; }
+  const SnapshotReceiver& snapshot_receiver() const { return snapshot_receiver_; }
+
+ private:
+  // group::Host implementation.
+  void Send(std::vector<paxos::Message> messages) override;
+  void FetchSnapshot(const paxos::SnapshotFetch& request) override;
+  void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) override;
+  void OnProgress(std::vector<paxos::MemberProgress> progress) override;
+  void OnResults(absl::Span<const kv::Result> results) override { lessor_.OnApplied(results); }
+  void OnApplied() override { apply_hook_.Call(); }
+  void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) override;
+  void OnWiped() override { deps_.membership->OnWiped(); }
+  void OnRemoved() override { deps_.membership->OnRemoved(); }
+  void OnLogFailure(absl::string_view operation, const absl::Status& error) override;
+  void OnStateFailure(const group::State& state, absl::string_view operation,
+                      const absl::Status& error) override;
+
+  MemberChanges::Callbacks MakeMemberChangeCallbacks();
+  void PublishMembers(const paxos::ConfigurationHistory& configurations);
+  void ConnectToMembers(const paxos::ConfigurationHistory& configurations);
+  void OnFetchDone(const paxos::SnapshotFetch& request, const absl::StatusOr<Slot>& result);
+
+  const Deps deps_;
+  const Callbacks callbacks_;
+  Hook apply_hook_;
+  group::Group group_;
+  SnapshotReceiver snapshot_receiver_;
+  MemberChanges member_changes_;
+  Lessor lessor_;
+  LeaseRouter lease_router_;
+  Defragmenter defragmenter_;
+  std::optional<CorruptionChecker> corruption_checker_;
+  std::optional<Compactor> compactor_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_LOCAL_MEMBER_H_

@@ -1,0 +1,49 @@
+// Reclaims the disk space of deleted data in this member's database, on a dedicated worker.
+//
+// Thread safety: Defragment() is thread-safe and never blocks.
+#ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_DEFRAGMENTER_H_
+#define SYNOD_SERVICES_CLUSTER_MAINTENANCE_DEFRAGMENTER_H_
+
+#include <atomic>
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/status/status.h"
+#include "absl/synchronization/mutex.h"
+#include "services/group/group.h"
+
+namespace synod::cluster {
+
+class Defragmenter {
+ public:
+  // `group` must outlive this object.
+  explicit Defragmenter(group::Group* group);
+
+  void Start();
+  // Waits until the accepted request, if any, has completed. Must be called before the group stops,
+  // and Defragment() must not be called afterward.
+  void Stop();
+
+  // See Backend::Defragment().
+  void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
+                  std::function<void(absl::Status)> done);
+
+ private:
+  struct Request {
+    std::shared_ptr<std::atomic<bool>> cancel;
+    std::function<void(absl::Status)> done;
+  };
+
+  absl::Duration RunOnce();
+
+  group::Group* const group_;
+  absl::Mutex mutex_;
+  std::optional<Request> request_ ABSL_GUARDED_BY(mutex_);  // Set until the work has finished.
+  const std::unique_ptr<group::Worker> worker_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_MAINTENANCE_DEFRAGMENTER_H_

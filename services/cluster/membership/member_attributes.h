@@ -1,0 +1,50 @@
+// The attributes that a configuration stores for each member, and lookups based on them.
+//
+// Thread safety: all functions are pure.
+#ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_ATTRIBUTES_H_
+#define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_ATTRIBUTES_H_
+
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "common/base/ids.h"
+#include "common/net/url.h"
+#include "services/cluster/interface/member_change.h"
+#include "services/cluster/interface/peer_info.h"
+#include "services/paxos/configuration.h"
+
+namespace synod::cluster {
+
+// The contents of ConfigMember::attributes. Client URLs and the names of non-voting members are
+// exchanged in the peer handshake instead.
+struct MemberAttributes {
+  std::string name;                    // Empty until the member is a voter.
+  std::vector<std::string> peer_urls;  // Sorted and nonempty.
+  bool auto_promote = false;           // Promote the member once it has caught up.
+
+  std::string Encode() const;
+  // Returns DataLoss if `bytes` is not a valid encoding.
+  static absl::StatusOr<MemberAttributes> Parse(absl::string_view bytes);
+};
+
+// Returns the attributes of `member`, or empty attributes if they cannot be parsed.
+MemberAttributes AttributesOf(const paxos::ConfigMember& member);
+
+// Returns the members as reported to clients, without the information from peer handshakes.
+std::vector<Member> MembersOf(const paxos::Configuration& configuration);
+
+// Parses peer URLs and omits those that are malformed.
+std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts);
+
+// Returns the latest peer URLs of every member of any configuration in `history`.
+PeerUrls PeerUrlsOf(const paxos::ConfigurationHistory& history);
+
+// Returns the member with exactly these peer URLs, in any order, or NodeId() if there is none.
+NodeId FindByPeerUrls(const paxos::Configuration& configuration,
+                      std::vector<std::string> peer_urls);
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_ATTRIBUTES_H_

@@ -1,0 +1,76 @@
+// Downloads one snapshot from one member into the incoming state directory. After a lost
+// connection or a corrupt file, the fetcher opens a new stream and resumes the download.
+//
+// Thread safety: not thread-safe.
+#ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_FETCHER_H_
+#define SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_FETCHER_H_
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "absl/status/status.h"
+#include "absl/time/time.h"
+#include "common/base/clock.h"
+#include "common/base/ids.h"
+#include "common/log/logger.h"
+#include "services/cluster/interface/peer_client.h"
+#include "services/cluster/snapshot/state_store.h"
+#include "services/paxos/ready.h"
+#include "services/storage/snapshot/snapshot_download.h"
+
+namespace synod::cluster {
+
+class SnapshotFetcher {
+ public:
+  // A download is aborted if no data arrives for this long. The sender may still be creating a
+  // large snapshot. It retains that snapshot, so a later download can fetch it.
+  static constexpr absl::Duration kStallTimeout = absl::Seconds(30);
+
+  // All dependencies must outlive the fetcher.
+  struct Deps {
+    StateStorage state_storage;
+    PeerClient* peers;
+    Logger* logger;
+    const Clock* clock;
+    std::function<void()> on_ready;      // See PeerClient::OpenSnapshot().
+    std::function<bool()> is_cancelled;  // Polled while files are being verified.
+  };
+
+  SnapshotFetcher(const paxos::SnapshotFetch& fetch, Deps deps);
+
+  // Processes at most one message from the sender, which blocks on the disk. Returns the maximum
+  // delay until the next call. The caller must also call this method after `on_ready` has run.
+  // Precondition: result() is nullopt.
+  absl::Duration RunOnce();
+
+  // Returns nullopt until the download has finished. OK means that the incoming snapshot is
+  // complete and durable. After an error, a partial download is kept for the next fetch.
+  // DeadlineExceeded means that the sender has stalled, for example because its disk hangs while
+  // the connection stays alive.
+  const std::optional<absl::Status>& result() const { return result_; }
+
+ private:
+  void StartAttempt();
+  // Closes the stream. Sets the result unless `status` is an error that another attempt may fix.
+  void EndAttempt(const absl::Status& status);
+  absl::Status StartDownload(const storage::SnapshotDescriptor& descriptor);
+  absl::Status OnBegin(const SnapshotBegin& begin);
+  absl::Status OnEnd(const SnapshotEnd& end);
+  storage::StateDirectories& directories() const { return *deps_.state_storage.directories; }
+
+  const paxos::SnapshotFetch fetch_;
+  const Deps deps_;
+  int attempts_ = 0;
+  // Reused across attempts to avoid rereading the files that have already been downloaded.
+  std::unique_ptr<storage::SnapshotDownload> download_;
+  std::unique_ptr<SnapshotStream> stream_;  // Null between attempts.
+  uint64_t snapshot_id_ = 0;                // Zero until the ID of the snapshot is known.
+  absl::Duration stall_deadline_;
+  std::optional<absl::Status> result_;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_FETCHER_H_

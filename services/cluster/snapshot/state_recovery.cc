@@ -1,0 +1,88 @@
+#include "services/cluster/snapshot/state_recovery.h"
+
+#include <utility>
+
+#include "absl/strings/str_cat.h"
+#include "services/group/recovery.h"
+
+namespace synod::cluster {
+namespace {
+
+absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceActiveState(
+    const StateStorage& state_storage, std::vector<std::string>& warnings) {
+  const std::string dir = state_storage.directories->active_dir();
+  auto state = state_storage.store->Open(dir);
+  if (!absl::IsDataLoss(state.status())) return state;
+  const auto quarantine_dir = state_storage.store->Quarantine(dir);
+  if (!quarantine_dir.ok()) return quarantine_dir.status();
+  warnings.push_back(absl::StrCat("state corrupt: ", state.status().message(), "; moved to ",
+                                  *quarantine_dir, " and will be rebuilt"));
+  return state_storage.store->Open(dir);
+}
+
+absl::StatusOr<paxos::ConfigurationHistory> RecoverConfigurations(
+    const storage::AcceptorLog& log, const kv::StateMachine& machine,
+    const std::optional<paxos::Configuration>& initial_configuration) {
+  const std::string& stored = machine.configurations();
+  if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
+  // An untruncated log contains every change since the initial configuration.
+  if (log.State().truncated_through || !initial_configuration) return paxos::ConfigurationHistory();
+  return paxos::ConfigurationHistory(*initial_configuration);
+}
+
+}  // namespace
+
+absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& state_storage,
+                                                           storage::AcceptorLog& log,
+                                                           std::function<bool()> stop_requested,
+                                                           std::vector<std::string>& warnings) {
+  storage::StateDirectories& directories = *state_storage.directories;
+  auto state = OpenOrReplaceActiveState(state_storage, warnings);
+  if (!state.ok()) return state;
+
+  const auto discard_incoming = [&]() -> absl::StatusOr<std::shared_ptr<group::State>> {
+    if (auto status = directories.Discard(); !status.ok()) return status;
+    return state;
+  };
+  switch (storage::ChooseIncomingAction(directories.incoming(), state_storage.cluster,
+                                        (*state)->machine->applied())) {
+    case storage::IncomingAction::kNone:
+    case storage::IncomingAction::kResume:
+      return state;
+    case storage::IncomingAction::kDiscard:
+      return discard_incoming();
+    case storage::IncomingAction::kInstall:
+      break;
+  }
+
+  absl::Status status =
+      state_storage.store->OpenVerified(directories.incoming_dir(), std::move(stop_requested))
+          .status();
+  if (absl::IsDataLoss(status)) {
+    warnings.push_back(absl::StrCat("snapshot corrupt: ", status.message(), "; not installed"));
+    return discard_incoming();
+  }
+  if (!status.ok()) return status;
+
+  state->reset();  // Install() removes the old state's directory.
+  const Slot slot = directories.incoming()->descriptor.slot;
+  status = log.TruncateThrough(slot, storage::TruncationKind::kDurable);
+  if (status.ok()) status = directories.Install();
+  if (!status.ok()) return status;
+  warnings.push_back(
+      absl::StrCat("completed interrupted installation of the snapshot at slot ", slot.value()));
+  return OpenOrReplaceActiveState(state_storage, warnings);
+}
+
+absl::StatusOr<paxos::RecoveredState> RecoverReplica(
+    const storage::AcceptorLog& log, const kv::StateMachine& machine,
+    const std::optional<paxos::Configuration>& initial_configuration) {
+  auto values = log.ReadAbove(machine.applied());
+  if (!values.ok()) return values.status();
+  auto configurations = RecoverConfigurations(log, machine, initial_configuration);
+  if (!configurations.ok()) return configurations.status();
+  return group::Recover(log.State(), log.incarnation(), machine.applied(),
+                        *std::move(configurations), *std::move(values));
+}
+
+}  // namespace synod::cluster

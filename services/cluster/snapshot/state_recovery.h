@@ -1,0 +1,42 @@
+// Recovers a member's state at startup, including a snapshot installation that was interrupted
+// (snapshot_receiver.h).
+//
+// Thread safety: these are free functions that block on the disk.
+#ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_
+#define SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_
+
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "services/cluster/snapshot/state_store.h"
+#include "services/paxos/configuration.h"
+#include "services/paxos/record.h"
+#include "services/storage/log/acceptor_log.h"
+
+namespace synod::cluster {
+
+// Opens the current state. A corrupt state is quarantined and replaced with an empty state, which
+// the member later rebuilds from its log or from a peer. A completely downloaded snapshot that is
+// ahead of the state is verified and installed, which truncates `log`.
+//
+// Appends one line to `warnings` for each problem that was handled. Returns Cancelled if
+// `stop_requested` returns true while a snapshot is being verified.
+absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& state_storage,
+                                                           storage::AcceptorLog& log,
+                                                           std::function<bool()> stop_requested,
+                                                           std::vector<std::string>& warnings);
+
+// Returns the state from which the consensus core restarts. `initial_configuration` is the first
+// configuration of the cluster, if known. The resulting configuration history is empty if the
+// membership must be obtained from another member.
+absl::StatusOr<paxos::RecoveredState> RecoverReplica(
+    const storage::AcceptorLog& log, const kv::StateMachine& machine,
+    const std::optional<paxos::Configuration>& initial_configuration);
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_

@@ -1,0 +1,58 @@
+// The interface for opening and discarding state directories. A node implements it with RocksDB,
+// and the simulator with an in-memory engine.
+//
+// Thread safety: all methods are thread-safe for different directories. They block on the disk.
+#ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_STORE_H_
+#define SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_STORE_H_
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "absl/status/statusor.h"
+#include "absl/strings/string_view.h"
+#include "common/base/ids.h"
+#include "services/group/pipeline/applied_state.h"
+#include "services/storage/env.h"
+#include "services/storage/snapshot/state_directories.h"
+
+namespace synod::cluster {
+
+class StateStore {
+ public:
+  virtual ~StateStore() = default;
+
+  // Opens or creates the engine in `dir`, together with its state machine. Returns DataLoss if the
+  // state is corrupt or was marked with MarkCorrupt().
+  virtual absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) = 0;
+
+  // Like Open(), but also verifies every block of the database. Returns Cancelled soon after
+  // `is_cancelled` returns true.
+  virtual absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(
+      const std::string& dir, std::function<bool()> is_cancelled) = 0;
+
+  // Durably marks the state in `dir` as corrupt, so that the next startup rebuilds it. Used for
+  // corruption that is detected at run time in a block that Open() does not read.
+  virtual absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) = 0;
+
+  // Durably moves the corrupt state in `dir` aside for inspection, and returns its new location.
+  virtual absl::StatusOr<std::string> Quarantine(const std::string& dir) = 0;
+
+  // Deletes old quarantined states and returns one message per deletion. Call this only if the
+  // current state and log are intact. Otherwise, a quarantined state may be the only copy of the
+  // data.
+  virtual std::vector<std::string> PruneQuarantine() = 0;
+};
+
+// Everything that is needed to replace a member's state. The pointers are not owned.
+struct StateStorage {
+  ClusterId cluster;  // Snapshots of other clusters are rejected.
+  storage::Env* env;
+  storage::StateDirectories* directories;
+  StateStore* store;
+};
+
+}  // namespace synod::cluster
+
+#endif  // SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_STORE_H_

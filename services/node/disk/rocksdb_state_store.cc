@@ -1,0 +1,113 @@
+#include "services/node/disk/rocksdb_state_store.h"
+
+#include <cstdint>
+#include <map>
+
+#include "absl/strings/numbers.h"
+#include "absl/strings/str_cat.h"
+#include "absl/strings/strip.h"
+#include "common/base/clock.h"
+#include "services/kv/state_machine.h"
+#include "services/storage/durable_file.h"
+#include "services/storage/engine/rocksdb_engine.h"
+#include "services/storage/snapshot/snapshot.h"
+
+namespace synod::node {
+namespace {
+
+// Marker file that holds the error message. It is stored in the state directory so that it moves
+// with the state.
+constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
+constexpr size_t kMaxReasonBytes = 1 << 10;
+
+absl::Status CheckNotMarkedCorrupt(const std::string& dir) {
+  const auto marker = storage::Env::Posix()->Open(absl::StrCat(dir, "/", kCorruptMarkerFile));
+  if (absl::IsNotFound(marker.status())) return absl::OkStatus();
+  if (!marker.ok()) return marker.status();
+  const auto reason = (*marker)->ReadAt(0, kMaxReasonBytes);
+  return absl::DataLossError(reason.ok() ? *reason : "the state is marked as corrupt");
+}
+
+// Corrupt states are moved to <data-dir>/state.damaged-<n> for inspection. Higher numbers are
+// newer.
+constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
+constexpr size_t kMaxQuarantinedStates = 2;
+
+// Returns the paths of the quarantined states, keyed by number.
+absl::StatusOr<std::map<uint64_t, std::string>> ListQuarantinedStates(storage::Env* env,
+                                                                      const std::string& data_dir) {
+  const auto names = env->List(data_dir);
+  if (!names.ok()) return names.status();
+  std::map<uint64_t, std::string> quarantined_states;
+  for (absl::string_view name : *names) {
+    uint64_t number = 0;
+    absl::string_view digits = name;
+    if (absl::ConsumePrefix(&digits, kQuarantinePrefix) && absl::SimpleAtoi(digits, &number)) {
+      quarantined_states[number] = absl::StrCat(data_dir, "/", name);
+    }
+  }
+  return quarantined_states;
+}
+
+absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
+    const storage::RocksdbEngineOptions& options) {
+  if (auto status = CheckNotMarkedCorrupt(options.dir); !status.ok()) return status;
+  auto state = std::make_shared<group::State>();
+  state->dir = options.dir;
+  // The directory must be durable before the log is truncated in reliance on the state in it.
+  if (auto status = storage::Env::Posix()->CreateDirs(options.dir); !status.ok()) return status;
+  auto engine = storage::OpenRocksdbEngine(options);
+  if (!engine.ok()) return engine.status();
+  state->engine = *std::move(engine);
+  static const SystemClock kClock;
+  auto machine = kv::StateMachine::Open(state->engine.get(), {.clock = &kClock});
+  if (!machine.ok()) return machine.status();
+  state->machine = *std::move(machine);
+  return state;
+}
+
+}  // namespace
+
+absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::Open(const std::string& dir) {
+  return OpenStateWithOptions({dir});
+}
+
+absl::StatusOr<std::shared_ptr<group::State>> RocksdbStateStore::OpenVerified(
+    const std::string& dir, std::function<bool()> is_cancelled) {
+  storage::RocksdbEngineOptions options{dir};
+  options.verify_checksums = true;
+  options.is_cancelled = std::move(is_cancelled);
+  return OpenStateWithOptions(options);
+}
+
+absl::Status RocksdbStateStore::MarkCorrupt(const std::string& dir, absl::string_view reason) {
+  return storage::WriteDurably(storage::Env::Posix(), dir, kCorruptMarkerFile, reason);
+}
+
+absl::StatusOr<std::string> RocksdbStateStore::Quarantine(const std::string& dir) {
+  const auto quarantined = ListQuarantinedStates(env_, data_dir_);
+  if (!quarantined.ok()) return quarantined.status();
+  const uint64_t number = quarantined->empty() ? 1 : quarantined->rbegin()->first + 1;
+  const std::string quarantine_dir = absl::StrCat(data_dir_, "/", kQuarantinePrefix, number);
+  absl::Status status = env_->Rename(dir, quarantine_dir);
+  if (status.ok()) status = env_->SyncDir(data_dir_);
+  if (!status.ok()) return status;
+  return quarantine_dir;
+}
+
+// Prevents a disk with recurring corruption from filling up with copies of the database.
+std::vector<std::string> RocksdbStateStore::PruneQuarantine() {
+  std::vector<std::string> messages;
+  auto quarantined = ListQuarantinedStates(env_, data_dir_);
+  if (!quarantined.ok()) return messages;
+  for (; quarantined->size() > kMaxQuarantinedStates; quarantined->erase(quarantined->begin())) {
+    const std::string& oldest = quarantined->begin()->second;
+    // A failed removal is retried on the next call.
+    if (!storage::RemoveDirectory(env_, oldest).ok()) continue;
+    messages.push_back(absl::StrCat(
+        "removed ", oldest, "; the current state is intact and newer corrupt copies are retained"));
+  }
+  return messages;
+}
+
+}  // namespace synod::node

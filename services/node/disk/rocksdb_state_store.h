@@ -1,0 +1,40 @@
+// Stores a member's state in RocksDB. A corrupt state is moved to <data-dir>/state.damaged-<n>, and
+// the newest two such directories are kept.
+//
+// Thread safety: see cluster::StateStore.
+#ifndef SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_
+#define SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_
+
+#include <functional>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/cluster/snapshot/state_store.h"
+#include "services/storage/env.h"
+
+namespace synod::node {
+
+class RocksdbStateStore final : public cluster::StateStore {
+ public:
+  // `env` is used to move and delete directories, and must outlive the store. RocksDB does its own
+  // I/O.
+  RocksdbStateStore(storage::Env* env, std::string data_dir)
+      : env_(env), data_dir_(std::move(data_dir)) {}
+
+  absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
+  absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(
+      const std::string& dir, std::function<bool()> is_cancelled) override;
+  absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) override;
+  absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
+  std::vector<std::string> PruneQuarantine() override;
+
+ private:
+  storage::Env* const env_;
+  const std::string data_dir_;
+};
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_

@@ -1,0 +1,116 @@
+#include "services/node/peer_endpoint.h"
+
+#include <functional>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "services/cluster/maintenance/store_hash.h"
+
+namespace synod::node {
+namespace {
+
+absl::Status NotServingError() {
+  return absl::UnavailableError("this node is starting or stopping");
+}
+
+// Sets the callbacks that work before the member has started.
+void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndpoint::Deps& deps) {
+  using cluster::MembershipTracker;
+  MembershipTracker* const membership = deps.membership;
+  transport.configuration_version = [membership] { return membership->members().version(); };
+  transport.identity_for = [membership](NodeId peer) {
+    return membership->identity().IdentityFor(peer);
+  };
+  transport.accept_identity = std::bind_front(&MembershipTracker::AcceptIdentity, membership);
+  transport.on_peer_introduced =
+      std::bind_front(&cluster::StatusCache::SetIntroduction, deps.status_cache);
+  transport.on_link_changed = std::bind_front(&MembershipTracker::OnLinkChanged, membership);
+  transport.join = std::bind_front(&MembershipTracker::HandleJoin, membership);
+}
+
+}  // namespace
+
+absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOptions& options,
+                                                                   const Deps& deps) {
+  const cluster::NodeStatus status = deps.status_cache->Read(deps.clock->Monotonic());
+  peers::PeerTransportOptions transport;
+  transport.cluster = status.cluster;
+  transport.self = status.self;
+  transport.listen = options.listen_peer_url.address.ToString();
+  transport.logger = deps.logger;
+  transport.client_tls = deps.client_tls;
+  if (options.listen_peer_url.scheme == "https") {
+    auto tls =
+        TlsContext::Load(TlsContext::Side::kServer, options.peer_tls, deps.clock, deps.logger);
+    if (!tls.ok()) return tls.status();
+    transport.server_tls = *std::move(tls);
+  } else if (!options.peer_tls.empty()) {
+    deps.logger
+        ->Warn("the peer port accepts plaintext; the peer TLS files apply only to https peer URLs")
+        .With("listen_peer_url", options.listen_peer_url.ToString());
+  }
+  transport.introduction.name = options.name;
+  for (const Url& url : options.advertise_client_urls) {
+    transport.introduction.client_urls.push_back(url.ToString());
+  }
+  deps.status_cache->SetIntroduction(status.self, transport.introduction);
+
+  std::unique_ptr<PeerEndpoint> endpoint(new PeerEndpoint(options, status.cluster, deps.clock));
+  SetHandshakeHandlers(transport, deps);
+  endpoint->SetRequestHandlers(transport);
+  const peers::TransportClient::Options client_options{status.self, options.election_timeout,
+                                                       transport.hash_store};
+  auto started = peers::PeerTransport::Start(
+      std::move(transport), [self = endpoint.get()](std::vector<paxos::Message> messages) {
+        cluster::LocalMember* const member = self->member_.load();
+        if (member != nullptr) member->group().Receive(std::move(messages));
+      });
+  if (!started.ok()) return started.status();
+  endpoint->transport_ = *std::move(started);
+  endpoint->client_ = std::make_unique<peers::TransportClient>(
+      client_options, endpoint->transport_.get(), deps.clock);
+  return endpoint;
+}
+
+PeerEndpoint::PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, const Clock* clock)
+    : snapshots_(
+          {options.data_dir + "/snapshots", cluster_id}, storage::Env::Posix(),
+          [this](const std::string& dir) -> absl::StatusOr<Slot> {
+            cluster::LocalMember* const member = member_.load();
+            if (member == nullptr) return NotServingError();
+            return member->group().applier().Checkpoint(dir);
+          },
+          clock) {}
+
+void PeerEndpoint::SetRequestHandlers(peers::PeerTransportOptions& transport) {
+  transport.open_snapshot = std::bind_front(&group::SnapshotStore::Open, &snapshots_);
+  transport.hash_store = std::bind_front(&PeerEndpoint::HashStore, this);
+  transport.change_members = [this](cluster::MemberChange change, absl::Duration timeout,
+                                    cluster::MemberChangeCallback done) {
+    cluster::LocalMember* const member = member_.load();
+    return member != nullptr &&
+           member->HandleForwardedChange(std::move(change), timeout, std::move(done));
+  };
+  transport.query_leases = [this](std::vector<cluster::LeaseQuery> queries, absl::Duration timeout,
+                                  cluster::LeaseResultsCallback done) {
+    cluster::LocalMember* const member = member_.load();
+    if (member == nullptr) return done(std::vector<cluster::LeaseResult>(queries.size()));
+    member->HandleForwardedQueries(std::move(queries), timeout, std::move(done));
+  };
+}
+
+absl::StatusOr<kv::HashResponse> PeerEndpoint::HashStore(kv::Revision revision,
+                                                         kv::IsCancelled is_cancelled) {
+  cluster::LocalMember* const member = member_.load();
+  if (member == nullptr) return NotServingError();
+  return cluster::HashStore(*member, revision, [&] { return cancelled_.load() || is_cancelled(); });
+}
+
+void PeerEndpoint::CancelCalls() {
+  cancelled_.store(true);
+  snapshots_.Stop();
+  client_->CancelCalls();
+}
+
+}  // namespace synod::node

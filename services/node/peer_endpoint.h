@@ -1,0 +1,78 @@
+// The peer port of a node. It owns the transport, passes incoming messages and requests to the
+// local member, and serves snapshots of the member's state.
+//
+// The transport starts before the member, because the member's consensus core runs on the
+// transport's event loop. Until Serve() is called, the endpoint accepts connections but drops
+// messages and rejects requests.
+//
+// Thread safety: RemoveIdleSnapshots() is thread-safe. The other methods must not be called
+// concurrently.
+#ifndef SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
+#define SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_
+
+#include <atomic>
+#include <memory>
+
+#include "absl/status/statusor.h"
+#include "common/base/clock.h"
+#include "common/log/logger.h"
+#include "common/tls/tls_context.h"
+#include "services/cluster/local_member.h"
+#include "services/group/snapshot/snapshot_store.h"
+#include "services/node/options.h"
+#include "services/peers/calls/transport_client.h"
+#include "services/peers/peer_transport.h"
+
+namespace synod::node {
+
+class PeerEndpoint {
+ public:
+  // All pointers must outlive the endpoint.
+  struct Deps {
+    cluster::MembershipTracker* membership;
+    cluster::StatusCache* status_cache;
+    std::shared_ptr<TlsContext> client_tls;  // Used to dial https URLs. May be null.
+    Logger* logger;
+    const Clock* clock;
+  };
+
+  // Listens on --listen-peer-urls. Fails if the port is in use or the TLS files cannot be loaded.
+  static absl::StatusOr<std::unique_ptr<PeerEndpoint>> Listen(const NodeOptions& options,
+                                                              const Deps& deps);
+
+  // Closes all connections and waits for the requests in progress. The member must have stopped.
+  ~PeerEndpoint() = default;
+
+  // Starts passing messages and requests to `member`, which must outlive the endpoint.
+  void Serve(cluster::LocalMember* member) { member_.store(member); }
+
+  // Cancels the hash and membership calls in progress and the creation of snapshots. Paxos messages
+  // are still delivered.
+  void CancelCalls();
+
+  // Drops all further messages and rejects all further requests.
+  void StopServing() { member_.store(nullptr); }
+
+  // See group::SnapshotStore::RemoveIdle().
+  void RemoveIdleSnapshots() { snapshots_.RemoveIdle(); }
+
+  cluster::PeerClient* client() { return client_.get(); }
+  EventLoop* loop() { return transport_->loop(); }
+
+ private:
+  PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, const Clock* clock);
+
+  // Sets the callbacks that need the member.
+  void SetRequestHandlers(peers::PeerTransportOptions& transport);
+  absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::IsCancelled is_cancelled);
+
+  std::atomic<cluster::LocalMember*> member_{nullptr};  // Null unless the endpoint is serving.
+  std::atomic<bool> cancelled_{false};
+  group::SnapshotStore snapshots_;
+  std::unique_ptr<peers::PeerTransport> transport_;
+  std::unique_ptr<peers::TransportClient> client_;
+};
+
+}  // namespace synod::node
+
+#endif  // SYNOD_SERVICES_NODE_PEER_ENDPOINT_H_

@@ -1,0 +1,79 @@
+// Implements cluster::PeerClient on top of a PeerTransport. The blocking calls of peer_calls.h run
+// on the client's own threads.
+//
+// Thread safety: all methods except Stop() are thread-safe.
+#ifndef SYNOD_SERVICES_PEERS_CALLS_TRANSPORT_CLIENT_H_
+#define SYNOD_SERVICES_PEERS_CALLS_TRANSPORT_CLIENT_H_
+
+#include <atomic>
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <utility>
+#include <vector>
+
+#include "absl/base/thread_annotations.h"
+#include "absl/synchronization/mutex.h"
+#include "absl/time/time.h"
+#include "common/base/clock.h"
+#include "common/sync/work_pool.h"
+#include "services/cluster/interface/peer_client.h"
+#include "services/peers/calls/lease_link.h"
+#include "services/peers/peer_transport.h"
+
+namespace synod::peers {
+
+class TransportClient final : public cluster::PeerClient {
+ public:
+  struct Options {
+    NodeId self;
+    absl::Duration lease_call_timeout;
+    // Serves FetchHash() for `self`. See PeerTransportOptions::hash_store.
+    std::function<absl::StatusOr<kv::HashResponse>(kv::Revision, kv::IsCancelled)> hash_local_store;
+  };
+
+  // `transport` and `clock` must outlive the client.
+  TransportClient(Options options, PeerTransport* transport, const Clock* clock);
+
+  // Completes all calls and stops the threads. No other method may be called concurrently.
+  ~TransportClient() override { CancelCalls(); }
+
+  // Makes current and future membership and hash calls fail with Cancelled. Does not wait.
+  void CancelCalls() { cancelled_.store(true); }
+
+  void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) override;
+  void Send(std::vector<paxos::Message> messages) override;
+  void ForwardMemberChange(NodeId leader, cluster::MemberChange change, absl::Duration deadline,
+                           cluster::ForwardedChangeCallback done) override;
+  void ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery& query,
+                         cluster::LeaseResultCallback done) override;
+  void FetchHash(cluster::HashQuery query, cluster::HashCallback done) override;
+  std::unique_ptr<cluster::SnapshotStream> OpenSnapshot(NodeId sender,
+                                                        const cluster::SnapshotRequest& request,
+                                                        std::function<void()> on_ready) override;
+
+ private:
+  struct PeerUpdate {
+    cluster::PeerUrls peers;
+    uint64_t configuration_version = 0;
+  };
+
+  void ApplyPeerUpdate();
+
+  const Options options_;
+  PeerTransport* const transport_;
+  const Clock* const clock_;
+  std::atomic<bool> cancelled_{false};
+  absl::Mutex mutex_;
+  std::optional<PeerUpdate> pending_update_ ABSL_GUARDED_BY(mutex_);
+
+  // These members own threads, so they are declared last and destroyed first.
+  WorkPool update_pool_{/*threads=*/1, /*max_tasks=*/2};
+  LeaseLink lease_link_;
+  WorkPool call_pool_{/*threads=*/1, /*max_tasks=*/256};  // Membership and hash calls.
+};
+
+}  // namespace synod::peers
+
+#endif  // SYNOD_SERVICES_PEERS_CALLS_TRANSPORT_CLIENT_H_
