@@ -1,17 +1,16 @@
 # The deterministic cluster simulator. It runs a whole cluster on one thread in virtual time.
 synod_library(sim
   SOURCES
-    run.cc sweep.cc
-    checks/liveness_oracle.cc checks/coverage.cc checks/serialize_result.cc checks/linearizer.cc checks/observer.cc
-    checks/shadow_acceptor.cc checks/coverage_tracker.cc checks/witness.cc
+    bug_table.cc liveness_oracle.cc run.cc shrink.cc sweep.cc
+    checks/coverage_tracker.cc checks/linearizer.cc checks/observer.cc checks/serialize_result.cc
+    checks/shadow_acceptor.cc checks/witness.cc
     clients/balancer.cc clients/balancer_calls.cc clients/barriers.cc clients/client.cc
     clients/deliver.cc clients/lease_holder.cc clients/watcher.cc
-    faults/bug.cc faults/bug_table.cc faults/fault.cc faults/nemesis.cc faults/operator.cc
-    faults/shrink.cc faults/swarm.cc
-    node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_requests.cc node/node_snapshot.cc
-    node/node_storage.cc node/node_watch.cc node/observed_core.cc node/snapshot_sender.cc
-    node/snapshot_receiver.cc
-    world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
+    faults/fault.cc faults/nemesis.cc faults/operator.cc faults/swarm.cc
+    node/bug.cc node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_requests.cc
+    node/node_snapshot.cc node/node_storage.cc node/node_watch.cc node/observed_core.cc
+    node/snapshot_receiver.cc node/snapshot_sender.cc
+    world/coverage.cc world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/trace.cc world/workers.cc world/world.cc
   DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::group
     synod::candidates synod::fault_env synod::reference_model synod::storage synod::watch
@@ -42,7 +41,7 @@ synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget -
 
 synod_test(sim_checks_test SOURCES checks/checks_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_linearizer_test SOURCES checks/linearizer_test.cc DEPS synod::sim LABELS sim)
-synod_test(sim_schedule_test SOURCES faults/schedule_test.cc DEPS synod::sim LABELS sim)
+synod_test(sim_schedule_test SOURCES schedule_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_test SOURCES sim_test.cc DEPS synod::sim LABELS sim TIMEOUT 300)
 
 # This test is expected to fail. It verifies that a sweep can detect a bug at all.

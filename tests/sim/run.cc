@@ -9,7 +9,6 @@
 
 #include "tests/sim/checks/coverage_tracker.h"
 #include "tests/sim/checks/lease_checker.h"
-#include "tests/sim/checks/liveness_oracle.h"
 #include "tests/sim/checks/observer.h"
 #include "tests/sim/checks/witness.h"
 #include "tests/sim/clients/balancer.h"
@@ -20,6 +19,7 @@
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/faults/operator.h"
 #include "tests/sim/faults/swarm.h"
+#include "tests/sim/liveness_oracle.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {

@@ -15,10 +15,10 @@
 #include <string>
 
 #include "absl/time/time.h"
-#include "tests/sim/checks/coverage.h"
 #include "tests/sim/checks/linearizer.h"
-#include "tests/sim/faults/bug.h"
 #include "tests/sim/faults/fault.h"
+#include "tests/sim/node/bug.h"
+#include "tests/sim/world/coverage.h"
 
 namespace synod::sim {
 

@@ -6,7 +6,7 @@
 #include <sstream>
 #include <string>
 
-#include "tests/sim/faults/bug.h"
+#include "tests/sim/node/bug.h"
 #include "tests/sim/run.h"
 #include "tests/sim/sweep.h"
 

@@ -7,9 +7,9 @@
 #include <string>
 
 #include "absl/time/time.h"
-#include "tests/sim/checks/coverage.h"
-#include "tests/sim/faults/bug.h"
+#include "tests/sim/node/bug.h"
 #include "tests/sim/run.h"
+#include "tests/sim/world/coverage.h"
 
 namespace synod::sim {
 

@@ -10,7 +10,7 @@
 #include "services/paxos/message.h"
 #include "services/paxos/record.h"
 #include "services/paxos/replica.h"
-#include "tests/sim/checks/coverage.h"
+#include "tests/sim/world/coverage.h"
 #include "tests/sim/world/world.h"
 
 namespace synod::sim {

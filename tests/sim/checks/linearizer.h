@@ -14,7 +14,7 @@
 #include <cstddef>
 #include <cstdint>
 
-#include "tests/sim/clients/history.h"
+#include "tests/sim/checks/history.h"
 
 namespace synod::sim {
 

@@ -17,7 +17,7 @@
 #include <vector>
 
 #include "services/paxos/value.h"
-#include "tests/sim/clients/history.h"
+#include "tests/sim/checks/history.h"
 
 namespace synod::sim {
 

@@ -21,7 +21,7 @@
 #include "balancer/policies/router.h"
 #include "common/base/random.h"
 #include "tests/sim/clients/deliver.h"
-#include "tests/sim/faults/bug.h"
+#include "tests/sim/node/bug.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/process.h"
 #include "tests/sim/world/world.h"

@@ -9,9 +9,9 @@
 #include <vector>
 
 #include "common/base/random.h"
+#include "tests/sim/checks/history.h"
 #include "tests/sim/clients/balancer.h"
 #include "tests/sim/clients/deliver.h"
-#include "tests/sim/clients/history.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/world.h"
 

@@ -6,7 +6,7 @@
 #include <functional>
 #include <variant>
 
-#include "tests/sim/clients/history.h"
+#include "tests/sim/checks/history.h"
 #include "tests/sim/node/node.h"
 
 namespace synod::sim {

@@ -11,8 +11,8 @@
 #include <vector>
 
 #include "common/base/random.h"
+#include "tests/sim/checks/history.h"
 #include "tests/sim/checks/lease_checker.h"
-#include "tests/sim/clients/history.h"
 #include "tests/sim/node/node.h"
 #include "tests/sim/world/world.h"
 

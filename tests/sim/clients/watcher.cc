@@ -5,7 +5,7 @@
 
 #include "absl/strings/str_join.h"
 #include "services/kv/command/command.h"
-#include "tests/sim/clients/change_text.h"
+#include "tests/sim/checks/change_text.h"
 #include "tests/sim/world/format.h"
 #include "tests/support/model/reference_model.h"
 

@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "services/kv/read/changes.h"
-#include "tests/sim/clients/change_text.h"
+#include "tests/sim/checks/change_text.h"
 #include "tests/sim/node/node.h"
 
 namespace synod::sim {

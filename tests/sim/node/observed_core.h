@@ -14,7 +14,7 @@
 #include "services/storage/log/acceptor_log.h"
 #include "tests/sim/checks/coverage_tracker.h"
 #include "tests/sim/checks/observer.h"
-#include "tests/sim/faults/bug.h"
+#include "tests/sim/node/bug.h"
 #include "tests/sim/world/world.h"
 #include "tests/support/forwarding_replica.h"
 

@@ -12,7 +12,7 @@
 #include <vector>
 
 #include "services/storage/log/acceptor_log.h"
-#include "tests/sim/checks/coverage.h"
+#include "tests/sim/world/coverage.h"
 
 namespace synod::sim {
 

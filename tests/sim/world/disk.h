@@ -5,7 +5,7 @@
 #define SYNOD_TESTS_SIM_WORLD_DISK_H_
 
 #include "common/base/random.h"
-#include "tests/sim/checks/coverage.h"
+#include "tests/sim/world/coverage.h"
 #include "tests/support/disk/damage.h"
 #include "tests/support/disk/fault_env.h"
 

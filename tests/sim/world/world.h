@@ -10,7 +10,7 @@
 #include "absl/strings/string_view.h"
 #include "common/base/ids.h"
 #include "common/base/random.h"
-#include "tests/sim/checks/coverage.h"
+#include "tests/sim/world/coverage.h"
 #include "tests/sim/world/event_loop.h"
 #include "tests/sim/world/trace.h"
 

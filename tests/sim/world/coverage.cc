@@ -1,4 +1,4 @@
-#include "tests/sim/checks/coverage.h"
+#include "tests/sim/world/coverage.h"
 
 #include "absl/strings/str_cat.h"
 #include "absl/strings/str_format.h"

@@ -1,6 +1,6 @@
 // Formats key changes as text, for comparing watch events with the model.
-#ifndef SYNOD_TESTS_SIM_CLIENTS_CHANGE_TEXT_H_
-#define SYNOD_TESTS_SIM_CLIENTS_CHANGE_TEXT_H_
+#ifndef SYNOD_TESTS_SIM_CHECKS_CHANGE_TEXT_H_
+#define SYNOD_TESTS_SIM_CHECKS_CHANGE_TEXT_H_
 
 #include <string>
 
@@ -20,4 +20,4 @@ inline std::string FormatDelete(const std::string& key) {
 
 }  // namespace synod::sim
 
-#endif  // SYNOD_TESTS_SIM_CLIENTS_CHANGE_TEXT_H_
+#endif  // SYNOD_TESTS_SIM_CHECKS_CHANGE_TEXT_H_

@@ -1,7 +1,7 @@
 // Finds the first seed that catches each injected bug. The result is kept in
 // tests/sim/bug_seeds.txt. Forks, so the caller must have only one thread.
-#ifndef SYNOD_TESTS_SIM_FAULTS_BUG_TABLE_H_
-#define SYNOD_TESTS_SIM_FAULTS_BUG_TABLE_H_
+#ifndef SYNOD_TESTS_SIM_BUG_TABLE_H_
+#define SYNOD_TESTS_SIM_BUG_TABLE_H_
 
 #include <cstdint>
 #include <ostream>
@@ -14,4 +14,4 @@ bool PrintBugTable(uint64_t last_seed, std::ostream& out);
 
 }  // namespace synod::sim
 
-#endif  // SYNOD_TESTS_SIM_FAULTS_BUG_TABLE_H_
+#endif  // SYNOD_TESTS_SIM_BUG_TABLE_H_

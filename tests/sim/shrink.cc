@@ -1,4 +1,4 @@
-#include "tests/sim/faults/shrink.h"
+#include "tests/sim/shrink.h"
 
 #include <sys/wait.h>
 #include <unistd.h>

@@ -2,8 +2,8 @@
 // of the cluster has been healed.
 //
 // Not thread-safe. Owned by a single run.
-#ifndef SYNOD_TESTS_SIM_CHECKS_LIVENESS_ORACLE_H_
-#define SYNOD_TESTS_SIM_CHECKS_LIVENESS_ORACLE_H_
+#ifndef SYNOD_TESTS_SIM_LIVENESS_ORACLE_H_
+#define SYNOD_TESTS_SIM_LIVENESS_ORACLE_H_
 
 #include <cstdint>
 #include <memory>
@@ -66,4 +66,4 @@ class LivenessOracle {
 
 }  // namespace synod::sim
 
-#endif  // SYNOD_TESTS_SIM_CHECKS_LIVENESS_ORACLE_H_
+#endif  // SYNOD_TESTS_SIM_LIVENESS_ORACLE_H_

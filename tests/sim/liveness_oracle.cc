@@ -1,4 +1,4 @@
-#include "tests/sim/checks/liveness_oracle.h"
+#include "tests/sim/liveness_oracle.h"
 
 #include <algorithm>
 #include <utility>

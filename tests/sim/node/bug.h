@@ -1,8 +1,8 @@
 // Bugs that can be injected to verify that the checkers detect them. Each bug either violates a
 // rule that the driver of the core must follow (ready.h, acceptor_log.h), or emulates a broken core
 // by modifying its inputs and outputs. The production code is not modified.
-#ifndef SYNOD_TESTS_SIM_FAULTS_BUG_H_
-#define SYNOD_TESTS_SIM_FAULTS_BUG_H_
+#ifndef SYNOD_TESTS_SIM_NODE_BUG_H_
+#define SYNOD_TESTS_SIM_NODE_BUG_H_
 
 #include <optional>
 #include <vector>
@@ -116,4 +116,4 @@ inline bool RequiresRequestIds(Bug bug) {
 
 }  // namespace synod::sim
 
-#endif  // SYNOD_TESTS_SIM_FAULTS_BUG_H_
+#endif  // SYNOD_TESTS_SIM_NODE_BUG_H_

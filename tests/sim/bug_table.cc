@@ -1,9 +1,9 @@
-#include "tests/sim/faults/bug_table.h"
+#include "tests/sim/bug_table.h"
 
 #include <optional>
 
-#include "tests/sim/faults/bug.h"
-#include "tests/sim/faults/shrink.h"
+#include "tests/sim/node/bug.h"
+#include "tests/sim/shrink.h"
 
 namespace synod::sim {
 namespace {

@@ -1,4 +1,4 @@
-#include "tests/sim/faults/bug.h"
+#include "tests/sim/node/bug.h"
 
 namespace synod::sim {
 

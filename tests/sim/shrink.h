@@ -1,8 +1,8 @@
 // Minimizes the fault schedule of a failing run by removing chunks of it as long as the run still
 // violates the same rule. This is the ddmin algorithm from Zeller and Hildebrandt, "Simplifying and
 // Isolating Failure-Inducing Input" (TSE 2002).
-#ifndef SYNOD_TESTS_SIM_FAULTS_SHRINK_H_
-#define SYNOD_TESTS_SIM_FAULTS_SHRINK_H_
+#ifndef SYNOD_TESTS_SIM_SHRINK_H_
+#define SYNOD_TESTS_SIM_SHRINK_H_
 
 #include <functional>
 #include <string>
@@ -30,4 +30,4 @@ Schedule Shrink(Schedule schedule, int max_runs,
 
 }  // namespace synod::sim
 
-#endif  // SYNOD_TESTS_SIM_FAULTS_SHRINK_H_
+#endif  // SYNOD_TESTS_SIM_SHRINK_H_

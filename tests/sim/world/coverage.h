@@ -1,8 +1,8 @@
 // Coverage points are situations that a sweep must reach. For example, a sweep that never
 // partitions a leader proves nothing about that case. Each run counts its hits. A sweep sums the
 // counts and can fail if a point was never reached.
-#ifndef SYNOD_TESTS_SIM_CHECKS_COVERAGE_H_
-#define SYNOD_TESTS_SIM_CHECKS_COVERAGE_H_
+#ifndef SYNOD_TESTS_SIM_WORLD_COVERAGE_H_
+#define SYNOD_TESTS_SIM_WORLD_COVERAGE_H_
 
 #include <array>
 #include <cstddef>
@@ -121,4 +121,4 @@ class Coverage {
 
 }  // namespace synod::sim
 
-#endif  // SYNOD_TESTS_SIM_CHECKS_COVERAGE_H_
+#endif  // SYNOD_TESTS_SIM_WORLD_COVERAGE_H_

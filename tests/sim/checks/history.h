@@ -1,7 +1,7 @@
 // The client-visible history of a run. It records every operation with its send and completion
 // times.
-#ifndef SYNOD_TESTS_SIM_CLIENTS_HISTORY_H_
-#define SYNOD_TESTS_SIM_CLIENTS_HISTORY_H_
+#ifndef SYNOD_TESTS_SIM_CHECKS_HISTORY_H_
+#define SYNOD_TESTS_SIM_CHECKS_HISTORY_H_
 
 #include <cstdint>
 #include <optional>
@@ -60,4 +60,4 @@ using History = std::vector<Operation>;
 
 }  // namespace synod::sim
 
-#endif  // SYNOD_TESTS_SIM_CLIENTS_HISTORY_H_
+#endif  // SYNOD_TESTS_SIM_CHECKS_HISTORY_H_

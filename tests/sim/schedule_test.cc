@@ -6,8 +6,8 @@
 #include <string>
 
 #include "tests/sim/faults/fault.h"
-#include "tests/sim/faults/shrink.h"
 #include "tests/sim/run.h"
+#include "tests/sim/shrink.h"
 
 namespace synod::sim {
 namespace {
