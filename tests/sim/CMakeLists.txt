@@ -1,18 +1,18 @@
 # The deterministic cluster simulator. It runs a whole cluster on one thread in virtual time.
 synod_library(sim
   SOURCES
-    bug_table.cc liveness_oracle.cc run.cc shrink.cc sweep.cc
+    bug_table.cc liveness_oracle.cc phases.cc run.cc shrink.cc sweep.cc
     checks/coverage_tracker.cc checks/linearizer.cc checks/observer.cc checks/serialize_result.cc
     checks/shadow_acceptor.cc checks/witness.cc
     clients/balancer.cc clients/balancer_calls.cc clients/barriers.cc clients/client.cc
     clients/deliver.cc clients/lease_holder.cc clients/watcher.cc
     faults/fault.cc faults/nemesis.cc faults/operator.cc faults/swarm.cc
-    node/bug.cc node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_requests.cc
-    node/node_snapshot.cc node/node_storage.cc node/node_watch.cc node/observed_core.cc
-    node/snapshot_receiver.cc node/snapshot_sender.cc
+    node/bug.cc node/core_bugs.cc node/node.cc node/node_bugs.cc node/node_peers.cc
+    node/node_requests.cc node/node_snapshot.cc node/node_storage.cc node/node_watch.cc
+    node/observed_core.cc node/snapshot_stream.cc
     world/coverage.cc world/disk.cc world/event_loop.cc world/message_trace.cc world/network.cc
     world/process.cc world/trace.cc world/workers.cc world/world.cc
-  DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::group
+  DEPS synod::base synod::control_core synod::memory_engine synod::kv synod::paxos synod::cluster
     synod::candidates synod::fault_env synod::reference_model synod::storage synod::watch
     absl::any_invocable absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash synod::peer_codec synod::scenario_format)

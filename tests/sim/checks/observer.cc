@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "services/cluster/membership/member_attributes.h"
 #include "tests/sim/world/format.h"
 
 namespace synod::sim {
@@ -106,6 +107,9 @@ void Observer::RecordChangeCoverage(const Epoch& previous, const paxos::Configur
     if (!contains(previous.members, member.id)) world_.coverage.Hit(CoveragePoint::kNonVoterAdded);
     if (member.voter && !contains(previous.voters, member.id)) {
       world_.coverage.Hit(CoveragePoint::kMemberPromoted);
+      if (contains(previous.auto_promoted, member.id)) {
+        world_.coverage.Hit(CoveragePoint::kMemberPromotedAutomatically);
+      }
     }
   }
 }
@@ -130,6 +134,7 @@ void Observer::AdvanceChosenPrefix() {
     Epoch next{slot, slot + window_, change->next.voters(), {}};
     for (const paxos::ConfigMember& member : change->next.members()) {
       next.members.push_back(member.id);
+      if (cluster::AttributesOf(member).auto_promote) next.auto_promoted.push_back(member.id);
     }
     epochs_.push_back(std::move(next));
   }
@@ -137,6 +142,7 @@ void Observer::AdvanceChosenPrefix() {
 
 bool Observer::IsMembershipSettled() const {
   const Epoch& newest = epochs_.back();
+  if (client_changes_ > 0 || !newest.auto_promoted.empty()) return false;
   if (!pending_changes_.empty() || newest.effective_from > chosen_prefix_.next()) return false;
   const auto is_caught_up = [this](NodeId voter) {
     const auto durable = durable_slots_.find(voter);

@@ -42,7 +42,8 @@ class Observer {
     Slot chosen_at;
     Slot effective_from;
     std::vector<NodeId> voters;
-    std::vector<NodeId> members;  // Includes non-voting members.
+    std::vector<NodeId> members;             // Includes non-voting members.
+    std::vector<NodeId> auto_promoted = {};  // Non-voting members that the leader will promote.
   };
 
   // Node IDs range from 1 to `num_nodes`. The first `num_voters` nodes form the initial
@@ -53,6 +54,10 @@ class Observer {
   // Called when a node queues a configuration change, which may have to wait for a leader before it
   // is proposed.
   void OnChangeRequested(const paxos::CommandId& command) { pending_changes_.insert(command); }
+  // Called when a client requests a membership change, and when the client learns for certain
+  // whether the change took effect.
+  void OnClientChangeStarted() { ++client_changes_; }
+  void OnClientChangeResolved() { --client_changes_; }
   void OnProposed(const paxos::Command& command);
   // See ShadowAcceptor::OnRecovered() for `log_damaged`.
   void OnRecovered(NodeId node, const paxos::RecoveredState& state, bool log_damaged);
@@ -85,9 +90,9 @@ class Observer {
   const Epoch& latest_epoch() const { return epochs_.back(); }
   // Returns true if any configuration includes the node as a voting or non-voting member.
   bool WasMember(NodeId node) const;
-  // Returns true if every proposed configuration change is decided, the latest configuration is in
-  // effect, and a majority of its voters durably stores everything that earlier configurations
-  // decided. Removed members must keep running until then.
+  // Returns true if every requested configuration change is decided, no promotion is pending, the
+  // latest configuration is in effect, and a majority of its voters durably stores everything that
+  // earlier configurations decided. Removed members must keep running until then.
   bool IsMembershipSettled() const;
 
   uint64_t elections() const { return elections_; }
@@ -123,6 +128,7 @@ class Observer {
   Slot voters_since_;  // First slot governed by the latest set of voters.
   std::map<NodeId, Slot> durable_slots_;
   std::set<paxos::CommandId> pending_changes_;
+  int client_changes_ = 0;  // Number of requested membership changes that may still take effect.
   std::map<paxos::CommandId, uint64_t> proposed_commands_;  // Payload hashes.
   std::map<paxos::CommandId, Slot> chosen_slot_by_command_;
   std::map<std::pair<Slot, paxos::Ballot>, VoteTally> votes_;

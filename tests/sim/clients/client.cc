@@ -147,7 +147,7 @@ bool Client::TryComplete(size_t index, Outcome outcome) {
   if (outcome != Outcome::kOk && TryRetry()) return false;
   awaiting_reply_ = false;
   world_.Record(
-      history_[index].node, "answer",
+      history_[index].node, "response",
       {{"client", static_cast<uint64_t>(client_id_)}, {"outcome", static_cast<uint64_t>(outcome)}});
   if (outcome == Outcome::kOk) {
     ++num_succeeded_;

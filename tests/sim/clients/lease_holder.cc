@@ -124,6 +124,7 @@ void LeaseHolder::Renew() {
   // Retry on a random node if there is no response.
   ScheduleStep(kLeaseRequestTimeout / 4, [this] { Renew(); });
   RandomNode().QueryLease({.id = lease_id_, .renew = true, .grant_id = grant_id_},
+                          kLeaseRequestTimeout / 4,
                           [this, step = step_](cluster::LeaseResult response) {
                             if (!active_ || step != step_) return;
                             switch (response.kind) {

@@ -205,10 +205,10 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
 void Nemesis::InjectAdminOperation(const PlannedFault& fault) {
   switch (fault.fault) {
     case Fault::kAddMember:
-      operator_.AddMember();
+      operator_.AddMember(Random(fault.seed));
       break;
     case Fault::kPromote:
-      operator_.PromoteMember();
+      operator_.PromoteMember(Random(fault.seed));
       break;
     case Fault::kRemoveMember:
       operator_.RemoveMember(Random(fault.seed));

@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "tests/sim/world/format.h"
+
 namespace synod::sim {
 namespace {
 
@@ -19,79 +21,118 @@ Node* Operator::Leader() const {
 }
 
 // The healthy voters must form a majority by themselves, because they repair the other nodes.
-bool Operator::IsSafe(const std::vector<paxos::ConfigMember>& next_members) const {
-  size_t voters = 0;
-  size_t healthy_voters = 0;
-  for (const paxos::ConfigMember& member : next_members) {
-    voters += member.voter ? 1 : 0;
-    healthy_voters += member.voter && (faulty_disks_ >> member.id.value() & 1) == 0 ? 1 : 0;
+bool Operator::IsSafe(const std::vector<NodeId>& voters) const {
+  size_t faulty = 0;
+  size_t healthy = 0;
+  for (const NodeId voter : voters) {
+    if (HasFaultyDisk(voter)) {
+      ++faulty;
+    } else if (!pending_removals_.contains(voter)) {
+      ++healthy;
+    }
   }
-  return voters > 0 && voters <= kMaxVoters && healthy_voters >= voters / 2 + 1;
+  return healthy > faulty;
 }
 
-void Operator::AddMember() {
+void Operator::ProposeIfSafe(Node& leader, std::vector<paxos::ConfigMember> members) const {
+  std::vector<NodeId> voters;
+  for (const paxos::ConfigMember& member : members) {
+    if (member.voter) voters.push_back(member.id);
+  }
+  if (voters.size() <= kMaxVoters && IsSafe(voters)) {
+    leader.ProposeConfiguration(paxos::Configuration(std::move(members)));
+  }
+}
+
+void Operator::Request(cluster::MemberChange change, Random& random,
+                       std::function<void()> on_resolved) {
+  Node* node = nodes_[random.Below(nodes_.size())].get();
+  if (!node->HasJoined() || node->paused()) node = Leader();
+  observer_.OnClientChangeStarted();
+  node->ChangeMembers(std::move(change),
+                      [this, on_resolved](const cluster::MemberOutcome& outcome) {
+                        if (OutcomeOf(outcome.failure) == Outcome::kAmbiguous) return;
+                        if (outcome.rejection != cluster::MemberRejection::kNone) {
+                          world_.coverage.Hit(CoveragePoint::kChangeRejected);
+                        }
+                        observer_.OnClientChangeResolved();
+                        on_resolved();
+                      });
+}
+
+void Operator::AddMember(Random random) {
   Node* const leader = Leader();
   if (leader == nullptr) return;
-  const paxos::ReplicaStatus status = *leader->Status();
-  // The result of a change is only known later, so the same spare is proposed until it becomes a
-  // member. The ID of a former member is never reused.
-  while (next_spare_ < nodes_.size() && observer_.WasMember(nodes_[next_spare_]->id())) {
-    ++next_spare_;
-  }
-  if (next_spare_ == nodes_.size()) return;
-  Node& spare = *nodes_[next_spare_];
-  std::vector<paxos::ConfigMember> next_members = status.configuration->members();
-  std::vector<NodeId> contacts;
-  for (const paxos::ConfigMember& member : next_members) contacts.push_back(member.id);
-  next_members.push_back({spare.id(), false, 0, {}});
-  leader->ProposeConfiguration(paxos::Configuration(std::move(next_members)));
+  // The ID of a former member is never reused, and each pending request may use up one spare.
+  size_t index = 0;
+  while (index < nodes_.size() && observer_.WasMember(nodes_[index]->id())) ++index;
+  index += pending_additions_;
+  if (index >= nodes_.size()) return;
+
+  Node& spare = *nodes_[index];
+  std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
   if (!spare.running()) {
+    std::vector<NodeId> contacts;
+    for (const paxos::ConfigMember& member : members) contacts.push_back(member.id);
     spare.SetContacts(std::move(contacts));
     spare.Start();
   }
+  if (options_.propose_directly) {
+    members.push_back({spare.id(), false, 0, {}});
+    return leader->ProposeConfiguration(paxos::Configuration(std::move(members)));
+  }
+  ++pending_additions_;
+  Request(cluster::AddMember{{Concat("http://n", spare.id(), ":1")}, random.Chance(0.3)}, random,
+          [this] { --pending_additions_; });
 }
 
-void Operator::PromoteMember() {
+void Operator::PromoteMember(Random random) {
   Node* const leader = Leader();
   if (leader == nullptr) return;
-  const paxos::ReplicaStatus status = *leader->Status();
-  std::vector<paxos::ConfigMember> next_members = status.configuration->members();
+  std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
   for (const paxos::MemberProgress& progress : leader->Progress()) {
-    const auto member = std::find_if(next_members.begin(), next_members.end(),
-                                     [&](const paxos::ConfigMember& candidate) {
-                                       return candidate.id == progress.id && !candidate.voter;
-                                     });
-    if (member == next_members.end() || progress.incarnation == 0) continue;
+    const auto member =
+        std::find_if(members.begin(), members.end(), [&](const paxos::ConfigMember& candidate) {
+          return candidate.id == progress.id && !candidate.voter;
+        });
+    if (member == members.end() || progress.incarnation == 0) continue;
+    // A promotion is always safe, because spares have healthy disks.
+    if (!options_.propose_directly)
+      return Request(cluster::PromoteMember{member->id}, random, [] {});
     member->voter = true;
     member->incarnation = progress.incarnation;
-    if (IsSafe(next_members))
-      leader->ProposeConfiguration(paxos::Configuration(std::move(next_members)));
-    return;
+    return ProposeIfSafe(*leader, std::move(members));
   }
 }
 
 void Operator::RemoveMember(Random random) {
   Node* const leader = Leader();
   if (leader == nullptr) return;
-  std::vector<paxos::ConfigMember> next_members = leader->Status()->configuration->members();
+  std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
   // Prefer removing a wiped node, as a real operator would.
-  auto member_to_remove = std::find_if(
-      next_members.begin(), next_members.end(),
-      [this](const paxos::ConfigMember& member) { return nodes_[member.id.value() - 1]->wiped(); });
-  if (member_to_remove == next_members.end())
-    member_to_remove =
-        next_members.begin() + static_cast<ptrdiff_t>(random.Below(next_members.size()));
-  if (member_to_remove->id == leader->id())
-    world_.coverage.Hit(CoveragePoint::kLeaderRemovalRequested);
-  next_members.erase(member_to_remove);
-  if (IsSafe(next_members))
-    leader->ProposeConfiguration(paxos::Configuration(std::move(next_members)));
+  auto member = std::find_if(members.begin(), members.end(), [this](const auto& candidate) {
+    return nodes_[candidate.id.value() - 1]->wiped();
+  });
+  if (member == members.end()) {
+    member = members.begin() + static_cast<ptrdiff_t>(random.Below(members.size()));
+  }
+  const NodeId id = member->id;
+  if (id == leader->id()) world_.coverage.Hit(CoveragePoint::kLeaderRemovalRequested);
+  if (options_.propose_directly) {
+    members.erase(member);
+    return ProposeIfSafe(*leader, std::move(members));
+  }
+  std::vector<NodeId> voters = observer_.latest_epoch().voters;
+  std::erase(voters, id);
+  if (!IsSafe(voters)) return;
+  Request(cluster::RemoveMember{id}, random,
+          [this, pending = pending_removals_.insert(id)] { pending_removals_.erase(pending); });
 }
 
 void Operator::TransferLeadership(Random random) {
   Node* const leader = Leader();
   if (leader == nullptr) return;
-  const std::vector<NodeId>& voters = leader->Status()->configuration->voters();
+  const std::vector<NodeId> voters = leader->Status()->configuration->voters();
   if (leader->TransferLeadership(voters[random.Below(voters.size())])) {
     world_.coverage.Hit(CoveragePoint::kLeadershipTransferred);
   }

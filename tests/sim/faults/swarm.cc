@@ -199,6 +199,11 @@ void DrawStalls(uint64_t seed, RunOptions& options) {
   Merge(stalls, options.schedule);
 }
 
+bool DrawDirectReconfiguration(uint64_t seed) {
+  constexpr uint64_t kSalt = 0xd12ec7;
+  return Random(seed ^ kSalt).Chance(0.5);
+}
+
 bool DrawLeases(uint64_t seed) {
   constexpr uint64_t kSalt = 0x1ea5e;
   return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.2);

@@ -42,6 +42,10 @@ void DrawBalancers(uint64_t seed, RunOptions& options);
 // stream and skips the low seeds that tests depend on.
 void DrawStalls(uint64_t seed, RunOptions& options);
 
+// Returns true if the operator proposes configurations directly (operator.h). Uses a separate
+// random stream.
+bool DrawDirectReconfiguration(uint64_t seed);
+
 // Returns true if clients use leases. Uses a separate random stream, like DrawStalls().
 bool DrawLeases(uint64_t seed);
 

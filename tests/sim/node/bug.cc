@@ -98,7 +98,7 @@ const std::vector<BugInfo>& Bugs() {
       {Bug::kInstallEarly, "install-early",
        "a snapshot is treated as durable before its files are synced"},
       {Bug::kTruncateAfterSwap, "truncate-after-swap",
-       "the log is truncated only after a snapshot has replaced the state"},
+       "a snapshot replaces the state before the log truncation is durable"},
       {Bug::kMixedSnapshot, "mixed-snapshot", "the files of a snapshot come from different slots"},
       {Bug::kReadCompactedRevision, "read-below-floor",
        "a read of a compacted revision returns an empty result instead of an error"},

@@ -21,7 +21,8 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
       random_(random.Fork()),
       disk_random_(random.Fork()),
       process_(world.loop),
-      storage_({options_.replica.self, options_.voters, options_.segment_bytes, options_.dedup},
+      storage_({options_.replica.self, options_.voters, options_.segment_bytes, options_.dedup,
+                options_.bug},
                random.Fork(), world.coverage,
                {[this](Slot slot, absl::Span<const kv::Result> results) {
                   std::string serialized_results;
@@ -70,7 +71,7 @@ void Node::Recover() {
   // recorded, because this process may die before it joins.
   state_corrupted_before_open_ =
       std::exchange(state_corrupted_since_open_, false) || state_corrupted_before_open_;
-  auto opened_storage = storage_.Open();
+  auto opened_storage = storage_.Recover();
   if (!opened_storage.ok()) {
     OnStorageError(opened_storage.status());
     return;
@@ -85,6 +86,9 @@ void Node::Join() {
   // Complete the writes and syncs issued while opening the log. Until now, a crash could have
   // undone them.
   storage_.disk().Settle();
+  // A new node keeps sending join requests until it has been added (services/node/bootstrap.h).
+  const std::optional<Slot> member_since = observer_.MemberSince(id());
+  if (!member_since) return process_.After(options_.tick_interval, [this] { Join(); });
   BootState& boot = *boot_;
   paxos::RecoveredState recovered = std::move(boot.storage.recovered);
   world_.Record(id(), "recover", {{"applied", recovered.applied.value()}},
@@ -98,16 +102,37 @@ void Node::Join() {
   InjectRecoveryBugs(recovered);
   if (!recovered.lost_votes.empty()) world_.coverage.Hit(CoveragePoint::kLostVoteReported);
   if (recovered.lost_through) world_.coverage.Hit(CoveragePoint::kLostSlotsReported);
-  MakeGroup(std::move(recovered));
-  StartSnapshots();
+  MakeMembership(recovered.configurations.empty() ? member_since->value() + 1 : 0);
+  MakeMember(std::move(recovered));
   coverage_tracker_.OnJoined(id());
   world_.Record(id(), "join", {{"applied", applied().value()}});
-  boot.log_writer->Start();
-  boot.group->Start();
-  RemoveIdleSnapshots();
+  boot.member->SetApplyCallback([this] { OnApplied(); });
+  boot.member->Start();
+  StartSnapshotStore();
+  ConnectToPeers();
 }
 
-void Node::MakeGroup(paxos::RecoveredState recovered) {
+void Node::MakeMembership(uint64_t join_version) {
+  cluster::NodeStatus status;
+  status.cluster = kCluster;
+  status.self = id();
+  boot_->status_cache = std::make_unique<cluster::StatusCache>(std::move(status));
+  const auto retire = [this](CoveragePoint reason) {
+    world_.coverage.Hit(reason);
+    Retire();
+  };
+  boot_->membership = std::make_unique<cluster::MembershipTracker>(
+      cluster::MembershipTracker::Options{
+          .cluster = kCluster, .self = id(), .join_version = join_version},
+      cluster::MembershipTracker::Deps{boot_->status_cache.get(),
+                                       &testing::NullTelemetry::ForThisThread().logger, &clock_},
+      cluster::MembershipTracker::Callbacks{
+          .on_removed = [retire] { retire(CoveragePoint::kMemberRemoved); },
+          .on_wiped = [retire] { retire(CoveragePoint::kWipedNodeStopped); },
+          .on_duplicate_cluster = nullptr});
+}
+
+void Node::MakeMember(paxos::RecoveredState recovered) {
   testing::NullTelemetry& telemetry = testing::NullTelemetry::ForThisThread();
   BootState& boot = *boot_;
   boot.workers = std::make_unique<Workers>(
@@ -115,52 +140,49 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
       Workers::Hooks{[this](group::WorkerKind task) { return WakeUpDelay(task); },
                      [this](group::WorkerKind task) { return BusyTime(task); },
                      [this](group::WorkerKind task) { BeforeRun(task); }});
-  boot.log_writer = std::make_unique<group::LogWriter>(
-      group::LogWriter::Deps{boot.storage.log.get(), &telemetry.metrics, &telemetry.logger,
-                             &clock_},
-      boot.workers->New(group::WorkerKind::kLog),
-      [this](absl::string_view, const absl::Status& error) { OnStorageError(error); },
-      options_.tick_interval);
 
   paxos::ReplicaOptions replica = options_.replica;
   replica.seed = random_.Next();
   InjectOptionBugs(replica);
-  group::Group::Options options{
-      .self = id(),
-      .driver = {.ticks = group::Ticks(options_.tick_interval, options_.replica.election_ticks),
-                 .no_leader_timeout = 4 * options_.replica.election_ticks * options_.tick_interval,
-                 .max_log_bytes = options_.max_log_bytes,
-                 .reject_commands_backlog_bytes = options_.reject_commands_above,
-                 .drop_messages_backlog_bytes = options_.drop_messages_above},
-      .applier = options_.applier,
-      .first_sequence = IsInjected(Bug::kReuseCommandIds) ? 1 : random_.Next()};
-  options.applier.self = id();
-  options.applier.window = options_.replica.window;
-  group::Group::Recovered recovered_group_state{recovered.vote_floor, recovered.configurations};
+  cluster::LocalMember::Options options{
+      .group = {.self = id(),
+                .driver = {.ticks = {options_.tick_interval, options_.replica.election_ticks},
+                           .no_leader_timeout = 4 * election_timeout(),
+                           .max_log_bytes = options_.max_log_bytes,
+                           .reject_commands_backlog_bytes = options_.reject_commands_above,
+                           .drop_messages_backlog_bytes = options_.drop_messages_above},
+                .applier = options_.applier,
+                .first_sequence = IsInjected(Bug::kReuseCommandIds) ? 1 : random_.Next(),
+                .disk_full_retry_interval = options_.tick_interval},
+      .election_timeout = election_timeout(),
+      .corruption_check_interval = options_.corruption_check_interval};
+  options.group.applier.self = id();
+  options.group.applier.window = options_.replica.window;
+  group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
   auto core = std::make_unique<ObservedCore>(
       ObservedCore::Identity{id(), process_.boot_id(), options_.replica.election_ticks,
                              options_.bug},
       ObservedCore::Deps{world_, observer_, coverage_tracker_, *boot.storage.log},
       paxos::Replica::New(std::move(replica), std::move(recovered)), random_.Fork());
   boot.core = core.get();
-  boot.group = std::make_unique<group::Group>(
+  boot.member = std::make_unique<cluster::LocalMember>(
       options,
-      group::Group::Deps{boot.workers.get(), boot.storage.log.get(), boot.log_writer.get(),
-                         boot.storage.state.get(), this, &telemetry.metrics, &telemetry.logger,
-                         &clock_},
-      std::move(core), std::move(recovered_group_state));
-  boot.corruption_checker = std::make_unique<cluster::CorruptionChecker>(
-      options_.corruption_check_interval, boot.group.get(),
-      [this](const cluster::CorruptionChecker::HashQuery& query, const auto& done) {
-        process_.After(options_.hash_latency, [=, this] {
-          done(nodes_[query.member.value() - 1]->HashStore(query.revision));
-        });
-      });
-  if (lease_checker_ == nullptr) return;
-  boot.lessor = std::make_unique<cluster::Lessor>(
-      cluster::Lessor::Options{.election_timeout =
-                                   options_.replica.election_ticks * options_.tick_interval},
-      boot.group.get());
+      cluster::LocalMember::Deps{boot.workers.get(), boot.storage.log.get(),
+                                 boot.storage.state.get(), storage_.StateStorageOf(boot.storage),
+                                 boot.membership.get(), boot.status_cache.get(), this,
+                                 &telemetry.metrics, &telemetry.logger, &clock_},
+      cluster::LocalMember::Callbacks{
+          .fatal = [this](absl::string_view, const absl::Status& error) { OnStorageError(error); },
+          .measure_load = [] { return cluster::LoadReport(); },
+          .random_member_id = [this] { return NextUnusedMemberId(); }},
+      std::move(core), std::move(group_state));
+}
+
+// The simulator identifies nodes by small numbers, so a new member gets the ID of the next spare.
+uint64_t Node::NextUnusedMemberId() const {
+  uint64_t next = 1;
+  while (observer_.WasMember(NodeId(next))) ++next;
+  return next;
 }
 
 void Node::Kill() {
@@ -201,7 +223,7 @@ void Node::LoseEngine() {
 std::string Node::CorruptLog(Damage damage, Random random) {
   std::string location = storage_.disk().CorruptLog(damage, kLogDir, random);
   log_corrupted_ = log_corrupted_ || !location.empty();
-  world_.Record(id(), "strike", {{"damage", static_cast<uint64_t>(damage)}}, location);
+  world_.Record(id(), "corrupt-log", {{"damage", static_cast<uint64_t>(damage)}}, location);
   return location;
 }
 
@@ -250,11 +272,6 @@ void Node::Resume() {
   process_.Resume();
 }
 
-void Node::RemoveIdleSnapshots() {
-  boot_->snapshot_sender->RemoveIdle();
-  process_.After(options_.snapshot.idle_timeout / 4, [this] { RemoveIdleSnapshots(); });
-}
-
 absl::Duration Node::WakeUpDelay(group::WorkerKind task) {
   // Exempt the driver, because its next tick would mask the lost wake-up.
   if (IsInjected(Bug::kLoseWakeUps) && task != group::WorkerKind::kDriver && random_.Chance(0.1)) {
@@ -272,9 +289,10 @@ absl::Duration Node::WakeUpDelay(group::WorkerKind task) {
   }
 }
 
-// Returns how long the worker stays blocked. The log worker waits for the disk, and the applier
-// waits for a stall to end.
+// Returns how long the worker stays blocked. The log and snapshot workers wait for the disk, and
+// the applier waits for a stall to end.
 absl::Duration Node::BusyTime(group::WorkerKind task) {
+  if (task == group::WorkerKind::kSnapshot) return AfterSnapshotStep();
   if (task == group::WorkerKind::kApply && apply_stalled_until_ > world_.loop.now()) {
     world_.coverage.Hit(CoveragePoint::kApplyStalled);
     return apply_stalled_until_ - world_.loop.now();
@@ -282,7 +300,7 @@ absl::Duration Node::BusyTime(group::WorkerKind task) {
   if (task != group::WorkerKind::kLog || !boot_->storage.log->device_busy())
     return absl::ZeroDuration();
   const absl::Duration latency = SyncLatency();
-  if (boot_->fetching) {
+  if (snapshot_step() == SnapshotStep::kTruncateLog) {
     process_.After(latency / 2, [this] { RunSnapshotHook(SnapshotStage::kTruncated); });
   }
   if (IsInjected(Bug::kReleaseBeforeSync)) {
@@ -294,6 +312,7 @@ absl::Duration Node::BusyTime(group::WorkerKind task) {
 
 void Node::BeforeRun(group::WorkerKind task) {
   if (task == group::WorkerKind::kLog && !IsInjected(Bug::kReleaseBeforeSync)) SettleLog();
+  if (task == group::WorkerKind::kSnapshot) BeforeSnapshotStep();
 }
 
 void Node::SettleLog() {
@@ -309,41 +328,6 @@ void Node::SettleLog() {
   }
 }
 
-void Node::Receive(paxos::Message message) {
-  if (!HasJoined()) return;  // Still recovering.
-  std::vector<paxos::Message> messages;
-  messages.push_back(std::move(message));
-  boot_->group->Receive(std::move(messages));
-}
-
-void Node::Send(std::vector<paxos::Message> messages) {
-  for (paxos::Message& message : messages) {
-    if (options_.bug != Bug::kNone) message = InjectMessageBugs(std::move(message));
-    observer_.OnSend(message, process_.boot_id());
-    coverage_tracker_.OnSend(message);
-    network_.Send(message);
-  }
-}
-
-void Node::OnStatus(const paxos::ReplicaStatus&, absl::Duration) {}
-
-// A node must stop if it was removed or if its log does not match the incarnation known to its
-// peers.
-void Node::OnWiped() {
-  world_.coverage.Hit(CoveragePoint::kWipedNodeStopped);
-  Retire();
-}
-
-void Node::OnRemoved() {
-  world_.coverage.Hit(CoveragePoint::kMemberRemoved);
-  Retire();
-}
-
-void Node::OnStateFailure(const group::State&, absl::string_view operation,
-                          const absl::Status& error) {
-  world_.verdict.Fail(Concat("node ", id(), " failed while ", operation, ": ", error.ToString()));
-}
-
 absl::Duration Node::SyncLatency() {
   const absl::Duration latency = DrawDuration(disk_random_, options_.sync_latency * disk_slowdown_);
   disk_busy_until_ = std::max(disk_busy_until_, world_.loop.now() + latency);
@@ -357,14 +341,6 @@ std::optional<paxos::ReplicaStatus> Node::Status() const {
 
 absl::Duration Node::quorum_contact_age() const {
   return boot_->core->status().ticks_since_quorum_contact * options_.tick_interval;
-}
-
-absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
-  if (!HasJoined()) return absl::UnavailableError("member is down");
-  const auto hash = boot_->storage.state->View()->Hash(revision, [] { return false; });
-  if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
-  world_.coverage.Hit(CoveragePoint::kStoreHashed);
-  return hash.response;
 }
 
 absl::StatusOr<uint32_t> Node::StateHash() const {

@@ -1,4 +1,4 @@
-// A simulated node. It runs the production group (services/group), log, and state machine on
+// A simulated node. It runs the production cluster::LocalMember, log, and state machine on
 // simulated threads, clock, disk, and network links.
 #ifndef SYNOD_TESTS_SIM_NODE_NODE_H_
 #define SYNOD_TESTS_SIM_NODE_NODE_H_
@@ -14,10 +14,8 @@
 
 #include "common/base/random.h"
 #include "services/api/locks/candidates.h"
-#include "services/cluster/lease/lessor.h"
-#include "services/cluster/maintenance/corruption_checker.h"
-#include "services/group/group.h"
-#include "services/group/pipeline/host.h"
+#include "services/cluster/local_member.h"
+#include "services/group/snapshot/snapshot_store.h"
 #include "services/kv/command/command.h"
 #include "services/paxos/replica.h"
 #include "services/watch/hub.h"
@@ -26,46 +24,15 @@
 #include "tests/sim/checks/lease_checker.h"
 #include "tests/sim/checks/observer.h"
 #include "tests/sim/node/bug.h"
+#include "tests/sim/node/node_options.h"
 #include "tests/sim/node/node_storage.h"
 #include "tests/sim/node/observed_core.h"
-#include "tests/sim/node/snapshot_receiver.h"
-#include "tests/sim/node/snapshot_sender.h"
 #include "tests/sim/world/network.h"
 #include "tests/sim/world/process.h"
 #include "tests/sim/world/workers.h"
 #include "tests/sim/world/world.h"
 
 namespace synod::sim {
-
-struct SnapshotOptions {
-  size_t chunk_bytes = 4096;                                     // Size of a stream chunk.
-  absl::Duration mean_chunk_interval = absl::Microseconds(100);  // Mean time between chunks.
-  absl::Duration idle_timeout = absl::Seconds(30);               // Lifetime of an unused snapshot.
-  absl::Duration stream_timeout = absl::Milliseconds(500);       // Timeout for an idle stream.
-  absl::Duration read_drain_time = absl::Milliseconds(1);  // Mean time to drain the old state.
-};
-
-struct NodeOptions {
-  std::vector<NodeId> voters;  // Initial voters. Empty for a node that joins later.
-  paxos::ReplicaOptions replica;
-  group::Applier::Options applier;
-  absl::Duration apply_latency = absl::Microseconds(100);  // Mean time to apply one batch.
-  absl::Duration tick_interval = absl::Milliseconds(50);   // Includes this node's clock drift.
-  absl::Duration sync_latency = absl::Milliseconds(1);
-  // Mean time that inputs accumulate before the driver runs. May be zero.
-  absl::Duration ready_delay;
-  absl::Duration request_timeout = absl::Seconds(5);
-  absl::Duration corruption_check_interval = absl::Seconds(5);
-  absl::Duration hash_latency = absl::Milliseconds(50);
-  // See group::Driver::Options.
-  uint64_t max_log_bytes = 1 << 30;
-  size_t reject_commands_above = 32 << 20;
-  size_t drop_messages_above = 128 << 20;
-  SnapshotOptions snapshot;
-  uint64_t segment_bytes = 64 << 10;
-  kv::DedupLimits dedup;
-  Bug bug = Bug::kNone;
-};
 
 // The node's local clock, which is injected into the production code.
 class NodeClock final : public Clock {
@@ -80,7 +47,10 @@ class NodeClock final : public Clock {
   const absl::Duration& offset_;
 };
 
-class Node final : private group::Host {
+// Returns what a client can conclude from `failure`.
+Outcome OutcomeOf(group::Failure failure);
+
+class Node final : private cluster::PeerClient {
  public:
   using WriteCallback = std::function<void(WriteReply)>;
   using ReadCallback = std::function<void(ReadReply)>;
@@ -148,7 +118,11 @@ class Node final : private group::Host {
 
   // Sets the nodes from which a joining node requests a snapshot.
   void SetContacts(std::vector<NodeId> contacts) { storage_.SetContacts(std::move(contacts)); }
-  // Proposes `next` as the successor of the latest configuration known to this node.
+  // Requests a membership change as a client would. `done` runs once unless the process dies.
+  // Requires HasJoined().
+  void ChangeMembers(cluster::MemberChange change, cluster::MemberChangeCallback done);
+  // Proposes `next` as the successor of the latest configuration known to this node. Bypasses the
+  // safety checks of ChangeMembers().
   void ProposeConfiguration(paxos::Configuration next);
   bool TransferLeadership(NodeId to);
   std::vector<paxos::MemberProgress> Progress() const;
@@ -160,11 +134,11 @@ class Node final : private group::Host {
   bool log_corrupted() const { return log_corrupted_; }
   bool running() const { return process_.alive(); }
   // Returns true if the process is running and has finished recovery.
-  bool HasJoined() const { return process_.alive() && boot_ && boot_->group; }
+  bool HasJoined() const { return process_.alive() && boot_ && boot_->member; }
   // Returns true if the log has durably recorded that it may vote.
   bool may_vote() const { return may_vote_; }
   // Returns true while the node fetches or installs a snapshot.
-  bool fetching() const { return boot_ && boot_->fetching; }
+  bool fetching() const { return HasJoined() && snapshot_step() != SnapshotStep::kIdle; }
   bool paused() const { return process_.paused(); }
 
   // Proposes a write. `done` runs once unless the process dies. Returns the command ID, or an empty
@@ -172,10 +146,10 @@ class Node final : private group::Host {
   paxos::CommandId Write(kv::Command command, WriteCallback done);
   // Serves a read at `min_revision` or later (api/core/call/call.h).
   void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done);
-  // QueryLease() runs the query on this node if it is the leader, and otherwise forwards the query
-  // to the known leader. `done` runs at most once.
-  using LeaseCallback = std::function<void(cluster::LeaseResult)>;
-  void QueryLease(const cluster::LeaseQuery& query, LeaseCallback done);
+  // Queries or renews a lease. The result is kRetry if no leader responds within `timeout`. `done`
+  // runs once unless the process dies.
+  void QueryLease(const cluster::LeaseQuery& query, absl::Duration timeout,
+                  cluster::LeaseResultCallback done);
   // Runs `on_granted` if a linearizable read finds that `own_key` holds the lock.
   void RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,
                    std::function<void()> on_granted);
@@ -198,10 +172,8 @@ class Node final : private group::Host {
   std::optional<paxos::ReplicaStatus> Status() const;
   // Returns the time since the last quorum contact, by the node's own clock. Requires HasJoined().
   absl::Duration quorum_contact_age() const;
-  Slot applied() const { return HasJoined() ? boot_->group->applier().applied() : Slot(); }
+  Slot applied() const { return HasJoined() ? replica_group().applier().applied() : Slot(); }
   absl::StatusOr<uint32_t> StateHash() const;
-  // Returns the hash that this node reports for the leader's corruption check.
-  absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision) const;
 
  private:
   struct PendingRead {
@@ -211,21 +183,42 @@ class Node final : private group::Host {
     // Set by an injected bug. Null means the latest view.
     std::shared_ptr<const kv::ReadView> view;
   };
+  using SnapshotStep = cluster::SnapshotReceiver::Step;
+  struct InstallProgress {
+    SnapshotStep step = SnapshotStep::kIdle;  // Step at the start of the worker's last iteration.
+    bool is_syncing = false;                  // True while the worker waits for the disk.
+    int streams_opened = 0;                   // Number of streams of the current fetch.
+    std::shared_ptr<group::State> old_state;  // Held by a simulated reader.
+  };
   // State that is lost when the process dies. The fields are in dependency order.
   struct BootState {
     OpenedStorage storage;
     std::unique_ptr<Workers> workers;
-    std::unique_ptr<group::LogWriter> log_writer;
-    std::unique_ptr<group::Group> group;
-    std::unique_ptr<cluster::CorruptionChecker> corruption_checker;
-    std::unique_ptr<cluster::Lessor> lessor;
-    paxos::Replica* core = nullptr;  // Owned by `group`.
-    std::unique_ptr<SnapshotSender> snapshot_sender;
-    std::unique_ptr<SnapshotReceiver> snapshot_receiver;
-    bool fetching = false;  // True while fetching or installing a snapshot.
+    std::unique_ptr<cluster::StatusCache> status_cache;
+    std::unique_ptr<cluster::MembershipTracker> membership;
+    std::unique_ptr<cluster::LocalMember> member;
+    paxos::Replica* core = nullptr;  // Owned by `member`.
+    std::unique_ptr<group::SnapshotStore> snapshots;
+    InstallProgress install;
     watch::Hub hub = MakeHub();
     bool hub_scheduled = false;
   };
+  // A request to another node. `handler` runs on the callee, and `done` on the caller.
+  template <class Result>
+  struct PeerCall {
+    NodeId callee;
+    std::function<void(cluster::LocalMember&, const std::function<void(Result)>& respond)> handler;
+    std::function<void(Result)> done;
+    absl::Duration timeout;
+    Result timeout_result;
+  };
+
+  Node& NodeOf(NodeId node) const { return *nodes_[node.value() - 1]; }
+  group::Group& replica_group() const { return boot_->member->group(); }
+  SnapshotStep snapshot_step() const { return boot_->member->snapshot_receiver().step(); }
+  absl::Duration election_timeout() const {
+    return options_.replica.election_ticks * options_.tick_interval;
+  }
 
   // Bug injection (node_bugs.cc).
   bool IsInjected(Bug bug) const { return options_.bug == bug; }
@@ -235,17 +228,18 @@ class Node final : private group::Host {
   void InjectOptionBugs(paxos::ReplicaOptions& options) const;
   void ForgetDedupHorizon();
   absl::StatusOr<Slot> CheckpointWithBug(const std::string& dir);
+  void ReinstallOldState();
   void ForgeResponse(const paxos::Message& sent, paxos::MessageBody response);
 
   // Life cycle (node.cc).
   void Recover();
   void Join();
-  void MakeGroup(paxos::RecoveredState recovered);
-  void CheckTruncation();
+  void MakeMembership(uint64_t join_version);
+  void MakeMember(paxos::RecoveredState recovered);
+  uint64_t NextUnusedMemberId() const;
   void CleanUpProcess();
   void ScheduleCleanup();
   void OnStorageError(const absl::Status& status);
-  void RemoveIdleSnapshots();
   absl::Duration SyncLatency();
 
   // Hooks for the simulated worker threads.
@@ -255,41 +249,40 @@ class Node final : private group::Host {
   // Completes all outstanding disk operations of the log.
   void SettleLog();
 
+  // Communication with other nodes (node_peers.cc).
+  void ConnectToPeers();
+  void OnPeerConnected(NodeId peer);
   void Receive(paxos::Message message);
-
-  // group::Host implementation.
+  template <class Result>
+  void CallPeer(PeerCall<Result> call);
+  absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision) const;
+  void SetPeers(cluster::PeerUrls, uint64_t) override {}
   void Send(std::vector<paxos::Message> messages) override;
-  void FetchSnapshot(const paxos::SnapshotFetch& fetch) override;
-  void OnStatus(const paxos::ReplicaStatus& status, absl::Duration contact) override;
-  void OnProgress(std::vector<paxos::MemberProgress>) override {}
-  void OnResults(absl::Span<const kv::Result> results) override {
-    if (boot_->lessor != nullptr) boot_->lessor->OnApplied(results);
-  }
-  void OnApplied() override;
-  void OnConfigurationChanged(const paxos::ConfigurationHistory&) override {}
-  void OnWiped() override;
-  void OnRemoved() override;
-  void OnStateFailure(const group::State& state, absl::string_view operation,
-                      const absl::Status& error) override;
+  void ForwardMemberChange(NodeId leader, cluster::MemberChange change, absl::Duration deadline,
+                           cluster::ForwardedChangeCallback done) override;
+  void ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery& query,
+                         cluster::LeaseResultCallback done) override;
+  void FetchHash(cluster::HashQuery query, cluster::HashCallback done) override;
+  std::unique_ptr<cluster::SnapshotStream> OpenSnapshot(NodeId sender,
+                                                        const cluster::SnapshotRequest& request,
+                                                        std::function<void()> on_ready) override;
 
   // Snapshots (node_snapshot.cc).
-  void StartSnapshots();
-  absl::StatusOr<Slot> Checkpoint(const std::string& dir);
-  bool SendPiece(SnapshotPiece piece);
-  void RequestSnapshot(NodeId sender, const SnapshotRequest& request);
-  void StartFetch(const paxos::SnapshotFetch& fetch);
-  void InstallSnapshot();
-  void ReplaceState(std::shared_ptr<group::State> state);
-  void SwapDirectories(Slot slot, paxos::ConfigurationHistory configurations);
-  void AbortInstall();
-  void EndFetch(group::FetchResult result);
-  // Runs `callback` after the disk has completed all operations issued for `stage`.
-  void AfterSync(SnapshotStage stage, EventLoop::Action callback);
+  void StartSnapshotStore();
+  void RemoveIdleSnapshots();
+  void BeforeSnapshotStep();
+  // Both methods return how long the snapshot worker waits for the disk.
+  absl::Duration AfterSnapshotStep();
+  absl::Duration StartSnapshotSync(SnapshotStage stage);
   void RunSnapshotHook(SnapshotStage stage);
+  void CheckTruncation();
 
   // Client requests (node_requests.cc, node_watch.cc).
   void ServeRead(const PendingRead& read);
-  void QueryLessor(const cluster::LeaseQuery& query, LeaseCallback done);
+  void OnApplied();
+  // Reports a renewal to the lease checker. Returns `result` with a TTL of zero, so that reporting
+  // the result again later, after it has crossed the network, does not extend the guarantee.
+  cluster::LeaseResult RecordRenewal(const cluster::LeaseQuery& query, cluster::LeaseResult result);
   static watch::Hub MakeHub();
   void WakeHub();
 

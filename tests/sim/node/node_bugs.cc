@@ -5,7 +5,6 @@
 
 #include "services/kv/dedup/records.h"
 #include "tests/sim/node/node.h"
-#include "tests/support/configuration_of.h"
 
 namespace synod::sim {
 
@@ -24,8 +23,7 @@ void Node::InjectRecoveryBugs(paxos::RecoveredState& recovered) const {
   if (IsInjected(Bug::kVoteImmediately)) recovered.may_vote = true;
   if (IsInjected(Bug::kSameIncarnation)) recovered.incarnation = id().value();
   if (IsInjected(Bug::kForgetConfigurations) && !options_.voters.empty()) {
-    recovered.configurations =
-        paxos::ConfigurationHistory(testing::ConfigurationOf(options_.voters));
+    recovered.configurations = paxos::ConfigurationHistory(*storage_.InitialConfiguration());
   }
 }
 
@@ -66,17 +64,24 @@ absl::StatusOr<Slot> Node::CheckpointWithBug(const std::string& dir) {
   return state.machine->applied();
 }
 
+void Node::ReinstallOldState() {
+  group::Applier& applier = replica_group().applier();
+  applier.Pause();
+  observer_.OnInstalled(id(), boot_->install.old_state->machine->applied());
+  if (!applier.Replace(boot_->install.old_state).ok()) applier.Resume();
+}
+
 bool Node::ShouldSkipReadQuorum() const {
   if (IsInjected(Bug::kReadWithoutQuorum)) return true;
   return IsInjected(Bug::kReadAfterPause) && boot_->core->status().leader_serving &&
-         world_.loop.now() - resumed_at_ < options_.replica.election_ticks * options_.tick_interval;
+         world_.loop.now() - resumed_at_ < election_timeout();
 }
 
 // Injects an immediate response that appears to come from the recipient of `sent`.
 void Node::ForgeResponse(const paxos::Message& sent, paxos::MessageBody response) {
   process_.After(absl::ZeroDuration(),
                  [this, forged = paxos::Message{sent.to, sent.from, std::move(response)}] {
-                   boot_->group->Receive({forged});
+                   replica_group().Receive({forged});
                  });
 }
 

@@ -6,8 +6,6 @@
 
 namespace synod::sim {
 
-namespace {
-
 Outcome OutcomeOf(group::Failure failure) {
   switch (failure) {
     case group::Failure::kNone:
@@ -21,8 +19,6 @@ Outcome OutcomeOf(group::Failure failure) {
   }
 }
 
-}  // namespace
-
 paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
   if (!HasJoined()) {
     done({Outcome::kRejected, {}});
@@ -32,14 +28,14 @@ paxos::CommandId Node::Write(kv::Command command, WriteCallback done) {
   const std::string bytes = kv::EncodeCommand(command.request, command.header);
   if (IsInjected(Bug::kAcknowledgeEarly)) {
     const auto early_command_id =
-        boot_->group->Propose(paxos::CommandKind::kRequest, bytes, absl::InfiniteDuration(),
-                              [](const group::ProposeOutcome&) {});
+        replica_group().Propose(paxos::CommandKind::kRequest, bytes, absl::InfiniteDuration(),
+                                [](const group::ProposeOutcome&) {});
     if (early_command_id) observer_.OnAcknowledged(id(), *early_command_id);
     done({Outcome::kOk, {}});
     return early_command_id.value_or(paxos::CommandId());
   }
   const auto command_id = std::make_shared<paxos::CommandId>();
-  const auto proposed_id = boot_->group->Propose(
+  const auto proposed_id = replica_group().Propose(
       paxos::CommandKind::kRequest, bytes, clock_.Monotonic() + request_timeout_,
       [this, command_id, done = std::move(done)](group::ProposeOutcome outcome) {
         if (outcome.failure == group::Failure::kOverloaded) {
@@ -71,41 +67,29 @@ void Node::Read(const kv::RangeRequest& request, kv::Revision min_revision, Read
     return;
   }
   if (request.serializable) world_.coverage.Hit(CoveragePoint::kReadWaitedForMinRevision);
-  boot_->group->AwaitReadable(clock_.Monotonic() + request_timeout_,
-                              [this, read = std::move(read)](group::Failure failure) {
-                                if (failure == group::Failure::kNone) return ServeRead(read);
-                                read.done({OutcomeOf(failure), {}, 0});
-                              });
+  replica_group().AwaitReadable(clock_.Monotonic() + request_timeout_,
+                                [this, read = std::move(read)](group::Failure failure) {
+                                  if (failure == group::Failure::kNone) return ServeRead(read);
+                                  read.done({OutcomeOf(failure), {}, 0});
+                                });
 }
 
-void Node::QueryLease(const cluster::LeaseQuery& query, LeaseCallback done) {
+void Node::QueryLease(const cluster::LeaseQuery& query, absl::Duration timeout,
+                      cluster::LeaseResultCallback done) {
   if (!HasJoined() || paused()) return done({});
-  const paxos::ReplicaStatus status = boot_->core->status();
-  if (status.leader == id()) return QueryLessor(query, std::move(done));
-  if (!status.leader) return done({});
-  Node& leader = *nodes_[status.leader.value() - 1];
-  const auto respond = [this, &leader, done](cluster::LeaseResult response) {
-    network_.SendBulk(leader.id(), id(), [response, done] { done(response); });
-  };
-  network_.SendBulk(id(), leader.id(), [&leader, query, respond] {
-    // A paused leader handles the query when it resumes.
-    leader.After(absl::ZeroDuration(),
-                 [&leader, query, respond] { leader.QueryLessor(query, respond); });
-  });
+  boot_->member->QueryLease(query, clock_.Monotonic() + timeout,
+                            [this, query, done = std::move(done)](cluster::LeaseOutcome outcome) {
+                              done(RecordRenewal(query, outcome.result));
+                            });
 }
 
-void Node::QueryLessor(const cluster::LeaseQuery& query, LeaseCallback done) {
-  if (!HasJoined()) return done({});
-  boot_->lessor->Query({query}, clock_.Monotonic() + request_timeout_,
-                       [this, query, done](const std::vector<cluster::LeaseResult>& responses) {
-                         const cluster::LeaseResult& response = responses.front();
-                         if (query.renew && response.kind == cluster::LeaseResult::Kind::kOk) {
-                           lease_checker_->OnRenewed(
-                               query.grant_id,
-                               response.ttl_seconds + IsInjected(Bug::kOverstateRenewal));
-                         }
-                         done(response);
-                       });
+cluster::LeaseResult Node::RecordRenewal(const cluster::LeaseQuery& query,
+                                         cluster::LeaseResult result) {
+  if (query.renew && result.kind == cluster::LeaseResult::Kind::kOk && result.ttl_seconds > 0) {
+    lease_checker_->OnRenewed(query.grant_id,
+                              result.ttl_seconds + IsInjected(Bug::kOverstateRenewal));
+  }
+  return {result.kind, 0};
 }
 
 void Node::RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,
@@ -123,22 +107,28 @@ void Node::RequestLock(const api::CandidateRange& candidates, const kv::KeyValue
       predecessor.reset();
     if (exists && !predecessor) on_granted();
   };
-  boot_->group->AwaitReadable(clock_.Monotonic() + request_timeout_, check_lock);
+  replica_group().AwaitReadable(clock_.Monotonic() + request_timeout_, check_lock);
+}
+
+void Node::ChangeMembers(cluster::MemberChange change, cluster::MemberChangeCallback done) {
+  boot_->member->ChangeMembers(std::move(change), clock_.Monotonic() + request_timeout_,
+                               std::move(done));
 }
 
 void Node::ProposeConfiguration(paxos::Configuration next) {
   if (!HasJoined()) return;
   const paxos::ConfigurationChange change{boot_->core->status().configuration_slot,
                                           std::move(next)};
-  const auto command = boot_->group->Propose(paxos::CommandKind::kConfiguration, change.Encode(),
-                                             clock_.Monotonic() + request_timeout_,
-                                             [](const group::ProposeOutcome&) {});
+  const auto command = replica_group().Propose(paxos::CommandKind::kConfiguration, change.Encode(),
+                                               clock_.Monotonic() + request_timeout_,
+                                               [](const group::ProposeOutcome&) {});
   if (command) observer_.OnChangeRequested(*command);
 }
 
 bool Node::TransferLeadership(NodeId to) {
   if (!HasJoined() || boot_->core->status().role != paxos::Role::kLeader) return false;
-  boot_->group->TransferLeadership(to);
+  boot_->member->MoveLeader(to, clock_.Monotonic() + request_timeout_,
+                            [](cluster::TransferOutcome) {});
   return true;
 }
 

@@ -1,9 +1,6 @@
-// Sends, fetches, and installs snapshots for the simulated node. In production, node::Node and
-// cluster::SnapshotReceiver do this on their own threads.
-#include <algorithm>
-#include <optional>
+// Follows the steps of the production snapshot receiver in order to simulate its disk latency,
+// inject faults between the steps, and report the installation to the observer.
 #include <utility>
-#include <variant>
 
 #include "absl/strings/match.h"
 #include "tests/sim/node/node.h"
@@ -18,55 +15,69 @@ std::string SnapshotsDir() {
 
 }  // namespace
 
-void Node::StartSnapshots() {
-  SnapshotSender::Options sender_options;
-  sender_options.store = {SnapshotsDir(), kCluster, options_.snapshot.chunk_bytes,
-                          options_.snapshot.idle_timeout, options_.snapshot.idle_timeout};
-  sender_options.mean_chunk_interval = options_.snapshot.mean_chunk_interval;
-  boot_->snapshot_sender = std::make_unique<SnapshotSender>(
-      process_, &clock_, &storage_.disk(),
-      [this](const std::string& dir) { return Checkpoint(dir); }, std::move(sender_options),
-      snapshot_random_.Fork(), [this](SnapshotPiece piece) { return SendPiece(std::move(piece)); });
-  boot_->snapshot_receiver = std::make_unique<SnapshotReceiver>(
-      world_, process_, &storage_.disk(), boot_->storage.directories.get(),
-      SnapshotReceiver::Options{id(), kCluster, options_.snapshot.stream_timeout},
-      [this](NodeId sender, const SnapshotRequest& request) { RequestSnapshot(sender, request); });
+void Node::StartSnapshotStore() {
+  boot_->snapshots = std::make_unique<group::SnapshotStore>(
+      group::SnapshotStore::Options{SnapshotsDir(), kCluster, options_.snapshot.chunk_bytes,
+                                    options_.snapshot.idle_timeout, options_.snapshot.idle_timeout},
+      &storage_.disk(),
+      [this](const std::string& dir) {
+        const bool has_bug = IsInjected(Bug::kMixedSnapshot) || IsInjected(Bug::kLossySnapshot);
+        return has_bug ? CheckpointWithBug(dir) : replica_group().applier().Checkpoint(dir);
+      },
+      &clock_);
+  RemoveIdleSnapshots();
 }
 
-absl::StatusOr<Slot> Node::Checkpoint(const std::string& dir) {
-  if (IsInjected(Bug::kMixedSnapshot) || IsInjected(Bug::kLossySnapshot))
-    return CheckpointWithBug(dir);
-  return boot_->group->applier().Checkpoint(dir);
+void Node::RemoveIdleSnapshots() {
+  boot_->snapshots->RemoveIdle();
+  process_.After(options_.snapshot.idle_timeout / 4, [this] { RemoveIdleSnapshots(); });
 }
 
-void Node::RequestSnapshot(NodeId sender, const SnapshotRequest& request) {
-  Node& sender_node = *nodes_[sender.value() - 1];
-  network_.SendBulk(id(), sender, [&sender_node, request] {
-    sender_node.process_.After(absl::ZeroDuration(), [&sender_node, request] {
-      if (sender_node.HasJoined()) sender_node.boot_->snapshot_sender->Serve(request);
-    });
+void Node::BeforeSnapshotStep() {
+  InstallProgress& install = boot_->install;
+  if (std::exchange(install.is_syncing, false)) storage_.disk().Settle();
+  install.step = snapshot_step();
+  if (install.step != SnapshotStep::kVerify && install.step != SnapshotStep::kReplaceState) return;
+
+  const Slot slot = boot_->storage.directories->incoming()->descriptor.slot;
+  if (install.step == SnapshotStep::kVerify) {
+    world_.Record(id(), "fetched", {{"slot", slot.value()}});
+    if (applied() >= slot) world_.coverage.Hit(CoveragePoint::kSnapshotObsolete);
+    return;
+  }
+  world_.Record(id(), "install", {{"slot", slot.value()}});
+  observer_.OnInstalled(id(), slot);
+  observer_.OnDurableState(id(), slot);
+  installed_snapshot_slot_ = slot;
+  // Simulate a read that keeps using the old state for a while.
+  install.old_state = boot_->storage.state->Get();
+  process_.After(DrawDuration(snapshot_random_, options_.snapshot.read_drain_time), [this] {
+    if (IsInjected(Bug::kInstallOlder)) ReinstallOldState();
+    boot_->install.old_state.reset();
   });
 }
 
-bool Node::SendPiece(SnapshotPiece piece) {
-  Node& receiver = *nodes_[piece.stream.receiver.value() - 1];
-  if (std::holds_alternative<SnapshotChunk>(piece.body)) RunSnapshotHook(SnapshotStage::kSent);
-  return network_.SendBulk(id(), receiver.id(), [&receiver, piece = std::move(piece)]() mutable {
-    receiver.process_.After(absl::ZeroDuration(), [&receiver, piece = std::move(piece)] {
-      if (receiver.HasJoined()) receiver.boot_->snapshot_receiver->Receive(piece);
-    });
-  });
+absl::Duration Node::AfterSnapshotStep() {
+  const SnapshotStep previous = boot_->install.step;
+  const SnapshotStep next = snapshot_step();
+  if (next == SnapshotStep::kIdle) boot_->install.streams_opened = 0;
+  if (previous == SnapshotStep::kDownload && next == SnapshotStep::kVerify) {
+    return StartSnapshotSync(SnapshotStage::kDownloaded);
+  }
+  // The directories have been swapped, or a rejected snapshot has been discarded.
+  if (previous != SnapshotStep::kDownload && next == SnapshotStep::kFinish) {
+    return StartSnapshotSync(SnapshotStage::kSwapped);
+  }
+  return absl::ZeroDuration();
 }
 
-void Node::AfterSync(SnapshotStage stage, EventLoop::Action callback) {
-  if (IsInjected(Bug::kInstallEarly)) return callback();
+absl::Duration Node::StartSnapshotSync(SnapshotStage stage) {
   const absl::Duration latency =
       DrawDuration(snapshot_random_, options_.sync_latency * disk_slowdown_);
   process_.After(latency / 2, [this, stage] { RunSnapshotHook(stage); });
-  process_.After(latency, [this, then = std::move(callback)]() mutable {
-    storage_.disk().Settle();
-    then();
-  });
+  if (IsInjected(Bug::kInstallEarly)) return absl::ZeroDuration();
+  boot_->install.is_syncing = true;
+  return latency;
 }
 
 void Node::RunSnapshotHook(SnapshotStage stage) {
@@ -90,94 +101,6 @@ std::string Node::CorruptSnapshot(SnapshotStage stage, Damage damage, Random ran
   if (stage == SnapshotStage::kSent) dir = SnapshotsDir();
   if (stage == SnapshotStage::kSwapped) dir = directories.active_dir();
   return storage_.disk().CorruptUnder(damage, dir, random);
-}
-
-void Node::FetchSnapshot(const paxos::SnapshotFetch& fetch) {
-  boot_->fetching = true;
-  process_.After(absl::ZeroDuration(), [this, fetch] { StartFetch(fetch); });
-}
-
-void Node::StartFetch(const paxos::SnapshotFetch& fetch) {
-  // A snapshot taken before this node was added would make the node conclude that it is not a
-  // member. In production, a joining process queries its membership first
-  // (services/node/bootstrap.h).
-  const std::optional<Slot> member_since = observer_.MemberSince(id());
-  if (!member_since) return EndFetch({});
-  Slot min_slot = std::max(fetch.min_slot, *member_since);
-  if (IsInjected(Bug::kInstallOlder)) min_slot = std::max(Slot(1), *member_since);
-  boot_->snapshot_receiver->Fetch(fetch.from, min_slot, [this](const absl::Status& status) {
-    if (!status.ok()) {
-      world_.coverage.Hit(CoveragePoint::kFetchFailed);
-      return EndFetch({});
-    }
-    AfterSync(SnapshotStage::kDownloaded, [this] { InstallSnapshot(); });
-  });
-}
-
-// Mirrors the installation steps of cluster::SnapshotReceiver.
-void Node::InstallSnapshot() {
-  const Slot slot = boot_->storage.directories->incoming()->descriptor.slot;
-  world_.Record(id(), "fetched", {{"slot", slot.value()}});
-  auto state = storage_.OpenIncoming(boot_->storage);
-  if (!state.ok()) {
-    world_.coverage.Hit(CoveragePoint::kCorruptSnapshotRejected);
-    return AbortInstall();
-  }
-  group::Applier& applier = boot_->group->applier();
-  if (applier.Pause() >= slot && !IsInjected(Bug::kInstallOlder)) {
-    // The state caught up during the download and must not be rolled back.
-    applier.Resume();
-    world_.coverage.Hit(CoveragePoint::kSnapshotObsolete);
-    return AbortInstall();
-  }
-  if (IsInjected(Bug::kTruncateAfterSwap)) return ReplaceState(*std::move(state));
-  if (IsInjected(Bug::kInstallEarly)) {
-    boot_->log_writer->TruncateDurably(slot, [] {});
-    return ReplaceState(*std::move(state));
-  }
-  boot_->log_writer->TruncateDurably(
-      slot, [this, state = *std::move(state)]() mutable { ReplaceState(std::move(state)); });
-}
-
-void Node::ReplaceState(std::shared_ptr<group::State> state) {
-  const Slot slot = state->machine->applied();
-  auto configurations = paxos::ConfigurationHistory::Parse(state->machine->configurations());
-  if (!configurations.ok()) return OnStorageError(configurations.status());
-  world_.Record(id(), "install", {{"slot", slot.value()}});
-  observer_.OnInstalled(id(), slot);
-  observer_.OnDurableState(id(), slot);
-  if (auto status = boot_->group->applier().Replace(std::move(state)); !status.ok()) {
-    return OnStorageError(status);
-  }
-  process_.After(DrawDuration(snapshot_random_, options_.snapshot.read_drain_time),
-                 [this, slot, configurations = *std::move(configurations)]() mutable {
-                   SwapDirectories(slot, std::move(configurations));
-                 });
-}
-
-void Node::SwapDirectories(Slot slot, paxos::ConfigurationHistory configurations) {
-  const absl::Status status = storage_.SwapDirectories(boot_->storage);
-  if (!status.ok()) return OnStorageError(status);
-  AfterSync(SnapshotStage::kSwapped,
-            [this, slot, configurations = std::move(configurations)]() mutable {
-              installed_snapshot_slot_ = slot;
-              if (IsInjected(Bug::kTruncateAfterSwap)) {
-                process_.After(absl::Seconds(1),
-                               [this, slot] { boot_->log_writer->TruncateDurably(slot, [] {}); });
-              }
-              world_.coverage.Hit(CoveragePoint::kSnapshotInstalled);
-              EndFetch({slot, std::move(configurations)});
-            });
-}
-
-void Node::AbortInstall() {
-  boot_->storage.directories->Discard().IgnoreError();
-  AfterSync(SnapshotStage::kSwapped, [this] { EndFetch({}); });
-}
-
-void Node::EndFetch(group::FetchResult result) {
-  boot_->fetching = false;
-  boot_->group->OnFetchDone(std::move(result));
 }
 
 // Checks that the log is truncated through the slot of the installed snapshot.

@@ -1,7 +1,8 @@
 #include "tests/sim/node/node_storage.h"
 
-#include "services/group/recovery.h"
-#include "tests/support/configuration_of.h"
+#include "services/cluster/membership/identity.h"
+#include "services/cluster/snapshot/state_recovery.h"
+#include "tests/sim/world/format.h"
 #include "tests/support/memory_engine.h"
 
 namespace synod::sim {
@@ -17,19 +18,16 @@ NodeStorage::NodeStorage(Options options, Random random, Coverage& coverage,
       disk_(random.Fork(), coverage),
       engine_disk_(std::make_shared<storage::MemoryDisk>(&disk_)) {}
 
-absl::StatusOr<OpenedStorage> NodeStorage::Open() {
+absl::StatusOr<OpenedStorage> NodeStorage::Recover() {
   disk_.StartProcess();
   OpenedStorage opened;
   if (absl::Status status = OpenLog(opened); !status.ok()) return status;
   if (absl::Status status = LoadState(opened); !status.ok()) return status;
 
-  const Slot applied = opened.state->Get()->machine->applied();
-  auto configurations = Configurations(opened);
-  if (!configurations.ok()) return configurations.status();
-  auto values = opened.log->ReadAbove(applied);
-  if (!values.ok()) return values.status();
-  opened.recovered = group::Recover(opened.log->State(), opened.log->incarnation(), applied,
-                                    *std::move(configurations), *std::move(values));
+  auto recovered =
+      cluster::RecoverReplica(*opened.log, *opened.state->Get()->machine, InitialConfiguration());
+  if (!recovered.ok()) return recovered.status();
+  opened.recovered = *std::move(recovered);
   opened.recovered.contacts = contacts_;
   return opened;
 }
@@ -44,25 +42,27 @@ absl::Status NodeStorage::OpenLog(OpenedStorage& opened) {
   options.new_incarnation = incarnation_random_.Next();
   auto log = storage::AcceptorLog::Open(&disk_, options);
   if (log.ok())
-    opened.log = std::make_unique<ObservedLog>(*std::move(log), coverage_, map_truncation_slot_);
+    opened.log = std::make_unique<ObservedLog>(*std::move(log), coverage_, options_.bug,
+                                               map_truncation_slot_);
   return log.status();
 }
 
 absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
   if (absl::Status status = OpenDirectories(opened); !status.ok()) return status;
-  auto state = OpenOrReplaceState(opened);
-  if (!state.ok()) return state.status();
-  const Slot applied = (*state)->machine->applied();
-  opened.state = std::make_unique<group::AppliedState>(*std::move(state));
-  switch (storage::ChooseIncomingAction(opened.directories->incoming(), kCluster, applied)) {
-    case storage::IncomingAction::kNone:
-    case storage::IncomingAction::kResume:
-      return absl::OkStatus();
-    case storage::IncomingAction::kDiscard:
-      return opened.directories->Discard();
-    case storage::IncomingAction::kInstall:
-      return FinishInstalling(opened);
+  const std::optional<storage::IncomingSnapshot>& incoming = opened.directories->incoming();
+  const Slot snapshot_slot = incoming && incoming->complete ? incoming->descriptor.slot : Slot();
+  if (snapshot_slot) {
+    coverage_.Hit(opened.log->State().truncated_through >= snapshot_slot
+                      ? CoveragePoint::kCrashBeforeSwap
+                      : CoveragePoint::kCrashBeforeTruncation);
   }
+  std::vector<std::string> warnings;
+  auto state = cluster::RecoverState(
+      StateStorageOf(opened), *opened.log, [] { return false; }, warnings);
+  if (!state.ok()) return state.status();
+  // The snapshot was corrupt. It may have been the node's current state before the crash.
+  if ((*state)->machine->applied() < snapshot_slot) state_lost_ = true;
+  opened.state = std::make_unique<group::AppliedState>(*std::move(state));
   return absl::OkStatus();
 }
 
@@ -79,8 +79,7 @@ absl::Status NodeStorage::OpenDirectories(OpenedStorage& opened) {
   return directories.status();
 }
 
-absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
-    const std::string& dir) const {
+absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::string& dir) {
   auto engine = storage::OpenMemoryEngine(engine_disk_, dir);
   if (!engine.ok()) return engine.status();
   // Use small limits, so that even a few keys and short values produce multiple buckets and
@@ -97,59 +96,28 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenStateIn(
   return state;
 }
 
-// Replaces a corrupt state with an empty state, which is then rebuilt from the log and from other
-// members.
-absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenOrReplaceState(
-    OpenedStorage& opened) {
-  const std::string dir = opened.directories->active_dir();
-  auto state = OpenStateIn(dir);
-  if (!absl::IsDataLoss(state.status())) return state;
-  coverage_.Hit(CoveragePoint::kStateDamaged);
-  state_lost_ = true;
-  if (auto status = storage::RemoveDirectory(&disk_, dir); !status.ok()) return status;
-  return OpenStateIn(dir);
-}
-
-absl::Status NodeStorage::FinishInstalling(OpenedStorage& opened) {
-  const Slot slot = opened.directories->incoming()->descriptor.slot;
-  const bool truncated = opened.log->State().truncated_through >= slot;
-  coverage_.Hit(truncated ? CoveragePoint::kCrashBeforeSwap
-                          : CoveragePoint::kCrashBeforeTruncation);
-  absl::Status status = opened.log->TruncateThrough(slot, storage::TruncationKind::kDurable);
-  if (status.ok()) status = SwapDirectories(opened);
-  if (!status.ok()) return status;
-  auto state = OpenOrReplaceState(opened);
-  if (!state.ok()) return state.status();
-  state_lost_ = state_lost_ || (*state)->machine->applied() < slot;
-  opened.state = std::make_unique<group::AppliedState>(*std::move(state));
-  return absl::OkStatus();
-}
-
-absl::StatusOr<paxos::ConfigurationHistory> NodeStorage::Configurations(
-    const OpenedStorage& opened) const {
-  const std::string& stored = opened.state->Get()->machine->configurations();
-  if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
-  // Unless the log was truncated, it contains every change to the initial configuration.
-  const bool log_is_complete = !opened.log->State().truncated_through;
-  if (!log_is_complete || options_.voters.empty()) return paxos::ConfigurationHistory();
-  return paxos::ConfigurationHistory(testing::ConfigurationOf(options_.voters));
-}
-
-absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenIncoming(
-    const OpenedStorage& opened) const {
-  auto state = OpenStateIn(opened.directories->incoming_dir());
-  if (state.ok() &&
-      (*state)->machine->applied() != opened.directories->incoming()->descriptor.slot) {
-    return absl::DataLossError("applied slot does not match the snapshot descriptor");
-  }
+absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenVerified(const std::string& dir,
+                                                                        std::function<bool()>) {
+  auto state = Open(dir);
+  if (!state.ok()) coverage_.Hit(CoveragePoint::kCorruptSnapshotRejected);
   return state;
 }
 
-absl::Status NodeStorage::SwapDirectories(OpenedStorage& opened) const {
-  const std::string old_dir = opened.directories->active_dir();
-  absl::Status status = opened.directories->Install();
-  if (status.ok()) engine_disk_->Remove(old_dir);
-  return status;
+// Deletes the state, because nothing inspects a corrupt state in the simulator.
+absl::StatusOr<std::string> NodeStorage::Quarantine(const std::string& dir) {
+  coverage_.Hit(CoveragePoint::kStateDamaged);
+  state_lost_ = true;
+  if (auto status = storage::RemoveDirectory(&disk_, dir); !status.ok()) return status;
+  return "/dev/null";
+}
+
+std::optional<paxos::Configuration> NodeStorage::InitialConfiguration() const {
+  if (options_.voters.empty()) return std::nullopt;
+  cluster::Identity identity;
+  for (const NodeId voter : options_.voters) {
+    identity.members.push_back({voter, Concat("n", voter), {Concat("http://n", voter, ":1")}});
+  }
+  return cluster::InitialConfiguration(identity);
 }
 
 void NodeStorage::Wipe() {

@@ -1,11 +1,12 @@
 // The storage that survives a crash of a simulated node. It consists of the disk, which holds the
-// acceptor log, state directories, and snapshots, and the engine's durable state. Opening and
-// recovery mirror node::DataDir.
+// acceptor log, state directories, and snapshots, and the engine's durable state. It takes the
+// place of node::DataDir and uses the same recovery code.
 #ifndef SYNOD_TESTS_SIM_NODE_NODE_STORAGE_H_
 #define SYNOD_TESTS_SIM_NODE_NODE_STORAGE_H_
 
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -13,6 +14,7 @@
 #include "absl/status/statusor.h"
 #include "common/base/ids.h"
 #include "common/base/random.h"
+#include "services/cluster/snapshot/state_store.h"
 #include "services/group/pipeline/applied_state.h"
 #include "services/paxos/configuration.h"
 #include "services/paxos/record.h"
@@ -38,13 +40,14 @@ struct OpenedStorage {
   paxos::RecoveredState recovered;
 };
 
-class NodeStorage {
+class NodeStorage final : private cluster::StateStore {
  public:
   struct Options {
     NodeId node;
     std::vector<NodeId> voters;  // Initial voters. Empty for a node that joins later.
     uint64_t segment_bytes = 64 << 10;
     kv::DedupLimits dedup{};
+    Bug bug = Bug::kNone;
   };
 
   // `coverage` must outlive this object. `hooks` and `map_truncation_slot` are passed to every
@@ -56,17 +59,20 @@ class NodeStorage {
   void SetContacts(std::vector<NodeId> contacts) { contacts_ = std::move(contacts); }
 
   // Recovers the storage and completes any interrupted snapshot installation.
-  absl::StatusOr<OpenedStorage> Open();
+  absl::StatusOr<OpenedStorage> Recover();
 
-  // Opens the state in a completed download. Returns DataLoss if the download is corrupt.
-  absl::StatusOr<std::shared_ptr<group::State>> OpenIncoming(const OpenedStorage& opened) const;
-  absl::Status SwapDirectories(OpenedStorage& opened) const;
+  cluster::StateStorage StateStorageOf(const OpenedStorage& opened) {
+    return {kCluster, &disk_, opened.directories.get(), this};
+  }
+
+  // Returns the first configuration of the cluster, or nullopt if this node joins later.
+  std::optional<paxos::Configuration> InitialConfiguration() const;
 
   // Wipe() erases the whole disk, and LoseState() erases the state. The storage must not be in use.
   void Wipe();
   void LoseState();  // Also erases all snapshots.
 
-  // Returns true if Open() has replaced a corrupt state since the last call.
+  // Returns true if Recover() has replaced a corrupt state since the last call.
   bool TakeStateLost() { return std::exchange(state_lost_, false); }
 
   Disk& disk() { return disk_; }
@@ -76,12 +82,18 @@ class NodeStorage {
  private:
   absl::Status OpenLog(OpenedStorage& opened);
   absl::Status OpenDirectories(OpenedStorage& opened);
-  absl::StatusOr<std::shared_ptr<group::State>> OpenStateIn(const std::string& dir) const;
-  absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceState(OpenedStorage& opened);
   absl::Status LoadState(OpenedStorage& opened);
-  absl::Status FinishInstalling(OpenedStorage& opened);
-  // Returns the configuration history as of the applied slot.
-  absl::StatusOr<paxos::ConfigurationHistory> Configurations(const OpenedStorage& opened) const;
+
+  // cluster::StateStore implementation.
+  absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
+  absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(const std::string& dir,
+                                                             std::function<bool()>) override;
+  // The in-memory engine detects all corruption when it is opened.
+  absl::Status MarkCorrupt(const std::string&, absl::string_view) override {
+    return absl::OkStatus();
+  }
+  absl::StatusOr<std::string> Quarantine(const std::string& dir) override;
+  std::vector<std::string> PruneQuarantine() override { return {}; }
 
   const Options options_;
   std::vector<NodeId> contacts_;

@@ -32,6 +32,7 @@ paxos::Admission ObservedCore::Propose(paxos::Command command) {
 }
 
 void ObservedCore::OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory configurations) {
+  deps_.world.coverage.Hit(CoveragePoint::kSnapshotInstalled);
   deps_.observer.OnSkipToSnapshot(identity_.node, slot);
   const Slot previous_configuration_slot = status().configuration_slot;
   core_->OnSnapshotInstalled(IsInjected(Bug::kInstallTooFar) ? slot.next() : slot,
@@ -39,6 +40,11 @@ void ObservedCore::OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory co
   if (status().configuration_slot != previous_configuration_slot) {
     deps_.world.coverage.Hit(CoveragePoint::kSnapshotWithNewConfiguration);
   }
+}
+
+void ObservedCore::OnSnapshotFetchFailed() {
+  deps_.world.coverage.Hit(CoveragePoint::kFetchFailed);
+  core_->OnSnapshotFetchFailed();
 }
 
 bool ObservedCore::HasReady() const {

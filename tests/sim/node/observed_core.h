@@ -42,6 +42,7 @@ class ObservedCore final : public testing::ForwardingReplica {
   void Step(paxos::Message message) override;
   paxos::Admission Propose(paxos::Command command) override;
   void OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory configurations) override;
+  void OnSnapshotFetchFailed() override;
   bool HasReady() const override;
   paxos::Ready TakeReady() override;
 

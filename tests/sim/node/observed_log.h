@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "services/storage/log/acceptor_log.h"
+#include "tests/sim/node/bug.h"
 #include "tests/sim/world/coverage.h"
 
 namespace synod::sim {
@@ -20,10 +21,11 @@ class ObservedLog final : public storage::AcceptorLog {
  public:
   // `coverage` must outlive this object. `map_truncation_slot` maps the requested truncation slot
   // to the actual slot, which lets an injected bug truncate too far.
-  ObservedLog(std::unique_ptr<storage::AcceptorLog> log, Coverage& coverage,
+  ObservedLog(std::unique_ptr<storage::AcceptorLog> log, Coverage& coverage, Bug bug,
               std::function<Slot(Slot)> map_truncation_slot)
       : log_(std::move(log)),
         coverage_(coverage),
+        bug_(bug),
         map_truncation_slot_(std::move(map_truncation_slot)) {}
 
   // Returns true if a sync has been issued since the last Settle().
@@ -55,7 +57,9 @@ class ObservedLog final : public storage::AcceptorLog {
   }
 
   absl::Status TruncateThrough(Slot slot, storage::TruncationKind kind) override {
-    device_busy_ = device_busy_ || kind == storage::TruncationKind::kDurable;
+    if (bug_ == Bug::kTruncateAfterSwap) kind = storage::TruncationKind::kLazy;
+    if (kind == storage::TruncationKind::kDurable && bug_ != Bug::kInstallEarly)
+      device_busy_ = true;
     const uint64_t size = log_->SizeBytes();
     absl::Status status = log_->TruncateThrough(map_truncation_slot_(slot), kind);
     if (log_->SizeBytes() < size) coverage_.Hit(CoveragePoint::kLogTruncated);
@@ -73,6 +77,7 @@ class ObservedLog final : public storage::AcceptorLog {
  private:
   const std::unique_ptr<storage::AcceptorLog> log_;
   Coverage& coverage_;
+  const Bug bug_;
   const std::function<Slot(Slot)> map_truncation_slot_;
   std::vector<paxos::Record> appended_records_;
   std::vector<paxos::Record> synced_records_;

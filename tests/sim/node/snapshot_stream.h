@@ -1,51 +1,43 @@
-// The messages of a simulated snapshot stream, modeled on the snapshot RPC of peers::PeerService. A
-// request is followed by the descriptor, the chunks in order, and an end marker. Each stream has
-// its own connection, which breaks if the network loses a piece. The receiver detects this by
-// timeout.
+// A snapshot transfer over the simulated network. Each transfer has its own connection, which
+// breaks if the network loses a message. The receiver detects a broken connection by timeout.
+//
+// Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_STREAM_H_
 #define SYNOD_TESTS_SIM_NODE_SNAPSHOT_STREAM_H_
 
-#include <cstdint>
-#include <string>
-#include <variant>
+#include <functional>
+#include <memory>
 
-#include "absl/status/status.h"
 #include "common/base/ids.h"
-#include "services/group/snapshot/snapshot_source.h"
+#include "common/base/random.h"
+#include "services/cluster/interface/peer_client.h"
+#include "services/group/snapshot/snapshot_store.h"
+#include "tests/sim/node/node_options.h"
+#include "tests/sim/world/network.h"
+#include "tests/sim/world/process.h"
+#include "tests/sim/world/world.h"
 
 namespace synod::sim {
 
-// Identifies a stream by its receiver and a number that the receiver assigns.
-struct StreamId {
+// The two ends of a transfer. All references must stay valid for the whole run.
+struct SnapshotTransfer {
+  World& world;
+  Network& network;
+  const SnapshotOptions& options;
+  Random& random;
+  NodeId sender;
+  Process& sender_process;
   NodeId receiver;
-  uint64_t boot_id = 0;  // The receiver's boot ID.
-  uint64_t number = 0;
-
-  friend bool operator==(const StreamId&, const StreamId&) = default;
+  Process& receiver_process;
+  // Returns the sender's snapshots, or null if the sender is still starting.
+  std::function<group::SnapshotStore*()> sender_store;
+  std::function<void()> before_chunk;  // Called on the sender. May kill the sender.
 };
 
-struct SnapshotRequest {
-  StreamId stream;
-  Slot min_slot;
-  group::SnapshotPosition start_position;
-};
-
-struct SnapshotBegin {
-  std::string descriptor;
-};
-struct SnapshotChunk {
-  uint32_t file = 0;
-  uint64_t offset = 0;
-  std::string data;
-};
-struct SnapshotEnd {
-  absl::Status status;
-};
-
-struct SnapshotPiece {
-  StreamId stream;
-  std::variant<SnapshotBegin, SnapshotChunk, SnapshotEnd> body;
-};
+// Implements cluster::PeerClient::OpenSnapshot().
+std::unique_ptr<cluster::SnapshotStream> StartSnapshotTransfer(
+    SnapshotTransfer transfer, const cluster::SnapshotRequest& request,
+    std::function<void()> on_ready);
 
 }  // namespace synod::sim
 

@@ -47,7 +47,10 @@ enum class CoveragePoint {
   kMemberRemoved,
   kLeaderRemovalRequested,  // A proposed configuration excludes the leader.
   kChangeSuperseded,        // A configuration change is chosen too late to take effect.
-  kLeadershipTransferred,   // A leader starts a transfer.
+  kChangeForwarded,         // A follower forwards a membership change to the leader.
+  kChangeRejected,          // The leader's safety checks reject a membership change.
+  kMemberPromotedAutomatically,
+  kLeadershipTransferred,  // A leader starts a transfer.
   kSnapshotInstalled,
   kSnapshotWithNewConfiguration,  // The snapshot's configuration is new to the receiver.
   kSnapshotStreamBroken,
@@ -78,6 +81,7 @@ enum class CoveragePoint {
   kCompactedReadRejected,
   kOverloaded,   // A full queue rejects a request.
   kStoreHashed,  // A store is hashed for the leader's corruption check.
+  kLeaseQueryForwarded,
   // Request IDs.
   kRetryDeduplicated,
   kEvictedRequestIdRejected,

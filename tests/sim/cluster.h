@@ -1,0 +1,100 @@
+// A simulated cluster with its clients, faults, and checkers. See run.h for the phases of a run.
+//
+// Not thread-safe. Owned by a single run.
+#ifndef SYNOD_TESTS_SIM_CLUSTER_H_
+#define SYNOD_TESTS_SIM_CLUSTER_H_
+
+#include <memory>
+#include <optional>
+#include <ostream>
+#include <vector>
+
+#include "tests/sim/checks/coverage_tracker.h"
+#include "tests/sim/checks/lease_checker.h"
+#include "tests/sim/checks/observer.h"
+#include "tests/sim/clients/balancer.h"
+#include "tests/sim/clients/barriers.h"
+#include "tests/sim/clients/client.h"
+#include "tests/sim/clients/lease_holder.h"
+#include "tests/sim/clients/watcher.h"
+#include "tests/sim/faults/nemesis.h"
+#include "tests/sim/faults/operator.h"
+#include "tests/sim/faults/swarm.h"
+#include "tests/sim/liveness_oracle.h"
+#include "tests/sim/run.h"
+
+namespace synod::sim {
+
+class Cluster {
+ public:
+  Cluster(const RunSpec& spec, std::ostream* trace);
+  // Pending events hold node resources, such as snapshots on disk, and must be destroyed first.
+  ~Cluster() { world_.loop.Clear(); }
+  void Simulate();
+  RunResult Result(uint64_t seed) const;
+
+ private:
+  void MakeNodes();
+  void MakeBalancers(Random random);
+  // Runs until `done` returns true, `duration` elapses, or a rule is violated. Returns true in the
+  // first case.
+  template <class Done>
+  bool RunUntil(absl::Duration duration, Done done);
+  void RunFor(absl::Duration duration);
+  absl::Duration ElectionTimeout() const;
+  absl::Duration MaxMessageDelay() const;
+  // Returns the time allowed for each additional part of a truncated promise (docs/protocol.md,
+  // "How long a new leader takes").
+  absl::Duration PromisePartTime() const;
+  // Returns enough time for delayed messages to arrive, a slow sync to finish, a few elections to
+  // complete, and a node that never flushed to reapply the whole log.
+  absl::Duration ProgressTimeout() const;
+  // Stops removed members that have not learned of their removal, as an operator would.
+  void RetireRemovedMembers();
+  void HealMajority(NodeSet healed_nodes);
+  // A balancer that starts after all of its seed nodes were removed cannot discover the cluster.
+  // Adds the current voters as seeds, as an operator would.
+  void ReseedBalancers(NodeSet healed_nodes);
+  // Returns true if every node in `expected_nodes` that is still a healthy voter has passed its
+  // barrier.
+  bool AllNodeBarriersPassed(NodeSet expected_nodes) const;
+  bool AllBalancerBarriersPassed() const;
+  // Returns the time at which all messages delayed during the fault phase have arrived and all slow
+  // syncs have finished.
+  absl::Duration QuiescentAt(NodeSet healed_nodes) const;
+  // Waits for a leader and checks that it was elected in time (L3). Returns false if bootstrap
+  // failed and no leader can be expected.
+  bool ExpectLeader(NodeSet healed_nodes);
+  // Checks that a leader is elected (L3) and that writes succeed on every node (L1) and through
+  // every balancer (L4). Returns false if bootstrap failed and no progress can be expected.
+  bool ExpectProgress(NodeSet healed_nodes);
+  void HealAll();
+  bool HasConverged() const;
+  void ExpectConvergence();
+  void CompareStates();
+  void VerifyHistory();
+
+  Random random_;
+  RunOptions options_;
+  World world_;
+  Network network_;
+  Observer observer_;
+  CoverageTracker coverage_tracker_;
+  History history_;
+  std::optional<LeaseChecker> lease_checker_;          // Set if clients use leases.
+  std::optional<kv::DedupLimits> small_dedup_limits_;  // Set if request IDs are evicted.
+  std::vector<std::unique_ptr<Node>> nodes_;
+  std::vector<std::unique_ptr<Balancer>> balancers_;
+  const LivenessOracle oracle_{observer_, nodes_, options_.faulty_disks};
+  Barriers barriers_;
+  Operator operator_;
+  Nemesis nemesis_;
+  std::vector<std::unique_ptr<Client>> clients_;
+  std::vector<std::unique_ptr<LeaseHolder>> lease_holders_;
+  Watcher watcher_;
+  RunResult result_;  // Results collected during the run.
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_CLUSTER_H_

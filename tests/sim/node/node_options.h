@@ -1,0 +1,50 @@
+// The parameters of a simulated node.
+#ifndef SYNOD_TESTS_SIM_NODE_NODE_OPTIONS_H_
+#define SYNOD_TESTS_SIM_NODE_NODE_OPTIONS_H_
+
+#include <cstddef>
+#include <cstdint>
+#include <vector>
+
+#include "absl/time/time.h"
+#include "common/base/ids.h"
+#include "services/group/pipeline/applier.h"
+#include "services/kv/state_machine.h"
+#include "services/paxos/replica.h"
+#include "tests/sim/node/bug.h"
+
+namespace synod::sim {
+
+struct SnapshotOptions {
+  size_t chunk_bytes = 4096;                                     // Size of a stream chunk.
+  absl::Duration mean_chunk_interval = absl::Microseconds(100);  // Mean time between chunks.
+  absl::Duration idle_timeout = absl::Seconds(30);               // Lifetime of an unused snapshot.
+  absl::Duration stream_timeout = absl::Milliseconds(500);       // Timeout for an idle stream.
+  absl::Duration read_drain_time = absl::Milliseconds(1);  // Mean time to drain the old state.
+};
+
+struct NodeOptions {
+  std::vector<NodeId> voters;  // Initial voters. Empty for a node that joins later.
+  paxos::ReplicaOptions replica;
+  group::Applier::Options applier;
+  absl::Duration apply_latency = absl::Microseconds(100);  // Mean time to apply one batch.
+  absl::Duration tick_interval = absl::Milliseconds(50);   // Includes this node's clock drift.
+  absl::Duration sync_latency = absl::Milliseconds(1);
+  // Mean time that inputs accumulate before the driver runs. May be zero.
+  absl::Duration ready_delay;
+  absl::Duration request_timeout = absl::Seconds(5);
+  absl::Duration corruption_check_interval = absl::Seconds(5);
+  absl::Duration hash_latency = absl::Milliseconds(50);
+  // See group::Driver::Options.
+  uint64_t max_log_bytes = 1 << 30;
+  size_t reject_commands_above = 32 << 20;
+  size_t drop_messages_above = 128 << 20;
+  SnapshotOptions snapshot;
+  uint64_t segment_bytes = 64 << 10;
+  kv::DedupLimits dedup;
+  Bug bug = Bug::kNone;
+};
+
+}  // namespace synod::sim
+
+#endif  // SYNOD_TESTS_SIM_NODE_NODE_OPTIONS_H_

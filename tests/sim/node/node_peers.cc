@@ -1,0 +1,126 @@
+// Implements cluster::PeerClient on the simulated network.
+#include <utility>
+
+#include "tests/sim/node/node.h"
+#include "tests/sim/node/snapshot_stream.h"
+#include "tests/sim/world/format.h"
+
+namespace synod::sim {
+
+// Simulates the handshake with every running node. A link stays up until one of its nodes restarts,
+// so the member detects an unreachable peer only by the missing responses.
+void Node::ConnectToPeers() {
+  for (const auto& peer : nodes_) {
+    if (peer.get() == this || !peer->HasJoined()) continue;
+    OnPeerConnected(peer->id());
+    peer->OnPeerConnected(id());
+  }
+}
+
+void Node::OnPeerConnected(NodeId peer) {
+  boot_->membership->OnLinkChanged(peer, absl::UnavailableError("the peer has restarted"));
+  boot_->membership->OnLinkChanged(peer, absl::OkStatus());
+  boot_->status_cache->SetIntroduction(peer, {Concat("n", peer), {}});
+}
+
+void Node::Receive(paxos::Message message) {
+  if (!HasJoined()) return;  // Still recovering.
+  std::vector<paxos::Message> messages;
+  messages.push_back(std::move(message));
+  replica_group().Receive(std::move(messages));
+}
+
+void Node::Send(std::vector<paxos::Message> messages) {
+  for (paxos::Message& message : messages) {
+    if (options_.bug != Bug::kNone) message = InjectMessageBugs(std::move(message));
+    observer_.OnSend(message, process_.boot_id());
+    coverage_tracker_.OnSend(message);
+    network_.Send(message);
+  }
+}
+
+template <class Result>
+void Node::CallPeer(PeerCall<Result> call) {
+  const auto pending = std::make_shared<std::function<void(Result)>>(std::move(call.done));
+  const auto finish = [pending](Result result) {
+    if (*pending) std::exchange(*pending, nullptr)(std::move(result));
+  };
+  After(call.timeout, [finish, result = call.timeout_result] { finish(result); });
+
+  Node& callee = NodeOf(call.callee);
+  const auto respond = [this, &callee, caller_boot_id = boot_id(), finish](Result result) {
+    network_.SendBulk(callee.id(), id(), [this, caller_boot_id, finish, result] {
+      if (boot_id() != caller_boot_id) return;
+      After(absl::ZeroDuration(), [finish, result] { finish(result); });
+    });
+  };
+  network_.SendBulk(id(), callee.id(), [&callee, handler = std::move(call.handler), respond] {
+    // A paused callee handles the request when it resumes.
+    callee.After(absl::ZeroDuration(), [&callee, handler, respond] {
+      if (callee.HasJoined()) handler(*callee.boot_->member, respond);
+    });
+  });
+}
+
+void Node::ForwardMemberChange(NodeId leader, cluster::MemberChange change, absl::Duration deadline,
+                               cluster::ForwardedChangeCallback done) {
+  world_.coverage.Hit(CoveragePoint::kChangeForwarded);
+  const absl::Duration timeout = std::max(deadline - clock_.Monotonic(), absl::ZeroDuration());
+  const auto handler = [change, timeout](cluster::LocalMember& member,
+                                         const cluster::ForwardedChangeCallback& respond) {
+    if (!member.HandleForwardedChange(change, timeout, respond)) {
+      respond(absl::FailedPreconditionError("this node is not the leader"));
+    }
+  };
+  CallPeer<absl::StatusOr<cluster::MemberOutcome>>(
+      {leader, handler, std::move(done), timeout, absl::DeadlineExceededError("no response")});
+}
+
+void Node::ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery& query,
+                             cluster::LeaseResultCallback done) {
+  world_.coverage.Hit(CoveragePoint::kLeaseQueryForwarded);
+  const auto handler = [this, query](cluster::LocalMember& member,
+                                     const cluster::LeaseResultCallback& respond) {
+    member.HandleForwardedQueries(
+        {query}, election_timeout(),
+        [this, query, respond](std::vector<cluster::LeaseResult> results) {
+          respond(RecordRenewal(query, results.front()));
+        });
+  };
+  CallPeer<cluster::LeaseResult>({leader, handler, std::move(done), election_timeout(), {}});
+}
+
+void Node::FetchHash(cluster::HashQuery query, cluster::HashCallback done) {
+  After(options_.hash_latency, [this, query = std::move(query), done = std::move(done)] {
+    done(NodeOf(query.member).HashStore(query.revision));
+  });
+}
+
+absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
+  if (!HasJoined()) return absl::UnavailableError("member is down");
+  const auto hash = boot_->member->View()->Hash(revision, [] { return false; });
+  if (hash.error != kv::Error::kNone) return absl::OutOfRangeError("revision is not available");
+  world_.coverage.Hit(CoveragePoint::kStoreHashed);
+  return hash.response;
+}
+
+std::unique_ptr<cluster::SnapshotStream> Node::OpenSnapshot(NodeId sender,
+                                                            const cluster::SnapshotRequest& request,
+                                                            std::function<void()> on_ready) {
+  const bool is_first_stream = boot_->install.streams_opened++ == 0;
+  if (request.start_position.file > 0) {
+    world_.coverage.Hit(is_first_stream ? CoveragePoint::kDownloadResumedLater
+                                        : CoveragePoint::kDownloadResumed);
+  }
+  // The in-memory engine keeps its state outside the directory that is about to be overwritten.
+  storage_.engine_disk().Remove(boot_->storage.directories->incoming_dir());
+
+  Node& peer = NodeOf(sender);
+  return StartSnapshotTransfer(
+      {world_, network_, options_.snapshot, peer.snapshot_random_, sender, peer.process_, id(),
+       process_, [&peer] { return peer.HasJoined() ? peer.boot_->snapshots.get() : nullptr; },
+       [&peer] { peer.RunSnapshotHook(SnapshotStage::kSent); }},
+      request, std::move(on_ready));
+}
+
+}  // namespace synod::sim

@@ -1,0 +1,273 @@
+// The phases of a run (run.h), and the liveness and consistency checks that end each phase.
+#include <algorithm>
+#include <utility>
+
+#include "tests/sim/checks/witness.h"
+#include "tests/sim/cluster.h"
+#include "tests/sim/world/format.h"
+
+namespace synod::sim {
+namespace {
+
+// A run that exceeds this limit is assumed to be in a livelock that consumes no virtual time.
+constexpr uint64_t kMaxEvents = 20'000'000;
+
+// A connected majority must elect a leader within this many election timeouts.
+constexpr double kMaxTimeoutsUntilLeader = 5;
+
+// Progress is guaranteed only if messages arrive within this fraction of an election timeout.
+// Followers then receive heartbeats, and the leader receives a quorum of replies, before either
+// times out.
+constexpr double kMaxMessageDelayRatio = 0.25;
+
+}  // namespace
+
+void Cluster::Simulate() {
+  for (int i = 0; i < options_.num_nodes; ++i) nodes_[static_cast<size_t>(i)]->Start();
+  for (const auto& balancer : balancers_) balancer->Start();
+  for (const auto& client : clients_) client->Start();
+  for (const auto& holder : lease_holders_) holder->Start();
+  watcher_.Start();
+  nemesis_.Start(options_.schedule);
+  RunFor(options_.fault_phase_duration);
+  const NodeSet healed_nodes = oracle_.DrawHealthyMajority(random_);
+  HealMajority(healed_nodes);
+  if (ExpectProgress(healed_nodes)) {
+    HealAll();
+    ExpectConvergence();
+    CompareStates();
+  }
+  VerifyHistory();
+}
+
+template <class Done>
+bool Cluster::RunUntil(absl::Duration duration, Done done) {
+  const absl::Duration end = world_.loop.now() + duration;
+  while (!world_.verdict.failed() && world_.loop.now() < end) {
+    if (done()) return true;
+    if (!world_.loop.RunOne()) break;
+    if (world_.loop.num_executed() > kMaxEvents) world_.verdict.Fail("too many events");
+  }
+  return false;
+}
+
+void Cluster::RunFor(absl::Duration duration) {
+  RunUntil(duration, [] { return false; });
+}
+
+absl::Duration Cluster::ElectionTimeout() const {
+  return 1.5 * (1 + options_.clock_drift) * options_.node.replica.election_ticks *
+         options_.node.tick_interval;
+}
+
+absl::Duration Cluster::MaxMessageDelay() const {
+  return kMaxMessageDelayRatio * (1 - options_.clock_drift) * options_.node.replica.election_ticks *
+         options_.node.tick_interval;
+}
+
+absl::Duration Cluster::PromisePartTime() const {
+  return 4 * MaxMessageDelay() + options_.node.sync_latency;
+}
+
+absl::Duration Cluster::ProgressTimeout() const {
+  return 40 * ElectionTimeout() + 4 * options_.network.clog_time +
+         5000 * options_.node.sync_latency +
+         2 * static_cast<double>(observer_.chosen_slots()) * options_.node.apply_latency +
+         absl::Seconds(10);
+}
+
+void Cluster::RetireRemovedMembers() {
+  if (!observer_.IsMembershipSettled()) return;
+  for (const auto& node : nodes_) {
+    if (node->started() && !oracle_.IsMember(*node)) node->Retire();
+  }
+}
+
+void Cluster::HealMajority(NodeSet healed_nodes) {
+  world_.Record(NodeId(), "heal-majority", {{"nodes", healed_nodes}});
+  nemesis_.Stop();
+  nemesis_.Heal(healed_nodes);
+  network_.StopFaults(MaxMessageDelay());
+  for (const auto& a : nodes_) {
+    for (const auto& b : nodes_) {
+      if (a != b && ContainsNode(healed_nodes, a->id()) != ContainsNode(healed_nodes, b->id())) {
+        network_.Cut(a->id(), b->id());
+      }
+    }
+  }
+  ReseedBalancers(healed_nodes);
+  // Stop the clients, which could otherwise keep a slow replica from ever catching up. The
+  // barriers provide enough load.
+  for (const auto& client : clients_) client->Stop();
+  for (const auto& holder : lease_holders_) holder->Stop();
+}
+
+void Cluster::ReseedBalancers(NodeSet healed_nodes) {
+  const std::vector<NodeId>& voters = observer_.latest_epoch().voters;
+  for (const auto& balancer : balancers_) {
+    if (std::none_of(voters.begin(), voters.end(), [&](NodeId voter) {
+          return ContainsNode(healed_nodes, voter) && balancer->IsMonitoring(voter);
+        })) {
+      balancer->AddSeeds(voters);
+    }
+  }
+}
+
+bool Cluster::AllNodeBarriersPassed(NodeSet expected_nodes) const {
+  return std::none_of(nodes_.begin(), nodes_.end(), [&](const auto& node) {
+    return ContainsNode(expected_nodes, node->id()) && !barriers_.HasPassed(*node) &&
+           !node->retired() && oracle_.IsHealthyVoter(node->id());
+  });
+}
+
+bool Cluster::AllBalancerBarriersPassed() const {
+  return std::all_of(balancers_.begin(), balancers_.end(),
+                     [this](const auto& balancer) { return barriers_.HasPassed(*balancer); });
+}
+
+absl::Duration Cluster::QuiescentAt(NodeSet healed_nodes) const {
+  absl::Duration quiescent_time = std::max(world_.loop.now(), network_.busy_until());
+  for (const auto& node : nodes_) {
+    if (ContainsNode(healed_nodes, node->id()))
+      quiescent_time = std::max(quiescent_time, node->disk_busy_until());
+  }
+  return quiescent_time;
+}
+
+bool Cluster::ExpectLeader(NodeSet healed_nodes) {
+  const absl::Duration quiescent_time = QuiescentAt(healed_nodes);
+  absl::Duration adjusted_start =
+      quiescent_time;  // Advanced by the time that does not count toward L3.
+  uint64_t previous_parts = world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
+  absl::Duration part_start = quiescent_time;
+  const auto has_serving_leader = [&] {
+    const absl::Duration now = world_.loop.now();
+    if (oracle_.IsWaitingForSnapshots(healed_nodes))
+      adjusted_start = part_start = std::max(adjusted_start, now);
+    const uint64_t requested_parts =
+        world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
+    if (std::exchange(previous_parts, requested_parts) != requested_parts && now > part_start) {
+      adjusted_start += std::min(now - part_start, PromisePartTime());
+      part_start = now;
+    }
+    return oracle_.HasServingLeader(healed_nodes);
+  };
+  if (!RunUntil(ProgressTimeout(), has_serving_leader) && oracle_.HasBootstrapFailed()) {
+    result_.bootstrap_failed = true;
+    return false;
+  }
+  const absl::Duration now = world_.loop.now();
+  result_.leader_timeouts =
+      std::max(0.0, absl::FDivDuration(now - adjusted_start, ElectionTimeout()));
+  result_.election_time_adjusted =
+      now - quiescent_time > kMaxTimeoutsUntilLeader * ElectionTimeout();
+  if (result_.leader_timeouts > kMaxTimeoutsUntilLeader) {
+    world_.verdict.Fail(Concat("L3: a healed majority has no leader after ",
+                               result_.leader_timeouts, " election timeouts"));
+  }
+  return true;
+}
+
+bool Cluster::ExpectProgress(NodeSet healed_nodes) {
+  const absl::Duration start = world_.loop.now();
+  // On slow links, a write may take longer than the clients' request timeout.
+  for (const auto& node : nodes_) node->SetRequestTimeout(ProgressTimeout());
+  NodeSet expected_nodes = 0;  // Nodes that become voters later get no barrier.
+  for (const uint64_t id : oracle_.HealthyVoters()) {
+    if (!ContainsNode(healed_nodes, NodeId(id))) continue;
+    expected_nodes |= NodeSet{1} << id;
+    barriers_.Begin(*nodes_[id - 1], ElectionTimeout());
+  }
+  // A balancer may need extra time to find a healthy node.
+  for (const auto& balancer : balancers_) {
+    barriers_.Begin(*balancer, ElectionTimeout() + absl::Milliseconds(100));
+  }
+  if (!ExpectLeader(healed_nodes)) return false;
+  if (!RunUntil(ProgressTimeout(), [&] { return AllNodeBarriersPassed(expected_nodes); })) {
+    world_.verdict.Fail(Concat("L1: a healed majority makes no progress within ",
+                               absl::FormatDuration(ProgressTimeout())));
+  }
+  if (!RunUntil(ProgressTimeout(), [this] { return AllBalancerBarriersPassed(); })) {
+    world_.verdict.Fail(Concat("L4: a healed majority completed no write via a balancer within ",
+                               absl::FormatDuration(ProgressTimeout())));
+  }
+  result_.recovery_timeouts = absl::FDivDuration(world_.loop.now() - start, ElectionTimeout());
+  return true;
+}
+
+void Cluster::HealAll() {
+  world_.Record(NodeId(), "heal-all", {});
+  nemesis_.Heal(kAllNodes);
+  RetireRemovedMembers();
+}
+
+bool Cluster::HasConverged() const {
+  for (const auto& client : clients_) {
+    if (!client->idle()) return false;
+  }
+  // A late configuration change can still be chosen, which changes the set of nodes that must
+  // converge.
+  for (const auto& node : nodes_) {
+    const bool is_behind = node->applied().value() != observer_.chosen_slots();
+    if (is_behind && oracle_.MustConverge(*node)) return false;
+  }
+  return true;
+}
+
+void Cluster::ExpectConvergence() {
+  if (lease_checker_.has_value() &&
+      !RunUntil(ProgressTimeout(), [this] { return lease_checker_->HaveAllLeasesEnded(); })) {
+    world_.verdict.Fail("T3: a lease that is no longer renewed did not expire");
+  }
+  if (!RunUntil(ProgressTimeout(), [this] { return HasConverged(); })) {
+    std::string applied_slots;
+    for (const auto& node : nodes_) {
+      if (oracle_.MustConverge(*node))
+        applied_slots += Concat(" node ", node->id(), " ", node->applied());
+    }
+    world_.verdict.Fail(Concat("L2: healed nodes did not converge within ",
+                               absl::FormatDuration(ProgressTimeout()), "; chosen ",
+                               observer_.chosen_slots(), ", applied", applied_slots));
+  }
+}
+
+void Cluster::CompareStates() {
+  if (world_.verdict.failed()) return;
+  const Node* first = nullptr;
+  for (const auto& node : nodes_) {
+    if (!oracle_.MustConverge(*node)) continue;
+    if (first == nullptr) first = node.get();
+    const auto hash = first->StateHash();
+    const auto other_hash = node->StateHash();
+    if (!hash.ok() || !other_hash.ok() || *hash != *other_hash) {
+      world_.verdict.Fail(
+          Concat("E1: nodes ", first->id(), " and ", node->id(), " hold different states"));
+    }
+  }
+}
+
+void Cluster::VerifyHistory() {
+  if (world_.verdict.failed()) return;
+  for (const Operation& operation : history_) {
+    const auto* write = std::get_if<WriteOperation>(&operation.body);
+    if (write != nullptr && write->reply.outcome == Outcome::kAmbiguous &&
+        observer_.IsChosen(write->command)) {
+      world_.coverage.Hit(CoveragePoint::kAmbiguousWriteApplied);
+    }
+  }
+  const kv::DedupLimits& dedup = options_.node.dedup;
+  if (std::string error = CheckHistory(observer_.ChosenLog(), history_, dedup); !error.empty()) {
+    world_.verdict.Fail(std::move(error));
+  }
+  if (std::string error = watcher_.Check(observer_.ChosenLog(), dedup); !error.empty()) {
+    world_.verdict.Fail(std::move(error));
+  }
+  if (lease_checker_.has_value()) return;  // The linearizer does not model lease expiry.
+  if (small_dedup_limits_) return;         // The linearizer does not model empty revisions.
+  result_.search_outcome = SearchLinearization(history_, SearchLimits());
+  if (result_.search_outcome == SearchOutcome::kNotLinearizable) {
+    world_.verdict.Fail("W5: the history is not linearizable");
+  }
+}
+
+}  // namespace synod::sim
