@@ -24,7 +24,7 @@ const Target* target = nullptr;
 
 void WriteSeeds(const std::string& directory) {
   int seed_index = 0;
-  for (const std::string& seed : target->seed_directory()) {
+  for (const std::string& seed : target->seeds()) {
     std::ofstream(absl::StrCat(directory, "/seed-", seed_index++), std::ios::binary) << seed;
   }
 }
