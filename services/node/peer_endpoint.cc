@@ -109,8 +109,12 @@ absl::StatusOr<kv::HashResponse> PeerEndpoint::HashStore(kv::Revision revision,
 
 void PeerEndpoint::CancelCalls() {
   cancelled_.store(true);
-  snapshots_.Stop();
   client_->CancelCalls();
+}
+
+void PeerEndpoint::StopServing() {
+  member_.store(nullptr);
+  snapshots_.Stop();
 }
 
 }  // namespace synod::node

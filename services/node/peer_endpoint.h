@@ -46,12 +46,12 @@ class PeerEndpoint {
   // Starts passing messages and requests to `member`, which must outlive the endpoint.
   void Serve(cluster::LocalMember* member) { member_.store(member); }
 
-  // Cancels the hash and membership calls in progress and the creation of snapshots. Paxos messages
-  // are still delivered.
+  // Cancels the hash and membership calls in progress. Paxos messages are still delivered.
   void CancelCalls();
 
-  // Drops all further messages and rejects all further requests.
-  void StopServing() { member_.store(nullptr); }
+  // Drops all further messages, rejects all further requests, and cancels the creation of
+  // snapshots.
+  void StopServing();
 
   // See group::SnapshotStore::RemoveIdle().
   void RemoveIdleSnapshots() { snapshots_.RemoveIdle(); }

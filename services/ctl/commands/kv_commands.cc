@@ -128,8 +128,8 @@ absl::Status ReadRangeStream(const Session& session, KV::Stub& stub, const Range
   grpc::CompletionQueue queue;
   grpc::ClientContext context;
   session.AddToken(context);
-  void* tag =
-      &context;  // The value is irrelevant, because only one operation is pending at a time.
+  // The value of the tag is irrelevant, because only one operation is pending at a time.
+  void* tag = &context;
   bool timed_out = false;
   // Waits for the pending operation and returns whether it succeeded.
   const auto await_operation = [&] {
