@@ -64,19 +64,20 @@ void Operator::AddMember(Random random) {
   Node* const leader = Leader();
   if (leader == nullptr) return;
   // The ID of a former member is never reused, and each pending request may use up one spare.
-  size_t index = 0;
-  while (index < nodes_.size() && observer_.WasMember(nodes_[index]->id())) ++index;
-  index += pending_additions_;
-  if (index >= nodes_.size()) return;
+  size_t first = 0;
+  while (first < nodes_.size() && observer_.WasMember(nodes_[first]->id())) ++first;
+  const size_t last = first + pending_additions_;
+  if (last >= nodes_.size()) return;
 
-  Node& spare = *nodes_[index];
   std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
-  if (!spare.running()) {
-    std::vector<NodeId> contacts;
-    for (const paxos::ConfigMember& member : members) contacts.push_back(member.id);
-    spare.SetContacts(std::move(contacts));
-    spare.Start();
+  std::vector<NodeId> contacts;
+  for (const paxos::ConfigMember& member : members) contacts.push_back(member.id);
+  for (size_t i = first; i <= last; ++i) {
+    if (nodes_[i]->running()) continue;
+    nodes_[i]->SetContacts(contacts);
+    nodes_[i]->Start();
   }
+  const Node& spare = *nodes_[last];
   if (options_.propose_directly) {
     members.push_back({spare.id(), false, 0, {}});
     return leader->ProposeConfiguration(paxos::Configuration(std::move(members)));

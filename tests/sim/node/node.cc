@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "absl/strings/match.h"
 #include "tests/scenarios/cluster/format.h"
 #include "tests/sim/checks/serialize_result.h"
 #include "tests/sim/world/format.h"
@@ -171,10 +172,9 @@ void Node::MakeMember(paxos::RecoveredState recovered) {
                                  boot.storage.state.get(), storage_.StateStorageOf(boot.storage),
                                  boot.membership.get(), boot.status_cache.get(), this,
                                  &telemetry.metrics, &telemetry.logger, &clock_},
-      cluster::LocalMember::Callbacks{
-          .fatal = [this](absl::string_view, const absl::Status& error) { OnStorageError(error); },
-          .measure_load = [] { return cluster::LoadReport(); },
-          .random_member_id = [this] { return NextUnusedMemberId(); }},
+      cluster::LocalMember::Callbacks{.fatal = std::bind_front(&Node::OnFatalError, this),
+                                      .measure_load = [] { return cluster::LoadReport(); },
+                                      .random_member_id = [this] { return NextUnusedMemberId(); }},
       std::move(core), std::move(group_state));
 }
 
@@ -231,6 +231,14 @@ std::string Node::CorruptLog(Damage damage, Random random) {
 void Node::CleanUpProcess() {
   storage_.disk().KillProcess();
   boot_.reset();
+}
+
+// The state engine is in memory, so only the log and snapshots are exposed to disk errors.
+void Node::OnFatalError(absl::string_view operation, const absl::Status& error) {
+  if (absl::StrContains(operation, "acceptor log") || absl::StrContains(operation, "snapshot")) {
+    return OnStorageError(error);
+  }
+  world_.verdict.Fail(Concat("node ", id(), " failed while ", operation, ": ", error.ToString()));
 }
 
 // A replica that cannot write must stop instead of retrying (acceptor_log.h). An error that was not

@@ -228,7 +228,7 @@ class Node final : private cluster::PeerClient {
   void InjectOptionBugs(paxos::ReplicaOptions& options) const;
   void ForgetDedupHorizon();
   absl::StatusOr<Slot> CheckpointWithBug(const std::string& dir);
-  void ReinstallOldState();
+  void InstallObsoleteSnapshot();
   void ForgeResponse(const paxos::Message& sent, paxos::MessageBody response);
 
   // Life cycle (node.cc).
@@ -239,6 +239,7 @@ class Node final : private cluster::PeerClient {
   uint64_t NextUnusedMemberId() const;
   void CleanUpProcess();
   void ScheduleCleanup();
+  void OnFatalError(absl::string_view operation, const absl::Status& error);
   void OnStorageError(const absl::Status& status);
   absl::Duration SyncLatency();
 

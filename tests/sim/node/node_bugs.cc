@@ -64,11 +64,14 @@ absl::StatusOr<Slot> Node::CheckpointWithBug(const std::string& dir) {
   return state.machine->applied();
 }
 
-void Node::ReinstallOldState() {
+void Node::InstallObsoleteSnapshot() {
+  const cluster::StateStorage state_storage = storage_.StateStorageOf(boot_->storage);
+  const auto state = state_storage.store->Open(state_storage.directories->incoming_dir());
+  if (!state.ok()) return;
   group::Applier& applier = replica_group().applier();
   applier.Pause();
-  observer_.OnInstalled(id(), boot_->install.old_state->machine->applied());
-  if (!applier.Replace(boot_->install.old_state).ok()) applier.Resume();
+  observer_.OnInstalled(id(), (*state)->machine->applied());
+  if (!applier.Replace(*state).ok()) applier.Resume();
 }
 
 bool Node::ShouldSkipReadQuorum() const {

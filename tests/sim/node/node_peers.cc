@@ -65,7 +65,9 @@ void Node::CallPeer(PeerCall<Result> call) {
 void Node::ForwardMemberChange(NodeId leader, cluster::MemberChange change, absl::Duration deadline,
                                cluster::ForwardedChangeCallback done) {
   world_.coverage.Hit(CoveragePoint::kChangeForwarded);
-  const absl::Duration timeout = std::max(deadline - clock_.Monotonic(), absl::ZeroDuration());
+  const absl::Duration timeout = deadline - clock_.Monotonic();
+  if (timeout <= absl::ZeroDuration())
+    return done(absl::FailedPreconditionError("deadline exceeded"));
   const auto handler = [change, timeout](cluster::LocalMember& member,
                                          const cluster::ForwardedChangeCallback& respond) {
     if (!member.HandleForwardedChange(change, timeout, respond)) {

@@ -43,6 +43,7 @@ void Node::BeforeSnapshotStep() {
   if (install.step == SnapshotStep::kVerify) {
     world_.Record(id(), "fetched", {{"slot", slot.value()}});
     if (applied() >= slot) world_.coverage.Hit(CoveragePoint::kSnapshotObsolete);
+    if (applied() > slot && IsInjected(Bug::kInstallOlder)) InstallObsoleteSnapshot();
     return;
   }
   world_.Record(id(), "install", {{"slot", slot.value()}});
@@ -51,10 +52,8 @@ void Node::BeforeSnapshotStep() {
   installed_snapshot_slot_ = slot;
   // Simulate a read that keeps using the old state for a while.
   install.old_state = boot_->storage.state->Get();
-  process_.After(DrawDuration(snapshot_random_, options_.snapshot.read_drain_time), [this] {
-    if (IsInjected(Bug::kInstallOlder)) ReinstallOldState();
-    boot_->install.old_state.reset();
-  });
+  process_.After(DrawDuration(snapshot_random_, options_.snapshot.read_drain_time),
+                 [this] { boot_->install.old_state.reset(); });
 }
 
 absl::Duration Node::AfterSnapshotStep() {

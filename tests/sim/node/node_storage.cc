@@ -50,18 +50,18 @@ absl::Status NodeStorage::OpenLog(OpenedStorage& opened) {
 absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
   if (absl::Status status = OpenDirectories(opened); !status.ok()) return status;
   const std::optional<storage::IncomingSnapshot>& incoming = opened.directories->incoming();
-  const Slot snapshot_slot = incoming && incoming->complete ? incoming->descriptor.slot : Slot();
-  if (snapshot_slot) {
-    coverage_.Hit(opened.log->State().truncated_through >= snapshot_slot
+  if (incoming && incoming->complete) {
+    coverage_.Hit(opened.log->State().truncated_through >= incoming->descriptor.slot
                       ? CoveragePoint::kCrashBeforeSwap
                       : CoveragePoint::kCrashBeforeTruncation);
   }
+  const int corrupt_snapshots_before = corrupt_snapshots_;
   std::vector<std::string> warnings;
   auto state = cluster::RecoverState(
       StateStorageOf(opened), *opened.log, [] { return false; }, warnings);
   if (!state.ok()) return state.status();
-  // The snapshot was corrupt. It may have been the node's current state before the crash.
-  if ((*state)->machine->applied() < snapshot_slot) state_lost_ = true;
+  // A corrupt snapshot may have been the node's current state before the crash.
+  if (corrupt_snapshots_ > corrupt_snapshots_before) state_lost_ = true;
   opened.state = std::make_unique<group::AppliedState>(*std::move(state));
   return absl::OkStatus();
 }
@@ -99,7 +99,10 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::Open(const std::strin
 absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenVerified(const std::string& dir,
                                                                         std::function<bool()>) {
   auto state = Open(dir);
-  if (!state.ok()) coverage_.Hit(CoveragePoint::kCorruptSnapshotRejected);
+  if (!state.ok()) {
+    coverage_.Hit(CoveragePoint::kCorruptSnapshotRejected);
+    ++corrupt_snapshots_;
+  }
   return state;
 }
 

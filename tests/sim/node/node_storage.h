@@ -104,6 +104,7 @@ class NodeStorage final : private cluster::StateStore {
   Disk disk_;
   std::shared_ptr<storage::MemoryDisk> engine_disk_;
   bool state_lost_ = false;
+  int corrupt_snapshots_ = 0;  // Number of snapshots that have failed verification.
 };
 
 }  // namespace synod::sim
