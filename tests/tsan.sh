@@ -14,12 +14,12 @@ abseil=$PWD/build/tsan-abseil
 reports=$PWD/build/tsan/reports
 tests=(
   abandoned_reads_test auth_service_test balancer_admin_test balancer_control_test
-  balancer_proxy_test call_test client_server_test common_test election_service_test failover_test
-  group_test grpc_service_test json_gateway_test kv_service_test large_responses_test
-  lease_service_test lock_service_test maintenance_service_test member_service_test
-  misbehaving_clients_test node_cluster_test node_leases_test node_reconfiguration_test node_test
-  endpoints_test peer_transport_test range_stream_test raw_requests_test snapshot_service_test
-  watch_service_test kv_concurrent_test storage_engine_test storage_log_test balancer_view_test
+  balancer_proxy_test balancer_view_test call_test client_server_test cluster_test common_test
+  election_service_test endpoints_test failover_test group_test grpc_service_test json_gateway_test
+  kv_concurrent_test kv_service_test large_responses_test lease_service_test lock_service_test
+  maintenance_service_test member_service_test misbehaving_clients_test node_cluster_test
+  node_leases_test node_reconfiguration_test node_test peer_transport_test range_stream_test
+  raw_requests_test snapshot_service_test storage_engine_test storage_log_test watch_service_test
 )
 
 if [ ! -e "$abseil/src" ]; then

@@ -17,7 +17,7 @@ const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
       {"common/etcd", {"common/base"}},
-      {"common/net", {"common/base", "common/tls"}},
+      {"common/net", {"common/base", "common/sync", "common/tls"}},
       {"services/paxos", {"common"}},
       {"services/kv", {"common", "services/storage/engine/engine.h"}},
       {"services/kv/model", {"common"}},

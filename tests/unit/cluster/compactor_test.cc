@@ -36,7 +36,7 @@ class CompactorTest : public ::testing::Test {
   kv::Revision compact_revision() const { return state_.View()->compact_revision(); }
   kv::Revision revision() const { return state_.View()->revision(); }
 
-  group::AppliedState state_{EmptyState()};
+  group::AppliedState state_{group::EmptyState()};
   group::GroupHarness group_{&state_, 32 << 20, 128 << 20,
                              paxos::Configuration({{group::GroupHarness::kSelf, true, 0, {}}})};
   std::optional<Compactor> compactor_;

@@ -98,18 +98,17 @@ class CorruptionCheckerTest : public ::testing::Test {
 
   static constexpr kv::Alarm kAlarm{NodeId(3), kv::AlarmType::kCorrupt};
 
-  group::AppliedState state_{EmptyState()};
+  group::AppliedState state_{group::EmptyState()};
   group::GroupHarness group_{&state_, 5'000, 50'000,
                              paxos::Configuration({{group::GroupHarness::kSelf, true, 0, {}},
                                                    {NodeId(2), false, 0, {}},
                                                    {NodeId(3), false, 0, {}}})};
-  std::vector<CorruptionChecker::HashQuery> queries_;
+  std::vector<HashQuery> queries_;
   std::map<NodeId, std::function<absl::StatusOr<kv::HashResponse>()>> responders_ = {
       {group::GroupHarness::kSelf, [this] { return MatchingHash(); }},
       {NodeId(2), [this] { return MatchingHash(); }},
       {NodeId(3), [this] { return MismatchedHash(); }}};
-  CorruptionChecker checker_{kCheckInterval, &*group_,
-                             [this](CorruptionChecker::HashQuery query, const auto& done) {
+  CorruptionChecker checker_{kCheckInterval, &*group_, [this](HashQuery query, const auto& done) {
                                queries_.push_back(std::move(query));
                                done(responders_[queries_.back().member]());
                              }};
@@ -119,7 +118,7 @@ TEST_F(CorruptionCheckerTest, RaisesNoAlarmWhenHashesMatch) {
   responders_[NodeId(3)] = responders_[NodeId(2)];
   group_.AdvanceTime(kCheckInterval);
   ASSERT_EQ(queries_.size(), 3u);
-  for (const CorruptionChecker::HashQuery& query : queries_) EXPECT_EQ(query.revision, 2);
+  for (const HashQuery& query : queries_) EXPECT_EQ(query.revision, 2);
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 

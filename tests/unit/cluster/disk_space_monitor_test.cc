@@ -3,7 +3,6 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include <string>
 #include <vector>
 
 #include "tests/unit/api/support/test_node.h"
@@ -12,7 +11,6 @@ namespace synod::cluster {
 namespace {
 
 using ::testing::ElementsAre;
-using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 using ::testing::SizeIs;
 
@@ -137,15 +135,6 @@ TEST_F(DiskSpaceMonitorTest, RaisesNoAlarmWhenFreeSpaceQueryFails) {
   free_bytes_ = absl::InternalError("free space of /x: I/O error");
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
-}
-
-TEST(FreeBytesTest, ReportsFreeSpaceOrNotFound) {
-  const auto free_bytes = FreeBytes("/");
-  ASSERT_TRUE(free_bytes.ok()) << free_bytes.status();
-  EXPECT_GT(*free_bytes, 0u);
-  const absl::Status missing_path_status = FreeBytes("/no such place").status();
-  EXPECT_EQ(missing_path_status.code(), absl::StatusCode::kNotFound);
-  EXPECT_THAT(std::string(missing_path_status.message()), HasSubstr("/no such place"));
 }
 
 }  // namespace

@@ -100,7 +100,7 @@ class LessorTest : public ::testing::Test {
 
   uint64_t round_ = 0;
   size_t max_revocations_per_batch_ = 0;  // Counts only completed revocations.
-  group::AppliedState state_{EmptyState()};
+  group::AppliedState state_{group::EmptyState()};
   group::GroupHarness group_{
       &state_, 32 << 20, 128 << 20,
       paxos::Configuration({{group::GroupHarness::kSelf, true, 0, {}}, {NodeId(2), false, 0, {}}})};

@@ -1,4 +1,4 @@
-// Tests for the forwarding and ordering of membership changes. See membership_test.cc for the
+// Tests for the forwarding and ordering of membership changes. See membership_rules_test.cc for the
 // resulting configurations.
 #include "services/cluster/membership/member_changes.h"
 
@@ -129,7 +129,8 @@ class MemberChangesTest : public ::testing::Test {
        [this](NodeId leader, const MemberChange&, absl::Duration, const auto& done) {
          forward_targets_.push_back(leader);
          done(on_forward_());
-       }}};
+       },
+       [] { return uint64_t{0xf00d}; }}};
 };
 
 TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {

@@ -6,7 +6,7 @@
 #include <string>
 #include <utility>
 
-#include "services/cluster/membership/membership_rules.h"
+#include "services/cluster/membership/member_attributes.h"
 
 namespace synod::cluster {
 

@@ -5,6 +5,8 @@
 
 #include <utility>
 
+#include "services/cluster/membership/identity.h"
+#include "services/cluster/membership/member_attributes.h"
 #include "tests/unit/cluster/members.h"
 
 namespace synod::cluster {

@@ -1,9 +1,8 @@
 synod_test(node_test
   SOURCES
-    cluster_identity_test.cc
-    data_dir_test.cc identity_test.cc joining_test.cc load_meter_test.cc member_changes_test.cc
-    membership_test.cc options_test.cc snapshot_fetch_test.cc disk_space_monitor_test.cc threads_test.cc
-  DEPS synod::fault_env synod::node synod::scenarios synod::api_test_node synod::test_support
+    data_dir_test.cc joining_test.cc load_meter_test.cc options_test.cc snapshot_fetch_test.cc
+    threads_test.cc
+  DEPS synod::node synod::scenarios synod::test_support
   SLOW DataDirTest.*)
 # Slow because it starts a node several hundred times and the engine syncs on every open.
 synod_test(node_install_crash_test

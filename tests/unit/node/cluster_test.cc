@@ -40,7 +40,7 @@ TEST_F(ClusterTest, ReplicatesRequestIdToEveryLog) {
   group::Failure failure = group::Failure::kNone;
   do {
     absl::Notification done;
-    nodes_[0]->Propose({put}, nodes_[0]->Now() + kLongTimeout,
+    backend(0).Propose({put}, backend(0).Now() + kLongTimeout,
                        [&](const group::ProposeOutcome& outcome) {
                          failure = outcome.failure;
                          done.Notify();
@@ -65,7 +65,7 @@ TEST_F(ClusterTest, MembersLearnPeerClientUrls) {
   // A peer sends its client URLs before its first Paxos message, so the leader's URLs are known
   // once a write has succeeded.
   MustPut(0, "key", "value");
-  const cluster::NodeStatus status = nodes_[0]->Status();
+  const cluster::NodeStatus status = backend(0).Status();
   for (const cluster::Member& member : status.members) {
     if (member.id != status.leader) continue;
     EXPECT_THAT(member.client_urls,
@@ -116,11 +116,11 @@ TEST_F(ClusterTest, FullRestartPreservesAcknowledgedWrites) {
     MustPut(i % 3, absl::StrCat("k", i), absl::StrCat(i));
   }
   Get(0, "k19");
-  const kv::Revision revision = nodes_[0]->View()->revision();
+  const kv::Revision revision = backend(0).View()->revision();
   for (auto& node : nodes_) node.reset();
   StartAll();
   for (int i = 0; i < 20; ++i) EXPECT_EQ(Get(i % 3, absl::StrCat("k", i)), absl::StrCat(i));
-  EXPECT_EQ(nodes_[0]->View()->revision(), revision);
+  EXPECT_EQ(backend(0).View()->revision(), revision);
   EXPECT_GT(MustPut(1, "more", "x"), revision);
 }
 
@@ -139,7 +139,7 @@ TEST_F(ClusterTest, OnlyLocalReadsSucceedWithoutQuorum) {
   EXPECT_EQ(AwaitReadable(2), group::Failure::kNoLeader);
   EXPECT_EQ(Put(2, "key", "lost").failure, group::Failure::kNoLeader);
   EXPECT_EQ(LocalGet(2, "key"), "value");
-  EXPECT_FALSE(nodes_[2]->Status().leader);
+  EXPECT_FALSE(backend(2).Status().leader);
 }
 
 TEST_F(ClusterTest, ResignTransfersLeadership) {
@@ -149,7 +149,7 @@ TEST_F(ClusterTest, ResignTransfersLeadership) {
   // Retry, because the leader transfers only to a responsive member and an attempt may time out on
   // a busy machine.
   const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
-  while (nodes_[leader]->Status().is_leader && clock_.Monotonic() < deadline)
+  while (backend(leader).Status().is_leader && clock_.Monotonic() < deadline)
     nodes_[leader]->Resign();
   EXPECT_TRUE(AwaitStatus(leader, [](const cluster::NodeStatus& status) {
     return !status.is_leader && status.leader && status.leader != status.self;
@@ -162,7 +162,7 @@ TEST_F(ClusterTest, ShutdownFailsPendingRequests) {
   ASSERT_NO_FATAL_FAILURE(Start(0));  // Without a quorum, nothing is ever chosen.
   group::Failure failure = group::Failure::kNone;
   absl::Notification done;
-  nodes_[0]->Propose({kv::PutRequest{}}, nodes_[0]->Now() + kLongTimeout,
+  backend(0).Propose({kv::PutRequest{}}, backend(0).Now() + kLongTimeout,
                      [&](const group::ProposeOutcome& outcome) {
                        failure = outcome.failure;
                        done.Notify();
@@ -186,13 +186,13 @@ TEST_F(ClusterTest, OnChangeNotifiesUntilCleared) {
   DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(Start(0));
   auto notified = std::make_shared<absl::Notification>();
-  nodes_[0]->SetStatusChangeCallback([notified, node = nodes_[0].get()] {
-    if (node->Status().is_leader && !notified->HasBeenNotified()) notified->Notify();
+  backend(0).SetStatusChangeCallback([notified, member = &backend(0)] {
+    if (member->Status().is_leader && !notified->HasBeenNotified()) notified->Notify();
   });
-  if (!nodes_[0]->Status().is_leader) {
+  if (!backend(0).Status().is_leader) {
     EXPECT_TRUE(notified->WaitForNotificationWithTimeout(kLongTimeout));
   }
-  nodes_[0]->SetStatusChangeCallback(nullptr);
+  backend(0).SetStatusChangeCallback(nullptr);
   EXPECT_EQ(notified.use_count(), 1) << "the callback must be released";
 }
 
@@ -207,13 +207,13 @@ TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
     for (char& byte : random_value) byte = static_cast<char>(random.Next());
     last_revision = MustPut(0, "k", random_value);
   }
-  ASSERT_GT(nodes_[0]->Size().bytes, 4 * kValueBytes);
+  ASSERT_GT(backend(0).Size().bytes, 4 * kValueBytes);
 
   EXPECT_EQ(Propose(0, kv::CompactRequest{last_revision}).failure, group::Failure::kNone);
   const auto defragment_status = AwaitResult<absl::Status>(
-      [&](auto done) { nodes_[0]->Defragment(std::make_shared<std::atomic<bool>>(false), done); });
+      [&](auto done) { backend(0).Defragment(std::make_shared<std::atomic<bool>>(false), done); });
   EXPECT_TRUE(defragment_status.ok()) << defragment_status;
-  EXPECT_LT(nodes_[0]->Size().bytes, 2 * kValueBytes);
+  EXPECT_LT(backend(0).Size().bytes, 2 * kValueBytes);
 }
 
 // RocksDB opens successfully despite corrupt blocks. The corruption surfaces when the log is

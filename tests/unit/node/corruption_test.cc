@@ -22,7 +22,7 @@ class CorruptionTest : public ClusterTest {
 
   std::vector<kv::Alarm> Alarms() {
     AwaitServing(0);
-    return nodes_[0]->View()->Alarms(kv::AlarmType::kNone).response.alarms;
+    return backend(0).View()->Alarms(kv::AlarmType::kNone).response.alarms;
   }
 };
 
@@ -37,7 +37,7 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   ASSERT_NO_FATAL_FAILURE(Start(2));
   ASSERT_EQ(Get(2, "k"), "wrong") << "checksums must not detect this corruption";
 
-  const kv::Alarm alarm{nodes_[2]->Status().self, kv::AlarmType::kCorrupt};
+  const kv::Alarm alarm{backend(2).Status().self, kv::AlarmType::kCorrupt};
   ASSERT_TRUE(testing::Await(kLongTimeout, [&] { return !Alarms().empty(); }));
   EXPECT_THAT(Alarms(), ElementsAre(alarm));
   EXPECT_EQ(Put(0, "x", "y").result.error, kv::Error::kCorrupt);

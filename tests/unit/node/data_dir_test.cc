@@ -13,6 +13,7 @@
 
 #include "absl/strings/str_cat.h"
 #include "services/kv/command/command.h"
+#include "services/node/disk/rocksdb_state_store.h"
 #include "services/storage/snapshot/snapshot.h"
 #include "services/storage/snapshot/snapshot_download.h"
 #include "tests/support/process/temp_dir.h"
@@ -49,12 +50,12 @@ class DataDirTest : public ::testing::Test {
   }
   // Stages a fully received snapshot of slot 10 for installation. Returns its directory.
   std::string ReceiveSnapshot() {
+    storage::Env* const env = storage::Env::Posix();
     {
-      const auto state = *OpenState(dir_ / "sender");
+      const auto state = *RocksdbStateStore(env, dir_.path()).Open(dir_ / "sender");
       Fill(*state);
       EXPECT_TRUE(state->engine->Checkpoint(dir_ / "snapshot").ok());
     }
-    storage::Env* const env = storage::Env::Posix();
     const auto snapshot = *storage::DescribeSnapshot(env, dir_ / "snapshot", kOwnCluster, Slot(10));
     const auto directories = *storage::StateDirectories::Open(env, dir_.path());
     EXPECT_TRUE(directories->BeginDownload(snapshot).ok());
@@ -62,6 +63,10 @@ class DataDirTest : public ::testing::Test {
     fs::rename(dir_ / "snapshot", directories->incoming_dir());
     EXPECT_TRUE(directories->MarkComplete().ok());
     return directories->incoming_dir();
+  }
+
+  static absl::Status MarkStateCorrupt(DataDir& dir, absl::string_view reason) {
+    return dir.state_storage().store->MarkCorrupt(dir.state()->Get()->dir, reason);
   }
 
   static Slot AppliedSlotOf(const DataDir& dir) { return dir.state()->Get()->machine->applied(); }
@@ -74,7 +79,7 @@ TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
     const auto data_dir = Open();
     ASSERT_TRUE(data_dir.ok()) << data_dir.status();
     Fill(*(*data_dir)->state()->Get());
-    ASSERT_TRUE(MarkCorrupt(*(*data_dir)->state()->Get(), "block 7 is corrupt").ok());
+    ASSERT_TRUE(MarkStateCorrupt(**data_dir, "block 7 is corrupt").ok());
   }
   {
     const auto data_dir = Open();
@@ -109,7 +114,7 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
       storage::AcceptorLog* const log = (*data_dir)->log();
       ASSERT_TRUE(log->TruncateThrough(Slot(10), storage::TruncationKind::kDurable).ok());
     }
-    ASSERT_TRUE(MarkCorrupt(*(*data_dir)->state()->Get(), "a block is corrupt").ok());
+    ASSERT_TRUE(MarkStateCorrupt(**data_dir, "a block is corrupt").ok());
   };
   for (int i = 0; i < 3; ++i)
     ASSERT_NO_FATAL_FAILURE(mark_state_corrupt(/*log_is_truncated=*/false));
@@ -169,7 +174,7 @@ TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
   EXPECT_THAT((*data_dir)->warnings(), ElementsAre(HasSubstr("snapshot corrupt")));
   EXPECT_EQ(AppliedSlotOf(**data_dir), Slot());
   EXPECT_EQ((*data_dir)->log()->State().truncated_through, Slot());
-  EXPECT_FALSE((*data_dir)->state_directories()->incoming());
+  EXPECT_FALSE((*data_dir)->state_storage().directories->incoming());
 }
 
 // Verifying a snapshot can take minutes, so it must be cancelable.
@@ -184,6 +189,15 @@ TEST_F(DataDirTest, CancelledOpenDefersSnapshotInstall) {
   EXPECT_THAT((*data_dir)->warnings(),
               ElementsAre(HasSubstr("installation of the snapshot at slot 10")));
   EXPECT_EQ(AppliedSlotOf(**data_dir), Slot(10));
+}
+
+TEST(FreeBytesTest, ReportsFreeSpaceOrNotFound) {
+  const auto free_bytes = FreeBytes("/");
+  ASSERT_TRUE(free_bytes.ok()) << free_bytes.status();
+  EXPECT_GT(*free_bytes, 0u);
+  const absl::Status missing_path_status = FreeBytes("/no such place").status();
+  EXPECT_EQ(missing_path_status.code(), absl::StatusCode::kNotFound);
+  EXPECT_THAT(std::string(missing_path_status.message()), HasSubstr("/no such place"));
 }
 
 }  // namespace

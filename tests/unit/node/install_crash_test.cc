@@ -1,30 +1,27 @@
 // Simulates a crash at every step of a snapshot installation, from the last byte received to the
 // removal of the last file of the old state. Also simulates crashes during the restart that
-// completes the installation. Each crash image is then opened as it would be by a node.
+// completes the installation. Each crash image is then opened as it would be by a node. Further
+// tests stop the receiver in the middle of an installation, as a shutdown does.
 //
 // The test uses real engines, so a crash image is a copy of the directory, equivalent to what kill
 // -9 leaves behind. Power loss is covered by storage/snapshot_test.cc, which needs no engine.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <algorithm>
 #include <filesystem>
 #include <functional>
 #include <memory>
-#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
 #include "absl/strings/str_cat.h"
-#include "services/cluster/snapshot/snapshot_receiver.h"
-#include "services/group/pipeline/log_writer.h"
 #include "services/kv/command/command.h"
 #include "services/node/disk/data_dir.h"
-#include "services/storage/snapshot/snapshot_download.h"
-#include "tests/support/configuration_of.h"
-#include "tests/support/manual_clock.h"
+#include "services/storage/snapshot/snapshot.h"
 #include "tests/support/process/temp_dir.h"
-#include "tests/unit/group/group_harness.h"
+#include "tests/unit/node/receiver_harness.h"
 
 namespace synod::node {
 namespace {
@@ -33,12 +30,10 @@ namespace fs = std::filesystem;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 using ::testing::IsEmpty;
+using Step = ReceiverHarness::Step;
 
-constexpr ClusterId kCluster(0xc1);
-constexpr NodeId kSelf(1);
-const paxos::Ballot kOldBallot{1, NodeId(2)};
+const paxos::Ballot kOldBallot{1, kSenderId};
 const paxos::Ballot kBallot{2, NodeId(3)};
-const paxos::Configuration kMembers = testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)});
 
 // Before the installation, the state is flushed through kDurableSlot and applied through
 // kAppliedSlot. The log has votes through kLastVoteSlot and in kVotesAfterSnapshot. The vote in
@@ -155,14 +150,6 @@ void ExpectStateAt(const group::State& state, Slot applied) {
   for (const auto& kv : range_result.response.kvs) EXPECT_EQ("key" + kv.value.substr(6), kv.key);
 }
 
-DataDir::Options OptionsFor(const std::string& path, storage::Env* env) {
-  DataDir::Options options{path, kCluster, kSelf, kMembers, 7};
-  options.env = env;
-  options.log.segment_bytes = 16 << 10;
-  options.log.spare_segments = 0;  // No background thread may modify the directory.
-  return options;
-}
-
 std::vector<uint64_t> SlotsOf(const std::vector<paxos::AcceptedValue>& values) {
   std::vector<uint64_t> slots;
   for (const auto& value : values) slots.push_back(value.slot.value());
@@ -194,7 +181,7 @@ class InstallCrashTest : public ::testing::Test {
     const auto vote = [&](Slot slot, paxos::Ballot ballot) {
       const std::string payload = slot == kStaleVoteSlot ? "not chosen" : ValueOf(slot);
       records.push_back(paxos::AcceptedRecord{
-          slot, ballot, paxos::Value::FromCommands({{{NodeId(2), slot.value()}, payload}}),
+          slot, ballot, paxos::Value::FromCommands({{{kSenderId, slot.value()}, payload}}),
           std::min(slot, kAppliedSlot)});
     };
     for (Slot slot(1); slot <= kLastVoteSlot; ++slot) vote(slot, kOldBallot);
@@ -203,49 +190,29 @@ class InstallCrashTest : public ::testing::Test {
     ASSERT_TRUE(node.log()->Sync().ok());
   }
 
-  // Places a complete snapshot of another member's state in the node's incoming directory.
-  void ReceiveSnapshot(storage::StateDirectories& directories) {
+  // Places all files of another member's snapshot in the node's incoming directory. The receiver
+  // finishes this download without contacting the sender.
+  void ReceiveSnapshot(DataDir& node) {
+    const cluster::StateStorage state_storage = node.state_storage();
     {
-      const auto sender = *OpenState(dir_ / "sender");
+      const auto sender = *state_storage.store->Open(dir_ / "sender");
       Apply(*sender, kInstalledSlot);
       ASSERT_TRUE(sender->engine->Flush().ok());
       ASSERT_TRUE(sender->engine->Checkpoint(dir_ / "snapshot").ok());
     }
-    descriptor_ = *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kInstalledSlot);
-    ASSERT_TRUE(directories.BeginDownload(descriptor_).ok());
-    fs::remove_all(directories.incoming_dir());
-    fs::rename(dir_ / "snapshot", directories.incoming_dir());
+    const storage::SnapshotDescriptor descriptor =
+        *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kInstalledSlot);
+    ASSERT_TRUE(state_storage.directories->BeginDownload(descriptor).ok());
+    fs::remove_all(state_storage.directories->incoming_dir());
+    fs::rename(dir_ / "snapshot", state_storage.directories->incoming_dir());
   }
 
-  // Finishes the download and installs the snapshot, as Node does.
-  void FinishAndInstall(DataDir& node) {
-    const auto on_fatal_error = [](absl::string_view what, const absl::Status& status) {
-      ADD_FAILURE() << what << ": " << status;
-    };
-    group::GroupHarness group(node.state());
-    testing::ManualWorkers workers;
-    group::LogWriter log({node.log(), &metrics_, &log_, &clock_},
-                         workers.New(group::WorkerKind::kLog), on_fatal_error);
-    log.Start();
-    cluster::SnapshotReceiver receiver(
-        kCluster, {node.state_directories(), node.state(), &group->applier(), &log_, &clock_},
-        [&](Slot slot) {
-          bool truncated = false;
-          log.TruncateDurably(slot, [&truncated] { truncated = true; });
-          workers.Run();
-          EXPECT_TRUE(truncated);
-          return absl::OkStatus();
-        },
-        on_fatal_error);
-    {
-      const auto download =
-          *storage::SnapshotDownload::Start(&env_, node.state_directories(), descriptor_);
-      ASSERT_FALSE(download->next());
-      ASSERT_TRUE(download->Finish().ok());
-    }
-    const auto installed_slot =
-        receiver.Fetch({nullptr, NodeId()}, kInstalledSlot);  // The files are complete.
-    ASSERT_TRUE(installed_slot.ok()) << installed_slot.status();
+  // Creates a data directory that contains the old state, its log and the files of the snapshot.
+  std::unique_ptr<DataDir> PrepareInstallation(const std::string& path) {
+    std::unique_ptr<DataDir> node = *DataDir::Open(ReceiverDataDirOptions(path, &env_));
+    MakeOldState(*node);
+    ReceiveSnapshot(*node);
+    return node;
   }
 
   // Starts from the crash image twice. Returns the applied slot of the recovered state.
@@ -258,7 +225,7 @@ class InstallCrashTest : public ::testing::Test {
   }
 
   Slot RecoverAndVerify(const std::string& image, bool* finished_installing) {
-    const auto open_result = DataDir::Open(OptionsFor(image, &env_));
+    const auto open_result = DataDir::Open(ReceiverDataDirOptions(image, &env_));
     if (!open_result.ok()) {
       ADD_FAILURE() << open_result.status();
       return Slot();
@@ -275,8 +242,8 @@ class InstallCrashTest : public ::testing::Test {
     EXPECT_TRUE(recovered.may_vote);
     EXPECT_EQ(recovered.configurations.size(), 1);
     if (applied == kInstalledSlot) {
-      EXPECT_FALSE(node.state_directories()->incoming());
-      EXPECT_FALSE(fs::exists(node.state_directories()->incoming_dir()));
+      EXPECT_FALSE(node.state_storage().directories->incoming());
+      EXPECT_FALSE(fs::exists(node.state_storage().directories->incoming_dir()));
       EXPECT_EQ(recovered.vote_floor, kInstalledSlot);
       EXPECT_THAT(recovered.chosen, IsEmpty());
       EXPECT_EQ(SlotsOf(recovered.accepted), kVotesAfterSnapshot);
@@ -294,12 +261,7 @@ class InstallCrashTest : public ::testing::Test {
   }
 
   const testing::TempDir dir_;
-  const testing::ManualClock clock_;
-  Logger log_{{}, &clock_, [](absl::string_view) {}};
-  prometheus::Registry registry_;
-  group::GroupMetrics metrics_{registry_};
   HookedEnv env_;
-  storage::SnapshotDescriptor descriptor_;
   std::vector<std::string> crash_images_;
   int image_count_ = 0;
 };
@@ -307,11 +269,10 @@ class InstallCrashTest : public ::testing::Test {
 TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   std::vector<std::string> crash_images;
   {
-    const auto node = *DataDir::Open(OptionsFor(dir_ / "node", &env_));
-    MakeOldState(*node);
-    ReceiveSnapshot(*node->state_directories());
+    const auto node = PrepareInstallation(dir_ / "node");
     CaptureBeforeEveryChange(dir_ / "node");
-    FinishAndInstall(*node);
+    const auto installed_slot = ReceiverHarness(*node).Fetch(kInstalledSlot);
+    ASSERT_TRUE(installed_slot.ok()) << installed_slot.status();
     crash_images = FinishCapturing(dir_ / "node");
   }
   ASSERT_FALSE(HasFatalFailure());
@@ -342,7 +303,7 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   for (const std::string& interrupted_image :
        {mid_install_images.front(), mid_install_images.back()}) {
     CaptureBeforeEveryChange(interrupted_image);
-    { const auto node = *DataDir::Open(OptionsFor(interrupted_image, &env_)); }
+    { const auto node = *DataDir::Open(ReceiverDataDirOptions(interrupted_image, &env_)); }
     for (const std::string& image : FinishCapturing(interrupted_image)) {
       SCOPED_TRACE(image);
       bool completed_install = false;
@@ -350,6 +311,45 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
       if (HasFailure()) return;
     }
   }
+}
+
+TEST_F(InstallCrashTest, RestartCompletesInstallationStoppedAtAnyStep) {
+  for (const Step step :
+       {Step::kVerify, Step::kTruncateLog, Step::kReplaceState, Step::kSwapDirectories}) {
+    const std::string path = dir_ / absl::StrCat("stopped-before-step-", static_cast<int>(step));
+    SCOPED_TRACE(path);
+    {
+      const auto node = PrepareInstallation(path);
+      ReceiverHarness receiver(*node);
+      receiver.StartFetch(kInstalledSlot);
+      ASSERT_TRUE(receiver.RunUntilStep(step));
+    }
+    bool completed_install = false;
+    EXPECT_EQ(RecoverTwice(path, &completed_install), kInstalledSlot);
+    EXPECT_TRUE(completed_install);
+  }
+}
+
+// The member resumes applying before the directories are swapped, and may then truncate its log
+// beyond the snapshot. The incoming directory holds the only copy of those slots.
+TEST_F(InstallCrashTest, RestartKeepsSlotsAppliedBeforeDirectorySwap) {
+  constexpr Slot kLaterSlot(12);
+  {
+    const auto node = PrepareInstallation(dir_ / "node");
+    ReceiverHarness receiver(*node);
+    receiver.StartFetch(kInstalledSlot);
+    ASSERT_TRUE(receiver.RunUntilStep(Step::kSwapDirectories));
+    group::State& state = *node->state()->Get();
+    ASSERT_EQ(state.dir, node->state_storage().directories->incoming_dir());
+    Apply(state, kLaterSlot);
+    ASSERT_TRUE(state.engine->Flush().ok());
+    ASSERT_TRUE(node->log()->TruncateThrough(kLaterSlot, storage::TruncationKind::kDurable).ok());
+  }
+  const auto node = DataDir::Open(ReceiverDataDirOptions(dir_ / "node", &env_));
+  ASSERT_TRUE(node.ok()) << node.status();
+  EXPECT_THAT((*node)->warnings(), ElementsAre(HasSubstr("completed interrupted installation")));
+  ExpectStateAt(*(*node)->state()->Get(), kLaterSlot);
+  EXPECT_EQ((*node)->log()->State().truncated_through, kLaterSlot);
 }
 
 }  // namespace

@@ -12,7 +12,7 @@ class LeasesTest : public ClusterTest {
  protected:
   cluster::LeaseOutcome QueryLease(size_t i, int64_t id, bool renew) {
     return AwaitResult<cluster::LeaseOutcome>([&](auto done) {
-      nodes_[i]->QueryLease({id, renew}, nodes_[i]->Now() + kLongTimeout, done);
+      backend(i).QueryLease({id, renew}, backend(i).Now() + kLongTimeout, done);
     });
   }
   // Retries until a grant is applied. Tolerates "lease exists", because an attempt whose response

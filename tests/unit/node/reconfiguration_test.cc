@@ -29,7 +29,7 @@ class ReconfigurationTest : public ClusterTest {
 
   cluster::TransferOutcome MoveLeader(size_t via_node, NodeId transferee) {
     return AwaitResult<cluster::TransferOutcome>([&](auto done) {
-      nodes_[via_node]->MoveLeader(transferee, nodes_[via_node]->Now() + kLongTimeout, done);
+      backend(via_node).MoveLeader(transferee, backend(via_node).Now() + kLongTimeout, done);
     });
   }
 };
@@ -51,7 +51,7 @@ TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
     }));
   }
 
-  ASSERT_NO_FATAL_FAILURE(Remove(0, nodes_[2]->Status().self));
+  ASSERT_NO_FATAL_FAILURE(Remove(0, backend(2).Status().self));
   ASSERT_TRUE(AwaitExit(2));
   EXPECT_TRUE(TakeExitStatus(2).ok()) << "a removed member exits cleanly";
   nodes_[2].reset();
@@ -64,7 +64,7 @@ TEST_F(ReconfigurationTest, RemovedLeaderTransfersLeadershipFirst) {
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "v");
   const size_t leader = AwaitLeader();
-  ASSERT_NO_FATAL_FAILURE(Remove(leader, nodes_[leader]->Status().self));
+  ASSERT_NO_FATAL_FAILURE(Remove(leader, backend(leader).Status().self));
   ASSERT_TRUE(AwaitExit(leader));
   EXPECT_TRUE(TakeExitStatus(leader).ok());
   nodes_[leader].reset();
@@ -77,7 +77,7 @@ TEST_F(ReconfigurationTest, MemberRemovedWhileOfflineStopsOnRestart) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t offline_node = (AwaitLeader() + 1) % 3;
-  const NodeId id = nodes_[offline_node]->Status().self;
+  const NodeId id = backend(offline_node).Status().self;
   nodes_[offline_node].reset();
   ASSERT_NO_FATAL_FAILURE(Remove(FirstRunningNode(), id));
   ASSERT_NO_FATAL_FAILURE(Start(offline_node));
@@ -113,12 +113,12 @@ TEST_F(ReconfigurationTest, ClusterUuidSurvivesStateLoss) {
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const ClusterUuid uuid = AwaitClusterUuid(0);
   ASSERT_NO_FATAL_FAILURE(AddVoter());
-  EXPECT_EQ(nodes_[1]->Status().cluster_uuid, uuid);
+  EXPECT_EQ(backend(1).Status().cluster_uuid, uuid);
   nodes_[1].reset();
   std::filesystem::remove_all(options_[1].data_dir + "/state");
   std::filesystem::remove_all(options_[1].data_dir + "/state-2");
   ASSERT_NO_FATAL_FAILURE(Start(1));
-  EXPECT_EQ(nodes_[1]->Status().cluster_uuid, uuid);
+  EXPECT_EQ(backend(1).Status().cluster_uuid, uuid);
 }
 
 TEST_F(ReconfigurationTest, RejectsStateFromAnotherClusterWithSameFlags) {
@@ -184,10 +184,10 @@ TEST_F(ReconfigurationTest, OnlyLeaderAcceptsMoveLeader) {
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t leader = AwaitLeader();
   const size_t other_node = (leader + 1) % 3;
-  EXPECT_EQ(MoveLeader(other_node, nodes_[other_node]->Status().self),
+  EXPECT_EQ(MoveLeader(other_node, backend(other_node).Status().self),
             cluster::TransferOutcome::kNotLeader);
   EXPECT_EQ(MoveLeader(leader, NodeId(12345)), cluster::TransferOutcome::kBadTransferee);
-  EXPECT_EQ(MoveLeader(leader, nodes_[other_node]->Status().self), cluster::TransferOutcome::kDone);
+  EXPECT_EQ(MoveLeader(leader, backend(other_node).Status().self), cluster::TransferOutcome::kDone);
   EXPECT_TRUE(
       AwaitStatus(other_node, [](const cluster::NodeStatus& status) { return status.is_leader; }));
 }
@@ -215,7 +215,7 @@ TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
     const int acknowledged_before = acknowledged;
     EXPECT_TRUE(
         testing::Await(kLongTimeout, [&] { return acknowledged > acknowledged_before + 200; }));
-    const NodeId transferee_id = nodes_[(leader + 1) % 3]->Status().self;
+    const NodeId transferee_id = backend((leader + 1) % 3).Status().self;
     if (moves % 2 == 0) {
       EXPECT_EQ(MoveLeader(leader, transferee_id), cluster::TransferOutcome::kDone);
     } else {

@@ -78,7 +78,7 @@ TEST_F(RestoreTest, MemberWithoutBackupGetsDifferentClusterId) {
   ASSERT_TRUE(Restore(0).ok());
   ASSERT_NO_FATAL_FAILURE(Start(0));
   ASSERT_NO_FATAL_FAILURE(Start(1));
-  EXPECT_NE(nodes_[0]->Status().cluster, nodes_[1]->Status().cluster);
+  EXPECT_NE(backend(0).Status().cluster, backend(1).Status().cluster);
 }
 
 TEST_F(RestoreTest, MemberWithDifferentBackupGetsDifferentClusterId) {
@@ -88,7 +88,7 @@ TEST_F(RestoreTest, MemberWithDifferentBackupGetsDifferentClusterId) {
   ASSERT_TRUE(Restore(1).ok());
   ASSERT_NO_FATAL_FAILURE(Start(0));
   ASSERT_NO_FATAL_FAILURE(Start(1));
-  EXPECT_NE(nodes_[0]->Status().cluster, nodes_[1]->Status().cluster);
+  EXPECT_NE(backend(0).Status().cluster, backend(1).Status().cluster);
 }
 
 TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {

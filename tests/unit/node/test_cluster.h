@@ -78,12 +78,15 @@ class ClusterTest : public ::testing::Test {
     return options;
   }
 
+  // Precondition: node `i` is running.
+  cluster::Backend& backend(size_t i) const { return nodes_[i]->backend(); }
+
   std::string PeerUrl(size_t i) const { return options_[i].listen_peer_url.ToString(); }
 
   cluster::MemberOutcome ChangeMembership(size_t i, cluster::MemberChange change,
                                           absl::Duration timeout = kLongTimeout) {
     return AwaitResult<cluster::MemberOutcome>([&](auto done) {
-      nodes_[i]->ChangeMembers(std::move(change), nodes_[i]->Now() + timeout, done);
+      backend(i).ChangeMembers(std::move(change), backend(i).Now() + timeout, done);
     });
   }
 
@@ -119,8 +122,8 @@ class ClusterTest : public ::testing::Test {
         [&](const cluster::Member& member) { return member.id == id && !member.non_voting; });
   }
 
-  // Waits until the status of node `i` satisfies `condition`, rechecking on every OnChange
-  // callback.
+  // Waits until the status of node `i` satisfies `condition`, rechecking after every status
+  // change.
   template <class Condition>
   bool AwaitStatus(size_t i, Condition condition) {
     struct Changes {
@@ -128,13 +131,13 @@ class ClusterTest : public ::testing::Test {
       uint64_t count = 0;
     };
     const auto changes = std::make_shared<Changes>();
-    nodes_[i]->SetStatusChangeCallback([changes] {
+    backend(i).SetStatusChangeCallback([changes] {
       absl::MutexLock lock(&changes->mutex);
       ++changes->count;
     });
     const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
     uint64_t seen_count = 0;
-    while (!condition(nodes_[i]->Status())) {
+    while (!condition(backend(i).Status())) {
       const auto changed = [&] { return changes->count != seen_count; };
       absl::MutexLock lock(&changes->mutex);
       if (!changes->mutex.AwaitWithTimeout(absl::Condition(&changed),
@@ -150,7 +153,7 @@ class ClusterTest : public ::testing::Test {
     EXPECT_TRUE(AwaitStatus(i, [](const cluster::NodeStatus& status) {
       return static_cast<bool>(status.cluster_uuid);
     }));
-    return nodes_[i]->Status().cluster_uuid;
+    return backend(i).Status().cluster_uuid;
   }
 
   void RecordExit(size_t i, const absl::Status& status) {
@@ -199,7 +202,7 @@ class ClusterTest : public ::testing::Test {
   group::ProposeOutcome Propose(size_t i, const kv::Request& request,
                                 absl::Duration timeout = kLongTimeout) {
     return AwaitResult<group::ProposeOutcome>(
-        [&](auto done) { nodes_[i]->Propose({request}, nodes_[i]->Now() + timeout, done); });
+        [&](auto done) { backend(i).Propose({request}, backend(i).Now() + timeout, done); });
   }
   group::ProposeOutcome Put(size_t i, const std::string& key, const std::string& value,
                             absl::Duration timeout = kLongTimeout) {
@@ -220,14 +223,14 @@ class ClusterTest : public ::testing::Test {
 
   group::Failure AwaitReadable(size_t i, absl::Duration timeout = kLongTimeout) {
     return AwaitResult<group::Failure>(
-        [&](auto done) { nodes_[i]->AwaitReadable(nodes_[i]->Now() + timeout, done); });
+        [&](auto done) { backend(i).AwaitReadable(backend(i).Now() + timeout, done); });
   }
 
   // Returns the local value of `key` on node `i`, or "<absent>".
   std::string LocalGet(size_t i, const std::string& key) {
     kv::RangeRequest range;
     range.key = key;
-    const auto result = nodes_[i]->View()->Range(range);
+    const auto result = backend(i).View()->Range(range);
     EXPECT_EQ(result.error, kv::Error::kNone);
     return result.response.kvs.empty() ? "<absent>" : result.response.kvs[0].value;
   }
@@ -237,14 +240,18 @@ class ClusterTest : public ::testing::Test {
     return LocalGet(i, key);
   }
 
-  // Waits until a node reports itself as the serving leader, and returns its index.
+  // Waits until a node reports itself as the serving leader, and returns its index. On timeout,
+  // fails the test and returns the first running node.
   size_t AwaitLeader() {
-    for (;;) {
+    const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
+    do {
       MustPut(FirstRunningNode(), "leader-probe", "x");
       for (size_t i = 0; i < nodes_.size(); ++i) {
-        if (nodes_[i] != nullptr && nodes_[i]->Status().is_leader) return i;
+        if (nodes_[i] != nullptr && backend(i).Status().is_leader) return i;
       }
-    }
+    } while (clock_.Monotonic() < deadline);
+    ADD_FAILURE() << "no node became the leader within " << kLongTimeout;
+    return FirstRunningNode();
   }
 
   size_t FirstRunningNode() {

@@ -3,10 +3,12 @@
 
 #include <gtest/gtest.h>
 
+#include <atomic>
 #include <future>
 #include <memory>
 #include <string>
 #include <utility>
+#include <variant>
 #include <vector>
 
 #include "absl/strings/match.h"
@@ -21,6 +23,26 @@ namespace {
 
 const auto kNeverCancelled = [] { return false; };
 const cluster::MemberChange kAddMember = cluster::AddMember{{"http://new:1"}, false};
+
+// Reads a snapshot stream with blocking calls.
+class BlockingSnapshotReader {
+ public:
+  BlockingSnapshotReader(Callee sender, group::SnapshotPosition start_position)
+      : stream_(OpenSnapshotStream(sender, {Slot(3), start_position},
+                                   [ready = ready_] { ready->store(true); })) {}
+
+  // Returns the next message. Fails with DeadlineExceeded if the stream does not signal it.
+  cluster::SnapshotMessage Next() {
+    do {
+      if (auto message = stream_->Poll()) return *std::move(message);
+    } while (testing::Await(kPeerTestTimeout, [this] { return ready_->exchange(false); }));
+    return cluster::SnapshotEnd{absl::DeadlineExceededError("the stream did not become ready")};
+  }
+
+ private:
+  const std::shared_ptr<std::atomic<bool>> ready_ = std::make_shared<std::atomic<bool>>(false);
+  const std::unique_ptr<cluster::SnapshotStream> stream_;
+};
 
 TEST(JoinCallTest, ReturnsIdsOfKnownMember) {
   PeerNode a(1);
@@ -63,20 +85,22 @@ TEST_P(PeerCallsTest, SendsSnapshotFromAnyPosition) {
   std::string files;
   const auto fetch = [&](group::SnapshotPosition start_position) {
     files.clear();
+    BlockingSnapshotReader reader(callee(), start_position);
     bool descriptor_received = false;
-    return FetchSnapshot(callee(), {Slot(3), start_position},
-                         {[&](absl::string_view descriptor) {
-                            EXPECT_EQ(descriptor, "three files");
-                            EXPECT_FALSE(std::exchange(descriptor_received, true));
-                            return absl::OkStatus();
-                          },
-                          [&](uint32_t file, uint64_t offset, absl::string_view data) {
-                            EXPECT_TRUE(descriptor_received);
-                            EXPECT_EQ(kSnapshotFiles[file].substr(offset, data.size()), data);
-                            absl::StrAppend(&files, data);
-                            return absl::OkStatus();
-                          }},
-                         kNeverCancelled);
+    while (true) {
+      const cluster::SnapshotMessage message = reader.Next();
+      if (const auto* begin = std::get_if<cluster::SnapshotBegin>(&message)) {
+        EXPECT_EQ(begin->descriptor, "three files");
+        EXPECT_FALSE(std::exchange(descriptor_received, true));
+      } else if (const auto* chunk = std::get_if<cluster::SnapshotChunk>(&message)) {
+        EXPECT_TRUE(descriptor_received);
+        EXPECT_EQ(kSnapshotFiles[chunk->file].substr(chunk->offset, chunk->data.size()),
+                  chunk->data);
+        absl::StrAppend(&files, chunk->data);
+      } else {
+        return std::get<cluster::SnapshotEnd>(message).status;
+      }
+    }
   };
   ASSERT_TRUE(fetch({}).ok());
   EXPECT_EQ(files, "abcdefghij");
@@ -94,18 +118,17 @@ TEST_P(PeerCallsTest, StalledSnapshotReceiverThrottlesSenderButNotHeartbeats) {
     options.open_snapshot = [&](Slot, uint64_t) { return snapshot; };
   });
   ASSERT_NO_FATAL_FAILURE(Connect(sender));
-  const auto stall = [&](uint32_t, uint64_t, absl::string_view) {
+  {
+    BlockingSnapshotReader reader(caller_.callee(sender), {});
+    ASSERT_TRUE(std::holds_alternative<cluster::SnapshotBegin>(reader.Next()));
+    ASSERT_TRUE(testing::Await(kPeerTestTimeout, [&] { return snapshot->reads.load() > 0; }));
     for (size_t round = 1; round <= 100; ++round) {
       sender.transport().Send({Heartbeat(sender.id(), caller_.id(), round)});
       EXPECT_TRUE(caller_.AwaitReceived(round));
     }
     EXPECT_LE(snapshot->reads.load(), 4);
-    return absl::ResourceExhaustedError("the disk is full");
-  };
-  const absl::Status status =
-      FetchSnapshot(caller_.callee(sender), {Slot(3), {}},
-                    {[](absl::string_view) { return absl::OkStatus(); }, stall}, kNeverCancelled);
-  EXPECT_TRUE(absl::IsResourceExhausted(status)) << status;
+    EXPECT_TRUE(std::holds_alternative<cluster::SnapshotChunk>(reader.Next()));
+  }
   EXPECT_TRUE(testing::Await(kPeerTestTimeout, [&] { return snapshot.use_count() == 1; }))
       << "the sender still holds the snapshot";
 }

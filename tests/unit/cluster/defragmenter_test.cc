@@ -1,0 +1,63 @@
+#include "services/cluster/maintenance/defragmenter.h"
+
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <atomic>
+#include <memory>
+#include <vector>
+
+#include "tests/unit/group/empty_state.h"
+#include "tests/unit/group/group_harness.h"
+
+namespace synod::cluster {
+namespace {
+
+using ::testing::ElementsAre;
+using ::testing::IsEmpty;
+
+class DefragmenterTest : public ::testing::Test {
+ protected:
+  DefragmenterTest() {
+    defragmenter_.Start();
+    group_.Run();
+  }
+
+  void RequestDefragmentation() {
+    defragmenter_.Defragment(
+        std::make_shared<std::atomic<bool>>(false),
+        [this](const absl::Status& status) { results_.push_back(status.code()); });
+  }
+
+  group::AppliedState state_{group::EmptyState()};
+  group::GroupHarness group_{&state_};
+  std::vector<absl::StatusCode> results_;
+  Defragmenter defragmenter_{&*group_};
+};
+
+TEST_F(DefragmenterTest, RunsOnWorker) {
+  RequestDefragmentation();
+  EXPECT_THAT(results_, IsEmpty()) << "the caller must not block";
+  group_.Run();
+  EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kOk));
+}
+
+TEST_F(DefragmenterTest, AcceptsOneRequestAtATime) {
+  RequestDefragmentation();
+  RequestDefragmentation();
+  EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kFailedPrecondition));
+  results_.clear();
+  group_.Run();
+  RequestDefragmentation();
+  group_.Run();
+  EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kOk, absl::StatusCode::kOk));
+}
+
+TEST_F(DefragmenterTest, StopCompletesAcceptedRequest) {
+  RequestDefragmentation();
+  defragmenter_.Stop();
+  EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kOk));
+}
+
+}  // namespace
+}  // namespace synod::cluster

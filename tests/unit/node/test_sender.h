@@ -1,0 +1,104 @@
+// A member that serves a snapshot to a ReceiverHarness over a real connection. A test can corrupt
+// the snapshot, and can delay or fail the reads.
+//
+// The hooks run on the sender's snapshot thread.
+#ifndef SYNOD_TESTS_UNIT_NODE_TEST_SENDER_H_
+#define SYNOD_TESTS_UNIT_NODE_TEST_SENDER_H_
+
+#include <gtest/gtest.h>
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "absl/strings/str_cat.h"
+#include "services/group/snapshot/snapshot_store.h"
+#include "services/kv/command/command.h"
+#include "services/node/disk/rocksdb_state_store.h"
+#include "services/peers/peer_transport.h"
+#include "tests/unit/node/receiver_harness.h"
+
+namespace synod::node {
+
+inline constexpr Slot kSnapshotSlot(10);  // Slot of the sender's snapshot.
+
+// Writes one key in each slot up to kSnapshotSlot.
+inline void FillSenderState(group::State& state, size_t value_bytes) {
+  const std::string members = paxos::ConfigurationHistory(kMembers).Encode();
+  for (Slot slot = state.machine->applied().next(); slot <= kSnapshotSlot; ++slot) {
+    kv::PutRequest put;
+    put.key = absl::StrCat("key", slot.value());
+    put.value = std::string(value_bytes, 'v');
+    const std::string command = kv::EncodeCommand(put);
+    ASSERT_TRUE(state.machine->Apply({{kv::SlotCommands{slot, {command}, members}}}).ok());
+  }
+}
+
+// Calls `on_read` before each read. If the hook returns an error, the read fails with it.
+class HookedSource final : public group::SnapshotSource {
+ public:
+  using OnRead = std::function<absl::Status(uint32_t file, uint64_t offset)>;
+  HookedSource(std::shared_ptr<const SnapshotSource> source, OnRead on_read)
+      : source_(std::move(source)), on_read_(std::move(on_read)) {}
+  std::string descriptor() const override { return source_->descriptor(); }
+  uint32_t file_count() const override { return source_->file_count(); }
+  uint64_t FileBytes(uint32_t file) const override { return source_->FileBytes(file); }
+  absl::StatusOr<std::string> Read(uint32_t file, uint64_t offset) const override {
+    if (auto status = on_read_(file, offset); !status.ok()) return status;
+    return source_->Read(file, offset);
+  }
+
+ private:
+  const std::shared_ptr<const SnapshotSource> source_;
+  const OnRead on_read_;
+};
+
+// Behavior of the test sender. The defaults produce a valid snapshot.
+struct TestSenderOptions {
+  ClusterId cluster = kCluster;
+  Slot reported_slot = kSnapshotSlot;
+  size_t value_bytes = 1000;
+  std::function<void(const std::string& dir)> on_created = [](const std::string&) {};
+  HookedSource::OnRead on_read = [](uint32_t, uint64_t) { return absl::OkStatus(); };
+};
+
+class TestSender {
+ public:
+  TestSender(std::string dir, const TestSenderOptions& config, const Clock* clock)
+      : state_(*RocksdbStateStore(storage::Env::Posix(), dir).Open(dir + "/state")),
+        store_(
+            {dir + "/snapshots", config.cluster}, storage::Env::Posix(),
+            [this, config](const std::string& checkpoint_dir) -> absl::StatusOr<Slot> {
+              if (auto status = state_->engine->Flush(); !status.ok()) return status;
+              if (auto status = state_->engine->Checkpoint(checkpoint_dir); !status.ok())
+                return status;
+              config.on_created(checkpoint_dir);
+              return config.reported_slot;
+            },
+            clock) {
+    FillSenderState(*state_, config.value_bytes);
+    peers::PeerTransportOptions options = TransportOptions(kSenderId);
+    options.open_snapshot = [this, on_read = config.on_read](Slot min_slot, uint64_t id)
+        -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
+      auto source = store_.Open(min_slot, id);
+      if (!source.ok()) return source.status();
+      return std::make_shared<HookedSource>(*std::move(source), on_read);
+    };
+    transport_ = *peers::PeerTransport::Start(options, [](std::vector<paxos::Message>) {});
+    transport_->SetPeers({{kReceiverId, *ParseUrlList("http://127.0.0.1:1")}}, 1);
+  }
+
+  Url url() const { return {"http", {"127.0.0.1", transport_->port()}}; }
+
+ private:
+  const std::shared_ptr<group::State> state_;
+  group::SnapshotStore store_;
+  std::unique_ptr<peers::PeerTransport> transport_;
+};
+
+}  // namespace synod::node
+
+#endif  // SYNOD_TESTS_UNIT_NODE_TEST_SENDER_H_
