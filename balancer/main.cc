@@ -1,12 +1,13 @@
 // Entry point of synod-balancer. Parses the flags, starts the control plane, the data plane and the
 // admin listeners, and then waits for signals.
 //
-// SIGTERM or SIGINT sets the health status to NOT_SERVING, drains the data plane and exits with
-// status 0. The process exits immediately on a second signal, or if it is still waiting for the
-// nodes at startup.
+// On SIGTERM or SIGINT, the process sets its health status to NOT_SERVING, drains the in-flight
+// calls and exits with status 0. It exits immediately if it receives a second signal, or if the
+// first signal arrives while it is still waiting for the nodes at startup.
 //
-// SIGHUP reloads policy, weights and write-routing from the configuration file, except for keys
-// overridden by a flag or an environment variable. An invalid file changes nothing.
+// On SIGHUP, the process reloads the "policy", "weights" and "write-routing" keys from the
+// configuration file, except for keys that are overridden by a flag or an environment variable. If
+// the file is invalid, the current settings remain in effect.
 #include <atomic>
 #include <csignal>
 #include <cstdio>
@@ -42,10 +43,11 @@
 namespace synod::balancer {
 namespace {
 
-// Startup timeouts. The balancer waits for the node names in order to validate the weights. It
-// waits for a ready backend so that clients reconnecting after a restart are not rejected.
-constexpr absl::Duration kWeightValidationTimeout = absl::Seconds(5);
-constexpr absl::Duration kReadyTimeout = absl::Seconds(2);
+// Startup timeouts. The balancer first waits until it has learned the node names, which it needs to
+// validate --weights. It then waits for a backend to become ready, so that it does not reject the
+// clients that reconnect right after a restart.
+constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
+constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
 
 sigset_t MakeSignalSet(std::initializer_list<int> signals) {
   sigset_t set;
@@ -77,7 +79,8 @@ int CheckConfig(const Options& options) {
   return EXIT_SUCCESS;
 }
 
-// Runs `work` on a separate thread. Exits with `code` if SIGTERM or SIGINT arrives in the meantime.
+// Runs `work` on a separate thread. Exits the process with `exit_code` if SIGTERM or SIGINT arrives
+// in the meantime.
 void RunUnlessSignaled(int exit_code, const std::function<void()>& work) {
   const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT});
   std::atomic<bool> done{false};
@@ -104,7 +107,7 @@ class Balancer {
     if (auto status = LoadTls(); !status.ok()) return status;
     control_ = Control::Start(options_.control, &log_, &clock_);
     absl::Status startup_status;
-    // Nothing is served yet, so there is nothing to drain.
+    // Exit immediately on a signal, because there are no calls to drain yet.
     RunUnlessSignaled(EXIT_SUCCESS, [&] { startup_status = AwaitNodes(); });
     return startup_status.ok() ? StartServing() : startup_status;
   }
@@ -117,7 +120,7 @@ class Balancer {
   void Drain() {
     log_.Info("draining").With("timeout", options_.proxy.drain_timeout);
     draining_ = true;
-    admin_->SetServing(false);
+    admin_server_->SetServing(false);
     RunUnlessSignaled(EXIT_FAILURE, [this] { proxy_->Drain(); });
     log_.Info("stopped");
   }
@@ -148,18 +151,18 @@ class Balancer {
 
   absl::Status AwaitNodes() {
     if (!options_.control.settings.weights.empty()) {
-      auto status = control_->AwaitValidWeightNames(kWeightValidationTimeout);
+      auto status = control_->AwaitValidWeightNames(kNodeDiscoveryTimeout);
       if (!status.ok()) return status;
     }
-    control_->AwaitReady(kReadyTimeout);
+    control_->AwaitReady(kBackendReadyTimeout);
     return absl::OkStatus();
   }
 
   absl::Status StartServing() {
     const StateSource source{[this] { return control_->view(); }, [this] { return Counters(); }};
     const auto draining = [this] { return draining_.load(); };
-    const auto handlers =
-        WithCertificateEndpoints(MakeStatusHandlers(source, draining, &clock_), &certificates_);
+    const auto handlers = WithCertificateEndpoints(MakeStatusHandlers(source, draining, &clock_),
+                                                   &certificate_monitor_);
     ProxyOptions options = options_.proxy;
     options.log = &log_;
     options.endpoints = std::make_shared<HttpEndpoints>(
@@ -174,7 +177,7 @@ class Balancer {
     return StartAdmin(handlers);
   }
 
-  // HTTP handlers may run before proxy_ is assigned.
+  // Returns zeros until proxy_ has been assigned, because an HTTP handler may run before then.
   ProxyCounters Counters() const { return serving_ ? proxy_->counters() : ProxyCounters(); }
 
   absl::Status StartAdmin(const std::map<std::string, HttpHandler>& handlers) {
@@ -187,15 +190,16 @@ class Balancer {
          .allowed_hosts = options_.proxy.allowed_hosts},
         &clock_);
     if (!http.ok()) return http.status();
-    http_ = *std::move(http);
+    http_server_ = *std::move(http);
     auto admin =
         AdminServer::Start(options_.admin_grpc_listen, admin_tls_, control_.get(), &log_, &clock_);
     if (!admin.ok()) return admin.status();
-    admin_ = *std::move(admin);
+    admin_server_ = *std::move(admin);
     log_.Info("serving")
         .With("listen", ReplacePort(options_.proxy.listen, proxy_->port()))
-        .With("admin", ReplacePort(options_.admin_listen.ToString(), http_->ports().front()))
-        .With("admin_grpc", ReplacePort(options_.admin_grpc_listen.ToString(), admin_->port()))
+        .With("admin", ReplacePort(options_.admin_listen.ToString(), http_server_->ports().front()))
+        .With("admin_grpc",
+              ReplacePort(options_.admin_grpc_listen.ToString(), admin_server_->port()))
         .With("policy", options_.control.settings.policy)
         .With("generic", options_.control.generic);
     return absl::OkStatus();
@@ -207,11 +211,13 @@ class Balancer {
     return listen_address.substr(0, listen_address.rfind(':') + 1) + std::to_string(port);
   }
 
-  // Returns the next signal. Polls the certificates while waiting.
+  // Blocks until a signal arrives and returns it. While waiting, periodically polls the certificate
+  // monitor.
   int WaitForSignal() {
     const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
     int signal = 0;
-    while ((signal = sigtimedwait(&kHandledSignals, nullptr, &interval)) < 0) certificates_.Poll();
+    while ((signal = sigtimedwait(&kHandledSignals, nullptr, &interval)) < 0)
+      certificate_monitor_.Poll();
     return signal;
   }
 
@@ -248,13 +254,13 @@ class Balancer {
   const std::map<std::string, std::string> startup_file_values_;
   const SystemClock clock_;
   Logger log_{options_.log, &clock_};
-  CertificateMonitor certificates_{TlsFilesOf(options_), &clock_, &log_};
+  CertificateMonitor certificate_monitor_{TlsFilesOf(options_), &clock_, &log_};
   std::atomic<bool> draining_{false};
   std::atomic<bool> serving_{false};  // True once proxy_ is set.
   std::unique_ptr<Proxy> proxy_;
   std::unique_ptr<Control> control_;  // Publishes to proxy_, so it must be destroyed first.
-  std::unique_ptr<HttpServer> http_;
-  std::unique_ptr<AdminServer> admin_;
+  std::unique_ptr<HttpServer> http_server_;
+  std::unique_ptr<AdminServer> admin_server_;
 };
 
 int Main(int argc, const char* const* argv) {

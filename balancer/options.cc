@@ -17,11 +17,11 @@ absl::Status WithFlagName(absl::string_view flag, const absl::Status& status) {
   return {status.code(), absl::StrCat("--", flag, ": ", status.message())};
 }
 
-// Assigns the parsed value to `target`. On failure, stores the error and the flag name in `status`
-// unless it already holds an error.
+// Assigns the parsed value to `target`. If parsing failed, stores the error in `status`, prefixed
+// with the flag name. An earlier error in `status` is not overwritten.
 template <class T>
-void AssignOrKeepError(absl::string_view flag, absl::StatusOr<T> parsed, T& target,
-                       absl::Status& status) {
+void AssignOrRecordError(absl::string_view flag, absl::StatusOr<T> parsed, T& target,
+                         absl::Status& status) {
   if (parsed.ok()) {
     target = *std::move(parsed);
   } else if (status.ok()) {
@@ -68,7 +68,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "host:port for the gRPC admin service (synod.balancer.v1.Admin)");
   flags.Add("host-whitelist", &values->host_whitelist,
             "Comma-separated host names allowed in HTTP requests without TLS; * allows all");
-  flags.Add("threads", &values->threads, "Number of data plane threads; 0 means one per core");
+  flags.Add("threads", &values->threads, "Number of proxy worker threads; 0 means one per core");
   flags.Add("drain-timeout", &values->drain_timeout,
             "Maximum time to wait for in-flight calls after SIGTERM");
   flags.AddChoice("log-level", &values->log_level, {"debug", "info", "warn", "error"},
@@ -77,9 +77,9 @@ void AddFlags(Flags& flags, FlagValues* values) {
   values->client_tls.AddTo(flags, "clients");
   values->admin_tls.AddTo(flags, "administrators");
   flags.Add("backend-user", &values->backend_user,
-            "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled; any "
-            "user will do. Not "
-            "needed if the nodes verify --backend-cert-file");
+            "Credentials (NAME:PASSWORD) for member discovery when authentication is enabled. "
+            "The user needs no permissions. "
+            "Not required if the nodes accept the certificate in --backend-cert-file");
   flags.Add("backend-trusted-ca-file", &values->backend_tls.trusted_ca,
             "PEM file with the CA that signs the nodes' certificates; enables TLS to the nodes");
   flags.Add("backend-cert-file", &values->backend_tls.certificate,
@@ -97,16 +97,16 @@ absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values) {
         "--backends is required: host:port,host:port or dns:///name:port");
   }
   HostPort listen_address;
-  AssignOrKeepError("listen", ParseHostPort(values.listen), listen_address, status);
-  AssignOrKeepError("admin-listen", ParseHostPort(values.admin_listen), options.admin_listen,
-                    status);
-  AssignOrKeepError("admin-grpc-listen", ParseHostPort(values.admin_grpc_listen),
-                    options.admin_grpc_listen, status);
-  AssignOrKeepError("backends", ParseSeeds(values.backends), options.control.seeds, status);
-  AssignOrKeepError("weights", ParseWeights(values.weights), options.control.settings.weights,
-                    status);
-  AssignOrKeepError("write-routing", ParseWriteRouting(values.write_routing),
-                    options.control.settings.write_routing, status);
+  AssignOrRecordError("listen", ParseHostPort(values.listen), listen_address, status);
+  AssignOrRecordError("admin-listen", ParseHostPort(values.admin_listen), options.admin_listen,
+                      status);
+  AssignOrRecordError("admin-grpc-listen", ParseHostPort(values.admin_grpc_listen),
+                      options.admin_grpc_listen, status);
+  AssignOrRecordError("backends", ParseSeeds(values.backends), options.control.seeds, status);
+  AssignOrRecordError("weights", ParseWeights(values.weights), options.control.settings.weights,
+                      status);
+  AssignOrRecordError("write-routing", ParseWriteRouting(values.write_routing),
+                      options.control.settings.write_routing, status);
   if (!status.ok()) return status;
   status = CheckNoAddressConflicts({{"listen", listen_address},
                                     {"admin-listen", options.admin_listen},

@@ -51,8 +51,8 @@ struct Options {
   LogOptions log;
 };
 
-// Validates the flags without starting any service. Returns InvalidArgument with the name of the
-// invalid flag.
+// Validates the flags without starting any service. If a flag is invalid, returns an
+// InvalidArgument error that names the flag.
 absl::StatusOr<Options> OptionsFromFlags(const FlagValues& values);
 
 }  // namespace synod::balancer

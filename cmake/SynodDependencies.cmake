@@ -1,5 +1,5 @@
-# All dependencies are Debian 12 packages. deploy/packages.sh installs them and lists their
-# purposes.
+# All dependencies are Debian 12 packages. deploy/packages.sh installs them and explains what each
+# is used for.
 find_package(Threads REQUIRED)
 find_package(absl CONFIG REQUIRED)
 find_package(Boost 1.81 CONFIG REQUIRED)

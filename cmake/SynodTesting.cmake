@@ -1,14 +1,15 @@
-# Functions that define tests. Every test has a build target of the same name, which is how
-# tests/run.sh builds only what it runs.
+# Functions that define tests. Every test has a build target of the same name, so that tests/run.sh
+# can build only the tests that it runs.
 #
-# A test's label decides its tier:
+# tests/run.sh has three tiers. Each tier runs the tests that have one of these labels:
 #   quick     unit
 #   default   unit, integration, lint, sim, e2e
-#   full      all of those, plus bugs and clients
+#   full      the default labels, plus bugs and clients
 find_package(GTest REQUIRED)
 
 # Tests spend most of their time in production code, so optimizing test code only slows the build.
-# Some libraries add -pthread, which must match between the precompiled header and its users.
+# -pthread is always passed, because some libraries add it and a precompiled header must be compiled
+# with the same flags as the files that use it.
 set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} -O0 -pthread)
 
 add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)
@@ -46,8 +47,8 @@ endfunction()
 
 # synod_command_test(NAME COMMAND program argument ... [BUILD target ...] [LABELS unit]
 #                    [TIMEOUT seconds] [PROPERTIES name value ...])
-# Defines a test that runs a command. BUILD lists the targets that the command needs. Exit code 77
-# reports the test as skipped.
+# Defines a test that runs a command. BUILD lists the targets that the command needs. If the command
+# exits with code 77, the test is reported as skipped.
 function(synod_command_test name)
   cmake_parse_arguments(PARSE_ARGV 1 ARG "" "TIMEOUT" "COMMAND;BUILD;LABELS;PROPERTIES")
   if(NOT ARG_LABELS)
@@ -69,9 +70,9 @@ endfunction()
 
 # synod_test(NAME SOURCES a_test.cc ... [DEPS ...] [ARGS argument ...] [LABELS unit]
 #            [TIMEOUT seconds] [SLOW filter])
-# Defines a GoogleTest program. CTest reports it as skipped if it passed but skipped one of its
-# tests. The cases that match the GoogleTest filter SLOW run as NAME_slow, which is not in the quick
-# tier.
+# Defines a GoogleTest program. If no test case fails but at least one is skipped, CTest reports the
+# whole program as skipped. SLOW is a GoogleTest filter. The matching cases run as a separate test,
+# NAME_slow, outside the quick tier.
 function(synod_test name)
   cmake_parse_arguments(ARG "" "TIMEOUT;SLOW" "SOURCES;DEPS;ARGS;LABELS" ${ARGN})
   add_executable(${name} ${ARG_SOURCES})

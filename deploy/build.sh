@@ -1,12 +1,13 @@
 #!/bin/bash
-# Configures and builds one preset. Prints progress in 5% steps and logs all other output to a file.
+# Configures and builds a CMake preset. Prints progress in 5% steps and writes all other output to
+# build/PRESET.log.
 #
 #   deploy/build.sh PRESET [target ...]      for example: deploy/build.sh release synod-node
 #
 # The number of jobs is limited by the number of cores and by free memory. Each job is assumed to
-# need 1.5 GB, as the largest files that include gRPC do. SYNOD_JOBS overrides both limits.
-# SYNOD_WERROR=ON treats compiler warnings as errors, as .ci/run does, and persists in the build
-# directory.
+# need 1.5 GB, which is what it takes to compile the largest files that include gRPC. SYNOD_JOBS
+# overrides both limits. SYNOD_WERROR=ON treats compiler warnings as errors (.ci/run sets it). The
+# build directory remembers this setting.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -5,9 +5,9 @@
 #   deploy/packages.sh build      build and runtime dependencies (called by up.sh)
 #   deploy/packages.sh test       build and test dependencies (called by tests/run.sh)
 #   deploy/packages.sh bench      build and benchmark dependencies (for tests/bench/compare.sh)
-#   deploy/packages.sh list       print all packages and their reasons
+#   deploy/packages.sh list       print all packages and why they are needed
 #
-# Requires root or sudo only if a package is missing. Prints nothing if all are installed.
+# Requires root or sudo only if a package is missing. Prints nothing if all packages are installed.
 set -euo pipefail
 
 build_packages=(
@@ -15,14 +15,14 @@ build_packages=(
   "g++                         C++20 compiler"
   "cmake                       configures the build"
   "ninja-build                 runs the build"
-  "ccache                      speeds up rebuilds, including across clones"
+  "ccache                      speeds up rebuilds, even in another clone of the repository"
   "pkg-config                  finds jemalloc, nghttp2 and xxhash, which do not provide CMake config files"
   "protobuf-compiler           generates message classes from protos/"
   "protobuf-compiler-grpc      generates gRPC stubs from protos/"
   "libprotobuf-dev             protobuf runtime"
-  "libgrpc++-dev               synodctl, and the balancer's control plane and admin service"
+  "libgrpc++-dev               gRPC for synodctl and for the balancer's control plane and admin service"
   "libabsl-dev                 Status, strings, time, hash maps, mutexes with annotations"
-  "librocksdb-dev              storage engine: hard-link snapshots, no defragmentation pauses"
+  "librocksdb-dev              storage engine; takes snapshots with hard links and defragments online"
   "libssl-dev                  TLS, and SHA-1 for cluster IDs"
   "libcrypt-dev                bcrypt for user passwords"
   "openssl                     generates certificates for local clusters and tests"
@@ -32,7 +32,7 @@ build_packages=(
   "nlohmann-json3-dev          configuration files and JSON output"
   "libcli11-dev                command-line parsing"
   "libspdlog-dev               asynchronous logging"
-  "prometheus-cpp-dev          /metrics"
+  "prometheus-cpp-dev          Prometheus metrics"
   "libboost1.81-dev            parses HTTP/1.1 requests (Beast; headers only)"
   "libgtest-dev                unit tests"
   "libgmock-dev                test matchers"
@@ -50,15 +50,15 @@ test_packages=(
 )
 
 # These test dependencies are unpacked under build/peers instead of being installed. Installing
-# etcd-server, for example, would start a daemon on the balancer's port 2379. The second word is the
-# name of the executable.
+# etcd-server, for example, would start a daemon on the balancer's port 2379. Each entry consists of
+# the package, the executable that it provides ("-" if none), and the reason.
 packages_to_unpack=(
   "etcd-server etcd            reference server for compatibility tests"
-  "kubernetes-client kubectl   renders deploy/kubernetes"
+  "kubernetes-client kubectl   renders the manifests in deploy/kubernetes"
 )
 
 bench_packages=(
-  "jq                          medians and ratios in the benchmark report"
+  "jq                          computes medians and ratios for the benchmark report"
 )
 bench_packages_to_unpack=(
   "haproxy haproxy             proxy for etcd in the benchmarks"

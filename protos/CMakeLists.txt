@@ -1,5 +1,5 @@
-# Generated code. The headers of protobuf and gRPC take longer to compile than most generated files
-# do, so each library here is always a unity build.
+# Libraries of generated protobuf and gRPC code. For most generated files, parsing the protobuf and
+# gRPC headers dominates the compile time, so these libraries always use a unity build.
 
 # Services that clients call with the gRPC library.
 set(client_services
@@ -25,8 +25,8 @@ set(messages_only
   etcd/stored_lease
   synod/paxos/v1/peer)
 
-# Defines the library synod::NAME from the output of protoc's GENERATOR (cpp or grpc) for the given
-# files. The generated file names end in SUFFIX.h and SUFFIX.cc.
+# Defines the library synod::NAME by running protoc with GENERATOR (cpp or grpc) on the given .proto
+# files. The names of the generated files end in SUFFIX.h and SUFFIX.cc.
 function(synod_generated_library name generator suffix)
   set(sources)
   foreach(stem IN LISTS ARGN)
@@ -46,10 +46,11 @@ function(synod_generated_library name generator suffix)
   set_target_properties(synod_${name} PROPERTIES UNITY_BUILD ON)
 endfunction()
 
-# The messages.
+# The message classes of all .proto files.
 synod_generated_library(protos cpp .pb ${client_services} ${test_services} ${messages_only})
 target_link_libraries(synod_protos PUBLIC protobuf::libprotobuf)
-# Every generated file defines the same two static tables, so give them a per-file suffix.
+# Every generated file defines static tables named `schemas` and `file_default_instances`. Give the
+# names a per-file suffix so that they do not collide in the unity build.
 set_target_properties(synod_protos PROPERTIES
   UNITY_BUILD_UNIQUE_ID SYNOD_FILE_ID
   UNITY_BUILD_CODE_BEFORE_INCLUDE [[
@@ -58,15 +59,16 @@ set_target_properties(synod_protos PROPERTIES
 #define SYNOD_JOIN(a, b) SYNOD_PASTE(a, b)
 #define schemas SYNOD_JOIN(schemas_, SYNOD_FILE_ID)
 #define file_default_instances SYNOD_JOIN(file_default_instances_, SYNOD_FILE_ID)]])
-# The balancer links gRPC's reflection library, which registers the same message names. Keep our
-# reflection messages in separate object files, so that they are linked only into programs that use
-# them.
+# The balancer links gRPC's reflection library, whose messages have the same names as our reflection
+# messages. To avoid a conflict, compile ours into separate object files, so that they are linked
+# only into programs that use them.
 foreach(stem IN LISTS test_services)
   set_source_files_properties(${CMAKE_CURRENT_BINARY_DIR}/${stem}.pb.cc
     PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON)
 endforeach()
 
-# Stubs for the gRPC library. They are not on any request path, so they are not optimized.
+# Stubs for the gRPC library. They are not performance-critical, so they are built without
+# optimization.
 synod_generated_library(stubs grpc .grpc.pb ${client_services})
 synod_generated_library(test_stubs grpc .grpc.pb ${test_services})
 set_target_properties(synod_test_stubs PROPERTIES EXCLUDE_FROM_ALL ON)

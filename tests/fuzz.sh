@@ -5,9 +5,9 @@
 #   tests/fuzz.sh                              all targets, 60 seconds each
 #   tests/fuzz.sh --seconds 600 etcd_requests  selected targets, 600 seconds each
 #
-# The corpus of each target is kept in build/fuzz/corpus and seeds the next run. If an input
-# triggers a failure, the script prints its path and a command to reproduce it, and exits with an
-# error.
+# The corpus of each target is kept in build/fuzz/corpus, and the next run starts from it. If an
+# input triggers a failure, the script prints the input's path and a command that reproduces the
+# failure, and exits with an error.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -36,20 +36,21 @@ deploy/build.sh fuzz synod-fuzz
 failed_targets=0
 for target in "${targets[@]}"; do
   corpus=build/fuzz/corpus/$target
-  found=build/fuzz/found
+  artifact_dir=build/fuzz/found
   log=build/fuzz/$target.log
-  mkdir -p "$corpus" "$found"
+  mkdir -p "$corpus" "$artifact_dir"
   for input in tests/fuzz/regressions/"$target"-*; do
     if [ -e "$input" ]; then cp "$input" "$corpus"; fi
   done
-  # On the large targets, the entropic power schedule costs more time than executing the inputs.
+  # Disable libFuzzer's entropic power schedule. On the large targets, computing the schedule takes
+  # more time than executing the inputs.
   if build/fuzz/bin/synod-fuzz --target="$target" --seeds="$corpus" -max_total_time="$seconds" \
-    -timeout=10 -entropic=0 -print_final_stats=1 -artifact_prefix="$found/$target-" "$corpus" \
-    > "$log" 2>&1; then
+    -timeout=10 -entropic=0 -print_final_stats=1 -artifact_prefix="$artifact_dir/$target-" \
+    "$corpus" > "$log" 2>&1; then
     awk -v target="$target" -v seconds="$seconds" '
       /number_of_executed_units/ { runs = $2 }
       / cov: / { for (i = 1; i < NF; ++i) if ($i == "cov:") edges = $(i + 1) }
-      END { printf "%-16s %5d s, %9d inputs, %5d edges reached: clean\n", target, seconds, runs, edges }
+      END { printf "%-16s %5d s, %9d inputs, %5d edges reached, no failures\n", target, seconds, runs, edges }
     ' "$log"
   else
     failed_targets=$((failed_targets + 1))

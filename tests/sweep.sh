@@ -1,6 +1,7 @@
 #!/bin/bash
-# Runs a long simulator sweep with a binary built with profile-guided optimization. This requires
-# two builds, which pays off above about 100,000 seeds. Arguments are passed to synod-sim.
+# Runs the simulator on a large number of seeds, using a binary built with profile-guided
+# optimization. The simulator has to be built twice, so this script only saves time for more than
+# about 100,000 seeds. Arguments are passed to synod-sim.
 #
 #   tests/sweep.sh --random 100000 --coverage
 set -euo pipefail

@@ -4,9 +4,9 @@
 # run.
 #
 # Debian's Abseil is built without sanitizer annotations, so every access to a mutex-guarded field
-# would be reported as a race. This script builds an instrumented Abseil from source and substitutes
-# it at run time, both for Synod and for the Debian libraries that use Abseil mutexes. tsan_grpc.cc
-# provides the equivalent annotations for gRPC's atomics.
+# would be reported as a race. This script builds an instrumented Abseil from source. At run time,
+# Synod and the Debian libraries that use Abseil mutexes load it instead of Debian's build.
+# tsan_grpc.cc provides the equivalent annotations for gRPC's atomics.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -37,8 +37,8 @@ ninja -C "$abseil/build" >> "$abseil/build.log"
 g++ -O2 -shared -fPIC tests/tsan_grpc.cc -o "$abseil/lib/tsan_grpc.so"
 deploy/build.sh tsan "${tests[@]}"
 
-# Ignore accesses made through libc interceptors. Uninstrumented libraries synchronize them in ways
-# that the sanitizer cannot see.
+# Ignore memory accesses made through the sanitizer's libc interceptors. Uninstrumented libraries
+# synchronize such accesses in ways that the sanitizer cannot see.
 options="suppressions=$PWD/tests/tsan.supp ignore_interceptors_accesses=1"
 rm -rf "$reports"
 mkdir "$reports"

@@ -12,18 +12,18 @@ extern "C" {
 
 // gRPC 1.51 calls this function when an operation starts.
 void grpc_cq_begin_op(grpc_completion_queue* queue, void* tag) {
-  static const auto next = reinterpret_cast<decltype(&grpc_cq_begin_op)>(
+  static const auto original_function = reinterpret_cast<decltype(&grpc_cq_begin_op)>(
       dlsym(RTLD_NEXT, "_Z16grpc_cq_begin_opP21grpc_completion_queuePv"));
   if (__tsan_release != nullptr) __tsan_release(tag);
-  next(queue, tag);
+  original_function(queue, tag);
 }
 
 // gRPC's callback threads call this function to dequeue completed operations.
 grpc_event grpc_completion_queue_next(grpc_completion_queue* queue, gpr_timespec deadline,
                                       void* reserved) {
-  static const auto next = reinterpret_cast<decltype(&grpc_completion_queue_next)>(
+  static const auto original_function = reinterpret_cast<decltype(&grpc_completion_queue_next)>(
       dlsym(RTLD_NEXT, "grpc_completion_queue_next"));
-  const grpc_event event = next(queue, deadline, reserved);
+  const grpc_event event = original_function(queue, deadline, reserved);
   if (event.type == GRPC_OP_COMPLETE && __tsan_acquire != nullptr) __tsan_acquire(event.tag);
   return event;
 }

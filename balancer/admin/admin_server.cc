@@ -23,12 +23,13 @@ namespace {
 
 namespace proto = synod::balancer::v1;
 
-// The synchronous API uses one thread per in-flight call.
+// gRPC's synchronous API uses one thread per in-flight call.
 constexpr int kMaxThreads = 32;
 constexpr int kMaxConcurrentCalls = 256;
 constexpr int kMaxRequestBytes = 64 << 10;
 
-// Uses the synchronous API because admin calls are rare and some block on the control loop.
+// Implements the Admin service. It uses gRPC's synchronous API because admin calls are rare, and
+// some of them block until the control loop has applied a change.
 class AdminService final : public proto::Admin::Service {
  public:
   AdminService(Control* control, Logger* log, const Clock* clock)
@@ -36,42 +37,42 @@ class AdminService final : public proto::Admin::Service {
 
   grpc::Status GetState(grpc::ServerContext*, const proto::GetStateRequest*,
                         proto::State* state) override {
-    return Respond(absl::OkStatus(), state);
+    return RespondWithState(absl::OkStatus(), state);
   }
 
   grpc::Status SetPolicy(grpc::ServerContext*, const proto::SetPolicyRequest* request,
                          proto::State* state) override {
     log_->Info("admin: set policy").With("policy", request->policy());
-    return Respond(control_->SetPolicy(request->policy()), state);
+    return RespondWithState(control_->SetPolicy(request->policy()), state);
   }
 
   grpc::Status SetWeights(grpc::ServerContext*, const proto::SetWeightsRequest* request,
                           proto::State* state) override {
     log_->Info("admin: set weights").With("count", request->weights_size());
-    return Respond(control_->SetWeights({request->weights().begin(), request->weights().end()}),
-                   state);
+    return RespondWithState(
+        control_->SetWeights({request->weights().begin(), request->weights().end()}), state);
   }
 
   grpc::Status Drain(grpc::ServerContext*, const proto::DrainRequest* request,
                      proto::State* state) override {
     log_->Info("admin: drain").With("backend", request->backend());
-    return Respond(control_->SetDrained(request->backend(), true), state);
+    return RespondWithState(control_->SetDrained(request->backend(), true), state);
   }
 
   grpc::Status Undrain(grpc::ServerContext*, const proto::DrainRequest* request,
                        proto::State* state) override {
     log_->Info("admin: undrain").With("backend", request->backend());
-    return Respond(control_->SetDrained(request->backend(), false), state);
+    return RespondWithState(control_->SetDrained(request->backend(), false), state);
   }
 
   grpc::Status AdoptCluster(grpc::ServerContext*, const proto::AdoptClusterRequest* request,
                             proto::State* state) override {
     log_->Info("admin: adopt cluster").With("cluster_uuid", request->cluster_uuid());
-    return Respond(control_->AdoptCluster(request->cluster_uuid()), state);
+    return RespondWithState(control_->AdoptCluster(request->cluster_uuid()), state);
   }
 
  private:
-  grpc::Status Respond(const absl::Status& status, proto::State* state) {
+  grpc::Status RespondWithState(const absl::Status& status, proto::State* state) {
     if (!status.ok()) {
       // Abseil and gRPC status codes have the same numeric values.
       return {static_cast<grpc::StatusCode>(status.code()), std::string(status.message())};
@@ -95,8 +96,8 @@ absl::StatusOr<int> ConnectViaSocketPair(grpc::Server* server) {
   return fds[0];
 }
 
-// Returns a view with the admin service as its only backend. The address is a placeholder that is
-// never dialed.
+// Returns the routing view for the admin proxy, whose only backend is the admin service. The
+// address is a placeholder that is never dialed.
 std::shared_ptr<const View> MakeAdminServiceView() {
   auto view = std::make_shared<View>();
   view->generic = true;

@@ -44,13 +44,13 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
   };
   constexpr auto kCounter = MetricType::Counter;
   constexpr auto kGauge = MetricType::Gauge;
-  add_per_backend_metric("synod_balancer_backend_calls_total", "Attempts sent to the backend",
+  add_per_backend_metric("synod_balancer_backend_calls_total", "Call attempts sent to the backend",
                          kCounter, [](const Backend& b) { return b.stats->calls_total.Sum(); });
   add_per_backend_metric("synod_balancer_backend_failures_total",
-                         "Attempts that failed because of the backend", kCounter,
+                         "Call attempts that failed because of the backend", kCounter,
                          [](const Backend& b) { return b.stats->failures_total.load(); });
-  add_per_backend_metric("synod_balancer_backend_calls_in_flight", "Attempts in flight", kGauge,
-                         [](const Backend& b) { return b.stats->in_flight(); });
+  add_per_backend_metric("synod_balancer_backend_calls_in_flight", "Call attempts in flight",
+                         kGauge, [](const Backend& b) { return b.stats->in_flight(); });
   add_per_backend_metric("synod_balancer_backend_ready", "1 if the backend is ready, otherwise 0",
                          kGauge, [](const Backend& b) { return b.state == BackendState::kReady; });
   add_per_backend_metric("synod_balancer_backend_leader",
@@ -60,17 +60,20 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
                          "Last applied slot reported by the backend", kGauge,
                          [](const Backend& b) { return b.applied_slot; });
   add_per_backend_metric(
-      "synod_balancer_backend_read_latency_seconds", "Peak EWMA of read latency, 0 if unknown",
-      kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
+      "synod_balancer_backend_read_latency_seconds",
+      "Estimated read latency (peak EWMA), or 0 if unknown", kGauge,
+      [now](const Backend& b) { return LatencySeconds(b, MethodClass::kRead, now); });
   add_per_backend_metric(
-      "synod_balancer_backend_write_latency_seconds", "Peak EWMA of write latency, 0 if unknown",
-      kGauge, [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
+      "synod_balancer_backend_write_latency_seconds",
+      "Estimated write latency (peak EWMA), or 0 if unknown", kGauge,
+      [now](const Backend& b) { return LatencySeconds(b, MethodClass::kWrite, now); });
   add_metric("synod_balancer_calls_total", "Calls received from clients", kCounter,
              counters.calls.total);
   add_metric("synod_balancer_refusals_total", "Calls rejected by the balancer", kCounter,
              counters.calls.rejections_total);
-  add_metric("synod_balancer_replays_total", "Transparent retries of unprocessed attempts",
-             kCounter, counters.calls.replays_total);
+  add_metric("synod_balancer_replays_total",
+             "Transparent retries of attempts that no backend processed", kCounter,
+             counters.calls.replays_total);
   add_metric("synod_balancer_retries_total", "Retries of attempts that may have reached a backend",
              kCounter, counters.calls.retries_total);
   add_metric("synod_balancer_yields_total", "Calls preempted to free a stream for another client",
@@ -81,8 +84,8 @@ std::vector<MetricFamily> CollectMetrics(const View& view, const ProxyCounters& 
   add_metric("synod_balancer_client_connections", "Open client connections", kGauge,
              counters.connections.open);
   add_metric("synod_balancer_connections_punished_total",
-             "Client connections closed for exceeding the reset or frame rate limit", kCounter,
-             counters.connections.closed_for_abuse_total);
+             "Client connections closed for sending HTTP/2 stream resets or frames too quickly",
+             kCounter, counters.connections.closed_for_abuse_total);
   add_metric("synod_balancer_streams_open", "Calls in flight", kGauge, counters.calls.open);
   add_metric("synod_balancer_view_version",
              "Version of the routing view; increases with every routing change", kGauge,

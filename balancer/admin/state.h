@@ -21,20 +21,21 @@ namespace synod::balancer {
 std::optional<absl::Duration> EstimatedLatency(const Backend& backend, MethodClass method_class,
                                                absl::Duration now);
 
-// Fills `state` from `view`. Latency estimates are decayed to the monotonic time `now`.
+// Fills `state` from `view`. Latency estimates decay over time, so they are evaluated at the
+// monotonic time `now`.
 void FillState(const View& view, absl::Duration now, v1::State* state);
 
 // Returns the JSON object served at /state. It contains the routing settings, the cluster's
 // identity and leader, the proxy counters and one entry per backend.
 //
 // `cluster_id` is hexadecimal, and `leader` is empty if no leader is confirmed. For a backend,
-// `role` is empty in generic mode, `weight` is null if unknown, and the latencies are null if there
-// are no recent samples. `unreachable` is true if the state is "connecting" because the backend
-// cannot be reached.
+// `role` is empty in generic mode (--generic), `weight` is null if unknown, and the latencies are
+// null if there are no recent samples. `unreachable` is true if the state is "connecting" because
+// the backend cannot be reached.
 std::string StateJson(const View& view, const ProxyCounters& counters, absl::Duration now);
 
-// Returns the synod_balancer_* metrics served at /metrics: per-backend statistics and the data
-// plane counters. Defined in metrics.cc.
+// Returns the synod_balancer_* metrics served at /metrics: the per-backend statistics and the proxy
+// counters. Defined in metrics.cc.
 std::vector<prometheus::MetricFamily> CollectMetrics(const View& view,
                                                      const ProxyCounters& counters,
                                                      absl::Duration now);

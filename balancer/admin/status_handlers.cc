@@ -12,7 +12,7 @@ namespace synod::balancer {
 namespace {
 
 // A self-contained status page that polls /state every second. Values are inserted as text, never
-// as HTML, because names and reasons are untrusted.
+// as HTML, because backend names and error messages come from untrusted sources.
 constexpr absl::string_view kStatusPageHtml = R"html(<!doctype html>
 <html lang="en">
 <head>
@@ -49,16 +49,16 @@ constexpr absl::string_view kStatusPageHtml = R"html(<!doctype html>
 <tbody id="backends"></tbody>
 </table></div>
 <p id="error"></p>
-<footer>read, write: latency estimates used by the performance policy; they decay while a backend is
-idle. weight: used only by the weighted and least_request policies.
+<footer>The read and write columns show the latency estimates of the performance policy, which decay while a backend is
+idle. Weights are used only by the weighted and least_request policies.
 See also: <a href="/state">/state</a> <a href="/metrics">/metrics</a> <a href="/readyz">/readyz</a></footer>
 <noscript>This page requires JavaScript. The same data is available at <a href="/state">/state</a>.</noscript>
 <script>
 const byId = id => document.getElementById(id);
-const count = n => Number(n).toLocaleString("en");
-const micros = v => v === null ? "–" : v < 1000 ? v.toFixed(0) + " µs" : (v / 1000).toFixed(1) + " ms";
-const millis = v => v < 1000 ? v + " ms" : (v / 1000).toFixed(1) + " s";
-let last = null;
+const formatCount = n => Number(n).toLocaleString("en");
+const formatMicros = v => v === null ? "–" : v < 1000 ? v.toFixed(0) + " µs" : (v / 1000).toFixed(1) + " ms";
+const formatMillis = v => v < 1000 ? v + " ms" : (v / 1000).toFixed(1) + " s";
+let previous = null;
 
 function element(tag, text, className) {
   const node = document.createElement(tag);
@@ -73,11 +73,11 @@ function fact(label, value) {
   return node;
 }
 
-function rate(total, before, seconds) {
-  return before === undefined ? "–" : count(Math.max(0, (total - before) / seconds).toFixed(0));
+function formatRate(total, previousTotal, seconds) {
+  return previousTotal === undefined ? "–" : formatCount(Math.max(0, (total - previousTotal) / seconds).toFixed(0));
 }
 
-function row(backend, before, seconds) {
+function backendRow(backend, previousTotal, seconds) {
   const node = document.createElement("tr");
   const name = element("td", "");
   name.append(element("strong", backend.name), backend.leader ? " leader" : "");
@@ -88,42 +88,42 @@ function row(backend, before, seconds) {
   state.append(element("span", backend.state, "state " + color));
   if (backend.reason) state.append(element("div", backend.reason, "reason"));
   node.append(name, state);
-  for (const text of [rate(backend.calls_total, before, seconds), count(backend.calls_in_flight),
-      count(backend.calls_total), count(backend.failures_total), micros(backend.read_latency_us),
-      micros(backend.write_latency_us), backend.weight === null ? "–" : count(backend.weight),
-      backend.applied_slot ? count(backend.applied_slot) : "–",
-      backend.applied_slot ? millis(backend.quorum_contact_age_ms) + " ago" : "–"]) {
+  for (const text of [formatRate(backend.calls_total, previousTotal, seconds), formatCount(backend.calls_in_flight),
+      formatCount(backend.calls_total), formatCount(backend.failures_total), formatMicros(backend.read_latency_us),
+      formatMicros(backend.write_latency_us), backend.weight === null ? "–" : formatCount(backend.weight),
+      backend.applied_slot ? formatCount(backend.applied_slot) : "–",
+      backend.applied_slot ? formatMillis(backend.quorum_contact_age_ms) + " ago" : "–"]) {
     node.append(element("td", text, "n"));
   }
   return node;
 }
 
-function show(state, at) {
-  const seconds = last ? (at - last.at) / 1000 : 1;
-  const before = {};
-  for (const backend of last ? last.state.backends : []) before[backend.address] = backend.calls_total;
+function render(state, timeMs) {
+  const seconds = previous ? (timeMs - previous.timeMs) / 1000 : 1;
+  const previousTotals = {};
+  for (const backend of previous ? previous.state.backends : []) previousTotals[backend.address] = backend.calls_total;
   byId("facts").replaceChildren(
     fact("policy", state.policy),
     fact("backends ready", state.backends.filter(backend => backend.state === "ready").length
       + " of " + state.backends.length),
     fact("writes go to", state.generic ? "any backend" : state.write_routing === "leader"
       ? "the leader, " + (state.leader || "unknown") : "any backend"),
-    fact("cluster", state.generic ? "generic: any gRPC service"
+    fact("cluster", state.generic ? "none (generic mode)"
       : (state.cluster_uuid || "none selected") + ", ballot round " + state.leader_ballot_round),
-    fact("calls/s", rate(state.proxy.calls_total, last ? last.state.proxy.calls_total : undefined, seconds)),
-    fact("calls in flight", count(state.proxy.streams_open)),
-    fact("client connections", count(state.proxy.client_connections)),
-    fact("rejected", count(state.proxy.refusals_total)),
-    fact("replayed", count(state.proxy.replays_total)));
+    fact("calls/s", formatRate(state.proxy.calls_total, previous ? previous.state.proxy.calls_total : undefined, seconds)),
+    fact("calls in flight", formatCount(state.proxy.streams_open)),
+    fact("client connections", formatCount(state.proxy.client_connections)),
+    fact("rejected", formatCount(state.proxy.refusals_total)),
+    fact("transparent retries", formatCount(state.proxy.replays_total)));
   byId("backends").replaceChildren(
-    ...state.backends.map(backend => row(backend, before[backend.address], seconds)));
-  last = { state, at };
+    ...state.backends.map(backend => backendRow(backend, previousTotals[backend.address], seconds)));
+  previous = { state, timeMs };
 }
 
 async function refresh() {
   try {
     const response = await fetch("/state", { cache: "no-store" });
-    show(await response.json(), performance.now());
+    render(await response.json(), performance.now());
     byId("error").textContent = "";
   } catch (error) {
     byId("error").textContent = "The balancer is not responding (" + error.message + "); the data above is stale.";
@@ -156,8 +156,9 @@ HttpResponse ReadinessResponse(const View& view, bool draining) {
   return response;
 }
 
-// Reports whether the cluster can serve linearizable reads, or serializable reads if the query
-// requests that check. The format matches a node's /health response.
+// Reports whether the cluster can serve linearizable reads. If the query asks for a serializable
+// check, reports whether it can serve serializable reads instead. The format matches a node's
+// /health response.
 HttpResponse ClusterHealthResponse(const View& view, const HttpQuery& query) {
   return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {

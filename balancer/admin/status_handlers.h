@@ -23,11 +23,11 @@ struct StateSource {
 //   /state             The same data as JSON.
 //   /metrics           Prometheus metrics.
 //   /healthz, /livez   200 as long as the process is running.
-//   /readyz            200 if a backend is available, even without a quorum, and `is_draining`
-//                      returns false. Otherwise 503 with the reason.
+//   /readyz            200 if `is_draining` returns false and at least one backend is available.
+//                      A quorum is not required. Otherwise 503 with the reason.
 //   /health, /version  Same format as on a node. /health reports the health of the cluster.
 //
-// `clock` and the objects referenced by `source` must outlive the server.
+// `clock` and the objects referenced by `source` must outlive the handlers.
 std::map<std::string, HttpHandler> MakeStatusHandlers(StateSource source,
                                                       std::function<bool()> is_draining,
                                                       const Clock* clock);

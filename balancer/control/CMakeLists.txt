@@ -1,6 +1,7 @@
 # The control plane. The control_core library contains the decision logic and performs no I/O. The
-# control library adds the backend streams, the control loop and the admin listeners. The listeners
-# (balancer/admin) share this target so that the gRPC headers are compiled only once.
+# control library adds the backend monitors, the control loop and the admin listeners. The listeners
+# are in balancer/admin, but they are built as part of the control library so that the gRPC headers
+# are compiled only once.
 synod_library(control_core
   SOURCES
     core/cluster_map.cc

@@ -36,7 +36,7 @@ std::shared_ptr<grpc::Channel> CreateBackendChannel(
   arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
   arguments.SetInt(GRPC_ARG_USE_LOCAL_SUBCHANNEL_POOL, 1);
-  // Ignore proxy environment variables, as the data plane does.
+  // Ignore the HTTP proxy environment variables, because forwarded calls do not use them either.
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
   return grpc::CreateCustomChannel(
@@ -80,8 +80,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
   }
 
  private:
-  // Returns true if a new call should be started, because `call` is null or has finished and
-  // `next_start_time` has passed. In that case, advances `next_start_time` to `now` + `interval`.
+  // Returns true if it is time to start a new call: no `call` is in progress, and `next_start_time`
+  // has passed. In that case, also advances `next_start_time` to `now` + `interval`.
   template <class Call>
   static bool ScheduleIfDue(const std::unique_ptr<Call>& call, absl::Duration now,
                             absl::Duration interval, absl::Duration& next_start_time) {
@@ -90,8 +90,9 @@ class GrpcBackendMonitor final : public BackendMonitor {
     return true;
   }
 
-  // Replaces the channel. This also recovers from a period of packet loss, after which TCP may wait
-  // minutes to retransmit and a new stream on the old connection would stall too.
+  // Cancels all calls and replaces the channel. Restarting the streams would not be enough: after a
+  // period of packet loss, TCP may wait minutes to retransmit, so a new stream on the old
+  // connection would stall too.
   void Reconnect() {
     reconnecting_ = true;
     view_stream_.reset();
@@ -105,7 +106,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
     auth_stub_ = etcdserverpb::Auth::NewStub(channel);
   }
 
-  // Authenticates if the view is restricted, and restarts the view stream with the new token.
+  // Logs in if the node withholds its member list because the balancer has no valid credentials.
+  // Once the login succeeds, restarts the view stream with the new token.
   void MaybeRenewToken(absl::Duration now) {
     if (login_call_ != nullptr && login_call_->ended() && !new_token_.empty()) {
       token_ = std::exchange(new_token_, {});
@@ -186,7 +188,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
         },
         options_.health_check_timeout,
         [this](const grpc::Status& status, const health::HealthCheckResponse& response) {
-          // In cluster mode, only the view stream resets the idle timeout.
+          // Except in generic mode, only the view stream resets the idle timeout.
           if (options_.generic && status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED) {
             received_since_tick_ = true;
           }
@@ -209,7 +211,7 @@ class GrpcBackendMonitor final : public BackendMonitor {
   void ReportHealth(std::optional<Health> state) {
     on_update_([&](ObservedBackend& observed) {
       if (state) observed.health = *state;
-      // In cluster mode, the view stream determines whether the node is connected.
+      // Except in generic mode, the view stream determines whether the node is connected.
       if (!options_.generic) return;
       observed.connected = true;
       observed.timed_out = false;
@@ -245,13 +247,13 @@ class GrpcBackendMonitor final : public BackendMonitor {
 
   etcdserverpb::AuthenticateRequest login_request_;
   std::string token_;
-  std::string new_token_;  // Accessed only by login_call_ until that call finishes.
+  std::string new_token_;  // Set by login_call_. Must not be read until that call ends.
   std::atomic<bool> needs_login_{false};
   std::atomic<bool> restarting_view_stream_{false};
   absl::Duration next_login_time_ = -absl::InfiniteDuration();
 
   cluster::v1::WatchViewRequest view_request_;
-  const health::HealthCheckRequest health_request_;  // An empty name means the whole server.
+  const health::HealthCheckRequest health_request_;  // No service name: checks the whole server.
   std::atomic<bool> supports_health_watch_{true};
   std::atomic<bool> received_since_tick_{true};  // Cleared by each Tick().
   std::atomic<bool> reconnecting_{false};        // Set while Reconnect() cancels calls.

@@ -1,14 +1,15 @@
-// Monitors one backend through its WatchView stream (except in generic mode) and grpc.health.v1.
-// Health is tracked with Health.Watch. If the backend does not implement Watch, or in generic mode,
-// the monitor calls Health.Check once per second. A backend that implements neither method is
-// considered healthy as long as it responds.
+// Monitors one backend. The monitor receives the node's view of the cluster from a WatchView
+// stream, and tracks the node's health with grpc.health.v1.Health.Watch. In generic mode
+// (--generic), the backend can be any gRPC server, so WatchView is not used. In generic mode, or if
+// the backend does not implement Health.Watch, the monitor calls Health.Check once per second. A
+// backend that implements neither Watch nor Check is considered healthy as long as it responds.
 //
-// The monitor reconnects if it receives no view (in generic mode, no health check response) within
-// the idle timeout. It cannot use keepalive pings, because by default gRPC servers treat more than
-// one ping every five minutes as abuse.
+// The monitor reconnects if it receives no view within the idle timeout. In generic mode, it waits
+// for health check responses instead of views. The monitor cannot use keepalive pings, because by
+// default gRPC servers treat more than one ping every five minutes as abuse.
 //
-// Thread safety: Tick() and the destructor must be called from the same thread, which must not hold
-// any lock that the UpdateCallback acquires.
+// Thread safety: Tick() and the destructor must be called from the same thread. That thread must
+// not hold any lock that the UpdateCallback acquires.
 #ifndef SYNOD_BALANCER_CONTROL_BACKEND_MONITOR_H_
 #define SYNOD_BALANCER_CONTROL_BACKEND_MONITOR_H_
 
@@ -31,7 +32,7 @@ struct BackendMonitorOptions {
   bool generic = false;
   // See ProxyOptions::backend_dns_name. The string must outlive the monitor.
   absl::string_view dns_name = {};
-  absl::Duration view_interval = absl::Milliseconds(200);   // Requested from the node.
+  absl::Duration view_interval = absl::Milliseconds(200);   // Time between view updates.
   absl::Duration retry_interval = absl::Milliseconds(200);  // Delay before reopening a stream.
   absl::Duration health_check_interval = absl::Seconds(1);
   absl::Duration health_check_timeout = absl::Seconds(1);
@@ -59,7 +60,8 @@ class BackendMonitor {
   // Cancels outstanding calls and waits for them to finish.
   virtual ~BackendMonitor() = default;
 
-  // Restarts finished streams and health checks whose retry time has passed.
+  // Must be called periodically. Reopens streams that have ended, and starts a health check if one
+  // is due.
   virtual void Tick() = 0;
 };
 

@@ -38,7 +38,7 @@ class LoopControl final : public Control {
 
   void SetPublishCallback(PublishCallback publish) override {
     AwaitGeneration(ApplyAndWakeLoop(
-        [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { publish_ = std::move(publish); }));
+        [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { publish_callback_ = std::move(publish); }));
   }
 
   std::shared_ptr<const View> view() const override {
@@ -83,9 +83,9 @@ class LoopControl final : public Control {
       }
     });
     if (!reported_uuids.contains(uuid.ToString())) {
-      return absl::NotFoundError(absl::StrCat(
-          "no backend reports cluster \"", uuid_text,
-          "\"; reported: ", reported_uuids.empty() ? "none" : absl::StrJoin(reported_uuids, ", ")));
+      return absl::NotFoundError(
+          absl::StrCat("no backend reports cluster \"", uuid_text, "\"; reported clusters: ",
+                       reported_uuids.empty() ? "none" : absl::StrJoin(reported_uuids, ", ")));
     }
     AwaitGeneration(generation);
     return absl::OkStatus();
@@ -112,8 +112,8 @@ class LoopControl final : public Control {
   }
 
  private:
-  // Runs `change` under the lock, wakes the loop and returns the generation that will include the
-  // change.
+  // Runs `change` under the lock and wakes the loop. Every change increments a generation number.
+  // Returns the new generation, which can be passed to AwaitGeneration().
   template <class F>
   uint64_t ApplyAndWakeLoop(F change) {
     const absl::MutexLock lock(&mutex_);
@@ -122,7 +122,7 @@ class LoopControl final : public Control {
     return ++desired_generation_;
   }
 
-  // Blocks until the loop has built and published `generation`.
+  // Blocks until the loop has published a view that reflects all changes up to `generation`.
   void AwaitGeneration(uint64_t generation) const {
     const auto is_built = [this, generation]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
       return built_generation_ >= generation || stopping_;
@@ -138,8 +138,8 @@ class LoopControl final : public Control {
       Settings new_settings = desired_.settings;
       change(new_settings);
       status = CheckSettings(new_settings);
-      // Validate only new names. A leftover weight for a removed member must not block other
-      // changes.
+      // Validate only the names of newly added weights. A leftover weight for a removed member must
+      // not block other changes.
       WeightMap added_weights = new_settings.weights;
       for (const auto& [name, weight] : desired_.settings.weights) added_weights.erase(name);
       if (status.ok()) status = CheckWeightNames(added_weights, ValidWeightNames(*latest_view_));
@@ -158,7 +158,8 @@ class LoopControl final : public Control {
                                             absl::StrJoin(BackendNames(*current_view), ", ")));
   }
 
-  // Periodically resolves the seed name. Resolution blocks, so it runs on a separate thread.
+  // Periodically resolves the DNS name of the backends, if --backends specifies one. Resolution
+  // blocks, so it runs on a separate thread.
   void ResolveSeeds(absl::Duration now) {
     const absl::MutexLock lock(&mutex_);
     if (!options_.seeds.dns_target || now < next_resolve_time_) return;
@@ -170,7 +171,8 @@ class LoopControl final : public Control {
   // does not remove the backends.
   void OnResolved(absl::StatusOr<std::vector<std::string>> addresses) {
     {
-      // Measure the interval from the end of the lookup, because a DNS timeout can exceed it.
+      // Measure the interval from the end of the lookup, because a lookup that times out can take
+      // longer than the interval.
       const absl::MutexLock lock(&mutex_);
       next_resolve_time_ = clock_->Monotonic() + options_.resolve_interval;
     }
@@ -182,9 +184,9 @@ class LoopControl final : public Control {
       log_->Warn("failed to resolve backends").With("error", addresses.status().message());
       return;
     }
-    const std::set<std::string> sorted(addresses->begin(), addresses->end());
+    const std::set<std::string> sorted_addresses(addresses->begin(), addresses->end());
     ApplyAndWakeLoop([&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      desired_.seeds.assign(sorted.begin(), sorted.end());
+      desired_.seeds.assign(sorted_addresses.begin(), sorted_addresses.end());
     });
   }
 
@@ -210,7 +212,7 @@ class LoopControl final : public Control {
       const absl::MutexLock lock(&mutex_);
       desired = desired_;
       observed = observed_;
-      publish = publish_;
+      publish = publish_callback_;
       generation = desired_generation_;
       if (uuid_to_adopt_) updater_.Adopt(std::exchange(uuid_to_adopt_, {}));
     }
@@ -235,13 +237,13 @@ class LoopControl final : public Control {
   }
 
   void SyncMonitors(const std::set<std::string>& addresses) {
-    const auto is_unmonitored = [&](const auto& entry) { return !addresses.contains(entry.first); };
-    // Must not hold the lock, because a monitor's destructor waits for its last
-    // UpdateObservedBackend() call.
-    std::erase_if(monitors_, is_unmonitored);
+    const auto is_obsolete = [&](const auto& entry) { return !addresses.contains(entry.first); };
+    // Destroy the monitors without holding mutex_. A monitor's destructor waits for any running
+    // UpdateObservedBackend() call, and that call acquires mutex_.
+    std::erase_if(monitors_, is_obsolete);
     {
       const absl::MutexLock lock(&mutex_);
-      std::erase_if(observed_, is_unmonitored);
+      std::erase_if(observed_, is_obsolete);
       for (const std::string& address : addresses) observed_.try_emplace(address);
     }
     for (const std::string& address : addresses) {
@@ -262,7 +264,8 @@ class LoopControl final : public Control {
     }
   }
 
-  // Stores only the latest state of each address, so updates cannot queue up behind a slow loop.
+  // Applies `change` in place. Only the latest state of each backend is stored, so updates cannot
+  // pile up if the loop is slow.
   void UpdateObservedBackend(const std::string& address,
                              const std::function<void(ObservedBackend&)>& change) {
     ApplyAndWakeLoop([&]()
@@ -287,14 +290,14 @@ class LoopControl final : public Control {
   DesiredState desired_ ABSL_GUARDED_BY(mutex_);
   ClusterUuid uuid_to_adopt_ ABSL_GUARDED_BY(mutex_);  // Cluster to adopt in the next iteration.
   absl::Duration next_resolve_time_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
-  PublishCallback publish_ ABSL_GUARDED_BY(mutex_);
+  PublishCallback publish_callback_ ABSL_GUARDED_BY(mutex_);
   uint64_t desired_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   uint64_t built_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::shared_ptr<const View> latest_view_ ABSL_GUARDED_BY(mutex_);
 
   std::thread thread_;
-  // Resolves the seed name. Declared last so that it is destroyed first.
+  // Runs the DNS lookups. Declared last so that it is destroyed first.
   WorkPool resolver_{/*threads=*/1, /*max_tasks=*/1};
 };
 

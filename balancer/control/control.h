@@ -1,8 +1,9 @@
-// The control loop. Monitors the backends, and builds and publishes Views.
+// The balancer's control loop. It monitors the backends and publishes the result as a View, the
+// immutable snapshot that the proxy uses to route calls.
 //
-// One thread owns the cluster map, the backend monitors and the ejection state. Updates from the
-// monitors and changes to the settings wake that thread, which computes a new view with BuildView()
-// and then publishes it.
+// One thread owns the cluster map, the backend monitors and the outlier detection state. Updates
+// from the monitors and changes to the settings wake that thread, which computes a new view with
+// BuildView() and then publishes it.
 //
 // Thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CONTROL_H_
@@ -57,28 +58,30 @@ class Control {
   // Stops the loop and cancels all streams.
   virtual ~Control() = default;
 
-  // Passes the current View to `publish`, followed by every later View that changes routing. The
-  // callback runs on the loop thread. Must be called at most once.
+  // Calls `publish` with the current View, and again whenever the routing changes. The callback
+  // runs on the loop thread. This method must be called at most once.
   virtual void SetPublishCallback(PublishCallback publish) = 0;
 
-  // Returns the latest View, including current applied slots and quorum contact ages. Its version
-  // changes only when routing changes.
+  // Returns the latest View. Unlike in the last published View, the fields that do not affect
+  // routing, such as each backend's applied slot, are up to date. The version changes only when the
+  // routing changes.
   virtual std::shared_ptr<const View> view() const = 0;
   virtual Settings settings() const = 0;
 
   // These methods return after the change has been published. They return InvalidArgument and
-  // change nothing if the policy is unknown or a new weight does not match a member. The error
+  // change nothing if the policy is unknown or a new weight refers to an unknown member. The error
   // lists the valid values.
   virtual absl::Status ApplySettings(const Settings& settings) = 0;
   virtual absl::Status SetPolicy(absl::string_view name) = 0;
   virtual absl::Status SetWeights(const WeightMap& weights) = 0;
 
-  // Drains or undrains the backend with the given name or address. Returns NotFound, listing the
-  // valid names, if there is no such backend.
+  // Drains or undrains the backend with the given name or address. If there is no such backend,
+  // returns a NotFound error that lists the valid names.
   virtual absl::Status SetDrained(absl::string_view backend, bool drained) = 0;
 
-  // Switches to the cluster with this UUID and terminates all calls to the previous cluster.
-  // Returns NotFound, listing the reported UUIDs, if no backend reports `uuid`.
+  // Switches to the cluster with this UUID and terminates all calls to the previous cluster. If no
+  // backend reports `uuid`, returns a NotFound error that lists the UUIDs that the backends do
+  // report.
   virtual absl::Status AdoptCluster(absl::string_view uuid) = 0;
 
   // Waits until a backend is ready. Returns false on timeout.

@@ -12,8 +12,8 @@
 namespace synod::balancer {
 namespace {
 
-// Returns the last part of the message, which holds the cause. gRPC errors have the form "failed to
-// connect to all addresses; last error: UNKNOWN: ipv4:...: <cause>".
+// Extracts the cause from the end of the error message. gRPC connection errors have the form
+// "failed to connect to all addresses; last error: UNKNOWN: ipv4:...: <cause>".
 std::string RootCause(const grpc::Status& status) {
   const std::string message = status.error_message();
   const size_t colon = message.rfind(": ");

@@ -1,5 +1,5 @@
-// Converts node responses to plain values. All returned strings are valid UTF-8, as the admin API
-// requires.
+// Converts the protobuf messages and gRPC errors received from nodes to plain C++ values. All
+// returned strings are valid UTF-8, as the admin API requires.
 //
 // Thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_FROM_PROTO_H_
@@ -18,7 +18,7 @@ namespace synod::balancer {
 NodeView FromProto(const cluster::v1::View& message);
 
 // Returns true if a call ended because the node cannot be reached. Returns false if the node closed
-// the connection normally or if `status` names no cause.
+// the connection normally or if the error message in `status` does not give a cause.
 bool IndicatesUnreachable(const grpc::Status& status);
 
 // Returns a human-readable reason why a call to a node ended unexpectedly.

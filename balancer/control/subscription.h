@@ -1,4 +1,4 @@
-// Wrappers for server-streaming and unary calls on gRPC's callback API.
+// Wrappers for server-streaming and unary calls, built on gRPC's callback API.
 #ifndef SYNOD_BALANCER_CONTROL_SUBSCRIPTION_H_
 #define SYNOD_BALANCER_CONTROL_SUBSCRIPTION_H_
 

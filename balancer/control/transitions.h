@@ -15,11 +15,12 @@ namespace synod::balancer {
 // `old_view` is null if `new_view` is the first view.
 void LogTransitions(const View* old_view, const View& new_view, Logger& log);
 
-// Logs why backends are unreachable. The reason can change while the state stays the same.
-// Not thread-safe.
+// Logs why backends are unreachable. LogTransitions() does not cover this, because the error can
+// change while the backend's state stays the same. Not thread-safe.
 class BackendErrorLog {
  public:
-  // Logs each error unless it was recently logged for the same backend during the current outage.
+  // Logs the current error of each backend, unless the same error has already been logged recently
+  // during that backend's current outage.
   void LogNewErrors(const ObservedBackends& observed, Logger& log);
 
  private:

@@ -1,5 +1,5 @@
-# Load balancing policies and routing. Performs no I/O. The caller supplies the time and the random
-# source.
+# Load balancing policies and routing. This library performs no I/O. The caller supplies the current
+# time and the random number generator.
 synod_library(policies
   SOURCES
     least_request.cc

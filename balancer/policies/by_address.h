@@ -1,4 +1,5 @@
-// Per-backend state of a policy, keyed by address so that it survives view changes.
+// Stores a load balancing policy's per-backend state. The state is keyed by address, so it is
+// preserved when a new View replaces the list of backends.
 #ifndef SYNOD_BALANCER_POLICIES_BY_ADDRESS_H_
 #define SYNOD_BALANCER_POLICIES_BY_ADDRESS_H_
 
@@ -26,8 +27,8 @@ class BackendStateMap {
     return states_.insert_or_assign(backend.address, std::move(state)).first->second;
   }
 
-  // Drops all entries except those of `candidates` once the map is much larger than the candidate
-  // list. This bounds memory usage when addresses change over time.
+  // If the map has grown much larger than `candidates`, drops the entries of all other backends.
+  // This bounds memory usage when addresses change over time.
   void Prune(absl::Span<const Backend* const> candidates) {
     if (states_.size() <= 4 * candidates.size() + 64) return;
     absl::flat_hash_map<std::string, T> retained_states;

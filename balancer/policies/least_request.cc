@@ -5,7 +5,7 @@
 namespace synod::balancer {
 namespace {
 
-class LeastRequest final : public Policy {
+class LeastRequestPolicy final : public Policy {
  public:
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     const EffectiveWeights weights(candidates);
@@ -15,27 +15,28 @@ class LeastRequest final : public Policy {
         return PickWeightedRandom(candidates, weights, context);
     }
     return ChooseCheapest(candidates, *context.random, [&context](const Backend& backend) {
-      return InFlight(backend, context);
+      return InFlightCalls(backend, context);
     });
   }
 
  private:
-  static uint32_t InFlight(const Backend& backend, const PickContext& context) {
+  static uint32_t InFlightCalls(const Backend& backend, const PickContext& context) {
     return backend.stats->ForClass(context.method_class).in_flight.Sum();
   }
 
   static size_t PickWeightedRandom(absl::Span<const Backend* const> candidates,
                                    const EffectiveWeights& weights, const PickContext& context) {
-    const auto effective_weight = [&](size_t i) {
+    const auto load_adjusted_weight = [&](size_t i) {
       return static_cast<double>(weights.Get(*candidates[i])) /
-             (InFlight(*candidates[i], context) + 1.0);
+             (InFlightCalls(*candidates[i], context) + 1.0);
     };
-    // Weighted reservoir sampling. Choosing candidate i with probability effective_weight(i) / sum
-    // selects each candidate in proportion to its effective weight.
+    // Weighted reservoir sampling. Candidate i replaces the current choice with probability
+    // load_adjusted_weight(i) / sum, where `sum` is the running total. As a result, each candidate
+    // is selected in proportion to its load-adjusted weight.
     double sum = 0;
     size_t chosen_index = 0;
     for (size_t i = 0; i < candidates.size(); ++i) {
-      const double candidate_weight = effective_weight(i);
+      const double candidate_weight = load_adjusted_weight(i);
       sum += candidate_weight;
       if (candidate_weight > 0 && context.random->NextDouble() * sum < candidate_weight)
         chosen_index = i;
@@ -47,7 +48,7 @@ class LeastRequest final : public Policy {
 }  // namespace
 
 std::unique_ptr<Policy> MakeLeastRequest() {
-  return std::make_unique<LeastRequest>();
+  return std::make_unique<LeastRequestPolicy>();
 }
 
 }  // namespace synod::balancer

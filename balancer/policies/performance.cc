@@ -6,11 +6,11 @@
 namespace synod::balancer {
 namespace {
 
-// Assumed latency of a backend that has calls in flight but no samples yet.
-constexpr absl::Duration kNoHistoryPenalty = absl::Seconds(60);
+// Assumed latency of a backend that has calls in flight but no latency samples yet.
+constexpr absl::Duration kUnmeasuredBackendLatency = absl::Seconds(60);
 
-// Latencies below this value are noise and are treated as equal.
-constexpr absl::Duration kLatencyFloor = absl::Microseconds(10);
+// Lower latencies are rounded up to this value, because the differences between them are noise.
+constexpr absl::Duration kMinSignificantLatency = absl::Microseconds(10);
 
 double Cost(const Backend& backend, const PickContext& context) {
   const MethodClassStats& stats = backend.stats->ForClass(context.method_class);
@@ -18,13 +18,14 @@ double Cost(const Backend& backend, const PickContext& context) {
   if (context.method_class == MethodClass::kStream) return in_flight;
   const auto estimate = stats.latency.Estimate(context.now);
   if (!estimate) {
-    return in_flight == 0 ? 0 : absl::ToDoubleMicroseconds(kNoHistoryPenalty) * in_flight;
+    return in_flight == 0 ? 0 : absl::ToDoubleMicroseconds(kUnmeasuredBackendLatency) * in_flight;
   }
-  const absl::Duration latency = std::max({*estimate, stats.MeanWait(context.now), kLatencyFloor});
+  const absl::Duration latency =
+      std::max({*estimate, stats.MeanWait(context.now), kMinSignificantLatency});
   return absl::ToDoubleMicroseconds(latency) * (in_flight + 1);
 }
 
-class Performance final : public Policy {
+class PerformancePolicy final : public Policy {
  public:
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     return ChooseCheapest(candidates, *context.random,
@@ -35,7 +36,7 @@ class Performance final : public Policy {
 }  // namespace
 
 std::unique_ptr<Policy> MakePerformance() {
-  return std::make_unique<Performance>();
+  return std::make_unique<PerformancePolicy>();
 }
 
 }  // namespace synod::balancer

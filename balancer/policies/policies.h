@@ -8,31 +8,32 @@
 
 namespace synod::balancer {
 
-// Picks the least recently picked candidate, so adding or removing a backend does not restart the
-// cycle. Each worker starts with a random order, so that workers do not all begin with the same
-// backend.
+// Picks the least recently used candidate. Unlike an index into the list, this order is not
+// disturbed when a backend is added or removed. Each worker starts with a random order, so that
+// workers do not all begin with the same backend.
 std::unique_ptr<Policy> MakeRoundRobin();
 
 // Picks a candidate uniformly at random.
 std::unique_ptr<Policy> MakeRandom();
 
 // Smooth weighted round robin, as in nginx's ngx_http_upstream_round_robin. Weights a=5, b=1, c=1
-// yield the sequence "aabacaa", and the distribution is exact over any window whose length is the
-// sum of the weights. An unknown weight counts as the mean of the known weights. A candidate with
-// weight 0 receives no calls unless all weights are 0. nginx also lowers a backend's weight after
-// failures. This policy does not, because ejection serves that purpose.
+// yield the sequence "aabacaa", and any run of a + b + c consecutive picks matches the weights
+// exactly. An unknown weight counts as the mean of the known weights. A candidate with weight 0
+// receives no calls unless all weights are 0. nginx also lowers a backend's weight after failures.
+// This policy does not, because outlier detection already ejects failing backends.
 std::unique_ptr<Policy> MakeWeighted();
 
-// Picks the candidate with the lowest expected wait, latency * (calls in flight + 1), within the
-// method class. Latency is the larger of the peak EWMA and the mean age of the pending calls, so a
-// hung backend is detected before any call completes. As in Finagle, a backend without samples has
-// cost 0 while idle, so that it receives one probe call, and a very high cost until that call
-// returns. Streams have no meaningful latency and go to the backend with the fewest open streams.
+// Picks the candidate with the lowest cost, defined as latency * (calls in flight + 1). Both values
+// are tracked per method class (read, write, etc.). The latency is the larger of the peak EWMA
+// estimate and the mean age of the pending calls, so a hung backend is detected before any call
+// completes. As in Finagle, an idle backend without latency samples has cost 0, so that it receives
+// one probe call. Its cost is then very high until that call returns. Streams have no meaningful
+// latency and go to the backend with the fewest open streams.
 std::unique_ptr<Policy> MakePerformance();
 
-// Picks the candidate with the fewest calls in flight in the method class. If the weights differ,
-// picks at random with probability proportional to weight / (in flight + 1). This is Envoy's
-// weighted least request with a bias of 1.
+// Picks the candidate with the fewest in-flight calls of the same method class. If the weights
+// differ, picks at random with probability proportional to weight / (calls in flight + 1). This is
+// Envoy's weighted least request algorithm with active_request_bias = 1.
 std::unique_ptr<Policy> MakeLeastRequest();
 
 }  // namespace synod::balancer

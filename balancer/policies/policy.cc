@@ -7,12 +7,12 @@
 namespace synod::balancer {
 namespace {
 
-struct Entry {
+struct PolicyFactory {
   absl::string_view name;
   std::unique_ptr<Policy> (*make)();
 };
 
-constexpr Entry kPolicies[] = {
+constexpr PolicyFactory kPolicies[] = {
     {"round_robin", MakeRoundRobin},     {"random", MakeRandom},
     {"weighted", MakeWeighted},          {"performance", MakePerformance},
     {"least_request", MakeLeastRequest},
@@ -21,7 +21,7 @@ constexpr Entry kPolicies[] = {
 }  // namespace
 
 absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name) {
-  for (const Entry& entry : kPolicies) {
+  for (const PolicyFactory& entry : kPolicies) {
     if (entry.name == name) return entry.make();
   }
   return absl::InvalidArgumentError(absl::StrCat(
@@ -30,7 +30,7 @@ absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name) {
 
 std::vector<std::string> PolicyNames() {
   std::vector<std::string> names;
-  for (const Entry& entry : kPolicies) names.emplace_back(entry.name);
+  for (const PolicyFactory& entry : kPolicies) names.emplace_back(entry.name);
   return names;
 }
 

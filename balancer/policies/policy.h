@@ -2,12 +2,12 @@
 // Router decides which backends are eligible, based on health, draining, leadership and voting
 // status.
 //
-// Each worker has its own instance, which is replaced only when the configured policy changes.
-// State that must survive a view change, such as positions and current weights, is keyed by address
-// so that an update does not restart at index 0.
+// Each worker thread has its own instance, which is replaced only when the configured policy
+// changes. A policy keys its state, such as the round-robin order, by backend address, so that a
+// new View does not reset that state.
 //
-// Not thread-safe. Policies are deterministic and take the time and the random source from the
-// PickContext.
+// Not thread-safe. Policies are deterministic and take the current time and the random number
+// generator from the PickContext.
 #ifndef SYNOD_BALANCER_POLICIES_POLICY_H_
 #define SYNOD_BALANCER_POLICIES_POLICY_H_
 
@@ -39,7 +39,8 @@ class Policy {
   virtual size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) = 0;
 };
 
-// Creates the named policy. Returns InvalidArgument, listing the valid names, if `name` is unknown.
+// Creates the named policy. If `name` is unknown, returns an InvalidArgument error that lists the
+// valid names.
 absl::StatusOr<std::unique_ptr<Policy>> MakePolicy(absl::string_view name);
 
 // Returns the policy names in the order used by the documentation: round_robin, random, weighted,

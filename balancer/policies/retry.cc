@@ -3,10 +3,11 @@
 namespace synod::balancer {
 
 Route RetryState::Pick(Router& router, absl::string_view path, absl::Duration now) {
-  ++attempts_;
+  ++attempt_count_;
   Route route = router.Pick({.path = path, .tried_addresses = tried_addresses_}, now);
   if (route.backend != nullptr || tried_addresses_.empty()) return route;
-  // Start over. A backend that closed one connection may still serve the call on a new connection.
+  // Every backend has been tried, so start over. A backend that closed one connection may still
+  // serve the call on a new connection.
   tried_all_backends_ = true;
   tried_addresses_.clear();
   return router.Pick({.path = path}, now);
@@ -21,7 +22,8 @@ RetryState::Verdict RetryState::OnFailure(const FailedAttempt& attempt, const Ro
     if (!idempotent_) return Verdict::kFail;
     if (attempt.time_until_close >= kSuspectedCrashThreshold) return Verdict::kSuspectedCrash;
   }
-  if (!attempt.request_buffered || attempts_ > route.view->backends.size()) return Verdict::kFail;
+  if (!attempt.request_buffered || attempt_count_ > route.view->backends.size())
+    return Verdict::kFail;
   if (attempt.kind != kUnprocessed && !is_first_connection_loss && !budget.OnFailure())
     return Verdict::kFail;
   tried_addresses_.push_back(route.backend->address);

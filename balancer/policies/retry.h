@@ -1,7 +1,8 @@
 // Decides whether to retry a call after a failed attempt, and tracks whether any attempt may have
 // been executed. The proxy and the simulator both run this code.
 //
-// Deterministic and not thread-safe. Each worker owns one budget and the states of its calls.
+// Deterministic and not thread-safe. Each worker thread owns one RetryBudget, and one RetryState
+// for each of its calls.
 #ifndef SYNOD_BALANCER_POLICIES_RETRY_H_
 #define SYNOD_BALANCER_POLICIES_RETRY_H_
 
@@ -17,12 +18,12 @@
 
 namespace synod::balancer {
 
-// Implements gRFC A6, "Throttling retry attempts and hedged RPCs", with the recommended values. A
-// retryable failure costs one of ten tokens, and a success adds 0.1 tokens. Retries are allowed
-// while more than half of the tokens remain.
+// Implements gRFC A6, "Throttling retry attempts and hedged RPCs", with the recommended values. The
+// budget holds up to ten tokens. A retryable failure costs one token, and a success adds 0.1
+// tokens. Retries are allowed while more than half of the tokens remain.
 class RetryBudget {
  public:
-  void OnSuccess() { tokens_ = std::min(kMaxTokens, tokens_ + kTokenRatio); }
+  void OnSuccess() { tokens_ = std::min(kMaxTokens, tokens_ + kTokensPerSuccess); }
 
   // Records a failure. Returns true if a retry is allowed.
   bool OnFailure() {
@@ -32,21 +33,22 @@ class RetryBudget {
 
  private:
   static constexpr double kMaxTokens = 10;
-  static constexpr double kTokenRatio = 0.1;
+  static constexpr double kTokensPerSuccess = 0.1;
   double tokens_ = kMaxTokens;
 };
 
 // If a backend dies after working on a read for this long, the read may have exhausted its memory,
-// and a retry could crash the next backend too. This applies only if the backend closed the
-// connection. An unresponsive backend may just be partitioned, and its reads must still be retried.
+// and a retry could crash the next backend too. Such a read is not retried. The rule applies only
+// if the backend closed the connection. A backend that stops responding may just be partitioned, so
+// its reads must still be retried.
 inline constexpr absl::Duration kSuspectedCrashThreshold = absl::Milliseconds(500);
 
 // An attempt that failed before any part of its response was forwarded.
 struct FailedAttempt {
   enum class Kind : uint8_t {
     kUnprocessed,     // REFUSED_STREAM, stream ID above GOAWAY's last ID, or never sent.
-    kNotExecuted,     // Backend fault with the outcome "not executed".
-    kUnknown,         // Backend fault with any other outcome.
+    kNotExecuted,     // The backend failed the call and reported that it was not executed.
+    kUnknown,         // The backend failed the call and may have executed it.
     kConnectionLost,  // The connection ended after the request was written.
   };
   Kind kind;
@@ -75,9 +77,10 @@ class RetryState {
   // The number of attempts is limited to the number of backends plus one. An attempt that may have
   // been executed is retried only if the call is idempotent.
   //
-  // Retries are charged to `budget`, except for unprocessed attempts (gRFC A6, "transparent
-  // retries") and a call's first lost connection. All calls to a dead backend fail at once, and a
-  // single retry per call cannot cause a retry storm.
+  // Retries are charged to `budget`, with two exceptions. Retrying an unprocessed attempt is free
+  // (gRFC A6, "transparent retries"). So is the retry after a call's first lost connection, because
+  // all calls to a dead backend fail at once and would exhaust the budget. One free retry per call
+  // cannot cause a retry storm.
   Verdict OnFailure(const FailedAttempt& attempt, const Route& route, RetryBudget& budget);
 
   bool idempotent() const { return idempotent_; }
@@ -91,7 +94,7 @@ class RetryState {
   bool idempotent_;
   bool maybe_executed_ = false;
   bool tried_all_backends_ = false;
-  size_t attempts_ = 0;
+  size_t attempt_count_ = 0;
   std::vector<std::string> tried_addresses_;
 };
 

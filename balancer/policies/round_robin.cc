@@ -7,7 +7,7 @@
 namespace synod::balancer {
 namespace {
 
-class RoundRobin final : public Policy {
+class RoundRobinPolicy final : public Policy {
  public:
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     // Each method class has its own rotation. With a shared rotation, a client that alternates
@@ -30,11 +30,12 @@ class RoundRobin final : public Policy {
  private:
   struct Rotation {
     BackendStateMap<uint64_t> last_picks;
-    uint64_t sequence = uint64_t{1} << 32;  // Greater than any initial position.
+    uint64_t sequence = uint64_t{1} << 32;  // Starts above the values of new backends.
   };
 
-  // Returns the sequence number at which `backend` was last picked. A new backend gets a small
-  // random number, so that it is picked before any backend that has already been picked.
+  // Returns the sequence number of the last pick of `backend`. A new backend gets a random number
+  // below the initial sequence number, so that it is picked before any backend that has already
+  // been picked.
   static uint64_t LastPickOf(Rotation& rotation, const Backend& backend,
                              const PickContext& context) {
     if (const uint64_t* last_pick = rotation.last_picks.Find(backend)) return *last_pick;
@@ -47,7 +48,7 @@ class RoundRobin final : public Policy {
 }  // namespace
 
 std::unique_ptr<Policy> MakeRoundRobin() {
-  return std::make_unique<RoundRobin>();
+  return std::make_unique<RoundRobinPolicy>();
 }
 
 }  // namespace synod::balancer

@@ -43,7 +43,7 @@ absl::string_view SuggestFix(const View& view, MethodClass method_class) {
   }
   if (any_backend([](const auto& b) { return b.state == BackendState::kDraining; })) {
     return has_down_nodes
-               ? "start the nodes that are down, or undrain one: synodctl lb undrain NAME"
+               ? "start the nodes that are down, or undrain a node: synodctl lb undrain NAME"
                : "undrain a node: synodctl lb undrain NAME";
   }
   return "check that the nodes are running and reachable from the balancer";
@@ -102,10 +102,10 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   return route;
 }
 
-// Collects the first non-empty tier:
-// 1. Ready backends, plus ejected backends if fewer than the minimum are ready.
+// Fills candidates_ from the first of these groups that contains an untried voter:
+// 1. Ready backends, plus ejected backends if fewer than MinActiveBackends() are ready.
 // 2. Ejected backends.
-// 3. Last-resort backends, except for writes.
+// 3. Last-resort backends (see Backend::is_last_resort), unless the call is a write.
 void Router::FindCandidates(const Attempt& attempt, MethodClass method_class) {
   const bool include_ejected = view_->ReadyVoterCount() < MinActiveBackends(*view_);
   const auto collect = [&](auto is_eligible) {
@@ -138,7 +138,8 @@ const Backend* Router::Choose(const PickContext& context) {
     const Backend* leader = &view_->backends[*view_->leader_index];
     if (std::count(candidates_.begin(), candidates_.end(), leader) != 0) return leader;
   }
-  // Without a leader, member-specific calls still go to the same member every time.
+  // Send member-specific calls to the first candidate, so that they consistently reach the same
+  // member even if the leader is unavailable.
   if (candidates_.size() == 1 || context.method_class == MethodClass::kMember) {
     return candidates_.front();
   }

@@ -1,7 +1,7 @@
 // Routes a call to a backend. The router classifies the method, determines the eligible backends
 // and lets the policy pick one. The data plane calls it once per attempt.
 //
-// Not thread-safe. Each worker has its own Router.
+// Not thread-safe. Each worker thread has its own Router.
 #ifndef SYNOD_BALANCER_POLICIES_ROUTER_H_
 #define SYNOD_BALANCER_POLICIES_ROUTER_H_
 
@@ -17,8 +17,8 @@
 
 namespace synod::balancer {
 
-// Returns the class of `path` from the method table (common/etcd/methods.h). Unknown paths are
-// kWrite, because the leader can serve any call.
+// Looks up the class of the gRPC method `path` in common/etcd/methods.h. An unknown method is
+// treated as kWrite, because the leader can serve any call.
 MethodClass ClassifyMethod(absl::string_view path);
 
 struct Attempt {
@@ -30,7 +30,7 @@ struct Route {
   std::shared_ptr<const View> view;  // Keeps `backend` alive.
   const Backend* backend = nullptr;  // If null, the call is rejected with `error`.
   MethodClass method_class = MethodClass::kRead;
-  // Message for UNAVAILABLE. Lists the backends, why each is unusable and a suggested fix.
+  // Message of the UNAVAILABLE error. Explains why each backend is unusable and suggests a fix.
   std::string error;
 };
 
@@ -48,10 +48,11 @@ class Router {
   // candidates, calls other than writes may go to backends without quorum contact, so that
   // serializable reads keep working.
   //
-  // Writes (unless routed by policy) and member-specific calls go to the leader if it is a
-  // candidate. Otherwise, member-specific calls go to the candidate with the lowest address.
-  // Snapshot calls go to the leader only if it is the only candidate. The policy decides all other
-  // cases. In generic mode, every call is treated as kRead.
+  // If the leader is a candidate, it receives writes (unless --write-routing=policy is set) and
+  // member-specific calls (MethodClass::kMember). If the leader is not a candidate, member-specific
+  // calls go to the candidate with the lowest address. Snapshot calls go to the leader only if it
+  // is the only candidate. The policy decides all other cases. In generic mode, every call is
+  // treated as kRead.
   Route Pick(const Attempt& attempt, absl::Duration now);
 
   const View& view() const { return *view_; }

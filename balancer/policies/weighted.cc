@@ -9,7 +9,7 @@
 namespace synod::balancer {
 namespace {
 
-class Weighted final : public Policy {
+class WeightedPolicy final : public Policy {
  public:
   size_t Pick(absl::Span<const Backend* const> candidates, const PickContext& context) override {
     States& states = states_[static_cast<size_t>(context.method_class)];
@@ -29,8 +29,9 @@ class Weighted final : public Policy {
     for (size_t i = 0; i < candidates.size(); ++i) {
       State* state = states.Find(*candidates[i]);
       if (state->weight == 0) continue;
-      // Keep the accumulated credit across weight changes. Otherwise, with frequent changes, the
-      // heaviest backend would win every pick. Clamp the credit to one cycle of the new weights.
+      // When the weights change, clamp the credit to the new total weight instead of resetting it.
+      // If frequent changes kept resetting the credits, the backend with the highest weight would
+      // win every pick.
       if (weights_changed) state->credit = std::clamp(state->credit, -total_weight, total_weight);
       state->credit += state->weight;
       if (best != nullptr && state->credit <= best->credit) continue;
@@ -44,7 +45,7 @@ class Weighted final : public Policy {
  private:
   struct State {
     int64_t weight = 0;
-    int64_t credit = 0;
+    int64_t credit = 0;  // Called current_weight in nginx. The highest credit wins the pick.
   };
   using States = BackendStateMap<State>;
 
@@ -54,7 +55,7 @@ class Weighted final : public Policy {
 }  // namespace
 
 std::unique_ptr<Policy> MakeWeighted() {
-  return std::make_unique<Weighted>();
+  return std::make_unique<WeightedPolicy>();
 }
 
 }  // namespace synod::balancer

@@ -1,5 +1,5 @@
-// Effective weights of a set of candidates. An unknown weight counts as the mean of the known
-// weights.
+// Computes the weights that the policies use for a set of candidate backends. An unknown weight
+// counts as the mean of the known weights.
 #ifndef SYNOD_BALANCER_POLICIES_WEIGHTS_H_
 #define SYNOD_BALANCER_POLICIES_WEIGHTS_H_
 
@@ -11,8 +11,8 @@
 
 namespace synod::balancer {
 
-// A weight of 0 means "no calls", not "unknown". If all known weights are 0, every weight counts as
-// 1.
+// A backend with weight 0 receives no calls. However, if all known weights are 0, every backend is
+// given weight 1.
 class EffectiveWeights {
  public:
   explicit EffectiveWeights(absl::Span<const Backend* const> candidates) {
@@ -20,20 +20,20 @@ class EffectiveWeights {
     for (const Backend* backend : candidates) {
       if (!backend->weight) continue;
       ++known_count;
-      mean_ += *backend->weight;
+      mean_weight_ += *backend->weight;
     }
-    all_equal_ = mean_ == 0;
-    mean_ = known_count == 0 ? 1 : std::max<int64_t>(1, mean_ / known_count);
+    use_equal_weights_ = mean_weight_ == 0;
+    mean_weight_ = known_count == 0 ? 1 : std::max<int64_t>(1, mean_weight_ / known_count);
   }
 
   int64_t Get(const Backend& backend) const {
-    if (all_equal_) return 1;
-    return backend.weight ? int64_t{*backend.weight} : mean_;
+    if (use_equal_weights_) return 1;
+    return backend.weight ? int64_t{*backend.weight} : mean_weight_;
   }
 
  private:
-  int64_t mean_ = 0;
-  bool all_equal_ = false;
+  int64_t mean_weight_ = 0;
+  bool use_equal_weights_ = false;
 };
 
 }  // namespace synod::balancer

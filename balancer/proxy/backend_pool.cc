@@ -19,7 +19,8 @@ namespace {
 constexpr absl::Duration kInitialBackoff = absl::Milliseconds(50);
 constexpr absl::Duration kMaxBackoff = absl::Seconds(1);
 
-// Leaves one eighth of the reserved file descriptors for the control plane.
+// Divides seven eighths of the file descriptors that are reserved for backend connections among the
+// workers. The rest are left for the control plane.
 size_t MaxConnectionsPerWorker(int threads) {
   return DescriptorBudget::ForProcess(threads).reserved / 8 * 7 / static_cast<size_t>(threads);
 }
@@ -51,7 +52,7 @@ DialerOptions BackendDialerOptions(const ProxyOptions& options, const std::strin
 
 }  // namespace
 
-// The connections to one backend for one traffic class.
+// The connections to one backend for one traffic class (unary calls or long-lived streams).
 class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
  public:
   ConnectionGroup(BackendPool* pool, std::string address)
@@ -73,7 +74,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) override;
 
  private:
-  void GrantStream(Waiter* waiter, ClientConnection* connection);
+  void AssignStream(Waiter* waiter, ClientConnection* connection);
   void PreemptOrReject(Waiter* waiter);
   ClientConnection* FindLeastLoaded() const;
   int ConnectingCount() const;      // Returns the number of connections being established.
@@ -98,7 +99,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
 };
 
 void BackendPool::ConnectionGroup::RequestStream(Waiter* waiter) {
-  if (ClientConnection* best = FindLeastLoaded()) return GrantStream(waiter, best);
+  if (ClientConnection* best = FindLeastLoaded()) return AssignStream(waiter, best);
   if (ConnectingCount() == 0) {
     if (!CanOpenConnection()) return PreemptOrReject(waiter);
     if (pool_->loop_->now() >= next_connect_time_) OpenConnection();
@@ -112,7 +113,7 @@ void BackendPool::ConnectionGroup::RequestStream(Waiter* waiter) {
   waiters_.push_back(waiter);
 }
 
-void BackendPool::ConnectionGroup::GrantStream(Waiter* waiter, ClientConnection* connection) {
+void BackendPool::ConnectionGroup::AssignStream(Waiter* waiter, ClientConnection* connection) {
   stream_shares_.Register(waiter);
   waiter->OnConnection(connection);
 }
@@ -120,16 +121,16 @@ void BackendPool::ConnectionGroup::GrantStream(Waiter* waiter, ClientConnection*
 void BackendPool::ConnectionGroup::PreemptOrReject(Waiter* waiter) {
   while (StreamShares::Holder* const victim =
              waiter->HasTriedAllBackends() ? stream_shares_.FindVictim(*waiter) : nullptr) {
-    ClientConnection* const connection = victim->backend();
+    ClientConnection* const connection = victim->backend_connection();
     if (connection->state() != ClientConnection::State::kReady) {
-      victim->Unregister();  // The victim's stream cannot be reused.
+      victim->Unregister();  // Its connection accepts no new streams, so preempting is useless.
       continue;
     }
     victim->Preempt();
-    // Preempt() resets the stream, which may retire the connection. In that case, a new one can be
-    // opened.
+    // Preempt() resets the stream, and that may cause the connection to stop accepting new streams.
+    // In that case, there is room to open a new connection.
     const bool ready = connection->state() == ClientConnection::State::kReady;
-    return ready ? GrantStream(waiter, connection) : RequestStream(waiter);
+    return ready ? AssignStream(waiter, connection) : RequestStream(waiter);
   }
   waiter->OnNoConnection(/*unreachable=*/false, StreamsExhaustedMessage());
 }
@@ -194,7 +195,8 @@ int BackendPool::ConnectionGroup::LiveConnectionCount() const {
          }));
 }
 
-// Half of the worker's file descriptors are reserved for the first connection of each group.
+// A group may open additional connections only while less than half of the worker's connection
+// limit is in use. The other half is reserved so that every group can open its first connection.
 bool BackendPool::ConnectionGroup::CanOpenConnection() const {
   const int live_count = LiveConnectionCount();
   return live_count < pool_->options_.max_connections_per_backend &&
@@ -234,7 +236,7 @@ void BackendPool::ConnectionGroup::ServeWaiters() {
     if (best == nullptr) break;
     Waiter* waiter = waiters_.front();
     waiters_.pop_front();
-    GrantStream(waiter, best);
+    AssignStream(waiter, best);
   }
   for (const auto& connection : connections_) {
     if (connection->state() != ClientConnection::State::kReady) continue;
@@ -284,7 +286,8 @@ void BackendPool::CancelRequest(const std::string& address, TrafficClass traffic
 }
 
 void BackendPool::CloseAll(absl::string_view reason) {
-  // Closing a connection retries its calls, which may add groups and connections.
+  // Collect the connections first. Closing a connection causes its calls to be retried, and the
+  // retries may add groups and connections during the iteration.
   std::vector<ClientConnection*> open_connections;
   for (const ConnectionGroupMap& groups : groups_) {
     for (const auto& [address, group] : groups) {
@@ -318,7 +321,8 @@ void BackendPool::SetView(const View& view) {
         group->CheckLiveness();
       }
     }
-    // Retire outside the loop above, because a failed waiter retries and may add a group.
+    // Retire() fails the waiting calls, and their retries may add a group to the map. It therefore
+    // must not be called while iterating over the map.
     for (ConnectionGroup* group : removed_groups) group->Retire();
   }
 }

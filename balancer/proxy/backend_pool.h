@@ -1,12 +1,14 @@
 // One worker's pool of backend connections. Connections are opened on demand and kept open. The
 // pool adds connections when the existing ones reach their stream limit.
 //
-// Calls are queued only while a connection is being established, for at most connect_timeout and up
-// to kMaxWaitingCalls per backend. If all streams are in use and no more connections can be opened,
-// the request fails immediately. A call that has tried all backends may instead preempt a stream of
-// a client that holds many more streams than its own client (see stream_shares.h).
+// A call is queued only while a connection is being established. It waits for at most
+// connect_timeout, and at most kMaxWaitingCalls calls wait for one backend. If all streams are in
+// use and no more connections can be opened, the request for a stream fails immediately. As a last
+// resort, a call that has tried all backends may take a stream from a client that holds a
+// disproportionate number of them (see stream_shares.h).
 //
-// Long-lived streams use separate connections, so that bulk reads cannot starve a watch.
+// Long-lived streams do not share connections with unary calls, so that bulk reads cannot starve a
+// watch.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_BACKEND_POOL_H_
@@ -37,9 +39,10 @@ class BackendPool {
     using Holder::Holder;
     // Returns true if the call has already tried every eligible backend.
     virtual bool HasTriedAllBackends() const = 0;
-    // Grants the waiter one stream on `connection`. The waiter holds it until Unregister().
+    // Called when a stream on `connection` is available. The waiter holds the stream until it calls
+    // Unregister().
     virtual void OnConnection(ClientConnection* connection) = 0;
-    // Reports that no stream is available. `unreachable` is true if the backend cannot be reached
+    // Called when no stream is available. `unreachable` is true if the backend cannot be reached
     // and false if it is at capacity.
     virtual void OnNoConnection(bool unreachable, absl::string_view reason) = 0;
   };
@@ -48,14 +51,16 @@ class BackendPool {
   BackendPool(EventLoop* loop, WorkPool* resolver, const ProxyOptions& options);
   ~BackendPool();
 
-  // Requests a stream to `address`. Calls back `waiter` exactly once, possibly before returning.
+  // Requests a stream to `address`. Invokes exactly one of the callbacks of `waiter`, possibly
+  // before returning.
   void RequestStream(const std::string& address, TrafficClass traffic_class, Waiter* waiter);
   // Cancels a pending request.
   void CancelRequest(const std::string& address, TrafficClass traffic_class, Waiter* waiter);
 
-  // Retires the connections to backends that are not in `view`. Checks the liveness of connections
-  // to nodes that the control plane cannot reach, so that calls stuck on them are retried or fail
-  // with an unknown outcome. Closes all connections if the cluster has changed.
+  // Applies a new view. Connections to removed backends are retired: they accept no new streams and
+  // close after the last stream ends. Connections to nodes that the control plane cannot reach are
+  // pinged, so that calls do not stay stuck on a dead connection. If the view is of a different
+  // cluster, all connections are closed.
   void SetView(const View& view);
 
  private:
@@ -67,10 +72,10 @@ class BackendPool {
   EventLoop* loop_;
   WorkPool* resolver_;
   const ProxyOptions& options_;
-  const size_t max_connections_;  // This worker's share of the file descriptors.
+  const size_t max_connections_;  // Derived from the file descriptor limit.
   size_t total_connections_ = 0;  // Total across all groups, including retired connections.
   bool pings_enabled_ = true;
-  std::string cluster_uuid_;                  // UUID from the latest view.
+  std::string cluster_uuid_;                  // Cluster UUID in the latest view.
   std::array<ConnectionGroupMap, 2> groups_;  // Indexed by TrafficClass.
 };
 

@@ -13,15 +13,18 @@
 namespace synod::balancer {
 namespace {
 
-// If a worker buffers more unread response bytes than this, kHighWatermarkStallTimeout applies.
+// While a worker buffers more unread response bytes than this, calls whose clients have stopped
+// reading are reset sooner, after kHighWatermarkStallTimeout.
 constexpr size_t kUnreadBytesHighWatermark = 32 << 20;
 constexpr absl::Duration kHighWatermarkStallTimeout = absl::Seconds(1);
 
-// Error messages quote the request's path, and clients limit the size of headers.
+// Error messages are truncated to this size. They may quote a very long request path, and clients
+// reject oversized headers.
 constexpr size_t kMaxErrorMessageBytes = 4 << 10;
 
-// A node that restarts as a member of another cluster accepts connections before the control plane
-// has received its view. It rejects requests that name a different cluster.
+// Tells the node which cluster the request is meant for. A node may restart as a member of another
+// cluster and accept connections before the control plane notices the change. This header lets such
+// a node reject the request.
 void SetExpectedCluster(const std::string& uuid, HeaderList& headers) {
   if (uuid.empty()) return;
   if (headers.Get(etcd::kClusterKey).data() != nullptr) return headers.Set(etcd::kClusterKey, uuid);
@@ -42,31 +45,32 @@ Call::Call(Worker* worker, ServerConnection* client, bool is_grpc)
 }
 
 Call::~Call() {
-  // Allow for a small difference between the client's timer and ours.
-  const bool expired = worker_->loop.now() - arrival_time_ >= timeout_ * 0.9;
-  CancelAttempt(expired ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
+  // The client's timer started slightly before ours, so treat a cancellation in the last 10% of the
+  // timeout as an expired deadline.
+  const bool deadline_expired = worker_->loop.now() - arrival_time_ >= timeout_ * 0.9;
+  CancelAttempt(deadline_expired ? CallResult::kDeadlineExceeded : CallResult::kClientCancelled);
   worker_->unread_bytes -= buffered_response_bytes_;
   --worker_->counters.open;
 }
 
 void Call::Abort(absl::string_view reason) {
-  if (client_closed_) return client_connection_->End(this);  // Deletes the call.
+  if (client_stream_closed_) return client_connection_->End(this);  // Deletes the call.
   Fail(absl::StatusCode::kUnavailable, reason);
 }
 
 // Ends the call if the backend is still reading the request long after responding, or if the client
-// has stopped reading the response. A stalled call holds little memory, but one client may have a
-// thousand of them.
-void Call::CheckStall(absl::Duration limit) {
+// has stopped reading the response. Each stalled call holds little memory, but a single client may
+// have a thousand stalled calls.
+void Call::CheckStall(absl::Duration stall_timeout) {
   const absl::Duration now = worker_->loop.now();
-  if (client_closed_) {
-    if (now - arrival_time_ >= limit) client_connection_->End(this);
+  if (client_stream_closed_) {
+    if (now - arrival_time_ >= stall_timeout) client_connection_->End(this);
     return;
   }
   const bool above_watermark = worker_->unread_bytes > kUnreadBytesHighWatermark;
   if (buffered_response_bytes_ == 0 ||
       now - last_read_time_ <
-          (above_watermark ? std::min(limit, kHighWatermarkStallTimeout) : limit))
+          (above_watermark ? std::min(stall_timeout, kHighWatermarkStallTimeout) : stall_timeout))
     return;
   client_session_->Reset(&client_stream_, NGHTTP2_ENHANCE_YOUR_CALM);
 }
@@ -74,7 +78,8 @@ void Call::CheckStall(absl::Duration limit) {
 void Call::StartAttempt() {
   if (retry_state_.maybe_executed() &&
       route_.view->cluster_uuid != worker_->router.view().cluster_uuid) {
-    // The new cluster has never seen the request ID, so it would execute the call again.
+    // The balancer has switched clusters since the last attempt. The new cluster has never seen the
+    // request ID, so it would execute the call again.
     return Reject(absl::StatusCode::kUnavailable, FormatError(last_failure_));
   }
   route_ = retry_state_.Pick(worker_->router, request_headers_.Get(":path"), worker_->loop.now());
@@ -86,15 +91,16 @@ void Call::StartAttempt() {
                         : absl::StrCat(route_.error, "; previous attempt: ", last_failure_)));
   }
   SetExpectedCluster(route_.view->cluster_uuid, request_headers_);
-  // The aliasing pointer uses the view's reference count, which is local to this worker.
+  // Use shared_ptr's aliasing constructor to share the reference count of this worker's copy of the
+  // view. This avoids contention between workers.
   attempt_stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
   StartLatencyTimer();
   awaiting_connection_ = true;
   worker_->pool.RequestStream(route_.backend->address, traffic_class(), this);
 }
 
-// The upload time depends on the client, and the duration of Authenticate depends on the bcrypt
-// cost. Neither reflects the backend's latency.
+// The timer starts only after the whole request has arrived, because the upload time depends on the
+// client. Authenticate is never timed, because its duration depends on the bcrypt cost.
 void Call::StartLatencyTimer() {
   if (!backend_stream_.body.ended() || response_started_) return;
   if (method_ != nullptr && method_->method == etcd::Method::kAuthenticate) return;
@@ -142,7 +148,7 @@ void Call::Preempt() {
         .With("backend", route_.backend->address)
         .With("client", client_connection_->host());
   }
-  if (client_closed_) return client_connection_->End(this);  // Deletes the call.
+  if (client_stream_closed_) return client_connection_->End(this);  // Deletes the call.
   if (response_complete_) {
     CancelAttempt(CallResult::kCancelled);
     return DiscardRemainingRequest();
@@ -239,7 +245,7 @@ void Call::CancelAttempt(CallResult result) {
   }
 }
 
-void Call::Commit() {
+void Call::CommitToAttempt() {
   response_started_ = true;
   request_headers_.Clear();
   backend_stream_.body.StopRetaining();
@@ -247,7 +253,7 @@ void Call::Commit() {
 
 void Call::EndResponse(const HeaderList& trailers) {
   response_complete_ = true;
-  if (failed_in_headers_) return;
+  if (error_in_response_headers_) return;
   const CallResult result = ClassifyResult(trailers);
   if (result == CallResult::kCompleted) worker_->retry_budget.OnSuccess();
   attempt_stats_.Finish(result, worker_->loop.now());

@@ -37,8 +37,8 @@ CallResult ClassifyResult(const HeaderList& headers) {
 CallResult ClassifyResult(const StreamEnd& end) {
   if (end.connection_lost) return CallResult::kFailed;
   if (end.unprocessed) return CallResult::kCancelled;
-  // A backend resets the stream with a code other than INTERNAL_ERROR only if the request is
-  // malformed or the client does not read the response.
+  // A backend uses INTERNAL_ERROR for its own failures. Any other reset code means that the request
+  // was malformed or that the client did not read the response.
   const bool is_client_fault = end.reset_by_peer && end.code != NGHTTP2_INTERNAL_ERROR;
   return is_client_fault ? CallResult::kClientError : CallResult::kFailed;
 }

@@ -14,12 +14,13 @@
 
 namespace synod::balancer {
 
-// Returns the outcome in a response's headers or trailers, if it has a well-formed one.
+// Parses the synod-outcome entry (common/etcd/outcome.h) in a response's headers or trailers.
+// Returns nullopt if the entry is missing or malformed.
 std::optional<etcd::Outcome> FindOutcome(const HeaderList& headers);
 
-// Classifies response headers or trailers by the fault in their outcome. If there is no outcome, as
-// in generic mode, only UNAVAILABLE and HTTP 502 to 504 count as failures, because servers also
-// return INTERNAL, 500 and 501 for malformed requests.
+// Classifies a response according to whose fault its synod-outcome entry reports. Servers other
+// than Synod do not send that entry. For them, only UNAVAILABLE and HTTP 502 to 504 count as
+// failures. INTERNAL, 500 and 501 do not count, because a malformed request can also cause them.
 CallResult ClassifyResult(const HeaderList& headers);
 
 // Classifies a stream that was closed before its response was complete.

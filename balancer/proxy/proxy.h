@@ -29,15 +29,15 @@ struct ProxyOptions {
   std::string listen = {};                       // host:port. Port 0 selects a free port.
   std::shared_ptr<TlsContext> tls = {};          // For client connections. Null disables TLS.
   std::shared_ptr<TlsContext> backend_tls = {};  // For backend connections. Null disables TLS.
-  // The name in dns:///name, if any. The certificates of backends that are dialed by IP address
-  // must be valid for this name.
+  // The host name if the backends are specified as dns:///name, and otherwise empty. A backend that
+  // is dialed by IP address must present a certificate for this name.
   std::string backend_dns_name = {};
   // True if the balancer presents a client certificate to the backends. Calls then carry the
   // synod-forwarded metadata, so that nodes do not treat the certificate as the client's identity.
   bool has_backend_client_cert = false;
   std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
   int threads = 1;                                // At least 1.
-  Logger* log = nullptr;  // Logs connections that are lost with calls in flight.
+  Logger* log = nullptr;  // Receives warnings, such as lost connections. May be null.
   ListenerRole role = ListenerRole::kClients;
   AllowedHosts allowed_hosts = {};
 
@@ -46,31 +46,33 @@ struct ProxyOptions {
   // Starts a non-blocking connection to a backend and returns the socket.
   std::function<absl::StatusOr<int>(const SocketAddress&)> connect = StartConnect;
 
-  // Resource limits. Exceeding a limit is reported by a metric and an explicit error.
+  // Resource limits. When a limit is exceeded, the proxy increments a metric and returns an error.
   //
   // Per client connection, the proxy buffers at most:
   // - 4 MiB + connection_buffer_bytes of requests not yet sent to a backend (5 MiB by default)
   // - replay_buffer_bytes of the request per stream (63 MiB in total by default)
   // - stream_buffer_bytes of unread response per stream (63 MiB in total by default)
   //
-  // The stream limit is high because watches share a connection. A call is reset if its client does
-  // not read the response for 30 seconds, or for one second if the worker has many unread bytes.
-  // HttpServerOptions::exchange_memory_bytes limits the total across all connections.
+  // max_streams_per_client_connection is high because a client may open many watches on one
+  // connection. A call is reset if its client does not read the response for 30 seconds, or for one
+  // second if the worker is buffering a lot of unread data.
+  // HttpServerOptions::exchange_memory_bytes limits the total buffer memory of all connections.
   size_t max_client_connections = 10'000;
   uint32_t max_streams_per_client_connection = 1'000;
   size_t max_header_bytes = 16 << 10;
   size_t stream_buffer_bytes = 64 << 10;     // Stream flow-control window, per direction.
   size_t connection_buffer_bytes = 1 << 20;  // Connection flow-control window.
   size_t replay_buffer_bytes = 64 << 10;     // Request bytes kept for retries.
-  int max_connections_per_backend = 16;      // Per worker. Opened as streams run out.
-  // Includes receiving the backend's HTTP/2 SETTINGS frame.
+  int max_connections_per_backend = 16;      // Per worker. Connections open on demand.
+  // Time allowed for connecting to a backend and receiving its HTTP/2 SETTINGS frame.
   absl::Duration connect_timeout = absl::Seconds(2);
-  // Idle time before a ping is sent. Not used in generic mode.
+  // A backend connection is pinged after being idle for this long. No pings are sent in generic
+  // mode (see View::generic).
   absl::Duration backend_ping_interval = absl::Seconds(10);
   absl::Duration backend_ping_timeout = absl::Seconds(5);
   // Ping timeout for a node that the control plane cannot reach.
   absl::Duration suspect_ping_timeout = absl::Milliseconds(500);
-  // Timeout for a client's preface and first headers.
+  // Time allowed for a client to send the HTTP/2 preface and its first request headers.
   absl::Duration header_timeout = absl::Seconds(10);
   absl::Duration drain_timeout = absl::Seconds(10);
 };
@@ -80,7 +82,7 @@ template <class Number>
 struct CallCounters {
   Number open{0};
   Number total{0};
-  Number rejections_total{0};   // Calls failed by the balancer itself.
+  Number rejections_total{0};   // Calls that the balancer itself rejected.
   Number replays_total{0};      // Transparent retries of attempts that were never processed.
   Number retries_total{0};      // Retries of attempts that may have reached a backend.
   Number preemptions_total{0};  // Calls preempted to free a stream for another client.
@@ -105,15 +107,15 @@ class Proxy {
   // Returns the bound port.
   uint16_t port() const { return server_->ports().front(); }
 
-  // Sets the view for subsequent picks. In-flight calls are not rerouted. Thread-safe.
+  // Sets the view that is used to route new calls. In-flight calls are not rerouted. Thread-safe.
   void SetView(std::shared_ptr<const View> view);
 
   ProxyCounters counters() const;
 
-  // Stops accepting connections, sends GOAWAY twice and waits up to drain_timeout for open streams.
-  // Then fails the remaining streams with UNAVAILABLE, closes the connections and joins the
-  // workers. Idempotent, and also called by the destructor. Must not be called from a worker
-  // thread.
+  // Stops accepting connections, performs HTTP/2's graceful shutdown (two GOAWAY frames) and waits
+  // up to drain_timeout for open streams to finish. Then fails the remaining streams with
+  // UNAVAILABLE, closes the connections and joins the workers. Idempotent, and also called by the
+  // destructor. Must not be called from a worker thread.
   void Drain() { server_->Drain(options_.drain_timeout); }
 
  private:

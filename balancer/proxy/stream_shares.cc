@@ -8,7 +8,8 @@
 namespace synod::balancer {
 namespace {
 
-// The factor of 2 prevents two clients of similar size from repeatedly preempting each other.
+// The factor of 2 prevents two clients with similar numbers of streams from repeatedly preempting
+// each other.
 bool ShouldPreempt(size_t victim_streams, size_t requester_streams) {
   return victim_streams >= 2 * (requester_streams + 1);
 }
@@ -19,33 +20,34 @@ void StreamShares::Holder::Unregister() {
   if (shares_ == nullptr) return;
   auto& hosts = std::exchange(shares_, nullptr)->hosts_;
   const auto host = hosts.find(client_->host());
-  if (--host->second.streams == 0) return hosts.erase(host);
+  if (--host->second.stream_count == 0) return hosts.erase(host);
   const auto client = host->second.clients.find(client_);
-  Holders& holders = client->second;
-  holders[index_] = holders.back();
-  holders[index_]->index_ = index_;
-  holders.pop_back();
-  if (holders.empty()) host->second.clients.erase(client);
+  Holders& client_holders = client->second;
+  client_holders[index_] = client_holders.back();
+  client_holders[index_]->index_ = index_;
+  client_holders.pop_back();
+  if (client_holders.empty()) host->second.clients.erase(client);
 }
 
 void StreamShares::Register(Holder* holder) {
   SYNOD_CHECK(holder->shares_ == nullptr);
   Host& host = hosts_[holder->client_->host()];
-  Holders& holders = host.clients[holder->client_];
+  Holders& client_holders = host.clients[holder->client_];
   holder->shares_ = this;
-  holder->index_ = holders.size();
-  holders.push_back(holder);
-  ++host.streams;
+  holder->index_ = client_holders.size();
+  client_holders.push_back(holder);
+  ++host.stream_count;
 }
 
 StreamShares::Holder* StreamShares::FindVictim(const Holder& requester) const {
   if (hosts_.empty()) return nullptr;
   const Host& largest_host = absl::c_max_element(hosts_, [](const auto& a, const auto& b) {
-                               return a.second.streams < b.second.streams;
+                               return a.second.stream_count < b.second.stream_count;
                              })->second;
   const auto requester_host = hosts_.find(requester.client_->host());
   const bool is_new_host = requester_host == hosts_.end();
-  if (ShouldPreempt(largest_host.streams, is_new_host ? 0 : requester_host->second.streams))
+  if (ShouldPreempt(largest_host.stream_count,
+                    is_new_host ? 0 : requester_host->second.stream_count))
     return LargestClient(largest_host).back();
   if (is_new_host) return nullptr;
 

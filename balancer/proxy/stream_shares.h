@@ -1,11 +1,12 @@
-// Tracks how many streams to one backend each client holds, and selects a call to preempt when the
-// streams are exhausted. Clients are not limited while streams are available.
+// Tracks how many streams to one backend each client holds, and selects a call to preempt when all
+// streams are in use. Clients are not limited while streams are available.
 //
-// The victim comes from the host with the most streams, if that host holds at least twice as many
-// as the requester's host would hold with the new stream. Otherwise the same rule is applied to the
-// connections of the requester's own host. A host therefore cannot increase its share by opening
-// more connections. This is the "longest queue drop" policy (Suter, Lakshman, Stiliadis and
-// Choudhury, "Design considerations for supporting TCP with per-flow queueing", 1998).
+// Client hosts are compared first. The victim is a call from the host with the most streams, but
+// only if that host has at least twice as many streams as the requester's host would have
+// afterward. Otherwise, the same rule is applied among the connections of the requester's own host.
+// A host therefore cannot obtain more streams by opening more connections. This is the "longest
+// queue drop" policy (Suter, Lakshman, Stiliadis and Choudhury, "Design considerations for
+// supporting TCP with per-flow queueing", 1998).
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_STREAM_SHARES_H_
@@ -33,7 +34,7 @@ class StreamShares {
     virtual ~Holder() { Unregister(); }
 
     // Returns the backend connection that carries the stream.
-    virtual ClientConnection* backend() const = 0;
+    virtual ClientConnection* backend_connection() const = 0;
     // Resets the stream and calls Unregister(). May delete the holder.
     virtual void Preempt() = 0;
     // Does nothing if the holder is not registered.
@@ -43,20 +44,21 @@ class StreamShares {
     friend class StreamShares;
     const ServerConnection* const client_;
     StreamShares* shares_ = nullptr;
-    size_t index_ = 0;  // Position in the client's Holders.
+    size_t index_ = 0;  // Index of this holder in its client's Holders vector.
   };
 
   // Registers `holder`, which must not be registered with any StreamShares.
   void Register(Holder* holder);
 
-  // Returns the call to preempt in favor of `requester`, usually a recent call, or null. Takes time
-  // linear in the number of hosts and the number of connections of one host.
+  // Returns the call to preempt in favor of `requester`, or null if there is none. The victim is
+  // usually one of its client's most recent calls. The running time is linear in the number of
+  // hosts plus the number of connections from one host.
   Holder* FindVictim(const Holder& requester) const;
 
  private:
   using Holders = absl::InlinedVector<Holder*, 2>;  // Never empty.
   struct Host {
-    size_t streams = 0;
+    size_t stream_count = 0;
     absl::flat_hash_map<const ServerConnection*, Holders> clients;  // Never empty.
   };
 

@@ -36,7 +36,7 @@ struct Worker final : public HttpService {
   BackendPool pool;
   RetryBudget retry_budget;
   CallCounters<std::atomic<uint64_t>> counters;
-  size_t unread_bytes = 0;  // Response bytes buffered for clients.
+  size_t unread_bytes = 0;  // Buffered response bytes that clients have not read yet.
 };
 
 }  // namespace synod::balancer

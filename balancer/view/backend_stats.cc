@@ -9,15 +9,16 @@ namespace {
 
 constexpr int kStartTimeSumBits = 48;
 
-// Returns one call's contribution to MethodClassStats::awaiting_response. Subtraction exactly
-// undoes addition even if the sum overflows, so any error disappears when the calls finish.
+// Returns one call's contribution to MethodClassStats::awaiting_response. The sum of the start
+// times may overflow into the count. Such an error is only temporary, because each call subtracts
+// exactly the value that it added.
 uint64_t PackWaitingCall(absl::Duration start_time) {
   return (uint64_t{1} << kStartTimeSumBits) +
          static_cast<uint64_t>(absl::ToInt64Milliseconds(start_time));
 }
 
-// Skips the store if the word is already 0. This avoids contention, because all workers share the
-// word and it rarely changes.
+// Sets `word` to 0. All workers share the word and it is usually 0 already, so checking first
+// avoids cache-line contention.
 template <class Number>
 void ClearIfNonzero(std::atomic<Number>& word) {
   if (word.load(std::memory_order_relaxed) != 0) word.store(0, std::memory_order_relaxed);
@@ -30,8 +31,8 @@ absl::Duration MethodClassStats::MeanWait(absl::Duration now) const {
   const uint64_t count = word >> kStartTimeSumBits;
   if (count == 0) return absl::ZeroDuration();
   const uint64_t mean_start_ms = (word & ((uint64_t{1} << kStartTimeSumBits) - 1)) / count;
-  // Start times are rounded down by up to 1 ms. Compensate so that healthy calls do not appear
-  // slow.
+  // Start times are rounded down by up to 1 ms. Add 1 ms so that the rounding does not make healthy
+  // calls appear slow.
   const absl::Duration age = now - absl::Milliseconds(mean_start_ms + 1);
   return std::clamp(age, absl::ZeroDuration(), kMaxMeanWait);
 }
@@ -121,7 +122,8 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
   stats_.reset();
 }
 
-// Ignores streams, which may be idle for a long time, and member-specific calls, which may be slow.
+// Only reads and writes count. Streams may be idle for a long time, and calls to a specific member,
+// such as Defragment, may be slow even on a healthy backend.
 void ActiveCall::RecordTimeout(absl::Duration now) {
   if (method_class_ != MethodClass::kRead && method_class_ != MethodClass::kWrite) return;
   const int64_t start_ms = std::max<int64_t>(1, absl::ToInt64Milliseconds(start_time_));

@@ -1,9 +1,9 @@
 // Per-backend statistics collected by the data plane. They are shared by all workers and by every
 // view that contains the backend, so they survive view changes.
 //
-// The data plane updates them only through ActiveCall, one per attempt. Counters that every call
-// updates are sharded by worker. The other fields are written only on failures and latency peaks,
-// or once per millisecond.
+// The data plane updates them only through ActiveCall objects, one for each attempt. Counters that
+// every call updates are sharded by worker. The other fields are written only on failures and
+// latency peaks, or at most once per millisecond.
 //
 // Thread-safe. All fields are relaxed atomics, so readers may see slightly inconsistent values.
 #ifndef SYNOD_BALANCER_VIEW_BACKEND_STATS_H_
@@ -22,7 +22,8 @@
 namespace synod::balancer {
 
 // Statistics are kept per method class, because write latency does not predict read latency.
-// Streams have no latency, and open streams do not indicate the load from unary calls.
+// Streams have no meaningful latency, and the number of open streams says nothing about the load
+// from unary calls.
 using MethodClass = etcd::MethodKind;
 inline constexpr int kMethodClassCount = 4;
 
@@ -32,13 +33,14 @@ struct MethodClassStats {
 
   // In-flight calls that have not received response headers. Packs their count (high 16 bits) and
   // the sum of their start times in milliseconds (low 48 bits) into one word, so that both are read
-  // together. Their mean age reveals a hung backend before any call completes, as nginx's
-  // `least_time inflight` does.
+  // together. The mean age of these calls reveals a hung backend before any call completes. nginx's
+  // `least_time inflight` uses the same idea.
   ShardedCounter awaiting_response;
 
   // Upper bound on MeanWait().
   static constexpr absl::Duration kMaxMeanWait = absl::Seconds(5);
-  // Returns the mean age of the waiting calls, rounded down, or zero if there are none.
+  // Returns the mean age of the calls that are awaiting a response, rounded down, or zero if there
+  // are no such calls.
   absl::Duration MeanWait(absl::Duration now) const;
 };
 
@@ -47,15 +49,17 @@ struct BackendStats {
   ShardedCounter calls_total;
   std::atomic<uint64_t> failures_total{0};
 
-  // Failures since the last success, used for ejection. Timed-out calls count as failures once the
-  // backend has not responded to any call for kUnresponsiveThreshold.
+  // Number of failures since the last success. The control plane uses it to eject failing backends.
+  // Timed-out calls count as failures once the backend has not responded to any call for
+  // kUnresponsiveThreshold.
   std::atomic<uint32_t> consecutive_failures{0};
 
   static constexpr absl::Duration kUnresponsiveThreshold = absl::Seconds(1);
   // A timed-out call counts as a failure only if it waited at least this long, so that very short
   // deadlines cannot eject a backend.
   static constexpr absl::Duration kMinCountedTimeout = absl::Milliseconds(50);
-  // Start time of the first call that timed out since the last response, or 0 if there is none.
+  // Start time of the first call that has timed out since the backend last responded, or 0 if no
+  // call has timed out since then.
   std::atomic<int64_t> unresponsive_since_ms{0};
 
   MethodClassStats& ForClass(MethodClass method_class) {
@@ -74,8 +78,8 @@ enum class CallResult : uint8_t {
   kDeadlineExceeded,  // The client canceled the call because its deadline expired.
 };
 
-// Records one attempt in a backend's statistics. Destroying it without calling Finish() records
-// kCancelled at the most recently supplied time.
+// Records one attempt in a backend's statistics. If the object is destroyed before Finish() is
+// called, the attempt is recorded as kCancelled, at the last `now` that was passed in.
 //
 // Not thread-safe, but different instances may be used from different threads.
 class ActiveCall {
@@ -89,8 +93,8 @@ class ActiveCall {
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
 
-  // Starts measuring latency once the request is complete. Must be called at most once, and not
-  // after OnResponseStarted(). Does nothing after Finish().
+  // Starts measuring latency. Call this when the request is complete, at most once, and never after
+  // OnResponseStarted(). Does nothing after Finish().
   void StartLatencyTimer(absl::Duration now);
 
   // Records the arrival of the response headers. For a trailers-only response, calling Finish() is

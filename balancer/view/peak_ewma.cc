@@ -26,9 +26,9 @@ uint32_t ToTimestampMs(absl::Duration now) {
   return static_cast<uint32_t>(absl::ToInt64Milliseconds(now));
 }
 
-// Returns the fraction of the old estimate that remains. Timestamps wrap around after 50 days, so
-// only their difference is used. There is no decay if the caller's clock reading is slightly older
-// than the last sample.
+// Returns the fraction of the old estimate that remains at `now_ms`. Timestamps wrap around after
+// 50 days, so only their difference is used. There is no decay if the caller's clock reading is
+// slightly older than the last sample.
 float DecayFactor(Sample last_sample, uint32_t now_ms, absl::Duration tau) {
   const auto age_ms = static_cast<int32_t>(now_ms - last_sample.timestamp_ms);
   if (age_ms <= 0) return 1;
@@ -60,7 +60,7 @@ void PeakEwma::Observe(absl::Duration latency, absl::Duration now) {
 }
 
 void PeakEwma::ObserveFailure(absl::Duration latency, absl::Duration now) {
-  Observe(std::max(latency, kFailureFloor) + kFailurePenalty, now);
+  Observe(std::max(latency, kMinFailureLatency) + kFailurePenalty, now);
 }
 
 void PeakEwma::ObserveAtLeast(absl::Duration elapsed, absl::Duration now) {

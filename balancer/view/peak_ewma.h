@@ -1,19 +1,21 @@
-// Peak EWMA, a latency estimate that rises immediately and decays slowly.
+// Peak EWMA (exponentially weighted moving average): a latency estimate that rises immediately and
+// decays slowly.
 //
-// A sample above the estimate replaces it. A lower sample is blended in with weight 1 -
-// e^(-dt/tau). Reads apply a sample of zero without storing it, so the estimate decays while there
-// is no traffic. A slow backend therefore eventually receives a probe call, after which its
-// estimate either recovers or jumps back up.
+// A sample that is higher than the estimate replaces the estimate. A lower sample is blended in
+// with weight 1-e^(-dt/tau), where dt is the time since the previous sample. Estimate() decays the
+// stored value toward zero in the same way, so the estimate falls while there is no traffic. A slow
+// backend therefore eventually receives another call, which shows whether it has recovered.
 //
-// Based on Finagle's PeakEwma (tau = 10 s) and tower's load::PeakEwma (tau = 1 s). We use 1 s, so a
-// 20 ms replica among 0.5 ms replicas is probed again after 3.7 s instead of 37 s.
+// Based on Finagle's PeakEwma (tau = 10 s) and tower's load::PeakEwma (tau = 1 s). We use 1 s, so
+// if one replica takes 20 ms and the others take 0.5 ms, the slow replica is tried again after 3.7
+// s instead of 37 s.
 //
-// The estimate does not account for load. The performance policy multiplies it by the number of
-// calls in flight.
+// The estimate does not account for load. The "performance" balancing policy multiplies it by the
+// number of calls in flight.
 //
 // Thread-safe. The state is a single 64-bit word updated by compare-and-swap. Time has a resolution
-// of 1 ms. Within one millisecond, only the first non-peak sample has an effect. Peaks are never
-// lost.
+// of 1 ms. A sample that arrives in the same millisecond as the previous sample is ignored unless
+// it raises the estimate.
 #ifndef SYNOD_BALANCER_VIEW_PEAK_EWMA_H_
 #define SYNOD_BALANCER_VIEW_PEAK_EWMA_H_
 
@@ -28,9 +30,9 @@ namespace synod::balancer {
 class PeakEwma {
  public:
   static constexpr absl::Duration kDefaultTau = absl::Seconds(1);
-  // A failure is recorded as max(latency, kFailureFloor) + kFailurePenalty, so that a backend that
-  // fails quickly does not appear fast.
-  static constexpr absl::Duration kFailureFloor = absl::Milliseconds(30);
+  // A failure is recorded as max(latency, kMinFailureLatency) + kFailurePenalty, so that a backend
+  // that fails quickly does not appear fast.
+  static constexpr absl::Duration kMinFailureLatency = absl::Milliseconds(30);
   static constexpr absl::Duration kFailurePenalty = absl::Seconds(1);
 
   explicit PeakEwma(absl::Duration tau = kDefaultTau) : tau_(tau) {}
@@ -41,8 +43,8 @@ class PeakEwma {
   // Records a call that failed due to a backend fault.
   void ObserveFailure(absl::Duration latency, absl::Duration now);
 
-  // Records a call that was canceled before its response. `elapsed` is a lower bound on the
-  // latency, so this can only raise the estimate.
+  // Records a call that was canceled before its response arrived. `elapsed` is only a lower bound
+  // on the latency, so it is ignored unless it raises the estimate.
   void ObserveAtLeast(absl::Duration elapsed, absl::Duration now);
 
   // Returns the estimate decayed to `now`, or nullopt if there are no samples.
@@ -50,8 +52,8 @@ class PeakEwma {
 
  private:
   absl::Duration tau_;
-  // Packs the estimate (float, microseconds) and its time (uint32, milliseconds). 0 if there are no
-  // samples.
+  // Packs the estimate (float, microseconds) and its timestamp (uint32, milliseconds). The value is
+  // 0 if there are no samples.
   std::atomic<uint64_t> state_{0};
 };
 

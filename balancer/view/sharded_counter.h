@@ -28,7 +28,7 @@ class ShardedCounter {
   }
 
  private:
-  static constexpr size_t kShardCount = 32;  // Additional threads share shards.
+  static constexpr size_t kShardCount = 32;  // With more threads than this, shards are shared.
 
   struct alignas(64) Shard {
     std::atomic<uint64_t> value{0};

@@ -23,19 +23,21 @@ enum class BackendState : uint8_t { kReady, kConnecting, kUnhealthy, kDraining, 
 enum class BackendRole : uint8_t {
   kVoter,
   kNonVoting,  // A member that is catching up and cannot vote yet.
-  kNonMember,  // A seed that belongs to another cluster or is not known as a member yet.
+  kNonMember,  // A configured address that is not known to be a member of this cluster.
 };
 
 struct Backend {
   std::string name;     // Node name if known, otherwise the address.
   std::string address;  // host:port. Used as the key for stats and connections.
   BackendState state = BackendState::kConnecting;
-  std::string reason;             // Reason why the backend is not ready.
+  std::string reason;             // Why the backend is not ready.
   std::string cluster_uuid = {};  // UUID reported by the backend, or empty.
   BackendRole role = BackendRole::kVoter;
-  // True if the backend is reachable but has no quorum contact or is not serving. It may still
-  // serve serializable reads, which only the node can distinguish from linearizable reads. In
-  // generic mode, true if health checks time out, because other calls may still succeed.
+  // True if the backend is not ready but is worth trying when no other backend is. This applies to
+  // a reachable node that is not serving or has lost contact with a quorum. Such a node may still
+  // serve serializable reads, and the balancer cannot tell them apart from linearizable reads. In
+  // generic mode, it applies to a backend whose health checks time out, because other calls may
+  // still succeed.
   bool is_last_resort = false;
   // True if the state is kConnecting because the backend cannot be reached. Not used for routing.
   bool is_unreachable = false;
@@ -51,24 +53,24 @@ enum class WriteRouting : uint8_t { kLeader, kPolicy };
 
 struct View {
   uint64_t version = 0;
-  std::vector<Backend> backends;  // Sorted by address. Never empty once the seeds are known.
-  std::vector<std::string>
-      members_without_address;  // Names of the members whose address is unknown.
+  std::vector<Backend> backends;  // Sorted by address. Empty only before any address is known.
+  std::vector<std::string> members_without_address;  // Member names.
   // Index into `backends` of the leader with the highest ballot seen.
   std::optional<size_t> leader_index;
-  // True if a node with quorum contact currently reports this leader. Otherwise `leader_index` is
-  // the last known leader, which is still the best target for writes but is not reported as the
-  // leader.
+  // True if a node that is in contact with a quorum currently reports this leader. If false,
+  // `leader_index` is only the last known leader. It is still the best target for writes, but the
+  // balancer does not report it as the leader.
   bool leader_confirmed = false;
   uint64_t leader_ballot_round = 0;
   uint64_t cluster_id = 0;  // 0 in generic mode.
-  // UUID of the served cluster. Empty in generic mode and while no cluster is selected.
+  // UUID of the cluster that the balancer serves. Empty in generic mode and while no cluster is
+  // selected.
   std::string cluster_uuid = {};
-  // Active alarms, such as "NOSPACE", from the node with the highest applied slot.
+  // Active alarms, such as "NOSPACE", as reported by the most up-to-date node.
   std::vector<std::string> alarms;
   std::string policy;  // One of PolicyNames().
   WriteRouting write_routing = WriteRouting::kLeader;
-  bool generic = false;  // Balances any gRPC service, without method classes or a leader.
+  bool generic = false;  // Generic mode: the backends are arbitrary gRPC servers with no leader.
 
   // Returns the leader, or null if no node confirms it.
   const Backend* ConfirmedLeader() const {
@@ -84,8 +86,8 @@ absl::string_view BackendStateName(BackendState state);
 // Returns "voter", "non-voting" or "non-member".
 absl::string_view BackendRoleName(BackendRole role);
 
-// Returns the number of backends that must remain in use regardless of failures. This is a quorum
-// of the voters, or half of the backends in generic mode.
+// Returns the number of backends that must stay in rotation even if they are failing. This is a
+// quorum of the voters, or half of the backends in generic mode.
 size_t MinActiveBackends(const View& view);
 
 }  // namespace synod::balancer

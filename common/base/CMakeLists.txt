@@ -1,6 +1,6 @@
 # Basic utilities used by all other targets. The headers of `base` depend only on Abseil. The target
-# also contains common/limits (budgets and fair shares) and common/sync (threading primitives),
-# which are too small for targets of their own.
+# also contains common/limits (resource limits) and common/sync (threading primitives), because they
+# are too small for targets of their own.
 synod_library(base
   SOURCES
     check.cc cluster_uuid.cc random.cc utf8.cc

@@ -1,5 +1,5 @@
-// Encoding of little-endian fixed-width integers and length-prefixed strings. Synod uses it for all
-// data that it stores or hashes. Messages between processes use protobuf.
+// Encoding of little-endian fixed-width integers and length-prefixed strings. Synod uses this
+// encoding for all data that it stores or hashes. Messages between processes use protobuf.
 #ifndef SYNOD_COMMON_BASE_BYTES_H_
 #define SYNOD_COMMON_BASE_BYTES_H_
 
@@ -13,7 +13,8 @@
 
 namespace synod {
 
-static_assert(std::endian::native == std::endian::little, "port AppendFixed and ByteReader first");
+static_assert(std::endian::native == std::endian::little,
+              "AppendFixed and ByteReader assume a little-endian machine");
 
 template <std::unsigned_integral T>
 void AppendFixed(std::string& out, T value) {
@@ -27,8 +28,8 @@ inline void AppendBytes(std::string& out, absl::string_view bytes) {
 }
 
 // Decodes the output of the functions above. A read past the end returns zero or "" and makes ok()
-// permanently false, so a decoder only needs to check once, at the end. Returned views point into
-// the input.
+// permanently false, so a decoder only needs to check ok() once, at the end. Returned views point
+// into the input.
 class ByteReader {
  public:
   explicit ByteReader(absl::string_view input) : remaining_(input) {}
@@ -36,7 +37,7 @@ class ByteReader {
   template <std::unsigned_integral T>
   T ReadFixed() {
     T value = 0;
-    if (!Require(sizeof value)) return 0;
+    if (!CheckAvailable(sizeof value)) return 0;
     std::memcpy(&value, remaining_.data(), sizeof value);
     remaining_.remove_prefix(sizeof value);
     return value;
@@ -44,7 +45,7 @@ class ByteReader {
 
   absl::string_view ReadBytes() {
     const auto size = ReadFixed<uint32_t>();
-    if (!Require(size)) return {};
+    if (!CheckAvailable(size)) return {};
     const absl::string_view bytes = remaining_.substr(0, size);
     remaining_.remove_prefix(size);
     return bytes;
@@ -56,7 +57,7 @@ class ByteReader {
   absl::string_view remaining() const { return remaining_; }
 
  private:
-  bool Require(size_t size) {
+  bool CheckAvailable(size_t size) {
     ok_ = ok_ && remaining_.size() >= size;
     return ok_;
   }

@@ -24,7 +24,8 @@ class CheckFailure {
   std::ostringstream stream_;
 };
 
-// Gives both arms of the macro's conditional the type void.
+// Converts the stream expression to void, so that both branches of ?: in SYNOD_CHECK have the same
+// type.
 struct CheckVoidify {
   void operator&(std::ostream&) const {}
 };

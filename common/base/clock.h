@@ -19,8 +19,8 @@ class Clock {
   // latencies, and intervals.
   virtual absl::Duration Monotonic() const = 0;
 
-  // Returns the wall-clock time, which may jump. Use it for display. Safety must never depend on
-  // it.
+  // Returns the wall-clock time, which may jump. It is suitable for display, but correctness must
+  // never depend on it.
   virtual absl::Time Wall() const = 0;
 };
 

@@ -1,5 +1,5 @@
 // The unique identity of a cluster. Cluster and member IDs are derived from flags, so two clusters
-// bootstrapped with the same flags have the same IDs. Their UUIDs differ.
+// bootstrapped with the same flags have the same IDs but different UUIDs.
 //
 // Thread safety: immutable.
 #ifndef SYNOD_COMMON_BASE_CLUSTER_UUID_H_
@@ -21,7 +21,8 @@ class ClusterUuid {
   constexpr ClusterUuid() = default;
   constexpr ClusterUuid(uint64_t high, uint64_t low) : high_(high), low_(low) {}
 
-  // Returns a version 7 UUID (RFC 9562): the time in milliseconds and 74 random bits.
+  // Returns a version 7 UUID (RFC 9562), which consists of the time in milliseconds and 74 random
+  // bits.
   static ClusterUuid Generate(absl::Time now);
 
   // Parses the output of ToString(), ignoring case. Returns nullopt for any other text.

@@ -12,7 +12,7 @@
 namespace synod {
 
 // Returns OK if the versions are equal. Otherwise returns FailedPrecondition with a message that
-// includes `description`, both versions, and the release to use.
+// includes `description`, both versions, and whether a newer or an older release is needed.
 inline absl::Status CheckFormat(absl::string_view description, uint64_t found_version,
                                 uint64_t supported_version) {
   if (found_version == supported_version) return absl::OkStatus();

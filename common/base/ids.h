@@ -1,7 +1,7 @@
 // Strongly typed IDs, which prevent mistakes such as passing a slot where a node ID is expected.
 //
-// All are totally ordered value types that are cheap to copy. Zero means "none". Valid node IDs
-// and slots start at 1.
+// All of them are totally ordered value types that are cheap to copy. Zero means "none". Valid node
+// IDs and slots start at 1.
 #ifndef SYNOD_COMMON_BASE_IDS_H_
 #define SYNOD_COMMON_BASE_IDS_H_
 
@@ -40,10 +40,12 @@ std::string HexId(Id<Tag> id) {
 // votes under the same ID again.
 using NodeId = Id<struct NodeIdTag>;
 
-// etcd's "cluster ID". It is derived from flags, so unlike the ClusterUuid it is not unique.
+// etcd's "cluster ID". It is derived from flags, so two clusters may have the same ID. See
+// ClusterUuid for a unique identifier.
 using ClusterId = Id<struct ClusterIdTag>;
 
-// A position in the sequence of Paxos instances. The first slot is 1, and Slot() precedes it.
+// An index into the replicated log. Each slot is decided by one instance of Paxos. The first slot
+// is 1, and the default value, 0, means "before the first slot".
 class Slot {
  public:
   constexpr Slot() = default;
@@ -58,7 +60,7 @@ class Slot {
   }
 
   friend constexpr Slot operator+(Slot slot, uint64_t count) { return Slot(slot.value_ + count); }
-  // Returns the distance in slots. Precondition: a >= b.
+  // Returns the number of slots from `b` to `a`. Precondition: a >= b.
   friend constexpr uint64_t operator-(Slot a, Slot b) { return a.value_ - b.value_; }
   friend constexpr auto operator<=>(Slot, Slot) = default;
   friend std::ostream& operator<<(std::ostream& out, Slot slot) { return out << slot.value_; }

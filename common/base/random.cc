@@ -41,8 +41,8 @@ uint64_t Random::Next() {
 
 uint64_t Random::Below(uint64_t bound) {
   SYNOD_CHECK(bound > 0);
-  // Reject values below 2^64 mod bound to avoid modulo bias. The first comparison almost always
-  // avoids the division.
+  // Reject values below 2^64 mod bound to avoid modulo bias. The `value < bound` test is a shortcut
+  // that almost always makes the extra division unnecessary.
   uint64_t value = Next();
   while (value < bound && value < -bound % bound) value = Next();
   return value % bound;

@@ -1,4 +1,5 @@
-// A small seeded generator (xoshiro256**, Blackman and Vigna 2018; seeded by splitmix64).
+// A small, deterministic pseudorandom number generator (xoshiro256**, Blackman and Vigna 2018). The
+// seed is expanded with splitmix64.
 //
 // The standard library's distributions are implementation-defined, so the same seed could produce
 // different runs on different machines. This generator produces the same sequence everywhere.

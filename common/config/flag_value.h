@@ -1,5 +1,5 @@
 // Parses the text of a flag, environment variable, or config file entry into a typed value. All
-// three sources share the same error messages. Internal to flags.h.
+// three sources share the same error messages. This header is an implementation detail of flags.h.
 #ifndef SYNOD_COMMON_CONFIG_FLAG_VALUE_H_
 #define SYNOD_COMMON_CONFIG_FLAG_VALUE_H_
 

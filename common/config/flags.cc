@@ -33,7 +33,7 @@ absl::StatusOr<std::string> ReadWholeFile(const std::string& path) {
   }
   std::ifstream file(path, std::ios::binary);
   std::ostringstream text;
-  // Streaming an empty file sets failbit on `text` only.
+  // Check `file` rather than `text`, because copying an empty file sets failbit on `text`.
   if (!file || (text << file.rdbuf(), file.bad())) {
     return absl::InvalidArgumentError(absl::StrCat(
         "--config-file ", path, ": cannot be read; check the path and its permissions"));
@@ -52,7 +52,7 @@ std::optional<std::string> ScalarText(const nlohmann::json& value) {
 
 Flags::Flags(std::string program, std::string environment_prefix, std::string description)
     : program_(std::move(program)),
-      prefix_(std::move(environment_prefix) + "_"),
+      environment_prefix_(std::move(environment_prefix) + "_"),
       description_(std::move(description)) {
   Add("config-file", &config_file_, "JSON file with these flags as keys; comments allowed");
 }
@@ -70,13 +70,14 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
   Values command_line;
   auto outcome = ParseCommandLine(argc, argv, command_line);
   if (!outcome.ok() || *outcome == FlagsOutcome::kExit) return outcome;
-  auto variables = ParseEnvironment(environment);
-  if (!variables.ok()) return variables.status();
+  auto environment_values = ParseEnvironment(environment);
+  if (!environment_values.ok()) return environment_values.status();
 
   Values file_values;
   if (const auto path = command_line.find("config-file"); path != command_line.end()) {
     config_file_ = path->second;
-  } else if (const auto variable = variables->find("config-file"); variable != variables->end()) {
+  } else if (const auto variable = environment_values->find("config-file");
+             variable != environment_values->end()) {
     config_file_ = variable->second;
   }
   if (!config_file_.empty()) {
@@ -85,15 +86,17 @@ absl::StatusOr<FlagsOutcome> Flags::Parse(int argc, const char* const* argv,
     file_values = *std::move(parsed_file);
   }
 
-  for (const Values* source : {&*variables, &command_line}) {
-    for (const auto& [name, value] : *source) overriding_flags_.insert(name);
+  for (const Values* source : {&*environment_values, &command_line}) {
+    for (const auto& [name, value] : *source) flags_overriding_file_.insert(name);
   }
   // Apply the sources in order of increasing precedence. Overridden values are still validated, so
-  // that a flag cannot mask a typo.
+  // that a flag cannot hide a typo in the file or the environment.
   absl::Status status = SetAll(file_values, [this](const std::string& name) {
     return absl::StrCat("--config-file ", config_file_, ": key \"", name, "\"");
   });
-  if (status.ok()) status = SetAll(*variables, [this](auto& name) { return VariableName(name); });
+  if (status.ok())
+    status =
+        SetAll(*environment_values, [this](auto& name) { return EnvironmentVariableName(name); });
   if (status.ok())
     status = SetAll(command_line, [](auto& name) { return absl::StrCat("--", name); });
   if (!status.ok()) return status;
@@ -127,7 +130,8 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
   Values values;
   for (const auto& [key, value] : document.items()) {
     if (flags_.count(key) == 0 || key == "config-file") {
-      return FileError(absl::StrCat("unknown key \"", key, "\"; allowed: ", AllowedNames("")));
+      return FileError(
+          absl::StrCat("unknown key \"", key, "\"; allowed: ", FormatAllowedNames("")));
     }
     auto scalar = ScalarText(value);
     if (!scalar) {
@@ -138,7 +142,7 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
   return values;
 }
 
-// Rejects flags without a value. CLI11 would otherwise consume the next flag as the value.
+// Rejects a flag whose value is missing. CLI11 would otherwise consume the next flag as the value.
 absl::Status Flags::CheckNoMissingValues(int argc, const char* const* argv) const {
   for (int i = 1; i < argc; ++i) {
     absl::string_view name = argv[i];
@@ -157,7 +161,7 @@ absl::Status Flags::CheckNoMissingValues(int argc, const char* const* argv) cons
   return absl::OkStatus();
 }
 
-// Collects the flags given on the command line as text.
+// Stores the unparsed values of the command-line flags in `values`.
 absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const* argv,
                                                      Values& values) const {
   if (auto status = CheckNoMissingValues(argc, argv); !status.ok()) return status;
@@ -190,7 +194,7 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
   if (const auto extras = app.remaining(); !extras.empty()) {
     return absl::InvalidArgumentError(
         absl::StartsWith(extras.front(), "-")
-            ? absl::StrCat("unknown flag ", extras.front(), "; allowed: ", AllowedNames("--"))
+            ? absl::StrCat("unknown flag ", extras.front(), "; allowed: ", FormatAllowedNames("--"))
             : absl::StrCat("unexpected argument \"", extras.front(),
                            "\"; flags have the form --name=value"));
   }
@@ -201,15 +205,15 @@ absl::StatusOr<FlagsOutcome> Flags::ParseCommandLine(int argc, const char* const
 }
 
 absl::StatusOr<Flags::Values> Flags::ParseEnvironment(const Values& environment) const {
-  Values names;  // Maps variable names to flag names.
-  for (const auto& [name, flag] : flags_) names[VariableName(name)] = name;
+  Values flag_names;  // Maps variable names to flag names.
+  for (const auto& [name, flag] : flags_) flag_names[EnvironmentVariableName(name)] = name;
   Values values;
-  for (auto it = environment.lower_bound(prefix_);
-       it != environment.end() && absl::StartsWith(it->first, prefix_); ++it) {
-    const auto flag_name = names.find(it->first);
-    if (flag_name == names.end()) {
+  for (auto it = environment.lower_bound(environment_prefix_);
+       it != environment.end() && absl::StartsWith(it->first, environment_prefix_); ++it) {
+    const auto flag_name = flag_names.find(it->first);
+    if (flag_name == flag_names.end()) {
       std::vector<std::string> allowed;
-      for (const auto& [variable, name] : names) allowed.push_back(variable);
+      for (const auto& [variable, name] : flag_names) allowed.push_back(variable);
       return absl::InvalidArgumentError(absl::StrCat("unknown environment variable ", it->first,
                                                      "; allowed: ", absl::StrJoin(allowed, ", ")));
     }
@@ -230,14 +234,14 @@ absl::Status Flags::SetAll(const Values& values, DescribeSource describe_source)
   return absl::OkStatus();
 }
 
-std::string Flags::VariableName(absl::string_view name) const {
-  return prefix_ + absl::AsciiStrToUpper(absl::StrReplaceAll(name, {{"-", "_"}}));
+std::string Flags::EnvironmentVariableName(absl::string_view name) const {
+  return environment_prefix_ + absl::AsciiStrToUpper(absl::StrReplaceAll(name, {{"-", "_"}}));
 }
 
-std::string Flags::AllowedNames(absl::string_view prefix) const {
-  std::vector<std::string> names;
-  for (const auto& [name, flag] : flags_) names.push_back(absl::StrCat(prefix, name));
-  return absl::StrJoin(names, ", ");
+std::string Flags::FormatAllowedNames(absl::string_view prefix) const {
+  std::vector<std::string> flag_names;
+  for (const auto& [name, flag] : flags_) flag_names.push_back(absl::StrCat(prefix, name));
+  return absl::StrJoin(flag_names, ", ");
 }
 
 absl::Status Flags::FileError(absl::string_view problem) const {
@@ -245,14 +249,14 @@ absl::Status Flags::FileError(absl::string_view problem) const {
 }
 
 std::map<std::string, std::string> ProcessEnvironment() {
-  std::map<std::string, std::string> variables;
+  std::map<std::string, std::string> environment_values;
   for (char** entry = environ; *entry != nullptr; ++entry) {
     const std::string text = *entry;
     if (const size_t equals = text.find('='); equals != std::string::npos) {
-      variables.emplace(text.substr(0, equals), text.substr(equals + 1));
+      environment_values.emplace(text.substr(0, equals), text.substr(equals + 1));
     }
   }
-  return variables;
+  return environment_values;
 }
 
 }  // namespace synod

@@ -1,14 +1,15 @@
-// Configuration from the command line, the environment, and a JSON file. Flags override environment
-// variables, which override the file, which overrides the defaults.
+// Configuration from the command line, the environment, and a JSON file. In decreasing order of
+// precedence, a value comes from the command line, the environment, the file, or the default.
 //
 //   Flags flags("synod-node", "SYNOD_NODE", "One consensus replica.");
 //   flags.Add("name", &options.name, "Human-readable name of this member");
 //   if (auto parsed = flags.Parse(argc, argv, environment); !parsed.ok()) ...
 //
 // `--data-dir X`, `--data-dir=X`, SYNOD_NODE_DATA_DIR=X, and {"data-dir": "X"} in the --config-file
-// are equivalent. The file may contain comments. An unknown flag, prefixed environment variable, or
-// file key results in an InvalidArgument error that names it and lists the valid choices. So does
-// an unparsable value. --help, --version, and --check-config are always defined.
+// are equivalent. The file may contain comments. Parse() returns InvalidArgument for an invalid
+// value, an unknown flag, an unknown key in the file, or an unknown environment variable that has
+// the program's prefix. The error names the offending input and says what is allowed. --help,
+// --version, and --check-config are always defined.
 #ifndef SYNOD_COMMON_CONFIG_FLAGS_H_
 #define SYNOD_COMMON_CONFIG_FLAGS_H_
 
@@ -35,8 +36,9 @@ class Flags {
   Flags(std::string program, std::string environment_prefix, std::string description);
   Flags(const Flags&) = delete;
 
-  // Defines a flag. `value` points to the default and receives the parsed value. Durations are
-  // written as "1.5s" or "100ms". A bare number means milliseconds, as in etcd.
+  // Defines a flag. `value` points to a variable that holds the default and receives the parsed
+  // value. Durations are written as "1.5s" or "100ms". A bare number means milliseconds, as in
+  // etcd.
   void Add(absl::string_view name, FlagTarget value, absl::string_view help) {
     AddChoice(name, value, {}, help);
   }
@@ -55,7 +57,9 @@ class Flags {
   absl::StatusOr<Values> ReadFile() const;
 
   // Returns true if the command line or the environment set this flag, overriding the file.
-  bool OverridesFile(const std::string& name) const { return overriding_flags_.count(name) != 0; }
+  bool OverridesFile(const std::string& name) const {
+    return flags_overriding_file_.count(name) != 0;
+  }
 
  private:
   struct Flag {
@@ -72,16 +76,17 @@ class Flags {
   // messages.
   template <class DescribeSource>
   absl::Status SetAll(const Values& values, DescribeSource describe_source);
-  std::string VariableName(absl::string_view name) const;
-  std::string AllowedNames(absl::string_view prefix) const;
+  std::string EnvironmentVariableName(absl::string_view name) const;
+  std::string FormatAllowedNames(absl::string_view prefix) const;
   absl::Status FileError(absl::string_view problem) const;
 
   const std::string program_;
-  const std::string prefix_;  // Prefix of the environment variables.
+  const std::string environment_prefix_;
   const std::string description_;
   std::string config_file_;
   std::map<std::string, Flag> flags_;
-  std::set<std::string> overriding_flags_;  // Flags set by the command line or the environment.
+  std::set<std::string>
+      flags_overriding_file_;  // Flags set by the command line or the environment.
 };
 
 std::map<std::string, std::string> ProcessEnvironment();

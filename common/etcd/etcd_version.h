@@ -1,5 +1,5 @@
-// The etcd version whose API Synod implements. Clients parse it. For example, Kubernetes requires
-// 3.5.13 or later.
+// The etcd version whose API Synod implements. Some clients check this version. For example,
+// Kubernetes requires 3.5.13 or later.
 #ifndef SYNOD_COMMON_ETCD_ETCD_VERSION_H_
 #define SYNOD_COMMON_ETCD_ETCD_VERSION_H_
 

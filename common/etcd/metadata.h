@@ -14,10 +14,10 @@ inline constexpr char kClientApiVersionKey[] = "client-api-version";
 inline constexpr char kRequestIdKey[] = "synod-request-id";
 // The minimum revision that a member must have applied before it serves a read.
 inline constexpr char kMinRevisionKey[] = "synod-min-revision";
-// Set by a balancer to distinguish the clients that share its connection.
+// Set by a balancer so that the node can distinguish clients that share the balancer's connection.
 inline constexpr char kClientKey[] = "synod-client";
-// Set by a balancer so that the node does not take the balancer's certificate as the user's
-// identity.
+// Set by a balancer so that the node does not authenticate the call with the balancer's client
+// certificate.
 inline constexpr char kForwardedKey[] = "synod-forwarded";
 // Set by a balancer to the UUID of the cluster that it serves. A node of any other cluster resets
 // the stream with REFUSED_STREAM.

@@ -13,8 +13,9 @@ using enum Method;
 using enum MethodKind;
 using enum ReplayPolicy;
 
-// The gateway paths are those in the annotations of etcd's api/etcdserverpb/rpc.proto. Membership
-// changes bypass the state machine's deduplication, and Lock and Campaign reject a request ID.
+// The gateway paths come from the annotations in etcd's api/etcdserverpb/rpc.proto. Membership
+// changes are never retried (kNever) because the state machine does not deduplicate them. Lock and
+// Campaign are never retried because they do not accept a request ID.
 constexpr MethodInfo kMethods[] = {
     {kRange, "/etcdserverpb.KV/Range", "kv/range", kRead, kAlways},
     {kRangeStream, "/etcdserverpb.KV/RangeStream", "", kStream, kAlways},

@@ -1,5 +1,5 @@
-// The table of all methods on a node's client port. Nodes use it to register handlers, and
-// balancers use it for routing and retry decisions.
+// The table of all RPC methods that a node serves on its client port. Nodes use it to register
+// handlers, and balancers use it for routing and retry decisions.
 //
 // Thread safety: all functions are thread-safe.
 #ifndef SYNOD_COMMON_ETCD_METHODS_H_
@@ -97,10 +97,12 @@ absl::Span<const MethodInfo> AllMethods();
 
 const MethodInfo& GetMethodInfo(Method method);
 
-// Returns the method with this gRPC path or JSON gateway target, or null if there is none.
+// Returns the method for `target`, which is a gRPC path or a JSON gateway path with an optional
+// query string. Returns null if there is no such method.
 const MethodInfo* FindMethod(absl::string_view target);
 
-// Returns whether a request target belongs to the JSON gateway, even if it names no method.
+// Returns whether `target` starts with one of the JSON gateway's prefixes, such as /v3/. The rest
+// of the path need not be a valid method.
 bool IsGatewayPath(absl::string_view target);
 
 // Returns whether a call can safely be executed more than once. `method` may be null.

@@ -77,8 +77,8 @@ absl::Status WithExecution(absl::Status status, Execution execution) {
 
 Outcome OutcomeOf(const absl::Status& status) {
   const auto payload = status.GetPayload(kOutcomePayload);
-  const auto attached = payload ? ParseOutcome(std::string(*payload)) : std::nullopt;
-  return attached.value_or(DefaultOutcomeFor(status.code()));
+  const auto attached_outcome = payload ? ParseOutcome(std::string(*payload)) : std::nullopt;
+  return attached_outcome.value_or(DefaultOutcomeFor(status.code()));
 }
 
 std::string FormatOutcome(const Outcome& outcome) {

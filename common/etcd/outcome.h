@@ -1,8 +1,8 @@
 // Structured outcome of a failed call: whether it was executed, why it failed, and which party is
-// at fault. Error messages are meant for users and etcd clients. Synod's own code relies only on
-// the outcome.
+// at fault. Synod's own code makes decisions based on the outcome and never parses error messages,
+// which are meant for users and etcd clients.
 //
-// Within a process an outcome is a payload of the absl::Status. On the wire it is the metadata
+// Within a process, an outcome is a payload of the absl::Status. On the wire, it is gRPC metadata:
 //   synod-outcome: not-executed;reason=no-leader;fault=cluster
 //
 // Thread safety: pure functions.
@@ -24,24 +24,24 @@ enum class Execution : uint8_t {
 };
 
 enum class Fault : uint8_t {
-  kClient,   // The request, its deadline, or a limit that the client exceeded.
-  kNode,     // The responding node. Another node may succeed.
-  kCluster,  // Any other node would fail in the same way.
+  kClient,   // The request was invalid, ran out of time, or exceeded a limit.
+  kNode,     // The responding node is at fault. The call may succeed on another node.
+  kCluster,  // The call would fail in the same way on any other node.
 };
 
 enum class Reason : uint8_t {
   // Client faults.
-  kRejected,   // Malformed, not permitted, or a precondition does not hold.
+  kRejected,   // The request is malformed or not permitted, or a precondition failed.
   kLimit,      // A size, memory or queue limit was reached.
   kDeadline,   // The client's deadline left too little time, or the client was too slow.
-  kCancelled,  // The client cancelled the call.
+  kCancelled,  // The client canceled the call.
   kOther,      // Nothing more specific is known.
   // Node faults.
   kUnavailable,  // The node cannot serve the call right now.
   kStopping,     // The node is shutting down.
   kIsolated,     // The node has lost contact with a quorum.
-  kLagging,      // The node did not apply the log in time.
-  kInternal,     // An I/O error, for example.
+  kLagging,      // The node is too far behind to serve the call in time.
+  kInternal,     // The node hit an internal error, such as an I/O error.
   // Cluster faults.
   kNoLeader,
   kLeaderChanged,
@@ -57,7 +57,8 @@ struct Outcome {
   bool operator==(const Outcome&) const = default;
 };
 
-// The type URL of the status payload. It is not a protobuf message and is never sent as a detail.
+// The type URL under which an outcome is attached to a status. The payload is plain text rather
+// than a protobuf message, so it is never sent as a gRPC error detail.
 inline constexpr char kOutcomePayload[] = "synod/outcome";
 
 // Returns `status` with an outcome attached. The fault is derived from `reason`. An OK status is
@@ -67,13 +68,15 @@ absl::Status WithOutcome(absl::Status status, Reason reason, Execution execution
 // Returns `status` with the `execution` field of its outcome replaced. The reason is preserved.
 absl::Status WithExecution(absl::Status status, Execution execution);
 
-// Returns the attached outcome, or else the one that the status code implies. Only the codes that
-// reject a request (the equivalents of HTTP 4xx) and UNIMPLEMENTED imply kNotExecuted, and only
-// UNAVAILABLE and INTERNAL blame the node. Precondition: !status.ok().
+// Returns the outcome attached to `status`. If there is none, derives an outcome from the status
+// code. Codes that reject a request (such as INVALID_ARGUMENT and UNIMPLEMENTED) map to
+// kNotExecuted, and all other codes map to kUnknown. Only UNAVAILABLE and INTERNAL count as node
+// faults. Precondition: !status.ok().
 Outcome OutcomeOf(const absl::Status& status);
 
-// Convert to and from the synod-outcome metadata value. ParseOutcome() maps an unknown reason to
-// kOther and ignores unknown parameters. It returns nullopt if the text is malformed.
+// These functions convert an outcome to and from the value of the synod-outcome metadata.
+// ParseOutcome() maps an unknown reason to kOther and ignores unknown parameters. It returns
+// nullopt if the text is malformed.
 std::string FormatOutcome(const Outcome& outcome);
 std::optional<Outcome> ParseOutcome(absl::string_view text);
 

@@ -1,4 +1,4 @@
-# TLS for the gRPC library's channels.
+# TLS credentials for channels of the gRPC C++ library.
 synod_library(grpc_credentials
   SOURCES credentials.cc
   DEPS synod::tls gRPC::grpc++)
@@ -8,7 +8,7 @@ synod_library(grpc_text
   SOURCES grpc_headers.cc
   DEPS absl::status absl::strings absl::time)
 
-# Errors of the JSON gateway.
+# Error responses of the JSON gateway.
 synod_library(gateway_text
   SOURCES gateway/gateway_errors.cc
   DEPS absl::status absl::strings

@@ -2,7 +2,7 @@
 // Several calls may share a connection.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
-// Thread safety: none; the connection's event loop owns it.
+// Not thread-safe. Use it only on the connection's event loop.
 #ifndef SYNOD_COMMON_GRPC_CLIENT_CALL_H_
 #define SYNOD_COMMON_GRPC_CLIENT_CALL_H_
 
@@ -25,7 +25,8 @@ class GrpcClientCall : private Http2Stream {
 
   // Starts a call to `path` ("/package.Service/Method") on the server named by `authority`. May be
   // called only once. If it returns true, OnDone() is eventually called. Returns false if the
-  // connection accepts no more calls. Precondition: `connection` is ready and outlives the call.
+  // connection is not accepting new calls. Precondition: `connection` is ready and outlives the
+  // call.
   bool Start(ClientConnection* connection, absl::string_view authority, absl::string_view path);
 
   // Sends a message framed by GrpcFrame(). Does nothing once the call is done.
@@ -34,11 +35,11 @@ class GrpcClientCall : private Http2Stream {
   // Half-closes the call. No more messages may be sent.
   void CloseSend();
 
-  // Replaces the limit on the size of the server's messages for the rest of the call.
+  // Changes the maximum size of a response message for the rest of the call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
 
   // Returns the number of bytes passed to Send() but not yet written to the connection.
-  size_t unsent() const { return body.unsent(); }
+  size_t unsent_size() const { return body.unsent_size(); }
 
  protected:
   virtual void OnMessage(absl::string_view bytes) = 0;
@@ -57,7 +58,7 @@ class GrpcClientCall : private Http2Stream {
   void OnSendComplete() final {}
   void OnClose(const StreamEnd& end) final;
 
-  // Sets the final status and resets the stream. Only the first call has an effect.
+  // Sets the final status and resets the stream. Does nothing if the status is already set.
   void End(absl::Status status);
 
   GrpcMessageReader reader_;

@@ -1,4 +1,5 @@
-// TLS credentials for gRPC library channels. The files are reloaded when they change.
+// TLS credentials for channels of the gRPC C++ library. The certificate and key files are reloaded
+// when they change.
 #ifndef SYNOD_COMMON_GRPC_CREDENTIALS_H_
 #define SYNOD_COMMON_GRPC_CREDENTIALS_H_
 
@@ -9,8 +10,9 @@
 
 namespace synod {
 
-// Returns channel credentials for `files`, which must have passed TlsContext::Check() because gRPC
-// silently ignores unusable files. The TlsPolicy is not applied because gRPC does not support it.
+// Returns channel credentials for `files`. Validate the files with TlsContext::Check() first,
+// because gRPC silently ignores unusable files. The settings in TlsPolicy are not applied, because
+// gRPC does not support them.
 std::shared_ptr<grpc::ChannelCredentials> ChannelCredentials(const TlsFiles& files);
 
 }  // namespace synod

@@ -23,23 +23,24 @@ class OverheadScanner {
  public:
   OverheadScanner(absl::string_view wire, size_t limit)
       : input_(reinterpret_cast<const uint8_t*>(wire.data()), static_cast<int>(wire.size())),
-        limit_(limit) {}
+        max_overhead_bytes_(limit) {}
 
-  // Scans up to the end of the current message. `type` is null within an unknown group, which ends
-  // at its end tag. Returns false if the input is malformed or the limit is exceeded.
+  // Scans up to the end of the current message. If `type` is null, scans an unknown protobuf group
+  // up to its END_GROUP tag instead. Returns false if the input is malformed or the limit is
+  // exceeded.
   bool ScanFields(const Descriptor* type) {
     while (input_.BytesUntilLimit() > 0) {
       const uint32_t tag = input_.ReadTag();
       if (WireFormatLite::GetTagWireType(tag) == WireFormatLite::WIRETYPE_END_GROUP) {
         return type == nullptr;
       }
-      overhead_ += kFieldOverheadBytes;
-      if (!ScanValue(type, tag) || overhead_ > limit_) return false;
+      overhead_bytes_ += kFieldOverheadBytes;
+      if (!ScanValue(type, tag) || overhead_bytes_ > max_overhead_bytes_) return false;
     }
     return type != nullptr;
   }
 
-  size_t overhead() const { return overhead_; }
+  size_t overhead() const { return overhead_bytes_; }
 
  private:
   bool ScanValue(const Descriptor* type, uint32_t tag) {
@@ -60,26 +61,26 @@ class OverheadScanner {
     if (!input_.ReadVarintSizeAsInt(&length) || length > input_.BytesUntilLimit()) return false;
     if (field == nullptr || field->message_type() == nullptr) {
       if (field != nullptr && field->is_packable()) {
-        overhead_ += kPackedOverheadPerByte * static_cast<size_t>(length);
+        overhead_bytes_ += kPackedOverheadPerByte * static_cast<size_t>(length);
       }
       return input_.Skip(length);
     }
     const CodedInputStream::Limit outer_limit = input_.PushLimit(length);
-    const bool scanned = ScanNested(field->message_type());
+    const bool ok = ScanNested(field->message_type());
     input_.PopLimit(outer_limit);
-    return scanned;
+    return ok;
   }
 
   bool ScanNested(const Descriptor* type) {
-    overhead_ += kMessageOverheadBytes;
-    const bool scanned = input_.IncrementRecursionDepth() && ScanFields(type);
+    overhead_bytes_ += kMessageOverheadBytes;
+    const bool ok = input_.IncrementRecursionDepth() && ScanFields(type);
     input_.DecrementRecursionDepth();
-    return scanned;
+    return ok;
   }
 
   CodedInputStream input_;
-  const size_t limit_;
-  size_t overhead_ = 0;
+  const size_t max_overhead_bytes_;
+  size_t overhead_bytes_ = 0;
 };
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Estimates the memory that a protobuf message takes once parsed, without parsing it. Two bytes on
+// Estimates how much memory a serialized protobuf message would use if it were parsed. Two bytes on
 // the wire can expand to an object of more than 100 bytes, so the wire size is not a useful bound.
 //
 // Thread safety: pure function.
@@ -16,12 +16,13 @@ class Descriptor;
 
 namespace synod {
 
-// Bytes that DecodingOverhead() charges for each field, known or unknown.
+// Number of bytes that DecodingOverhead() adds for each field, known or unknown.
 inline constexpr size_t kFieldOverheadBytes = 64;
 
-// Returns an upper estimate of the bytes that parsing `wire` as `type` allocates in addition to
-// wire.size(). Stops as soon as the estimate exceeds `limit` and returns that estimate. Returns
-// nullopt if the message is malformed or nested more deeply than the protobuf parser allows.
+// Returns a conservative estimate of the extra memory, beyond wire.size() bytes, that is needed to
+// parse `wire` as `type`. Returns early, with a partial estimate, as soon as the estimate exceeds
+// `limit`. Returns nullopt if the message is malformed or nested more deeply than the protobuf
+// parser allows.
 std::optional<size_t> DecodingOverhead(const google::protobuf::Descriptor& type,
                                        absl::string_view wire, size_t limit);
 

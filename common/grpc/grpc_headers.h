@@ -1,4 +1,4 @@
-// Parsing and formatting of the gRPC-over-HTTP/2 headers that proxies and servers handle directly.
+// Parsing and formatting of gRPC's HTTP/2 headers.
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 #ifndef SYNOD_COMMON_GRPC_GRPC_HEADERS_H_
 #define SYNOD_COMMON_GRPC_GRPC_HEADERS_H_
@@ -16,8 +16,8 @@ namespace synod {
 // n). Returns nullopt if the value is malformed.
 std::optional<absl::Duration> ParseGrpcTimeout(absl::string_view text);
 
-// Formats `timeout` in the finest unit that fits in eight digits. The minimum is 1n, which the
-// server treats as expired.
+// Formats `timeout` in the finest unit that fits in eight digits. A zero or negative timeout is
+// formatted as "1n" (one nanosecond), so it expires immediately on the server.
 std::string FormatGrpcTimeout(absl::Duration timeout);
 
 // Encodes a `grpc-message` value. '%' and bytes outside printable ASCII are escaped as %XX.

@@ -8,12 +8,14 @@
 
 namespace synod {
 
-// Protobuf logs every message that contains invalid UTF-8, so any client could flood the log.
+// By default, protobuf logs an error for every message that contains invalid UTF-8, so any client
+// could flood the log.
 inline void DisableProtobufLogging() {
   google::protobuf::SetLogHandler(nullptr);
 }
 
-// gRPC errors are already reported to the caller as a status.
+// Also disables protobuf logging. gRPC's log is redundant, because callers receive its errors as a
+// status.
 inline void DisableGrpcLogging() {
   gpr_set_log_function([](gpr_log_func_args*) {});
   DisableProtobufLogging();

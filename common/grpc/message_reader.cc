@@ -14,8 +14,9 @@
 namespace synod {
 namespace {
 
-// Decompression runs on the event loop. A single message may expand up to the size limit, but the
-// compression ratio of the stream as a whole is bounded.
+// Limits the compression ratio of a stream as a whole. Decompression runs on the event loop, so a
+// small amount of input must not cause a large amount of work. A single message may still expand to
+// the maximum message size.
 constexpr size_t kMaxSustainedCompressionRatio = 64;
 
 size_t ParseMessageLength(absl::string_view prefix) {
@@ -80,21 +81,22 @@ bool GrpcMessageReader::SetEncoding(absl::string_view encoding) {
 absl::Status GrpcMessageReader::Read(absl::string_view bytes,
                                      absl::FunctionRef<void(absl::string_view)> on_message) {
   while (!bytes.empty()) {
-    const bool has_complete_prefix = partial_message_.empty() && bytes.size() >= kGrpcPrefixBytes;
-    if (!has_complete_prefix && partial_message_.size() < kGrpcPrefixBytes) {
+    const bool input_starts_with_prefix =
+        partial_message_.empty() && bytes.size() >= kGrpcPrefixBytes;
+    if (!input_starts_with_prefix && partial_message_.size() < kGrpcPrefixBytes) {
       const size_t n = std::min(kGrpcPrefixBytes - partial_message_.size(), bytes.size());
       partial_message_.append(bytes.data(), n);
       bytes.remove_prefix(n);
       if (partial_message_.size() < kGrpcPrefixBytes) break;
     }
-    const size_t size = ParseMessageLength(has_complete_prefix ? bytes : partial_message_);
+    const size_t size = ParseMessageLength(input_starts_with_prefix ? bytes : partial_message_);
     if (size > max_message_bytes_) return MessageTooLargeError(size, max_message_bytes_);
     const size_t missing_bytes = kGrpcPrefixBytes + size - partial_message_.size();
     if (bytes.size() < missing_bytes) {
       partial_message_.append(bytes.data(), bytes.size());
       break;
     }
-    // Usually the message is contiguous and need not be copied.
+    // Usually the whole message is in `bytes`, so it does not have to be copied.
     absl::string_view frame = bytes.substr(0, missing_bytes);
     if (!partial_message_.empty()) frame = partial_message_.append(frame.data(), frame.size());
     bytes.remove_prefix(missing_bytes);

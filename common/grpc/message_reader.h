@@ -22,14 +22,14 @@ class GrpcMessageReader {
  public:
   explicit GrpcMessageReader(size_t max_message_bytes) : max_message_bytes_(max_message_bytes) {}
 
-  // Sets the encoding of compressed messages from the grpc-encoding header. Returns false unless it
-  // is identity, gzip, or deflate.
+  // Sets the encoding of compressed messages from the grpc-encoding header. Returns false if the
+  // encoding is not supported. The supported encodings are identity, gzip, and deflate.
   bool SetEncoding(absl::string_view encoding);
 
-  // Calls `on_message` for each message that `bytes` completes. The view is valid only during the
-  // callback. Returns ResourceExhausted, with gRPC's standard message, if a message is too large.
-  // Returns InvalidArgument if the compressed flag is invalid or decompression fails. The reader
-  // must not be used after an error.
+  // Consumes `bytes` and calls `on_message` for each complete message. The callback's argument is
+  // valid only during the callback. Returns ResourceExhausted, with gRPC's standard error text, if
+  // a message is too large. Returns InvalidArgument if the compressed flag is invalid or
+  // decompression fails. The reader must not be used after an error.
   absl::Status Read(absl::string_view bytes, absl::FunctionRef<void(absl::string_view)> on_message);
 
   // Returns the message size limit, which applies both before and after decompression.
@@ -57,8 +57,8 @@ class GrpcMessageReader {
 // Serializes `message` with the gRPC prefix (compressed flag and length).
 std::string GrpcFrame(const google::protobuf::MessageLite& message);
 
-// Like the above, but some fields are already serialized. `encoded_fields` holds kGrpcPrefixBytes
-// of reserved space followed by those fields.
+// Like the function above, but for a message with some fields that are already serialized.
+// `encoded_fields` must contain kGrpcPrefixBytes of space for the prefix, followed by those fields.
 std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string encoded_fields);
 inline constexpr size_t kGrpcPrefixBytes = 5;
 

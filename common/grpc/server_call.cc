@@ -29,16 +29,18 @@ const HeaderList& ResponseHeaders() {
   return headers;
 }
 
-// Error messages may quote client input, and clients limit the size of headers.
+// Error messages are truncated to this size. They may quote very long client input, and clients
+// reject oversized headers.
 constexpr size_t kMaxStatusMessageBytes = 4 << 10;
 
-// Responses share a connection. A client that reads from the connection at least this fast is not
-// considered stalled on any response. The exemption is limited in time, so that a client cannot
-// keep one response in memory forever by reading only the others.
+// Many responses share one connection, so one response may make little progress even though the
+// client is reading quickly. A client that reads from the connection at least this fast is
+// therefore exempt from being evicted as slow. The exemption expires, so that a client cannot keep
+// one response in memory forever by reading only the other responses.
 constexpr size_t kFastReaderBytesPerSecond = 16 << 20;
 constexpr absl::Duration kMaxFastReaderExemption = absl::Seconds(10);
 
-absl::Status DeadlineExceeded() {
+absl::Status DeadlineExceededStatus() {
   return absl::DeadlineExceededError("context deadline exceeded");
 }
 
@@ -73,7 +75,7 @@ void AddStatus(const absl::Status& status, HeaderList& trailers) {
 
 }  // namespace
 
-ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection) {
+ClientId IdentifyClient(const HeaderList& headers, const ServerConnection* connection) {
   ClientId client{.principal = absl::HashOf(connection->host()),
                   .connection = absl::HashOf(connection)};
   const absl::string_view proxied_client = headers.Get(etcd::kClientKey);
@@ -92,7 +94,7 @@ GrpcCall::GrpcCall(const GrpcCallArgs& args)
           ParseGrpcTimeout(args.headers.Get("grpc-timeout")).value_or(absl::InfiniteDuration())),
       deadline_(connection_->loop().now() + timeout_),
       reader_(args.limits.max_message_bytes),
-      request_memory_(limits_.request_budget, ClientOf(args.headers, connection_),
+      request_memory_(limits_.request_budget, IdentifyClient(args.headers, connection_),
                       kMinChargedRequestBytes),
       slow_client_timer_(&connection_->loop(), this) {}
 
@@ -101,13 +103,14 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
-  // Only a method that handles a single request can tell whether a failed call had any effect.
-  const bool keep_outcome = status.ok() || (dispatched() && AwaitsWholeRequest());
-  AddStatus(keep_outcome ? status : WithCurrentExecutionState(status), trailers);
+  // Trust the handler's outcome only if the handler has received the whole request. A streaming
+  // handler may have acted on earlier messages before it failed.
+  const bool use_handler_outcome = status.ok() || (dispatched() && AwaitsWholeRequest());
+  AddStatus(use_handler_outcome ? status : WithExecutionFromDispatchState(status), trailers);
   EnqueueOutput(std::move(message), std::move(trailers));
 }
 
-absl::Status GrpcCall::WithCurrentExecutionState(const absl::Status& status) const {
+absl::Status GrpcCall::WithExecutionFromDispatchState(const absl::Status& status) const {
   return etcd::WithExecution(
       status, dispatched() ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted);
 }
@@ -137,24 +140,24 @@ void GrpcCall::EnqueueOutput(std::string messages, std::optional<HeaderList> tra
 }
 
 void GrpcCall::FlushOutbox() {
-  Outbox pending;
+  Outbox pending_output;
   {
     absl::MutexLock lock(&mutex_);
-    std::swap(pending, outbox_);
+    std::swap(pending_output, outbox_);
   }
-  const bool is_final = pending.trailers.has_value();
+  const bool is_final = pending_output.trailers.has_value();
   finished_ = is_final;
-  if (!closed_ && !trailers_sent_)
-    Respond(std::move(pending.messages), std::move(pending.trailers));
-  // Defer deletion, because this may be running inside one of the call's own methods.
-  if (is_final && closed_) connection_->loop().Post([this] { connection_->End(this); });
+  if (!stream_closed_ && !trailers_sent_)
+    Respond(std::move(pending_output.messages), std::move(pending_output.trailers));
+  // Defer deletion, because this code may be running inside one of the call's own methods.
+  if (is_final && stream_closed_) connection_->loop().Post([this] { connection_->End(this); });
 }
 
 void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers) {
   trailers_sent_ = trailers.has_value();
-  if (unsent() == 0 || trailers_sent_) {
+  if (unsent_size() == 0 || trailers_sent_) {
     slow_client_timer_.RestartWait();
-    unsent_bytes_at_wait_start_ = unsent() + messages.size();
+    unsent_bytes_at_wait_start_ = unsent_size() + messages.size();
     bytes_written_at_wait_start_ = session_->bytes_written();
   }
   if (trailers_sent_ && unsent_bytes_at_wait_start_ >= kMinChargedResponseBytes)
@@ -177,8 +180,8 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
 }
 
 void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) {
-  if (!trailers_sent_ && !closed_) {
-    AddStatus(WithCurrentExecutionState(status), trailers);
+  if (!trailers_sent_ && !stream_closed_) {
+    AddStatus(WithExecutionFromDispatchState(status), trailers);
     Respond(std::string(), std::move(trailers));
   }
   Cancel();
@@ -189,7 +192,7 @@ SlowClientTimer::Transfer GrpcCall::PendingTransfer() const {
     if (half_closed_ || request_memory_.charged_bytes() == 0) return {};
     return {.budget = limits_.request_budget, .bytes = request_memory_.charged_bytes()};
   }
-  const size_t bytes = BytesForTimeout(unsent_bytes_at_wait_start_, unsent());
+  const size_t bytes = BytesForTimeout(unsent_bytes_at_wait_start_, unsent_size());
   if (bytes < kMinChargedResponseBytes) return {};
   const absl::Duration elapsed = slow_client_timer_.elapsed();
   const bool is_fast_reader =
@@ -227,7 +230,7 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
   if (overhead.has_value()) {
     if (*overhead > limits_.max_decoding_overhead) return TooManyFields();
     const size_t total_bytes = bytes.size() + *overhead;
-    // The bytes of a retained message are already included in retained_bytes_.
+    // If the handler retains its messages, retained_bytes_ already includes the size of `bytes`.
     const size_t needed_bytes = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total_bytes;
     if (!request_memory_.Resize(needed_bytes)) return limits_.out_of_memory_error;
     if (AwaitsWholeRequest()) retained_bytes_ = needed_bytes;
@@ -246,19 +249,20 @@ void GrpcCall::Abort(absl::string_view) {
   AbortWithStatus(limits_.shutdown_error);
 }
 
-void GrpcCall::CheckStall(absl::Duration limit) {
+void GrpcCall::CheckStall(absl::Duration stall_timeout) {
   if (!trailers_sent_ && connection_->loop().now() >= deadline_)
-    return AbortWithStatus(DeadlineExceeded());
+    return AbortWithStatus(DeadlineExceededStatus());
   const bool is_receiving_request =
       !half_closed_ && (AwaitsWholeRequest() || reader_.buffered_bytes() > 0);
-  const size_t bytes = unsent() > 0 ? BytesForTimeout(unsent_bytes_at_wait_start_, unsent())
-                                    : retained_bytes_ + reader_.buffered_bytes();
-  const absl::Duration transfer_timeout = TransferTimeout(bytes, limit);
-  if (closed_ || slow_client_timer_.elapsed() < transfer_timeout) return;
-  if (trailers_sent_ || (unsent() > 0 && !AllowsSlowReader())) {
+  const size_t bytes = unsent_size() > 0
+                           ? BytesForTimeout(unsent_bytes_at_wait_start_, unsent_size())
+                           : retained_bytes_ + reader_.buffered_bytes();
+  const absl::Duration transfer_timeout = TransferTimeout(bytes, stall_timeout);
+  if (stream_closed_ || slow_client_timer_.elapsed() < transfer_timeout) return;
+  if (trailers_sent_ || (unsent_size() > 0 && !AllowsSlowReader())) {
     session_->Reset(this, NGHTTP2_CANCEL);
   } else if (is_receiving_request) {
-    AbortWithStatus(RequestTooSlow(transfer_timeout));
+    AbortWithStatus(RequestTooSlowError(transfer_timeout));
   }
 }
 
@@ -273,8 +277,8 @@ void GrpcCall::OnHeaders(HeaderList&& headers, bool end_stream) {
                            std::move(trailers));
   }
   if (timeout_ < absl::InfiniteDuration() && !AwaitsWholeRequest()) {
-    deadline_timer_ =
-        connection_->loop().AddTimer(timeout_, [this] { AbortWithStatus(DeadlineExceeded()); });
+    deadline_timer_ = connection_->loop().AddTimer(
+        timeout_, [this] { AbortWithStatus(DeadlineExceededStatus()); });
   }
   OnStart();
   if (end_stream) OnEnd(HeaderList());
@@ -294,21 +298,21 @@ void GrpcCall::OnData(absl::string_view bytes) {
 
 void GrpcCall::ReadMessages(absl::string_view bytes) {
   if (!AwaitsWholeRequest() && reader_.buffered_bytes() == 0) slow_client_timer_.RestartWait();
-  bool reserved = true;
+  bool memory_reserved = true;
   const absl::Status status = reader_.Read(bytes, [&](absl::string_view message) {
-    reserved = reserved && request_memory_.Resize(retained_bytes_ + message.size());
-    if (!reserved || trailers_sent_ || cancelled()) return;
+    memory_reserved = memory_reserved && request_memory_.Resize(retained_bytes_ + message.size());
+    if (!memory_reserved || trailers_sent_ || cancelled()) return;
     if (AwaitsWholeRequest()) {
       retained_bytes_ += message.size();
     } else {
       dispatched_.store(true, std::memory_order_relaxed);
       // Restart the timeout for the next message.
-      if (unsent() == 0) slow_client_timer_.RestartWait();
+      if (unsent_size() == 0) slow_client_timer_.RestartWait();
     }
     OnMessage(message);
   });
   if (!status.ok()) return AbortWithStatus(status);
-  if (!reserved || !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes()))
+  if (!memory_reserved || !request_memory_.Resize(retained_bytes_ + reader_.buffered_bytes()))
     return AbortWithStatus(limits_.out_of_memory_error);
   if (request_memory_.charged_bytes() > 0 && !slow_client_timer_.is_monitoring())
     slow_client_timer_.Monitor(trailers_sent_ ? limits_.response_budget : limits_.request_budget);
@@ -331,7 +335,7 @@ void GrpcCall::OnHeadersTooLarge() {
 }
 
 void GrpcCall::OnSent(size_t) {
-  if (body.unsent() == 0 && !trailers_sent_) OnAllSent();
+  if (body.unsent_size() == 0 && !trailers_sent_) OnAllSent();
 }
 
 void GrpcCall::OnSendComplete() {
@@ -340,8 +344,8 @@ void GrpcCall::OnSendComplete() {
 }
 
 void GrpcCall::OnClose(const StreamEnd& end) {
-  closed_ = true;
-  session_ = &connection_->session();            // The previous session may be destroyed.
+  stream_closed_ = true;
+  session_ = &connection_->session();            // A JsonCall session may be deleted first.
   if (finished_) return connection_->End(this);  // Deletes this.
   if (end.connection_lost) OnConnectionLost(end.reason);
   Cancel();

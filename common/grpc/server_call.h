@@ -1,10 +1,10 @@
-// Server side of a gRPC call. Method handlers derive from this class. They receive messages and
-// respond with messages and a status.
+// Server side of a gRPC call. Each RPC method is implemented by a subclass of GrpcCall, called its
+// handler. A handler receives request messages and responds with messages and a status.
 //
 // A call belongs to the event loop of its connection, and its virtual functions run there. Output
-// from other threads is queued and handed to the loop, which handles the output of all calls in a
-// single wakeup. Finish() must be called exactly once, even if the client has disconnected. The
-// call is deleted once Finish() has been processed and the stream is closed.
+// from other threads is queued, so that the loop can process the output of many calls in a single
+// wakeup. Finish() must be called exactly once, even if the client has disconnected. The call is
+// deleted once Finish() has been processed and the stream is closed.
 //
 // Source: grpc/grpc, doc/PROTOCOL-HTTP2.md.
 // Thread safety: cancelled(), Send(), and Finish() may be called from any thread, but Send() and
@@ -46,18 +46,21 @@ struct GrpcServerLimits {
   size_t max_message_bytes = 4 << 20;
   // Limit on DecodingOverhead() of one message (decoded_size.h).
   size_t max_decoding_overhead = 8 << 20;
-  // Budget for complete and partial request messages of 4 KiB or more. Must outlive the server.
+  // Memory budget for request messages of 4 KiB or more, including partially received messages.
+  // Must outlive the server.
   MemoryBudget* request_budget = nullptr;
-  // Budget that methods charge large responses to. Must outlive the server.
+  // Memory budget for large responses. Handlers reserve from it. Must outlive the server.
   MemoryBudget* response_budget = nullptr;
-  // Errors returned when a budget is exhausted and when the server shuts down before responding.
+  // The errors to return when a memory budget is exhausted and when the server shuts down before
+  // responding, respectively.
   absl::Status out_of_memory_error = absl::ResourceExhaustedError("too many requests");
   absl::Status shutdown_error = absl::UnavailableError("the server has shut down");
 };
 
 // Identifies an anonymous caller by its IP address and connection. A proxy identifies the original
-// client with the metadata "synod-client: HOST/CONNECTION", in which both parts are opaque.
-ClientId ClientOf(const HeaderList& headers, const ServerConnection* connection);
+// client with the metadata "synod-client: HOST/CONNECTION", where HOST and CONNECTION are opaque
+// strings.
+ClientId IdentifyClient(const HeaderList& headers, const ServerConnection* connection);
 
 // Arguments for constructing a GrpcCall.
 struct GrpcCallArgs {
@@ -77,66 +80,68 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void Send(std::string message) { EnqueueOutput(std::move(message), std::nullopt); }
   // Ends the call after all previously sent messages and the optional final `message`. `trailers`
   // holds method-specific metadata. Each payload of `status` is a serialized message keyed by its
-  // type URL and is sent as an error detail. An error is sent with its outcome
-  // (common/etcd/outcome.h).
+  // type URL and is sent as an error detail. For an error, the trailers also report whether the
+  // call was executed (see common/etcd/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
   // Returns the client that the call's resource usage is charged to.
   const ClientId& client() const { return request_memory_.client(); }
   size_t max_message_bytes() const { return reader_.max_message_bytes(); }
   bool paused() const { return paused_; }
-  // Returns false once further messages would be dropped.
+  // Returns false once the call has ended or been canceled. Later messages are dropped.
   bool wants_messages() const { return !trailers_sent_ && !cancelled(); }
 
  protected:
-  // Returns a value of the request metadata, which is immutable.
+  // Returns the value of the request metadata entry `name`. The metadata never changes.
   absl::string_view Metadata(absl::string_view name) const { return headers_.Get(name); }
-  // Returns all request metadata. The reference is stable, and the list is empty before OnStart().
+  // Returns all request metadata. The reference is valid for the lifetime of the call. The list is
+  // empty until OnStart() is called.
   const HeaderList& request_headers() const { return headers_; }
   // Returns the client's timeout, measured from the arrival of the call.
   absl::Duration timeout() const { return timeout_; }
   // Returns true if the client has disconnected or the server has aborted the call.
   bool cancelled() const { return cancelled_.load(std::memory_order_relaxed); }
   // Returns the number of bytes passed to Send() but not yet written to the connection.
-  size_t unsent() const { return body.unsent(); }
+  size_t unsent_size() const { return body.unsent_size(); }
   // Runs `task` on the loop. May be called from any thread until Finish() is called.
   void PostToLoop(std::function<void()> task) { connection_->loop().Post(std::move(task)); }
 
-  // Replaces the server's limit on the size of a message for the rest of this call.
+  // Overrides the server's maximum request message size for the rest of this call.
   void SetMaxMessageBytes(size_t bytes) { reader_.set_max_message_bytes(bytes); }
 
   // Sends the response headers immediately, including `metadata`. Precondition: nothing has been
   // sent yet.
   void SendHeaders(const HeaderList& metadata);
 
-  // Defers OnMessage(), OnHalfClose(), and OnCancel(). Up to max_message_bytes() are buffered and
-  // charged as request memory. Exceeding that limit aborts the call. Call this from OnStart(), and
-  // do not call Finish() while paused.
+  // Defers OnMessage(), OnHalfClose(), and OnCancel() until ResumeRequest(). In the meantime, input
+  // is buffered and charged to the request budget. The call is aborted if the buffered input
+  // exceeds max_message_bytes(). Call this from OnStart(), and do not call Finish() while paused.
   void PauseRequest() { paused_ = true; }
-  // Ends the pause, runs `on_resume` unless the call was cancelled, and delivers the deferred
+  // Ends the pause, runs `on_resume` unless the call was canceled, and delivers the deferred
   // events.
   void ResumeRequest(absl::FunctionRef<void()> on_resume);
 
-  // Sets the client that the call is charged to. Must be called before the first message.
+  // Sets the client that the call's memory is charged to. Must be called before the first message.
   void ChargeTo(const ClientId& client) { request_memory_.Reassign(client); }
 
   // Parses the `bytes` passed to OnMessage() into `message`. The memory needed for parsing is
-  // reserved up front and is released together with the memory of `bytes`. Returns the combined
-  // size of both in bytes. Fails with InvalidArgument, TooManyFields(), or
-  // GrpcServerLimits::out_of_memory_error.
+  // reserved up front, and stays reserved for as long as the memory of `bytes` does. Returns the
+  // size of `bytes` plus the estimated parsing overhead. Fails with InvalidArgument,
+  // TooManyFields(), or GrpcServerLimits::out_of_memory_error.
   absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);
   virtual absl::Status TooManyFields() const;
 
-  // Responds with `status` and cancels the call. The method must still call Finish().
+  // Responds with `status` and cancels the call. The handler must still call Finish().
   void AbortWithStatus(const absl::Status& status, HeaderList trailers = {});
 
   // Called when the request metadata has arrived.
   virtual void OnStart() {}
   virtual void OnMessage(absl::string_view bytes) = 0;
-  // Returns whether the method waits for the end of the request. If so, the client must finish
-  // sending in time, and messages passed to OnMessage() count against the request budget until the
-  // call ends. Such a method enforces the deadline itself so that it can report the cause. For
-  // these methods, GrpcCall checks the deadline only every few seconds.
+  // Returns true if the handler waits for the whole request before acting, as a unary method does.
+  // In that case, the client has a limited time to finish sending, and messages passed to
+  // OnMessage() count against the request budget until the call ends. Such a handler must enforce
+  // the deadline itself, which lets it report why the call timed out. GrpcCall checks the deadline
+  // only every few seconds, as a fallback.
   virtual bool AwaitsWholeRequest() const { return false; }
   // Called when the client has finished sending.
   virtual void OnHalfClose() = 0;
@@ -147,7 +152,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   virtual bool AllowsSlowReader() const { return false; }
   // Called before OnCancel() if the connection closes before Finish() is called.
   virtual void OnConnectionLost(absl::string_view /*reason*/) {}
-  // Called when cancelled() becomes true. The method must still call Finish().
+  // Called when cancelled() becomes true. The handler must still call Finish().
   virtual void OnCancel() = 0;
 
  private:
@@ -160,7 +165,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
 
   Http2Stream* stream() final { return this; }
   void Abort(absl::string_view reason) final;
-  void CheckStall(absl::Duration limit) final;
+  void CheckStall(absl::Duration stall_timeout) final;
 
   void OnHeaders(HeaderList&& headers, bool end_stream) final;
   void OnData(absl::string_view bytes) final;
@@ -170,8 +175,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void OnSendComplete() final;
   void OnClose(const StreamEnd& end) final;
 
-  // The timer monitors the request until the trailers have been submitted, and then monitors the
-  // response.
+  // SlowClientTimer::Delegate implementation. The pending transfer is the request until the
+  // trailers have been submitted, and the response afterward.
   SlowClientTimer::Transfer PendingTransfer() const final;
   void EvictSlowClient() final;
 
@@ -180,10 +185,11 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void Respond(std::string messages, std::optional<HeaderList> trailers);
   void ReadMessages(absl::string_view bytes);
   void Cancel();
-  // Returns whether the method has received input that it may act on.
+  // Returns true if the handler has received input that it may have acted on.
   bool dispatched() const { return dispatched_.load(std::memory_order_relaxed); }
-  // Marks the failure as not executed if nothing was dispatched, and otherwise as unknown.
-  absl::Status WithCurrentExecutionState(const absl::Status& status) const;
+  // Returns `status` with its outcome set to "unknown" if dispatched() is true, and to "not
+  // executed" otherwise.
+  absl::Status WithExecutionFromDispatchState(const absl::Status& status) const;
 
   ServerConnection* const connection_;
   HttpSession* session_;
@@ -193,13 +199,13 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   HeaderList headers_;
   GrpcMessageReader reader_;
   std::string paused_input_;    // Bytes that arrived while paused.
-  size_t retained_bytes_ = 0;   // Bytes of messages that the method retains.
+  size_t retained_bytes_ = 0;   // Total size of the messages that the handler keeps.
   MemoryShare request_memory_;  // Charged to limits_.request_budget.
   std::atomic<bool> cancelled_{false};
   std::atomic<bool> dispatched_{false};
   SlowClientTimer slow_client_timer_;
-  // The values of unsent() and HttpSession::bytes_written() when the call started waiting for the
-  // client to read the response.
+  // The values of unsent_size() and HttpSession::bytes_written() when the call started waiting for
+  // the client to read the response.
   size_t unsent_bytes_at_wait_start_ = 0;
   uint64_t bytes_written_at_wait_start_ = 0;
   std::optional<EventLoop::TimerId> deadline_timer_;
@@ -208,7 +214,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   bool half_closed_ = false;
   bool paused_ = false;
   bool finished_ = false;  // The loop has processed Finish().
-  bool closed_ = false;    // The stream is closed.
+  bool stream_closed_ = false;
 
   absl::Mutex mutex_;
   Outbox outbox_ ABSL_GUARDED_BY(mutex_);

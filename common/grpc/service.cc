@@ -44,7 +44,7 @@ std::unique_ptr<Exchange> GrpcService::Begin(const HeaderList& headers,
                      .body = "This port serves gRPC. Requests need a method path and content-type "
                              "application/grpc. GET / lists the HTTP endpoints.\n"});
   }
-  // HTTP/1.1 responses have no trailers here, so a failure would look like a success.
+  // This server does not send trailers over HTTP/1.1, so a failed call would look like a success.
   if (connection->uses_http1()) {
     return RejectRequest(connection, {.status = 415, .body = "gRPC requires HTTP/2\n"});
   }

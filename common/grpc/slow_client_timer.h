@@ -1,12 +1,13 @@
 // Measures how long a call has been waiting for its client, and evicts the call if the client is
 // slow while other clients are short of memory. gRPC calls and JSON calls both use this timer.
 //
-// While a call holds memory from a budget, the timer checks the call once per second. The call is
-// evicted if the budget has had a shortage since the previous check and the client has taken longer
-// than one second plus one second per 2 MiB. Without a shortage, only the much longer
-// TransferTimeout() applies, which the call enforces in Exchange::CheckStall().
+// While a call has memory reserved from a MemoryBudget, the timer checks the call once per second.
+// It evicts the call if two conditions hold: the budget has run short since the previous check, and
+// the call has waited for more than one second plus one second per 2 MiB of data. When memory is
+// plentiful, only the much longer TransferTimeout() applies. The call enforces that timeout itself,
+// in Exchange::CheckStall().
 //
-// Thread safety: none; the call's event loop owns it.
+// Not thread-safe. Use it only on the call's event loop.
 #ifndef SYNOD_COMMON_GRPC_SLOW_CLIENT_TIMER_H_
 #define SYNOD_COMMON_GRPC_SLOW_CLIENT_TIMER_H_
 
@@ -24,10 +25,10 @@ class SlowClientTimer {
  public:
   // A request that the client is still sending, or a response that it has not finished reading.
   struct Transfer {
-    // The budget that the transfer holds memory from. Null stops the checks.
+    // The budget that the transfer's memory is charged to. If null, the timer stops checking.
     const MemoryBudget* budget = nullptr;
     size_t bytes = 0;     // The size that the timeout is based on.
-    bool exempt = false;  // If true, this check does not evict the call, but the checks continue.
+    bool exempt = false;  // If true, the call is not evicted this time but is checked again.
   };
 
   // The call that the timer monitors.
@@ -36,11 +37,13 @@ class SlowClientTimer {
     virtual ~Delegate() = default;
     // Returns the transfer that the call is waiting for. Called at each check.
     virtual Transfer PendingTransfer() const = 0;
-    // Ends the call to release its memory. The checks have stopped. May destroy the timer.
+    // Ends the call to release its memory. The timer has already stopped checking, so this method
+    // may destroy it.
     virtual void EvictSlowClient() = 0;
   };
 
-  // The wait starts now, without checks. `loop` and `delegate` must outlive the timer.
+  // Starts measuring the wait. The periodic checks do not start until Monitor() is called. `loop`
+  // and `delegate` must outlive the timer.
   SlowClientTimer(EventLoop* loop, Delegate* delegate)
       : loop_(loop), delegate_(delegate), wait_start_time_(loop->now()) {}
   SlowClientTimer(const SlowClientTimer&) = delete;
@@ -49,13 +52,14 @@ class SlowClientTimer {
     if (next_check_) loop_->CancelTimer(*next_check_);
   }
 
-  // Records that the call starts waiting for the client to send a message or read a response.
+  // Resets elapsed() to zero. Call this when the call starts waiting for the client to send a
+  // message or read a response.
   void RestartWait() { wait_start_time_ = loop_->now(); }
   // Returns the time since the wait started.
   absl::Duration elapsed() const { return loop_->now() - wait_start_time_; }
 
-  // Starts or restarts the checks. Earlier shortages of `budget` are ignored. If `budget` is null,
-  // stops the checks instead.
+  // Starts or restarts the periodic checks. Memory shortages that occurred before this call are
+  // ignored. If `budget` is null, stops the checks instead.
   void Monitor(const MemoryBudget* budget);
   bool is_monitoring() const { return next_check_.has_value(); }
 

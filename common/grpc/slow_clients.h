@@ -18,20 +18,22 @@ inline absl::Duration TransferTimeout(size_t bytes, absl::Duration base_timeout)
   return base_timeout + absl::Seconds(bytes / (64 << 10));
 }
 
-// Returns the number of response bytes to base the timeout on. At most 8 MiB of unsent data counts,
-// so a large response must make steady progress.
-inline size_t BytesForTimeout(size_t response_bytes, size_t unsent) {
+// Returns the size to use when computing a response's timeout: the bytes already sent plus at most
+// 8 MiB of the unsent bytes. The timeout of a large response therefore grows only as long as the
+// client keeps reading.
+inline size_t BytesForTimeout(size_t response_bytes, size_t unsent_bytes) {
   constexpr size_t kMaxCountedUnsentBytes = 8 << 20;
-  return response_bytes - std::min(response_bytes, unsent) +
-         std::min(unsent, kMaxCountedUnsentBytes);
+  return response_bytes - std::min(response_bytes, unsent_bytes) +
+         std::min(unsent_bytes, kMaxCountedUnsentBytes);
 }
 
-// Smaller messages are not charged to the shared memory budgets, because the stream limit already
-// bounds them. As a result, typical calls never wait for a slow client.
+// Messages below these sizes are not charged to the shared memory budgets, because the limit on the
+// number of streams already bounds their total size. As a result, a typical call never has to wait
+// for memory that a slow client is holding.
 inline constexpr size_t kMinChargedRequestBytes = 4 << 10;
 inline constexpr size_t kMinChargedResponseBytes = 64 << 10;
 
-inline absl::Status RequestTooSlow(absl::Duration timeout) {
+inline absl::Status RequestTooSlowError(absl::Duration timeout) {
   return absl::DeadlineExceededError(
       absl::StrCat("synod: request was not fully received within ", absl::FormatDuration(timeout)));
 }

@@ -10,8 +10,9 @@ namespace {
 // Stream IDs are exhausted at 2^31. A connection is retired well before that.
 constexpr int32_t kRetirementStreamId = 1 << 30;
 
-// Half of the limits that Synod's servers enforce (server_connection.cc). A proxy sends the resets
-// of all its clients on one connection.
+// Rate limit on the stream resets sent over one connection. The values are half of the limits that
+// Synod's servers enforce (server_connection.cc). A proxy can reach them, because it forwards the
+// resets of many clients over one connection.
 constexpr double kResetBurst = 5000;
 constexpr double kResetsPerSecond = 500;
 // Limit on queued RST_STREAM frames, which accumulate while the server is not reading.
@@ -70,8 +71,8 @@ void ClientConnection::OnEarlyReset() {
 
 void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
   if (sent) return;
-  const bool ack = (frame.hd.flags & NGHTTP2_FLAG_ACK) != 0;
-  if (frame.hd.type == NGHTTP2_SETTINGS && !ack && state_ == State::kConnecting) {
+  const bool is_ack = (frame.hd.flags & NGHTTP2_FLAG_ACK) != 0;
+  if (frame.hd.type == NGHTTP2_SETTINGS && !is_ack && state_ == State::kConnecting) {
     state_ = State::kReady;
     established_ = true;
     loop_->CancelTimer(timer_);

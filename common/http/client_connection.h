@@ -1,11 +1,13 @@
 // Client side of an HTTP/2 connection. Handles connection setup, stream capacity, keepalive pings,
-// and graceful retirement.
+// and retirement. A retired connection accepts no new streams and closes after its last stream
+// ends.
 //
-// The connection becomes ready when the server's SETTINGS arrive. The stream limit is known from
-// then on, so an admitted stream never waits for another stream. The connection retires itself
-// before it reaches the server's limit on stream resets, which would terminate all of its streams.
+// The connection becomes ready when the server's SETTINGS arrive. The server's limit on concurrent
+// streams is known from then on, so a submitted stream is never queued behind other streams. A
+// server closes a connection that resets too many streams, which would fail all of its calls. To
+// prevent that, the connection retires itself before it reaches the server's limit.
 //
-// Thread safety: none; one event loop owns it.
+// Not thread-safe. Use it only on its event loop.
 #ifndef SYNOD_COMMON_HTTP_CLIENT_CONNECTION_H_
 #define SYNOD_COMMON_HTTP_CLIENT_CONNECTION_H_
 
@@ -25,9 +27,10 @@ namespace synod {
 
 struct ClientConnectionOptions {
   SessionOptions session = {};
-  absl::Duration connect_timeout = absl::Seconds(2);  // Until the server's SETTINGS arrive.
-  // Idle time before a PING is sent, and time to wait for its acknowledgment. An infinite interval
-  // disables pings, which some servers do not allow.
+  absl::Duration connect_timeout = absl::Seconds(2);  // Includes waiting for SETTINGS.
+  // A PING is sent after the connection has been idle for ping_interval, and the server must
+  // respond within ping_timeout. An infinite interval disables pings, for servers that do not
+  // tolerate them.
   absl::Duration ping_interval = absl::InfiniteDuration();
   absl::Duration ping_timeout = absl::Seconds(5);
   // PING timeout used by CheckLiveness().
@@ -48,7 +51,8 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
     virtual void OnConnectionClosed(ClientConnection* connection, absl::string_view reason) = 0;
   };
 
-  // `transport` is still connecting. `loop` and `observer` must outlive the connection.
+  // `transport` does not have to be connected yet. `loop` and `observer` must outlive the
+  // connection.
   ClientConnection(EventLoop* loop, std::unique_ptr<Transport> transport,
                    const ClientConnectionOptions& options, Observer* observer);
   ~ClientConnection() override;
@@ -57,15 +61,15 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
 
   bool uses_tls() const { return uses_tls_; }
 
-  // Returns kClosed as soon as the session ends, including while its streams are being notified.
-  // Those streams may be retried on another connection at that point.
+  // Returns kClosed as soon as the session ends, even while its streams are still being notified. A
+  // call that is retried from such a notification therefore never picks this connection again.
   State state() const { return session_->closed() ? State::kClosed : state_; }
   // Returns whether the HTTP/2 handshake ever completed, even if the connection is now retired or
   // closed.
   bool established() const { return established_; }
   uint32_t stream_count() const { return stream_count_; }
-  // Returns true if another stream can be opened now. A stream that was reset and detached frees
-  // its capacity immediately, even before the RST_STREAM is written.
+  // Returns true if another stream can be opened now. A stream that has been reset and detached
+  // stops counting toward the limit immediately, even before its RST_STREAM is written.
   bool HasCapacity() const;
 
   // Opens a stream. Returns false if the session rejects it. Precondition: HasCapacity(), or the

@@ -25,11 +25,11 @@ void HeaderList::Add(absl::string_view name, absl::string_view value, bool never
 }
 
 void HeaderList::Append(const HeaderList& other) {
-  const uint32_t shift = static_cast<uint32_t>(text_.size());
+  const uint32_t base_offset = static_cast<uint32_t>(text_.size());
   text_.append(other.text_);
   for (Field field : other.fields_) {
-    field.name_offset += shift;
-    field.value_offset += shift;
+    field.name_offset += base_offset;
+    field.value_offset += base_offset;
     fields_.push_back(field);
   }
 }

@@ -21,8 +21,9 @@ namespace synod {
 
 class HeaderList {
  public:
-  // Appends a field. `never_index` is the HPACK flag that forbids every hop from adding the field
-  // to its dynamic table. The flag is preserved when the field is forwarded.
+  // Appends a field. `never_index` is the HPACK flag that tells encoders, including those of
+  // proxies, not to add the field to their compression tables. The flag is preserved when the field
+  // is forwarded.
   void Add(absl::string_view name, absl::string_view value, bool never_index = false);
 
   // Appends all fields of `other`.
@@ -31,7 +32,7 @@ class HeaderList {
   bool empty() const { return fields_.empty(); }
   size_t size() const { return fields_.size(); }
 
-  // Return the name and the value of the field at index `i`.
+  // Accessors for the name and the value of the field at index `i`.
   absl::string_view name(size_t i) const { return NameOf(fields_[i]); }
   absl::string_view value(size_t i) const { return ValueOf(fields_[i]); }
 
@@ -47,7 +48,8 @@ class HeaderList {
 
   void Clear();
 
-  // Views into this list for nghttp2's submit functions. They are valid until the list is modified.
+  // The fields in the form that nghttp2's submit functions take. The entries point into this list
+  // and are valid until the list is modified.
   using NvArray = absl::InlinedVector<nghttp2_nv, 24>;
   NvArray ToNv() const;
 

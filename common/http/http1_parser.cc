@@ -31,19 +31,21 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
 
   absl::StatusOr<Step> Parse(absl::string_view input) {
     step_ = Step();
-    const bool in_head = !is_header_done();
+    const bool is_parsing_head = !is_header_done();
     error_code error;
     step_.consumed = put(boost::asio::const_buffer(input.data(), input.size()), error);
-    const bool incomplete = error == http::error::need_more;
+    const bool needs_more_input = error == http::error::need_more;
 
-    // Beast limits only the input of a single call, and does not limit chunk headers or trailers.
-    const size_t examined_bytes = incomplete ? input.size() : step_.consumed - step_.body.size();
+    // Enforce the header limit here as well. Beast applies it to each put() call separately, and
+    // does not apply it to chunk headers or trailers.
+    const size_t examined_bytes =
+        needs_more_input ? input.size() : step_.consumed - step_.body.size();
     if (error == http::error::header_limit ||
-        (in_head ? head_bytes_ : 0) + examined_bytes > max_header_bytes_) {
+        (is_parsing_head ? head_bytes_ : 0) + examined_bytes > max_header_bytes_) {
       return absl::ResourceExhaustedError("request headers are too large");
     }
-    if (error && !incomplete) return absl::InvalidArgumentError(error.message());
-    if (in_head) head_bytes_ += step_.consumed;
+    if (error && !needs_more_input) return absl::InvalidArgumentError(error.message());
+    if (is_parsing_head) head_bytes_ += step_.consumed;
     step_.request_done = is_done();
     return step_;
   }
@@ -60,13 +62,13 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
 
   void on_field_impl(http::field field, BeastStringView name, BeastStringView text,
                      error_code& error) override {
-    if (is_header_done()) return;  // A trailer.
+    if (is_header_done()) return;  // Ignore trailers.
     const absl::string_view value = FromBeast(text);
-    // Beast ignores unknown transfer codings and accepts repeated lengths.
+    // Reject unknown transfer codings and repeated Content-Length values. Beast would accept both.
     if (field == http::field::transfer_encoding && !absl::EqualsIgnoreCase(value, "chunked")) {
       error = http::error::bad_transfer_encoding;
     } else if (field == http::field::content_length &&
-               (std::exchange(has_length_, true) || absl::StrContains(value, ','))) {
+               (std::exchange(has_content_length_, true) || absl::StrContains(value, ','))) {
       error = http::error::multiple_content_length;
     } else if (field == http::field::host && std::exchange(has_host_, true)) {
       error = http::error::bad_field;  // RFC 9112, section 3.2.
@@ -96,7 +98,7 @@ class Http1Parser::Impl final : private http::basic_parser</*isRequest=*/true> {
   const size_t max_header_bytes_;
   Http1RequestHead head_;
   size_t head_bytes_ = 0;
-  bool has_length_ = false;
+  bool has_content_length_ = false;
   bool has_host_ = false;
   Step step_;
 };

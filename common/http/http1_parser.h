@@ -3,7 +3,7 @@
 // The parser rejects a request whose body length is ambiguous, because a proxy in front of the
 // server could disagree about where the request ends (request smuggling; RFC 9112, section 11.2).
 //
-// Thread safety: not thread-safe.
+// Not thread-safe.
 #ifndef SYNOD_COMMON_HTTP_HTTP1_PARSER_H_
 #define SYNOD_COMMON_HTTP_HTTP1_PARSER_H_
 
@@ -31,19 +31,20 @@ class Http1Parser {
  public:
   // The outcome of one call to Parse().
   struct Step {
-    size_t consumed = 0;        // Zero if the parser needs more input.
-    bool head_ready = false;    // This call finished parsing head().
+    size_t consumed = 0;        // Bytes consumed. Zero if the parser needs more input.
+    bool head_ready = false;    // This call completed the head. See head().
     absl::string_view body;     // The next part of the body. Points into the input.
-    bool request_done = false;  // Parse() must not be called again.
+    bool request_done = false;  // The request is complete. Do not call Parse() again.
   };
 
-  // `max_header_bytes` limits the head, and also each chunk header and the trailers.
+  // `max_header_bytes` limits the size of the request head. It also applies separately to each
+  // chunk header and to the trailers.
   explicit Http1Parser(size_t max_header_bytes);
   ~Http1Parser();
 
   // Parses a prefix of `input`, which must begin with the bytes that the previous call did not
-  // consume. Returns ResourceExhausted if the limit is exceeded, and InvalidArgument if the request
-  // is malformed. The parser must not be used after an error.
+  // consume. Returns ResourceExhausted if `max_header_bytes` is exceeded, and InvalidArgument if
+  // the request is malformed. The parser must not be used after an error.
   absl::StatusOr<Step> Parse(absl::string_view input);
 
   const Http1RequestHead& head() const;

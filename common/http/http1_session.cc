@@ -38,8 +38,8 @@ Http1Session::Http1Session(EventLoop* loop, std::unique_ptr<Transport> transport
       last_write_time_(loop->now()) {}
 
 void Http1Session::Start(absl::string_view initial_bytes) {
-  interest_ = EPOLLIN;
-  loop_->Add(transport_->fd(), interest_, this);
+  epoll_interest_ = EPOLLIN;
+  loop_->Add(transport_->fd(), epoll_interest_, this);
   input_ = std::string(initial_bytes);
   Parse();
 }
@@ -78,7 +78,7 @@ void Http1Session::Parse() {
     OnParsed(*step);
   }
   input_.erase(0, input_.size() - input.size());
-  UpdateInterest();
+  UpdateEpollInterest();
 }
 
 void Http1Session::OnParsed(const Http1Parser::Step& step) {
@@ -106,7 +106,7 @@ void Http1Session::BeginRequest() {
     if (name == "host" || name == "expect" || IsHopByHopHeader(name)) continue;
     if (name != "te" || value == "trailers") headers.Add(name, value);
   }
-  // Apply the HTTP/2 rules, because a proxy forwards the request over HTTP/2.
+  // Validate the headers by HTTP/2's rules, because the balancer forwards the request over HTTP/2.
   if (headers.wire_size() > options_.max_header_bytes) {
     return SendError(431, "request headers are too large");
   }
@@ -125,7 +125,7 @@ void Http1Session::BeginRequest() {
 void Http1Session::Release(Http2Stream* stream, size_t n) {
   if (closed() || stream != request_.stream) return;
   request_.unreleased_bytes -= n;
-  UpdateInterest();
+  UpdateEpollInterest();
 }
 
 // --- responses -----------------------------------------------------------------------------------
@@ -149,7 +149,7 @@ void Http1Session::Reset(Http2Stream* stream, uint32_t) {
 void Http1Session::SendError(int status, absl::string_view text) {
   if (request_.response_complete) return;
   close_after_response_ = true;
-  if (request_.response_started) {  // Part of another response is already written.
+  if (request_.response_started) {  // It is too late to send an error response.
     reset_pending_ = true;
   } else {
     request_.response_complete = true;
@@ -160,7 +160,7 @@ void Http1Session::SendError(int status, absl::string_view text) {
   ScheduleFlush();
 }
 
-void Http1Session::WriteHead() {
+void Http1Session::BufferResponseHeaders() {
   Request& request = request_;
   const HeaderList& headers = *request.response_headers;
   const OutgoingBody& body = request.stream->body;
@@ -177,7 +177,7 @@ void Http1Session::WriteHead() {
   if (headers.Get("content-length").data() == nullptr) {
     request.chunked = !body.ended() && !is_http10;
     if (request.chunked) absl::StrAppend(&head, "transfer-encoding: chunked\r\n");
-    if (body.ended()) absl::StrAppend(&head, "content-length: ", body.unsent(), "\r\n");
+    if (body.ended()) absl::StrAppend(&head, "content-length: ", body.unsent_size(), "\r\n");
   }
   absl::StrAppend(&head, close_after_response_ ? "connection: close\r\n\r\n" : "\r\n");
   output_.Append(head);
@@ -187,16 +187,16 @@ void Http1Session::WriteHead() {
 void Http1Session::BufferResponse() {
   Request& request = request_;
   if (!request.response_headers || request.response_complete) return;
-  if (!request.response_started) WriteHead();
+  if (!request.response_started) BufferResponseHeaders();
   Http2Stream& stream = *request.stream;
-  while (output_.size() < kMaxHttp1OutputBytes && stream.body.unsent() > 0) {
-    const size_t n = std::min(stream.body.unsent(), kChunkBytes);
+  while (output_.size() < kMaxHttp1OutputBytes && stream.body.unsent_size() > 0) {
+    const size_t n = std::min(stream.body.unsent_size(), kChunkBytes);
     if (request.chunked) output_.Append(absl::StrCat(absl::Hex(n), "\r\n"));
     stream.body.Send(n, output_);
     if (request.chunked) output_.Append(kEndOfChunk);
     stream.OnSent(n);
   }
-  if (stream.body.unsent() > 0 || !stream.body.ended()) return;
+  if (stream.body.unsent_size() > 0 || !stream.body.ended()) return;
   if (request.chunked) output_.Append(kLastChunk);
   request.response_complete = true;
   stream.OnSendComplete();
@@ -220,14 +220,14 @@ bool Http1Session::WriteSome() {
 void Http1Session::OnFlush() {
   if (closed()) return;
   if (reset_pending_) return End("response aborted", /*by_peer=*/false);
-  bool has_more = true;
-  while (has_more && !write_blocked_) {
+  bool may_have_more_output = true;
+  while (may_have_more_output && !write_blocked_) {
     BufferResponse();
-    has_more = output_.size() >= kMaxHttp1OutputBytes;
+    may_have_more_output = output_.size() >= kMaxHttp1OutputBytes;
     if (!WriteSome()) return;
   }
   if (request_.response_complete && output_.empty() && !lingering_) return EndRequest();
-  UpdateInterest();
+  UpdateEpollInterest();
 }
 
 void Http1Session::EndRequest() {
@@ -236,11 +236,11 @@ void Http1Session::EndRequest() {
   if (close_after_response_ && request_.body_complete)
     return End("last response sent", /*by_peer=*/false);
   if (close_after_response_) {
-    // Read and discard the rest of the request. A TCP reset could make the client lose the
-    // response.
+    // Read and discard the rest of the request. Closing the socket with unread data would send a
+    // TCP reset, which could make the client lose the response.
     lingering_ = true;
     transport_->ShutdownWrite();
-    return UpdateInterest();
+    return UpdateEpollInterest();
   }
   request_ = Request();
   Parse();
@@ -257,21 +257,21 @@ void Http1Session::OnEvents(uint32_t epoll_events) {
   if ((epoll_events & ~static_cast<uint32_t>(EPOLLOUT)) != 0) ReadSome();
 }
 
-void Http1Session::UpdateInterest() {
+void Http1Session::UpdateEpollInterest() {
   if (closed()) return;
   const bool is_input_full =
       request_.unreleased_bytes >= options_.stream_window || input_.size() >= kMaxPipelinedBytes;
   const uint32_t events =
       (is_input_full && !lingering_ ? 0U : EPOLLIN) | (write_blocked_ ? EPOLLOUT : 0U);
-  if (std::exchange(interest_, events) == events) return;
+  if (std::exchange(epoll_interest_, events) == events) return;
   loop_->Modify(transport_->fd(), events, this);
 }
 
 void Http1Session::Drain() {
   if (closed()) return;
   close_after_response_ = true;
-  const bool idle = !request_.headers_complete && !request_.response_complete;
-  if (idle || lingering_) End("server is shutting down", /*by_peer=*/false);
+  const bool is_idle = !request_.headers_complete && !request_.response_complete;
+  if (is_idle || lingering_) End("server is shutting down", /*by_peer=*/false);
 }
 
 void Http1Session::CheckTimeouts(absl::Duration header_timeout, absl::Duration stall_timeout) {

@@ -5,7 +5,7 @@
 // the connection, because HTTP/1.1 has no other way to abort a response.
 //
 // Invariants:
-//  1. Only OnFlush() and Close() close a stream, never from within another callback of the stream.
+//  1. Only OnFlush() and Close() close a stream. It is never closed during one of its callbacks.
 //  2. When the session closes, the stream is notified before the owner. The owner is notified once.
 //
 // Thread safety: must be used only on its event loop.
@@ -33,8 +33,8 @@ namespace synod {
 
 class Http1Session final : public HttpSession, public EventLoop::Handler {
  public:
-  // Calls only OnNewStream() and OnSessionClosed() on `owner`. `loop` and `owner` must outlive the
-  // session.
+  // The only methods of `owner` that the session calls are OnNewStream() and OnSessionClosed().
+  // `loop` and `owner` must outlive the session.
   Http1Session(EventLoop* loop, std::unique_ptr<Transport> transport, const SessionOptions& options,
                Http2Session::Owner* owner);
 
@@ -47,7 +47,7 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void Release(Http2Stream* stream, size_t n) override;
   bool closed() const override { return transport_ == nullptr; }
 
-  // Stops accepting requests, and closes the connection after the current response.
+  // Stops accepting requests and closes the connection after the current response.
   void Drain();
   // Closes the connection immediately. Must not be called from a callback of this session.
   void Close(absl::string_view reason) { End(reason, /*by_peer=*/false); }
@@ -61,11 +61,11 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
  private:
   // The request that is being read or responded to.
   struct Request {
-    std::unique_ptr<Http1Parser> parser;  // Null until the first byte arrives.
+    std::unique_ptr<Http1Parser> parser;  // Null until the request's first byte arrives.
     bool headers_complete = false;
     bool body_complete = false;     // The whole body has been read.
     Http2Stream* stream = nullptr;  // Set from the end of the headers until the response is sent.
-    size_t unreleased_bytes = 0;    // Body bytes that the stream has not released.
+    size_t unreleased_bytes = 0;    // Body bytes delivered but not yet passed to Release().
 
     std::optional<HeaderList> response_headers;
     bool response_started = false;  // The response headers are in output_.
@@ -74,21 +74,22 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   };
 
   void ReadSome();
-  // Parses input_, at most up to the end of the current request.
+  // Parses input_, stopping at the end of the current request.
   void Parse();
   void OnParsed(const Http1Parser::Step& step);
-  // Creates the stream, or sends an error response.
+  // Creates the stream for the current request, or sends an error response if the request is
+  // rejected.
   void BeginRequest();
 
   // Sends an error response without involving the stream, and then closes the connection.
   void SendError(int status, absl::string_view text);
-  void WriteHead();
+  void BufferResponseHeaders();
   void BufferResponse();
   // Returns false if the session was closed.
   bool WriteSome();
   void EndRequest();
   void End(absl::string_view reason, bool by_peer);
-  void UpdateInterest();
+  void UpdateEpollInterest();
   void ScheduleFlush() { loop_->ScheduleFlush(this); }
 
   EventLoop* const loop_;
@@ -101,8 +102,8 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   absl::Duration request_start_time_;  // When parsing of the request began.
   ByteQueue output_;
   absl::Duration last_write_time_;
-  uint32_t interest_ = 0;       // The registered epoll events.
-  bool write_blocked_ = false;  // The socket's send buffer is full.
+  uint32_t epoll_interest_ = 0;  // The registered epoll events.
+  bool write_blocked_ = false;   // The socket's send buffer is full.
   bool close_after_response_ = false;
   bool reset_pending_ = false;  // The next flush closes the connection.
   bool lingering_ = false;      // The last response has been sent. Further input is discarded.

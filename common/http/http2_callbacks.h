@@ -1,5 +1,5 @@
-// The nghttp2 callbacks of Http2Session, which forward events from the C API to the streams and the
-// owner. Included only by http2_session.cc.
+// The nghttp2 callbacks of Http2Session. They forward events from the C API to the session's
+// streams and owner. Included only by http2_session.cc.
 #ifndef SYNOD_COMMON_HTTP_HTTP2_CALLBACKS_H_
 #define SYNOD_COMMON_HTTP_HTTP2_CALLBACKS_H_
 
@@ -15,9 +15,10 @@
 
 namespace synod {
 
-// Returns whether a header's value differs between calls. Indexing such a header in the HPACK table
-// would evict reusable entries, and each value would be compared with all earlier ones. That would
-// cost a fifth of a proxy's CPU time.
+// Returns whether a header typically has a different value in every gRPC call. Indexing such a
+// header in the HPACK table would evict reusable entries, and the encoder would compare each new
+// value with all the earlier values in the table. In a proxy, this overhead would account for a
+// fifth of the CPU time.
 inline bool IsPerCallHeader(absl::string_view name) {
   return name == "grpc-timeout" || name == etcd::kRevisionKey || name == etcd::kRequestIdKey ||
          name == "traceparent" || name == "grpc-trace-bin";
@@ -42,7 +43,7 @@ struct Http2Session::Callbacks {
     const absl::string_view text(reinterpret_cast<const char*>(value), value_size);
     if (self->headers_too_large_ || self->headers_.wire_size() + name_size + value_size + 32 >
                                         self->options_.max_header_bytes) {
-      self->DropHeader(header, text);
+      self->DropOversizedHeader(header, text);
     } else {
       self->headers_.Add(header, text,
                          (flags & NGHTTP2_NV_FLAG_NO_INDEX) != 0 || IsPerCallHeader(header));
@@ -64,25 +65,27 @@ struct Http2Session::Callbacks {
     Http2Session* self = Self(user_data);
     Http2Stream* stream = self->Find(id);
     if (stream == nullptr) {
-      self->ReleaseConnection(size);
+      self->ReleaseConnectionWindow(size);
       return 0;
     }
-    if (stream->remaining_length_) *stream->remaining_length_ -= size;
-    const size_t excess_before = self->ExcessHeldBytes();
-    self->held_bytes_ += size;
-    self->ReleaseConnection(size - (self->ExcessHeldBytes() - excess_before));
+    if (stream->bytes_remaining_) *stream->bytes_remaining_ -= size;
+    const size_t excess_before = self->ExcessUnreleasedBytes();
+    self->unreleased_bytes_ += size;
+    self->ReleaseConnectionWindow(size - (self->ExcessUnreleasedBytes() - excess_before));
     stream->OnData(absl::string_view(reinterpret_cast<const char*>(data), size));
     return 0;
   }
 
   static int OnStreamClose(nghttp2_session*, int32_t id, uint32_t code, void* user_data) {
     Http2Session* self = Self(user_data);
-    // A header section never completes if it is invalid or its stream is reset.
+    // Stop waiting for the stream's headers. A header section never completes if it is invalid or
+    // its stream is reset.
     if (id == self->headers_stream_id_) self->headers_stream_id_ = 0;
     Http2Stream* stream = self->Find(id);
     if (stream != nullptr) {
-      const bool is_rapid = self->loop_->now() - stream->open_time_ < kRapidResetWindow;
-      if (stream->reset_by_peer_ && is_rapid && !stream->end_stream_sent_) self->owner_->OnMisuse();
+      const bool closed_rapidly = self->loop_->now() - stream->open_time_ < kRapidResetWindow;
+      if (stream->reset_by_peer_ && closed_rapidly && !stream->end_stream_sent_)
+        self->owner_->OnMisuse();
       self->Unregister(stream);
       stream->OnClose({.code = code,
                        .reset_by_peer = stream->reset_by_peer_,

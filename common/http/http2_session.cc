@@ -15,7 +15,7 @@ namespace synod {
 namespace {
 
 constexpr size_t kReadBytes = 64 << 10;
-constexpr int kMaxReadsPerIteration = 4;  // Then yield to other connections.
+constexpr int kMaxReadsPerIteration = 4;  // Keeps one connection from starving the others.
 
 // First bytes of the HTTP/2 client connection preface.
 constexpr absl::string_view kPreface = "PRI";
@@ -46,7 +46,8 @@ void Http2Session::InitNghttp2() {
   SYNOD_CHECK(nghttp2_option_new(&option) == 0);
   nghttp2_option_set_no_auto_window_update(option, 1);
   nghttp2_option_set_no_closed_streams(option, 1);
-  // The owner counts resets itself and responds with ENHANCE_YOUR_CALM.
+  // Effectively disable nghttp2's rate limit on stream resets. The owner counts resets itself and
+  // responds with ENHANCE_YOUR_CALM.
   nghttp2_option_set_stream_reset_rate_limit(option, 1'000'000, 1'000'000);
   // Exceeding nghttp2's limit on unsent acknowledgments closes the connection without a GOAWAY.
   // Raise the limit so that the owner's rate limit triggers first.
@@ -111,8 +112,8 @@ void Http2Session::Resume(Http2Stream* stream) {
 void Http2Session::Reset(Http2Stream* stream, uint32_t code) {
   if (closed() || stream->id_ == 0) return;
   nghttp2_submit_rst_stream(session_, NGHTTP2_FLAG_NONE, stream->id_, code);
-  // The peer may count this as a rapid reset. Use a wider window than the peer does, because it may
-  // have read the HEADERS late.
+  // The peer may count this as a rapid reset. Use a longer time threshold than the peer does,
+  // because the stream looks younger to a peer that read the HEADERS frame late.
   if (loop_->now() - stream->open_time_ < 4 * kRapidResetWindow) owner_->OnEarlyReset();
   ScheduleFlush();
 }
@@ -126,14 +127,14 @@ void Http2Session::Detach(Http2Stream* stream) {
 void Http2Session::Release(Http2Stream* stream, size_t n) {
   if (closed() || n == 0) return;
   if (stream->id_ != 0) nghttp2_session_consume_stream(session_, stream->id_, n);
-  const size_t excess_before = ExcessHeldBytes();
-  SYNOD_CHECK(n <= held_bytes_);
-  held_bytes_ -= n;
-  ReleaseConnection(excess_before - ExcessHeldBytes());
+  const size_t excess_before = ExcessUnreleasedBytes();
+  SYNOD_CHECK(n <= unreleased_bytes_);
+  unreleased_bytes_ -= n;
+  ReleaseConnectionWindow(excess_before - ExcessUnreleasedBytes());
   ScheduleFlush();
 }
 
-void Http2Session::ReleaseConnection(size_t n) {
+void Http2Session::ReleaseConnectionWindow(size_t n) {
   if (closed() || n == 0) return;
   nghttp2_session_consume_connection(session_, n);
   ScheduleFlush();
@@ -161,8 +162,8 @@ void Http2Session::SubmitGoaway() {
 
 void Http2Session::Terminate(uint32_t code, absl::string_view reason) {
   if (closed() || std::exchange(terminated_, true)) return;
-  // Avoid nghttp2_session_terminate_session(). Its GOAWAY cannot carry a reason, and clients report
-  // only the last GOAWAY.
+  // Avoid nghttp2_session_terminate_session(). It sends a GOAWAY without a reason, and clients
+  // report only the last GOAWAY that they receive.
   nghttp2_submit_goaway(session_, NGHTTP2_FLAG_NONE,
                         nghttp2_session_get_last_proc_stream_id(session_), code,
                         reinterpret_cast<const uint8_t*>(reason.data()), reason.size());
@@ -183,19 +184,19 @@ void Http2Session::End(absl::string_view reason, bool by_peer) {
   streams.swap(streams_);
   for (Http2Stream* stream : streams) stream->id_ = 0;
   for (Http2Stream* stream : streams) {
-    const bool unwritten = stream->headers_offset_ == Http2Stream::kNotSerialized ||
-                           stream->headers_offset_ >= bytes_written_;
+    const bool headers_unsent = stream->headers_offset_ == Http2Stream::kNotSerialized ||
+                                stream->headers_offset_ >= bytes_written_;
     stream->OnClose({.code = NGHTTP2_INTERNAL_ERROR,
                      .connection_lost = true,
                      .closed_by_peer = by_peer,
-                     .unprocessed = unwritten,
+                     .unprocessed = headers_unsent,
                      .reason = text});
   }
   owner_->OnSessionClosed(text);
 }
 
-size_t Http2Session::ExcessHeldBytes() const {
-  return held_bytes_ - std::min(held_bytes_, options_.early_release_bytes);
+size_t Http2Session::ExcessUnreleasedBytes() const {
+  return unreleased_bytes_ - std::min(unreleased_bytes_, options_.early_release_bytes);
 }
 
 uint32_t Http2Session::peer_max_concurrent_streams() const {
@@ -327,7 +328,7 @@ void Http2Session::Register(Http2Stream* stream, int32_t id) {
   stream->open_time_ = loop_->now();
   stream->deferred_ = false;
   stream->headers_offset_ = Http2Stream::kNotSerialized;
-  stream->remaining_length_.reset();
+  stream->bytes_remaining_.reset();
   streams_.push_back(stream);
 }
 

@@ -2,8 +2,8 @@
 // event loop, and the streams.
 //
 // Everything submitted during one loop iteration is sent in a single write at the end of the
-// iteration. At most kOutputLimit bytes are buffered for the socket. Additional data stays in the
-// streams, which applies backpressure to senders through flow control.
+// iteration. At most kOutputLimit bytes are buffered for the socket. Any further data stays in the
+// streams' buffers, and flow control then slows down the senders.
 //
 // Invariants:
 //  1. nghttp2 is driven only from OnEvents(), OnFlush(), and Start(). Callbacks only submit frames.
@@ -38,11 +38,11 @@ struct SessionOptions {
   size_t max_header_bytes = 16 << 10;
   uint32_t stream_window = 64 << 10;
   uint32_t connection_window = 1 << 20;
-  uint32_t max_concurrent_streams = 0;  // Limit that a server advertises.
-  // While streams hold at most this many bytes, the connection window is replenished as soon as
-  // data arrives, so that an unread stream does not stall other streams. Bytes held beyond this
-  // limit consume the window. A connection therefore holds at most early_release_bytes +
-  // connection_window.
+  uint32_t max_concurrent_streams = 0;  // Server only. Advertised in the SETTINGS frame.
+  // Number of received bytes that streams may buffer without consuming the connection's
+  // flow-control window. Up to this limit, the window is replenished as soon as data arrives, so
+  // that an unread stream does not stall the other streams. A connection therefore buffers at most
+  // early_release_bytes + connection_window bytes of received data.
   size_t early_release_bytes = 0;
 };
 
@@ -51,28 +51,27 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   class Owner {
    public:
     virtual ~Owner() = default;
-    // Server only. Called when the peer opens a stream. The returned stream receives the headers
-    // next and remains owned by the owner. If the headers were too large, only content-type is
-    // present. Returning null rejects the stream.
+    // Server only. Called when the peer opens a stream. The session then delivers the headers to
+    // the returned stream, but does not take ownership of it. If the headers were too large, only
+    // content-type is present. Returning null rejects the stream.
     virtual Http2Stream* OnNewStream(const HeaderList&) { return nullptr; }
     // Called when a stream closes, even if it was detached.
     virtual void OnStreamClosed() {}
-    // Called for every frame received or sent, for accounting.
+    // Called for every frame that is received or sent, so that the owner can track the traffic.
     virtual void OnFrame(const nghttp2_frame& frame, bool sent) = 0;
     // Called when a stream is reset because the peer violated the protocol. Also called when the
     // peer resets a stream within kRapidResetWindow of opening it, before the response was sent.
-    // Normal cancellations, such as expired deadlines and cancelled watches, arrive later than
-    // that.
+    // Normal cancellations, such as expired deadlines and canceled watches, arrive later than that.
     virtual void OnMisuse() {}
     // Called when this side resets a stream so early that the peer may count it as misuse.
     virtual void OnEarlyReset() {}
     // Server only. Called if the peer does not speak HTTP/2. The session has released the transport
-    // and is closed. `first` holds the bytes read so far.
-    virtual void OnOtherProtocol(std::unique_ptr<Transport>, absl::string_view /*first*/) {}
-    // The TLS handshake failed. OnSessionClosed follows.
+    // and is closed. `initial_bytes` holds the bytes read so far.
+    virtual void OnOtherProtocol(std::unique_ptr<Transport>, absl::string_view /*initial_bytes*/) {}
+    // Called when the TLS handshake fails. OnSessionClosed() is called next.
     virtual void OnHandshakeFailed(absl::string_view /*reason*/) {}
     // Called when the connection has closed. No callbacks follow. Delete the session with
-    // DeleteLater().
+    // EventLoop::DeleteLater().
     virtual void OnSessionClosed(absl::string_view reason) = 0;
   };
 
@@ -85,8 +84,8 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   // Registers with the loop and queues the initial SETTINGS frame.
   void Start();
 
-  // Client only. Opens a stream, taking the body from stream->body as SubmitResponse() does.
-  // Returns false if the session accepts no more streams.
+  // Client only. Opens a stream and submits the request headers. The request body is read from
+  // stream->body. Returns false if the session accepts no more streams.
   bool SubmitRequest(const HeaderList& headers, Http2Stream* stream);
   void SubmitResponse(const HeaderList& headers, Http2Stream* stream) override;
   void Resume(Http2Stream* stream) override;
@@ -98,11 +97,13 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   // Returns the number of streams that are neither closed nor detached.
   size_t attached_stream_count() const { return streams_.size(); }
   void Release(Http2Stream* stream, size_t n) override;
-  // Like Release(), but only for the connection window. The stream may no longer exist.
-  void ReleaseConnection(size_t n);
+  // Returns `n` bytes to the connection's flow-control window. Unlike Release(), this does not
+  // require the stream to still exist.
+  void ReleaseConnectionWindow(size_t n);
 
   void Ping();
-  // Sends an advisory GOAWAY. Streams that the peer opens before reading it are still served.
+  // Sends an advisory GOAWAY. Streams that the peer opens before it reads the GOAWAY are still
+  // served.
   void SubmitShutdownNotice();
   // Sends a GOAWAY with the last accepted stream ID. Later streams are rejected.
   void SubmitGoaway();
@@ -125,7 +126,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   // Returns how long the peer has been sending the current header section, or zero if none is in
   // progress.
   absl::Duration PendingHeadersDuration(absl::Duration now) const;
-  // Returns how long writes to the socket have been blocked, or zero if they are not.
+  // Returns how long writes to the socket have been blocked, or zero if the socket is writable.
   absl::Duration WriteBlockedDuration(absl::Duration now) const;
 
   void OnEvents(uint32_t epoll_events) override;
@@ -148,15 +149,15 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   bool SerializeFrames();
   bool WriteSome();
   void SetWriteBlocked(bool blocked);
-  // Returns the number of bytes held in excess of early_release_bytes.
-  size_t ExcessHeldBytes() const;
+  // Returns the amount by which unreleased_bytes_ exceeds early_release_bytes, or 0.
+  size_t ExcessUnreleasedBytes() const;
   void Register(Http2Stream* stream, int32_t id);
   void Unregister(Http2Stream* stream);
   Http2Stream* Find(int32_t id) const;
   void ScheduleFlush() { loop_->ScheduleFlush(this); }
 
-  // Handles a field of a header section that exceeds the limit.
-  void DropHeader(absl::string_view name, absl::string_view value);
+  // Called for each field of a header section once the section has exceeded max_header_bytes.
+  void DropOversizedHeader(absl::string_view name, absl::string_view value);
   int ReceiveFrame(const nghttp2_frame& frame);
   void ReceiveHeaders(const nghttp2_frame& frame);
   bool IsWellFormed(bool opens_stream, bool ends_stream) const;
@@ -176,14 +177,14 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   absl::Duration last_write_time_;
   bool close_when_written_ = false;
   bool terminated_ = false;         // Further input is ignored.
-  std::string peer_goaway_reason_;  // " after CODE text" if the peer sent an error GOAWAY.
+  std::string peer_goaway_reason_;  // " after <code> <text>" if the peer sent an error GOAWAY.
   int32_t headers_stream_id_ = 0;   // Stream whose headers are being received, or 0.
   absl::Duration headers_start_time_;
-  HeaderList headers_;  // Header section being received. No other frames can interleave.
+  HeaderList headers_;  // The header section being received. Sections cannot interleave.
   bool headers_too_large_ = false;
   absl::Duration last_read_time_;
   std::vector<Http2Stream*> streams_;
-  size_t held_bytes_ = 0;  // Bytes delivered to streams and not yet released.
+  size_t unreleased_bytes_ = 0;  // Bytes delivered to streams and not yet released.
   ByteQueue output_{kOutputSpareBytes};
   uint64_t bytes_serialized_ = 0;  // Total bytes appended to output_.
   uint64_t bytes_written_ = 0;     // Total bytes written to the socket.

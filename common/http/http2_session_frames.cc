@@ -22,8 +22,8 @@ std::string GoawayReason(const nghttp2_goaway& goaway) {
   return absl::StrCat(nghttp2_http2_strerror(goaway.error_code), " ", text);
 }
 
-// The content type is kept because it determines the form in which the request is rejected.
-void Http2Session::DropHeader(absl::string_view name, absl::string_view value) {
+// Discards every header except content-type, which determines the format of the error response.
+void Http2Session::DropOversizedHeader(absl::string_view name, absl::string_view value) {
   constexpr absl::string_view kContentType = "content-type";
   if (!std::exchange(headers_too_large_, true)) {
     const std::string type(headers_.Get(kContentType));
@@ -35,8 +35,8 @@ void Http2Session::DropHeader(absl::string_view name, absl::string_view value) {
 
 int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
   owner_->OnFrame(frame, /*sent=*/false);
-  // Skip the rest of the input. Otherwise the GOAWAY would be queued after the responses to that
-  // input and be lost when the socket closes.
+  // Once the session has been terminated, skip the rest of the input. Otherwise the GOAWAY would be
+  // queued after the responses to that input and be lost when the socket closes.
   if (terminated_) return NGHTTP2_ERR_CALLBACK_FAILURE;
   const bool end_stream = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
   if (frame.hd.type == NGHTTP2_HEADERS) {
@@ -44,7 +44,7 @@ int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
     ReceiveHeaders(frame);
   } else if (frame.hd.type == NGHTTP2_DATA && end_stream) {
     if (Http2Stream* stream = Find(frame.hd.stream_id)) {
-      if (stream->remaining_length_.value_or(0) != 0) {
+      if (stream->bytes_remaining_.value_or(0) != 0) {
         RejectMalformed(frame.hd.stream_id);
       } else {
         stream->OnEnd(HeaderList());
@@ -66,7 +66,7 @@ void Http2Session::ReceiveHeaders(const nghttp2_frame& frame) {
     return RejectMalformed(frame.hd.stream_id);
   Http2Stream* stream = opens_stream ? OpenStream(frame.hd.stream_id) : Find(frame.hd.stream_id);
   if (stream == nullptr) return;
-  if (ends_stream && stream->remaining_length_.value_or(0) != 0)
+  if (ends_stream && stream->bytes_remaining_.value_or(0) != 0)
     return RejectMalformed(frame.hd.stream_id);
   const bool is_interim = !options_.is_server && absl::StartsWith(headers_.Get(":status"), "1");
   const bool is_trailers = std::exchange(stream->headers_delivered_, !is_interim);
@@ -100,7 +100,7 @@ Http2Stream* Http2Session::OpenStream(int32_t id) {
   }
   Register(stream, id);
   uint64_t length;
-  if (absl::SimpleAtoi(headers_.Get("content-length"), &length)) stream->remaining_length_ = length;
+  if (absl::SimpleAtoi(headers_.Get("content-length"), &length)) stream->bytes_remaining_ = length;
   nghttp2_session_set_stream_user_data(session_, id, stream);
   return stream;
 }
@@ -108,14 +108,14 @@ Http2Stream* Http2Session::OpenStream(int32_t id) {
 ssize_t Http2Session::ReadBody(int32_t id, size_t length, uint32_t* flags) {
   Http2Stream* stream = Find(id);
   if (stream == nullptr) return NGHTTP2_ERR_DEFERRED;  // A reset is pending.
-  const size_t unsent = stream->body.unsent();
-  const size_t n = std::min(length, unsent);
+  const size_t unsent_size = stream->body.unsent_size();
+  const size_t n = std::min(length, unsent_size);
   if (n == 0 && !stream->body.ended()) {
     stream->deferred_ = true;
     return NGHTTP2_ERR_DEFERRED;
   }
   *flags |= NGHTTP2_DATA_FLAG_NO_COPY;
-  if (n == unsent && stream->body.ended()) {
+  if (n == unsent_size && stream->body.ended()) {
     *flags |= NGHTTP2_DATA_FLAG_EOF;
     if (!stream->body.trailers().empty()) {
       *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;

@@ -34,19 +34,19 @@ class OutgoingBody {
 
   bool ended() const { return ended_; }
   // Returns true if the body has ended with no unsent bytes and no trailers.
-  bool is_ended_and_empty() const { return ended_ && unsent() == 0 && trailers_.empty(); }
-  size_t unsent() const { return bytes_.size() - sent_bytes_; }
+  bool is_ended_and_empty() const { return ended_ && unsent_size() == 0 && trailers_.empty(); }
+  size_t unsent_size() const { return bytes_.size() - sent_bytes_; }
   size_t buffered_bytes() const { return bytes_.size(); }
   const HeaderList& trailers() const { return trailers_; }
 
   // Returns the unsent bytes. The view is valid until the body is modified.
   absl::string_view unsent_bytes() const { return bytes_.bytes().substr(sent_bytes_); }
-  // Marks the next `n` bytes as sent. Precondition: n <= unsent().
+  // Marks the next `n` bytes as sent. Precondition: n <= unsent_size().
   void MarkSent(size_t n) {
     sent_bytes_ += n;
     if (!retaining_) DropSent();
   }
-  // Appends the next `n` bytes to `out` and marks them as sent. Precondition: n <= unsent().
+  // Appends the next `n` bytes to `out` and marks them as sent. Precondition: n <= unsent_size().
   void Send(size_t n, ByteQueue& out) {
     out.Append(unsent_bytes().substr(0, n));
     MarkSent(n);
@@ -90,8 +90,9 @@ struct StreamEnd {
   bool reset_by_peer = false;    // The peer sent RST_STREAM.
   bool connection_lost = false;  // The session ended while the stream was open.
   bool closed_by_peer = false;   // The session ended because the peer closed the connection.
-  // The peer is known not to have processed the stream. The stream was reset with REFUSED_STREAM,
-  // was above the last stream ID of a GOAWAY, or was never written.
+  // The peer is known not to have processed the stream. This is the case if the stream was reset
+  // with REFUSED_STREAM, if its ID is above the last stream ID of a GOAWAY, or if its headers were
+  // never written to the socket.
   bool unprocessed = false;
   std::string reason = {};  // Human-readable reason for the connection loss.
 };
@@ -100,8 +101,9 @@ class Http2Stream {
  public:
   virtual ~Http2Stream() = default;
 
-  // Called with the first header section, excluding interim (1xx) responses. Move from `headers` to
-  // keep them. Otherwise the session reuses their memory. The same applies to trailers.
+  // Called with the first header section, excluding interim (1xx) responses. To keep the headers,
+  // move them out of `headers`; otherwise the session reuses their memory. The same applies to the
+  // trailers passed to OnEnd().
   virtual void OnHeaders(HeaderList&& headers, bool end_stream) = 0;
   virtual void OnData(absl::string_view bytes) = 0;
   // Called when the peer has finished sending. `trailers` may be empty.
@@ -114,8 +116,8 @@ class Http2Stream {
   // Called when END_STREAM has been moved to the connection's output buffer.
   virtual void OnSendComplete() = 0;
 
-  // Called once when the session has removed the stream, unless the stream was detached. May delete
-  // the stream.
+  // Called once when the session has removed the stream, unless the stream was detached. The
+  // implementation may delete the stream.
   virtual void OnClose(const StreamEnd& end) = 0;
 
   OutgoingBody body;
@@ -130,11 +132,11 @@ class Http2Stream {
   bool end_stream_sent_ = false;  // END_STREAM was moved to the connection's output buffer.
   absl::Duration open_time_;
   std::optional<uint64_t>
-      remaining_length_;   // Remaining content-length. Wraps if the body is too long.
+      bytes_remaining_;    // Content-length minus bytes received. May wrap around.
   bool deferred_ = false;  // nghttp2 is waiting for Resume().
   int32_t id_ = 0;         // 0 if not attached to a session.
   size_t index_ = 0;       // Index in Http2Session::streams_.
-  uint64_t headers_offset_ = kNotSerialized;  // Offset of the HEADERS in the session's output.
+  uint64_t headers_offset_ = kNotSerialized;  // Output offset of the HEADERS frame.
 };
 
 }  // namespace synod

@@ -14,8 +14,8 @@
 
 namespace synod {
 
-// The methods only queue work, and the resulting stream callbacks run later. They do nothing if the
-// stream is closed.
+// The methods only queue work; any resulting stream callbacks run later. A method does nothing if
+// its stream is closed.
 class HttpSession {
  public:
   virtual ~HttpSession() = default;
@@ -27,7 +27,8 @@ class HttpSession {
   virtual void Resume(Http2Stream* stream) = 0;
   // Aborts the stream with an HTTP/2 error code.
   virtual void Reset(Http2Stream* stream, uint32_t code) = 0;
-  // Releases `n` bytes delivered by OnData() for flow control.
+  // Reports that the stream has consumed `n` of the bytes delivered by OnData(), so that flow
+  // control lets the peer send more.
   virtual void Release(Http2Stream* stream, size_t n) = 0;
   // Called when the stream resumes a request paused by GrpcCall::PauseRequest().
   virtual void OnRequestResumed() {}

@@ -14,14 +14,14 @@
 namespace synod {
 namespace {
 
-const uint8_t* Bytes(absl::string_view text) {
+const uint8_t* AsBytes(absl::string_view text) {
   return reinterpret_cast<const uint8_t*>(text.data());
 }
 
 bool IsValidRegularField(absl::string_view name, absl::string_view value) {
   uint64_t length;
-  return nghttp2_check_header_name(Bytes(name), name.size()) != 0 &&
-         nghttp2_check_header_value(Bytes(value), value.size()) != 0 && !IsHopByHopHeader(name) &&
+  return nghttp2_check_header_name(AsBytes(name), name.size()) != 0 &&
+         nghttp2_check_header_value(AsBytes(value), value.size()) != 0 && !IsHopByHopHeader(name) &&
          (name != "te" || absl::EqualsIgnoreCase(value, "trailers")) &&
          (name != "content-length" || absl::SimpleAtoi(value, &length));
 }
@@ -34,7 +34,7 @@ bool IsValidScheme(absl::string_view value) {
 
 bool IsValidPath(absl::string_view value) {
   return (absl::StartsWith(value, "/") || value == "*") &&
-         nghttp2_check_path(Bytes(value), value.size()) != 0;
+         nghttp2_check_path(AsBytes(value), value.size()) != 0;
 }
 
 // Each pseudo-header may appear only once and must precede all regular fields.
@@ -57,8 +57,8 @@ struct PseudoHeaders {
   }
 
   bool IsValid() const {
-    if (nghttp2_check_method(Bytes(method), method.size()) == 0) return false;
-    if (nghttp2_check_header_value(Bytes(authority), authority.size()) == 0) return false;
+    if (nghttp2_check_method(AsBytes(method), method.size()) == 0) return false;
+    if (nghttp2_check_header_value(AsBytes(authority), authority.size()) == 0) return false;
     if (method == "CONNECT") return scheme.data() == nullptr && path.data() == nullptr;
     return IsValidScheme(scheme) && IsValidPath(path);
   }

@@ -3,8 +3,8 @@
 //
 // The checks are more lenient than nghttp2's in two ways:
 // - :authority may be missing or hold arbitrary text. gRPC clients put resolver names there
-//   ("#initially=[host:port]"), and Synod does not route by it.
-// - Values may have leading or trailing spaces, because they are gRPC metadata.
+//   ("#initially=[host:port]"), and Synod does not use the field for routing.
+// - Values may have leading or trailing spaces, because gRPC metadata may contain them.
 //
 // Thread safety: pure functions.
 #ifndef SYNOD_COMMON_HTTP_REQUEST_VALIDATION_H_

@@ -14,12 +14,12 @@ namespace synod {
 class TokenBucket {
  public:
   TokenBucket(double burst, double per_second, absl::Duration now)
-      : burst_(burst), per_second_(per_second), tokens_(burst), last_refill_time_(now) {}
+      : burst_(burst), tokens_per_second_(per_second), tokens_(burst), last_refill_time_(now) {}
 
   // Takes one token. Returns false if the bucket is empty.
   bool Take(absl::Duration now) {
-    tokens_ =
-        std::min(burst_, tokens_ + per_second_ * absl::ToDoubleSeconds(now - last_refill_time_));
+    tokens_ = std::min(
+        burst_, tokens_ + tokens_per_second_ * absl::ToDoubleSeconds(now - last_refill_time_));
     last_refill_time_ = now;
     if (tokens_ < 1) return false;
     tokens_ -= 1;
@@ -31,7 +31,7 @@ class TokenBucket {
 
  private:
   double burst_;
-  double per_second_;
+  double tokens_per_second_;
   double tokens_;
   absl::Duration last_refill_time_;
 };

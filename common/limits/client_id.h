@@ -9,26 +9,28 @@
 
 namespace synod {
 
-// The nested groups that a client belongs to. Each field is a hash that is valid only within this
-// process. A proposer may put a value derived from these hashes in a command, but replicas must not
-// compute such a value themselves.
+// A client is identified by the nested groups that it belongs to, from its user or IP address down
+// to its own connection. Each field is a hash that differs from one process to another. A proposer
+// may put a value derived from these hashes in a replicated command, but replicas must not compute
+// such a value themselves, because their results would differ.
 //
 // The server verifies the first two fields. The last two come from metadata that a proxy adds and
-// that any client can forge. They only subdivide the share of the connection, so a client cannot
-// obtain more than that share by forging them.
+// that any client can forge. Those two fields only subdivide the resources allowed to the
+// connection, so a client cannot obtain more resources by forging them.
 struct ClientId {
   static constexpr size_t kLevels = 4;
   using Groups = std::array<uint64_t, kLevels>;
 
-  // The authenticated user. For an anonymous client, the IP address that it connects from.
+  // The authenticated user, or the client's IP address if the client is anonymous.
   uint64_t principal = 0;
   uint64_t connection = 0;
   // The IP address and the connection of the client behind a proxy.
   uint64_t proxied_host = 0;
   uint64_t proxied_connection = 0;
 
-  // Returns one key per level, from the widest group to the client itself. A proxied host is one
-  // group across all connections of its proxy.
+  // Returns the key of the client's group at each level, from the widest group down to the client
+  // itself. All requests from a proxied host belong to the same host group, regardless of which of
+  // the proxy's connections they arrive on.
   Groups groups() const {
     const uint64_t connection_group = Combine(principal, connection);
     return {principal, connection_group,

@@ -9,10 +9,10 @@
 namespace synod {
 namespace {
 
-// An event loop has its epoll and wake-up descriptors, its listening sockets, and one connection
-// that is accepted but not yet admitted.
+// An event loop needs descriptors for epoll, for wakeups, for its listening sockets, and for one
+// connection that has been accepted but not yet checked against the connection limit.
 constexpr size_t kDescriptorsPerEventLoop = 6;
-constexpr size_t kControlListeners = 2;
+constexpr size_t kControlListenerCount = 2;
 constexpr size_t kMaxControlDescriptors = 272;
 constexpr size_t kMinListenerDescriptors = 8;
 constexpr size_t kMaxEngineFiles = 512;
@@ -28,9 +28,9 @@ DescriptorBudget DescriptorBudget::Divide(size_t limit, int threads) {
   const size_t reserved = limit / 2;
   const size_t control_descriptors = std::min(limit / 16, kMaxControlDescriptors);
   const size_t loop_descriptors =
-      (static_cast<size_t>(threads) + kControlListeners) * kDescriptorsPerEventLoop;
+      (static_cast<size_t>(threads) + kControlListenerCount) * kDescriptorsPerEventLoop;
   const size_t non_client_descriptors =
-      reserved + kControlListeners * control_descriptors + loop_descriptors;
+      reserved + kControlListenerCount * control_descriptors + loop_descriptors;
   return {.client_connections = MaxConnectionsFor(limit - std::min(limit, non_client_descriptors)),
           .control_connections = MaxConnectionsFor(control_descriptors),
           .reserved = reserved,

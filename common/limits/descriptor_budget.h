@@ -1,8 +1,8 @@
 // Divides the file descriptors of a process among its listeners, storage, and outgoing connections.
 // The shares are fixed, so a listener cannot starve other listeners or storage.
 //
-// A process has one listener for clients and at most two control listeners: peers and metrics in a
-// node, the two admin ports in a balancer.
+// A process has one listener for clients and at most two control listeners. In a node, the control
+// listeners are the peer port and the metrics port. In a balancer, they are the two admin ports.
 //
 // Thread safety: all functions are thread-safe.
 #ifndef SYNOD_COMMON_LIMITS_DESCRIPTOR_BUDGET_H_
@@ -12,24 +12,24 @@
 
 namespace synod {
 
-// For every this many connections, a listener may keep one more open while it waits to send a
-// rejection.
+// A rejected connection stays open until the error has been sent to it. A listener may have one
+// such connection for every kConnectionsPerRejection connections in its limit.
 inline constexpr size_t kConnectionsPerRejection = 16;
 
 struct DescriptorBudget {
   // Divides `limit` descriptors for a process that serves clients on `threads` event loops.
   static DescriptorBudget Divide(size_t limit, int threads);
 
-  // Raises the soft RLIMIT_NOFILE to the hard limit and divides the result.
+  // Raises the soft RLIMIT_NOFILE to the hard limit and passes the resulting limit to Divide().
   static DescriptorBudget ForProcess(int threads = 1);
 
   size_t client_connections = 0;
-  size_t control_connections = 0;  // For each control listener. Independent of `threads`.
+  size_t control_connections = 0;  // Per control listener. Does not depend on `threads`.
   // Descriptors unavailable to listeners. A node uses them for files and peer connections, and a
-  // balancer for backend connections.
+  // balancer uses them for backend connections.
   size_t reserved = 0;
-  // The part of `reserved` for one storage engine. Two engines are open while a snapshot is being
-  // installed. Independent of `threads`.
+  // The number of `reserved` descriptors that one storage engine may use. Two engines are open
+  // while a snapshot is being installed. This number does not depend on `threads`.
   size_t engine_files = 0;
 };
 

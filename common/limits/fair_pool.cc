@@ -6,12 +6,12 @@
 namespace synod {
 
 FairPool::FairPool(int threads, size_t max_queued)
-    : slots_(max_queued), workers_(threads, std::numeric_limits<size_t>::max()) {}
+    : queue_slots_(max_queued), workers_(threads, std::numeric_limits<size_t>::max()) {}
 
 bool FairPool::Post(const ClientId& client, std::function<void()> work) {
   {
     absl::MutexLock lock(&mutex_);
-    if (!slots_.Acquire(client)) return false;
+    if (!queue_slots_.Acquire(client)) return false;
     tasks_.Push(client, {client, std::move(work)});
   }
   return workers_.Post([this] { RunNext(); });
@@ -22,7 +22,7 @@ void FairPool::RunNext() {
   {
     absl::MutexLock lock(&mutex_);
     task = tasks_.Pop();
-    slots_.Release(task.client);
+    queue_slots_.Release(task.client);
   }
   task.work();
 }

@@ -1,6 +1,7 @@
 // A thread pool that serves clients round-robin, so a client with a long queue delays only itself.
 //
-// FairQueue decides the order, and FairShare divides the queue slots.
+// A FairQueue determines the order in which tasks run, and a FairShare divides the queue's capacity
+// among the clients.
 //
 // Thread safety: Post() may be called from any thread.
 #ifndef SYNOD_COMMON_LIMITS_FAIR_POOL_H_
@@ -24,7 +25,8 @@ class FairPool {
   // destructor runs all queued tasks.
   FairPool(int threads, size_t max_queued);
 
-  // Returns false, and drops the work, if the client's share of the queue is full.
+  // Queues `work`. If the client has used up its share of the queue, drops `work` and returns
+  // false.
   bool Post(const ClientId& client, std::function<void()> work);
 
  private:
@@ -36,7 +38,7 @@ class FairPool {
   void RunNext();
 
   absl::Mutex mutex_;
-  FairShare slots_ ABSL_GUARDED_BY(mutex_);
+  FairShare queue_slots_ ABSL_GUARDED_BY(mutex_);
   FairQueue<Task> tasks_ ABSL_GUARDED_BY(mutex_);
   WorkPool workers_;  // Holds one RunNext() call per queued task.
 };

@@ -1,8 +1,9 @@
 // A queue that serves clients round-robin, so a client with many items delays only itself.
 //
-// The rotation is hierarchical: first among principals, then among the connections of a principal,
-// and so on down the levels of ClientId. The items of a single client are dequeued in FIFO order.
-// The queue is unbounded. Its owner limits it with a FairShare.
+// The rotation is hierarchical: first among principals (users or IP addresses), then among the
+// connections of a principal, and so on down the levels of ClientId. The items of a single client
+// are dequeued in FIFO order. The queue itself is unbounded, so its owner should limit its size
+// with a FairShare.
 //
 // Thread safety: none.
 #ifndef SYNOD_COMMON_LIMITS_FAIR_QUEUE_H_
@@ -30,7 +31,7 @@ class FairQueue {
       if (subgroup == nullptr) {
         subgroup = std::make_unique<FairQueue>();
         group->rotation_.push_back(key);
-        group->newest_subgroup_ = std::prev(group->rotation_.end());
+        group->out_of_order_subgroup_ = std::prev(group->rotation_.end());
       }
       group = subgroup.get();
     }
@@ -61,14 +62,15 @@ class FairQueue {
  private:
   using RotationIterator = std::list<uint64_t>::iterator;
 
-  // Alternates between the subgroup at the front of the rotation and newest_subgroup_. Otherwise, a
-  // burst from many connections of one principal would delay a late-arriving connection until the
-  // whole burst has been served.
+  // Alternates between the subgroup at the front of the rotation and a recently added subgroup,
+  // which is served out of order. With plain round-robin, a burst from many connections of one
+  // principal would delay a connection that arrives later until the whole burst had been served.
   RotationIterator SelectNextSubgroup() {
-    served_newest_ = newest_subgroup_.has_value() && !served_newest_;
-    const RotationIterator position = served_newest_ ? *newest_subgroup_ : rotation_.begin();
-    if (position == newest_subgroup_) {
-      newest_subgroup_ =
+    served_out_of_order_ = out_of_order_subgroup_.has_value() && !served_out_of_order_;
+    const RotationIterator position =
+        served_out_of_order_ ? *out_of_order_subgroup_ : rotation_.begin();
+    if (position == out_of_order_subgroup_) {
+      out_of_order_subgroup_ =
           position == rotation_.begin() ? std::nullopt : std::make_optional(std::prev(position));
     }
     return position;
@@ -80,8 +82,8 @@ class FairQueue {
   std::list<uint64_t> rotation_;  // Subgroup keys in round-robin order.
   // The next subgroup to be served out of order. Starts at the most recently added subgroup and
   // moves toward the front.
-  std::optional<RotationIterator> newest_subgroup_;
-  bool served_newest_ = false;  // Whether the previous Pop() was out of order.
+  std::optional<RotationIterator> out_of_order_subgroup_;
+  bool served_out_of_order_ = false;  // Describes the previous Pop().
 };
 
 }  // namespace synod

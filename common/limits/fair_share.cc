@@ -22,17 +22,17 @@ size_t FairShare::HeldBy(const ClientId& client) const {
 }
 
 size_t FairShare::HeldByGroup(size_t level, uint64_t group) const {
-  const auto found = held_[level].find(group);
-  return found == held_[level].end() ? 0 : found->second;
+  const auto found = usage_[level].find(group);
+  return found == usage_[level].end() ? 0 : found->second;
 }
 
 void FairShare::UpdateUsage(const ClientId& client, size_t old_amount, size_t new_amount) {
   free_ = free_ + old_amount - new_amount;
   const ClientId::Groups groups = client.groups();
   for (size_t level = 0; level < groups.size(); ++level) {
-    const auto entry = held_[level].try_emplace(groups[level], 0).first;
+    const auto entry = usage_[level].try_emplace(groups[level], 0).first;
     entry->second = entry->second - old_amount + new_amount;
-    if (entry->second == 0) held_[level].erase(entry);
+    if (entry->second == 0) usage_[level].erase(entry);
   }
 }
 

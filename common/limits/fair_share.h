@@ -1,14 +1,16 @@
 // Divides a limited resource, such as bytes or slots, among clients without fixed quotas.
 //
-// A request is granted only if the amount left free afterward is at least what its client already
-// holds for other requests, or at least a fixed reserve. The same rule applies to each enclosing
-// group of the client (client_id.h), with a smaller reserve. With the default reserves, one
-// connection can take at most 3/4 of the capacity and one principal at most 15/16. The next client
-// can take at most half of the remainder. A single request may still take the entire capacity.
+// A request is granted only if it leaves enough of the resource free for other clients. The amount
+// left free must be at least as large as what the client already holds for its other requests, or
+// at least as large as a fixed reserve. The same rule applies, with a smaller reserve, to each
+// group that the client belongs to (see client_id.h). With the default reserves, one connection can
+// take at most 3/4 of the capacity and one principal (user or IP address) can take at most 15/16.
+// The next client can then take at most half of the remainder. A single request may still take the
+// entire capacity.
 //
 // Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches",
 // 1998.
-// Thread safety: none. MemoryBudget is the thread-safe form.
+// Thread safety: none. MemoryBudget is a thread-safe wrapper.
 #ifndef SYNOD_COMMON_LIMITS_FAIR_SHARE_H_
 #define SYNOD_COMMON_LIMITS_FAIR_SHARE_H_
 
@@ -23,7 +25,8 @@ namespace synod {
 
 class FairShare {
  public:
-  // For each level of ClientId::groups(), the maximum amount that a group must leave free.
+  // The reserve for each level of ClientId::groups(). A group is never required to leave more than
+  // this amount free.
   using Reserves = std::array<size_t, ClientId::kLevels>;
 
   explicit FairShare(size_t capacity)
@@ -53,7 +56,7 @@ class FairShare {
   const Reserves reserves_;
   size_t free_;
   // Amounts held, indexed by level and group. Groups that hold nothing have no entry.
-  std::array<std::unordered_map<uint64_t, size_t>, ClientId::kLevels> held_;
+  std::array<std::unordered_map<uint64_t, size_t>, ClientId::kLevels> usage_;
 };
 
 }  // namespace synod

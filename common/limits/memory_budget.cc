@@ -16,17 +16,17 @@ bool MemoryBudget::Resize(const ClientId& client, size_t old_bytes, size_t new_b
     const size_t held_bytes = shares_.HeldBy(client);
     if (held_bytes - old_bytes <= shares_.used() - held_bytes) ++shortage_count_;
   }
-  if (new_bytes < old_bytes) released_.SignalAll();
+  if (new_bytes < old_bytes) memory_released_.SignalAll();
   return granted;
 }
 
 bool MemoryBudget::Await(const ClientId& client, size_t bytes,
-                         absl::FunctionRef<bool()> is_cancelled) {
+                         absl::FunctionRef<bool()> is_canceled) {
   absl::MutexLock lock(&mutex_);
   while (!shares_.Acquire(client, bytes)) {
     ++shortage_count_;
-    if (is_cancelled()) return false;
-    released_.WaitWithTimeout(&mutex_, kCancellationPollInterval);
+    if (is_canceled()) return false;
+    memory_released_.WaitWithTimeout(&mutex_, kCancellationPollInterval);
   }
   return true;
 }

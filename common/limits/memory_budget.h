@@ -1,4 +1,5 @@
-// A memory limit shared by the calls of all clients and divided as described in fair_share.h.
+// A memory limit that is shared by all calls. It is divided among clients as described in
+// fair_share.h.
 #ifndef SYNOD_COMMON_LIMITS_MEMORY_BUDGET_H_
 #define SYNOD_COMMON_LIMITS_MEMORY_BUDGET_H_
 
@@ -25,19 +26,20 @@ class MemoryBudget {
   // anything if the increase is denied.
   bool Resize(const ClientId& client, size_t old_bytes, size_t new_bytes);
 
-  // Blocks until `bytes` more can be reserved for `client`, then reserves them. Returns false if
-  // `is_cancelled` returns true first.
-  bool Await(const ClientId& client, size_t bytes, absl::FunctionRef<bool()> is_cancelled);
+  // Blocks until an additional `bytes` bytes can be reserved for `client`, then reserves them.
+  // Returns false if `is_canceled` returns true first.
+  bool Await(const ClientId& client, size_t bytes, absl::FunctionRef<bool()> is_canceled);
 
   size_t HeldBy(const ClientId& client) const;
 
-  // Returns the number of reservations denied while other clients held at least as much memory as
-  // the requesting client. The count also keeps increasing while a call is blocked in Await().
+  // Returns a counter that increases whenever memory is in short supply. A denied reservation is
+  // counted if other clients held at least as much memory as the requesting client. The counter
+  // also keeps increasing while a call is blocked in Await().
   uint64_t shortage_count() const { return shortage_count_.load(std::memory_order_relaxed); }
 
  private:
   mutable absl::Mutex mutex_;
-  SteadyCondVar released_;
+  SteadyCondVar memory_released_;
   FairShare shares_ ABSL_GUARDED_BY(mutex_);
   std::atomic<uint64_t> shortage_count_{0};
 };
@@ -48,7 +50,7 @@ class MemoryBudget {
 class MemoryShare {
  public:
   // A null `budget` is unlimited. Reservations smaller than `min_charged_bytes` are not charged,
-  // because the limit on the number of calls already bounds them.
+  // because their total is already bounded by the limit on the number of calls.
   MemoryShare(MemoryBudget* budget, const ClientId& client, size_t min_charged_bytes = 0)
       : budget_(budget), client_(client), min_charged_bytes_(min_charged_bytes) {}
   MemoryShare(const MemoryShare&) = delete;
@@ -64,14 +66,15 @@ class MemoryShare {
     return true;
   }
 
-  // Reserves `bytes` more using MemoryBudget::Await(). Precondition: the budget is not null.
-  bool Await(size_t bytes, absl::FunctionRef<bool()> is_cancelled) {
-    if (!budget_->Await(client_, bytes, is_cancelled)) return false;
+  // Grows the reservation by `bytes`, blocking as MemoryBudget::Await() does. Precondition: the
+  // budget is not null.
+  bool Await(size_t bytes, absl::FunctionRef<bool()> is_canceled) {
+    if (!budget_->Await(client_, bytes, is_canceled)) return false;
     charged_bytes_ += bytes;
     return true;
   }
 
-  // Releases everything, and charges later calls of Resize() and Await() to `client`.
+  // Releases the current reservation. Future reservations are charged to `client`.
   void Reassign(const ClientId& client) {
     Resize(0);
     client_ = client;

@@ -21,7 +21,7 @@
 namespace synod {
 namespace {
 
-// The pool has a single thread, so the sink needs no lock.
+// The sink needs no lock, because it is called only from the logger's single background thread.
 class FunctionSink final : public spdlog::sinks::base_sink<spdlog::details::null_mutex> {
  public:
   FunctionSink(Logger::Sink write, LogFormat format) : write_(std::move(write)) {
@@ -55,7 +55,7 @@ bool NeedsQuotes(absl::string_view value) {
 }
 
 // Replaces invalid UTF-8 with U+FFFD, so that the line remains valid JSON.
-std::string JsonString(absl::string_view value) {
+std::string ToJsonString(absl::string_view value) {
   using Json = nlohmann::json;
   return Json(std::string(value)).dump(-1, ' ', false, Json::error_handler_t::replace);
 }
@@ -77,16 +77,16 @@ std::optional<LogLevel> ParseLogLevel(absl::string_view name) {
 
 LogEntry::LogEntry(Logger* logger, LogLevel level, absl::string_view event) : logger_(nullptr) {
   if (level < logger->options_.level) return;
-  const auto suppressed = logger->limiter_.Admit(event, logger->clock_->Monotonic());
-  if (!suppressed) return;
+  const auto suppressed_count = logger->limiter_.Admit(event, logger->clock_->Monotonic());
+  if (!suppressed_count) return;
   logger_ = logger;
   const absl::string_view name = LogLevelName(level);
   if (logger->options_.format == LogFormat::kText) {
     line_ = absl::StrFormat("%-5s %s", absl::AsciiStrToUpper(name), event);
   } else {
-    absl::StrAppend(&line_, "\"level\":\"", name, "\",\"msg\":", JsonString(event));
+    absl::StrAppend(&line_, "\"level\":\"", name, "\",\"msg\":", ToJsonString(event));
   }
-  if (*suppressed > 0) With("left_out", *suppressed);
+  if (*suppressed_count > 0) With("left_out", *suppressed_count);
 }
 
 LogEntry::~LogEntry() {
@@ -95,7 +95,7 @@ LogEntry::~LogEntry() {
 
 void LogEntry::Add(absl::string_view key, absl::string_view value) {
   if (logger_->options_.format == LogFormat::kJson) {
-    absl::StrAppend(&line_, ",\"", key, "\":", JsonString(value));
+    absl::StrAppend(&line_, ",\"", key, "\":", ToJsonString(value));
   } else if (NeedsQuotes(value)) {
     absl::StrAppend(&line_, " ", key, "=\"", absl::CHexEscape(value), "\"");
   } else {

@@ -1,4 +1,5 @@
-// Structured logging. Each line consists of an event and key=value fields, in text or JSON.
+// Structured logging. Each line consists of a fixed message, called the event, followed by
+// key=value fields. The output format is text or JSON.
 //
 //   logger.Info("became leader").With("node", self).With("ballot", ballot);
 //
@@ -7,8 +8,8 @@
 // dropped and counted. Repeated events, including errors, are rate-limited, and the `left_out`
 // field reports the number of suppressed lines.
 //
-// Use fixed keys such as node, peer, ballot, slot, and error. Do not log individual requests at the
-// info level.
+// Use consistent field names such as node, peer, ballot, slot, and error. Do not log individual
+// requests at the info level.
 //
 // Thread safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_LOG_LOGGER_H_
@@ -47,14 +48,14 @@ struct LogOptions {
   LogFormat format = LogFormat::kText;
   size_t max_queued_lines = 8192;
 
-  // Maximum number of lines per event and interval.
+  // Maximum number of lines logged for each event during one repeat_interval.
   int max_lines_per_interval = 10;
   absl::Duration repeat_interval = absl::Seconds(10);
 };
 
 // Returns "debug", "info", "warn", or "error".
 absl::string_view LogLevelName(LogLevel level);
-// Reverses LogLevelName(). Returns nullopt for an unknown name.
+// The inverse of LogLevelName(). Returns nullopt for an unknown name.
 std::optional<LogLevel> ParseLogLevel(absl::string_view name);
 
 // A log line under construction:
@@ -102,12 +103,12 @@ class Logger {
   // Writes to stderr. `clock` must outlive the logger.
   Logger(LogOptions options, const Clock* clock);
   Logger(LogOptions options, const Clock* clock, Sink sink);
-  // Flushes the queued lines and waits for the sink.
+  // Flushes the queued lines and waits until the sink has written them.
   ~Logger();
   Logger(const Logger&) = delete;
   Logger& operator=(const Logger&) = delete;
 
-  // `event` is a short, constant description of the event.
+  // `event` must be a short, constant message, because lines are rate-limited per event.
   LogEntry Info(absl::string_view event) { return LogEntry(this, LogLevel::kInfo, event); }
   LogEntry Warn(absl::string_view event) { return LogEntry(this, LogLevel::kWarn, event); }
   LogEntry Error(absl::string_view event) { return LogEntry(this, LogLevel::kError, event); }

@@ -1,6 +1,6 @@
-// Keeps a repeated event from flooding the log. Allows a fixed number of lines per event and
-// interval and suppresses the rest. The first line of the next interval reports the number of
-// suppressed lines.
+// Keeps a repeated event from flooding the log. Each event may be logged a fixed number of times
+// per interval, and further lines are suppressed. The first line of the next interval reports the
+// number of suppressed lines.
 //
 // Thread safety: safe for concurrent use.
 #ifndef SYNOD_COMMON_LOG_REPEAT_LIMITER_H_
@@ -25,18 +25,19 @@ class RepeatLimiter {
   RepeatLimiter(int max_lines, absl::Duration interval)
       : max_lines_(max_lines), interval_(interval) {}
 
-  // Returns nullopt if this line must be suppressed. Otherwise returns the number of lines of this
-  // event suppressed since the last admitted line. `now` is a monotonic time.
+  // Returns nullopt if this line must be suppressed. Otherwise returns how many lines have been
+  // suppressed since this event was last logged. `now` is a monotonic time.
   std::optional<uint64_t> Admit(absl::string_view event, absl::Duration now);
 
  private:
   struct Window {
-    absl::Duration start;
-    int lines = 0;
-    uint64_t suppressed = 0;
+    absl::Duration start_time;
+    int line_count = 0;
+    uint64_t suppressed_count = 0;
   };
 
-  // Events are string literals, so their number is far below this limit.
+  // Bounds the size of windows_. Events are string literals, so this limit is not reached in
+  // practice.
   static constexpr size_t kMaxEvents = 1024;
 
   const int max_lines_;

@@ -10,7 +10,7 @@
 namespace synod {
 namespace {
 
-prometheus::MetricFamily ExpiryGauges(const CertificateMonitor& monitor) {
+prometheus::MetricFamily MakeExpiryGauges(const CertificateMonitor& monitor) {
   prometheus::MetricFamily family{
       "synod_certificate_expiry_timestamp_seconds",
       "Earliest certificate expiry in the file named by the flag, in Unix seconds",
@@ -32,9 +32,9 @@ std::map<std::string, HttpHandler> WithCertificateEndpoints(
     return HttpResponse{.body = FormatExpiries(monitor->expiries())};
   };
   HttpHandler& metrics = handlers["/metrics"];
-  metrics = [others = std::move(metrics), monitor](const HttpQuery& query) {
-    HttpResponse response = others(query);
-    response.body += MakeMetricsResponse({ExpiryGauges(*monitor)}).body;
+  metrics = [base_handler = std::move(metrics), monitor](const HttpQuery& query) {
+    HttpResponse response = base_handler(query);
+    response.body += MakeMetricsResponse({MakeExpiryGauges(*monitor)}).body;
     return response;
   };
   return handlers;

@@ -1,4 +1,4 @@
-// Publishes the expiry of a process's certificates on its HTTP endpoints.
+// Publishes the expiration times of a process's certificates on its HTTP endpoints.
 #ifndef SYNOD_COMMON_METRICS_CERTIFICATE_ENDPOINTS_H_
 #define SYNOD_COMMON_METRICS_CERTIFICATE_ENDPOINTS_H_
 

@@ -14,7 +14,8 @@ namespace synod {
 prometheus::Counter& NewCounter(prometheus::Registry& registry, const char* name, const char* help);
 prometheus::Gauge& NewGauge(prometheus::Registry& registry, const char* name, const char* help);
 
-// Bucket bounds double from 62.5 us to 2 s for latencies, and from 1 to 4096 for sizes.
+// Each bucket's upper bound is twice the previous one. The bounds range from 62.5 us to 2 s for
+// latencies, and from 1 to 4096 for sizes.
 prometheus::Histogram& NewLatencyHistogram(prometheus::Registry& registry, const char* name,
                                            const char* help);
 prometheus::Histogram& NewSizeHistogram(prometheus::Registry& registry, const char* name,

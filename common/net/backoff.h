@@ -19,9 +19,8 @@ class Backoff {
   // Returns the time to wait before the next attempt. It is zero until Increase() is called.
   absl::Duration delay() const { return delay_; }
 
-  // Raises a zero delay to `min_delay`, and doubles any other delay up to `max_delay`.
+  // Doubles the delay, up to `max_delay`. If the delay was zero, it becomes `min_delay`.
   void Increase() { delay_ = std::clamp(2 * delay_, min_delay_, max_delay_); }
-  // Sets the delay to zero.
   void Reset() { delay_ = absl::ZeroDuration(); }
 
  private:

@@ -9,21 +9,22 @@ namespace synod {
 
 void ByteQueue::Consume(size_t n) {
   SYNOD_CHECK(n <= size()) << "n=" << n << " size=" << size();
-  consumed_ += n;
+  consumed_bytes_ += n;
   if (!empty()) return;
-  // Assigning an empty string would keep the memory.
+  // Use swap() to free the memory. Assigning an empty string would keep the allocation.
   if (buffer_.capacity() > max_spare_bytes_) std::string().swap(buffer_);
   buffer_.clear();
-  consumed_ = 0;
+  consumed_bytes_ = 0;
 }
 
-// std::string's geometric growth could use twice the memory that flow control allows.
+// Grows the buffer manually, because std::string's geometric growth could use twice as much memory
+// as flow control allows.
 void ByteQueue::Grow(size_t needed_bytes) {
   std::string new_buffer;
   new_buffer.reserve(needed_bytes + std::min(needed_bytes, max_spare_bytes_));
-  new_buffer.append(buffer_, consumed_);
+  new_buffer.append(buffer_, consumed_bytes_);
   buffer_ = std::move(new_buffer);
-  consumed_ = 0;
+  consumed_bytes_ = 0;
 }
 
 }  // namespace synod

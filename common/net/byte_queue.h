@@ -19,11 +19,13 @@ class ByteQueue {
  public:
   explicit ByteQueue(size_t max_spare_bytes = 16 << 10) : max_spare_bytes_(max_spare_bytes) {}
 
-  size_t size() const { return buffer_.size() - consumed_; }
+  size_t size() const { return buffer_.size() - consumed_bytes_; }
   bool empty() const { return size() == 0; }
 
   // Returns all queued bytes. The view is valid until the queue is modified.
-  absl::string_view bytes() const { return absl::string_view(buffer_.data() + consumed_, size()); }
+  absl::string_view bytes() const {
+    return absl::string_view(buffer_.data() + consumed_bytes_, size());
+  }
 
   void Append(absl::string_view bytes) {
     if (buffer_.size() + bytes.size() > buffer_.capacity()) Grow(size() + bytes.size());
@@ -33,7 +35,7 @@ class ByteQueue {
   void Append(std::string&& bytes) {
     if (!empty()) return Append(absl::string_view(bytes));
     buffer_ = std::move(bytes);
-    consumed_ = 0;
+    consumed_bytes_ = 0;
   }
 
   // Drops the first `n` bytes. Precondition: n <= size().
@@ -44,7 +46,7 @@ class ByteQueue {
 
   size_t max_spare_bytes_;
   std::string buffer_;
-  size_t consumed_ = 0;  // Bytes consumed from the front of buffer_.
+  size_t consumed_bytes_ = 0;  // Bytes consumed from the front of buffer_.
 };
 
 }  // namespace synod

@@ -13,12 +13,12 @@ Dialer::Dialer(EventLoop* loop, DialerOptions options, std::function<void(Result
 
 void Dialer::Dial() {
   if (!lookup_.in_progress()) {
-    const NameLookup::Result numeric = Resolve(options_.host_port, /*numeric_only=*/true);
-    if (numeric.ok()) return FinishAttempt(numeric);
-    const absl::Status started =
+    const NameLookup::Result numeric_addresses = Resolve(options_.host_port, /*numeric_only=*/true);
+    if (numeric_addresses.ok()) return FinishAttempt(numeric_addresses);
+    const absl::Status start_status =
         lookup_.Start(options_.host_port,
                       [this](const NameLookup::Result& addresses) { OnLookupDone(addresses); });
-    if (!started.ok()) return on_dialed_(started);
+    if (!start_status.ok()) return on_dialed_(start_status);
   }
   ++pending_attempts_;
 }

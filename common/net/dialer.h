@@ -8,7 +8,7 @@
 // A dialer runs at most one lookup at a time, so a hung resolver blocks at most one thread per
 // dialer. Attempts that start during a lookup share its result.
 //
-// Thread safety: none; the event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_DIALER_H_
 #define SYNOD_COMMON_NET_DIALER_H_
 
@@ -33,7 +33,7 @@ struct DialerOptions {
   TlsContext* tls = nullptr;         // Null disables TLS. Must outlive the dialer.
   std::string tls_server_name = {};  // The name that the server's certificate must be valid for.
 
-  // See NameLookup. Neither is used if the host is a numeric address.
+  // The next two fields are passed to NameLookup. They are unused if the host is a numeric address.
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
   WorkPool* resolver_pool = nullptr;
 
@@ -60,15 +60,16 @@ class Dialer {
   void Cancel() { pending_attempts_ = 0; }
 
   // Records that an attempt has failed, either in the dialer or in the owner's handshake. Returns
-  // true if another address is left to try. Returns false after one failure per address, at which
-  // point the owner should back off, and then starts counting again.
+  // true if another address is left to try. Returns false once every address has failed; the owner
+  // should then back off. The next failure starts a new round of the addresses.
   bool RecordFailure();
-  // Records that a handshake has succeeded, which resets the count of failures.
+  // Records that a handshake has succeeded and resets the failure count.
   void RecordSuccess() { consecutive_failures_ = 0; }
 
   // Returns the number of attempts that are waiting for the lookup.
   int pending_attempts() const { return pending_attempts_; }
-  // Returns whether a lookup is in progress, even if its attempts have been cancelled.
+  // Returns whether a lookup is in progress, even if the attempts that were waiting for it have
+  // been canceled.
   bool is_resolving() const { return lookup_.in_progress(); }
 
  private:

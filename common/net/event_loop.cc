@@ -23,21 +23,22 @@ EventLoop::EventLoop(const Clock* clock)
 }
 
 EventLoop::~EventLoop() {
-  // The last task may run before the Post() call that queued it returns.
+  // Wait for any Post() call that is still using wake_fd_. A task may run, and the loop may be
+  // destroyed, before the Post() call that queued the task returns.
   while (wakeups_in_progress_.load() != 0) std::this_thread::yield();
   close(wake_fd_);
   close(epoll_fd_);
 }
 
 void EventLoop::Add(int fd, uint32_t epoll_events, Handler* handler) {
-  Control(EPOLL_CTL_ADD, fd, epoll_events, handler);
+  EpollControl(EPOLL_CTL_ADD, fd, epoll_events, handler);
 }
 
 void EventLoop::Modify(int fd, uint32_t epoll_events, Handler* handler) {
-  Control(EPOLL_CTL_MOD, fd, epoll_events, handler);
+  EpollControl(EPOLL_CTL_MOD, fd, epoll_events, handler);
 }
 
-void EventLoop::Control(int operation, int fd, uint32_t epoll_events, Handler* handler) {
+void EventLoop::EpollControl(int operation, int fd, uint32_t epoll_events, Handler* handler) {
   epoll_event event{.events = epoll_events, .data = {.ptr = handler}};
   SYNOD_CHECK(epoll_ctl(epoll_fd_, operation, fd, &event) == 0) << "errno=" << errno;
 }
@@ -59,11 +60,11 @@ void EventLoop::CancelTimer(TimerId id) {
 void EventLoop::ScheduleFlush(Handler* handler) {
   if (handler->flush_scheduled_) return;
   handler->flush_scheduled_ = true;
-  to_flush_.push_back(handler);
+  handlers_to_flush_.push_back(handler);
 }
 
 void EventLoop::DeleteLater(std::unique_ptr<Handler> handler) {
-  to_delete_.push_back(std::move(handler));
+  handlers_to_delete_.push_back(std::move(handler));
 }
 
 void EventLoop::Post(std::function<void()> task) {
@@ -73,8 +74,8 @@ void EventLoop::Post(std::function<void()> task) {
     if (posted_tasks_.size() > 1) return;
     ++wakeups_in_progress_;
   }
-  // Wake the loop outside the mutex. The loop often preempts this thread and would immediately
-  // block on the mutex.
+  // Release the mutex before waking the loop. The loop's thread often preempts this thread as soon
+  // as it is woken, and it would then block on the mutex.
   Wake();
   --wakeups_in_progress_;
 }
@@ -113,7 +114,7 @@ void EventLoop::Run() {
 int EventLoop::PollTimeoutMillis() const {
   if (timers_.empty()) return -1;
   const absl::Duration wait = timers_.begin()->first.first - clock_->Monotonic();
-  // Rounded up, so that a timer is due when the wait ends.
+  // Round up, so that the timer is due when the wait ends.
   const int64_t millis = absl::ToInt64Milliseconds(absl::Ceil(wait, absl::Milliseconds(1)));
   return static_cast<int>(std::clamp<int64_t>(millis, 0, 60'000));
 }
@@ -135,17 +136,17 @@ void EventLoop::RunPostedTasks() {
 }
 
 void EventLoop::FlushAndDelete() {
-  while (!to_flush_.empty() || !to_delete_.empty()) {
+  while (!handlers_to_flush_.empty() || !handlers_to_delete_.empty()) {
     // Flushing one connection may schedule a flush of another, so the list can grow during the
     // loop.
-    for (size_t i = 0; i < to_flush_.size(); ++i) {
-      Handler* handler = to_flush_[i];
+    for (size_t i = 0; i < handlers_to_flush_.size(); ++i) {
+      Handler* handler = handlers_to_flush_[i];
       handler->flush_scheduled_ = false;
       handler->OnFlush();
     }
-    to_flush_.clear();
+    handlers_to_flush_.clear();
     std::vector<std::unique_ptr<Handler>> deleted_handlers;
-    deleted_handlers.swap(to_delete_);
+    deleted_handlers.swap(handlers_to_delete_);
   }
 }
 

@@ -1,9 +1,10 @@
-// A single-threaded epoll event loop with timers and tasks posted from other threads. A flush phase
-// at the end of each iteration coalesces many small events into one write.
+// A single-threaded epoll event loop with timers and tasks posted from other threads. Each
+// iteration ends with a flush phase, in which a handler can send the output from many events in a
+// single write.
 //
-// Each iteration waits for events, dispatches them, runs expired timers and posted tasks, flushes,
-// and finally deletes objects. Handlers are deleted only through DeleteLater(), so a handler may
-// close another handler that still has an event pending in the same iteration.
+// Each iteration waits for events, dispatches them, runs expired timers and posted tasks, flushes
+// handlers, and finally deletes the handlers passed to DeleteLater(). Because deletion is deferred,
+// a handler may safely close another handler that still has an event pending in the same iteration.
 //
 // Thread safety: Post(), Stop(), stopping(), and IsInLoopThread() may be called from any thread.
 // All other methods must be called on the loop's thread or before Run().
@@ -79,7 +80,7 @@ class EventLoop {
   bool stopping() const { return stopping_.load(std::memory_order_relaxed); }
 
  private:
-  void Control(int operation, int fd, uint32_t epoll_events, Handler* handler);
+  void EpollControl(int operation, int fd, uint32_t epoll_events, Handler* handler);
   int PollTimeoutMillis() const;
   void Wake();
   void RunTimers();
@@ -92,8 +93,8 @@ class EventLoop {
   absl::Duration now_;
   uint64_t next_timer_sequence_ = 0;
   std::map<TimerId, std::function<void()>> timers_;
-  std::vector<Handler*> to_flush_;
-  std::vector<std::unique_ptr<Handler>> to_delete_;
+  std::vector<Handler*> handlers_to_flush_;
+  std::vector<std::unique_ptr<Handler>> handlers_to_delete_;
   std::atomic<bool> stopping_{false};
   std::atomic<pthread_t> thread_{};
   std::atomic<int> wakeups_in_progress_{0};  // Number of Post() calls that are waking the loop.

@@ -19,7 +19,7 @@ inline constexpr char kDefaultMemberName[] = "default";
 inline constexpr char kDefaultClusterToken[] = "etcd-cluster";
 inline constexpr char kDefaultPeerUrl[] = "http://localhost:2380";
 
-// Returns the data directory of the member `name` if --data-dir is not set.
+// Returns the default value of --data-dir for the member named `name`.
 std::string DefaultDataDir(absl::string_view name);
 
 // Each field is the value of the synod-node flag with the same name.
@@ -27,13 +27,15 @@ struct InitialClusterFlags {
   absl::string_view name = kDefaultMemberName;
   // If empty, the cluster consists of this member only.
   absl::string_view initial_cluster = {};
-  // If empty, the member's URLs come from `initial_cluster`, or else from `listen_peer_urls`.
+  // If empty, the member's URLs come from `initial_cluster`, or from `listen_peer_urls` if
+  // `initial_cluster` is empty too.
   absl::string_view initial_advertise_peer_urls = {};
   absl::string_view listen_peer_urls = kDefaultPeerUrl;
 };
 
-// Returns the members of the initial cluster, which include `flags.name`. Returns InvalidArgument,
-// with the name of the flag, if a value is malformed or the values contradict each other.
+// Returns the members of the initial cluster, including the member named `flags.name`. Returns
+// InvalidArgument if a value is malformed or the values contradict each other. The error message
+// names the offending flag.
 absl::StatusOr<std::vector<ClusterMember>> ParseInitialCluster(const InitialClusterFlags& flags);
 
 }  // namespace synod

@@ -4,7 +4,7 @@
 // lookup that hangs therefore delays neither other lookups nor shutdown. A program that resolves
 // many names can bound the number of threads with a pool instead.
 //
-// Thread safety: none; the event loop owns it.
+// Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_NAME_LOOKUP_H_
 #define SYNOD_COMMON_NET_NAME_LOOKUP_H_
 
@@ -25,7 +25,8 @@ class NameLookup {
  public:
   // A non-empty list of addresses, or an error.
   using Result = absl::StatusOr<std::vector<SocketAddress>>;
-  // May block, and may still be running after the lookup and the loop have been destroyed.
+  // A resolver may block. It may still be running after the NameLookup and the loop have been
+  // destroyed.
   using Resolver = std::function<Result(const std::string& host_port)>;
 
   static Result SystemResolver(const std::string& host_port);
@@ -34,7 +35,7 @@ class NameLookup {
   NameLookup(EventLoop* loop, Resolver resolver, WorkPool* pool);
 
   // Starts resolving `host_port`. `done` runs in a later task on the loop, unless this object is
-  // destroyed first. Returns Unavailable, and never calls `done`, if the pool is full.
+  // destroyed first. If the pool is full, returns Unavailable and never calls `done`.
   // Precondition: !in_progress().
   absl::Status Start(const std::string& host_port, std::function<void(const Result&)> done);
 

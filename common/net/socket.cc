@@ -21,7 +21,8 @@ void SetOption(int fd, int level, int name, int value) {
 }
 
 // Returns the reason why listening on `address` would fail, or an empty string if it would succeed.
-// If a name has several addresses, non-local ones are ignored as long as one can be bound.
+// If a name has several addresses, those that are not local are ignored as long as at least one
+// address can be bound.
 std::string ProbeListenError(const std::string& address) {
   const auto name = ParseHostPort(address);
   if (!name.ok()) return std::string(name.status().message());
@@ -112,8 +113,8 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
     }
     sockets.push_back(fd);
     SetOption(fd, SOL_SOCKET, SO_REUSEADDR, 1);
-    // The first socket binds without SO_REUSEPORT, which fails if the port is already in use. It
-    // enables the option afterward so that the remaining sockets can share the port.
+    // Bind the first socket without SO_REUSEPORT, so that bind() fails if the port is already in
+    // use. Enable the option on it afterward so that the remaining sockets can share the port.
     if (i > 0) SetOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
     if (bind(fd, reinterpret_cast<sockaddr*>(&address.storage), address.size) != 0) {
       return CannotListen(host_port, std::strerror(errno));
@@ -171,8 +172,9 @@ void SetConnectionOptions(int fd) {
   SetOption(fd, IPPROTO_TCP, TCP_KEEPIDLE, 10);
   SetOption(fd, IPPROTO_TCP, TCP_KEEPINTVL, 5);
   SetOption(fd, IPPROTO_TCP, TCP_KEEPCNT, 2);
-  // The kernel sends no keepalive probes while data is unacknowledged, and would retransmit for 15
-  // minutes. A shorter timeout would disconnect peers that merely pause reading.
+  // The kernel sends no keepalive probes while data is unacknowledged, and by default it
+  // retransmits for 15 minutes. Limit that to two minutes. An even shorter timeout would disconnect
+  // peers that have merely paused reading.
   SetOption(fd, IPPROTO_TCP, TCP_USER_TIMEOUT, 120'000);
 }
 

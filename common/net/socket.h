@@ -26,9 +26,9 @@ struct SocketAddress {
 // Returns InvalidArgument for a malformed address and Unavailable if the name cannot be resolved.
 absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only);
 
-// Returns the name to verify the server's certificate against. If `host_port` is an IP address and
-// `resolved_from`, the DNS name that it was resolved from, is not empty, returns that name.
-// Otherwise returns the host part of `host_port`.
+// Returns the name to verify the server's certificate against. `resolved_from` is the DNS name that
+// `host_port` was resolved from, if any. Returns that name if it is not empty and the host is an IP
+// address. Otherwise returns the host part of `host_port`.
 std::string TlsServerName(absl::string_view host_port, absl::string_view resolved_from);
 
 // Returns `count` sockets listening on the same address. The kernel distributes connections among
@@ -37,8 +37,9 @@ std::string TlsServerName(absl::string_view host_port, absl::string_view resolve
 // created. The caller must close the sockets.
 absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int count);
 
-// Checks that a server could listen on `address` (host:port) now. Returns FailedPrecondition with
-// the address and the reason otherwise. Another process may still take the port first.
+// Checks that a server could listen on `address` (host:port) now. If not, returns
+// FailedPrecondition with the address and the reason. Even if the check succeeds, another process
+// may take the port before the server starts.
 absl::Status CheckCanListen(const std::string& address);
 
 uint16_t LocalPort(int fd);

@@ -1,6 +1,6 @@
 // Lets other threads post tasks to an event loop on behalf of an object that may be destroyed
-// before they finish. Tasks that have not run when the scope is destroyed never run, and the
-// posting thread may outlive the loop.
+// before those threads finish. Destroying the scope cancels the tasks that have not run yet. A
+// Poster remains safe to use even after the loop has been destroyed.
 //
 // Thread safety: destroy the scope on the loop's thread, or while the loop is not running. A Poster
 // is thread-safe.
@@ -22,7 +22,8 @@ class TaskScope {
     // Runs `task` on the loop, unless the scope has been destroyed by then.
     void Post(std::function<void()> task) const {
       scope_.RunIfAlive([&] {
-        // The task runs outside the guard, because it may destroy the scope.
+        // Run the task outside RunIfAlive(). The task may destroy the scope, and doing so inside
+        // RunIfAlive() would deadlock.
         loop_->Post([scope = scope_, task = std::move(task)] {
           if (scope.RunIfAlive([] {})) task();
         });

@@ -23,7 +23,7 @@ namespace {
 constexpr char kClosedByPeer[] = "the peer closed the connection";
 
 // Converts the return value of recv() or send() to an IoResult.
-IoResult ToResult(ssize_t n) {
+IoResult ToIoResult(ssize_t n) {
   if (n >= 0) return {.bytes = static_cast<size_t>(n)};
   if (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR) {
     return {.kind = IoResult::kWouldBlock};
@@ -79,17 +79,17 @@ IoResult Transport::Read(absl::Span<char> buffer) {
   if (tls_ != nullptr) return ReadTls(buffer);
   const ssize_t n = recv(fd_, buffer.data(), buffer.size(), 0);
   if (n == 0) return {.kind = IoResult::kClosed, .error = kClosedByPeer};
-  return ToResult(n);
+  return ToIoResult(n);
 }
 
-// Reads records as long as the buffer has room for another full record.
+// Reads TLS records as long as the buffer has room for another full record.
 IoResult Transport::ReadTls(absl::Span<char> buffer) {
   size_t bytes_read = 0;
   while (buffer.size() - bytes_read >= kMinReadBufferBytes) {
     const size_t available = std::min<size_t>(buffer.size() - bytes_read, INT_MAX);
     const int n = SSL_read(tls_.get(), buffer.data() + bytes_read, static_cast<int>(available));
     // If some bytes were read, return them. The next read reports the EOF or error again.
-    if (n <= 0 && bytes_read == 0) return TlsResult(n);
+    if (n <= 0 && bytes_read == 0) return ToTlsIoResult(n);
     if (n <= 0) break;
     bytes_read += static_cast<size_t>(n);
   }
@@ -98,12 +98,12 @@ IoResult Transport::ReadTls(absl::Span<char> buffer) {
 }
 
 IoResult Transport::Write(absl::string_view bytes) {
-  if (tls_ == nullptr) return ToResult(send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL));
+  if (tls_ == nullptr) return ToIoResult(send(fd_, bytes.data(), bytes.size(), MSG_NOSIGNAL));
   const size_t size = std::min<size_t>(bytes.size(), INT_MAX);
-  return TlsResult(SSL_write(tls_.get(), bytes.data(), static_cast<int>(size)));
+  return ToTlsIoResult(SSL_write(tls_.get(), bytes.data(), static_cast<int>(size)));
 }
 
-IoResult Transport::TlsResult(int result) {
+IoResult Transport::ToTlsIoResult(int result) {
   if (result > 0) return {.bytes = static_cast<size_t>(result)};
   switch (SSL_get_error(tls_.get(), result)) {
     case SSL_ERROR_WANT_READ:

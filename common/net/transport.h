@@ -1,5 +1,6 @@
-// A non-blocking TCP socket with optional TLS, which is transparent to higher layers. A process
-// that uses TLS must ignore SIGPIPE, because OpenSSL does not send with MSG_NOSIGNAL.
+// A non-blocking TCP socket with optional TLS. Callers read and write in the same way with or
+// without TLS. A process that uses TLS must ignore SIGPIPE, because OpenSSL does not send with
+// MSG_NOSIGNAL.
 //
 // Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_TRANSPORT_H_
@@ -47,18 +48,18 @@ class Transport {
   // possible.
   void ShutdownWrite();
 
-  // Progress of connection setup, which consists of the TCP connect (for clients) and the TLS
-  // handshake.
+  // The result of Open(), which advances connection setup. Setup consists of the TCP connect (for
+  // clients) and the TLS handshake.
   struct OpenResult {
     uint32_t wait_events = 0;  // epoll events to await before retrying. 0 when done or failed.
     std::string error = {};    // Not empty if setup failed.
-    bool tls_failed = false;   // The error is from TLS itself and not from a closed connection.
+    bool tls_failed = false;   // True for a TLS error, as opposed to a closed connection.
   };
   OpenResult Open();
 
  private:
   IoResult ReadTls(absl::Span<char> buffer);
-  IoResult TlsResult(int result);
+  IoResult ToTlsIoResult(int result);
   OpenResult Handshake();
   void RejectPlainHttp();
 

@@ -25,15 +25,15 @@ bool IsIpv6Character(char c) {
   return absl::ascii_isxdigit(static_cast<unsigned char>(c)) || c == ':' || c == '.';
 }
 
-// Link-local addresses may name their interface: fe80::1%eth0.
+// A link-local address may include an interface name, as in fe80::1%eth0.
 bool IsIpv6Address(absl::string_view host) {
   const size_t percent = host.find('%');
   const absl::string_view address = host.substr(0, percent);
-  const bool valid = absl::StrContains(address, ":") &&
-                     std::all_of(address.begin(), address.end(), IsIpv6Character);
-  if (percent == absl::string_view::npos) return valid;
+  const bool is_valid = absl::StrContains(address, ":") &&
+                        std::all_of(address.begin(), address.end(), IsIpv6Character);
+  if (percent == absl::string_view::npos) return is_valid;
   const absl::string_view scope = host.substr(percent + 1);
-  return valid && !scope.empty() && std::all_of(scope.begin(), scope.end(), IsHostCharacter);
+  return is_valid && !scope.empty() && std::all_of(scope.begin(), scope.end(), IsHostCharacter);
 }
 
 bool IsWildcardAddress(absl::string_view host) {
@@ -48,8 +48,8 @@ bool AddressesConflict(const HostPort& a, const HostPort& b) {
 }  // namespace
 
 std::string HostPort::ToString() const {
-  const bool ipv6 = absl::StrContains(host, ":");
-  return absl::StrCat(ipv6 ? "[" : "", host, ipv6 ? "]:" : ":", port);
+  const bool is_ipv6 = absl::StrContains(host, ":");
+  return absl::StrCat(is_ipv6 ? "[" : "", host, is_ipv6 ? "]:" : ":", port);
 }
 
 absl::StatusOr<HostPort> ParseHostPort(absl::string_view text) {
@@ -63,7 +63,7 @@ absl::StatusOr<HostPort> ParseHostPort(absl::string_view text) {
   if (absl::ConsumePrefix(&host, "[")) {
     if (!absl::ConsumeSuffix(&host, "]")) return InvalidAddress(text, "has an unclosed [");
     if (!IsIpv6Address(host))
-      return InvalidAddress(text, "has no IPv6 address between its brackets");
+      return InvalidAddress(text, "has an invalid IPv6 address in brackets");
   } else if (absl::StrContains(host, ":")) {
     return InvalidAddress(text, "has an IPv6 address without brackets; expected [host]:port");
   } else if (!std::all_of(host.begin(), host.end(), IsHostCharacter)) {
@@ -74,7 +74,7 @@ absl::StatusOr<HostPort> ParseHostPort(absl::string_view text) {
   uint32_t port = 0;
   if (port_text.empty() || !std::all_of(port_text.begin(), port_text.end(), absl::ascii_isdigit) ||
       !absl::SimpleAtoi(port_text, &port) || port > 65535) {
-    return InvalidAddress(text, "has a port that is not a number from 0 to 65535");
+    return InvalidAddress(text, "has an invalid port; expected a number from 0 to 65535");
   }
   return HostPort{std::string(host), static_cast<uint16_t>(port)};
 }
@@ -138,13 +138,13 @@ absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std
   constexpr size_t kMaxUrlBytes = 512;
   if (texts.empty() || texts.size() > kMaxUrls) {
     return absl::InvalidArgumentError(
-        absl::StrCat("a member needs 1 to ", kMaxUrls, " peer URLs, not ", texts.size()));
+        absl::StrCat("a member must have 1 to ", kMaxUrls, " peer URLs; got ", texts.size()));
   }
   std::set<std::string> urls;
   for (const std::string& text : texts) {
     if (text.size() > kMaxUrlBytes) {
       return absl::InvalidArgumentError(
-          absl::StrCat("a peer URL has ", text.size(), " bytes; the limit is ", kMaxUrlBytes));
+          absl::StrCat("a peer URL is ", text.size(), " bytes long; the limit is ", kMaxUrlBytes));
     }
     const auto url = ParseUrl(text);
     if (!url.ok()) return url.status();

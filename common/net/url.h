@@ -2,8 +2,8 @@
 // and etcd-style cluster lists (`name=url,name=url`).
 //
 // Hosts (names, IPv4 addresses, or bracketed IPv6 addresses) are kept as written and resolved at
-// connect time. All parse errors are InvalidArgument. They quote the input and describe the
-// problem.
+// connect time. All parse errors are InvalidArgument. Their messages quote the input and describe
+// the problem.
 #ifndef SYNOD_COMMON_NET_URL_H_
 #define SYNOD_COMMON_NET_URL_H_
 
@@ -39,8 +39,8 @@ struct Listener {
 // same port. The error names both flags.
 absl::Status CheckNoAddressConflicts(const std::vector<Listener>& listeners);
 
-// Returns the FailedPrecondition error that all servers report when they cannot listen. It includes
-// `address` ("host:port"), `reason` ("Address already in use"), and a suggested fix.
+// Returns the FailedPrecondition error that all servers report when they cannot listen. The message
+// includes `address` (host:port), `reason` (such as "Address already in use"), and a suggested fix.
 absl::Status CannotListen(absl::string_view address, absl::string_view reason);
 
 struct Url {
@@ -58,9 +58,9 @@ absl::StatusOr<Url> ParseUrl(absl::string_view text);
 // Parses one or more comma-separated URLs.
 absl::StatusOr<std::vector<Url>> ParseUrlList(absl::string_view text);
 
-// Checks the peer URLs of one member, as given in a membership change, and returns them sorted, in
-// canonical form and without duplicates. There must be 1 to 16 URLs of at most 512 bytes each, and
-// no port may be 0.
+// Validates the peer URLs given for a member in a membership change. Returns them in canonical
+// form, sorted and deduplicated. There must be 1 to 16 URLs of at most 512 bytes each, and no port
+// may be 0.
 absl::StatusOr<std::vector<std::string>> NormalizePeerUrls(const std::vector<std::string>& texts);
 
 struct ClusterMember {

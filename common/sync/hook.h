@@ -1,4 +1,4 @@
-// A replaceable callback that one component invokes and another component sets.
+// A replaceable callback that is set by one component and invoked by another.
 //
 // Thread-safe.
 #ifndef SYNOD_COMMON_SYNC_HOOK_H_

@@ -1,4 +1,5 @@
-// Lets a callback on another thread use an object only while that object exists.
+// Keeps a callback on another thread from using an object after the object has been destroyed. The
+// object holds the guard, and the callback holds a Token.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_SYNC_LIFETIME_GUARD_H_
@@ -19,7 +20,7 @@ class LifetimeGuard {
   };
 
  public:
-  // Copyable, and may outlive the guard.
+  // A token is copyable and may outlive the guard.
   class Token {
    public:
     // Runs `function` unless End() has been called, and returns whether it ran. End() blocks while
@@ -42,7 +43,7 @@ class LifetimeGuard {
   LifetimeGuard& operator=(const LifetimeGuard&) = delete;
   ~LifetimeGuard() { End(); }
 
-  // When this returns, no token is running a function or will run one.
+  // Invalidates all tokens. Waits for any RunIfAlive() call in progress to finish.
   void End() {
     absl::MutexLock lock(&token_.state_->mutex);
     token_.state_->alive = false;

@@ -1,8 +1,8 @@
 // Timed waits based on the monotonic clock.
 //
 // The Abseil version in Debian 12 converts a timeout to a wall-clock deadline. If the clock is set
-// back by an hour during a wait, the wait lasts an hour longer. Use these classes to wait for the
-// next tick and for any wait that cluster liveness depends on.
+// back by an hour during a wait, the wait lasts an hour longer. Use the classes in this file for
+// periodic timers and for any other wait that the cluster's liveness depends on.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_SYNC_STEADY_WAIT_H_
@@ -33,8 +33,8 @@ class SteadyCondVar {
   }
 
   // Waits until `condition` is true or the timeout expires, and returns the value of `condition`.
-  // The thread that makes the condition true must signal. Thread safety analysis is disabled
-  // because it cannot see that `condition` requires `mutex`.
+  // The thread that makes the condition true must call Signal() or SignalAll(). Thread safety
+  // analysis is disabled because it cannot see that `condition` requires `mutex`.
   template <class Condition>
   bool Await(absl::Mutex* mutex, absl::Duration timeout, Condition condition)
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex) ABSL_NO_THREAD_SAFETY_ANALYSIS {

@@ -26,7 +26,7 @@ class WorkPool {
   // Runs all queued tasks, then joins the threads.
   ~WorkPool();
 
-  // Enqueues `work`. Returns false and drops it if the pool is full.
+  // Enqueues `work`. If the pool is full, drops `work` and returns false.
   bool Post(std::function<void()> work);
   // Like Post(), but blocks while the pool is full. Must not be called from a pool thread.
   void PostBlocking(std::function<void()> work);

@@ -42,7 +42,7 @@ absl::Time ToTime(const ASN1_TIME* time) {
                                              : absl::UnixEpoch();
 }
 
-std::string TimeText(absl::Time time) {
+std::string FormatUtcTime(absl::Time time) {
   return absl::FormatTime(kTimeFormat, time, absl::UTCTimeZone());
 }
 
@@ -64,16 +64,16 @@ std::vector<CertificateExpiry> ReadExpiries(const TlsFlagGroup& group) {
 }  // namespace
 
 bool IsIssuedBy(const std::string& path, const std::string& ca_path) {
-  const std::vector<Certificate> cas = ReadCertificates(ca_path);
-  bool issued = false;
+  const std::vector<Certificate> ca_certificates = ReadCertificates(ca_path);
+  bool is_issued = false;
   for (const Certificate& certificate : ReadCertificates(path)) {
-    for (const Certificate& ca : cas) {
-      issued = issued || X509_cmp(certificate.get(), ca.get()) == 0 ||
-               X509_verify(certificate.get(), X509_get0_pubkey(ca.get())) == 1;
+    for (const Certificate& ca : ca_certificates) {
+      is_issued = is_issued || X509_cmp(certificate.get(), ca.get()) == 0 ||
+                  X509_verify(certificate.get(), X509_get0_pubkey(ca.get())) == 1;
     }
   }
   ERR_clear_error();
-  return issued;
+  return is_issued;
 }
 
 CertificateExpiry::State CertificateExpiry::StateAt(absl::Time now) const {
@@ -85,14 +85,14 @@ CertificateExpiry::State CertificateExpiry::StateAt(absl::Time now) const {
 
 std::string CertificateExpiry::Describe(absl::Time now) const {
   return absl::StrCat("the certificate in --", flag, now > not_after ? " expired" : " expires",
-                      " at ", TimeText(not_after), "; replace the file");
+                      " at ", FormatUtcTime(not_after), "; replace the file");
 }
 
 std::string FormatExpiries(const std::vector<CertificateExpiry>& expiries) {
   std::string text;
   for (const CertificateExpiry& expiry : expiries) {
-    absl::StrAppend(&text, expiry.flag, " ", TimeText(expiry.not_before), " ",
-                    TimeText(expiry.not_after), "\n");
+    absl::StrAppend(&text, expiry.flag, " ", FormatUtcTime(expiry.not_before), " ",
+                    FormatUtcTime(expiry.not_after), "\n");
   }
   return text;
 }
@@ -158,7 +158,7 @@ void CertificateMonitor::Poll() {
       (state == CertificateExpiry::State::kExpired ? logger_->Error("certificate expired")
                                                    : logger_->Warn("certificate expires soon"))
           .With("flag", expiry.flag)
-          .With("not_after", TimeText(expiry.not_after));
+          .With("not_after", FormatUtcTime(expiry.not_after));
     }
   }
 }

@@ -27,8 +27,9 @@ bool IsIssuedBy(const std::string& path, const std::string& ca_path);
 struct CertificateExpiry {
   enum class State : uint8_t { kValid, kExpiresSoon, kExpired };
 
-  // Returns kExpiresSoon if less than 30 days and less than a quarter of the lifetime remain. The
-  // second condition keeps short-lived certificates from being reported all the time.
+  // Returns kExpiresSoon if the remaining validity is less than 30 days and also less than a
+  // quarter of the certificate's lifetime. Without the second condition, a short-lived certificate
+  // would always be reported as expiring soon.
   State StateAt(absl::Time now) const;
   // Returns a message such as "the certificate in --cert-file expired at 2025-01-31T12:00:00Z;
   // replace the file".
@@ -41,8 +42,9 @@ struct CertificateExpiry {
   absl::Time not_after;
 };
 
-// Convert to and from the body of the /certificates endpoint, which has one line "FLAG NOT_BEFORE
-// NOT_AFTER" per file, with times in RFC 3339. ParseExpiries() skips malformed lines.
+// These functions format and parse the response body of the /certificates endpoint. The body has
+// one line per file, of the form "FLAG NOT_BEFORE NOT_AFTER", with times in RFC 3339 format.
+// ParseExpiries() skips malformed lines.
 std::string FormatExpiries(const std::vector<CertificateExpiry>& expiries);
 std::vector<CertificateExpiry> ParseExpiries(absl::string_view text);
 
@@ -66,12 +68,12 @@ class CertificateMonitor {
   // Calls Poll() once. `clock` and `logger` must outlive the monitor.
   CertificateMonitor(std::vector<TlsFlagGroup> groups, const Clock* clock, Logger* logger);
 
-  // Rereads the files. Like TlsContext, keeps the previous state while the files are inconsistent.
-  // Logs a certificate that has expired or expires soon when its state changes, and then hourly.
-  // Call this every kPollInterval.
+  // Rereads the files. If the files are inconsistent, for example during a rotation, the previous
+  // state is kept, as in TlsContext. A certificate that has expired or expires soon is logged when
+  // it enters that state and hourly after that. Call this every kPollInterval.
   void Poll();
 
-  // Returns the expiries as of the last Poll().
+  // Returns the validity periods as of the last Poll().
   std::vector<CertificateExpiry> expiries() const;
 
  private:
@@ -84,7 +86,7 @@ class CertificateMonitor {
   Logger* const logger_;
   mutable absl::Mutex mutex_;
   std::vector<TrackedGroup> tracked_groups_ ABSL_GUARDED_BY(mutex_);
-  // Messages logged in this interval.
+  // The messages logged since log_interval_start_.
   std::vector<std::string> logged_messages_ ABSL_GUARDED_BY(mutex_);
   absl::Duration log_interval_start_ ABSL_GUARDED_BY(mutex_);
 };

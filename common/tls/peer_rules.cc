@@ -41,8 +41,9 @@ bool AddRevokedSerials(X509_CRL* crl, PeerRules& rules) {
   return true;
 }
 
-// Reads any number of CRLs in PEM, or one in DER. As in etcd, the file is trusted like the rest of
-// the configuration, so neither its signature nor its dates are checked.
+// Reads any number of certificate revocation lists (CRLs) in PEM format, or a single CRL in DER
+// format. As in etcd, the file is trusted like the rest of the configuration, so neither its
+// signature nor its dates are checked.
 bool ReadCrl(const std::string& path, PeerRules& rules) {
   const std::unique_ptr<BIO, decltype(&BIO_free)> file(BIO_new_file(path.c_str(), "rb"), BIO_free);
   if (file == nullptr) return false;
@@ -79,12 +80,12 @@ int FindViolation(const PeerRules& rules, X509_STORE_CTX* store) {
   }
   const auto& names = rules.common_names;
   const auto& hosts = rules.hostnames;
-  const bool allowed = (names.empty() && hosts.empty()) ||
-                       std::find(names.begin(), names.end(), CommonNameOf(leaf)) != names.end() ||
-                       std::any_of(hosts.begin(), hosts.end(), [leaf](const std::string& host) {
-                         return IsValidForHost(leaf, host);
-                       });
-  return allowed ? X509_V_OK : X509_V_ERR_APPLICATION_VERIFICATION;
+  const bool is_allowed =
+      (names.empty() && hosts.empty()) ||
+      std::find(names.begin(), names.end(), CommonNameOf(leaf)) != names.end() ||
+      std::any_of(hosts.begin(), hosts.end(),
+                  [leaf](const std::string& host) { return IsValidForHost(leaf, host); });
+  return is_allowed ? X509_V_OK : X509_V_ERR_APPLICATION_VERIFICATION;
 }
 
 int VerifyPeer(X509_STORE_CTX* store, void* rules) {
@@ -94,8 +95,9 @@ int VerifyPeer(X509_STORE_CTX* store, void* rules) {
   return violation == X509_V_OK;
 }
 
-// Sessions keep their SSL_CTX alive after a reload, so the SSL_CTX owns the rules.
-int RulesIndex() {
+// Returns the ex_data index under which an SSL_CTX stores its PeerRules. The SSL_CTX must own the
+// rules, because existing sessions keep using it after a reload.
+int RulesExDataIndex() {
   static const int index = SSL_CTX_get_ex_new_index(
       0, nullptr, nullptr, nullptr,
       [](void*, void* rules, CRYPTO_EX_DATA*, int, long, void*) {  // NOLINT(google-runtime-int)
@@ -117,7 +119,7 @@ absl::Status InstallPeerRules(SSL_CTX* context, const TlsFiles& files) {
         absl::StrCat(files.crl, ": not a certificate revocation list in PEM or DER"));
   }
   SSL_CTX_set_cert_verify_callback(context, VerifyPeer, rules.get());
-  SYNOD_CHECK(SSL_CTX_set_ex_data(context, RulesIndex(), rules.release()) == 1);
+  SYNOD_CHECK(SSL_CTX_set_ex_data(context, RulesExDataIndex(), rules.release()) == 1);
   return absl::OkStatus();
 }
 

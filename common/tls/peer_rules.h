@@ -1,4 +1,5 @@
-// Checks on the peer's certificate in addition to chain verification: revocation and allowed names.
+// Checks that are applied to the peer's certificate after its chain has been verified: the
+// certificate must not be revoked, and it must have an allowed name.
 //
 // Thread safety: the rules are immutable once installed.
 #ifndef SYNOD_COMMON_TLS_PEER_RULES_H_
@@ -14,13 +15,14 @@ struct x509_st;     // OpenSSL's X509
 
 namespace synod {
 
-// Makes every handshake of `context` enforce the CRL and the allowed names of `files`. A violation
-// fails verification with X509_V_ERR_CERT_REVOKED or X509_V_ERR_APPLICATION_VERIFICATION. Returns
-// InvalidArgument, naming the file, if the CRL cannot be parsed.
+// Configures `context` to enforce the certificate revocation list (CRL) and the allowed names from
+// `files` in every handshake. If the peer violates a rule, verification fails with
+// X509_V_ERR_CERT_REVOKED or X509_V_ERR_APPLICATION_VERIFICATION. Returns InvalidArgument, naming
+// the file, if the CRL cannot be parsed.
 absl::Status InstallPeerRules(ssl_ctx_st* context, const TlsFiles& files);
 
-// Returns the subject's common name, or an empty string. If there are several, returns the last
-// one, as Go and therefore etcd do.
+// Returns the subject's common name, or an empty string if there is none. If there are several,
+// returns the last one, as Go and therefore etcd do.
 std::string CommonNameOf(const x509_st* certificate);
 
 }  // namespace synod

@@ -31,7 +31,7 @@ constexpr unsigned char kClientProtocols[] = "\x02h2";
 using SslContext = std::shared_ptr<SSL_CTX>;
 
 // Returns the most recent OpenSSL error and clears the error queue.
-std::string LatestError() {
+std::string TakeLastOpenSslError() {
   const unsigned long error = ERR_peek_last_error();  // NOLINT(google-runtime-int): OpenSSL's
   ERR_clear_error();
   const char* const reason = ERR_reason_error_string(error);
@@ -88,18 +88,18 @@ absl::Status LoadFiles(SSL_CTX* context, TlsContext::Side side, const TlsFiles& 
   if (!files.certificate.empty()) {
     if (SSL_CTX_use_certificate_chain_file(context, files.certificate.c_str()) != 1) {
       return FileError(files.certificate,
-                       absl::StrCat("no PEM certificate found: ", LatestError()));
+                       absl::StrCat("no PEM certificate found: ", TakeLastOpenSslError()));
     }
     if (SSL_CTX_use_PrivateKey_file(context, files.key.c_str(), SSL_FILETYPE_PEM) != 1 ||
         SSL_CTX_check_private_key(context) != 1) {
       return FileError(files.key, absl::StrCat("not a valid private key for ", files.certificate,
-                                               ": ", LatestError()));
+                                               ": ", TakeLastOpenSslError()));
     }
   }
   if (!files.trusted_ca.empty()) {
     if (SSL_CTX_load_verify_file(context, files.trusted_ca.c_str()) != 1) {
       return FileError(files.trusted_ca,
-                       absl::StrCat("no PEM CA certificate found: ", LatestError()));
+                       absl::StrCat("no PEM CA certificate found: ", TakeLastOpenSslError()));
     }
   } else if (side == TlsContext::Side::kClient) {
     SSL_CTX_set_default_verify_paths(context);
@@ -114,7 +114,7 @@ absl::StatusOr<SslContext> MakeContext(TlsContext::Side side, const TlsFiles& fi
   const bool is_server = side == TlsContext::Side::kServer;
   const SslContext context(SSL_CTX_new(is_server ? TLS_server_method() : TLS_client_method()),
                            SSL_CTX_free);
-  SYNOD_CHECK(context != nullptr) << LatestError();
+  SYNOD_CHECK(context != nullptr) << TakeLastOpenSslError();
   if (auto status = ApplyPolicy(context.get(), files.policy); !status.ok()) return status;
   SSL_CTX_set_options(context.get(), SSL_OP_NO_RENEGOTIATION | SSL_OP_NO_TICKET |
                                          SSL_OP_NO_COMPRESSION | SSL_OP_IGNORE_UNEXPECTED_EOF);
@@ -195,7 +195,7 @@ class ReloadingTlsContext final : public TlsContext {
  private:
   TlsSession NewSession(int fd) {
     TlsSession session(SSL_new(CurrentContext().get()));
-    SYNOD_CHECK(session != nullptr) << LatestError();
+    SYNOD_CHECK(session != nullptr) << TakeLastOpenSslError();
     SYNOD_CHECK(SSL_set_fd(session.get(), fd) == 1);
     return session;
   }

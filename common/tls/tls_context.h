@@ -1,12 +1,12 @@
 // OpenSSL-based TLS configuration for Synod's event loops: protocol versions, certificates, and
 // trusted CAs.
 //
-// Files that change on disk are reloaded within a second and apply to new connections. While the
-// files are inconsistent (for example, a new certificate with the old key), the previous
+// Files that change on disk are reloaded within a second, and the changes apply to new connections.
+// While the files are inconsistent (for example, a new certificate with the old key), the previous
 // configuration stays in use. Sessions are not resumed, so every connection is checked against the
-// current CAs, CRL, and allowed names.
+// current CAs, certificate revocation list, and allowed names.
 //
-// Thread safety: safe for concurrent use; a session belongs to one thread.
+// Thread safety: safe for concurrent use, but each session must be used by only one thread.
 #ifndef SYNOD_COMMON_TLS_TLS_CONTEXT_H_
 #define SYNOD_COMMON_TLS_TLS_CONTEXT_H_
 

@@ -61,7 +61,8 @@ absl::Status ServerTlsFlags::Check(absl::string_view required_reason) const {
     return absl::InvalidArgumentError(absl::StrCat(rule_prefix, "cert-allowed-cn and ", rule_prefix,
                                                    "cert-allowed-hostname are mutually exclusive"));
   }
-  // Without a CA no certificate is requested, so the rule would silently do nothing.
+  // Without a trusted CA, the server does not request a client certificate, so these flags would
+  // silently have no effect.
   for (const auto& [name, value] : {std::pair("crl-file", &files.crl),
                                     std::pair("cert-allowed-cn", &files.allowed_common_names),
                                     std::pair("cert-allowed-hostname", &files.allowed_hostnames)}) {

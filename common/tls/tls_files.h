@@ -10,7 +10,7 @@
 
 namespace synod {
 
-// Protocol versions and cipher suites that the peer must support.
+// The protocol versions and cipher suites that a connection may use.
 struct TlsPolicy {
   std::string min_version = "TLS1.2";  // Or "TLS1.3".
   // Comma-separated IANA names of TLS 1.2 cipher suites. If empty, AES-GCM and ChaCha20 suites with
@@ -31,10 +31,10 @@ struct TlsFiles {
 
   TlsPolicy policy = {};
 
-  // Additional checks on the peer's certificate, for both servers and clients. gRPC library
-  // channels do not enforce them.
-  std::string crl = {};                   // A file of revoked serial numbers, in PEM or DER.
-  std::string allowed_common_names = {};  // Comma-separated. Empty allows any.
+  // Additional checks on the peer's certificate, for both servers and clients. Connections made
+  // through the gRPC library do not enforce these checks.
+  std::string crl = {};                   // Certificate revocation list file (PEM or DER).
+  std::string allowed_common_names = {};  // Comma-separated. If empty, any name is allowed.
   std::string allowed_hostnames = {};     // Likewise, for subject alternative names.
 
   bool empty() const { return certificate.empty() && key.empty() && trusted_ca.empty(); }
@@ -52,8 +52,8 @@ struct ServerTlsFlags {
   void AddTo(Flags& flags, absl::string_view clients);
 
   // Returns InvalidArgument, naming the flags, if their combination is invalid. `required_reason`
-  // explains why a certificate is required ("--listen-client-urls has an https URL"). It is empty
-  // if the certificate is optional.
+  // explains why a certificate is required, for example "--listen-client-urls has an https URL". It
+  // is empty if the certificate is optional.
   absl::Status Check(absl::string_view required_reason) const;
 };
 

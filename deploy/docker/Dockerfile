@@ -1,4 +1,4 @@
-# Builds one image for the node and the balancer, using only Debian packages:
+# Builds an image that contains the node, the balancer and synodctl, using only Debian packages:
 #
 #   docker build -f deploy/docker/Dockerfile -t synod:0.1.0 .
 #   docker run --rm synod:0.1.0 synod-balancer --help

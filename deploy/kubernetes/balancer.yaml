@@ -35,7 +35,8 @@ spec:
       labels: { app.kubernetes.io/name: synod, app.kubernetes.io/component: balancer }
     spec:
       automountServiceAccountToken: false
-      # Service links would inject SYNOD_BALANCER_* variables, which are parsed as settings.
+      # Service links would inject SYNOD_BALANCER_* environment variables, which the balancer would
+      # parse as settings.
       enableServiceLinks: false
       terminationGracePeriodSeconds: 60
       securityContext:
@@ -62,7 +63,8 @@ spec:
             - --backends=dns:///synod-node.$(POD_NAMESPACE).svc:2379
             - --policy=round_robin
             - --admin-listen=0.0.0.0:2381
-            # Loopback only, so changing the policy requires exec or port-forward access.
+            # Listen only on loopback, so that changing the policy requires kubectl exec or kubectl
+            # port-forward.
             - --admin-grpc-listen=127.0.0.1:2382
           env:
             - { name: POD_NAMESPACE, valueFrom: { fieldRef: { fieldPath: metadata.namespace } } }

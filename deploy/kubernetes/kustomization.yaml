@@ -1,10 +1,10 @@
-# Three consensus nodes and two balancers in the namespace `synod`:
+# Deploys three Synod nodes and two balancers in the `synod` namespace:
 #
 #   kubectl apply -k deploy/kubernetes
 #
-# Clients inside the Kubernetes cluster use synod.synod.svc:2379. Use overlays to set the image, the
-# storage class and the resources. The number of nodes is fixed at the first start, because the
-# membership is part of the replicated state.
+# Clients inside the Kubernetes cluster connect to synod.synod.svc:2379. Use overlays to set the
+# image, the storage class and the resources. After the first start, changing the replica count does
+# not resize the cluster, because the membership is part of the replicated state.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: synod

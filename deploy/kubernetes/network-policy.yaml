@@ -1,5 +1,5 @@
-# Denies all ingress that is not listed here. Only nodes may reach the peer port, because any
-# process with access to it can participate in consensus.
+# Denies all ingress that is not listed here. Only Synod nodes may reach the peer port, because any
+# process that can connect to that port can participate in consensus.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

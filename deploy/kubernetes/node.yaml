@@ -1,5 +1,5 @@
-# The consensus nodes. Each has a stable name and its own volume. At most one may be disrupted at a
-# time.
+# The Synod nodes. Each node has a stable DNS name and its own volume. At most one node may be
+# disrupted at a time.
 apiVersion: v1
 kind: Service
 metadata:
@@ -35,7 +35,8 @@ metadata:
 spec:
   serviceName: synod-node
   replicas: 3
-  # A single node cannot become ready without a quorum, so an ordered start would deadlock.
+  # Start all pods at once. An ordered start would wait forever for the first node, which cannot
+  # become ready without a quorum.
   podManagementPolicy: Parallel
   updateStrategy: { type: RollingUpdate }
   selector:
@@ -58,7 +59,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       affinity:
         podAntiAffinity:
-          # Keep the nodes on separate hosts, so that a host failure affects only one node.
+          # Run each Synod node on a separate host, so that a host failure affects only one of them.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -91,8 +92,8 @@ spec:
             - { name: client, containerPort: 2379 }
             - { name: peer, containerPort: 2380 }
             - { name: http-metrics, containerPort: 2381 }
-          # Liveness checks only the process, while readiness also requires a quorum. A node must
-          # not be restarted because it has lost its quorum.
+          # The liveness probe checks only that the process responds, so that a loss of quorum does
+          # not cause restarts. The readiness probe also requires a quorum.
           startupProbe:
             httpGet: { path: /livez, port: http-metrics }
             periodSeconds: 2

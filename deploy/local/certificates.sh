@@ -2,10 +2,11 @@
 # Creates a temporary CA and uses it to sign certificates for this machine. For testing only: the
 # keys are not encrypted, and the certificates expire after one year.
 #
-#   deploy/local/certificates.sh DIR NAME...    DIR/ca.crt, DIR/NAME.crt, DIR/NAME.key
+#   deploy/local/certificates.sh DIR NAME...    writes DIR/ca.crt, DIR/NAME.crt and DIR/NAME.key
 #
-# An existing CA is reused. An existing NAME gets a new certificate. Each certificate is valid for
-# server and client authentication, and for localhost, 127.0.0.1 and ::1.
+# If DIR already contains a CA, that CA is reused. An existing certificate for NAME is replaced.
+# Each certificate is valid for localhost, 127.0.0.1 and ::1, and can authenticate both a server and
+# a client.
 #
 # Every DIR has its own CA. Use separate CAs for clients and peers, because a node treats any holder
 # of a certificate from its peer CA as a member:

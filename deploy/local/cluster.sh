@@ -11,17 +11,18 @@ fail() {
   exit 1
 }
 
-# The balancer's port: SYNOD_PORT if set, else the existing cluster's port, else etcd's default.
+# The balancer's port is SYNOD_PORT. It defaults to the port of the existing cluster, or to 2379 if
+# there is no cluster.
 port=${SYNOD_PORT:-$(cat "$state/port" 2> /dev/null || echo 2379)}
 unset SYNOD_PORT # Do not pass this variable to child processes.
 case $port in *[!0-9]* | "" | ??????*) fail "SYNOD_PORT is '$port'; expected a number from 1024 to 15000" ;; esac
 [ "$port" -ge 1024 ] && [ "$port" -le 15000 ] ||
   fail "SYNOD_PORT is '$port'; expected a number from 1024 to 15000"
 
-# Holds the temporary CA and the certificates. Exists only if the cluster uses TLS.
+# This directory holds the test CA and the certificates. It exists only if the cluster uses TLS.
 tls=$state/tls
 
-# All ports are derived from $port. By default, the client ports are 12379, 22379, and so on.
+# All ports are derived from $port. By default, the nodes' client ports are 12379, 22379, and so on.
 balancer_address=127.0.0.1:$port
 admin=127.0.0.1:$((port + 2))
 admin_grpc=127.0.0.1:$((port + 3))
@@ -34,7 +35,7 @@ usage() {
   sed -n '2,/^set /{/^set /d; s/^# \{0,1\}//; p}' "$0"
 }
 
-# Prevents concurrent runs of up.sh and down.sh in this tree. The lock is released on exit.
+# Prevents concurrent runs of up.sh and down.sh in this checkout. The lock is released on exit.
 take_lock() {
   mkdir -p "$state"
   exec 9> "$state/lock"
@@ -62,8 +63,8 @@ running_pid() {
   echo "$pid"
 }
 
-# Stops NAME if it is running. Sends SIGTERM, and SIGKILL after ten seconds. A killed node recovers
-# from its log.
+# Stops NAME if it is running. Sends SIGTERM first, and SIGKILL if the process is still running
+# after ten seconds. SIGKILL is safe, because a node recovers from its log.
 stop() {
   local name=$1 pid deadline=$((SECONDS + 10))
   if pid=$(running_pid "$name"); then

@@ -2,8 +2,8 @@
 # Starts a local cluster of three nodes and a balancer on the loopback interface.
 #
 #   deploy/local/up.sh                  start any processes that are not running
-#   SYNOD_NODES=5 deploy/local/up.sh    start five nodes (1, 3 or 5)
-#   SYNOD_PORT=2479 deploy/local/up.sh  set the balancer's port and shift all other ports equally
+#   SYNOD_NODES=5 deploy/local/up.sh    start five nodes (valid counts are 1, 3 and 5)
+#   SYNOD_PORT=2479 deploy/local/up.sh  move the balancer to 2479, and the other ports with it
 #   deploy/local/up.sh --tls            enable TLS on all ports, with generated certificates
 #
 # Installs missing Debian 12 packages, builds build/release, starts the processes and waits until
@@ -33,7 +33,8 @@ addresses_of() {
   esac
 }
 
-# Fails if an address needed by a process that is not running yet is already in use.
+# Fails if any of the named processes cannot start because one of its addresses is in use. Skips
+# processes that are already running.
 require_free_addresses() {
   local name address
   for name in "$@"; do
@@ -93,9 +94,9 @@ start_balancer() {
     "--config-file=$state/balancer.json" "${balancer_tls[@]}"
 }
 
-# Adds the TLS flags. Members authenticate each other with a separate CA, so that certificates
-# issued for the client ports are not valid on the peer port. Clients need only the client CA's
-# certificate.
+# Sets the TLS flags of the nodes and the balancer. Members authenticate each other with a separate
+# CA, so that certificates issued for the client ports are not valid on the peer port. Clients need
+# only the client CA's certificate.
 use_tls() {
   [ -d "$tls/peer" ] || "$root/deploy/local/certificates.sh" "$tls/peer" node
   scheme=https
@@ -109,8 +110,8 @@ use_tls() {
 }
 
 # await NAME URL
-# Waits up to one minute for URL to return 200. Fails if any process exits, because a new cluster
-# needs all of its nodes to start.
+# Waits up to one minute for URL to return 200. Fails as soon as any process exits, because a new
+# cluster does not become ready until all of its nodes are running.
 await() {
   local name=$1 url=$2 each deadline=$((SECONDS + 60))
   until curl -sf --noproxy '*' -o /dev/null --max-time 2 "$url"; do
@@ -120,7 +121,7 @@ await() {
         fail "$each has stopped: $(tail -n 1 "$state/$each.log") (full log: $state/$each.log)"
     done
     [ $SECONDS -lt $deadline ] ||
-      fail "$name did not become ready; see $state/$name.log, or start over: down.sh --wipe, up.sh"
+      fail "$name did not become ready; see $state/$name.log, or start over with down.sh --wipe and up.sh"
   done
 }
 
@@ -146,7 +147,7 @@ print_summary() {
   echo "Synod is up."
   printf '  %-10s %-16s etcd v3 API (client endpoint)\n' balancer "$balancer_address"
   printf '  %-10s %-16s status page: %s://%s/\n' "" "$admin" "$scheme" "$admin"
-  printf '  %-10s %-16s admin, gRPC\n' "" "$admin_grpc"
+  printf '  %-10s %-16s gRPC admin service\n' "" "$admin_grpc"
   for ((i = 1; i <= nodes; i++)); do
     printf '  %-10s %-16s metrics: %s://%s/metrics\n' "n$i" "$(client_address "$i")" \
       "$scheme" "$(metrics_address "$i")"

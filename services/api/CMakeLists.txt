@@ -1,4 +1,5 @@
-# Queue order of lock and election candidates. A separate target because the simulator also uses it.
+# Determines the order in which clients acquire a lock or win an election. This is a separate target
+# because the simulator also uses it.
 synod_library(candidates SOURCES locks/candidates.cc DEPS synod::kv)
 
 # The client API: etcd's services, the cluster view, health checking and reflection.

@@ -28,15 +28,18 @@ namespace {
 // too large" error. As in etcd, larger requests fail with RESOURCE_EXHAUSTED without being read.
 constexpr size_t kGrpcOverheadBytes = 512 << 10;
 
-// HTTP/2 flow-control windows. The server buffers only incomplete messages.
+// HTTP/2 flow-control windows. The server does not need to buffer a full window, because it stores
+// only incomplete messages.
 constexpr size_t kStreamWindowBytes = 1 << 20;
 constexpr size_t kConnectionWindowBytes = 4 << 20;
 
-// Memory limit for unread JSON responses. Equal to the limit for gRPC responses.
+// Memory limit for JSON responses that clients have not read yet. gRPC responses have a separate
+// limit of the same size.
 constexpr size_t kJsonResponseBudgetBytes = 192 << 20;
 
-// Memory allowed for decoding a request, per operation permitted by --max-txn-ops. Nested
-// transactions may contain 64 times that many operations (see etcd_codec.cc) of up to 1 KiB each.
+// The memory limit for decoding a request is this value times --max-txn-ops. With nesting, a
+// transaction may contain 64 times --max-txn-ops operations (see etcd_codec.cc), and decoding each
+// operation takes up to 1 KiB.
 constexpr size_t kDecodingBytesPerTxnOp = 64 << 10;
 
 constexpr absl::Duration kHealthPollInterval = absl::Milliseconds(200);
@@ -66,7 +69,7 @@ class LoopService final : public HttpService {
       : read_gate_(call_environment.backend, loop),
         revocation_monitor_(call_environment.backend, loop),
         environment_{call_environment, read_gate_, revocation_monitor_},
-        service_(&methods_, limits),
+        grpc_service_(&methods_, limits),
         gateway_(*gateway) {
     RegisterKvService(environment_, methods_);
     RegisterLeaseService(environment_, methods_);
@@ -87,30 +90,31 @@ class LoopService final : public HttpService {
     if (!IsForThisCluster(headers)) return nullptr;
     const bool is_gateway_request = etcd::IsGatewayPath(headers.Get(":path"));
     return is_gateway_request ? gateway_.Begin(headers, connection, methods_)
-                              : service_.Begin(headers, connection);
+                              : grpc_service_.Begin(headers, connection);
   }
 
  private:
-  // A balancer may not have noticed yet that this address now belongs to another cluster.
+  // Returns false if the request is addressed to a different cluster. This happens when a balancer
+  // has not yet noticed that a node of another cluster has taken over this address.
   bool IsForThisCluster(const HeaderList& headers) {
-    const absl::string_view expected = headers.Get(etcd::kClusterKey);
-    if (expected.empty()) return true;
+    const absl::string_view expected_uuid = headers.Get(etcd::kClusterKey);
+    if (expected_uuid.empty()) return true;
     if (cluster_uuid_.empty()) {
       cluster_uuid_ = environment_.server.backend->Status().cluster_uuid.ToString();
     }
-    return expected == cluster_uuid_;
+    return expected_uuid == cluster_uuid_;
   }
 
-  std::string cluster_uuid_;  // Cached once the node has learned it.
+  std::string cluster_uuid_;  // Empty until the node has learned the UUID.
   ReadGate read_gate_;
   RevocationMonitor revocation_monitor_;
   const LoopEnvironment environment_;
   GrpcMethods methods_;
-  GrpcService service_;
+  GrpcService grpc_service_;
   JsonGateway& gateway_;
 };
 
-// Adapts the backend's clock for use by client connections.
+// Exposes the backend's clock to client connections through the Clock interface.
 class NodeClock final : public Clock {
  public:
   explicit NodeClock(const cluster::Backend* backend) : backend_(backend) {}
@@ -126,11 +130,11 @@ class GrpcClientServer final : public ClientServer {
   GrpcClientServer(ClientServerOptions options, cluster::Backend* backend)
       : environment_(std::move(options), backend),
         clock_(backend),
-        health_({"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease",
-                 "etcdserverpb.Cluster", "etcdserverpb.Maintenance", "etcdserverpb.Auth",
-                 "v3lockpb.Lock", "v3electionpb.Election"}),
-        view_(&environment_),
-        watch_(&environment_) {}
+        health_service_({"etcdserverpb.KV", "etcdserverpb.Watch", "etcdserverpb.Lease",
+                         "etcdserverpb.Cluster", "etcdserverpb.Maintenance", "etcdserverpb.Auth",
+                         "v3lockpb.Lock", "v3electionpb.Election"}),
+        view_service_(&environment_),
+        watch_service_(&environment_) {}
 
   ~GrpcClientServer() override {
     if (server_ != nullptr) Shutdown(absl::ZeroDuration());
@@ -139,25 +143,27 @@ class GrpcClientServer final : public ClientServer {
   absl::Status Start() {
     auto server = HttpServer::Start(
         ToHttpServerOptions(environment_.options), &clock_, [this](EventLoop* loop) {
-          return std::make_unique<LoopService>(loop, environment_, &limits_, &gateway_, &health_,
-                                               &view_, &watch_);
+          return std::make_unique<LoopService>(loop, environment_, &grpc_limits_, &gateway_,
+                                               &health_service_, &view_service_, &watch_service_);
         });
     if (!server.ok()) return server.status();
     server_ = *std::move(server);
-    feed_.emplace(environment_.backend, [this](bool changed) {
+    status_feed_.emplace(environment_.backend, [this](bool changed) {
       const cluster::NodeStatus status = environment_.backend->Status();
       const ClientServerOptions& server_options = environment_.options;
       const absl::Duration now = environment_.backend->Now();
       if (status.leader) last_leader_seen_time_ = now;
-      const bool responsive = status.quorum_contact_age <= server_options.quorum_contact_timeout &&
-                              status.stall_duration <= server_options.stall_timeout;
+      const bool is_responsive =
+          status.quorum_contact_age <= server_options.quorum_contact_timeout &&
+          status.stall_duration <= server_options.stall_timeout;
       environment_.startup_gate.Probe(*environment_.backend, server_options.request_timeout);
-      const bool started = ready();
-      health_.SetServing(started && responsive &&
-                         now - last_leader_seen_time_ <= server_options.leaderless_timeout);
-      watch_.Poll(responsive &&
-                  now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
-      return std::min(started ? kHealthPollInterval : kStartupPollInterval, view_.Publish(changed));
+      const bool is_ready = ready();
+      health_service_.SetServing(is_ready && is_responsive &&
+                                 now - last_leader_seen_time_ <= server_options.leaderless_timeout);
+      watch_service_.Poll(is_responsive &&
+                          now - last_leader_seen_time_ <= server_options.quorum_contact_timeout);
+      return std::min(is_ready ? kHealthPollInterval : kStartupPollInterval,
+                      view_service_.Publish(changed));
     });
     return absl::OkStatus();
   }
@@ -166,19 +172,19 @@ class GrpcClientServer final : public ClientServer {
   bool ready() const override { return environment_.startup_gate.is_open(); }
 
   void Shutdown(absl::Duration grace_period) override {
-    health_.Shutdown();
-    view_.Shutdown();
-    watch_.Shutdown();
+    health_service_.Shutdown();
+    view_service_.Shutdown();
+    watch_service_.Shutdown();
     server_->Drain(grace_period);
-    feed_.reset();
+    status_feed_.reset();
   }
 
  private:
   CallEnvironment environment_;
   const NodeClock clock_;
-  HealthService health_;
-  ViewService view_;
-  WatchService watch_;
+  HealthService health_service_;
+  ViewService view_service_;
+  WatchService watch_service_;
   GrpcServerLimits MakeGrpcLimits(MemoryBudget* responses) {
     return {.max_message_bytes = environment_.options.max_request_bytes + kGrpcOverheadBytes,
             .max_decoding_overhead =
@@ -189,14 +195,14 @@ class GrpcClientServer final : public ClientServer {
             .shutdown_error = ToStatus(group::Failure::kStopped)};
   }
 
-  const GrpcServerLimits limits_ = MakeGrpcLimits(&environment_.response_budget);
+  const GrpcServerLimits grpc_limits_ = MakeGrpcLimits(&environment_.response_budget);
   MemoryBudget json_response_budget_{kJsonResponseBudgetBytes};
   const GrpcServerLimits json_limits_ = MakeGrpcLimits(&json_response_budget_);
   JsonGateway gateway_{&json_limits_, environment_.options.allowed_origins};
   std::unique_ptr<HttpServer> server_;
   absl::Duration last_leader_seen_time_ =
-      -absl::InfiniteDuration();  // When a leader was last known. Used only by `feed_`.
-  std::optional<StatusFeed> feed_;
+      -absl::InfiniteDuration();  // Accessed only by the status feed's callback.
+  std::optional<StatusFeed> status_feed_;
 };
 
 }  // namespace

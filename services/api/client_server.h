@@ -29,8 +29,9 @@ class ClientServer {
 
   // Sets the health status to NOT_SERVING and closes all streams. In-flight calls may run for up to
   // `grace_period` and are then canceled. Blocks until all calls have finished. A canceled call
-  // still waits for its backend callback, so the backend should fail pending requests with kStopped
-  // by the end of the grace period. The destructor shuts down without a grace period.
+  // cannot finish until the backend has responded to it, so the backend should fail its pending
+  // requests with kStopped by the end of the grace period. The destructor shuts the server down
+  // without a grace period.
   virtual void Shutdown(absl::Duration grace_period) = 0;
 };
 

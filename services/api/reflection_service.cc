@@ -20,9 +20,9 @@ using google::protobuf::DescriptorPool;
 using google::protobuf::FieldDescriptor;
 using google::protobuf::FileDescriptor;
 
-// Limit on unread response bytes per stream.
+// A stream is closed if a request arrives while more than this many response bytes are unsent.
 constexpr size_t kMaxUnsentBytes = 64 << 10;
-constexpr size_t kMaxRequestBytes = 4 << 10;  // A response echoes the request up to twice.
+constexpr size_t kMaxRequestBytes = 4 << 10;  // A response may contain two copies of the request.
 
 // A reflection stream. Responds to each request synchronously.
 template <class Request, class Response>
@@ -39,7 +39,7 @@ class ReflectionStream final : public GrpcCall {
     if (!request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
       return End(absl::InvalidArgumentError("synod: the request cannot be parsed"));
     }
-    if (unsent() > kMaxUnsentBytes) {
+    if (unsent_size() > kMaxUnsentBytes) {
       return End(absl::ResourceExhaustedError(
           "reflection: too many unread responses; read them before sending more requests"));
     }
@@ -97,7 +97,7 @@ class ReflectionStream final : public GrpcCall {
       return RespondWithError(absl::StatusCode::kNotFound,
                               "reflection: no such file, symbol or extension");
     }
-    AddFile(*file, /*requested=*/true);
+    AddFile(*file, /*is_requested=*/true);
   }
 
   // Adds `file` and its transitive imports to the response. Each import is sent once per stream.
@@ -114,7 +114,7 @@ class ReflectionStream final : public GrpcCall {
   void RespondWithExtensions(const std::string& name) {
     const Descriptor* type = pool_->FindMessageTypeByName(name);
     if (type == nullptr) {
-      return RespondWithError(absl::StatusCode::kNotFound, "reflection: no such message");
+      return RespondWithError(absl::StatusCode::kNotFound, "reflection: no such message type");
     }
     auto& numbers = *response_.mutable_all_extension_numbers_response();
     numbers.set_base_type_name(name);

@@ -24,12 +24,13 @@
 namespace synod::backup {
 namespace {
 
-// A bbolt file's size is a multiple of this value, so a remainder indicates a hash trailer.
+// The size of a bbolt file is always a multiple of this value. If a snapshot is 32 bytes longer
+// than such a multiple, it ends with a SHA-256 trailer.
 constexpr uint64_t kSectorBytes = 512;
 
-constexpr size_t kReadChunkBytes = 1 << 20;
+constexpr size_t kHashChunkBytes = 1 << 20;
 
-// Leaves ample headroom before revisions overflow.
+// Higher revisions are rejected, so that the restored store's revision cannot overflow.
 constexpr kv::Revision kMaxRevision = kv::Revision{1} << 60;
 
 absl::Status CorruptionError(absl::string_view what) {
@@ -67,7 +68,7 @@ absl::Status CheckHash(const BoltFile::ReadAtFunction& read, uint64_t bytes) {
   Sha256 hash;
   for (uint64_t offset = 0; offset < bytes;) {
     const auto chunk =
-        read(offset, static_cast<size_t>(std::min<uint64_t>(kReadChunkBytes, bytes - offset)));
+        read(offset, static_cast<size_t>(std::min<uint64_t>(kHashChunkBytes, bytes - offset)));
     if (!chunk.ok()) return chunk.status();
     if (chunk->empty()) return CorruptionError("file was truncated while being read");
     hash.Add(*chunk);
@@ -115,9 +116,9 @@ absl::StatusOr<std::string> FindValue(const BoltFile& backup, const std::string&
   return found_value;
 }
 
-// Returns the revision of the last compaction, or 0. The store's revision is at least this high,
-// even if no remaining record has that revision.
-absl::StatusOr<kv::Revision> CompactedRevision(const BoltFile& backup) {
+// Returns the revision of the last compaction, or 0 if there was none. The store's revision is at
+// least the compaction revision, even if all remaining records are older.
+absl::StatusOr<kv::Revision> ReadCompactRevision(const BoltFile& backup) {
   kv::Revision max_revision = 0;
   for (const char* name : {kFinishedCompactionKey, kScheduledCompactionKey}) {
     const absl::StatusOr<std::string> bytes = FindValue(backup, kMetaBucket, name);
@@ -249,7 +250,7 @@ absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
   const absl::StatusOr<uint32_t> hash = HashRecords(backup);
   if (!hash.ok()) return hash.status();
   BackupStatus result;
-  absl::flat_hash_set<uint64_t> live_key_hashes;  // Hashes of the live keys.
+  absl::flat_hash_set<uint64_t> live_key_hashes;
   const absl::Status status =
       WalkVersions(backup, [&](const RevisionKey& revision_key, const mvccpb::KeyValue& kv) {
         result.revision = std::max(result.revision, revision_key.revision);
@@ -260,7 +261,7 @@ absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
         return absl::OkStatus();
       });
   if (!status.ok()) return status;
-  const absl::StatusOr<kv::Revision> compact_revision = CompactedRevision(backup);
+  const absl::StatusOr<kv::Revision> compact_revision = ReadCompactRevision(backup);
   if (!compact_revision.ok()) return compact_revision.status();
   absl::StatusOr<std::string> version = FindValue(backup, kMetaBucket, kStorageVersionKey);
   if (!version.ok()) return version.status();
@@ -273,7 +274,7 @@ absl::StatusOr<BackupStatus> GetBackupStatus(const BoltFile& backup) {
 }
 
 absl::Status Import(const BoltFile& backup, const ImportOptions& options, storage::Engine* engine) {
-  const absl::StatusOr<kv::Revision> compact_revision = CompactedRevision(backup);
+  const absl::StatusOr<kv::Revision> compact_revision = ReadCompactRevision(backup);
   if (!compact_revision.ok()) return compact_revision.status();
   kv::Revision max_revision = std::max<kv::Revision>(1, *compact_revision);
   kv::StoreImporter store(engine);

@@ -1,7 +1,8 @@
 // Inspects and imports a backup file, which is an etcd snapshot written by either etcd or Synod.
 //
-// These functions return the errors of BoltFile, or DataLoss if the file has content that neither
-// etcd nor Synod would write. Error messages omit the path, which the caller should add.
+// These functions pass on any error from BoltFile. They return DataLoss if the file contains data
+// that neither etcd nor Synod would write. Error messages do not include the file path, so the
+// caller should add it.
 //
 // The functions are thread-safe and perform blocking I/O.
 #ifndef SYNOD_SERVICES_BACKUP_BACKUP_FILE_H_
@@ -27,8 +28,8 @@ enum class HashCheck { kRequired, kIfPresent, kSkipped };
 // and again to process its contents.
 using ReadProgressCallback = std::function<void(uint64_t bytes)>;
 
-// Opens a backup. The file stays open for the lifetime of the result. Returns FailedPrecondition if
-// a required hash is missing, or DataLoss if the hash does not match.
+// Opens a backup. The file stays open as long as the returned BoltFile exists. Returns
+// FailedPrecondition if a required hash is missing, or DataLoss if the hash does not match.
 absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
                                     ReadProgressCallback on_read);
 
@@ -50,7 +51,7 @@ struct ImportOptions {
   // Amount added to the backup's revision. Must be at least 1. Clients of the old cluster may have
   // seen revisions newer than the backup, and the new cluster must not reuse those revisions.
   kv::Revision revision_bump = 1;
-  Slot applied{};
+  Slot applied{};                // The imported state is treated as applied through this log slot.
   std::string configurations{};  // See kv::StateMachine::configurations.
 };
 

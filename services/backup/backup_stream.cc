@@ -18,8 +18,8 @@ namespace {
 constexpr size_t kChunkBytes = 64 << 10;
 constexpr size_t kLeaseBatchSize = 1024;
 
-// Bucket names in sorted order. For sorting, each record's key is prefixed with its bucket's index
-// in this list.
+// Bucket names in sorted order. To sort the records by bucket, each key is prefixed with the index
+// of its bucket in this list.
 constexpr std::array<const char*, 6> kBuckets = {kAuthBucket, kRoleBucket,  kUserBucket,
                                                  kKeyBucket,  kLeaseBucket, kMetaBucket};
 enum Bucket : char { kAuth, kRoles, kUsers, kKeys, kLeases, kMeta };
@@ -34,7 +34,7 @@ class RecordCopier {
  public:
   explicit RecordCopier(SortedRecords& records) : records_(records) {}
 
-  // Returns false on failure, in which case status() has the error.
+  // Returns false on failure, in which case status() returns the error.
   bool Add(Bucket bucket, absl::string_view key, absl::string_view value) {
     key_.assign(1, bucket);
     key_.append(key.data(), key.size());
@@ -42,7 +42,7 @@ class RecordCopier {
     return status_.ok();
   }
 
-  bool Add(const kv::KeyValue& kv, uint32_t sub) {
+  bool Add(const kv::KeyValue& kv, uint32_t sub_revision) {
     mvccpb::KeyValue stored;
     stored.set_key(kv.key);
     stored.set_value(kv.value);
@@ -50,7 +50,8 @@ class RecordCopier {
     stored.set_mod_revision(kv.mod_revision);
     stored.set_version(kv.version);
     stored.set_lease(kv.lease);
-    return Add(kKeys, EncodeRevisionKey({kv.mod_revision, sub}), stored.SerializeAsString());
+    return Add(kKeys, EncodeRevisionKey({kv.mod_revision, sub_revision}),
+               stored.SerializeAsString());
   }
 
   bool Add(const kv::Lease& lease) {
@@ -135,16 +136,16 @@ absl::Status BackupStream::CopyRecords(const kv::ReadView& view, kv::IsCancelled
   RecordCopier copier(records_);
   kv::Revision max_mod_revision = 1;
   const kv::Error error = view.Walk(
-      [&](const kv::KeyValue& kv, uint32_t sub) {
+      [&](const kv::KeyValue& kv, uint32_t sub_revision) {
         max_mod_revision = std::max(max_mod_revision, kv.mod_revision);
-        return copier.Add(kv, sub);
+        return copier.Add(kv, sub_revision);
       },
       is_cancelled);
   if (!copier.status().ok()) return copier.status();
   if (error != kv::Error::kNone) return ToStatus(error);
-  // etcdutl derives the store's revision from the last key version when it bumps the revision. If
-  // no live key has the current revision, add a placeholder record with an empty key, as etcdutl
-  // does.
+  // When etcdutl bumps the revision, it takes the store's revision from the last record in the key
+  // bucket. If no live key was modified at the current revision, add a placeholder record with an
+  // empty key at that revision, as etcdutl does.
   if (max_mod_revision < view.revision() &&
       !copier.Add(kKeys, EncodeRevisionKey({view.revision()}), "")) {
     return copier.status();
@@ -162,12 +163,13 @@ absl::Status BackupStream::CopyRecords(const kv::ReadView& view, kv::IsCancelled
   if (copier.Add(view.auth()) && copier.Add(kMeta, kFinishedCompactionKey, revision) &&
       copier.Add(kMeta, kScheduledCompactionKey, revision) &&
       copier.Add(kMeta, kStorageVersionKey, kBackupVersion)) {
-    return records_.Seal();
+    return records_.FinishAdding();
   }
   return copier.status();
 }
 
-// The file header contains the page count, so a dry run is needed to compute it.
+// The file header contains the page count, so the pages are first generated in a dry run to count
+// them.
 absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
   PageGenerator generator(records_);
   for (;;) {

@@ -1,9 +1,10 @@
-// Streams a view of the store as an etcd snapshot, which is a bbolt file followed by its SHA-256.
+// Streams a point-in-time view of the store as an etcd snapshot, which is a bbolt file followed by
+// its SHA-256 hash.
 //
 // The snapshot contains only the latest version of each key and marks all earlier history as
-// compacted. The format requires versions in revision order, which is not the store's order, so
-// they are first copied and sorted (see sorted_records.h). The view is no longer needed after
-// Create() returns.
+// compacted. etcd's format orders keys by revision, but the store does not, so the records are
+// first copied and sorted (see sorted_records.h). The view is no longer needed after Create()
+// returns.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BACKUP_STREAM_H_
@@ -20,8 +21,8 @@
 
 namespace synod::backup {
 
-// The etcd storage version of the file. 3.6 is the first release that records a storage version.
-// Newer releases upgrade it at startup.
+// The etcd storage version that is written to the file. etcd 3.6 is the first release that records
+// a storage version, and newer releases upgrade the file at startup.
 inline constexpr char kBackupVersion[] = "3.6.0";
 
 class BackupStream {

@@ -14,8 +14,8 @@ namespace {
 constexpr uint32_t kMinPageBytes = 1 << 10;
 constexpr uint32_t kMaxPageBytes = 1 << 16;
 
-// Maximum size of a page including its overflow pages. Far exceeds any practical etcd request size
-// limit.
+// Maximum size of a page including its overflow pages. This is far more than the largest value that
+// etcd would accept in practice.
 constexpr uint64_t kMaxNodeBytes = 1 << 30;
 
 // Even with only two children per branch, a deeper tree would need more pages than can exist.
@@ -26,12 +26,13 @@ absl::Status CorruptPageError(uint64_t page, absl::string_view what) {
   return absl::DataLossError(absl::StrCat("corrupt snapshot: page ", page, " ", what));
 }
 
-bool IsPageSize(uint32_t bytes) {
+bool IsValidPageSize(uint32_t bytes) {
   return bytes >= kMinPageBytes && bytes <= kMaxPageBytes && (bytes & (bytes - 1)) == 0;
 }
 
-// Returns the valid meta page with the highest transaction ID. The second copy is one page after
-// the first. The page size is unknown if the first copy is corrupt, so all page sizes are tried.
+// Returns the valid meta page with the highest transaction ID. The two meta pages are the first two
+// pages of the file. If the first is corrupt, the page size is unknown, so the search for the
+// second tries every possible page size.
 absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAtFunction& read) {
   std::optional<Meta> found;
   for (uint32_t offset = 0; offset <= kMaxPageBytes;
@@ -41,7 +42,7 @@ absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAtFunction& rea
     Meta meta;
     if (bytes->size() < kPageHeaderBytes ||
         !ReadMeta(absl::string_view(*bytes).substr(kPageHeaderBytes), &meta) ||
-        !IsPageSize(meta.page_bytes) || (offset != 0 && offset != meta.page_bytes)) {
+        !IsValidPageSize(meta.page_bytes) || (offset != 0 && offset != meta.page_bytes)) {
       continue;
     }
     if (!found || meta.txid > found->txid) found = meta;
@@ -112,7 +113,8 @@ absl::Status BoltFile::WalkTree(absl::string_view bucket, WalkState& state) cons
 absl::Status BoltFile::WalkPage(uint64_t id, int depth, WalkState& state) const {
   const absl::StatusOr<std::string> page = ReadPage(id);
   if (!page.ok()) return page.status();
-  // A valid tree references each page only once, so a traversal cannot exceed the file size.
+  // A valid tree references each page only once, so a traversal cannot read more bytes than the
+  // file contains.
   state.visited_bytes += page->size();
   if (state.visited_bytes > bytes() || depth > kMaxTreeDepth)
     return CorruptPageError(id, "is part of a cycle");
@@ -148,11 +150,11 @@ absl::Status BoltFile::WalkElements(absl::string_view page, uint64_t id, int dep
   uint64_t used_bytes = 0;  // Elements must not overlap, so their total size must fit in the page.
   for (size_t i = 0; i < header.element_count; ++i) {
     const uint32_t flags = is_leaf ? elements.ReadFixed<uint32_t>() : 0;
-    const uint64_t position = elements.ReadFixed<uint32_t>();
+    const uint64_t key_offset = elements.ReadFixed<uint32_t>();
     const uint64_t key_bytes = elements.ReadFixed<uint32_t>();
-    const uint64_t child = is_leaf ? 0 : elements.ReadFixed<uint64_t>();
+    const uint64_t child_page = is_leaf ? 0 : elements.ReadFixed<uint64_t>();
     const uint64_t value_bytes = is_leaf ? elements.ReadFixed<uint32_t>() : 0;
-    const uint64_t begin = kPageHeaderBytes + i * kElementBytes + position;
+    const uint64_t begin = kPageHeaderBytes + i * kElementBytes + key_offset;
     used_bytes += key_bytes + value_bytes;
     if (!elements.ok() || key_bytes == 0 || begin + key_bytes + value_bytes > page.size() ||
         used_bytes > page.size()) {
@@ -165,7 +167,7 @@ absl::Status BoltFile::WalkElements(absl::string_view page, uint64_t id, int dep
       state.last_key = std::string(key);
       status = state.visit(flags, key, page.substr(begin + key_bytes, value_bytes));
     } else {
-      status = WalkPage(child, depth + 1, state);
+      status = WalkPage(child_page, depth + 1, state);
     }
     if (!status.ok()) return status;
   }

@@ -1,8 +1,9 @@
-// Reads an untrusted bbolt file. Every offset and length is validated before use, and the work of a
+// Reads an untrusted bbolt file. Every offset and length is validated before use, and the cost of a
 // traversal is bounded by the file size.
 //
-// Methods return DataLoss with the location if the file is corrupt, InvalidArgument if it is not a
-// bbolt file, or any error from the ReadAtFunction.
+// Methods return DataLoss if the file is corrupt, with the location of the corruption in the
+// message. They return InvalidArgument if it is not a bbolt file, and they pass on any error from
+// the ReadAtFunction.
 //
 // Thread-safe if the ReadAtFunction is thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_FILE_H_
@@ -24,7 +25,7 @@ namespace synod::backup {
 
 class BoltFile {
  public:
-  // Reads `bytes` bytes at `offset`. The result is shorter only at the end of the file.
+  // Reads `bytes` bytes at `offset`. Returns fewer bytes only if it reaches the end of the file.
   using ReadAtFunction = std::function<absl::StatusOr<std::string>(uint64_t offset, size_t bytes)>;
 
   // `file_bytes` is the size of the file.

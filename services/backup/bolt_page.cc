@@ -8,7 +8,7 @@ namespace {
 constexpr uint32_t kMagic = 0xED0CDAED;
 constexpr uint32_t kVersion = 2;
 
-// FNV-1a.
+// Returns the 64-bit FNV-1a hash that bbolt uses as the checksum of a meta page.
 uint64_t ChecksumOf(absl::string_view bytes) {
   uint64_t hash = 0xcbf29ce484222325;
   for (const char c : bytes) hash = (hash ^ static_cast<uint8_t>(c)) * 0x100000001b3;

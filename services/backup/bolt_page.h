@@ -4,7 +4,7 @@
 //                   followed by the elements and then their keys and values
 //   leaf element    flags u32, position u32, key length u32, value length u32
 //   branch element  position u32, key length u32, child page u64
-//   bucket          root page u64, sequence u64; the value of a leaf with kBucketElementFlag
+//   bucket          root page u64, sequence u64; stored in a leaf element with kBucketElementFlag
 //   pages 0 and 1   a page header followed by Meta
 //
 // `position` is the offset of the key from the start of the element. A root page of 0 denotes an

@@ -8,10 +8,10 @@ namespace synod::backup {
 namespace {
 
 // The file header consists of two meta pages and an empty freelist page.
-constexpr uint64_t kHeaderPages = 3;
+constexpr uint64_t kHeaderPageCount = 3;
 constexpr uint64_t kFreelistPageId = 2;
 
-void PadPage(std::string& out) {
+void PadToPageBoundary(std::string& out) {
   out.append(
       (BoltWriter::kPageBytes - out.size() % BoltWriter::kPageBytes) % BoltWriter::kPageBytes,
       '\0');
@@ -19,7 +19,7 @@ void PadPage(std::string& out) {
 
 }  // namespace
 
-BoltWriter::BoltWriter(std::string* out) : out_(*out), page_count_(kHeaderPages) {}
+BoltWriter::BoltWriter(std::string* out) : out_(*out), page_count_(kHeaderPageCount) {}
 
 std::string BoltWriter::FileHeader(uint64_t page_count) {
   std::string header;
@@ -32,22 +32,22 @@ std::string BoltWriter::FileHeader(uint64_t page_count) {
     meta.txid = meta_page_id;
     AppendPageHeader({.id = meta_page_id, .kind = kMetaPage}, header);
     AppendMeta(meta, header);
-    PadPage(header);
+    PadToPageBoundary(header);
   }
   AppendPageHeader({.id = kFreelistPageId, .kind = kFreelistPage}, header);
-  PadPage(header);
+  PadToPageBoundary(header);
   return header;
 }
 
 void BoltWriter::BeginBucket(absl::string_view name) {
-  if (!bucket_.empty()) EndBucket();
-  SYNOD_CHECK(bucket_ < name) << name;
-  bucket_ = std::string(name);
+  if (!current_bucket_.empty()) EndBucket();
+  SYNOD_CHECK(current_bucket_ < name) << name;
+  current_bucket_ = std::string(name);
   levels_.resize(1);
 }
 
 void BoltWriter::Add(absl::string_view key, absl::string_view value) {
-  SYNOD_CHECK(!key.empty() && !bucket_.empty());
+  SYNOD_CHECK(!key.empty() && !current_bucket_.empty());
   AddToLevel(0, {}, key, value);
 }
 
@@ -63,15 +63,16 @@ void BoltWriter::AddToLevel(size_t level, const Element& element, absl::string_v
   node.bytes.append(value.data(), value.size());
 
   // bbolt requires at least two children on every branch page, even if their keys overflow the
-  // page. Leave two elements buffered, because they may have to form the last page of this level.
+  // page. On branch levels, keep two elements buffered, because they may be the only elements on
+  // the last page of the level.
   const size_t min_elements = level == 0 ? 1 : 2;
   const size_t element_count = node.elements.size();
   const size_t bytes = kPageHeaderBytes + kElementBytes * element_count + node.bytes.size();
   if (bytes <= kPageBytes || element_count < 2 * min_elements) return;
-  WriteChild(level, element_count - min_elements);
+  WritePageAndLinkToParent(level, element_count - min_elements);
 }
 
-void BoltWriter::WriteChild(size_t level, size_t element_count) {
+void BoltWriter::WritePageAndLinkToParent(size_t level, size_t element_count) {
   const Node& node = levels_[level];
   const std::string first_key = node.bytes.substr(0, node.elements.front().key_bytes);
   AddToLevel(level + 1, {.child_page = WritePage(level, element_count)}, first_key, {});
@@ -114,24 +115,25 @@ uint64_t BoltWriter::WritePage(size_t level, size_t element_count) {
 
 uint64_t BoltWriter::FlushAllLevels() {
   size_t level = 0;
-  for (; level + 1 < levels_.size(); ++level) WriteChild(level, levels_[level].elements.size());
+  for (; level + 1 < levels_.size(); ++level)
+    WritePageAndLinkToParent(level, levels_[level].elements.size());
   return WritePage(level, levels_[level].elements.size());
 }
 
 void BoltWriter::EndBucket() {
-  buckets_.emplace_back(bucket_, FlushAllLevels());
+  finished_buckets_.emplace_back(current_bucket_, FlushAllLevels());
 }
 
 void BoltWriter::Finish() {
   EndBucket();
   levels_.assign(1, Node());
-  for (const auto& [name, root] : buckets_) {
+  for (const auto& [name, root] : finished_buckets_) {
     std::string value;
     AppendFixed(value, root);
     AppendFixed(value, uint64_t{0});
     AddToLevel(0, {.flags = kBucketElementFlag}, name, value);
   }
-  SYNOD_CHECK(levels_.size() == 1) << buckets_.size() << " buckets";
+  SYNOD_CHECK(levels_.size() == 1) << finished_buckets_.size() << " buckets";
   FlushAllLevels();
 }
 

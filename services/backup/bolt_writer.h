@@ -57,16 +57,16 @@ class BoltWriter {
   // Moves the first `element_count` buffered elements of `level` to a new page, and returns its ID.
   uint64_t WritePage(size_t level, size_t element_count);
   // Like WritePage(), but also adds the page to its parent.
-  void WriteChild(size_t level, size_t element_count);
+  void WritePageAndLinkToParent(size_t level, size_t element_count);
   // Writes all buffered elements and returns the ID of the root page.
   uint64_t FlushAllLevels();
   void EndBucket();
 
   std::string& out_;
   uint64_t page_count_;
-  std::vector<Node> levels_;                               // Open page per level, leaf first.
-  std::string bucket_;                                     // Name of the current bucket.
-  std::vector<std::pair<std::string, uint64_t>> buckets_;  // Finished buckets and their roots.
+  std::vector<Node> levels_;  // Unfinished page per level, leaf first.
+  std::string current_bucket_;
+  std::vector<std::pair<std::string, uint64_t>> finished_buckets_;  // Names and root page IDs.
 };
 
 }  // namespace synod::backup

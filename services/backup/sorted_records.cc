@@ -19,10 +19,10 @@ namespace {
 // Size of the record header, which holds the key length and the value length as u32.
 constexpr size_t kRecordHeaderBytes = 8;
 
-constexpr size_t kMinReadBytes = 4 << 10;
-constexpr size_t kMaxReadBytes = 256 << 10;
+constexpr size_t kMinChunkBytes = 4 << 10;
+constexpr size_t kMaxChunkBytes = 256 << 10;
 
-absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
+absl::Status TempFileErrnoToStatus(absl::string_view what, absl::string_view dir) {
   return absl::ErrnoToStatus(errno, absl::StrCat(what, " a temporary file in ", dir));
 }
 
@@ -30,7 +30,7 @@ absl::Status TempFileError(absl::string_view what, absl::string_view dir) {
 absl::StatusOr<int> CreateTempFile(const std::string& dir) {
   std::string path = dir + "/backup-XXXXXX";
   const int file = mkostemp(path.data(), O_CLOEXEC);
-  if (file < 0) return TempFileError("cannot create", dir);
+  if (file < 0) return TempFileErrnoToStatus("cannot create", dir);
   unlink(path.c_str());
   return file;
 }
@@ -64,7 +64,8 @@ absl::Status SortedRecords::SpillRun() {
     fd_ = *file;
   }
   struct statvfs disk;
-  if (fstatvfs(fd_, &disk) != 0) return TempFileError("cannot query free space for", options_.dir);
+  if (fstatvfs(fd_, &disk) != 0)
+    return TempFileErrnoToStatus("cannot query free space for", options_.dir);
   if (disk.f_bavail * disk.f_frsize < options_.reserve_bytes + buffer_.size()) {
     return absl::ResourceExhaustedError(
         absl::StrCat("not enough disk space in ", options_.dir,
@@ -74,7 +75,7 @@ absl::Status SortedRecords::SpillRun() {
   std::string out;
   for (const BufferedRecord& record : buffered_records_) {
     out.append(buffer_, record.offset, record.bytes);
-    if (out.size() < kMaxReadBytes) continue;
+    if (out.size() < kMaxChunkBytes) continue;
     if (absl::Status status = Write(out); !status.ok()) return status;
     out.clear();
   }
@@ -89,7 +90,7 @@ absl::Status SortedRecords::Write(absl::string_view bytes) {
   while (!bytes.empty()) {
     const ssize_t n = pwrite(fd_, bytes.data(), bytes.size(), static_cast<off_t>(bytes_written_));
     if (n < 0 && errno == EINTR) continue;
-    if (n <= 0) return TempFileError("cannot write", options_.dir);
+    if (n <= 0) return TempFileErrnoToStatus("cannot write", options_.dir);
     bytes_written_ += static_cast<uint64_t>(n);
     bytes.remove_prefix(static_cast<size_t>(n));
   }
@@ -99,8 +100,11 @@ absl::Status SortedRecords::Write(absl::string_view bytes) {
 // Reads one sorted run, record by record.
 class SortedRecords::Reader::RunReader {
  public:
-  RunReader(int file, Range range, size_t read_bytes)
-      : fd_(file), file_offset_(range.begin), end_offset_(range.end), read_bytes_(read_bytes) {}
+  RunReader(int file, Range range, size_t read_chunk_bytes)
+      : fd_(file),
+        file_offset_(range.begin),
+        end_offset_(range.end),
+        read_chunk_bytes_(read_chunk_bytes) {}
 
   absl::StatusOr<bool> Next() {
     record_offset_ += record_bytes();
@@ -128,14 +132,15 @@ class SortedRecords::Reader::RunReader {
     return started_ ? kRecordHeaderBytes + key_bytes_ + value_bytes_ : 0;
   }
 
-  // Ensures that the buffer holds `bytes` bytes from the start of the current record.
+  // Ensures that the buffer holds at least `bytes` bytes, counted from the start of the current
+  // record.
   absl::Status FillBuffer(size_t bytes) {
     started_ = true;
     if (buffer_.size() - record_offset_ >= bytes) return absl::OkStatus();
     buffer_.erase(0, std::exchange(record_offset_, 0));
     size_t size = buffer_.size();
-    buffer_.resize(
-        size + std::min<uint64_t>(std::max(bytes - size, read_bytes_), end_offset_ - file_offset_));
+    buffer_.resize(size + std::min<uint64_t>(std::max(bytes - size, read_chunk_bytes_),
+                                             end_offset_ - file_offset_));
     while (size < buffer_.size()) {
       const ssize_t n = pread(fd_, buffer_.data() + size, buffer_.size() - size,
                               static_cast<off_t>(file_offset_));
@@ -150,7 +155,7 @@ class SortedRecords::Reader::RunReader {
   const int fd_;
   uint64_t file_offset_;  // File offset of the first byte not yet buffered.
   const uint64_t end_offset_;
-  const size_t read_bytes_;
+  const size_t read_chunk_bytes_;
   std::string buffer_;
   size_t record_offset_ = 0;  // Offset of the current record in buffer_.
   bool started_ = false;
@@ -161,9 +166,9 @@ class SortedRecords::Reader::RunReader {
 SortedRecords::Reader::Reader(const SortedRecords& records) {
   const size_t bytes_per_run =
       records.options_.memory_bytes / std::max<size_t>(1, records.runs_.size());
-  const size_t read_bytes = std::clamp(bytes_per_run, kMinReadBytes, kMaxReadBytes);
+  const size_t read_chunk_bytes = std::clamp(bytes_per_run, kMinChunkBytes, kMaxChunkBytes);
   for (const Range& range : records.runs_) {
-    runs_to_advance_.push_back(std::make_unique<RunReader>(records.fd_, range, read_bytes));
+    runs_to_advance_.push_back(std::make_unique<RunReader>(records.fd_, range, read_chunk_bytes));
   }
 }
 

@@ -2,8 +2,8 @@
 // a temporary file and merged on read.
 //
 // The file is unlinked on creation, so its space is reclaimed when this object is destroyed or the
-// process exits. A run is written only if it leaves Options::reserve_bytes free, so that sorting
-// does not fill the disk.
+// process exits. To avoid filling the disk, a run is written only if at least
+// Options::reserve_bytes of disk space would remain free.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_SORTED_RECORDS_H_
@@ -24,9 +24,9 @@ namespace synod::backup {
 class SortedRecords {
  public:
   struct Options {
-    std::string dir;  // Directory for the temporary file. Must exist.
-    uint64_t reserve_bytes = 0;
-    size_t memory_bytes = 16 << 20;  // Approximate memory limit for adding and for reading.
+    std::string dir;                 // Directory for the temporary file. Must exist.
+    uint64_t reserve_bytes = 0;      // Disk space to leave free.
+    size_t memory_bytes = 16 << 20;  // Approximate limit on the size of the buffers.
   };
 
   explicit SortedRecords(Options options) : options_(std::move(options)) {}
@@ -34,11 +34,12 @@ class SortedRecords {
   SortedRecords(const SortedRecords&) = delete;
   SortedRecords& operator=(const SortedRecords&) = delete;
 
-  // Adds a record. Keys must be unique. Returns ResourceExhausted if disk space is too low.
+  // Adds a record. Keys must be unique. Returns ResourceExhausted if there is not enough disk
+  // space.
   absl::Status Add(absl::string_view key, absl::string_view value);
 
   // Flushes the buffered records. Must be called after the last Add().
-  absl::Status Seal() { return buffer_.empty() ? absl::OkStatus() : SpillRun(); }
+  absl::Status FinishAdding() { return buffer_.empty() ? absl::OkStatus() : SpillRun(); }
 
   // Iterates over all records in key order. Multiple readers may exist at the same time. The
   // SortedRecords object must outlive its readers.

@@ -30,7 +30,8 @@ absl::Status InvalidRecordError(absl::string_view what, absl::string_view name) 
   return absl::DataLossError(absl::StrCat("corrupt snapshot: invalid ", what, " '", name, "'"));
 }
 
-// Rebuilds an AuthStore by applying the changes that produce the stored users and roles.
+// Rebuilds an AuthStore from stored users and roles by applying the changes that would have created
+// them.
 class AuthStoreBuilder {
  public:
   absl::Status AddRole(const std::string& name, const std::string& bytes) {

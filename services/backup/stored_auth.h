@@ -29,8 +29,9 @@ struct StoredAuth {
 
 StoredAuth ToStoredAuth(const kv::AuthStore& auth_store);
 
-// Converts etcd's records to an AuthStore. The result has no token key, because the new cluster
-// generates a random one (kv::InitTokenKey). Returns DataLoss if the records are invalid.
+// Converts etcd's records to an AuthStore. The result has no key for signing tokens, because the
+// restored cluster generates a new one (see kv::InitTokenKey). Returns DataLoss if the records are
+// invalid.
 absl::StatusOr<kv::AuthStore> FromStoredAuth(const StoredAuth& stored);
 
 }  // namespace synod::backup

@@ -1,15 +1,16 @@
-# A cluster member, below the API. Threads, the clock, the disk and the network are injected, so the
-# simulator runs this same code.
+# The logic of a cluster member, on which the API layer is built. Threads, the clock, the disk and
+# the network are injected, so that the simulator can run the same code.
 #
 #   local_member.h   connects the parts below to the replication group
-#   membership/      member IDs, the applied membership and membership changes
+#   membership/      member IDs, the current member list and membership changes
 #   lease/           lease renewal and expiry
-#   maintenance/     auto-compaction, defragmentation, the corruption check and the space alarm
+#   maintenance/     auto-compaction, defragmentation, the corruption check and the NOSPACE alarm
 #   snapshot/        snapshot download and installation, and recovery at startup
 #   status/          the cached node status, and routing of requests to the leader
 #   interface/       the types and interfaces that the API and the peer transport use
 
-# Member IDs and attributes. A separate target because synodctl uses it to restore a backup.
+# Member IDs and attributes. This is a separate target because synodctl needs it to restore a
+# backup.
 synod_library(membership
   SOURCES membership/identity.cc membership/member_attributes.cc
   DEPS synod::base synod::paxos synod::url

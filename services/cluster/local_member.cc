@@ -48,7 +48,8 @@ MemberChanges::Callbacks LocalMember::MakeMemberChangeCallbacks() {
 }
 
 void LocalMember::Start() {
-  // Connect before the applier starts, so that this call cannot overwrite a newer membership.
+  // Connect before any log entries are applied. Otherwise, this call could replace a newer member
+  // list with a stale one.
   ConnectToMembers(deps_.membership->members().Get());
   snapshot_receiver_.Start();
   defragmenter_.Start();
@@ -58,7 +59,7 @@ void LocalMember::Start() {
 void LocalMember::RejectClients() {
   deps_.membership->IgnoreRemoval();
   snapshot_receiver_.Cancel();
-  group_.RejectCalls();
+  group_.RejectRequests();
 }
 
 void LocalMember::Stop() {
@@ -119,7 +120,7 @@ DatabaseSize LocalMember::Size() const {
 }
 
 void LocalMember::SetStatusChangeCallback(std::function<void()> callback) {
-  deps_.status_cache->OnChange(std::move(callback));
+  deps_.status_cache->SetChangeCallback(std::move(callback));
 }
 
 void LocalMember::SetApplyCallback(std::function<void()> callback) {
@@ -170,8 +171,8 @@ void LocalMember::ConnectToMembers(const paxos::ConfigurationHistory& configurat
 }
 
 void LocalMember::FetchSnapshot(const paxos::SnapshotFetch& request) {
-  // A snapshot from before this member was added would make the member conclude that it has been
-  // removed.
+  // The snapshot must include the slot that added this member. An older snapshot does not list this
+  // member, so the member would conclude that it has been removed.
   paxos::SnapshotFetch fetch = request;
   fetch.min_slot = std::max(request.min_slot, deps_.membership->join_slot());
   snapshot_receiver_.Fetch(fetch);
@@ -180,7 +181,7 @@ void LocalMember::FetchSnapshot(const paxos::SnapshotFetch& request) {
 void LocalMember::OnFetchDone(const paxos::SnapshotFetch& request,
                               const absl::StatusOr<Slot>& result) {
   if (!result.ok()) {
-    deps_.logger->Warn("fetching a snapshot failed; will retry")
+    deps_.logger->Warn("failed to fetch a snapshot; will retry")
         .With("peer", HexId(request.from))
         .With("error", result.status().message());
     return group_.OnFetchDone({});
@@ -197,12 +198,13 @@ void LocalMember::OnLogFailure(absl::string_view operation, const absl::Status& 
 
 void LocalMember::OnStateFailure(const group::State& state, absl::string_view operation,
                                  const absl::Status& error) {
-  // Mark a corrupt state, so that the next startup rebuilds it instead of failing on the same
-  // block.
+  // Mark the state as corrupt, so that the next startup rebuilds it instead of failing on the same
+  // corrupt block again.
   if (absl::IsDataLoss(error)) {
-    const absl::Status marked = deps_.state_storage.store->MarkCorrupt(state.dir, error.message());
-    if (!marked.ok()) {
-      deps_.logger->Error("cannot mark the state as corrupt").With("error", marked.message());
+    const absl::Status mark_status =
+        deps_.state_storage.store->MarkCorrupt(state.dir, error.message());
+    if (!mark_status.ok()) {
+      deps_.logger->Error("cannot mark the state as corrupt").With("error", mark_status.message());
     }
   }
   callbacks_.fatal(operation, error);

@@ -2,8 +2,8 @@
 // with membership changes, leases, maintenance and snapshot transfer, and implements the backend of
 // the etcd API.
 //
-// Threads, the clock, the disk and the network are injected. synod-node and the simulator therefore
-// run the same code.
+// Threads, the clock, the disk and the network are injected, so that synod-node and the simulator
+// can run the same code.
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_LOCAL_MEMBER_H_
@@ -75,8 +75,8 @@ class LocalMember final : public Backend, private group::Host {
   // Fails all pending and future client requests with kStopped, and cancels snapshot downloads.
   void RejectClients();
 
-  // Calls RejectClients() and stops the workers. A member whose workers are threads must be stopped
-  // before it is destroyed.
+  // Calls RejectClients() and stops the workers. If the workers are real threads rather than
+  // simulated ones, Stop() must be called before the member is destroyed.
   void Stop();
 
   // Transfers leadership if this member is the leader and a successor is available. Runs `done`

@@ -66,8 +66,8 @@ size_t EditDistance(const std::string& a, const std::string& b) {
   return row.back();
 }
 
-// Returns an error message for a missing or unknown subcommand, because CLI11 reports only that a
-// subcommand is required. Returns an empty string if the parse error has another cause.
+// Returns an error message for a missing or unknown subcommand, or an empty string if parsing
+// failed for another reason. CLI11's own message says only that a subcommand is required.
 std::string MissingCommandError(const CLI::App& app) {
   const CLI::App* current = &app;
   while (!current->get_subcommands().empty()) current = current->get_subcommands().back();
@@ -81,12 +81,12 @@ std::string MissingCommandError(const CLI::App& app) {
   if (words.empty())
     return absl::StrCat(current->get_name(), " requires a subcommand", available_hint);
   const std::string& word = words.front();
-  const auto closest = std::min_element(
+  const auto closest_name = std::min_element(
       command_names.begin(), command_names.end(),
       [&](auto& a, auto& b) { return EditDistance(word, a) < EditDistance(word, b); });
   return absl::StrCat("unknown command \"", word, "\" for ", current->get_name(),
-                      EditDistance(word, *closest) <= 2
-                          ? absl::StrCat("; did you mean \"", *closest, "\"?")
+                      EditDistance(word, *closest_name) <= 2
+                          ? absl::StrCat("; did you mean \"", *closest_name, "\"?")
                           : available_hint);
 }
 
@@ -115,18 +115,19 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   });
 }
 
-// For lock and watch, removes "--" and the arguments after it from `words` and returns those
-// arguments. They must bypass CLI11, which would parse "[a,b]" as a list.
+// The lock and watch commands take a child command to run after "--". For those two commands,
+// removes "--" and the child command from `words` and returns the child command. It must be hidden
+// from CLI11, because CLI11 would parse an argument such as "[a,b]" as a list.
 std::vector<std::string> ExtractChildCommand(const CLI::App& app,
                                              absl::Span<const char* const>& words) {
   const auto separator = std::find(words.begin(), words.end(), absl::string_view("--"));
-  const auto own_words = words.first(static_cast<size_t>(separator - words.begin()));
-  const CLI::App* command = FindCommand(app, own_words.subspan(1));
+  const auto synodctl_words = words.first(static_cast<size_t>(separator - words.begin()));
+  const CLI::App* command = FindCommand(app, synodctl_words.subspan(1));
   if (separator == words.end() || command == nullptr ||
       (command->get_name() != "lock" && command->get_name() != "watch")) {
     return {};
   }
-  return {separator + 1, std::exchange(words, own_words).end()};
+  return {separator + 1, std::exchange(words, synodctl_words).end()};
 }
 
 }  // namespace
@@ -148,9 +149,9 @@ ExitCode Run(int argc, const char* const* argv) {
   });
   AddKvCommands(app, action);
   AddLeaseCommands(app, action);
-  std::vector<std::string> program;
-  AddWatchCommand(app, program, action);
-  AddLockCommands(app, program, action);
+  std::vector<std::string> child_command;
+  AddWatchCommand(app, child_command, action);
+  AddLockCommands(app, child_command, action);
   AddClusterCommands(app, action);
   AddMaintenanceCommands(app, action);
   AddSnapshotCommands(app, action);
@@ -166,7 +167,7 @@ ExitCode Run(int argc, const char* const* argv) {
     PrintCompletions(app, words.subspan(2));
     return kOk;
   }
-  program = ExtractChildCommand(app, words);
+  child_command = ExtractChildCommand(app, words);
   try {
     app.parse(static_cast<int>(words.size()), words.data());
   } catch (const CLI::RequiredError& error) {

@@ -23,7 +23,7 @@ Group::Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Re
                    std::bind_front(&Host::OnLogFailure, deps.host)},
                   options.disk_full_retry_interval),
       pending_(options.self, options.first_sequence, kMaxPendingProposals, &completions_),
-      completions_(*deps.workers, options.completion_workers),
+      completions_(*deps.workers, options.completion_worker_count),
       reads_(kMaxPendingReads, deps.state->Get()->machine->applied(), &completions_),
       leader_tasks_(deps.clock, deps.workers->New(WorkerKind::kLeaderTasks)),
       driver_worker_(deps.workers->New(WorkerKind::kDriver)),
@@ -53,7 +53,7 @@ void Group::Start() {
 
 void Group::Stop() {
   StopWorkers();
-  RejectCalls();
+  RejectRequests();
   completions_.Stop();
 }
 
@@ -65,8 +65,8 @@ void Group::StopWorkers() {
   log_writer_.Stop();
 }
 
-void Group::RejectCalls() {
-  rejecting_.store(true);
+void Group::RejectRequests() {
+  rejecting_requests_.store(true);
   pending_.FailAll(Failure::kStopped);
   reads_.FailAll(Failure::kStopped);
   leader_tasks_.Shutdown();
@@ -75,7 +75,7 @@ void Group::RejectCalls() {
 std::optional<paxos::CommandId> Group::Propose(paxos::CommandKind kind, std::string payload,
                                                absl::Duration deadline, ProposeCallback done) {
   deps_.metrics->proposals.Increment();
-  if (rejecting_.load(std::memory_order_relaxed)) {
+  if (rejecting_requests_.load(std::memory_order_relaxed)) {
     done({Failure::kStopped, {}});
     return std::nullopt;
   }
@@ -94,13 +94,14 @@ void Group::Receive(std::vector<paxos::Message> messages) {
   for (paxos::Message& message : messages) {
     auto* const forward = std::get_if<paxos::Forward>(&message.body);
     if (forward == nullptr) continue;
-    const size_t dropped = std::erase_if(forward->commands, [this](const paxos::Command& command) {
-      return command.kind == paxos::CommandKind::kRequest && !is_decodable_(command.payload);
-    });
-    if (dropped > 0) {
+    const size_t dropped_count =
+        std::erase_if(forward->commands, [this](const paxos::Command& command) {
+          return command.kind == paxos::CommandKind::kRequest && !is_decodable_(command.payload);
+        });
+    if (dropped_count > 0) {
       deps_.logger->Error("dropped forwarded commands that cannot be decoded")
           .With("peer", HexId(message.from))
-          .With("commands", dropped);
+          .With("commands", dropped_count);
     }
   }
   inbox_.PostMessages(std::move(messages));
@@ -108,9 +109,9 @@ void Group::Receive(std::vector<paxos::Message> messages) {
 
 void Group::AwaitReadable(absl::Duration deadline, ReadCallback done) {
   deps_.metrics->reads.Increment();
-  if (rejecting_.load(std::memory_order_relaxed)) return done(Failure::kStopped);
+  if (rejecting_requests_.load(std::memory_order_relaxed)) return done(Failure::kStopped);
   switch (reads_.Add(deadline, done)) {
-    case ReadBatcher::AddResult::kFirst:
+    case ReadBatcher::AddResult::kNeedsNewRound:
       driver_worker_->Wake();
       return;
     case ReadBatcher::AddResult::kJoined:

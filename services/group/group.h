@@ -6,8 +6,9 @@
 //                                           |  +---- persisted -----+--> peers
 //                                           +--chosen--> applier --> completion pool --> clients
 //
-// Each arrow is a queue, and each stage has its own workers. The driver rejects excess load at the
-// start of the pipeline. Later stages cannot reject work.
+// Each arrow is a queue, and each stage has its own workers (threads in production; see
+// runtime/worker.h). The driver rejects excess load at the start of the pipeline, because later
+// stages cannot reject work.
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_GROUP_H_
@@ -44,12 +45,13 @@ class Group final {
     NodeId self;
     Driver::Options driver;
     Applier::Options applier;
-    // First sequence number for command IDs. Must exceed all those used before a restart.
+    // First sequence number for command IDs. Must be greater than every sequence number that this
+    // node used before it restarted.
     uint64_t first_sequence = 1;
-    size_t completion_workers = 1;
+    size_t completion_worker_count = 1;
     absl::Duration disk_full_retry_interval = absl::Seconds(1);  // See LogWriter.
-    // Returns whether the state machine can decode a request. A chosen request that cannot be
-    // decoded stops every replica, so such requests are never proposed.
+    // Returns whether the state machine can decode a request. The group never proposes an
+    // undecodable request, because it would stop every replica once it was chosen.
     bool (*is_decodable)(absl::string_view request) = kv::IsDecodable;
   };
 
@@ -72,20 +74,21 @@ class Group final {
 
   Group(const Options& options, const Deps& deps, std::unique_ptr<paxos::Replica> core,
         Recovered recovered);
-  // Behaves like a crash. Pending callbacks are not invoked.
+  // Stops the workers abruptly, as in a crash. The callbacks of pending requests are not invoked.
   ~Group();
 
   void Start();
-  // Stops all workers and fails pending requests as RejectCalls() does.
+  // Stops all workers and fails pending requests as RejectRequests() does.
   void Stop();
 
   // Fails all pending and future requests with kStopped.
-  void RejectCalls();
+  void RejectRequests();
 
-  // Proposes a command, forwarding it to the leader if necessary. `done` runs when this replica has
-  // applied the command, or with a failure no later than `deadline` (monotonic). Returns the
-  // command ID, or nullopt if the command was rejected immediately. A request that cannot be
-  // decoded gets the result kUndecodable.
+  // Proposes a command, forwarding it to the leader if necessary. `done` receives the result once
+  // this replica has applied the command. If the command has not been applied by `deadline` (on the
+  // monotonic clock), `done` receives a failure. Returns the command ID, or nullopt if the command
+  // was rejected immediately. A request that cannot be decoded is rejected with
+  // kv::Error::kUndecodable.
   std::optional<paxos::CommandId> Propose(paxos::CommandKind kind, std::string payload,
                                           absl::Duration deadline, ProposeCallback done);
 
@@ -93,10 +96,10 @@ class Group final {
   // call.
   void AwaitReadable(absl::Duration deadline, ReadCallback done);
 
-  // Queues messages from peers. Drops forwarded requests that cannot be decoded; their callers time
-  // out.
+  // Queues messages from peers. Forwarded requests that cannot be decoded are dropped, so the
+  // clients that sent them time out.
   void Receive(std::vector<paxos::Message> messages);
-  void TransferLeadership(NodeId to) { inbox_.PostTransfer(to); }
+  void TransferLeadership(NodeId to) { inbox_.PostLeadershipTransfer(to); }
   // Reports the result of Host::FetchSnapshot().
   void OnFetchDone(FetchResult result) { inbox_.PostFetchResult(std::move(result)); }
 
@@ -106,7 +109,8 @@ class Group final {
   Applier& applier() { return applier_; }
   const Applier& applier() const { return applier_; }
 
-  // Returns the age of the current log write or apply operation, whichever is older.
+  // Returns how long the current log write or the current apply operation has been running,
+  // whichever is longer.
   absl::Duration stalled_for() const {
     return std::max(log_writer_.stalled_for(), applier_.stalled_for());
   }
@@ -120,9 +124,9 @@ class Group final {
 
   const Deps deps_;
   bool (*const is_decodable_)(absl::string_view request);
-  std::atomic<bool> rejecting_{false};
+  std::atomic<bool> rejecting_requests_{false};
   LogWriter log_writer_;
-  PendingTable pending_;  // Must outlive the completions, which release memory to it.
+  PendingTable pending_;  // Must outlive `completions_`, whose callbacks access it.
   CompletionPool completions_;
   ReadBatcher reads_;
   LeaderTasks leader_tasks_;

@@ -12,25 +12,27 @@ paxos::RecoveredState Recover(const storage::LogState& log, uint64_t incarnation
   paxos::RecoveredState recovered;
   recovered.promised = log.promised;
   recovered.applied = applied;
-  recovered.vote_floor = log.truncated_through;
+  recovered.votes_discarded_through = log.truncated_through;
   recovered.lost_through = log.lost_through;
   recovered.incarnation = incarnation;
   recovered.may_vote = log.may_vote;
   recovered.incarnations = log.incarnations;
   recovered.configurations = std::move(configurations);
 
-  // Slots for which the value in the log may be outdated, or accepted but not chosen.
-  std::set<Slot> uncertain(log.reopened_slots.begin(), log.reopened_slots.end());
+  // Slots whose value in the log is not known to be chosen, even if they are at or below the chosen
+  // hint. The value may be outdated, or it may only have been accepted.
+  std::set<Slot> uncertain_slots(log.reopened_slots.begin(), log.reopened_slots.end());
   for (const paxos::UnknownVote& vote : log.unknown_votes) {
-    uncertain.insert(vote.slot);
+    uncertain_slots.insert(vote.slot);
     if (vote.slot > applied) recovered.lost_votes.push_back(vote);
   }
   for (paxos::AcceptedValue& value : values) {
-    const bool learned = !value.ballot;
-    const bool superseded = !learned && value.ballot < log.lost_through;
-    if (value.slot <= log.chosen_hint && !superseded && !uncertain.contains(value.slot)) {
+    const bool is_learned = !value.ballot;
+    const bool may_be_superseded = !is_learned && value.ballot < log.lost_through;
+    if (value.slot <= log.chosen_hint && !may_be_superseded &&
+        !uncertain_slots.contains(value.slot)) {
       recovered.chosen.push_back({value.slot, std::move(value.value)});
-    } else if (!learned) {
+    } else if (!is_learned) {
       recovered.promised = std::max(recovered.promised, value.ballot);
       recovered.accepted.push_back(std::move(value));
     }

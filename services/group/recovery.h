@@ -13,17 +13,19 @@
 
 namespace synod::group {
 
-// `log` is the group's state in the log identified by `incarnation`. `applied` is the last slot in
-// the engine, and `configurations` is the history as of that slot. `values` holds the log's values
-// after `applied`, in ascending order.
+// `log` is the state that was read from the acceptor log, and `incarnation` is the unique ID of
+// that log. `applied` is the last slot applied to the engine, and `configurations` is the
+// configuration history as of that slot. `values` holds the log's values after `applied`, in
+// ascending order.
 //
-// Values up to the log's chosen hint (acceptor_log.h) are recovered as chosen, unless log
-// corruption may have destroyed a newer value for the slot or has caused the slot to be reopened
-// for voting. All other values are recovered as accepted. The engine may lag behind the log's
+// Values up to LogState::chosen_hint, the highest slot that the log records as chosen, are
+// recovered as chosen. There are two exceptions, both caused by log corruption: a newer value for
+// the slot may have been lost, or this node may have voted in the slot again after losing its
+// chosen value. All other values are recovered as accepted. The engine may lag behind the log's
 // truncation point, in which case the replica waits for a snapshot.
 //
-// Never fails, because `log` already reports any lost records, and a log that is too damaged for
-// safe voting cannot be opened.
+// This function cannot fail. `log` already describes any lost records, and a log that is too
+// damaged for the node to vote safely would have failed to open.
 paxos::RecoveredState Recover(const storage::LogState& log, uint64_t incarnation, Slot applied,
                               paxos::ConfigurationHistory configurations,
                               std::vector<paxos::AcceptedValue> values);

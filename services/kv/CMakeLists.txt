@@ -1,5 +1,5 @@
-# The replicated state machine. Depends only on common and the engine interface. It uses no threads,
-# sockets or disk I/O of its own.
+# The replicated state machine. It depends only on the libraries in common/ and on the storage
+# engine interface. It uses no threads, sockets or disk I/O of its own.
 synod_library(kv
   SOURCES
     model/key_range.cc model/key_set.cc

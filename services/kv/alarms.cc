@@ -90,7 +90,8 @@ bool Alarms::Decode(absl::string_view bytes) {
 
 Error CheckAlarms(ActiveAlarms active, const Request& request) {
   if (std::holds_alternative<AlarmRequest>(request)) return Error::kNone;
-  // Without a token key, root could not authenticate to disarm the alarm.
+  // Always allow InitTokenKey. Without a key for signing auth tokens, the root user could not
+  // authenticate and therefore could not disarm the alarm.
   const auto* const auth = std::get_if<AuthRequest>(&request);
   if (auth != nullptr && std::holds_alternative<InitTokenKey>(auth->change)) return Error::kNone;
   if (active.corrupt) return Error::kCorrupt;

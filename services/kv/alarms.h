@@ -1,5 +1,5 @@
-// The alarms that members have raised, and the requests that an active alarm blocks. Follows etcd's
-// capped and corrupt appliers (etcdserver/apply).
+// The alarms that members have raised, and the requests that an active alarm blocks. The rules
+// follow etcd's applierV3Capped and applierV3Corrupt (etcdserver/apply).
 //
 // Alarms are replicated state outside the key space. They have no revision and are excluded from
 // the store hash, but they are stored in the engine and are therefore part of every snapshot.
@@ -27,8 +27,9 @@ struct ActiveAlarms {
 
 class Alarms {
  public:
-  // Limit on stored alarms, needed because a client can raise an alarm for any member ID. Further
-  // alarms are ignored, which is safe because one alarm of a type has the same effect as many.
+  // Maximum number of stored alarms. A limit is needed because a client can raise an alarm for any
+  // member ID. Alarms beyond the limit are ignored. One alarm of a type blocks the same requests as
+  // many alarms of that type.
   static constexpr size_t kMaxAlarms = 1024;
 
   // Activate() returns the alarm if it is active after the call. Deactivate() returns the alarm if
@@ -40,7 +41,8 @@ class Alarms {
   std::vector<Alarm> List(AlarmType type) const;
   ActiveAlarms active() const;
 
-  // Encode and load the record stored under kAlarmsKey. See versions.h for status codes.
+  // Encode() returns the record that is stored under kAlarmsKey, and Load() reads that record. See
+  // mvcc/versions.h for the status codes that Load() returns.
   std::string Encode() const;
   static absl::StatusOr<Alarms> Load(const storage::EngineReader& reader);
 
@@ -51,7 +53,7 @@ class Alarms {
   std::set<Alarm> alarms_;
 };
 
-// Returns the error with which an active alarm rejects `request`, or kNone.
+// Returns an error if an active alarm blocks `request`, or kNone otherwise.
 //
 // NOSPACE rejects puts, lease grants, and transactions with a put in either branch at any depth
 // (etcd does not check nested transactions). Reads and requests that free space are allowed.

@@ -119,8 +119,8 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
   return Finish(mutation, RunTxn(mutation, request, *path, budget), budget);
 }
 
-// `physical` affects only the time at which the response is sent. Compaction rewrites no data, and
-// history below the compaction revision becomes unreadable immediately.
+// `request.physical` is ignored here because it affects only when the response is sent. Compaction
+// rewrites no data, and history below the compaction revision becomes unreadable immediately.
 absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
   if (request.revision <= state_.compact_revision) return Reject(Error::kCompacted);
   if (request.revision > state_.revision) return Reject(Error::kFutureRevision);
@@ -160,12 +160,12 @@ absl::StatusOr<Result> CommandRunner::Handle(const OpenSessionRequest& request) 
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
-  const auto existing = ReadLease(writes_, request.id);
-  if (!existing.ok()) return existing.status();
-  if (existing->has_value()) return Reject(Error::kLeaseExists);
-  const absl::StatusOr<LeaseGrantResponse> granted = GrantLease(writes_, request);
-  if (!granted.ok()) return granted.status();
-  return MakeResult(*granted);
+  const auto existing_lease = ReadLease(writes_, request.id);
+  if (!existing_lease.ok()) return existing_lease.status();
+  if (existing_lease->has_value()) return Reject(Error::kLeaseExists);
+  const absl::StatusOr<LeaseGrantResponse> grant_response = GrantLease(writes_, request);
+  if (!grant_response.ok()) return grant_response.status();
+  return MakeResult(*grant_response);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) {
@@ -173,11 +173,11 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) 
   if (!owns_leases.ok()) return owns_leases.status();
   if (!*owns_leases) return Reject(Error::kLeaderChanged);
   Mutation mutation(writes_, bounds());
-  const auto revoked = RevokeLease(writes_, mutation, request);
-  if (!revoked.ok()) return revoked.status();
-  if (!revoked->has_value()) return Reject(Error::kLeaseNotFound);
+  const auto revoke_response = RevokeLease(writes_, mutation, request);
+  if (!revoke_response.ok()) return revoke_response.status();
+  if (!revoke_response->has_value()) return Reject(Error::kLeaseNotFound);
   state_.revision = mutation.revision();
-  return MakeResult(**revoked);
+  return MakeResult(**revoke_response);
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseCheckpointRequest& request) {

@@ -1,5 +1,5 @@
-// Executes log commands, each of which sees the effects of the previous ones. This is the part of
-// the state machine that does not deal with the engine, snapshots, or views.
+// Executes the commands of a log slot in order. Each command sees the effects of the previous ones.
+// The rest of the state machine (state_machine.h) handles the engine, snapshots, and read views.
 //
 // A runner is used for a single slot. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_COMMAND_RUNNER_H_
@@ -43,7 +43,8 @@ class CommandRunner {
         auth_(deps.auth),
         dedup_limits_(deps.dedup_limits) {}
 
-  // Returns FailedPrecondition if the command cannot be decoded, or the error of the engine.
+  // Returns FailedPrecondition if the command cannot be decoded. Engine errors are returned
+  // unchanged.
   absl::StatusOr<Result> Run(absl::string_view command);
 
   // Returns the size of the key-value pairs in the last response, in bytes.

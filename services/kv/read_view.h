@@ -29,8 +29,8 @@ struct ReadResult {
   T response;
 };
 
-// Returns true if the read has been canceled, which ends it with kCancelled. Called on the reading
-// thread every few hundred keys.
+// A callback that returns true if the read has been canceled. The read then fails with kCancelled.
+// It is called on the reading thread every few hundred keys.
 using IsCancelled = absl::FunctionRef<bool()>;
 
 struct ReadLimits {
@@ -39,8 +39,8 @@ struct ReadLimits {
       std::numeric_limits<size_t>::max();  // A larger response fails with kResponseTooLarge.
 };
 
-// An immutable view of the store after one Apply(). Thread-safe. A view pins engine files, so it
-// should be held only for the duration of a request.
+// An immutable view of the store as of one call to StateMachine::Apply(). A view prevents the
+// engine from deleting obsolete files, so it should be held only for the duration of a request.
 class ReadView {
  public:
   virtual ~ReadView() = default;
@@ -48,8 +48,9 @@ class ReadView {
   virtual Revision revision() const = 0;
   virtual Revision compact_revision() const = 0;
 
-  // Passes the key-value pairs to `sink` and returns the other fields in the response. On error,
-  // all output is invalid. Precondition: Validate(request) is kNone.
+  // Executes `request`. The key-value pairs are passed to `sink` instead of being stored in the
+  // response. On error, the caller must discard both the pairs and the response. Precondition:
+  // Validate(request) is kNone.
   virtual ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                           KeyValueSink sink) const = 0;
   // Like the overload above, but returns the key-value pairs in the response.
@@ -65,14 +66,16 @@ class ReadView {
   }
 
   // Hashes the keys at `revision` and every change from the compaction revision up to `revision`. A
-  // `revision` <= 0 means the newest. Replicas with the same compaction revision return the same
-  // hash for the same `revision`, regardless of what they have applied since. The hash differs from
-  // etcd's. Reads the whole store in constant memory. Also returns kCompacted if a concurrent
-  // compaction drops the required history.
+  // `revision` <= 0 means the newest revision. Replicas with the same compaction revision return
+  // the same hash for the same `revision`, regardless of what they have applied since. The hash is
+  // not compatible with etcd's. This method reads the whole store but uses constant memory. It
+  // returns kCompacted if `revision` has been compacted or if a concurrent compaction drops the
+  // required history.
   virtual ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const = 0;
 
   // Visits all keys that are live at the newest revision, in ascending order, until `visit` returns
-  // false. `sub` orders the changes within one revision. Uses constant memory.
+  // false. `sub` is the sub-revision, which orders the changes within one revision. Uses constant
+  // memory.
   using KeyValueVisitor = absl::FunctionRef<bool(const KeyValue& kv, uint32_t sub)>;
   virtual Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const = 0;
 
@@ -87,8 +90,8 @@ class ReadView {
   // Returns the users and roles.
   virtual const AuthStore& auth() const = 0;
   // Returns kNone if `principal` has the required access, or the authorization error otherwise.
-  // Assumes that authentication is enabled. Reads the engine only to check the keys of leases, and
-  // calls `is_cancelled` before each seek.
+  // Assumes that authentication is enabled. The engine is read only to check the keys attached to
+  // leases. `is_cancelled` is called before each seek.
   virtual Error Authorize(const Principal& principal, const RequiredAccess& access,
                           IsCancelled is_cancelled) const = 0;
 

@@ -19,8 +19,9 @@ namespace {
 
 constexpr int kKeysPerCancellationCheck = 256;
 
-// Wraps Versions for one read and returns Cancelled once the read is canceled. Single-key lookups
-// skip the check, which would cost more than the lookup.
+// Wraps a Versions object for the duration of one read, and fails with a Cancelled status once the
+// read is canceled. Most single-key lookups do not check for cancellation, because the check would
+// cost more than the lookup.
 class CancellableVersions final : public Versions {
  public:
   CancellableVersions(const Versions& versions, IsCancelled is_cancelled)
@@ -35,7 +36,7 @@ class CancellableVersions final : public Versions {
     bool aborted = false;
     absl::Status status =
         versions_.WalkNewest(lower, upper, [&](absl::string_view key, absl::string_view bytes) {
-          aborted = ++visited_keys_ % kKeysPerCancellationCheck == 0 && is_cancelled_();
+          aborted = ++visited_key_count_ % kKeysPerCancellationCheck == 0 && is_cancelled_();
           return !aborted && visit(key, bytes);
         });
     return aborted ? absl::CancelledError("read canceled") : status;
@@ -56,7 +57,7 @@ class CancellableVersions final : public Versions {
     bool aborted = false;
     absl::Status status = versions_.WalkHistory(
         from, to, [&](Position position, absl::string_view key, const HistoryRecord& record) {
-          aborted = ++visited_keys_ % kKeysPerCancellationCheck == 0 && is_cancelled_();
+          aborted = ++visited_key_count_ % kKeysPerCancellationCheck == 0 && is_cancelled_();
           return !aborted && visit(position, key, record);
         });
     return aborted ? absl::CancelledError("read canceled") : status;
@@ -77,7 +78,7 @@ class CancellableVersions final : public Versions {
  private:
   const Versions& versions_;
   const IsCancelled is_cancelled_;
-  mutable int64_t visited_keys_ = 0;  // keys visited by all walks of this read
+  mutable int64_t visited_key_count_ = 0;  // keys visited by all walks of this read
 };
 
 class SnapshotView final : public ReadView {
@@ -91,7 +92,7 @@ class SnapshotView final : public ReadView {
         cache_(memory.cache),
         dropped_revision_(std::move(dropped_revision)),
         state_(state == nullptr ? State() : *state),
-        readable_(state != nullptr) {}
+        is_readable_(state != nullptr) {}
 
   Slot applied() const override { return state_.applied; }
   Revision revision() const override { return state_.revision; }
@@ -99,53 +100,53 @@ class SnapshotView final : public ReadView {
 
   ReadResult<RangeResponse> Range(const RangeRequest& request, ReadLimits limits,
                                   KeyValueSink sink) const override {
-    if (!readable_) return {Error::kCorrupt, {}};
+    if (!is_readable_) return {Error::kCorrupt, {}};
     const Error error = CheckRevision(request, bounds());
     if (error != Error::kNone) return {error, {}};
     const CancellableVersions versions(versions_, limits.is_cancelled);
     RequestBudget budget(limits.max_response_bytes);
-    return Finish(ExecuteRange(versions, request, state_.revision, budget, sink), budget);
+    return ToReadResult(ExecuteRange(versions, request, state_.revision, budget, sink), budget);
   }
 
   ReadResult<TxnResponse> Txn(const TxnRequest& request, ReadLimits limits) const override {
-    if (!readable_) return {Error::kCorrupt, {}};
+    if (!is_readable_) return {Error::kCorrupt, {}};
     const CancellableVersions versions(versions_, limits.is_cancelled);
     RequestBudget budget(limits.max_response_bytes);
     const absl::StatusOr<TxnPath> path = ChooseBranches(versions, request, budget);
-    if (!path.ok()) return {ErrorOf(path.status()), {}};
+    if (!path.ok()) return {ToReadError(path.status()), {}};
     const absl::StatusOr<Error> error = CheckTxn(versions, request, *path, bounds());
-    if (!error.ok()) return {ErrorOf(error.status()), {}};
+    if (!error.ok()) return {ToReadError(error.status()), {}};
     if (*error != Error::kNone) return {*error, {}};
-    return Finish(RunReadOnlyTxn(versions, request, *path, bounds(), budget), budget);
+    return ToReadResult(RunReadOnlyTxn(versions, request, *path, bounds(), budget), budget);
   }
 
   ReadResult<HashResponse> Hash(Revision revision, IsCancelled is_cancelled) const override {
-    if (!readable_) return {Error::kCorrupt, {}};
+    if (!is_readable_) return {Error::kCorrupt, {}};
     if (revision <= 0) revision = state_.revision;
     if (revision < state_.compact_revision) return {Error::kCompacted, {}};
     if (revision > state_.revision) return {Error::kFutureRevision, {}};
     const CancellableVersions versions(versions_, is_cancelled);
     const absl::StatusOr<uint32_t> hash = HashStore(versions, {state_.compact_revision, revision});
-    if (!hash.ok()) return {ErrorOf(hash.status()), {}};
+    if (!hash.ok()) return {ToReadError(hash.status()), {}};
     return {Error::kNone, {*hash, state_.compact_revision, revision}};
   }
 
   Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const override {
-    if (!readable_) return Error::kCorrupt;
+    if (!is_readable_) return Error::kCorrupt;
     const CancellableVersions versions(versions_, is_cancelled);
     const absl::Status status =
         WalkLiveKeysInSpan(versions, {}, {.fetch_values = true},
                            [visit](absl::string_view key, const Version& version) {
                              return visit(ToKeyValue(key, version), version.position.sub);
                            });
-    return status.ok() ? Error::kNone : ErrorOf(status);
+    return status.ok() ? Error::kNone : ToReadError(status);
   }
 
   ReadResult<ChangeCursor> Changes(const ChangeCursor& from, ChangeReader& reader) const override {
-    if (!readable_) return {Error::kCorrupt, {}};
+    if (!is_readable_) return {Error::kCorrupt, {}};
     absl::StatusOr<ChangeCursor> end =
         WalkChanges(versions_, from, state_.revision, state_.compact_revision, reader);
-    if (!end.ok()) return {ErrorOf(end.status()), {}};
+    if (!end.ok()) return {ToReadError(end.status()), {}};
     return {Error::kNone, *std::move(end)};
   }
 
@@ -161,26 +162,26 @@ class SnapshotView final : public ReadView {
                   IsCancelled is_cancelled) const override {
     const CancellableVersions versions(versions_, is_cancelled);
     const absl::StatusOr<Error> error = CheckAccess(*auth_, principal, access, versions);
-    return error.ok() ? *error : ErrorOf(error.status());
+    return error.ok() ? *error : ToReadError(error.status());
   }
 
   ReadResult<std::optional<Result>> FindRetryResult(const Command& command) const override {
-    if (!readable_) return {Error::kCorrupt, {}};
+    if (!is_readable_) return {Error::kCorrupt, {}};
     auto retry = kv::FindRetryResult(versions_, *auth_, state_.revision, command);
-    if (!retry.ok()) return {ErrorOf(retry.status()), {}};
+    if (!retry.ok()) return {ToReadError(retry.status()), {}};
     if (!retry->has_value()) return {Error::kNone, std::nullopt};
     return {Error::kNone, std::move((*retry)->result)};
   }
 
   ReadResult<std::vector<Lease>> Leases(int64_t after_id, size_t limit) const override {
     absl::StatusOr<std::vector<Lease>> leases = ListLeases(versions_, after_id, limit);
-    if (!leases.ok()) return {ErrorOf(leases.status()), {}};
+    if (!leases.ok()) return {ToReadError(leases.status()), {}};
     return {Error::kNone, *std::move(leases)};
   }
 
   ReadResult<std::optional<Lease>> FindLease(int64_t id) const override {
     const absl::StatusOr<std::optional<Lease>> lease = kv::FindLease(versions_, id);
-    if (!lease.ok()) return {ErrorOf(lease.status()), {}};
+    if (!lease.ok()) return {ToReadError(lease.status()), {}};
     return {Error::kNone, *lease};
   }
 
@@ -192,8 +193,8 @@ class SnapshotView final : public ReadView {
       keys.emplace_back(key);
       return budget.ChargeResponse(key, {});
     });
-    if (!status.ok()) return {ErrorOf(status), {}};
-    return Finish<std::vector<std::string>>(std::move(keys), budget);
+    if (!status.ok()) return {ToReadError(status), {}};
+    return ToReadResult<std::vector<std::string>>(std::move(keys), budget);
   }
 
  private:
@@ -202,13 +203,13 @@ class SnapshotView final : public ReadView {
   }
 
   template <class T>
-  static ReadResult<T> Finish(absl::StatusOr<T> response, const RequestBudget& budget) {
+  static ReadResult<T> ToReadResult(absl::StatusOr<T> response, const RequestBudget& budget) {
     if (budget.error() != Error::kNone) return {budget.error(), {}};
     if (response.ok()) return {Error::kNone, *std::move(response)};
-    return {ErrorOf(response.status()), {}};
+    return {ToReadError(response.status()), {}};
   }
 
-  static Error ErrorOf(const absl::Status& status) {
+  static Error ToReadError(const absl::Status& status) {
     // A compaction after this view was created may have dropped the history that the read needs.
     if (absl::IsOutOfRange(status)) return Error::kCompacted;
     return absl::IsCancelled(status) ? Error::kCancelled : Error::kCorrupt;
@@ -222,7 +223,7 @@ class SnapshotView final : public ReadView {
   const State state_;
   const EngineVersions versions_{
       *snapshot_, *buckets_, *dropped_revision_, {cache_.get(), state_.batch_number}};
-  const bool readable_;
+  const bool is_readable_;
 };
 
 }  // namespace
@@ -234,9 +235,9 @@ std::shared_ptr<const ReadView> OpenView(
   std::string bytes;
   const absl::StatusOr<bool> found = snapshot->Get(storage::Column::kMeta, kStateKey, &bytes);
   State state;
-  const bool readable = found.ok() && *found && DecodeState(bytes, &state);
+  const bool is_readable = found.ok() && *found && DecodeState(bytes, &state);
   const MemoryState& memory = state.batch_number == next.batch ? next : newest;
-  return std::make_shared<SnapshotView>(std::move(snapshot), readable ? &state : nullptr, memory,
+  return std::make_shared<SnapshotView>(std::move(snapshot), is_readable ? &state : nullptr, memory,
                                         std::move(dropped_revision));
 }
 

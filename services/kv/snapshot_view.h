@@ -14,7 +14,7 @@
 
 namespace synod::kv {
 
-// The in-memory part of the state after a batch.
+// The part of the state machine's state that is kept in memory, as of one engine batch.
 struct MemoryState {
   uint64_t batch = 0;  // State::batch_number
   std::shared_ptr<const Buckets> buckets;
@@ -22,9 +22,10 @@ struct MemoryState {
   std::shared_ptr<const VersionCache> cache;  // may also contain entries of later batches
 };
 
-// Takes an engine snapshot and returns a view of it. The snapshot, including the state record,
-// reflects a complete batch: either `newest`, or `next`, which is being written. If the snapshot
-// cannot be read, all reads of the view return kCorrupt. See EngineVersions for `dropped_revision`.
+// Takes an engine snapshot and returns a view of it. `newest` is the in-memory state of the last
+// completed batch, and `next` is that of the batch being written. The view uses whichever matches
+// the snapshot. If the snapshot cannot be read, all reads through the view return kCorrupt. See
+// EngineVersions for `dropped_revision`.
 std::shared_ptr<const ReadView> OpenView(
     storage::Engine& engine, const MemoryState& newest, const MemoryState& next,
     std::shared_ptr<const std::atomic<Revision>> dropped_revision);

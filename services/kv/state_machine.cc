@@ -25,7 +25,7 @@ namespace {
 
 using storage::Column;
 
-constexpr size_t kBatchBytes = 8 << 20;
+constexpr size_t kMaxBatchBytes = 8 << 20;
 
 class MvccStateMachine final : public StateMachine {
  public:
@@ -111,8 +111,9 @@ class MvccStateMachine final : public StateMachine {
   }
 
  private:
-  // Applies and removes as many of `slots` as fit in one engine write. The limit applies to the
-  // bytes written, because a small command can have a large effect.
+  // Applies as many slots as fit in one engine write and removes them from the front of `slots`.
+  // The batch is limited by the bytes written rather than by the size of the commands, because a
+  // small command can write a lot of data.
   absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, ResponseFilter should_keep,
                           std::vector<Result>& results) {
     State state = state_;
@@ -120,7 +121,7 @@ class MvccStateMachine final : public StateMachine {
     std::shared_ptr<const AuthStore> auth = auth_;
     WriteSet writes(engine_, stored_versions_, buckets_, options_.large_value_threshold);
     absl::string_view configurations;
-    for (; !slots.empty() && writes.bytes() < kBatchBytes; slots.remove_prefix(1)) {
+    for (; !slots.empty() && writes.bytes() < kMaxBatchBytes; slots.remove_prefix(1)) {
       const SlotCommands& slot = slots.front();
       if (slot.slot <= state.applied) continue;
       SYNOD_CHECK(slot.slot == state.applied.next())
@@ -152,11 +153,11 @@ class MvccStateMachine final : public StateMachine {
     return absl::OkStatus();
   }
 
-  // A view that is opened concurrently may show the state before or after the write, so the buckets
-  // of both states must be available.
+  // Commits `writes` and `state` to the engine. A view that is opened concurrently may show the
+  // state before or after the write, so the buckets of both states must be available.
   absl::Status Write(WriteSet& writes, State state) {
     ++state.batch_number;
-    const bool buckets_changed = buckets_.changed();
+    const bool buckets_changed = buckets_.has_changes();
     const auto batch = writes.MakeBatch(state, options_.max_bucket_keys);
     if (!batch.ok()) return batch.status();
     if (buckets_changed) frozen_buckets_ = buckets_.Freeze();
@@ -169,8 +170,8 @@ class MvccStateMachine final : public StateMachine {
     const absl::Status status = engine_.Write(**batch);
     if (!status.ok()) return status;
     state_ = state;
-    // The next View() call opens a new view. The old view pins engine files, so release it here,
-    // but destroy it outside the lock.
+    // The next View() call opens a new view. Release the old view now, because it prevents the
+    // engine from deleting obsolete files. `old_view` is destroyed after the lock is released.
     std::shared_ptr<const ReadView> old_view;
     absl::MutexLock lock(&mutex_);
     newest_state_ = next;
@@ -178,14 +179,15 @@ class MvccStateMachine final : public StateMachine {
     return absl::OkStatus();
   }
 
-  // Drops history only below a compaction revision that is durable. Otherwise a restart could
-  // recover a state whose reads and replayed transactions need the dropped records. The changes
-  // made at the compaction revision are kept, because a watch may start there.
+  // Deletes the history below the compaction revision. The compaction must already be durable.
+  // Otherwise the node could restart from a state before the compaction, and reads and replayed
+  // transactions would need the dropped records. The changes made at the compaction revision are
+  // kept, because a watch may start there.
   absl::Status DropHistory(Revision durable_compact_revision) {
     if (durable_compact_revision < 0) return absl::OkStatus();
     dropped_revision_->store(durable_compact_revision - 1);
-    // Repeat the drop even if the compaction revision is unchanged. A file that the engine was
-    // rewriting survives the first attempt.
+    // Repeat the drop even if the compaction revision is unchanged. An earlier call may have
+    // skipped files that the engine was rewriting at the time.
     return engine_.DropRange(Column::kHistory, "", HistoryKey({durable_compact_revision, 0}));
   }
 
@@ -247,18 +249,20 @@ absl::Status CheckHistoryEnd(const storage::Engine& engine, const State& state) 
   const auto it = engine.NewIterator(Column::kHistory, "", "");
   it->SeekToLast();
   if (!it->status().ok()) return it->status();
-  Position last{.revision = State().revision};
+  Position last_position{.revision = State().revision};
   absl::string_view key;
-  if (it->Valid() && !DecodeHistoryKey(it->key(), &last, &key)) {
+  if (it->Valid() && !DecodeHistoryKey(it->key(), &last_position, &key)) {
     return CorruptRecordError("history key", it->key());
   }
   const bool may_be_missing =
       state.revision == state.compact_revision || state.revision == state.last_empty_revision;
-  if (last.revision == state.revision || (may_be_missing && last.revision < state.revision)) {
+  if (last_position.revision == state.revision ||
+      (may_be_missing && last_position.revision < state.revision)) {
     return absl::OkStatus();
   }
   return absl::DataLossError(absl::StrCat("state is at revision ", state.revision,
-                                          ", but history ends at revision ", last.revision));
+                                          ", but history ends at revision ",
+                                          last_position.revision));
 }
 
 }  // namespace

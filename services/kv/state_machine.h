@@ -3,13 +3,12 @@
 // replica.
 //
 // Invariants:
-//   1. Each atomic engine write contains the effects of whole slots and records the last of them as
-//      applied.
+//   1. Each atomic engine write contains the effects of whole log slots and updates applied().
 //   2. A view shows the state after such a write, never an intermediate state.
-//   3. Applying a slot at or below applied() is a no-op (replay after a crash).
+//   3. Applying a slot at or below applied() is a no-op, so replay after a crash is safe.
 //
-// Thread safety: View(), Precheck(), and Hash() may be called from any thread, and the first two
-// never wait for Apply(). All other methods must be called from a single thread.
+// Thread safety: View(), Precheck(), and Hash() may be called from any thread. View() and
+// Precheck() never wait for Apply(). All other methods must be called from a single thread.
 #ifndef SYNOD_SERVICES_KV_STATE_MACHINE_H_
 #define SYNOD_SERVICES_KV_STATE_MACHINE_H_
 
@@ -33,7 +32,8 @@
 
 namespace synod::kv {
 
-// The commands of one slot, in order. Empty for no-ops and configurations.
+// The commands in one slot of the Paxos log, in order. `commands` is empty if the slot holds a
+// no-op or a membership change.
 struct SlotCommands {
   Slot slot;
   std::vector<absl::string_view> commands;
@@ -48,13 +48,15 @@ class StateMachine {
     // These options affect only performance.
     size_t cache_bytes = 16 << 20;   // capacity of the cache of recently written versions
     uint32_t max_bucket_keys = 512;  // maximum number of keys per bucket (buckets.h)
-    // Values larger than this many bytes are stored out of line, written once, and never copied.
+    // Values larger than this many bytes are stored in separate records, so that they are written
+    // only once and never copied to the history.
     size_t large_value_threshold = 4096;
 
-    // Affects results and must be the same on all replicas. Only tests change the defaults.
+    // These limits affect results and must be the same on all replicas. Only tests change the
+    // defaults.
     DedupLimits dedup{};
 
-    // Measures Result::apply_time and never affects the state. May be null.
+    // Used only to measure Result::apply_time; it never affects the state. May be null.
     const Clock* clock = nullptr;
   };
 
@@ -75,13 +77,13 @@ class StateMachine {
   virtual const std::string& configurations() const = 0;
 
   // Applies consecutive slots. The first slot must be at most applied() + 1, and slots that are
-  // already applied are skipped. Returns one result per command of the remaining slots, in order.
-  // Returns FailedPrecondition if a command cannot be decoded, or the engine's error. After an
-  // error, the failed slot is not applied and the state machine must not be used again.
+  // already applied are skipped. Returns one result for each command that it applied, in order.
+  // Returns FailedPrecondition if a command cannot be decoded. Engine errors are passed through.
+  // After an error, the failed slot is not applied and the state machine must not be used again.
   //
-  // Responses may be large. `should_keep` is called with the index and size of each result that
-  // contains key-value pairs. If it returns false, the response is discarded and the result is
-  // kResponseDropped.
+  // `should_keep` lets the caller limit the memory used by large responses. It is called with the
+  // index and size of each result that contains key-value pairs. If it returns false, the response
+  // is discarded and the result's error is set to kResponseDropped.
   using ResponseFilter = absl::FunctionRef<bool(size_t result_index, size_t bytes)>;
   virtual absl::StatusOr<std::vector<Result>> Apply(absl::Span<const SlotCommands> slots,
                                                     ResponseFilter should_keep) = 0;
@@ -91,17 +93,17 @@ class StateMachine {
 
   virtual std::shared_ptr<const ReadView> View() const = 0;
 
-  // Returns the error that Apply() would currently return because of an alarm or a missing
-  // principal (kUserEmpty), or kNone. This check is cheap and keeps writes that would be rejected
-  // out of the log.
+  // Returns the error that `request` would get if it were applied now, considering only active
+  // alarms and missing credentials (kUserEmpty). Otherwise returns kNone. This check is cheap, and
+  // lets the caller reject such writes before they are added to the log.
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // Returns the last applied slot that would survive a crash. Also drops the history below the
   // durable compaction revision. Call periodically from the apply thread.
   virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
-  // Erases some of the data that compaction has made unreachable. Returns true if more remains.
-  // Call from the apply thread.
+  // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if
+  // there is more to collect. Call from the apply thread.
   virtual absl::StatusOr<bool> Sweep() = 0;
 
   // Returns ReadView::Hash() of the newest revision. For tests and the simulator.

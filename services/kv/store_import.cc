@@ -13,8 +13,8 @@ namespace {
 constexpr size_t kImportBatchBytes = 4 << 20;
 constexpr size_t kRecordOverheadBytes = 128;  // per record, in addition to its key and value
 
-// Imported leases have distinct IDs, so they can share the first grant number.
-constexpr int64_t kImportedGrant = 1;
+// Imported leases have distinct lease IDs, so they can all use the same grant ID (leases.h).
+constexpr int64_t kImportedGrantId = 1;
 
 }  // namespace
 
@@ -24,7 +24,7 @@ absl::Status StoreImporter::Put(const KeyValue& kv, uint32_t sub) {
                         .create_revision = kv.create_revision,
                         .version = kv.version,
                         .lease = kv.lease,
-                        .grant = kv.lease != 0 ? kImportedGrant : 0,
+                        .grant_id = kv.lease != 0 ? kImportedGrantId : 0,
                         .value = kv.value};
   writes().PutNewest(kv.key, nullptr, {version, {}});
   return MaybeFlush(kv.key.size() + kv.value.size());
@@ -38,7 +38,7 @@ absl::Status StoreImporter::Delete(absl::string_view key) {
 absl::Status StoreImporter::AddLease(const Lease& lease) {
   const LeaseRecord record{
       .id = lease.id,
-      .grant = kImportedGrant,
+      .grant_id = kImportedGrantId,
       .ttl = lease.ttl,
       .deadline_ms = std::clamp<int64_t>(lease.remaining_ttl, 0, kMaxLeaseTtl) * 1000};
   writes().PutMeta(LeaseKey(lease.id), EncodeLease(record));
@@ -87,14 +87,14 @@ absl::Status StoreImporter::Write(const State& state) {
   return absl::OkStatus();
 }
 
-absl::Status StoreImporter::Finish(const InitialState& initial) {
+absl::Status StoreImporter::Finish(const InitialState& initial_state) {
   writes().PutMeta(kFormatKey, EncodeFormat());
-  writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.last_grant = kImportedGrant}));
-  writes().PutMeta(kConfigurationsKey, initial.configurations);
-  DedupTable::InitRestored(writes(), initial.revision);
-  const State state{.applied = initial.applied,
-                    .revision = initial.revision,
-                    .compact_revision = initial.revision};
+  writes().PutMeta(kLeaseStateKey, EncodeLeaseState({.last_grant_id = kImportedGrantId}));
+  writes().PutMeta(kConfigurationsKey, initial_state.configurations);
+  DedupTable::InitAfterRestore(writes(), initial_state.revision);
+  const State state{.applied = initial_state.applied,
+                    .revision = initial_state.revision,
+                    .compact_revision = initial_state.revision};
   if (absl::Status status = Write(state); !status.ok()) return status;
   return engine_.Flush();
 }

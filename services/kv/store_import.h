@@ -1,6 +1,6 @@
-// Imports a store into an empty engine. Only the leases and the newest version of each key, with
-// its revisions, are imported. Older versions are discarded, so the store starts as if it had just
-// been compacted.
+// Builds a store in an empty engine, for example when restoring a backup. It imports the leases,
+// the users and roles, and the newest version of each key with its original revisions. Older
+// versions are discarded, so the store starts as if it had just been compacted.
 //
 // Errors come from the engine unless noted otherwise. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_STORE_IMPORT_H_
@@ -40,15 +40,15 @@ class StoreImporter {
   // Returns InvalidArgument if the encoded size exceeds AuthStore::kMaxEncodedBytes.
   absl::Status SetAuthStore(const AuthStore& auth);
 
-  // The state of the store after the import. `revision` is above the revisions of all keys, so a
-  // request for earlier history fails as compacted.
+  // The state of the store after the import. `revision` must be above the revisions of all keys. It
+  // also becomes the compaction revision, so requests for earlier revisions fail with kCompacted.
   struct InitialState {
     Revision revision = 0;
     Slot applied;
     std::string configurations;  // StateMachine::configurations
   };
   // Must be called last. All data is durable when it returns.
-  absl::Status Finish(const InitialState& initial);
+  absl::Status Finish(const InitialState& initial_state);
 
  private:
   WriteSet& writes();

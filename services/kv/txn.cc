@@ -8,13 +8,13 @@
 namespace synod::kv {
 namespace {
 
-// Walks a transaction tree along its chosen branches.
+// Yields the branch that was chosen for each nested transaction, in the order of a TxnPath.
 class BranchCursor {
  public:
   explicit BranchCursor(const TxnPath& path) : next_(path.begin()) {}
 
   bool succeeded() const { return succeeded_; }
-  const std::vector<Operation>& Enter(const TxnRequest& request) {
+  const std::vector<Operation>& EnterNextBranch(const TxnRequest& request) {
     succeeded_ = *next_++;
     return succeeded_ ? request.success : request.failure;
   }
@@ -38,14 +38,14 @@ absl::Status AppendBranches(const Versions& versions, const TxnRequest& request,
   return absl::OkStatus();
 }
 
-// Checks the operations of a transaction tree in execution order.
+// Checks the operations of a transaction, including nested transactions, in execution order.
 class TxnChecker {
  public:
   TxnChecker(const Versions& versions, RevisionBounds bounds, const TxnPath& path)
-      : versions_(versions), bounds_(bounds), branch_(path) {}
+      : versions_(versions), bounds_(bounds), branch_cursor_(path) {}
 
   absl::StatusOr<Error> operator()(const TxnRequest& request) {
-    for (const Operation& operation : branch_.Enter(request)) {
+    for (const Operation& operation : branch_cursor_.EnterNextBranch(request)) {
       absl::StatusOr<Error> error = std::visit(*this, operation);
       if (!error.ok() || *error != Error::kNone) return error;
     }
@@ -57,32 +57,33 @@ class TxnChecker {
   }
 
   absl::StatusOr<Error> operator()(const DeleteRangeRequest& request) {
-    deletes_.push_back({request.key, request.range_end});
+    deleted_ranges_.push_back({request.key, request.range_end});
     return Error::kNone;
   }
 
   // etcd checks a put only against the state before the transaction. Validate() allows an
   // open-ended delete to precede a put of a key in its range. If that put sets ignore_value or
-  // ignore_lease, the etcd server panics. We return kKeyNotFound instead.
+  // ignore_lease, the etcd server panics. Synod returns kKeyNotFound instead.
   absl::StatusOr<Error> operator()(const PutRequest& request) {
     absl::StatusOr<Error> error = CheckPut(versions_, request);
     if (!error.ok() || *error != Error::kNone) return error;
-    const bool reuses_previous = request.ignore_value || request.ignore_lease;
-    const bool deleted = reuses_previous &&
-                         std::any_of(deletes_.begin(), deletes_.end(), [&](const KeyRange& range) {
-                           return Contains(range, request.key);
-                         });
-    return deleted ? Error::kKeyNotFound : Error::kNone;
+    const bool reuses_previous_version = request.ignore_value || request.ignore_lease;
+    const bool was_deleted =
+        reuses_previous_version &&
+        std::any_of(deleted_ranges_.begin(), deleted_ranges_.end(),
+                    [&](const KeyRange& range) { return Contains(range, request.key); });
+    return was_deleted ? Error::kKeyNotFound : Error::kNone;
   }
 
  private:
   const Versions& versions_;
   const RevisionBounds bounds_;
-  BranchCursor branch_;
-  std::vector<KeyRange> deletes_;
+  BranchCursor branch_cursor_;
+  std::vector<KeyRange> deleted_ranges_;
 };
 
-// Runs one transaction tree. `mutation` is null for a read-only transaction.
+// Runs a transaction, including nested transactions. `mutation` is null for a read-only
+// transaction.
 class TxnRunner {
  public:
   TxnRunner(const Versions& versions, Revision revision, Mutation* mutation, const TxnPath& path,
@@ -90,12 +91,12 @@ class TxnRunner {
       : versions_(versions),
         revision_(revision),
         mutation_(mutation),
-        branch_(path),
+        branch_cursor_(path),
         budget_(budget) {}
 
   absl::StatusOr<TxnResponse> Run(const TxnRequest& request) {
-    const std::vector<Operation>& operations = branch_.Enter(request);
-    TxnResponse response{.succeeded = branch_.succeeded(), .responses = {}};
+    const std::vector<Operation>& operations = branch_cursor_.EnterNextBranch(request);
+    TxnResponse response{.succeeded = branch_cursor_.succeeded(), .responses = {}};
     response.responses.reserve(operations.size());
     for (const Operation& operation : operations) {
       if (budget_.error() != Error::kNone) break;
@@ -127,7 +128,7 @@ class TxnRunner {
   const Versions& versions_;
   const Revision revision_;
   Mutation* const mutation_;
-  BranchCursor branch_;
+  BranchCursor branch_cursor_;
   RequestBudget& budget_;
 };
 

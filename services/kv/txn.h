@@ -1,7 +1,7 @@
 // Executes transactions in the same three steps as etcd (etcdserver/txn/txn.go):
-//   1. Choose every branch based on the state before the transaction.
+//   1. Choose the branch of each (nested) transaction, based on the state before any writes.
 //   2. Check the chosen operations. A failed check has no side effects.
-//   3. Run the operations. Only an engine error or an exceeded budget can stop this step.
+//   3. Run the operations. This fails only on an engine error or if the RequestBudget is exceeded.
 //
 // Thread safety: all functions are stateless. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_TXN_H_
@@ -21,9 +21,9 @@ namespace synod::kv {
 // `ignore_lease` is set.
 absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& request);
 
-// The outcome of the compares of each transaction along the chosen branches, in preorder. All
-// compares are evaluated against the state before the outermost transaction. The path is invalid if
-// `budget` is exceeded.
+// A TxnPath records whether the comparisons succeeded for a transaction and for each nested
+// transaction that will run, in preorder. ChooseBranches() evaluates all comparisons against the
+// state before the outermost transaction. Its result is invalid if `budget` is exceeded.
 using TxnPath = std::vector<bool>;
 absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
                                        RequestBudget& budget);
@@ -32,11 +32,12 @@ absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnReques
 absl::StatusOr<Error> CheckTxn(const Versions& versions, const TxnRequest& request,
                                const TxnPath& path, RevisionBounds bounds);
 
-// Runs the chosen operations. If `budget` is exceeded, stops early and the response is invalid.
+// Runs the chosen operations. If `budget` is exceeded, execution stops early and the response is
+// invalid.
 absl::StatusOr<TxnResponse> RunTxn(Mutation& mutation, const TxnRequest& request,
                                    const TxnPath& path, RequestBudget& budget);
 
-// Like RunTxn(), for a transaction for which IsReadOnly() is true.
+// Like RunTxn(), but for read-only transactions. Precondition: IsReadOnly(request) is true.
 absl::StatusOr<TxnResponse> RunReadOnlyTxn(const Versions& versions, const TxnRequest& request,
                                            const TxnPath& path, RevisionBounds bounds,
                                            RequestBudget& budget);

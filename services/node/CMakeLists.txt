@@ -1,4 +1,5 @@
-# The node without main(), so that tests can run a whole cluster in one process.
+# All of the node's code except main() is in a library, so that tests can run a whole cluster in one
+# process.
 synod_library(node
   SOURCES
     bootstrap.cc http_endpoints.cc load_meter.cc metrics.cc node.cc options.cc peer_endpoint.cc

@@ -46,7 +46,7 @@ struct DiscoveryRound {
   std::optional<cluster::JoinResult> newest_result;
   std::set<std::string> cluster_uuids;  // UUIDs of the clusters that list this node.
   bool member_not_found = false;        // At least one member returned NotFound.
-  absl::Status failure = absl::UnavailableError("--initial-cluster lists no other member");
+  absl::Status last_error = absl::UnavailableError("--initial-cluster lists no other member");
 };
 
 DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& callbacks,
@@ -78,7 +78,7 @@ DiscoveryRound QueryAllMembers(const NodeOptions& options, const JoinCallbacks& 
     } else if (absl::IsNotFound(result.status())) {
       round.member_not_found = true;
     } else {
-      round.failure =
+      round.last_error =
           absl::Status(result.status().code(),
                        absl::StrCat(member->name, " at ", member->peer_urls.front().ToString(),
                                     ": ", result.status().message()));
@@ -94,8 +94,8 @@ JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> sto
   return {[tls](const Url& url, const std::vector<std::string>& peer_urls) {
             return peers::RequestJoin(url, tls.get(), peer_urls, kJoinCallTimeout);
           },
-          [clock, until = clock->Monotonic() + kJoinTimeout] {
-            if (clock->Monotonic() >= until) return false;
+          [clock, deadline = clock->Monotonic() + kJoinTimeout] {
+            if (clock->Monotonic() >= deadline) return false;
             absl::SleepFor(kJoinRetryDelay);
             return true;
           },
@@ -125,12 +125,12 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
           ": run `etcdctl member add ", options.name, " --peer-urls=",
           absl::StrJoin(local_urls, ","), "` first, or correct --initial-cluster"));
     }
-    if (absl::IsFailedPrecondition(round.failure)) return round.failure;
+    if (absl::IsFailedPrecondition(round.last_error)) return round.last_error;
     if (callbacks.stop_requested())
       return absl::CancelledError("stop requested before any member responded");
     if (!callbacks.wait_for_retry()) {
       return absl::UnavailableError(absl::StrCat(
-          "no member in --initial-cluster responded; last error: ", round.failure.message(),
+          "no member in --initial-cluster responded; last error: ", round.last_error.message(),
           "; check the addresses and the network"));
     }
   }
@@ -138,24 +138,31 @@ absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
 
 absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCallbacks& callbacks) {
   const std::string& token = options.initial_cluster_token;
-  const cluster::Identity derived =
+  const cluster::Identity derived_identity =
       cluster::DeriveIdentity(options.name, options.initial_cluster, token);
-  const auto stored =
+  const auto stored_identity =
       storage::ReadIdentity(storage::Env::Posix(), absl::StrCat(options.data_dir, "/log"));
-  if (stored.ok()) {
-    const cluster::Identity restored = cluster::DeriveIdentity(
+  if (stored_identity.ok()) {
+    const cluster::Identity restored_identity = cluster::DeriveIdentity(
         options.name, options.initial_cluster, cluster::RestoredClusterToken(token));
-    if (stored->node == derived.self && stored->cluster == derived.cluster) {
-      return NodeIdentity{
-          stored->cluster, stored->node, cluster::InitialConfiguration(derived), {}};
+    if (stored_identity->node == derived_identity.self &&
+        stored_identity->cluster == derived_identity.cluster) {
+      return NodeIdentity{stored_identity->cluster,
+                          stored_identity->node,
+                          cluster::InitialConfiguration(derived_identity),
+                          {}};
     }
-    if (stored->node == restored.self &&
-        cluster::IsRestoredClusterId(stored->cluster, restored.cluster)) {
-      return NodeIdentity{
-          stored->cluster, stored->node, cluster::InitialConfiguration(restored), {}, true};
+    if (stored_identity->node == restored_identity.self &&
+        cluster::IsRestoredClusterId(stored_identity->cluster, restored_identity.cluster)) {
+      return NodeIdentity{stored_identity->cluster,
+                          stored_identity->node,
+                          cluster::InitialConfiguration(restored_identity),
+                          {},
+                          /*restored=*/true};
     }
-    if (options.join_existing) return NodeIdentity{stored->cluster, stored->node, {}, {}};
-  } else if (absl::IsNotFound(stored.status()) && options.join_existing) {
+    if (options.join_existing)
+      return NodeIdentity{stored_identity->cluster, stored_identity->node, {}, {}};
+  } else if (absl::IsNotFound(stored_identity.status()) && options.join_existing) {
     // Check for a lost log before contacting the cluster.
     storage::Env* const env = storage::Env::Posix();
     if (auto status = CheckLogNotLost(env, options.data_dir); !status.ok()) return status;
@@ -164,7 +171,10 @@ absl::StatusOr<NodeIdentity> Bootstrap(const NodeOptions& options, const JoinCal
     return NodeIdentity{running->cluster, running->self, {}, *std::move(running)};
   }
   // If the directory is corrupt or belongs to another member, DataDir::Open() reports the error.
-  return NodeIdentity{derived.cluster, derived.self, cluster::InitialConfiguration(derived), {}};
+  return NodeIdentity{derived_identity.cluster,
+                      derived_identity.self,
+                      cluster::InitialConfiguration(derived_identity),
+                      {}};
 }
 
 }  // namespace synod::node

@@ -1,14 +1,14 @@
 // Determines the identity of this node at startup.
 //
 //   data directory  state     identity
-//   empty           new       a bootstrap member, derived from the flags
+//   empty           new       a member of a new cluster, derived from the flags
 //   empty           existing  the member of the running cluster that has this node's peer URLs
 //   initialized     new       the stored member, if it matches the flags
 //   initialized     existing  the stored member
 //
 // The "state" column is the value of --initial-cluster-state.
 //
-// Thread safety: these are free functions that may block on the network.
+// Thread safety: all functions are stateless. They may block on network I/O.
 #ifndef SYNOD_SERVICES_NODE_BOOTSTRAP_H_
 #define SYNOD_SERVICES_NODE_BOOTSTRAP_H_
 
@@ -38,31 +38,31 @@ struct RunningCluster {
 
 // Callbacks used to query the members of a running cluster.
 struct JoinCallbacks {
-  // Queries `url` for the member that has `peer_urls`, like peers::RequestJoin(). Must be
-  // thread-safe.
+  // Asks the member at `url` to look up the member whose peer URLs are `peer_urls`, like
+  // peers::RequestJoin(). Must be thread-safe.
   std::function<absl::StatusOr<cluster::JoinResult>(const Url& url,
                                                     const std::vector<std::string>& peer_urls)>
       request_join;
-  // Called when no member has responded. Waits before the next attempt, or returns false to stop
-  // retrying.
+  // Called when no member has responded. Waits until the next attempt is due and returns true, or
+  // returns false to stop retrying.
   std::function<bool()> wait_for_retry;
   // Returns true once shutdown has been requested.
   std::function<bool()> stop_requested;
 };
 
-// Returns callbacks that use the network. They retry for 20 s from now, because the other members
-// may still be starting. `clock` must outlive the callbacks. `tls` is used for https URLs and may
-// be null.
+// Returns callbacks that use the network. They keep retrying until 20 seconds after this call,
+// because the other members may still be starting. `clock` must outlive the callbacks. `tls` is
+// used for https URLs and may be null.
 JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> stop_requested,
                                    std::shared_ptr<TlsContext> tls);
 
-// Queries the members in --initial-cluster for the member that has this node's peer URLs, and uses
-// the response with the newest configuration. Returns FailedPrecondition if this node is not a
-// member yet or runs a different release, Unavailable if no member responds before the retries are
-// exhausted, and Cancelled on shutdown.
+// Asks the other members in --initial-cluster to look up this node by its peer URLs. If several
+// members respond, the response with the newest cluster configuration is used. Returns
+// FailedPrecondition if this node is not a member yet or runs a different release, Unavailable if
+// no member responds before the retries are exhausted, and Cancelled on shutdown.
 //
-// If `expected_uuid` is not nil, responses from other clusters are ignored. Otherwise, responses
-// from two clusters cause a FailedPrecondition error.
+// If `expected_uuid` is not nil, responses from other clusters are ignored. If it is nil and the
+// responses come from different clusters, returns FailedPrecondition.
 absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
                                                const JoinCallbacks& callbacks,
                                                ClusterUuid expected_uuid = {});
@@ -71,7 +71,8 @@ struct NodeIdentity {
   ClusterId cluster;
   NodeId self;
 
-  // Initial configuration. Set only if the flags match those that the cluster was created with.
+  // The first configuration of the cluster. Set only if this node's flags match the flags that were
+  // used to create the cluster.
   std::optional<paxos::Configuration> initial_configuration;
 
   // Set if the identity was obtained from a running cluster.

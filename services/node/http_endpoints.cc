@@ -14,10 +14,10 @@
 namespace synod::node {
 namespace {
 
-constexpr absl::Duration kReadTimeout = absl::Seconds(1);
+constexpr absl::Duration kHealthReadTimeout = absl::Seconds(1);
 
 // Attempts a linearizable read. Returns the reason for the failure, or an empty string on success.
-std::string ReadFailureReason(cluster::Backend& backend) {
+std::string CheckLinearizableRead(cluster::Backend& backend) {
   if (!backend.Status().leader) return "NO LEADER";
   // Shared with the callback, which may run after the wait has timed out.
   struct PendingRead {
@@ -25,19 +25,20 @@ std::string ReadFailureReason(cluster::Backend& backend) {
     group::Failure failure = group::Failure::kNone;
   };
   const auto pending = std::make_shared<PendingRead>();
-  backend.AwaitReadable(backend.Now() + kReadTimeout, [pending](group::Failure failure) {
+  backend.AwaitReadable(backend.Now() + kHealthReadTimeout, [pending](group::Failure failure) {
     pending->failure = failure;
     pending->done.Notify();
   });
-  // The node enforces the deadline. The margin allows for tick granularity.
-  if (!pending->done.WaitWithTimeout(2 * kReadTimeout)) return "NOT RESPONDING";
+  // The node enforces the deadline, but checks it only once per timer tick. Wait twice as long
+  // before concluding that the node is not responding.
+  if (!pending->done.WaitWithTimeout(2 * kHealthReadTimeout)) return "NOT RESPONDING";
   return pending->failure == group::Failure::kNone ? "" : "LINEARIZABLE READ FAILED";
 }
 
 HttpResponse HandleHealth(cluster::Backend& backend, const HttpQuery& query) {
   const std::vector<std::string> alarms = api::ActiveAlarms(*backend.View());
   return MakeHealthResponse(query, alarms, [&](bool serializable) {
-    return serializable ? "" : ReadFailureReason(backend);
+    return serializable ? "" : CheckLinearizableRead(backend);
   });
 }
 
@@ -47,7 +48,7 @@ HttpResponse HandleLivez(cluster::Backend& backend) {
 }
 
 HttpResponse HandleReadyz(cluster::Backend& backend) {
-  const std::string reason = ReadFailureReason(backend);
+  const std::string reason = CheckLinearizableRead(backend);
   if (reason.empty()) return {.body = "ok\n"};
   return {.status = 503, .body = absl::StrCat("[-]linearizable_read: ", reason, "\n")};
 }

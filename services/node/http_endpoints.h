@@ -14,9 +14,10 @@ namespace synod::node {
 //
 // - /health returns {"health":"true","reason":""}, or status 503 with "false" and a reason. A node
 //   is healthy if it has a leader and can serve a linearizable read within one second. With
-//   ?serializable=true, a local read is sufficient.
+//   ?serializable=true, it only has to serve a local read.
 // - /livez checks that the node can serve a local read. Restart the node if this check fails.
-// - /readyz checks that the node can serve a linearizable read, like /health. Do not route clients
+// - /readyz checks that the node can serve a linearizable read, as /health does. Do not route
+// clients
 //   to the node if this check fails.
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
 

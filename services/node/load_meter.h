@@ -1,4 +1,5 @@
-// Measures the load of this node over roughly the last second. Balancers use it to weight replicas.
+// Measures the load of this node over roughly the last second. Balancers use the measurements to
+// decide how much traffic to send to each node.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_SERVICES_NODE_LOAD_METER_H_
@@ -16,8 +17,8 @@ absl::Duration ProcessCpuTime();
 
 class LoadMeter {
  public:
-  // `cores` is the number of CPU cores available to this process.
-  explicit LoadMeter(int cores) : cores_(cores) {}
+  // `core_count` is the number of CPU cores available to this process.
+  explicit LoadMeter(int core_count) : core_count_(core_count) {}
 
   // Totals since the process started.
   struct Totals {
@@ -27,16 +28,16 @@ class LoadMeter {
   };
 
   // Returns the rates for the latest sampling interval. A new sample is taken at most once per
-  // second. The caller fills in the in-flight and queue counts.
+  // second. The caller must fill in `requests_in_flight`.
   cluster::LoadReport Report(absl::Duration now, const Totals& totals);
 
  private:
-  const int cores_;
+  const int core_count_;
 
   absl::Mutex mutex_;
   bool has_sample_ ABSL_GUARDED_BY(mutex_) = false;
-  absl::Duration sampled_at_ ABSL_GUARDED_BY(mutex_);
-  Totals sample_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration last_sample_time_ ABSL_GUARDED_BY(mutex_);
+  Totals last_sample_ ABSL_GUARDED_BY(mutex_);
   cluster::LoadReport report_ ABSL_GUARDED_BY(mutex_);
 };
 

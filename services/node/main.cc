@@ -1,4 +1,4 @@
-// synod-node: one consensus replica serving the etcd v3 gRPC API.
+// The synod-node program, which runs one member of a cluster and serves the etcd v3 gRPC API.
 
 #include <pthread.h>
 #include <unistd.h>
@@ -35,10 +35,10 @@ namespace synod::node {
 namespace {
 
 // Time allowed for in-flight RPCs to finish after a shutdown request.
-constexpr absl::Duration kShutdownGrace = absl::Seconds(3);
+constexpr absl::Duration kShutdownGracePeriod = absl::Seconds(3);
 
 // Additional time for sending error responses to the RPCs that did not finish.
-constexpr absl::Duration kFinalResponseGrace = absl::Milliseconds(500);
+constexpr absl::Duration kErrorResponseGracePeriod = absl::Milliseconds(500);
 
 int Fail(absl::string_view reason) {
   const std::string line = absl::StrCat("synod-node: ", reason, "\n");
@@ -46,23 +46,26 @@ int Fail(absl::string_view reason) {
   return 1;
 }
 
-std::vector<TlsFlagGroup> TlsFilesOf(const NodeOptions& options) {
+std::vector<TlsFlagGroup> TlsFlagGroupsOf(const NodeOptions& options) {
   return {{"", options.client_tls}, {"peer-", options.peer_tls}};
 }
 
-// The peer port is authenticated only by TLS, and gives access to all data and to the membership.
-// Returns a warning if the flags allow clients to connect to that port.
+// Returns a warning if the flags allow ordinary clients to connect to the peer port. TLS is the
+// only authentication on that port, and anyone who can connect can read all data and change the
+// membership.
 std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
   const TlsFiles& peer = options.peer_tls;
-  const bool tls = options.listen_peer_url.scheme == "https";
-  if (!tls || peer.trusted_ca.empty()) {
-    if (!tls && options.client_tls.trusted_ca.empty()) return {};
+  const bool uses_tls = options.listen_peer_url.scheme == "https";
+  if (!uses_tls || peer.trusted_ca.empty()) {
+    if (!uses_tls && options.client_tls.trusted_ca.empty()) return {};
     return {
         "the peer port accepts connections without a certificate; use an https URL in "
         "--listen-peer-urls and set --peer-trusted-ca-file"};
   }
-  const bool restricted = !peer.allowed_common_names.empty() || !peer.allowed_hostnames.empty();
-  if (restricted || !IsIssuedBy(options.client_tls.trusted_ca, peer.trusted_ca)) return {};
+  const bool restricts_peer_names =
+      !peer.allowed_common_names.empty() || !peer.allowed_hostnames.empty();
+  if (restricts_peer_names || !IsIssuedBy(options.client_tls.trusted_ca, peer.trusted_ca))
+    return {};
   return {
       "client certificates are also accepted on the peer port; use separate CAs in "
       "--trusted-ca-file and --peer-trusted-ca-file, or set --peer-cert-allowed-cn"};
@@ -70,7 +73,8 @@ std::vector<std::string> PeerPortWarnings(const NodeOptions& options) {
 
 int CheckConfig(const NodeOptions& options) {
   std::vector<std::string> warnings = PeerPortWarnings(options);
-  const absl::Status status = CheckExpiries(TlsFilesOf(options), SystemClock().Wall(), warnings);
+  const absl::Status status =
+      CheckExpiries(TlsFlagGroupsOf(options), SystemClock().Wall(), warnings);
   for (const std::string& warning : warnings) {
     std::fprintf(stderr, "synod-node: warning: %s\n", warning.c_str());
   }
@@ -79,34 +83,35 @@ int CheckConfig(const NodeOptions& options) {
   return 0;
 }
 
-// Bypasses the logger and skips cleanup, because it is not safe to run more code after a failed
-// sync.
+// Prints the error and exits immediately. It bypasses the logger and skips all cleanup, because it
+// is not safe to keep running after an error such as a failed disk sync.
 void ExitOnFatalError(absl::string_view operation, const absl::Status& reason) {
   Fail(absl::StrCat("stopped: ", operation, " failed: ", reason.message()));
   _exit(1);
 }
 
-// Signal that notifies the main thread that this member was removed from the cluster. Unlike
+// The signal used to tell the main thread that this member was removed from the cluster. Unlike
 // SIGTERM, this signal stays blocked, so it cannot kill a process that is already shutting down.
 const int kRemovedSignal = SIGRTMIN;
 
-sigset_t MakeSignalSet(std::initializer_list<int> numbers) {
+sigset_t MakeSignalSet(std::initializer_list<int> signal_numbers) {
   sigset_t signals;
   sigemptyset(&signals);
-  for (const int number : numbers) sigaddset(&signals, number);
+  for (const int number : signal_numbers) sigaddset(&signals, number);
   return signals;
 }
 
 // Returns whether SIGTERM or SIGINT is pending. Both signals must be blocked.
-bool StopRequested() {
+bool IsStopRequested() {
   sigset_t pending;
   sigpending(&pending);
   return sigismember(&pending, SIGTERM) == 1 || sigismember(&pending, SIGINT) == 1;
 }
 
-// Waits for SIGTERM, SIGINT or kRemovedSignal, and polls the certificates in the meantime.
-// Afterward, SIGTERM or SIGINT terminates the process immediately.
-int AwaitStop(Logger& log, CertificateMonitor& certificates) {
+// Waits for SIGTERM, SIGINT or kRemovedSignal, and returns the signal number. While waiting, it
+// periodically polls the certificate monitor. After this function returns, another SIGTERM or
+// SIGINT terminates the process immediately.
+int WaitForStopSignal(Logger& log, CertificateMonitor& certificates) {
   const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP, kRemovedSignal});
   int signal = 0;
   const timespec interval = absl::ToTimespec(CertificateMonitor::kPollInterval);
@@ -132,15 +137,16 @@ absl::Status CheckPortsAvailable(const NodeOptions& options) {
   return absl::OkStatus();
 }
 
-// Shuts down gracefully. Leadership is transferred first. RPCs that are still pending after the
-// grace period fail with an etcd error instead of a generic gRPC error.
+// Shuts down gracefully. If this node is the leader, it first transfers leadership. RPCs that are
+// still pending after the grace period are failed explicitly, so that clients get an etcd error
+// rather than a generic gRPC error.
 void StopServing(api::ClientServer& client_server, Node& node) {
   node.Resign();
   Event done;
   std::thread watchdog([&] {
-    if (!done.WaitWithTimeout(kShutdownGrace)) node.RejectClients();
+    if (!done.WaitWithTimeout(kShutdownGracePeriod)) node.RejectClients();
   });
-  client_server.Shutdown(kShutdownGrace + kFinalResponseGrace);
+  client_server.Shutdown(kShutdownGracePeriod + kErrorResponseGracePeriod);
   done.Notify();
   watchdog.join();
 }
@@ -160,13 +166,14 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.watch_progress_interval = options.watch_progress_notify_interval;
   // As in etcd: 5 s for disk and network latency, plus two election timeouts.
   client_options.request_timeout = absl::Seconds(5) + 2 * options.election_timeout;
-  // As in etcd, a lease must outlast an election.
+  // As in etcd, the minimum lease TTL is long enough for a lease to survive an election.
   client_options.min_lease_ttl_seconds =
       absl::ToInt64Seconds(absl::Ceil(1.5 * options.election_timeout, absl::Seconds(1)));
   client_options.quorum_contact_timeout = 3 * options.election_timeout;
   client_options.leaderless_timeout = options.election_timeout;
   client_options.stall_timeout = client_options.quorum_contact_timeout;
-  // Require twice the disk reserve, so that a backup cannot trigger the NOSPACE alarm.
+  // A backup requires free disk space of twice --disk-reserve-bytes, so that it cannot trigger the
+  // NOSPACE alarm.
   client_options.backups = {options.data_dir,
                             2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
   client_options.serving_threads =
@@ -176,7 +183,7 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
 
 int Run(const NodeOptions& options) {
   if (auto status = CheckPortsAvailable(options); !status.ok()) return Fail(status.message());
-  // Block the signals before starting any thread, so that only AwaitStop() receives them.
+  // Block the signals before starting any thread, so that only WaitForStopSignal() receives them.
   const sigset_t signals = MakeSignalSet({SIGTERM, SIGINT, SIGHUP, kRemovedSignal});
   pthread_sigmask(SIG_BLOCK, &signals, nullptr);
   std::signal(SIGPIPE, SIG_IGN);
@@ -187,17 +194,18 @@ int Run(const NodeOptions& options) {
   Logger log(options.log, &clock);
   log.Info("starting").With("name", options.name).With("data_dir", options.data_dir);
   for (const std::string& warning : PeerPortWarnings(options)) log.Warn(warning);
-  CertificateMonitor certificates(TlsFilesOf(options), &clock, &log);
+  CertificateMonitor certificates(TlsFlagGroupsOf(options), &clock, &log);
   auto node =
       Node::Start(options, &log, &clock,
-                  {ExitOnFatalError, [] { kill(getpid(), kRemovedSignal); }, StopRequested});
+                  {ExitOnFatalError, [] { kill(getpid(), kRemovedSignal); }, IsStopRequested});
   if (absl::IsCancelled(node.status())) {
     log.Info("stopped").With("reason", node.status().message());
     return 0;
   }
   if (!node.ok()) return Fail(node.status().message());
 
-  // Each listener has its own HTTP handler threads, so that clients cannot delay health checks.
+  // The client server and the metrics server each get their own HTTP handler threads, so that
+  // client traffic cannot delay health checks on the metrics port.
   const auto make_endpoints = [&] {
     return std::make_shared<HttpEndpoints>(
         WithCertificateEndpoints(NodeEndpoints(node->get()), &certificates),
@@ -205,9 +213,10 @@ int Run(const NodeOptions& options) {
   };
   std::shared_ptr<TlsContext> tls;
   if (!options.client_tls.empty()) {
-    auto loaded = TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
-    if (!loaded.ok()) return Fail(loaded.status().message());
-    tls = *std::move(loaded);
+    auto tls_context =
+        TlsContext::Load(TlsContext::Side::kServer, options.client_tls, &clock, &log);
+    if (!tls_context.ok()) return Fail(tls_context.status().message());
+    tls = *std::move(tls_context);
   }
   auto tokens =
       api::TokenProvider::Create(options.auth_token, absl::Seconds(options.auth_token_ttl), &clock);
@@ -233,7 +242,7 @@ int Run(const NodeOptions& options) {
   }
 
   log.Info("serving").With("name", options.name);
-  const int signal = AwaitStop(log, certificates);
+  const int signal = WaitForStopSignal(log, certificates);
   log.Info("stopping").With("signal", signal);
   StopServing(**client_server, **node);
   metrics_server.reset();

@@ -20,44 +20,45 @@ CallMetrics::CallMetrics(prometheus::Registry& registry)
                  .Name("synod_calls_total")
                  .Help("Total number of completed client calls, by method and status code")
                  .Register(registry)) {
-  auto& seconds = prometheus::BuildHistogram()
-                      .Name("synod_call_seconds")
-                      .Help("Latency of client calls, by method")
-                      .Register(registry);
+  auto& latency_histograms = prometheus::BuildHistogram()
+                                 .Name("synod_call_seconds")
+                                 .Help("Latency of client calls, by method")
+                                 .Register(registry);
   prometheus::Histogram::BucketBoundaries bounds;
   for (double bound = 0.000125; bound < 10; bound *= 2) bounds.push_back(bound);
-  for (int i = 0; i < api::kMethodCount; ++i) {
+  for (int i = 0; i < api::kObservedMethodCount; ++i) {
     const auto method = static_cast<api::Method>(i);
-    methods_[i].succeeded = &calls_.Add(LabelsOf(method, absl::StatusCode::kOk));
+    methods_[i].successful_calls = &calls_.Add(LabelsOf(method, absl::StatusCode::kOk));
     methods_[i].latency_seconds =
-        &seconds.Add({{"method", std::string(api::MethodName(method))}}, bounds);
+        &latency_histograms.Add({{"method", std::string(api::MethodName(method))}}, bounds);
   }
 }
 
 void CallMetrics::OnCallStarted(api::Method) {
-  started_.fetch_add(1, std::memory_order_relaxed);
+  started_total_.fetch_add(1, std::memory_order_relaxed);
 }
 
 void CallMetrics::OnCallFinished(api::Method method, const absl::Status& status,
                                  absl::Duration latency) {
-  finished_.fetch_add(1, std::memory_order_relaxed);
+  finished_total_.fetch_add(1, std::memory_order_relaxed);
   const MethodMetrics& method_metrics = methods_[static_cast<size_t>(method)];
   method_metrics.latency_seconds->Observe(absl::ToDoubleSeconds(latency));
   if (status.ok()) {
-    method_metrics.succeeded->Increment();
+    method_metrics.successful_calls->Increment();
     return;
   }
-  // Balancers lower the weight of a node that reports errors, so client errors are not counted.
+  // Balancers send less traffic to a node that reports errors, so do not count errors that are the
+  // client's fault.
   if (etcd::OutcomeOf(status).fault != etcd::Fault::kClient) {
-    errors_.fetch_add(1, std::memory_order_relaxed);
+    errors_total_.fetch_add(1, std::memory_order_relaxed);
   }
   calls_.Add(LabelsOf(method, status.code())).Increment();
 }
 
 uint32_t CallMetrics::in_flight() const {
-  // The counters are not read atomically together, so clamp the difference at zero.
-  const uint64_t finished = finished_.load(std::memory_order_relaxed);
-  const uint64_t started = started_.load(std::memory_order_relaxed);
+  // The two counters are read separately and may be inconsistent, so guard against underflow.
+  const uint64_t finished = finished_total_.load(std::memory_order_relaxed);
+  const uint64_t started = started_total_.load(std::memory_order_relaxed);
   return started > finished ? static_cast<uint32_t>(started - finished) : 0;
 }
 
@@ -67,8 +68,7 @@ NodeMetrics::NodeMetrics()
       log_bytes(NewGauge(registry, "synod_log_bytes", "Size of the acceptor log in bytes")),
       log_backlog_bytes(NewGauge(registry, "synod_log_backlog_bytes",
                                  "Size in bytes of log records waiting to be synced")),
-      database_bytes(
-          NewGauge(registry, "synod_database_bytes", "Size of the state engine in bytes")),
+      database_bytes(NewGauge(registry, "synod_database_bytes", "Size of the database in bytes")),
       cpu_seconds(NewGauge(registry, "process_cpu_seconds_total",
                            "Total user and system CPU time in seconds")),
       log_lines_dropped(

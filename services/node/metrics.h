@@ -27,22 +27,22 @@ class CallMetrics final : public api::CallObserver {
   void OnCallFinished(api::Method method, const absl::Status& status,
                       absl::Duration latency) override;
 
-  uint64_t finished_total() const { return finished_.load(std::memory_order_relaxed); }
-  // Returns the number of failed calls, excluding client errors.
-  uint64_t errors_total() const { return errors_.load(std::memory_order_relaxed); }
+  uint64_t finished_total() const { return finished_total_.load(std::memory_order_relaxed); }
+  // Returns the number of failed calls, excluding errors that are the client's fault.
+  uint64_t errors_total() const { return errors_total_.load(std::memory_order_relaxed); }
   uint32_t in_flight() const;
 
  private:
   struct MethodMetrics {
-    prometheus::Counter* succeeded = nullptr;
+    prometheus::Counter* successful_calls = nullptr;
     prometheus::Histogram* latency_seconds = nullptr;
   };
 
   prometheus::Family<prometheus::Counter>& calls_;
-  std::array<MethodMetrics, api::kMethodCount> methods_;
-  std::atomic<uint64_t> started_{0};
-  std::atomic<uint64_t> finished_{0};
-  std::atomic<uint64_t> errors_{0};
+  std::array<MethodMetrics, api::kObservedMethodCount> methods_;
+  std::atomic<uint64_t> started_total_{0};
+  std::atomic<uint64_t> finished_total_{0};
+  std::atomic<uint64_t> errors_total_{0};
 };
 
 struct NodeMetrics {

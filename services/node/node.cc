@@ -14,37 +14,41 @@
 namespace synod::node {
 namespace {
 
-// Number of election timeouts that client requests wait for a leader.
+// How long a client request waits for a leader, as a multiple of the election timeout.
 constexpr int kNoLeaderTimeoutFactor = 3;
 
-// Interval between disk space checks. A fast disk can write tens of MiB in this time.
+// Interval between disk space checks. It is short because a fast disk can write tens of MiB even in
+// this time.
 constexpr absl::Duration kMaintenanceInterval = absl::Milliseconds(250);
 
 int CpuCoreCount() {
   return std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
 }
 
-// Obtains the membership from the running cluster, for a member that has a log but no state.
+// Fetches the member list from the running cluster. This is needed when a member still has its log
+// but has no database, which normally stores the member list.
 absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
                                                  const JoinCallbacks& callbacks,
                                                  const NodeIdentity& identity, ClusterUuid uuid) {
-  auto running = DiscoverCluster(options, callbacks, uuid);
-  if (absl::IsUnavailable(running.status())) {
+  auto discovered = DiscoverCluster(options, callbacks, uuid);
+  if (absl::IsUnavailable(discovered.status())) {
     return absl::UnavailableError(absl::StrCat(
-        "this member has no state and must fetch it, but ", running.status().message(),
+        "this member has no database and must fetch one from a peer, but ",
+        discovered.status().message(),
         "; if the membership has changed, list the current members in --initial-cluster and set "
         "--initial-cluster-state=existing"));
   }
-  if (running.ok() && (running->cluster != identity.cluster || running->self != identity.self)) {
+  if (discovered.ok() &&
+      (discovered->cluster != identity.cluster || discovered->self != identity.self)) {
     return absl::FailedPreconditionError(
         absl::StrCat("--data-dir ", options.data_dir,
                      " belongs to a member that is no longer in the cluster; start this node with "
                      "an empty data directory"));
   }
-  return running;
+  return discovered;
 }
 
-cluster::NodeStatus MakeStaticStatus(const NodeOptions& options, const NodeIdentity& identity) {
+cluster::NodeStatus MakeInitialStatus(const NodeOptions& options, const NodeIdentity& identity) {
   cluster::NodeStatus status;
   status.cluster = identity.cluster;
   status.self = identity.self;
@@ -75,8 +79,9 @@ cluster::MembershipTracker::Options MakeMembershipOptions(const NodeIdentity& id
 
 absl::Status WipedError(const std::string& data_dir, NodeId self) {
   return absl::FailedPreconditionError(absl::StrCat(
-      "the other members have recorded a different log for this member: --data-dir ", data_dir,
-      " was wiped or replaced, and its promises are lost. If it is still a member, remove it "
+      "this member's log is not the one that the other members know: --data-dir ", data_dir,
+      " was wiped or replaced, so its Paxos state is lost. If this node is still a member, remove "
+      "it "
       "(synodctl member remove ",
       HexId(self),
       "), add it again (synodctl member add), and start it with an empty data directory and "
@@ -99,10 +104,11 @@ cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_
   const auto on_wiped = [=] { callbacks.fatal("joining the cluster", WipedError(data_dir, self)); };
   const auto on_duplicate_cluster = [=](NodeId peer, ClusterUuid existing_uuid) {
     const absl::Status error = DuplicateClusterError(self, peer, existing_uuid);
-    const absl::Status marked =
+    const absl::Status marker_status =
         MarkDuplicateCluster(storage::Env::Posix(), data_dir, error.message());
-    if (!marked.ok()) {
-      logger->Error("cannot write the duplicate-cluster marker").With("error", marked.message());
+    if (!marker_status.ok()) {
+      logger->Error("cannot write the duplicate-cluster marker")
+          .With("error", marker_status.message());
     }
     callbacks.fatal("bootstrapping a cluster", error);
   };
@@ -115,15 +121,16 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
                                                   const Clock* clock, Callbacks callbacks) {
   std::shared_ptr<TlsContext> client_tls;
   if (options.may_dial_tls) {
-    auto loaded = TlsContext::Load(TlsContext::Side::kClient, options.peer_tls, clock, logger);
-    if (!loaded.ok()) return loaded.status();
-    client_tls = *std::move(loaded);
+    auto tls_context = TlsContext::Load(TlsContext::Side::kClient, options.peer_tls, clock, logger);
+    if (!tls_context.ok()) return tls_context.status();
+    client_tls = *std::move(tls_context);
   }
-  // Each use starts a new timeout, because opening the data directory may take minutes.
-  const auto join_callbacks = [&] {
+  // The join timeout starts when the callbacks are created. Create them anew for each use, because
+  // opening the data directory in between may take minutes.
+  const auto make_join_callbacks = [&] {
     return NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls);
   };
-  auto identity = Bootstrap(options, join_callbacks());
+  auto identity = Bootstrap(options, make_join_callbacks());
   if (!identity.ok()) return identity.status();
   auto opened =
       DataDir::Open({options.data_dir, identity->cluster, identity->self,
@@ -134,16 +141,16 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
 
   paxos::RecoveredState recovered = data_dir->TakeRecoveredState();
   if (recovered.configurations.empty() && !identity->running_cluster) {
-    auto running =
-        RediscoverCluster(options, join_callbacks(), *identity, data_dir->cluster_uuid());
-    if (!running.ok()) return running.status();
-    identity->running_cluster = *std::move(running);
+    auto discovered =
+        RediscoverCluster(options, make_join_callbacks(), *identity, data_dir->cluster_uuid());
+    if (!discovered.ok()) return discovered.status();
+    identity->running_cluster = *std::move(discovered);
   }
-  if (const std::optional<RunningCluster>& running = identity->running_cluster) {
-    if (auto status = data_dir->RecordClusterUuid(running->cluster_uuid); !status.ok()) {
+  if (const std::optional<RunningCluster>& discovered = identity->running_cluster) {
+    if (auto status = data_dir->RecordClusterUuid(discovered->cluster_uuid); !status.ok()) {
       return status;
     }
-    for (const auto& [peer, urls] : running->peers) recovered.contacts.push_back(peer);
+    for (const auto& [peer, urls] : discovered->peers) recovered.contacts.push_back(peer);
   }
 
   std::unique_ptr<Node> node(
@@ -165,7 +172,7 @@ Node::Node(const NodeOptions& options, const NodeIdentity& identity,
       clock_(clock),
       data_dir_(std::move(data_dir)),
       load_meter_(CpuCoreCount()),
-      status_cache_(MakeStaticStatus(options, identity)),
+      status_cache_(MakeInitialStatus(options, identity)),
       membership_(MakeMembershipOptions(identity, *data_dir_), {&status_cache_, logger, clock},
                   MakeStopCallbacks(options.data_dir, identity.self, logger, callbacks)) {}
 
@@ -182,11 +189,11 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
       .With("unknown", recovered.lost_votes.size());
 
   const group::Ticks ticks(options_.heartbeat_interval, options_.election_timeout);
-  paxos::ReplicaOptions replica;
-  replica.self = status.self;
-  replica.seed = RandomNumber();
-  replica.candidate_uuid = membership_.identity().GenerateCandidateUuid();
-  ticks.ApplyTo(replica);
+  paxos::ReplicaOptions replica_options;
+  replica_options.self = status.self;
+  replica_options.seed = RandomNumber();
+  replica_options.candidate_uuid = membership_.identity().GenerateCandidateUuid();
+  ticks.ApplyTo(replica_options);
 
   const cluster::LocalMember::Options options{
       .group = {.self = status.self,
@@ -194,15 +201,15 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
                            .no_leader_timeout = kNoLeaderTimeoutFactor * options_.election_timeout,
                            .max_log_bytes = static_cast<uint64_t>(options_.max_log_bytes)},
                 .applier = {.self = status.self,
-                            .window = replica.window,
+                            .window = replica_options.window,
                             .flush_threshold_slots =
                                 static_cast<uint64_t>(options_.snapshot_count)},
                 .first_sequence = RandomNumber(),
-                .completion_workers = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))},
+                .completion_worker_count = static_cast<size_t>(std::clamp(CpuCoreCount(), 2, 8))},
       .election_timeout = options_.election_timeout,
       .corruption_check_interval = options_.corrupt_check_time,
       .retention = {options_.retention_period, options_.retention_revisions}};
-  group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
+  group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
   threads_.emplace(peer_endpoint_->loop());
   member_ = std::make_unique<cluster::LocalMember>(
       options,
@@ -211,8 +218,10 @@ void Node::StartMember(paxos::RecoveredState recovered, group::FatalHandler fata
                                  peer_endpoint_->client(), &metrics_.group, logger_, clock_},
       cluster::LocalMember::Callbacks{std::move(fatal), [this] { return MeasureLoad(); },
                                       RandomNumber},
-      paxos::Replica::New(std::move(replica), std::move(recovered)), std::move(group_state));
-  // Serve first, so that no message is dropped once the member has connected to its peers.
+      paxos::Replica::New(std::move(replica_options), std::move(recovered)),
+      std::move(group_state));
+  // Attach the member to the peer endpoint before starting it. Otherwise, the first messages from
+  // its peers could be dropped.
   peer_endpoint_->Serve(member_.get());
   member_->Start();
 }
@@ -240,10 +249,10 @@ Node::~Node() {
     maintenance_worker_->Stop();
     member_->Stop();
   }
-  peer_endpoint_.reset();  // Its threads may still be using the member.
+  peer_endpoint_.reset();  // Destroy it now, because its threads may still be using `member_`.
   RecordClusterUuid();
   if (auto status = data_dir_->state()->Get()->engine->Flush(); !status.ok()) {
-    logger_->Error("flushing the state engine failed").With("error", status.message());
+    logger_->Error("cannot flush the database").With("error", status.message());
   }
 }
 
@@ -277,7 +286,8 @@ cluster::LoadReport Node::MeasureLoad() {
   return load;
 }
 
-// A failure is not fatal because the replicated state holds the UUID and the write is retried.
+// Saves the cluster UUID in the data directory. A failure is not fatal, because the UUID is also
+// part of the replicated state and the maintenance worker retries the write.
 void Node::RecordClusterUuid() {
   if (auto status = data_dir_->RecordClusterUuid(membership_.identity().uuid()); !status.ok()) {
     logger_->Warn("cannot record the cluster UUID").With("error", status.message());

@@ -1,5 +1,5 @@
-// The resources of a synod-node process: the data directory, the peer port, the threads and the
-// metrics. The node uses them to run a cluster::LocalMember.
+// Owns the resources of a synod-node process (the data directory, the peer port, the threads and
+// the metrics) and uses them to run a cluster::LocalMember.
 //
 // Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_NODE_NODE_H_
@@ -34,7 +34,7 @@ class Node {
     // Called once when the node has been removed from the cluster. The owner must then stop the
     // node.
     std::function<void()> on_removed;
-    // Polled during Start(), which is canceled if this returns true.
+    // Start() calls this function periodically and gives up if it returns true.
     std::function<bool()> stop_requested = [] { return false; };
   };
 
@@ -44,11 +44,12 @@ class Node {
   static absl::StatusOr<std::unique_ptr<Node>> Start(const NodeOptions& options, Logger* logger,
                                                      const Clock* clock, Callbacks callbacks);
 
-  // Fails pending requests with kStopped, stops the threads, and flushes the engine so that the
-  // next startup has nothing to replay. No call to the node or its backend may be in progress.
+  // Fails pending requests with kStopped, stops the threads, and flushes the storage engine so that
+  // the next startup does not have to replay the log. No call to the node or its backend may be in
+  // progress.
   ~Node();
 
-  // Returns the backend of the etcd API.
+  // Returns the backend that the etcd API services call into.
   cluster::Backend& backend() const { return *member_; }
 
   // Transfers leadership if this node is the leader and a successor is available. Blocks for at
@@ -58,7 +59,7 @@ class Node {
   // Fails all pending and future client requests with kStopped.
   void RejectClients();
 
-  // Updates the on-demand metrics and returns all metrics.
+  // Refreshes the metrics that are computed on demand, and returns all metrics.
   std::vector<prometheus::MetricFamily> metrics();
 
   // Returns the observer that the client server uses to record call metrics.
@@ -77,7 +78,7 @@ class Node {
   Logger* const logger_;
   const Clock* const clock_;
 
-  // Declared in dependency order.
+  // The order matters, because later fields use earlier ones.
   const std::unique_ptr<DataDir> data_dir_;
   NodeMetrics metrics_;
   LoadMeter load_meter_;

@@ -45,18 +45,19 @@ void DefineFlags(Flags& flags, NodeOptions& options, RawOptions& raw) {
   flags.Add("initial-cluster", &raw.initial_cluster,
             "Initial cluster configuration for bootstrapping, as name=url,name=url (default: this "
             "member only)");
-  flags.AddChoice("initial-cluster-state", &raw.initial_cluster_state, {"new", "existing"},
-                  "Initial cluster state; \"existing\" joins a running cluster or restarts from "
-                  "the data directory");
+  flags.AddChoice(
+      "initial-cluster-state", &raw.initial_cluster_state, {"new", "existing"},
+      "Initial cluster state; use \"existing\" to join a running cluster or to restart from "
+      "the data directory");
   flags.Add("initial-cluster-token", &options.initial_cluster_token,
-            "Initial cluster token; distinguishes clusters that use the same URLs");
+            "Initial cluster token, used to tell apart clusters that have the same URLs");
   flags.Add("heartbeat-interval", &options.heartbeat_interval,
             "Interval between leader heartbeats");
   flags.Add("election-timeout", &options.election_timeout,
             "Maximum time without a heartbeat before a follower starts an election");
   flags.Add(
       "snapshot-count", &options.snapshot_count,
-      "Number of applied slots that triggers a state flush, after which the log can be truncated");
+      "Number of applied log entries after which the database is flushed to allow log truncation");
   flags.Add(
       "quota-backend-bytes", &options.quota_backend_bytes,
       "Raise the NOSPACE alarm when the database reaches this size; 0 or less means no limit");
@@ -106,7 +107,7 @@ absl::Status FlagError(absl::string_view flag, absl::string_view problem) {
   return absl::InvalidArgumentError(absl::StrCat("--", flag, ": ", problem));
 }
 
-absl::StatusOr<std::vector<Url>> ReadUrls(absl::string_view flag, absl::string_view text) {
+absl::StatusOr<std::vector<Url>> ParseUrlFlag(absl::string_view flag, absl::string_view text) {
   auto urls = ParseUrlList(text);
   if (!urls.ok()) return FlagError(flag, urls.status().message());
   return urls;
@@ -117,24 +118,24 @@ bool HasHttpsUrl(const std::vector<Url>& urls) {
                      [](const Url& url) { return url.scheme == "https"; });
 }
 
-absl::Status ReadListeners(const RawOptions& raw, NodeOptions& options) {
-  auto clients = ReadUrls("listen-client-urls", raw.listen_client_urls);
-  if (!clients.ok()) return clients.status();
-  options.listen_client_urls = *std::move(clients);
+absl::Status ParseListenerFlags(const RawOptions& raw, NodeOptions& options) {
+  auto client_urls = ParseUrlFlag("listen-client-urls", raw.listen_client_urls);
+  if (!client_urls.ok()) return client_urls.status();
+  options.listen_client_urls = *std::move(client_urls);
   options.advertise_client_urls = options.listen_client_urls;
   if (!raw.advertise_client_urls.empty()) {
-    auto advertised = ReadUrls("advertise-client-urls", raw.advertise_client_urls);
-    if (!advertised.ok()) return advertised.status();
-    options.advertise_client_urls = *std::move(advertised);
+    auto advertised_urls = ParseUrlFlag("advertise-client-urls", raw.advertise_client_urls);
+    if (!advertised_urls.ok()) return advertised_urls.status();
+    options.advertise_client_urls = *std::move(advertised_urls);
   }
-  auto peers = ReadUrls("listen-peer-urls", raw.listen_peer_urls);
+  auto peers = ParseUrlFlag("listen-peer-urls", raw.listen_peer_urls);
   if (!peers.ok()) return peers.status();
   if (peers->size() != 1) return FlagError("listen-peer-urls", "must be exactly one URL");
   options.listen_peer_url = peers->front();
   if (!raw.listen_metrics_urls.empty()) {
-    auto metrics = ReadUrls("listen-metrics-urls", raw.listen_metrics_urls);
-    if (!metrics.ok()) return metrics.status();
-    options.listen_metrics_urls = *std::move(metrics);
+    auto metrics_urls = ParseUrlFlag("listen-metrics-urls", raw.listen_metrics_urls);
+    if (!metrics_urls.ok()) return metrics_urls.status();
+    options.listen_metrics_urls = *std::move(metrics_urls);
   }
   std::vector<Listener> listeners;
   for (const Url& url : options.listen_client_urls) {
@@ -147,7 +148,7 @@ absl::Status ReadListeners(const RawOptions& raw, NodeOptions& options) {
   return CheckNoAddressConflicts(listeners);
 }
 
-absl::Status ReadCluster(const RawOptions& raw, NodeOptions& options) {
+absl::Status ParseClusterFlags(const RawOptions& raw, NodeOptions& options) {
   auto members =
       ParseInitialCluster({.name = options.name,
                            .initial_cluster = raw.initial_cluster,
@@ -158,9 +159,9 @@ absl::Status ReadCluster(const RawOptions& raw, NodeOptions& options) {
   return absl::OkStatus();
 }
 
-absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
-  const std::vector<Url>& clients = options.listen_client_urls;
-  const bool serves_https = HasHttpsUrl(clients) || HasHttpsUrl(options.listen_metrics_urls);
+absl::Status ParseTlsFlags(const RawOptions& raw, NodeOptions& options) {
+  const std::vector<Url>& client_urls = options.listen_client_urls;
+  const bool serves_https = HasHttpsUrl(client_urls) || HasHttpsUrl(options.listen_metrics_urls);
   if (auto status =
           raw.client_tls.Check(serves_https ? "--listen-client-urls has an https URL" : "");
       !status.ok()) {
@@ -191,7 +192,7 @@ absl::Status ReadTls(const RawOptions& raw, NodeOptions& options) {
   return absl::OkStatus();
 }
 
-absl::Status ReadRetention(const RawOptions& raw, NodeOptions& options) {
+absl::Status ParseRetentionFlags(const RawOptions& raw, NodeOptions& options) {
   const std::string& text = raw.auto_compaction_retention;
   const bool is_revision_mode = raw.auto_compaction_mode == "revision";
   int64_t number = 0;
@@ -217,7 +218,7 @@ absl::Status ValidateNumericOptions(NodeOptions& options) {
   if (options.heartbeat_interval < absl::Milliseconds(1)) {
     return FlagError("heartbeat-interval", "must be at least 1ms");
   }
-  // The same lower and upper bounds as in etcd.
+  // The election timeout has the same lower and upper bounds as in etcd.
   if (options.election_timeout < 5 * options.heartbeat_interval) {
     return FlagError("election-timeout",
                      absl::StrCat("must be at least five times --heartbeat-interval, i.e. ",
@@ -231,12 +232,12 @@ absl::Status ValidateNumericOptions(NodeOptions& options) {
   if (options.disk_reserve_bytes < 0) {
     return FlagError("disk-reserve-bytes", "must not be negative");
   }
-  // The log needs at least two segments before it can be truncated.
+  // The limit must allow for two log segments, because truncation removes only whole segments.
   constexpr int64_t kMinLogBytes = 128 << 20;
   if (options.max_log_bytes < kMinLogBytes) {
     return FlagError("max-log-bytes", absl::StrCat("must be at least ", kMinLogBytes));
   }
-  // As in etcd, smaller values are raised to the minimum.
+  // As in etcd, an interval below the minimum is silently raised to the minimum.
   options.watch_progress_notify_interval =
       std::max(options.watch_progress_notify_interval, absl::Milliseconds(100));
   if (options.auth_token_ttl < 1) return FlagError("auth-token-ttl", "must be at least 1");
@@ -245,7 +246,8 @@ absl::Status ValidateNumericOptions(NodeOptions& options) {
                                                  api::kMaxPasswordCost));
   }
   if (options.max_txn_ops < 1) return FlagError("max-txn-ops", "must be at least 1");
-  // A request must fit in one slot, and the log and the peer protocol limit the size of a slot.
+  // A request must fit in a single Paxos value. Both the log and the peer protocol limit the size
+  // of a value.
   constexpr int64_t kRequestBytesLimit = 10 << 20;
   if (options.max_request_bytes < 1 || options.max_request_bytes > kRequestBytesLimit) {
     return FlagError("max-request-bytes", absl::StrCat("must be from 1 to ", kRequestBytesLimit));
@@ -273,10 +275,10 @@ absl::StatusOr<ParsedOptions> ParseNodeOptions(
   options.join_existing = raw.initial_cluster_state == "existing";
   options.log.level = *ParseLogLevel(raw.log_level);
   options.log.format = raw.log_format == "json" ? LogFormat::kJson : LogFormat::kText;
-  if (auto status = ReadListeners(raw, options); !status.ok()) return status;
-  if (auto status = ReadCluster(raw, options); !status.ok()) return status;
-  if (auto status = ReadTls(raw, options); !status.ok()) return status;
-  if (auto status = ReadRetention(raw, options); !status.ok()) return status;
+  if (auto status = ParseListenerFlags(raw, options); !status.ok()) return status;
+  if (auto status = ParseClusterFlags(raw, options); !status.ok()) return status;
+  if (auto status = ParseTlsFlags(raw, options); !status.ok()) return status;
+  if (auto status = ParseRetentionFlags(raw, options); !status.ok()) return status;
   if (auto status = ValidateNumericOptions(options); !status.ok()) return status;
   return parsed;
 }

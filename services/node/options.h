@@ -1,5 +1,5 @@
-// The configuration of a node. Flags use etcd's names, syntax and defaults wherever the concept is
-// the same.
+// The configuration of a node. Where etcd has an equivalent flag, the name, syntax and default
+// generally follow etcd.
 #ifndef SYNOD_SERVICES_NODE_OPTIONS_H_
 #define SYNOD_SERVICES_NODE_OPTIONS_H_
 
@@ -29,7 +29,7 @@ struct NodeOptions {
   Url listen_peer_url;
   std::vector<Url> listen_metrics_urls;  // If empty, there is no metrics listener.
 
-  TlsFiles client_tls;            // Used for the https client and metrics URLs.
+  TlsFiles client_tls;            // Used for client and metrics URLs with the https scheme.
   bool client_cert_auth = false;  // Authenticate users by their client certificates.
   TlsFiles peer_tls;              // Used for both incoming and outgoing peer connections.
   bool may_dial_tls = false;      // Whether outgoing peer connections may use TLS (peer_tls).
@@ -40,29 +40,30 @@ struct NodeOptions {
 
   absl::Duration heartbeat_interval = absl::Milliseconds(100);
 
-  // Maximum time that a follower waits for the leader before starting an election. The minimum is
-  // two thirds of this value.
+  // Maximum time that a follower waits for the leader before starting an election. The actual
+  // timeout is randomized between two-thirds of this value and the full value.
   absl::Duration election_timeout = absl::Seconds(1);
 
-  // Maximum number of applied slots between state engine flushes. Flushing allows the log to be
-  // truncated and limits the replay after a restart.
+  // Maximum number of slots (log entries) applied between two flushes of the storage engine.
+  // Flushing allows the log to be truncated and limits how much of it is replayed after a restart.
   int64_t snapshot_count = 100'000;
 
-  // Database size at which the member raises NOSPACE. Zero means no limit. (etcd defaults to 2 GiB
-  // because of its storage engine.)
+  // Database size at which the member raises the NOSPACE alarm. Zero means no limit. (etcd's
+  // default of 2 GiB reflects the limits of its own storage engine.)
   int64_t quota_backend_bytes = 0;
 
   // The member also raises NOSPACE when free space in the data directory falls below this size.
-  // Zero disables the check. The default covers two log segments, an engine flush with its
-  // compactions, and the writes between two checks.
+  // Zero disables the check. The default leaves room for two log segments, one storage engine flush
+  // and the resulting compactions, and the data written between two free space checks.
   int64_t disk_reserve_bytes = 512 << 20;
 
-  // A log that exceeds this size is truncated to half of it, even if an unavailable member still
-  // needs the truncated slots. That member then catches up from a snapshot.
+  // A log that exceeds this size is truncated to half this size, even if an unavailable member
+  // still needs the truncated slots. That member then catches up from a snapshot.
   int64_t max_log_bytes = 1 << 30;
 
   // Interval between corruption checks (cluster/maintenance/corruption_checker.h). Zero disables
-  // them, which is etcd's default. A check costs each member about four CPU seconds per gigabyte.
+  // the checks. (In etcd, they are disabled by default.) A check costs each member about four CPU
+  // seconds per gigabyte of data.
   absl::Duration corrupt_check_time = absl::Hours(12);
 
   // History retained by auto-compaction (cluster/maintenance/compactor.h). Zero retains all
@@ -74,7 +75,7 @@ struct NodeOptions {
   absl::Duration watch_progress_notify_interval = absl::Minutes(10);
 
   std::string auth_token = "simple";                                     // api/auth/tokens.h
-  int64_t auth_token_ttl = absl::ToInt64Seconds(api::kDefaultTokenTtl);  // Simple tokens only.
+  int64_t auth_token_ttl = absl::ToInt64Seconds(api::kDefaultTokenTtl);  // In seconds.
   int bcrypt_cost = api::kDefaultPasswordCost;
 
   // Comma-separated lists. See common/http/server/origin_policy.h.
@@ -89,12 +90,12 @@ struct NodeOptions {
 
 struct ParsedOptions {
   FlagsOutcome outcome = FlagsOutcome::kRun;
-  NodeOptions options;  // complete and consistent unless outcome is kExit
+  NodeOptions options;  // Filled in and validated unless `outcome` is kExit.
 };
 
 // Parses the flags, the environment (SYNOD_NODE_...) and the configuration file. Returns
 // InvalidArgument, with a one-line actionable message, for unknown, malformed or conflicting
-// options. Unsupported etcd flags are also rejected instead of being silently ignored.
+// options. It also rejects etcd flags that Synod does not support.
 absl::StatusOr<ParsedOptions> ParseNodeOptions(
     int argc, const char* const* argv, const std::map<std::string, std::string>& environment);
 

@@ -14,7 +14,7 @@ absl::Status NotServingError() {
   return absl::UnavailableError("this node is starting or stopping");
 }
 
-// Sets the callbacks that work before the member has started.
+// Sets the transport callbacks that do not depend on the member and can run before it starts.
 void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndpoint::Deps& deps) {
   using cluster::MembershipTracker;
   MembershipTracker* const membership = deps.membership;
@@ -47,7 +47,7 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
     transport.server_tls = *std::move(tls);
   } else if (!options.peer_tls.empty()) {
     deps.logger
-        ->Warn("the peer port accepts plaintext; the peer TLS files apply only to https peer URLs")
+        ->Warn("the peer port is not encrypted; the peer TLS files apply only to https peer URLs")
         .With("listen_peer_url", options.listen_peer_url.ToString());
   }
   transport.introduction.name = options.name;
@@ -61,13 +61,13 @@ absl::StatusOr<std::unique_ptr<PeerEndpoint>> PeerEndpoint::Listen(const NodeOpt
   endpoint->SetRequestHandlers(transport);
   const peers::TransportClient::Options client_options{status.self, options.election_timeout,
                                                        transport.hash_store};
-  auto started = peers::PeerTransport::Start(
+  auto started_transport = peers::PeerTransport::Start(
       std::move(transport), [self = endpoint.get()](std::vector<paxos::Message> messages) {
         cluster::LocalMember* const member = self->member_.load();
         if (member != nullptr) member->group().Receive(std::move(messages));
       });
-  if (!started.ok()) return started.status();
-  endpoint->transport_ = *std::move(started);
+  if (!started_transport.ok()) return started_transport.status();
+  endpoint->transport_ = *std::move(started_transport);
   endpoint->client_ = std::make_unique<peers::TransportClient>(
       client_options, endpoint->transport_.get(), deps.clock);
   return endpoint;
@@ -104,11 +104,11 @@ absl::StatusOr<kv::HashResponse> PeerEndpoint::HashStore(kv::Revision revision,
                                                          kv::IsCancelled is_cancelled) {
   cluster::LocalMember* const member = member_.load();
   if (member == nullptr) return NotServingError();
-  return cluster::HashStore(*member, revision, [&] { return cancelled_.load() || is_cancelled(); });
+  return cluster::HashStore(*member, revision, [&] { return canceled_.load() || is_cancelled(); });
 }
 
 void PeerEndpoint::CancelCalls() {
-  cancelled_.store(true);
+  canceled_.store(true);
   client_->CancelCalls();
 }
 

@@ -40,20 +40,22 @@ class PeerEndpoint {
   static absl::StatusOr<std::unique_ptr<PeerEndpoint>> Listen(const NodeOptions& options,
                                                               const Deps& deps);
 
-  // Closes all connections and waits for the requests in progress. The member must have stopped.
+  // Closes all connections and waits for in-progress requests to finish. The member must have
+  // stopped.
   ~PeerEndpoint() = default;
 
   // Starts passing messages and requests to `member`, which must outlive the endpoint.
   void Serve(cluster::LocalMember* member) { member_.store(member); }
 
-  // Cancels the hash and membership calls in progress. Paxos messages are still delivered.
+  // Cancels all in-progress calls that hash a store or forward a membership change. Paxos messages
+  // are still delivered.
   void CancelCalls();
 
-  // Drops all further messages, rejects all further requests, and cancels the creation of
-  // snapshots.
+  // Drops all further messages, rejects all further requests, and cancels any snapshot that is
+  // being created.
   void StopServing();
 
-  // See group::SnapshotStore::RemoveIdle().
+  // Deletes the snapshot kept for peers if it has not been used recently.
   void RemoveIdleSnapshots() { snapshots_.RemoveIdle(); }
 
   cluster::PeerClient* client() { return client_.get(); }
@@ -62,12 +64,12 @@ class PeerEndpoint {
  private:
   PeerEndpoint(const NodeOptions& options, ClusterId cluster_id, const Clock* clock);
 
-  // Sets the callbacks that need the member.
+  // Sets the transport callbacks that pass requests to the member.
   void SetRequestHandlers(peers::PeerTransportOptions& transport);
   absl::StatusOr<kv::HashResponse> HashStore(kv::Revision revision, kv::IsCancelled is_cancelled);
 
   std::atomic<cluster::LocalMember*> member_{nullptr};  // Null unless the endpoint is serving.
-  std::atomic<bool> cancelled_{false};
+  std::atomic<bool> canceled_{false};
   group::SnapshotStore snapshots_;
   std::unique_ptr<peers::PeerTransport> transport_;
   std::unique_ptr<peers::TransportClient> client_;

@@ -23,12 +23,12 @@ class ThreadWorker final : public group::Worker {
     thread_ = std::thread([this, run_once = std::move(run_once)] { Run(run_once); });
   }
 
-  // Costs a single atomic exchange if a wakeup is already pending.
+  // If a wakeup is already pending, this method costs only one atomic exchange.
   void Wake() override {
     if (woken_.exchange(true)) return;
-    // After this critical section, the worker has either seen the flag or is waiting. Notify
-    // without holding the mutex, because the worker often preempts this thread and would
-    // immediately block on the mutex.
+    // The empty critical section prevents a lost wakeup. After it, the worker is either waiting on
+    // the condition variable or certain to see `woken_`. Notify without holding the mutex, because
+    // the worker often preempts this thread and would then immediately block on the mutex.
     { const std::lock_guard lock(mutex_); }
     wake_condition_.notify_one();
   }
@@ -43,12 +43,13 @@ class ThreadWorker final : public group::Worker {
  private:
   void Run(const group::RunOnceFn& run_once) {
     while (!stopping_.load()) {
-      // Clear the flag before checking for work, so that any later post triggers another iteration.
+      // Clear the flag before checking for work, so that a later Wake() causes another iteration.
       woken_.store(false);
       const absl::Duration wait = run_once();
       if (wait <= absl::ZeroDuration()) continue;
       std::unique_lock lock(mutex_);
-      // Also check `stopping_` because the store above may have cleared the wakeup from Stop().
+      // Also check `stopping_`, because clearing `woken_` above may have discarded the wakeup from
+      // Stop().
       const auto is_woken = [this] { return woken_.load() || stopping_.load(); };
       if (wait == absl::InfiniteDuration()) {
         wake_condition_.wait(lock, is_woken);
@@ -65,8 +66,8 @@ class ThreadWorker final : public group::Worker {
   std::thread thread_;
 };
 
-// Runs in the flush phase of the event loop, after a batch of messages has been received and before
-// outgoing messages are written.
+// A worker that runs on an event loop. Each iteration runs in the loop's flush phase, after a batch
+// of messages has been received and before outgoing messages are written.
 class LoopWorker final : public group::Worker, private EventLoop::Handler {
  public:
   explicit LoopWorker(EventLoop* loop) : loop_(loop) {}
@@ -83,7 +84,8 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
     if (woken_.exchange(true)) return;
     absl::MutexLock lock(&mutex_);
     if (stopped_) return;
-    // If the worker wakes itself, defer the iteration until the loop has polled its sockets.
+    // On the loop thread, schedule the worker directly. The exception is a worker that wakes
+    // itself. Its next iteration is posted, so that the loop polls its sockets first.
     if (loop_->IsInLoopThread() && !running_) return loop_->ScheduleFlush(this);
     loop_->Post([this] { loop_->ScheduleFlush(this); });
   }
@@ -97,7 +99,8 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
     loop_->Post([&] {
       run_once_ = nullptr;
       if (timer_) loop_->CancelTimer(*timer_);
-      // A flush may still be scheduled for the end of this loop iteration.
+      // OnFlush() may still be called at the end of this loop iteration, so notify the caller only
+      // in the next iteration.
       loop_->Post([&] { done.Notify(); });
     });
     done.WaitWithTimeout(absl::InfiniteDuration());
@@ -108,7 +111,7 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
   static constexpr absl::Duration kTimerResolution = absl::Milliseconds(1);
 
   void OnFlush() override {
-    // Clear the flag before checking for work, so that any later post triggers another iteration.
+    // Clear the flag before checking for work, so that a later Wake() causes another iteration.
     woken_.store(false);
     if (!run_once_) return;
     running_ = true;

@@ -1,4 +1,5 @@
-// Production workers, which run either on a dedicated thread or on an event loop.
+// Implementations of group::Worker for production use. A worker runs either on a dedicated thread
+// or on an event loop.
 #ifndef SYNOD_SERVICES_NODE_THREADS_H_
 #define SYNOD_SERVICES_NODE_THREADS_H_
 
@@ -13,9 +14,9 @@ namespace synod::node {
 class ThreadWorkerFactory final : public group::WorkerFactory {
  public:
   ThreadWorkerFactory() = default;
-  // Runs the consensus core on `peer_loop`, the event loop that sends and receives peer messages,
-  // so that a round trip requires no thread handoff. The loop must keep running until all workers
-  // have stopped.
+  // Creates a factory whose consensus worker (WorkerKind::kDriver) runs on `peer_loop`, the event
+  // loop that sends and receives peer messages. This avoids a thread switch for each message. The
+  // loop must keep running until all workers have stopped.
   explicit ThreadWorkerFactory(EventLoop* peer_loop) : peer_loop_(peer_loop) {}
 
   std::unique_ptr<group::Worker> New(group::WorkerKind kind) override;

@@ -1,4 +1,5 @@
-# The pure Paxos core. It must not depend on clocks, threads, sockets or disks.
+# The Paxos algorithm, as a deterministic library. It must not depend on clocks, threads, sockets or
+# disks.
 synod_library(paxos
   SOURCES
     acceptor.cc

@@ -8,11 +8,11 @@
 namespace synod::paxos {
 namespace {
 
-// Limit on the number of withheld ranges in a promise. It keeps their size small compared with the
-// accepted values.
+// Maximum number of entries in Promise::withheld, the slot ranges whose votes a promise omits. The
+// limit keeps that list small compared with the accepted values in the same message.
 constexpr size_t kMaxWithheldRanges = 1024;
 
-std::vector<WithheldVotes> ToRanges(const std::map<Slot, Ballot>& slots) {
+std::vector<WithheldVotes> ToWithheldRanges(const std::map<Slot, Ballot>& slots) {
   std::vector<WithheldVotes> ranges;
   for (const auto& [slot, bound] : slots) {
     if (!ranges.empty() && slot == ranges.back().last.next() && bound == ranges.back().bound) {
@@ -20,7 +20,8 @@ std::vector<WithheldVotes> ToRanges(const std::map<Slot, Ballot>& slots) {
     } else if (ranges.size() < kMaxWithheldRanges) {
       ranges.push_back({slot, slot, bound});
     } else {
-      // Widen the last range. Overstating what is withheld is always safe.
+      // There are too many ranges, so extend the last one. It is always safe to declare more votes
+      // as withheld than actually are.
       ranges.back().last = slot;
       ranges.back().bound = std::max(ranges.back().bound, bound);
     }
@@ -30,8 +31,8 @@ std::vector<WithheldVotes> ToRanges(const std::map<Slot, Ballot>& slots) {
 
 }  // namespace
 
-Acceptor::Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t horizon)
-    : promised_(promised), horizon_(horizon) {
+Acceptor::Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t max_slots_ahead)
+    : promised_(promised), max_slots_ahead_(max_slots_ahead) {
   for (AcceptedValue& value : accepted) {
     SYNOD_CHECK(value.ballot) << "slot=" << value.slot << " has an accepted value without a ballot";
     // A vote implies a promise of its ballot. The log may have no separate promise record.
@@ -61,8 +62,8 @@ Acceptor::PrepareResult Acceptor::OnPrepare(const Prepare& prepare, Slot chosen_
   return {std::move(promise), record};
 }
 
-// Phase 1b (Paxos Made Simple, section 2.2): reports the highest-numbered accepted proposal for all
-// slots at once (section 3).
+// Implements phase 1b (Paxos Made Simple, section 2.2) for all slots at once (section 3). Adds the
+// highest-numbered accepted proposal of each slot to `promise`.
 void Acceptor::ReportVotes(const std::map<Slot, Value>& known_chosen, size_t max_bytes,
                            Promise& promise) const {
   const Slot reported_above = promise.reported_above;
@@ -84,16 +85,16 @@ void Acceptor::ReportVotes(const std::map<Slot, Value>& known_chosen, size_t max
       withheld[slot] = std::max(withheld[slot], vote.ballot);
     }
   }
-  promise.withheld = ToRanges(withheld);
+  promise.withheld = ToWithheldRanges(withheld);
 }
 
 std::optional<Acceptor::AcceptResult> Acceptor::OnAccept(const Accept& accept,
                                                          Slot chosen_through) {
-  // P1a: accept unless a higher ballot was promised.
+  // Accept the proposal unless a higher ballot was promised (P1a in Paxos Made Simple).
   if (accept.ballot < promised_) {
     return AcceptResult{Reject{accept.ballot, promised_}, std::nullopt};
   }
-  if (accept.slot <= chosen_through || accept.slot - chosen_through > horizon_) {
+  if (accept.slot <= chosen_through || accept.slot - chosen_through > max_slots_ahead_) {
     return std::nullopt;
   }
   promised_ = accept.ballot;
@@ -101,7 +102,7 @@ std::optional<Acceptor::AcceptResult> Acceptor::OnAccept(const Accept& accept,
   AcceptedValue& vote = accepted_[accept.slot];
   if (vote.ballot == accept.ballot) return AcceptResult{reply, std::nullopt};  // Duplicate.
   vote = {accept.slot, accept.ballot, accept.value};
-  lost_vote_bounds_.erase(accept.slot);  // No lost vote can have a higher ballot than this one.
+  lost_vote_bounds_.erase(accept.slot);  // The new vote supersedes any lost vote in this slot.
   return AcceptResult{reply,
                       AcceptedRecord{accept.slot, accept.ballot, accept.value, chosen_through}};
 }

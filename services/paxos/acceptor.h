@@ -1,4 +1,6 @@
-// The Paxos acceptor, which makes promises and casts votes (Paxos Made Simple, section 2.2).
+// The Paxos acceptor, which makes promises and casts votes (Paxos Made Simple, section 2.2). To
+// vote is to accept a proposal. The chosen watermark, `chosen_through`, is the slot through which
+// this node knows all chosen values.
 //
 // Invariants:
 //   1. promised() never decreases, even across restarts, provided that the caller makes each
@@ -7,7 +9,7 @@
 //   2. For every slot above the chosen watermark, the acceptor keeps the accepted value with the
 //      highest ballot. At or below the watermark, the chosen value is known and the acceptor never
 //      votes again.
-//   3. Every promise declares the votes lost to log corruption, until a later vote or the chosen
+//   3. If votes were lost to log corruption, every promise says so until a later vote or the chosen
 //      value supersedes them (see UnknownVote and Promise::lost_through).
 //
 // Not thread-safe.
@@ -30,12 +32,12 @@ namespace synod::paxos {
 
 class Acceptor {
  public:
-  // `accepted` is RecoveredState::accepted. The acceptor votes at most `horizon` slots beyond the
-  // chosen watermark (`chosen_through`), so that a lagging node does not buffer values that it will
-  // learn through catch-up anyway.
-  Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t horizon);
+  // `accepted` is RecoveredState::accepted. The acceptor votes only in the first `max_slots_ahead`
+  // slots after the chosen watermark. This keeps a lagging node from buffering values that it will
+  // fetch anyway when it catches up.
+  Acceptor(Ballot promised, std::vector<AcceptedValue> accepted, uint64_t max_slots_ahead);
 
-  // Registers the votes that could not be recovered from the log at startup.
+  // Records which votes could not be recovered from the log at startup.
   void SetLostVotes(std::vector<UnknownVote> lost_votes, Ballot lost_through);
 
   // The reply, and the record that must be durable before the reply is sent. There is no record for
@@ -44,10 +46,10 @@ class Acceptor {
     std::variant<Promise, Reject> reply;
     std::optional<PromiseRecord> record;
   };
-  // Handles a Prepare. The promise contains up to about `max_bytes` of accepted values, and at
-  // least one vote if any exist. `known_chosen` holds the chosen values that the learner has
-  // buffered because an earlier slot is missing. Its slots that have no local vote are marked as
-  // withheld.
+  // Handles a Prepare. The accepted values in the promise are limited to roughly `max_bytes`, but
+  // at least one is included if there are any. `known_chosen` holds the chosen values that the
+  // learner has buffered because an earlier slot is missing. If this acceptor has not voted in one
+  // of those slots, the promise lists the slot in Promise::withheld.
   PrepareResult OnPrepare(const Prepare& prepare, Slot chosen_through,
                           const std::map<Slot, Value>& known_chosen, size_t max_bytes);
 
@@ -56,7 +58,8 @@ class Acceptor {
     std::optional<AcceptedRecord> record;
   };
   // Handles an Accept. Returns nullopt if the ballot is acceptable but the slot is already chosen
-  // or beyond the horizon. Not replying is always safe.
+  // or is more than `max_slots_ahead` past the watermark. No reply is sent in that case, which is
+  // always safe.
   std::optional<AcceptResult> OnAccept(const Accept& accept, Slot chosen_through);
 
   // Discards the state of all slots through `chosen_through`, whose chosen values must be known.
@@ -65,11 +68,12 @@ class Acceptor {
   // Returns the vote in `slot`, or null if there is none or it has been discarded.
   const AcceptedValue* Find(Slot slot) const;
 
-  // Returns true if there is no vote in `slot`, or if log corruption means that a restart might not
-  // recover the vote that Find(slot) returns.
+  // Returns true if there is no vote in `slot`, or if the vote might not survive a restart because
+  // the log is corrupt.
   bool IsVoteUnreliable(Slot slot) const;
 
-  // Returns the highest ballot at which votes may have been lost, or Ballot() if none were lost.
+  // If votes in unknown slots were lost to log corruption, returns the highest ballot that those
+  // votes may have had. Otherwise, returns Ballot().
   Ballot lost_through() const { return lost_through_; }
   void MarkRepaired() { lost_through_ = Ballot(); }
 
@@ -83,7 +87,7 @@ class Acceptor {
   std::map<Slot, AcceptedValue> accepted_;
   std::map<Slot, Ballot> lost_vote_bounds_;  // Upper bound on the ballot of each lost vote.
   Ballot lost_through_;
-  uint64_t horizon_;
+  uint64_t max_slots_ahead_;
 };
 
 }  // namespace synod::paxos

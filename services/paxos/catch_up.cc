@@ -3,7 +3,7 @@
 namespace synod::paxos {
 
 void CatchUp::ObservePeer(NodeId peer, Slot chosen_through) {
-  // On a tie, prefer the peer that reported last, since it is the most likely to be alive.
+  // On a tie, prefer the peer that reported last, because it is the most likely to be alive.
   if (chosen_through < highest_peer_watermark_) return;
   highest_peer_watermark_ = chosen_through;
   most_advanced_peer_ = peer;
@@ -14,17 +14,17 @@ std::optional<NodeId> CatchUp::PeerToQuery(Slot chosen_through, uint64_t now) {
     OnResponse();
     return std::nullopt;
   }
-  if (request_tick_) {
-    if (now - *request_tick_ < static_cast<uint64_t>(retry_ticks_)) return std::nullopt;
+  if (request_sent_tick_) {
+    if (now - *request_sent_tick_ < static_cast<uint64_t>(retry_ticks_)) return std::nullopt;
     ++consecutive_timeouts_;
   }
-  request_tick_ = now;
+  request_sent_tick_ = now;
   return consecutive_timeouts_ == 0 ? most_advanced_peer_
                                     : peers_[consecutive_timeouts_ % peers_.size()];
 }
 
 void CatchUp::OnResponse() {
-  request_tick_.reset();
+  request_sent_tick_.reset();
   consecutive_timeouts_ = 0;
 }
 

@@ -1,6 +1,6 @@
 // Schedules requests for chosen values that this node has missed. At most one request is
-// outstanding, and it goes to the peer with the highest known watermark. After a timeout, the peers
-// are tried in round-robin order, because another peer may still have the values.
+// outstanding, and it goes to the peer that is furthest ahead. After a timeout, the peers are tried
+// in round-robin order, because another peer may still have the values.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_CATCH_UP_H_
@@ -36,9 +36,9 @@ class CatchUp {
  private:
   std::vector<NodeId> peers_;
   int retry_ticks_;
-  Slot highest_peer_watermark_;  // Highest watermark reported by any peer.
+  Slot highest_peer_watermark_;  // Highest `chosen_through` reported by any peer.
   NodeId most_advanced_peer_;
-  std::optional<uint64_t> request_tick_;
+  std::optional<uint64_t> request_sent_tick_;
   size_t consecutive_timeouts_ = 0;
 };
 

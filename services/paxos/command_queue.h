@@ -24,7 +24,8 @@ class CommandQueue {
   // `max_bytes`. A configuration change is never batched. Precondition: !empty().
   std::vector<Command> Take(size_t max_bytes);
 
-  // Drops all commands not from `origin`, that is, those forwarded to this node as the leader.
+  // Drops all commands that did not originate at `origin`. A leader that steps down uses this to
+  // discard the commands that other nodes forwarded to it.
   void KeepOnlyFrom(NodeId origin);
 
   bool empty() const { return commands_.empty(); }

@@ -12,20 +12,21 @@
 namespace synod::paxos {
 namespace {
 
-bool ById(const ConfigMember& a, const ConfigMember& b) {
+bool HasLowerId(const ConfigMember& a, const ConfigMember& b) {
   return a.id < b.id;
 }
 
 // Returns an error message, or null if `members` is valid and sorted by ID.
 const char* ValidateMembers(const std::vector<ConfigMember>& members) {
-  size_t voters = 0;
+  size_t voter_count = 0;
   for (size_t i = 0; i < members.size(); ++i) {
     if (!members[i].id) return "member ID is zero";
-    if (i > 0 && !ById(members[i - 1], members[i])) return "member IDs are not strictly increasing";
-    voters += members[i].voter ? 1 : 0;
+    if (i > 0 && !HasLowerId(members[i - 1], members[i]))
+      return "member IDs are not strictly increasing";
+    voter_count += members[i].voter ? 1 : 0;
   }
-  if (voters == 0) return "no voting members";
-  if (voters > Configuration::kMaxVoters) return "too many voters";
+  if (voter_count == 0) return "no voting members";
+  if (voter_count > Configuration::kMaxVoters) return "too many voters";
   return members.size() > Configuration::kMaxMembers ? "too many members" : nullptr;
 }
 
@@ -33,7 +34,7 @@ const char* ValidateMembers(const std::vector<ConfigMember>& members) {
 
 Configuration::Configuration(std::vector<ConfigMember> members, ClusterUuid cluster_uuid)
     : members_(std::move(members)), cluster_uuid_(cluster_uuid) {
-  std::sort(members_.begin(), members_.end(), ById);
+  std::sort(members_.begin(), members_.end(), HasLowerId);
   const char* error = ValidateMembers(members_);
   SYNOD_CHECK(error == nullptr) << error;
   for (const ConfigMember& member : members_) {
@@ -171,7 +172,7 @@ std::vector<NodeId> ConfigurationHistory::MembersOf(std::vector<Epoch>::const_it
 }
 
 bool ConfigurationHistory::Choose(Slot slot, const Value& value, uint64_t window) {
-  // Drop the epochs that govern only slots already chosen, except for the most recent of them.
+  // Drop the epochs whose slots are all chosen, but keep the most recent such epoch.
   const auto active_epoch = FirstEpochAfterSlot(slot);
   if (active_epoch != epochs_.begin()) epochs_.erase(epochs_.begin(), std::prev(active_epoch));
   if (value.kind() != Value::Kind::kConfiguration) return false;

@@ -1,5 +1,6 @@
-// Cluster membership and reconfiguration with a window of α slots. The configuration chosen in slot
-// i takes effect at slot i + α (Paxos Made Simple, section 3; Lampson 1996, section 5).
+// Cluster membership and reconfiguration. The configuration chosen in slot i takes effect at slot i
+// + α, where α is ReplicaOptions::window (Paxos Made Simple, section 3; Lampson 1996, section 5). A
+// configuration "governs" a slot if its voters decide the value of that slot.
 #ifndef SYNOD_SERVICES_PAXOS_CONFIGURATION_H_
 #define SYNOD_SERVICES_PAXOS_CONFIGURATION_H_
 
@@ -20,7 +21,7 @@ namespace synod::paxos {
 struct ConfigMember {
   NodeId id;
   bool voter = true;         // Non-voting members receive all values but do not vote.
-  uint64_t incarnation = 0;  // Log incarnation (see incarnations.h), or 0 if unknown.
+  uint64_t incarnation = 0;  // ID of the member's log (see incarnations.h), or 0 if unknown.
   std::string attributes;    // Names and addresses. Opaque to Paxos.
 
   friend bool operator==(const ConfigMember&, const ConfigMember&) = default;
@@ -29,7 +30,8 @@ struct ConfigMember {
 // Immutable after construction.
 class Configuration {
  public:
-  // Preconditions: distinct non-zero ids, 1 to kMaxVoters voters, at most kMaxMembers members.
+  // Preconditions: the member IDs are distinct and nonzero, there are between 1 and kMaxVoters
+  // voters, and there are at most kMaxMembers members.
   explicit Configuration(std::vector<ConfigMember> members, ClusterUuid cluster_uuid = {});
 
   static constexpr size_t kMaxVoters = 63;
@@ -41,11 +43,11 @@ class Configuration {
   bool Contains(NodeId node) const { return Find(node) != nullptr; }
   bool IsVoter(NodeId node) const;
 
-  // Nil in a cluster's first configuration. The first leader proposes the UUID, and
-  // ConfigurationHistory::Choose copies it into every later configuration.
+  // Returns the cluster UUID, which is nil in a cluster's first configuration. The first leader
+  // proposes a UUID, and ConfigurationHistory::Choose copies it into every later configuration.
   ClusterUuid cluster_uuid() const { return cluster_uuid_; }
 
-  // Returns the size of a majority, so that any two quorums intersect.
+  // Returns the number of voters that form a majority.
   size_t quorum_size() const { return voters_.size() / 2 + 1; }
 
   std::string Encode() const;
@@ -63,9 +65,9 @@ class Configuration {
   ClusterUuid cluster_uuid_;
 };
 
-// The payload of a kConfiguration command. `base_slot` is the slot of the configuration from which
-// `next` was derived. The change is ignored unless that configuration is still the latest when the
-// change is chosen.
+// The payload of a kConfiguration command. `next` was derived from the configuration that was
+// chosen in `base_slot`. The change is ignored unless that configuration is still the latest when
+// the change is chosen.
 struct ConfigurationChange {
   Slot base_slot;
   Configuration next;
@@ -86,9 +88,9 @@ class Tally {
   std::vector<NodeId> nodes_;  // Sorted. Expected to be small.
 };
 
-// The configurations that can govern slots not yet chosen, plus their immediate predecessor, oldest
-// first. The history is part of the replicated state, so it is identical on all replicas after the
-// same slot.
+// The recent configurations, oldest first. The history holds every configuration that can still
+// govern an unchosen slot, and the one configuration before those. It is part of the replicated
+// state, so all replicas that have processed the same slots have the same history.
 //
 // Not thread-safe. Copies are independent.
 class ConfigurationHistory {
@@ -121,8 +123,8 @@ class ConfigurationHistory {
   // Returns the sorted voting and non-voting members of all configurations that may govern a slot
   // above `chosen_through`.
   std::vector<NodeId> MembersAfterSlot(Slot chosen_through) const;
-  // Like MembersAfterSlot(), but also includes the preceding configuration, because its removed
-  // members must be notified that they can shut down.
+  // Returns the sorted members of all configurations in the history. Unlike MembersAfterSlot(),
+  // this includes recently removed members, which must still be told that they can shut down.
   std::vector<NodeId> Members() const;
 
   // Returns the first epoch that may govern a slot above `chosen_through`.

@@ -1,7 +1,7 @@
 // Tracks the current leader and decides when this node starts an election.
 //
-// Safety does not depend on this class. A distinguished proposer is needed only for progress (Paxos
-// Made Simple, section 2.4). Rules:
+// Safety does not depend on this class. A single leader (the "distinguished proposer") is needed
+// only for progress (Paxos Made Simple, section 2.4). Rules:
 //   1. A candidate sends Prepare only after a quorum has granted its pre-vote, so it cannot disrupt
 //      nodes that are in contact with a live leader.
 //   2. Each attempt uses a new random timeout from a seeded generator, so that dueling proposers do
@@ -47,20 +47,20 @@ class Election {
   void ObserveBallot(const Ballot& ballot);
 
   PreVote StartPreVote(Slot chosen_through);
-  // Returns true if a quorum of every configuration that can govern a slot above `chosen_through`
-  // (the local watermark) has now granted the pre-vote.
+  // Returns true if the pre-vote has now succeeded. That requires a quorum in every configuration
+  // that may apply to a slot above `chosen_through`, the end of this node's chosen prefix.
   bool OnPreVoteReply(NodeId from, const PreVoteReply& reply, Slot chosen_through);
   // Starts phase 1 and returns its ballot, which is higher than any ballot observed so far.
   Ballot StartPrepare();
   void OnElected(const Ballot& ballot);
 
-  // Called on a message from another node that is the leader at `ballot`.
+  // Called when a message arrives from another node that is the leader at `ballot`.
   void OnLeaderMessage(const Ballot& ballot);
-  // Called when this node promises `ballot`. For another node's ballot, forgets any previous leader
-  // and resets the election timer to give the candidate time to finish.
+  // Called when this node promises `ballot`. If the ballot belongs to another node, this method
+  // forgets any previous leader and resets the election timer to give the candidate time to finish.
   void OnPromised(const Ballot& ballot);
-  // Reverts to follower. `ticks_since_contact` is the time since the last contact with a quorum or
-  // a leader.
+  // Makes this node a follower. `ticks_since_contact` is the time since the last contact with a
+  // quorum or a leader.
   void StepDown(int ticks_since_contact);
 
  private:

@@ -6,15 +6,16 @@ namespace synod::paxos {
 
 std::vector<NodeId> Incarnations::UnacknowledgedVoters(
     const ConfigurationHistory& configurations) const {
-  std::vector<NodeId> missing;
-  // Once the initial configuration is superseded, only a newer configuration can enable voting.
-  if (may_vote_ || wiped_ || configurations.latest().chosen_at) return missing;
+  std::vector<NodeId> unacknowledged;
+  // Acknowledgments matter only while the initial configuration is the latest one. After that, a
+  // node gains the right to vote only through a configuration that lists its incarnation.
+  if (may_vote_ || wiped_ || configurations.latest().chosen_at) return unacknowledged;
   const Configuration& initial = *configurations.latest().configuration;
-  if (!initial.IsVoter(self_)) return missing;
+  if (!initial.IsVoter(self_)) return unacknowledged;
   for (const NodeId voter : initial.voters()) {
-    if (voter != self_ && !acknowledged_by_.contains(voter)) missing.push_back(voter);
+    if (voter != self_ && !acknowledged_by_.contains(voter)) unacknowledged.push_back(voter);
   }
-  return missing;
+  return unacknowledged;
 }
 
 Greeting Incarnations::MakeGreeting(NodeId peer, bool response_wanted) const {
@@ -59,10 +60,10 @@ std::optional<MayVoteRecord> Incarnations::TryEnableVoting(
     wiped_ = true;
     return std::nullopt;
   }
-  const bool recorded = self->incarnation == incarnation_;
-  const bool bootstrapped =
+  const bool is_recorded_in_configuration = self->incarnation == incarnation_;
+  const bool is_acknowledged_by_all =
       !configurations.latest().chosen_at && UnacknowledgedVoters(configurations).empty();
-  if (!recorded && !bootstrapped) return std::nullopt;
+  if (!is_recorded_in_configuration && !is_acknowledged_by_all) return std::nullopt;
   may_vote_ = true;
   for (const ConfigMember& member : latest.members()) {
     if (member.incarnation == 0 || member.id == self_) continue;

@@ -1,32 +1,35 @@
-// Decides whether this node's log may vote. A wiped or replaced log has lost its votes and
-// promises. If it voted again under the old ID, two quorums could intersect only in a node that
-// does not remember its earlier vote. This is why Paxos requires stable storage (Paxos Made Simple,
-// section 2.5).
+// Decides whether this node may vote with its current log. A node whose log was wiped or replaced
+// has lost its votes and promises. If it voted again under its old ID, it could be the only node
+// that two quorums have in common, and it would not remember its earlier vote. This is why Paxos
+// requires stable storage (Paxos Made Simple, section 2.5).
 //
-// Every log has an incarnation, a random number generated when the log is created. A log that has
-// never voted durably gains the right to vote in one of two ways:
+// Every log has an incarnation, a random number generated when the log is created. A node with a
+// new log may not vote at first. It gains that right permanently under either of two rules:
 //   1. During cluster bootstrap, every other voter of the initial configuration acknowledges this
 //      log's incarnation.
 //   2. The node learns a configuration that lists it as a voter with this incarnation. This happens
 //      when a non-voting member is promoted, or when the cluster's first leader records all
 //      incarnations (see ConfigurationWithIncarnations()).
 //
-// Each log stores the first incarnation that it receives from each voter, whether or not the log
-// itself may vote. It persists the incarnation before acknowledging it (PeerIncarnationsRecord) and
-// never accepts a different one for that voter.
+// Each node stores the first incarnation that it receives from each voter, even if the node itself
+// may not vote yet. It persists the incarnation before acknowledging it (PeerIncarnationsRecord)
+// and never accepts a different one for that voter.
 //
-// Why rule 1 is safe: suppose that an earlier log of this node was allowed to vote. Then either
-// every other voter had stored the earlier incarnation, or a leader that had stored it recorded it
-// in a configuration, and the quorum that chose that configuration stored it too. In both cases,
-// some voter rejects the new incarnation. (If all of those voters were wiped as well, the
-// replacement would go undetected, but that loses data under any protocol.)
+// Why rule 1 is safe: suppose that this node was allowed to vote with an earlier log. If it gained
+// that right under rule 1, every other voter has stored the earlier incarnation. If it gained the
+// right under rule 2, a leader recorded the earlier incarnation in a configuration, and the quorum
+// that chose that configuration has stored it. In both cases, some voter rejects the new
+// incarnation. (If all of those voters were wiped as well, the replacement would go undetected, but
+// no protocol can survive that without data loss.)
 //
 // Why rule 2 is safe: a leader records incarnations only if it may vote and knows the incarnation
-// of every log. If an earlier log of this node had voted, the leader would have stored and recorded
-// the earlier incarnation. A non-voting member has never voted.
+// of every log. If this node had voted with an earlier log, the leader would have stored and
+// recorded the earlier incarnation. Promoting a non-voting member is safe because such a member has
+// never voted.
 //
-// Limitation: a disk that is replaced after peers have stored its incarnation is rejected even if
-// bootstrap has not finished. No data exists at that point, so the cluster can be recreated.
+// Limitation: if a node's disk is replaced after its peers have stored its incarnation, the node is
+// rejected even if bootstrap has not finished. No data exists at that point, so the cluster can be
+// recreated.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_INCARNATIONS_H_
@@ -65,7 +68,7 @@ class Incarnations {
   uint64_t local_incarnation() const { return incarnation_; }
 
   // Returns the voters that have not yet acknowledged this log's incarnation. The result is empty
-  // if this log may vote or if rule 1 does not apply.
+  // if this node may already vote or if rule 1 above does not apply.
   std::vector<NodeId> UnacknowledgedVoters(const ConfigurationHistory& configurations) const;
 
   Greeting MakeGreeting(NodeId peer, bool response_wanted) const;
@@ -74,13 +77,14 @@ class Incarnations {
   std::optional<PeerIncarnationsRecord> OnGreeting(NodeId from, const Greeting& greeting);
 
   // Returns the initial configuration with the incarnations of all members filled in. The leader
-  // proposes it so that a node does not have to wait for greetings that it missed. Returns nullopt
-  // if the incarnations are already recorded or if any of them is unknown.
+  // proposes this configuration so that a node that missed some Greeting messages can still gain
+  // the right to vote. Returns nullopt if the incarnations are already recorded or if any of them
+  // is unknown.
   std::optional<Configuration> ConfigurationWithIncarnations(
       const ConfigurationHistory& configurations) const;
 
-  // Grants this log the right to vote if rule 1 or 2 has just been satisfied. In that case, returns
-  // a record that must be durable before the first vote is sent.
+  // Grants this node the right to vote if rule 1 or 2 above has just been satisfied. In that case,
+  // returns a record that must be durable before the first vote is sent.
   std::optional<MayVoteRecord> TryEnableVoting(const ConfigurationHistory& configurations);
 
  private:

@@ -19,7 +19,8 @@ void Learner::OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& 
   while (chosen_through_ < watermark) {
     const AcceptedValue* accepted = acceptor.Find(chosen_through_.next());
     if (accepted == nullptr || accepted->ballot != ballot) return;
-    // A restart might not recover this vote. Leave the slot to catch-up, which logs the value.
+    // This vote might not survive a restart. Let catch-up fetch the value instead, because catch-up
+    // writes the value to the log again.
     if (acceptor.IsVoteUnreliable(accepted->slot)) return;
     Advance(accepted->slot, accepted->value);
     AdvanceOverBufferedValues();

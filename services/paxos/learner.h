@@ -1,6 +1,7 @@
 // The Paxos learner, which tracks chosen values and delivers them in slot order without gaps.
 //
-// Invariant: chosen_through() never decreases, and each value up to it is delivered once.
+// Invariant: chosen_through() never decreases, and the value of each slot through chosen_through()
+// is delivered only once.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_LEARNER_H_
@@ -22,22 +23,23 @@ class Learner {
   explicit Learner(Slot chosen_through) : chosen_through_(chosen_through) {}
 
   // Records that `value` is chosen in `slot`. Slots may arrive out of order or more than once. A
-  // value is buffered while an earlier slot is missing. The caller must limit the number of
-  // buffered values, which the proposer's window does.
+  // value is buffered while an earlier slot is missing. The learner does not limit the number of
+  // buffered values. It relies on the proposer's limit on in-flight slots.
   void Choose(Slot slot, Value value);
 
   // Handles an announcement by the leader of `ballot` that all slots through `watermark` are
-  // chosen. A value that this node accepted at exactly that ballot is then the chosen value,
-  // because a ballot proposes only one value per slot and must propose any value chosen at a lower
-  // ballot (Paxos Made Simple, section 2.2, P2b). A value accepted at another ballot proves
-  // nothing, so its slot is left to catch-up.
+  // chosen. A value that this node accepted at exactly that ballot is then the chosen value. This
+  // holds because a leader proposes only one value per slot at its ballot, and must repropose any
+  // value that was chosen at a lower ballot (Paxos Made Simple, section 2.2, P2b). A value accepted
+  // at another ballot may not be the chosen one, so the value of that slot must be fetched from a
+  // peer (see catch_up.h).
   void OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& acceptor);
 
   // Returns the newly chosen values, which are contiguous with those returned earlier.
   std::vector<ChosenValue> TakeChosen();
 
-  // Advances the watermark to `slot` after a snapshot has been installed. Values through `slot` are
-  // no longer delivered. Does nothing if `slot` is at or below chosen_through().
+  // Advances chosen_through() to `slot` after a snapshot has been installed. Values through `slot`
+  // are no longer delivered. Does nothing if `slot` is at or below chosen_through().
   void JumpTo(Slot slot);
 
   // Returns the chosen values that are buffered because an earlier slot is missing.

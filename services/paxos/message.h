@@ -1,7 +1,8 @@
 // The messages exchanged between replicas, with one plain struct per message type.
 //
-// Messages may be lost, duplicated, delayed or reordered arbitrarily. The chosen watermark
-// (`chosen_through`) is always the end of the sender's contiguous prefix of chosen slots.
+// Messages may be lost, duplicated, delayed or reordered arbitrarily. In every message,
+// `chosen_through` is the sender's chosen watermark: the sender knows the chosen values of all
+// slots through that one. A vote is an acceptor's acceptance of a proposal.
 #ifndef SYNOD_SERVICES_PAXOS_MESSAGE_H_
 #define SYNOD_SERVICES_PAXOS_MESSAGE_H_
 
@@ -16,7 +17,7 @@
 
 namespace synod::paxos {
 
-// An accepted value and the highest ballot at which the acceptor accepted it.
+// A vote: an accepted value and the highest ballot at which the acceptor accepted it.
 struct AcceptedValue {
   Slot slot;
   Ballot ballot;
@@ -28,8 +29,9 @@ struct ChosenValue {
   Value value;
 };
 
-// A slot in which an acceptor has lost votes with ballots up to `bound`. If `bound` is Ballot(), no
-// vote was lost, but the acceptor no longer knows whether its accepted value is the chosen one.
+// Identifies a slot in which an acceptor has lost votes to log corruption. The lost votes had
+// ballots no higher than `bound`. If `bound` is Ballot(), no vote was lost, but the acceptor no
+// longer knows whether its accepted value is the chosen one.
 struct UnknownVote {
   Slot slot;
   Ballot bound;
@@ -50,7 +52,8 @@ struct PreVoteReply {
   Slot chosen_through;  // Lets the candidate catch up first.
 };
 
-// Phase 1a, once for all slots above the sender's chosen watermark (Paxos Made Simple, section 3).
+// Phase 1a. One Prepare covers all slots above the sender's chosen watermark (Paxos Made Simple,
+// section 3).
 struct Prepare {
   Ballot ballot;
   Slot chosen_through;
@@ -68,23 +71,23 @@ struct WithheldVotes {
 // watermark in the Prepare, in slot order. The candidate already knows or will learn the chosen
 // values of the lower slots.
 //
-// All omissions are declared, so that a missing vote is never mistaken for "never accepted"
-// (Alagappan et al. 2018, section 3.4). There are three kinds:
+// A promise must declare every vote that it omits, so that the candidate never concludes that the
+// acceptor did not vote (Alagappan et al. 2018, section 3.4). There are three kinds of omission:
 //   - Votes lost to log corruption.
-//   - Votes that do not fit in the message. A repeated Prepare retrieves them.
-//   - Slots above a gap in which the sender knows the chosen value but has no vote. Their bound is
-//     Ballot::Max(). The sender serves these values through catch-up once the gap is closed.
+//   - Votes that do not fit in the message. The candidate requests them with another Prepare.
+//   - Slots after a gap, if the sender knows their chosen values but did not vote. Their bound is
+//     Ballot::Max(). The candidate can fetch these values once the sender has filled the gap.
 struct Promise {
   Ballot ballot;
   Slot chosen_through;
   std::vector<AcceptedValue> accepted;
   Slot reported_above = {};  // The higher of the two watermarks. Never below chosen_through.
   std::vector<WithheldVotes> withheld = {};  // Sorted and disjoint.
-  Ballot lost_through = {};  // Any slot may be missing votes with ballots up to this one.
+  Ballot lost_through = {};  // Votes with ballots up to this one may have been lost in any slot.
 };
 
-// The response to a Prepare, Accept or Heartbeat whose ballot is below the promised ballot. This is
-// an optimization and is not required for safety (Paxos Made Simple, section 2.5).
+// The response to a Prepare, Accept or Heartbeat whose ballot is below the promised ballot. Sending
+// it is an optimization and is not required for safety (Paxos Made Simple, section 2.5).
 struct Reject {
   Ballot ballot;    // The rejected ballot.
   Ballot promised;  // The higher ballot that the sender has promised.
@@ -105,17 +108,19 @@ struct Accepted {
 };
 
 // Signals that the leader is alive. It also announces the watermark when there is no Accept to
-// carry it, and starts read confirmation rounds (see read_index.h).
+// carry it, and asks the followers to confirm the leadership for linearizable reads (see
+// read_index.h).
 struct Heartbeat {
   Ballot ballot;
   Slot chosen_through;
   uint64_t read_round = 0;  // 0 if the heartbeat only carries the watermark and needs no reply.
   Slot truncated_through;   // No member needs the log entries through this slot anymore.
-  bool serves = false;      // Recovery is complete (Proposer::IsRecoveryComplete).
-  // Slot of the latest configuration if it is sealed, that is, if it no longer depends on any
-  // removed member. Otherwise Slot().
+  bool recovery_complete = false;  // See Proposer::IsRecoveryComplete().
+  // The slot in which the latest configuration was chosen, or Slot() if that configuration is not
+  // sealed yet. A configuration is sealed once the cluster no longer needs any removed member.
   Slot sealed = {};
-  // True during a leadership transfer. Followers should hold new commands for the next leader.
+  // True during a leadership transfer. Followers should stop forwarding commands and keep them for
+  // the next leader.
   bool transferring = false;
 };
 
@@ -127,14 +132,14 @@ struct HeartbeatReply {
   uint64_t incarnation = 0;  // Incarnation of the sender's log (see incarnations.h).
   // The chosen watermark that the sender would recover after a crash.
   Slot durable_chosen = {};
-  // Same as in Promise. Lost votes remain relevant until a leader with a higher ballot has shown
-  // that they are not needed.
+  // See Promise::lost_through. The sender keeps reporting its lost votes until a leader with a
+  // higher ballot has completed recovery and the sender has caught up with that leader.
   Ballot lost_through = {};
   // Echoes Heartbeat::transferring. If true, the sender has stopped forwarding to this leader.
   bool holds_commands = false;
 };
 
-// Sent by a follower to request a slot at which a read is linearizable.
+// Sent by a follower to ask which slot it must apply before it can serve a linearizable read.
 struct ReadRequest {
   Ballot ballot;  // Ballot of the sender's current leader.
   uint64_t read_id = 0;
@@ -148,26 +153,27 @@ struct ReadReply {
 };
 
 // Carries commands from a follower to its leader. The receiver ignores the message unless it is the
-// leader at exactly this ballot and `number` is higher than any it has seen with this boot ID. A
-// duplicate is therefore never proposed twice, and an out-of-order message is treated as lost.
+// leader at exactly this ballot and `number` is higher than any number that it has seen with this
+// `boot_id`. A duplicate is therefore never proposed twice, and an out-of-order message is treated
+// as lost.
 struct Forward {
   Ballot ballot;
-  uint64_t boot_id = 0;  // Random ID of the sender's process.
-  uint64_t number = 0;   // Starts at 1 and increases for each boot ID.
+  uint64_t boot_id = 0;  // Random ID that changes each time the sender restarts.
+  uint64_t number = 0;   // Sequence number, which starts at 1 for each `boot_id`.
   std::vector<Command> commands;
 };
 
-// Reports the commands of a Forward that an overloaded leader dropped and will never propose. The
-// leader still records Forward::number, so it ignores any duplicate of that Forward, and no other
-// Forward contains the commands. The receiver can therefore report a definite failure to its
-// clients.
+// Sent by an overloaded leader to report that it dropped some commands of a Forward. These commands
+// will never be proposed, because the leader ignores any duplicate of that Forward and the follower
+// never forwards a command twice. The follower can therefore tell its clients that the commands
+// definitely failed.
 struct Rejection {
   std::vector<uint64_t> sequences;  // CommandId::sequence of each rejected command.
 };
 
 // Requests the chosen values starting at `first_slot`. The response is a Learned message with as
-// many values as fit, or a SnapshotOffer if the log no longer has them. A sender that has no state
-// passes Slot() to request a SnapshotOffer.
+// many values as fit, or a SnapshotOffer if the log no longer has them. A node that has no state
+// yet sets `first_slot` to Slot() to request a SnapshotOffer.
 struct LearnRequest {
   Slot first_slot;
 };
@@ -188,10 +194,11 @@ struct TakeOver {
   Ballot ballot;  // The current leader's ballot.
 };
 
-// Exchanges log incarnations, which determine whether a log may vote (see incarnations.h).
+// Exchanges log incarnations, the random log IDs that determine whether a node may vote (see
+// incarnations.h).
 struct Greeting {
   uint64_t incarnation = 0;       // Incarnation of the sender's log.
-  bool may_vote = false;          // Whether the sender's log may vote.
+  bool may_vote = false;          // Whether the sender may vote.
   uint64_t your_incarnation = 0;  // Receiver's incarnation as persisted by the sender, or 0.
   bool response_wanted = false;
 };
@@ -207,8 +214,8 @@ struct Message {
   MessageBody body;
 };
 
-// Returns the in-memory size of `message` in bytes, including its values. The encoded size is at
-// most slightly larger.
+// Returns the in-memory size of `message` in bytes, including its values. The encoded size may
+// exceed this, but only slightly.
 size_t SizeOf(const Message& message);
 
 }  // namespace synod::paxos

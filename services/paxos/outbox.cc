@@ -15,7 +15,7 @@ void Outbox::Send(NodeId to, MessageBody body) {
 void Outbox::SendAfterSync(NodeId to, MessageBody body) {
   if (to == self_) {
     SYNOD_CHECK(IsSyncing()) << "a message to self requires a pending sync";
-    self_messages_.push_back({CoveringToken(), std::move(body)});
+    self_messages_.push_back({TokenForAllRecords(), std::move(body)});
     return;
   }
   ready_.messages_after_sync.push_back({self_, to, std::move(body)});
@@ -23,7 +23,7 @@ void Outbox::SendAfterSync(NodeId to, MessageBody body) {
 
 PersistToken Outbox::Persist(Record record) {
   ready_.records.push_back(std::move(record));
-  return CoveringToken();
+  return TokenForAllRecords();
 }
 
 std::optional<uint64_t> Outbox::OldestPendingSyncTick() const {
@@ -67,7 +67,7 @@ Ready Outbox::Take(uint64_t now) {
   return std::exchange(ready_, Ready());
 }
 
-PersistToken Outbox::CoveringToken() const {
+PersistToken Outbox::TokenForAllRecords() const {
   if (!ready_.records.empty()) return last_issued_token_ + 1;
   return last_persisted_token_ < last_issued_token_ ? last_issued_token_ : 0;
 }

@@ -1,4 +1,5 @@
-// Buffers a replica's output until the driver takes it, and tracks which records are durable.
+// Buffers a replica's output until the driver (see ready.h) takes it, and tracks which records are
+// durable.
 //
 // Invariant: a message passed to SendAfterSync() is sent only after all previously added records
 // are durable. A self-addressed message is returned by TakeSelfMessage() under the same condition.
@@ -24,11 +25,11 @@ class Outbox {
 
   // Precondition: `to` is another node.
   void Send(NodeId to, MessageBody body);
-  // Sends a message once all earlier records are durable. A self-addressed message requires a
-  // record that is not yet durable. Without one, the message would duplicate a vote or promise that
-  // has already been delivered.
+  // Sends a message once all earlier records are durable. If `to` is this node, IsSyncing() must be
+  // true. A node sends itself only new votes and promises, and each of those comes with a new
+  // record.
   void SendAfterSync(NodeId to, MessageBody body);
-  // Queues a record and returns the token that covers it.
+  // Queues a record. Returns a token that can be passed to IsDurable().
   PersistToken Persist(Record record);
 
   // Returns true if any record is queued or not yet durable.
@@ -36,8 +37,8 @@ class Outbox {
     return !ready_.records.empty() || last_persisted_token_ < last_issued_token_;
   }
   bool IsDurable(PersistToken token) const { return token <= last_persisted_token_; }
-  // Returns the tick at which Take() returned the oldest record that is not yet durable, or nullopt
-  // if there is no such record.
+  // Returns the tick at which the oldest unfinished sync was requested through Take(), or nullopt
+  // if all requested syncs have finished.
   std::optional<uint64_t> OldestPendingSyncTick() const;
 
   void OnPersisted(PersistToken token);
@@ -45,7 +46,7 @@ class Outbox {
   std::optional<MessageBody> TakeSelfMessage();
 
   void AddRead(ConfirmedRead read) { ready_.reads.push_back(read); }
-  void AddRejected(const std::vector<uint64_t>& sequences) {
+  void AddRejectedSequences(const std::vector<uint64_t>& sequences) {
     ready_.rejected_sequences.insert(ready_.rejected_sequences.end(), sequences.begin(),
                                      sequences.end());
   }
@@ -57,8 +58,9 @@ class Outbox {
   Ready Take(uint64_t now);
 
  private:
-  // Returns the token that covers all records so far, or 0 if they are all durable.
-  PersistToken CoveringToken() const;
+  // Returns the token that will be durable once all records added so far are durable, or 0 if they
+  // already are.
+  PersistToken TokenForAllRecords() const;
 
   struct SelfMessage {
     PersistToken token = 0;

@@ -11,15 +11,15 @@ void Promises::Add(NodeId from, const Promise& promise) {
     if (!inserted && it->second.ballot < vote.ballot) it->second = vote;
   }
   // All promises from one node at one ballot describe the same set of votes, because the node can
-  // no longer vote at lower ballots. Each promise is therefore self-contained, and the order of
-  // arrival does not matter.
+  // no longer vote at lower ballots. Any one of these promises is therefore an accurate account of
+  // what it omits, and it does not matter in which order they arrive.
   withheld_.erase(from);
   if (!promise.withheld.empty()) withheld_[from] = promise.withheld;
   lost_through_.erase(from);
   if (promise.lost_through) lost_through_[from] = promise.lost_through;
-  // Each promise covers all slots above both the sender's and the candidate's watermark. Every
-  // promise therefore covers the slots above both max_chosen_through_ and the candidate's
-  // watermark.
+  // A promise reports votes only in the slots above the sender's and the candidate's
+  // `chosen_through`. Track the highest value that any sender reported, because only the slots
+  // above it are covered by every promise.
   max_chosen_through_ = std::max(max_chosen_through_, promise.chosen_through);
   DiscardThrough(max_chosen_through_);
 }
@@ -31,20 +31,20 @@ Slot Promises::last_voted_slot() const {
   return last;
 }
 
-bool Promises::HasCompleteQuorum(const Configuration& configuration, Slot slot) const {
+bool Promises::HasQuorumOfCompletePromises(const Configuration& configuration, Slot slot) const {
   if (AreAllComplete()) return promised_by_.IsQuorum(configuration);
   const auto vote = highest_votes_.find(slot);
   const Ballot highest_ballot = vote == highest_votes_.end() ? Ballot() : vote->second.ballot;
-  Tally complete_voters;
+  Tally voters_with_complete_promise;
   for (const NodeId voter : configuration.voters()) {
     if (!promised_by_.Has(voter)) continue;
     const auto lost = lost_through_.find(voter);
     if (lost != lost_through_.end() && lost->second > highest_ballot) continue;
     const std::optional<Ballot> withheld = WithheldBound(voter, slot);
     if (withheld && *withheld > highest_ballot) continue;
-    complete_voters.Add(voter);
+    voters_with_complete_promise.Add(voter);
   }
-  return complete_voters.IsQuorum(configuration);
+  return voters_with_complete_promise.IsQuorum(configuration);
 }
 
 const Value* Promises::ValueToPropose(Slot slot) const {

@@ -1,11 +1,12 @@
 // The promises collected in phase 1, and the constraints that they impose on each slot. Implements
 // P2c (Paxos Made Simple, section 2.2) for all slots at once (section 3).
 //
-// A promise does not count toward the quorum of a slot in which it may omit a relevant vote. This
-// follows Alagappan et al. 2018, section 3.4, where an unreadable entry is discarded only if a
-// majority reports that it never had the entry. An omitted vote becomes irrelevant once a vote with
-// the same or a higher ballot is known in that slot. An equal ballot implies the same value, and a
-// vote with a lower ballot does not affect the outcome.
+// A promise may omit votes that were lost or did not fit in the message (see Promise in message.h).
+// It is "complete" for a slot if it omits no relevant vote in that slot, and only then does it
+// count toward the quorum for that slot. This follows Alagappan et al. 2018, section 3.4, where an
+// unreadable entry is discarded only if a majority reports that it never had the entry. An omitted
+// vote becomes irrelevant once a vote with the same or a higher ballot is known in that slot. An
+// equal ballot implies the same value, and a vote with a lower ballot does not affect the outcome.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_PROMISES_H_
@@ -30,8 +31,8 @@ class Promises {
 
   const Tally& promised_by() const { return promised_by_; }
 
-  // Returns the highest chosen watermark in any promise. Values that this node is missing at or
-  // below this slot must be learned through catch-up.
+  // Returns the highest Promise::chosen_through received so far. Values that this node is missing
+  // at or below this slot must be fetched from a peer (see catch_up.h).
   Slot max_chosen_through() const { return max_chosen_through_; }
 
   // Returns true if the promise from `node` may omit votes in `slot`.
@@ -45,9 +46,9 @@ class Promises {
 
   // Returns true if a quorum of `configuration` has promised without omitting a relevant vote in
   // `slot`. Precondition: slot > max_chosen_through().
-  bool HasCompleteQuorum(const Configuration& configuration, Slot slot) const;
+  bool HasQuorumOfCompletePromises(const Configuration& configuration, Slot slot) const;
 
-  // Returns true if no promise has withheld or lost votes.
+  // Returns true if none of the promises reports withheld or lost votes.
   bool AreAllComplete() const { return withheld_.empty() && lost_through_.empty(); }
 
   // Returns the value of the highest-ballot vote in `slot`, or null if no vote was reported.

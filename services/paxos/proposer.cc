@@ -18,8 +18,8 @@ bool Proposer::OnPromise(NodeId from, const Promise& promise, Slot chosen_throug
   const bool is_needed =
       !is_leader_ || !promises_.AreAllComplete() ||
       !configurations_->IsQuorumInAllConfigurations(promises_.promised_by(), chosen_through);
-  // Ignore a promise that is not needed. It could only cause values that no quorum accepted to be
-  // proposed again.
+  // Ignore a promise that is not needed. Its only effect would be to revive values that were never
+  // chosen.
   if (!is_needed || promise.reported_above > std::max(promise.chosen_through, chosen_through)) {
     return false;
   }
@@ -34,8 +34,9 @@ bool Proposer::OnPromise(NodeId from, const Promise& promise, Slot chosen_throug
   SkipTo(std::max(max_chosen_through, chosen_through).next());
   promises_.DiscardThrough(Slot(next_slot_.value() - 1));
   const Slot barrier = std::max(max_chosen_through, promises_.last_voted_slot()).next();
-  // The barrier must be a slot proposed at this ballot, even if `chosen_through` has advanced since
-  // the Prepare. A later promise moves the barrier only if it has votes in slots not yet proposed.
+  // The barrier (see proposer.h) must be a slot proposed at this ballot, even if `chosen_through`
+  // has advanced since the Prepare. A later promise moves the barrier only if it has votes in slots
+  // not yet proposed.
   if (was_candidate || barrier > next_slot_) barrier_ = std::max({barrier_, barrier, next_slot_});
   return was_candidate;
 }
@@ -45,41 +46,41 @@ std::vector<NodeId> Proposer::VotersToPrepare(Slot chosen_through) const {
       configurations_->IsQuorumInAllConfigurations(promises_.promised_by(), chosen_through)) {
     return {};
   }
-  const bool retry = is_leader_ && !HasQuorumForNextSlot();
-  std::vector<NodeId> missing = configurations_->MembersAfterSlot(chosen_through);
-  std::erase_if(missing, [&](NodeId node) {
-    const bool incomplete = retry && promises_.HasUnreportedVotes(node, next_slot_);
-    return (promises_.promised_by().Has(node) && !incomplete) ||
+  const bool needs_more_votes = is_leader_ && !HasQuorumForNextSlot();
+  std::vector<NodeId> voters_to_prepare = configurations_->MembersAfterSlot(chosen_through);
+  std::erase_if(voters_to_prepare, [&](NodeId node) {
+    const bool is_incomplete = needs_more_votes && promises_.HasUnreportedVotes(node, next_slot_);
+    return (promises_.promised_by().Has(node) && !is_incomplete) ||
            !configurations_->IsVoterAfterSlot(node, chosen_through);
   });
-  return missing;
+  return voters_to_prepare;
 }
 
 bool Proposer::HasQuorumForNextSlot() const {
-  return promises_.HasCompleteQuorum(configurations_->At(next_slot_), next_slot_);
+  return promises_.HasQuorumOfCompletePromises(configurations_->At(next_slot_), next_slot_);
 }
 
 bool Proposer::IsRecoveryComplete(Slot chosen_through) const {
   if (!is_leader_ || chosen_through < barrier_) return false;
   return std::all_of(configurations_->FirstEpochAfterSlot(chosen_through), configurations_->end(),
                      [&](const ConfigurationHistory::Epoch& epoch) {
-                       return promises_.HasCompleteQuorum(
+                       return promises_.HasQuorumOfCompletePromises(
                            *epoch.configuration, std::max(next_slot_, epoch.effective_from));
                      });
 }
 
 bool Proposer::CanPropose(Slot chosen_through) const {
-  // The window starts at this node's `chosen_through`, not at the highest one reported in the
-  // promises. While this node is catching up, its own acceptor would not vote that far ahead, and
-  // every value that it proposes must be in its own log.
+  // The pipelining window starts at this node's `chosen_through`, not at the highest one reported
+  // in the promises. While this node is catching up, its own acceptor would not vote that far
+  // ahead, and every value that it proposes must be in its own log.
   return is_leader_ && next_slot_ <= chosen_through + window_ && in_flight_bytes_ < window_bytes_ &&
          HasQuorumForNextSlot();
 }
 
 Accept Proposer::Repropose(Slot chosen_through, uint64_t now) {
   SYNOD_CHECK(MustRepropose() && CanPropose(chosen_through)) << "slot=" << next_slot_;
-  const Value* recovered = promises_.ValueToPropose(next_slot_);
-  const Value value = recovered == nullptr ? Value() : *recovered;
+  const Value* recovered_value = promises_.ValueToPropose(next_slot_);
+  const Value value = recovered_value == nullptr ? Value() : *recovered_value;
   promises_.DiscardThrough(next_slot_);
   return StartProposal(value, chosen_through, now);
 }
@@ -119,9 +120,10 @@ void Proposer::DiscardThrough(Slot chosen_through) {
   promises_.DiscardThrough(chosen_through);
 }
 
-// A slot that was chosen at another ballot cannot be the barrier. If any promise reported lost
-// votes, later slots may also have been chosen. The barrier must be proposed at this ballot, with a
-// quorum of complete promises for its slot.
+// Skips the slots before `next`, which are already chosen. If the barrier is among them and has not
+// been proposed yet, it was chosen at another ballot, and later slots may have been chosen too.
+// (This can happen only if a promise reported lost votes.) The barrier then moves to `next`,
+// because it must be proposed at this ballot, with a quorum of complete promises for its slot.
 void Proposer::SkipTo(Slot next) {
   if (next <= next_slot_) return;
   if (is_leader_ && next_slot_ <= barrier_ && barrier_ < next) barrier_ = next;
@@ -134,8 +136,8 @@ std::map<Slot, Proposer::InFlightProposal>::iterator Proposer::EraseInFlight(
   return in_flight_.erase(it);
 }
 
-std::vector<Proposer::Resend> Proposer::TakeOverdue(uint64_t now, uint64_t timeout_ticks,
-                                                    size_t max_slots, Slot chosen_through) {
+std::vector<Proposer::Resend> Proposer::TakeOverdueAccepts(uint64_t now, uint64_t timeout_ticks,
+                                                           size_t max_slots, Slot chosen_through) {
   std::vector<Resend> resends;
   size_t slot_count = 0;
   for (auto& [slot, proposal] : in_flight_) {

@@ -1,12 +1,13 @@
 // The proposer for a single ballot. It runs phase 1 once for all slots and then pipelines phase 2
-// within a window (Paxos Made Simple, sections 2.2 and 3). Each new ballot gets a new Proposer.
+// within a window (Paxos Made Simple, sections 2.2 and 3). Each new ballot gets a new Proposer. In
+// all methods, `chosen_through` is the slot through which this node knows all chosen values.
 //
 // Invariants:
 //   1. At most one value is proposed per slot, and only after a quorum of the slot's configuration
-//      has promised without omitting a relevant vote in that slot (see promises.h).
+//      has sent complete promises, which omit no relevant vote in that slot (see promises.h).
 //   2. In a slot with reported votes, the value with the highest ballot is proposed. Gaps below the
-//      last such slot are filled with no-ops (section 3). One more no-op, the barrier, follows that
-//      slot.
+//      last such slot are filled with no-ops (section 3). One more no-op, the "barrier", follows
+//      that slot.
 //   3. Slot s is proposed only after all slots through s - window are chosen (the window is α in
 //      section 3). Nothing is proposed while `window_bytes` or more are in flight.
 //
@@ -35,9 +36,9 @@ class Proposer {
            size_t window_bytes);
 
   // Handles a phase 1b message. Returns true if this promise makes the proposer the leader, which
-  // requires a quorum of every configuration that can govern a slot above `chosen_through` (the
-  // local watermark). Later promises are used only if the earlier ones are insufficient, either
-  // because a new configuration has been chosen or because votes were withheld or lost.
+  // requires a quorum of every configuration that may apply to a slot above `chosen_through`. Later
+  // promises are used only if the earlier ones are insufficient, either because a new configuration
+  // has been chosen or because votes were withheld or lost.
   bool OnPromise(NodeId from, const Promise& promise, Slot chosen_through);
   bool is_leader() const { return is_leader_; }
   // Returns the voters that need a Prepare, because their promise is missing or is incomplete for
@@ -46,23 +47,24 @@ class Proposer {
   // Returns true if a quorum has sent promises that are complete for the next slot.
   bool HasQuorumForNextSlot() const;
 
-  // Returns the barrier slot, in which a no-op is proposed at this ballot. Valid after phase 1. No
-  // value chosen at a lower ballot is at or above the barrier. Once the barrier is chosen and all
-  // lower slots are applied, this node has every previously chosen value and may serve requests.
-  // The barrier moves to a later slot if its slot turns out to have been chosen at another ballot.
-  // That can happen only if a promise reported lost votes.
+  // Returns the barrier, the first slot after all those that earlier leaders may have used. The new
+  // leader proposes a no-op in this slot. The result is valid only after phase 1. Once the barrier
+  // is chosen and all lower slots are applied, this node has every previously chosen value and may
+  // serve requests. The barrier moves to a later slot if its slot turns out to have been chosen at
+  // another ballot. That can happen only if a promise reported lost votes.
   Slot barrier() const { return barrier_; }
 
-  // Returns true if no value chosen at a lower ballot, in any configuration, can be above
-  // `chosen_through`. This holds once `chosen_through` has reached the barrier and every
-  // configuration has a quorum of complete promises.
+  // Returns true if all values that were chosen at lower ballots, in any configuration, are known
+  // to be in slots through `chosen_through`. This holds once `chosen_through` has reached the
+  // barrier and every configuration has a quorum of complete promises.
   bool IsRecoveryComplete(Slot chosen_through) const;
 
   Slot max_chosen_through() const { return promises_.max_chosen_through(); }
 
-  // Returns true if the next slot may be proposed. `chosen_through` is the local watermark.
+  // Returns true if the next slot may be proposed.
   bool CanPropose(Slot chosen_through) const;
-  // Returns true while slots through barrier() remain to be proposed. They precede any new value.
+  // Returns true until all slots through barrier() have been proposed. New values must wait until
+  // then.
   bool MustRepropose() const { return next_slot_ <= barrier_; }
   // Proposes the value that phase 1 determined for the next slot. Preconditions: CanPropose() and
   // MustRepropose().
@@ -78,18 +80,19 @@ class Proposer {
   // vote completes the slot's quorum.
   std::optional<ChosenValue> OnAccepted(NodeId from, Slot slot);
 
-  // Discards the state of all slots through `chosen_through`, which were chosen at any ballot.
+  // Discards the state of all slots through `chosen_through`. They may have been chosen at any
+  // ballot.
   void DiscardThrough(Slot chosen_through);
 
   struct Resend {
     NodeId to;
     Accept accept;
   };
-  // Returns the Accepts to retransmit, one for each voter that has not responded. Covers the lowest
-  // `max_slots` slots that were last sent at least `timeout_ticks` ago, and resets their send time
-  // to `now`.
-  std::vector<Resend> TakeOverdue(uint64_t now, uint64_t timeout_ticks, size_t max_slots,
-                                  Slot chosen_through);
+  // Returns the Accepts to retransmit, one for each voter that has not responded. A slot is overdue
+  // if its Accept was last sent at least `timeout_ticks` ago. Only the lowest `max_slots` overdue
+  // slots are included, and their send time is reset to `now`.
+  std::vector<Resend> TakeOverdueAccepts(uint64_t now, uint64_t timeout_ticks, size_t max_slots,
+                                         Slot chosen_through);
 
   Ballot ballot() const { return ballot_; }
 
@@ -115,7 +118,7 @@ class Proposer {
   Slot barrier_;
 
   Slot next_slot_{1};
-  std::map<Slot, InFlightProposal> in_flight_;  // Proposed but not yet chosen. At most window_.
+  std::map<Slot, InFlightProposal> in_flight_;  // Proposed but not yet chosen.
   size_t in_flight_bytes_ = 0;                  // Total size of the values in in_flight_.
 };
 

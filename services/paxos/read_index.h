@@ -1,14 +1,14 @@
-// Linearizable reads without a log write. The leader records its watermark, and a quorum then
-// confirms that it is still the leader. See Ongaro 2014, section 6.4, with ballots in place of
-// terms.
+// Linearizable reads without a log write. The leader notes the slot through which all values are
+// chosen (the read slot), and a quorum then confirms that it is still the leader. This is Raft's
+// ReadIndex (Ongaro 2014, section 6.4), with ballots in place of terms.
 //
 // Invariants:
 //   1. The confirmation round starts after the read arrives. A reply to an earlier heartbeat does
 //      not rule out a leader elected since then.
 //   2. The read slot is recorded when the round starts, before any acknowledgment is processed.
 //
-// If the leader and one follower form a quorum, the follower's ReadRequest replaces the round (see
-// the ReadRequest handler in Replica::Core).
+// If the leader and one follower form a quorum, that follower's ReadRequest itself confirms the
+// leader, and no round is needed (see the ReadRequest handler in Replica::Core).
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_READ_INDEX_H_
@@ -47,8 +47,8 @@ class ReadRounds {
   bool ShouldStart() const { return !in_progress_ && !waiting_readers_.empty(); }
 
   // Starts a round at `slot` for all waiting reads. The caller must then send heartbeats.
-  // `configuration` must govern slot + 1, because a leader with a higher ballot would have needed a
-  // quorum of that configuration to choose that slot. Precondition: ShouldStart().
+  // `configuration` must be the one in effect at slot + 1, because a newer leader could not have
+  // chosen that slot without a quorum of that configuration. Precondition: ShouldStart().
   void Start(Slot slot, std::shared_ptr<const Configuration> configuration);
 
   // Records that a voter, possibly the leader itself, has acknowledged `round`. Returns the
@@ -70,8 +70,8 @@ class ReadRounds {
 };
 
 // The requesting side of the protocol, which tracks a node's outstanding reads. Each read gets a
-// wire ID, which identifies it in messages. Wire IDs start at a random value in each process, so
-// that a reply to a request from before a restart is not mistaken for a reply to a current request.
+// wire ID, which identifies it in messages. Wire IDs start at a random value in each process.
+// Otherwise, a delayed reply from before a restart could match a current request.
 class ReadRequests {
  public:
   ReadRequests(uint64_t first_wire_id, size_t max_pending)
@@ -80,7 +80,8 @@ class ReadRequests {
   // Registers a read and returns its wire ID, or nullopt if too many reads are outstanding.
   std::optional<uint64_t> Register(uint64_t read_id);
 
-  // Completes a read and returns the driver's ID for it, or nullopt for a duplicate reply.
+  // Completes a read and returns the `read_id` that was passed to Register(), or nullopt for a
+  // duplicate reply.
   std::optional<uint64_t> Complete(uint64_t wire_id);
 
   // Returns the wire IDs of all outstanding reads, for retransmission.
@@ -91,7 +92,7 @@ class ReadRequests {
  private:
   uint64_t next_wire_id_;
   size_t max_pending_;
-  std::map<uint64_t, uint64_t> pending_;  // Maps wire IDs to the driver's read IDs.
+  std::map<uint64_t, uint64_t> pending_;  // Maps wire IDs to the caller's read IDs.
 };
 
 }  // namespace synod::paxos

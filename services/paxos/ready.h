@@ -1,19 +1,20 @@
-// The output of a replica. The driver performs all side effects, as follows:
+// The output of a replica, modeled on Ready in etcd's raft package. The replica itself performs no
+// I/O. Its caller, the driver, must process each Ready as follows:
 //
 //   1. Send `messages` immediately.
 //   2. Persist `records` in order, after all earlier records. Once they are durable, send
-//      `messages_after_sync` and call Replica::OnPersisted(token). Readys may share one sync.
+//      `messages_after_sync` and call Replica::OnPersisted(token). One sync may cover many Readys.
 //   3. Apply `chosen` in order, and call Replica::OnApplied() once the result is durable.
 //   4. Serve each read in `reads` once its slot is applied.
-//   5. Fail the local commands listed in `rejected_sequences`. The leader dropped them.
+//   5. Fail the local commands listed in `rejected_sequences`. The leader has dropped them.
 //   6. For each entry in `learn_replies`, read the values from the log and send them in a Learned
 //      message. Read only after the records of this and all earlier Readys are written. Until then,
 //      the log may still hold an accepted value that differs from the chosen one. If first_slot has
 //      been truncated from the log or is Slot(), send a SnapshotOffer instead.
 //   7. Run `snapshot_fetch` in the background.
 //
-// A Ready without records has no token. It has messages_after_sync only if earlier records are
-// still unsynced, in which case these messages must wait for the earlier records.
+// A Ready without records has no token. It can still have `messages_after_sync` if the records of
+// an earlier Ready are not yet durable. Those messages must wait for the earlier records.
 #ifndef SYNOD_SERVICES_PAXOS_READY_H_
 #define SYNOD_SERVICES_PAXOS_READY_H_
 
@@ -27,7 +28,8 @@
 
 namespace synod::paxos {
 
-// Tokens increase monotonically. If token t is durable, then so are all lower tokens.
+// Identifies the records of one Ready. Tokens increase monotonically. If token t is durable, then
+// so are all lower tokens.
 using PersistToken = uint64_t;
 
 struct ConfirmedRead {
@@ -55,11 +57,12 @@ struct Ready {
   std::vector<Message> messages;
   std::vector<Record> records;
   std::vector<Message> messages_after_sync;
-  // Covers `records` and `messages_after_sync`. 0 if there is nothing to sync.
+  // The token to pass to Replica::OnPersisted() once `records` are durable, or 0 if there are no
+  // records.
   PersistToken token = 0;
   // Values to apply, contiguous with those in earlier Readys. Each value is already durable in the
-  // local log, because the applied state may become durable at any time and must not get ahead of
-  // the log.
+  // local log. This is required because the applied state may be flushed to disk at any time and
+  // must never be ahead of the log.
   std::vector<ChosenValue> chosen;
   std::vector<ConfirmedRead> reads;
   std::vector<uint64_t> rejected_sequences;

@@ -21,8 +21,9 @@ struct PromiseRecord {
   Ballot ballot;
 };
 
-// A vote for `value` at `ballot` (phase 2b), which implies a promise of that ballot. chosen_through
-// is a hint for recovery and may lag.
+// A vote for `value` at `ballot` (phase 2b), which implies a promise of that ballot.
+// `chosen_through` is the slot through which this node knew all chosen values when it voted. It is
+// only a hint for recovery and may be out of date.
 struct AcceptedRecord {
   Slot slot;
   Ballot ballot;
@@ -31,27 +32,27 @@ struct AcceptedRecord {
 };
 
 // A chosen value learned from a peer. It replaces any value accepted in the slot. The record is
-// written only for the slot immediately after the local chosen prefix, so it proves that the logged
-// values of all slots through `slot` are chosen.
+// written only when the chosen values of all earlier slots are known. It therefore proves that the
+// logged values of all slots through `slot` are chosen.
 struct LearnedRecord {
   Slot slot;
   Value value;
 };
 
-// The known incarnations of the other voters. They are persisted before being acknowledged, even by
-// a log that may not vote yet (see incarnations.h).
+// The known incarnations (random log IDs, see incarnations.h) of the other voters. A node persists
+// them before acknowledging them, even if it may not vote yet.
 struct PeerIncarnationsRecord {
   std::map<NodeId, uint64_t> incarnations;
 };
 
-// Marks this log as allowed to vote (see incarnations.h). `incarnations` holds the known
+// Records that the node may vote with this log (see incarnations.h). `incarnations` holds the known
 // incarnations of the other voters. A voter that later presents a different incarnation has lost
 // its log.
 struct MayVoteRecord {
   std::map<NodeId, uint64_t> incarnations;
 };
 
-// Records that votes lost to corruption are no longer relevant. Clears
+// Records that the votes that were lost to log corruption no longer matter. Clears
 // RecoveredState::lost_through.
 struct RepairedRecord {};
 
@@ -66,11 +67,12 @@ struct RecoveredState {
   Slot applied;
 
   // The log has discarded its votes through this slot because all of these slots are chosen. If the
-  // storage engine's state was lost, this exceeds `applied` and the node needs a snapshot.
-  Slot vote_floor;
+  // storage engine's state was lost, this slot is higher than `applied`, and the node needs a
+  // snapshot.
+  Slot votes_discarded_through;
 
   // Values above `applied` that are known to be chosen, in slot order. Corruption may leave gaps,
-  // which must be filled through catch-up.
+  // which must be filled with values fetched from peers.
   std::vector<ChosenValue> chosen;
 
   // The highest-ballot vote in each remaining slot above `applied`, in slot order.

@@ -3,8 +3,8 @@
 // randomness. The same code runs in production and in the simulator.
 //
 // Usage: supply inputs (Step, Tick, Propose, Read, OnPersisted, OnApplied), then call TakeReady()
-// and process the result as described in ready.h. New inputs may be supplied while earlier Readys
-// are still being processed.
+// and process the result as described in ready.h. The code that does this is called the driver. New
+// inputs may be supplied while earlier Readys are still being processed.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_REPLICA_H_
@@ -31,18 +31,19 @@ struct ReplicaOptions {
 
   // Timeouts in ticks. The driver defines the length of a tick.
   int heartbeat_ticks = 1;
-  int election_ticks = 10;   // The election timeout is randomized in [1, 1.5) times this value.
+  int election_ticks = 10;   // The actual timeout is random, from 1 to 1.5 times this value.
   int log_stall_ticks = 20;  // A leader steps down if a log sync takes longer than this.
 
-  // α, the maximum number of slots proposed beyond the chosen watermark. It is also the number of
-  // slots after which a chosen configuration takes effect. Must be the same on all members and must
+  // The pipelining window (α in Paxos Made Simple). The leader proposes at most this many slots
+  // beyond the point through which all slots are chosen. The window is also the number of slots
+  // after which a chosen configuration takes effect. It must be the same on all members and must
   // never change.
   size_t window = 128;
-  size_t window_bytes = 32 << 20;       // Limit on in-flight values.
-  size_t max_promise_bytes = 8 << 20;   // Limit on values per promise; the rest follow later.
+  size_t window_bytes = 32 << 20;       // Limit on the total size of in-flight values.
+  size_t max_promise_bytes = 8 << 20;   // Limit on the size of the values in one Promise.
   size_t max_batch_bytes = 256 << 10;   // Limit per slot. A larger command gets its own slot.
-  size_t max_pending_bytes = 64 << 20;  // Queued commands beyond this get kOverloaded.
-  size_t max_pending_reads = 4096;      // Queued reads beyond this get kOverloaded.
+  size_t max_pending_bytes = 64 << 20;  // Above this queue size, Propose() returns kOverloaded.
+  size_t max_pending_reads = 4096;      // Above this many reads, Read() returns kOverloaded.
 
   // Seed for election timeouts and nonces. Must differ between nodes and between restarts.
   uint64_t seed = 1;
@@ -62,19 +63,20 @@ struct ReplicaStatus {
   Ballot promised;
   Ballot leader_ballot;           // The current leader's ballot, or Ballot() if there is no leader.
   NodeId leader;                  // NodeId() if there is no leader.
-  bool leader_serving = false;    // This node is the leader and its barrier is chosen.
+  bool leader_serving = false;    // This node is the leader, and Proposer::barrier() is chosen.
   bool accepts_commands = false;  // Propose() would not return kNoLeader.
   Slot chosen_through;
   int ticks_since_quorum_contact = 0;  // On a follower, ticks since contact with the leader.
 
-  bool may_vote = false;  // The log may vote (see incarnations.h).
-  bool wiped = false;     // Peers know another incarnation of this log. The node must stop.
-  bool removed = false;   // This node was removed and its log is not needed. It may shut down.
+  bool may_vote = false;  // This node may vote (see incarnations.h).
+  bool wiped = false;     // This node's log was wiped or replaced. The node must stop.
+  bool removed = false;   // This node was removed and is no longer needed. It may shut down.
   // The latest chosen configuration, which may not be in effect yet. Null until a joining node has
   // installed its first snapshot.
   Slot configuration_slot;
   std::shared_ptr<const Configuration> configuration;
-  // Slot of the latest configuration known to be sealed, that is, independent of removed members.
+  // The slot of the latest configuration that is known to be sealed. A configuration is sealed once
+  // the cluster no longer needs any of the members that it removed.
   Slot sealed_slot;
 };
 
@@ -88,7 +90,8 @@ struct MemberProgress {
 
 class Replica {
  public:
-  // Creates a replica. The first Ready redelivers `recovered.chosen` up to its first gap.
+  // Creates a replica. The first Ready delivers the values in `recovered.chosen` again, stopping at
+  // the first missing slot.
   static std::unique_ptr<Replica> New(ReplicaOptions options, RecoveredState recovered);
 
   virtual ~Replica() = default;
@@ -106,8 +109,8 @@ class Replica {
   //
   // Configuration changes are proposed like any other command. Whether a change is valid is
   // determined when it is chosen (see ConfigurationHistory::Choose). The leader then fills the
-  // window with no-ops so that the change takes effect promptly. If the new configuration excludes
-  // the leader, it transfers leadership.
+  // window with no-ops so that the change takes effect promptly. A leader that is not a voter in
+  // the new configuration transfers its leadership.
   virtual Admission Propose(Command command) = 0;
 
   // Sets whether new commands, including forwarded ones, are rejected with kOverloaded.
@@ -119,9 +122,9 @@ class Replica {
   // leader and `to` is another voter.
   virtual void TransferLeadership(NodeId to) = 0;
 
-  // Requests a slot at which a read that starts now is linearizable (the read index of Ongaro 2014,
-  // section 6.4, adapted to ballots). The result appears in Ready::reads. Without a quorum, it may
-  // never appear, and the driver can abandon the read with CancelReads().
+  // Starts a linearizable read (the read index of Ongaro 2014, section 6.4, adapted to ballots).
+  // Ready::reads later reports the slot that must be applied before the read is served. Without a
+  // quorum, that may never happen, so the driver can abandon the read with CancelReads().
   virtual Admission Read(uint64_t read_id) = 0;
 
   // Cancels all outstanding reads.
@@ -136,9 +139,9 @@ class Replica {
   // These methods complete a Ready::snapshot_fetch.
   //
   // OnSnapshotInstalled() reports that the storage engine durably holds the state through `slot`,
-  // with `configurations` as the history at that slot. The log must have been durably truncated
-  // through `slot` before the engine was modified. OnSnapshotFetchFailed() allows the replica to
-  // accept another SnapshotOffer.
+  // and `configurations` is the configuration history as of that slot. The log must have been
+  // durably truncated through `slot` before the engine was modified. OnSnapshotFetchFailed() allows
+  // the replica to accept another SnapshotOffer.
   virtual void OnSnapshotInstalled(Slot slot, ConfigurationHistory configurations) = 0;
   virtual void OnSnapshotFetchFailed() = 0;
 

@@ -9,11 +9,12 @@
 namespace synod::paxos {
 namespace {
 
-// How far the acceptor may vote beyond its watermark, in multiples of the window size. It lets a
-// node vote in the entire window of a leader whose watermark is up to three windows ahead of its
-// own.
-constexpr uint64_t kHorizonWindows = 4;
-// Maximum number of slots retransmitted per tick. Bounds the cost of an unresponsive follower.
+// How far the acceptor may vote beyond its watermark (see replica_core.h), in multiples of
+// ReplicaOptions::window. A node that lags the leader by up to three windows can therefore still
+// vote on all of the leader's proposals.
+constexpr uint64_t kMaxVoteWindowsAhead = 4;
+// Maximum number of slots retransmitted per tick. This limits the work that an unresponsive
+// follower causes.
 constexpr size_t kMaxResendSlotsPerTick = 16;
 
 }  // namespace
@@ -29,8 +30,8 @@ Replica::Core::Core(ReplicaOptions options, RecoveredState recovered)
       incarnations_(options_.self, recovered.incarnation, recovered.may_vote,
                     std::move(recovered.incarnations)),
       acceptor_(recovered.promised, std::move(recovered.accepted),
-                kHorizonWindows * options_.window),
-      vote_floor_(recovered.vote_floor),
+                kMaxVoteWindowsAhead * options_.window),
+      votes_discarded_through_(recovered.votes_discarded_through),
       learner_(recovered.applied),
       catch_up_(2 * options_.heartbeat_ticks),
       election_(&history_, options_.self, options_.election_ticks, acceptor_.promised(),
@@ -47,7 +48,7 @@ Replica::Core::Core(ReplicaOptions options, RecoveredState recovered)
   if (history_.empty()) return;
   CollectChosenValues();
   OnConfigurationChanged();
-  acceptor_.DiscardThrough(voting_floor());
+  acceptor_.DiscardThrough(voting_closed_through());
   durable_chosen_ = learner_.chosen_through();
 }
 
@@ -120,7 +121,7 @@ void Replica::Core::OnPersisted(PersistToken token) {
 void Replica::Core::OnApplied(Slot durable_slot) {
   durable_applied_ = std::max(durable_applied_, durable_slot);
   durable_chosen_ = std::max(durable_chosen_, durable_slot);
-  UpdateTruncation();
+  UpdateTruncationPoint();
 }
 
 bool Replica::Core::HasReady() const {
@@ -163,7 +164,7 @@ bool Replica::Core::HasValuesToApply() const {
 std::vector<ChosenValue> Replica::Core::TakeValuesToApply() {
   std::vector<ChosenValue> values;
   while (!undelivered_values_.empty()) {
-    // A slot without an entry was already in the log at startup.
+    // A slot without a token was already in the log at startup.
     const auto token_entry = persist_tokens_.find(undelivered_values_.front().slot);
     if (token_entry != persist_tokens_.end()) {
       if (!outbox_.IsDurable(token_entry->second)) break;
@@ -193,7 +194,8 @@ ReplicaStatus Replica::Core::status() const {
   status.configuration = history_.latest().configuration;
   status.sealed_slot =
       is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_slot_;
-  // If a configuration newer than the latest known one is sealed, this node may be a member of it.
+  // The two slots must be equal. If the sealed configuration is newer than the latest one that this
+  // node knows, this node may be a member of it.
   status.removed = status.sealed_slot && status.sealed_slot == status.configuration_slot &&
                    !status.configuration->Contains(options_.self);
   return status;
@@ -203,8 +205,9 @@ bool Replica::Core::is_serving() const {
   return is_leader() && learner_.chosen_through() >= leadership_->proposer.barrier();
 }
 
-// Reads wait for recovery to complete. The members of a configuration that this leader has just
-// learned about may have acknowledged writes that it does not know yet.
+// Reads must wait until the leader has completed recovery. If the leader has just learned of a new
+// configuration, the members of that configuration may have acknowledged writes that the leader has
+// not seen yet.
 bool Replica::Core::ShouldStartReadRound() const {
   return leadership_->reads.ShouldStart() &&
          leadership_->proposer.IsRecoveryComplete(learner_.chosen_through());
@@ -220,7 +223,8 @@ void Replica::Core::TickLeader() {
     return;
   }
   TransferLeadershipIfNotVoter();
-  // Pause the transfer timer while commands are still being replicated or synced.
+  // Extend the deadline of a leadership transfer while commands are still being replicated or
+  // synced.
   const bool has_pending_commands =
       leadership_->proposer.HasCommandsInFlight() || (!queue_.empty() && outbox_.IsSyncing());
   if (leadership_->successor && has_pending_commands) ++leadership_->transfer_deadline;
@@ -230,7 +234,7 @@ void Replica::Core::TickLeader() {
   }
   const auto resend_ticks = static_cast<uint64_t>(std::max(2, options_.election_ticks / 2));
   if (now_ % resend_ticks == 0) SendPrepare();
-  for (Proposer::Resend& resend : leadership_->proposer.TakeOverdue(
+  for (Proposer::Resend& resend : leadership_->proposer.TakeOverdueAccepts(
            now_, resend_ticks, kMaxResendSlotsPerTick, learner_.chosen_through())) {
     // The local vote arrives when the log sync completes, so a retransmission would not help.
     if (resend.to != options_.self) outbox_.Send(resend.to, std::move(resend.accept));
@@ -239,10 +243,10 @@ void Replica::Core::TickLeader() {
 
 // Returns true if the watermark has not advanced for an election timeout and another leader might
 // make progress. There are two cases:
-//   1. A promise reported slots as chosen that this node has been unable to learn. The node that
+//   1. A promise reported some slots as chosen, but this node could not learn them. The node that
 //      knew their values may be down. The next phase 1 recovers the values from the other nodes'
 //      votes.
-//   2. The reachable nodes do not form a quorum of complete promises for the next slot.
+//   2. Too few nodes have sent a promise that is complete for the next slot (see promises.h).
 bool Replica::Core::IsStuck() {
   const Slot watermark = learner_.chosen_through();
   if (watermark != leadership_->watermark) {
@@ -261,16 +265,16 @@ int Replica::Core::TicksSinceQuorumContact() const {
   uint64_t max_ticks = 0;
   for (auto epoch = history_.FirstEpochAfterSlot(learner_.chosen_through());
        epoch != history_.end(); ++epoch) {
-    absl::InlinedVector<uint64_t, 8> contact_times;
+    absl::InlinedVector<uint64_t, 8> contact_ticks;
     for (const NodeId voter : epoch->configuration->voters())
-      contact_times.push_back(LastContactTick(voter));
-    std::sort(contact_times.rbegin(), contact_times.rend());
-    max_ticks = std::max(max_ticks, now_ - contact_times[epoch->configuration->quorum_size() - 1]);
+      contact_ticks.push_back(LastContactTick(voter));
+    std::sort(contact_ticks.rbegin(), contact_ticks.rend());
+    max_ticks = std::max(max_ticks, now_ - contact_ticks[epoch->configuration->quorum_size() - 1]);
   }
   return static_cast<int>(max_ticks);
 }
 
-void Replica::Core::UpdateTruncation() {
+void Replica::Core::UpdateTruncationPoint() {
   if (!is_leader()) return;
   Slot min_applied = durable_applied_;
   for (const NodeId member : history_.MembersAfterSlot(learner_.chosen_through())) {
@@ -285,28 +289,29 @@ void Replica::Core::UpdateTruncation() {
 bool Replica::Core::MayProposeBatch() const {
   const Proposer& proposer = leadership_->proposer;
   if (!proposer.CanPropose(learner_.chosen_through())) return false;
-  if (proposer.MustRepropose() || leadership_->incarnations_proposal || MustFillWindow())
+  if (proposer.MustRepropose() || leadership_->incarnations_proposal || MustProposeNoOp())
     return true;
-  // Once TakeOver has been sent, a new proposal could reach the successor too late.
+  // Stop proposing once TakeOver has been sent, because a new proposal might reach the successor
+  // only after it has started its election.
   if (queue_.empty() || (!AcceptsCommands() && !leadership_->successor)) return false;
   if (queue_.next_kind() == CommandKind::kConfiguration && !MayChangeConfiguration()) return false;
   // Propose immediately if the log is idle. During a sync, wait unless a full batch is available.
   return !outbox_.IsSyncing() || queue_.bytes() >= options_.max_batch_bytes;
 }
 
-// Returns true if the leader should propose a no-op because the latest configuration is not yet in
-// effect or not yet sealed, and no regular command is next in the queue. The next configuration
-// change must wait until the latest one is in effect and sealed. See Paxos Made Simple, section 3,
-// on filling slots with no-ops.
-bool Replica::Core::MustFillWindow() const {
+// Returns true if the leader should propose a no-op to move a configuration change along. The next
+// change must wait until the latest configuration is in effect and sealed (see replica_core.h), and
+// both steps require more slots to be chosen. No-ops are unnecessary if a regular command is next
+// in the queue. See Paxos Made Simple, section 3, on filling slots with no-ops.
+bool Replica::Core::MustProposeNoOp() const {
   if (!queue_.empty() && queue_.next_kind() != CommandKind::kConfiguration) return false;
   return leadership_->needs_seal_no_op ||
          leadership_->proposer.next_slot() < history_.latest().effective_from;
 }
 
 // The initial members' incarnations must be recorded before any other configuration change. They
-// cannot be recorded afterward, so a node that missed the initial Greeting messages would never be
-// able to vote.
+// cannot be recorded afterward, and without them a node that missed the initial Greeting messages
+// would never be able to vote.
 bool Replica::Core::MayChangeConfiguration() const {
   return history_.latest().chosen_at ? leadership_->sealed
                                      : !incarnations_.ConfigurationWithIncarnations(history_);
@@ -328,7 +333,7 @@ void Replica::Core::ProposeAll() {
                                  now_));
     } else {
       Value value =
-          MustFillWindow() ? Value() : Value::FromCommands(queue_.Take(options_.max_batch_bytes));
+          MustProposeNoOp() ? Value() : Value::FromCommands(queue_.Take(options_.max_batch_bytes));
       leadership_->needs_seal_no_op = false;
       Broadcast(proposer.Propose(std::move(value), watermark, now_));
     }

@@ -1,6 +1,8 @@
 // The implementation of Replica, which dispatches inputs to the Paxos roles and acts on the
 // results. Inputs and outputs are handled in replica_core.cc, messages in replica_messages.cc, and
-// membership changes and snapshots in replica_membership.cc.
+// membership changes and snapshots in replica_membership.cc. These files use two terms from
+// docs/protocol.md. A node's "watermark" is the slot through which it knows all chosen values. A
+// configuration is "sealed" once the cluster no longer needs the members that it removed.
 #ifndef SYNOD_SERVICES_PAXOS_REPLICA_CORE_H_
 #define SYNOD_SERVICES_PAXOS_REPLICA_CORE_H_
 
@@ -57,17 +59,17 @@ class Replica::Core final : public Replica {
 
     // The state that a peer has reported at this ballot.
     struct Peer {
-      uint64_t last_contact_tick = 0;  // In ticks.
+      uint64_t last_contact_tick = 0;
       uint64_t incarnation = 0;
       Slot chosen_through;
       std::optional<Slot> durable_applied;
       Slot durable_chosen;
-      bool log_intact = false;  // The peer's log has no lost votes.
+      bool is_log_intact = false;  // The peer's log has no lost votes.
     };
 
     Proposer proposer;
     ReadRounds reads;
-    uint64_t elected_at_tick = 0;  // In ticks.
+    uint64_t elected_at_tick = 0;
     std::map<NodeId, Peer> peers;
     // Last Forward number seen for each (node, boot ID).
     std::map<std::pair<NodeId, uint64_t>, uint64_t> last_forward_numbers;
@@ -78,10 +80,10 @@ class Replica::Core final : public Replica {
     bool incarnations_proposed = false;
     std::optional<Value> incarnations_proposal;  // Proposed before any other new value.
     bool sealed = false;                         // The latest configuration is sealed.
-    bool needs_seal_no_op = false;  // A no-op must be proposed so that members log their watermark.
-    Slot announced_watermark;       // Last watermark broadcast to the members.
-    Slot prepare_watermark;         // Watermark sent in the last Prepare.
-    Slot watermark;                 // Local watermark as of watermark_change_tick.
+    bool needs_seal_no_op = false;               // See MaybeSealConfiguration().
+    Slot announced_watermark;                    // Last watermark broadcast to the members.
+    Slot prepare_watermark;                      // Watermark sent in the last Prepare.
+    Slot watermark;                              // Local watermark as of watermark_change_tick.
     uint64_t watermark_change_tick = 0;
   };
 
@@ -117,12 +119,14 @@ class Replica::Core final : public Replica {
   bool ShouldStartReadRound() const;
   bool AcceptsCommands() const;
 
-  // Returns true if this node's log is allowed to vote (see incarnations.h).
+  // Returns true if this node is allowed to vote (see incarnations.h).
   bool may_vote() const { return incarnations_.may_vote(); }
   bool MayLead() const;
   // Returns the slot through which this node no longer votes. These slots are either known to be
   // chosen or truncated from the log.
-  Slot voting_floor() const { return std::max(learner_.chosen_through(), vote_floor_); }
+  Slot voting_closed_through() const {
+    return std::max(learner_.chosen_through(), votes_discarded_through_);
+  }
 
   void StartPreVote();
   void StartPrepare();
@@ -152,10 +156,10 @@ class Replica::Core final : public Replica {
   void TickLeader();
   bool IsStuck();
   int TicksSinceQuorumContact() const;
-  void UpdateTruncation();
+  void UpdateTruncationPoint();
 
   bool MayProposeBatch() const;
-  bool MustFillWindow() const;
+  bool MustProposeNoOp() const;
   bool MayChangeConfiguration() const;
   bool MustAnnounceWatermark() const;
   void ProposeAll();
@@ -165,8 +169,8 @@ class Replica::Core final : public Replica {
   void ResendReadRequests();
   void SendReadRequest(uint64_t wire_id);
 
-  // Queues the log record for `slot` and tracks the token that covers it. `watermark_hint` is the
-  // chosen watermark that recovery can derive from the record.
+  // Queues the log record for `slot` and remembers its token. `watermark_hint` is the chosen
+  // watermark that recovery can derive from the record.
   void PersistSlotRecord(Slot slot, Slot watermark_hint, Record record) {
     persist_tokens_[slot] = outbox_.Persist(std::move(record));
     watermark_hints_.push_back({persist_tokens_[slot], watermark_hint});
@@ -186,12 +190,12 @@ class Replica::Core final : public Replica {
   ConfigurationHistory history_;       // Up to date through the learner's watermark.
   std::vector<NodeId> other_members_;  // Members of all configurations in history_, except self.
   std::vector<NodeId> contacts_;       // Snapshot sources, used while history_ is empty.
-  size_t next_contact_ = 0;
+  size_t next_contact_index_ = 0;
   Incarnations incarnations_;
   Acceptor acceptor_;
-  Slot vote_floor_;
-  // Lost votes are irrelevant once the local watermark reaches this slot.
-  std::optional<Slot> repair_through_;
+  Slot votes_discarded_through_;
+  // Votes lost to log corruption no longer matter once the local watermark reaches this slot.
+  std::optional<Slot> repaired_at_slot_;
   Learner learner_;
   CatchUp catch_up_;
   Election election_;
@@ -203,17 +207,17 @@ class Replica::Core final : public Replica {
   std::optional<Leadership> leadership_;
 
   // The applied state must never become durable ahead of the log. Otherwise, after a crash, the log
-  // could serve a stale value for a slot to a peer that is catching up. A value is therefore
-  // delivered only after its record is durable.
+  // could hold a stale value for an applied slot, and this node could send that value to a peer
+  // that is catching up. A value is therefore delivered only after its record is durable.
   std::map<Slot, PersistToken> persist_tokens_;  // Tokens of undelivered slots.
   std::deque<ChosenValue> undelivered_values_;   // Undelivered values, in slot order.
 
   uint64_t boot_id_;
   uint64_t forward_number_ = 0;
-  bool is_fetching_snapshot_ = false;  // A snapshot fetch is in progress.
+  bool is_fetching_snapshot_ = false;
   Slot durable_applied_;
-  // The chosen watermark that this node would recover after a crash. Each entry in watermark_hints_
-  // advances it once the entry's token is durable.
+  // The chosen watermark that this node would recover after a crash. `watermark_hints_` holds the
+  // values that it will take as pending log records become durable.
   Slot durable_chosen_;
   std::deque<std::pair<PersistToken, Slot>> watermark_hints_;
   Slot sealed_slot_;

@@ -1,4 +1,5 @@
-// Membership handling: incarnations, reconfiguration, leadership transfer, snapshots and repair.
+// Membership handling: incarnations, reconfiguration, leadership transfer, snapshots and log
+// repair. See replica_core.h for the terms "watermark" and "sealed".
 #include <algorithm>
 #include <utility>
 
@@ -6,19 +7,20 @@
 
 namespace synod::paxos {
 
-// Collects newly chosen values. The configuration history advances with the watermark, ahead of the
-// state that the driver has applied.
+// Moves newly chosen values from the learner to the delivery queue. The configuration history is
+// updated here, so it can be ahead of the state that the driver has applied.
 void Replica::Core::CollectChosenValues() {
-  bool changed = false;
+  bool configuration_changed = false;
   for (ChosenValue& chosen : learner_.TakeChosen()) {
     const size_t epoch_count = history_.size();
-    changed |= history_.Choose(chosen.slot, chosen.value, options_.window);
-    changed |= history_.size() != epoch_count;
+    configuration_changed |= history_.Choose(chosen.slot, chosen.value, options_.window);
+    configuration_changed |= history_.size() != epoch_count;
     undelivered_values_.push_back(std::move(chosen));
   }
-  // Drop the proposer's state for chosen slots, whose configurations may have left the history.
+  // Drop the proposer's state for the chosen slots, because the history may no longer contain their
+  // configurations.
   if (leadership_) leadership_->proposer.DiscardThrough(learner_.chosen_through());
-  if (changed) OnConfigurationChanged();
+  if (configuration_changed) OnConfigurationChanged();
 }
 
 void Replica::Core::OnConfigurationChanged() {
@@ -57,18 +59,19 @@ void Replica::Core::On(NodeId from, const Greeting& greeting) {
   }
 }
 
-// Once a leader has completed recovery, lost votes with lower ballots are relevant only in the
-// slots that the leader knew to be chosen at that point. They become irrelevant when this node has
+// Marks the log as repaired once the votes that it lost to corruption no longer matter. After a
+// leader with a higher ballot has completed recovery, those votes can matter only in the slots that
+// the leader knew to be chosen at that time. The log is therefore repaired when this node has
 // learned all of those slots too.
 void Replica::Core::MaybeMarkRepaired() {
   if (!acceptor_.lost_through()) return;
   const Slot watermark = learner_.chosen_through();
-  const bool caught_up = repair_through_ && watermark >= *repair_through_;
+  const bool has_caught_up = repaired_at_slot_ && watermark >= *repaired_at_slot_;
   // The leader receives no heartbeats, so it checks its own recovery state.
   const bool recovered_as_leader = is_leader() &&
                                    leadership_->proposer.ballot() > acceptor_.lost_through() &&
                                    leadership_->proposer.IsRecoveryComplete(watermark);
-  if (!caught_up && !recovered_as_leader) return;
+  if (!has_caught_up && !recovered_as_leader) return;
   acceptor_.MarkRepaired();
   outbox_.Persist(RepairedRecord());
 }
@@ -86,10 +89,10 @@ void Replica::Core::MaybeProposeIncarnations() {
   }
 }
 
-// Seals the latest configuration once a quorum of its voters has durably recorded that all slots
-// governed by earlier configurations are chosen. Removed members may shut down only after that.
-// Otherwise, a crash could leave those slots unresolved, and only a quorum of the old configuration
-// could recover them.
+// Seals the latest configuration once a quorum of its voters has durably recorded that all slots of
+// the earlier configurations are chosen. Removed members may shut down only after that. Otherwise,
+// a crash could leave those slots unresolved, and only a quorum of the old configuration could
+// recover them.
 void Replica::Core::MaybeSealConfiguration() {
   const ConfigurationHistory::Epoch& latest = history_.latest();
   if (leadership_->sealed || !latest.chosen_at || !is_serving()) return;
@@ -101,7 +104,8 @@ void Replica::Core::MaybeSealConfiguration() {
     if (peer.durable_chosen >= last_old_slot) durable_members.Add(node);
   }
   leadership_->sealed = durable_members.IsQuorum(*latest.configuration);
-  // Proposing one more slot makes each member log its current watermark.
+  // If there is no quorum yet, propose a no-op. Each member persists its current watermark when it
+  // logs its vote for the no-op.
   leadership_->needs_seal_no_op = !leadership_->sealed;
 }
 
@@ -137,8 +141,8 @@ void Replica::Core::TransferLeadershipIfNotVoter() {
   const uint64_t deadline = leadership_->transfer_deadline;
   // Wait one election timeout between attempts, so that writes can proceed if the transfer fails.
   if (deadline != 0 && now_ < deadline + timeout_ticks) return;
-  // Prefer the most up-to-date voter, which has the least catching up to do. Try each voter once,
-  // because some may be down or unable to become the leader.
+  // Prefer the most up-to-date voter. Do not retry a voter until all others have been tried,
+  // because it may be down or unable to become the leader.
   const std::pair<const NodeId, Leadership::Peer>* best_peer = nullptr;
   for (const auto& peer : leadership_->peers) {
     if (!latest.IsVoter(peer.first) || now_ - peer.second.last_contact_tick > timeout_ticks ||
@@ -168,7 +172,7 @@ void Replica::Core::MaybeRequestCatchUp() {
   if (history_.empty()) {
     const auto period_ticks = static_cast<uint64_t>(2 * options_.heartbeat_ticks);
     if (contacts_.empty() || now_ % period_ticks != 0) return;
-    outbox_.Send(contacts_[next_contact_++ % contacts_.size()], LearnRequest{Slot()});
+    outbox_.Send(contacts_[next_contact_index_++ % contacts_.size()], LearnRequest{Slot()});
     return;
   }
   if (const auto peer = catch_up_.PeerToQuery(learner_.chosen_through(), now_)) {
@@ -186,8 +190,9 @@ void Replica::Core::OnSnapshotInstalled(Slot slot, ConfigurationHistory configur
   is_fetching_snapshot_ = false;
   durable_applied_ = std::max(durable_applied_, slot);
   durable_chosen_ = std::max(durable_chosen_, slot);
-  vote_floor_ = std::max(vote_floor_, slot);
-  // The snapshot covers undelivered values through `slot`. Later values still wait for the log.
+  votes_discarded_through_ = std::max(votes_discarded_through_, slot);
+  // The snapshot already contains the undelivered values through `slot`, so drop them. Later values
+  // are still delivered once their log records are durable.
   while (!undelivered_values_.empty() && undelivered_values_.front().slot <= slot)
     undelivered_values_.pop_front();
   persist_tokens_.erase(persist_tokens_.begin(), persist_tokens_.upper_bound(slot));

@@ -1,5 +1,5 @@
 // The replica's message handlers. Self-addressed messages go through the same handlers once their
-// records are durable.
+// records are durable. See replica_core.h for the term "watermark".
 #include <algorithm>
 #include <limits>
 #include <utility>
@@ -10,8 +10,8 @@
 namespace synod::paxos {
 namespace {
 
-// Maximum number of (node, boot ID) pairs tracked per ballot. Peers do not restart this often in
-// practice.
+// Maximum number of (node, boot ID) pairs for which a leader remembers the last Forward number.
+// Each peer restart adds one pair, so the limit is not reached in practice.
 constexpr size_t kMaxForwardBootIds = 1024;
 
 }  // namespace
@@ -24,7 +24,7 @@ Replica::Core::Leadership* Replica::Core::LeadershipFor(const Ballot& ballot) {
 
 bool Replica::Core::MayLead() const {
   // A node that has lost its state does not know the chosen values and must wait for a snapshot.
-  return may_vote() && vote_floor_ <= learner_.chosen_through() &&
+  return may_vote() && votes_discarded_through_ <= learner_.chosen_through() &&
          history_.IsVoterAfterSlot(options_.self, learner_.chosen_through());
 }
 
@@ -62,9 +62,9 @@ void Replica::Core::SendPrepare() {
   }
 }
 
-// A promise may have room for only some of the votes. Once all reported slots are chosen, request
-// the remaining votes immediately, because the leader cannot serve until it has reproposed them
-// all.
+// A Promise message may be too small to hold all of an acceptor's votes. Once the slots reported so
+// far are chosen, request the remaining votes immediately, because the leader cannot serve requests
+// until it has reproposed all of those values.
 void Replica::Core::MaybeRequestMoreVotes() {
   const Slot watermark = learner_.chosen_through();
   if (is_leader() && leadership_->prepare_watermark != watermark &&
@@ -80,7 +80,7 @@ void Replica::Core::On(NodeId from, const Prepare& prepare) {
   const size_t max_bytes =
       from == options_.self ? std::numeric_limits<size_t>::max() : options_.max_promise_bytes;
   Acceptor::PrepareResult result =
-      acceptor_.OnPrepare(prepare, voting_floor(), learner_.buffered_values(), max_bytes);
+      acceptor_.OnPrepare(prepare, voting_closed_through(), learner_.buffered_values(), max_bytes);
   if (result.record) {
     outbox_.Persist(*result.record);
     if (from != options_.self) StepDown();
@@ -119,8 +119,9 @@ void Replica::Core::StepDown() {
   election_.StepDown(is_leader() ? TicksSinceQuorumContact() : election_.ticks_since_contact());
   if (!leadership_) return;
   leadership_.reset();
-  // Drop forwarded commands, which were addressed to this ballot. Their senders will detect the
-  // leader change. Local commands have not been proposed yet and can go to the next leader.
+  // Drop the forwarded commands, because they are valid only at the ballot that just ended. Their
+  // senders will detect the leader change. Local commands have not been proposed yet and can go to
+  // the next leader.
   queue_.KeepOnlyFrom(options_.self);
 }
 
@@ -133,7 +134,8 @@ void Replica::Core::On(NodeId from, const Accept& accept) {
   // because the leader may need this vote to choose the value again.
   const auto buffered = learner_.buffered_values().find(accept.slot);
   if (buffered != learner_.buffered_values().end() && !(buffered->second == accept.value)) return;
-  std::optional<Acceptor::AcceptResult> result = acceptor_.OnAccept(accept, voting_floor());
+  std::optional<Acceptor::AcceptResult> result =
+      acceptor_.OnAccept(accept, voting_closed_through());
   if (result && result->record) {
     const Slot watermark_hint = result->record->chosen_through;
     PersistSlotRecord(accept.slot, watermark_hint, std::move(*result->record));
@@ -168,15 +170,16 @@ void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
   FollowLeader(heartbeat.ballot, heartbeat.chosen_through);
   truncated_through_ =
       std::max(truncated_through_, std::min(heartbeat.truncated_through, durable_applied_));
-  if (heartbeat.serves && heartbeat.ballot > acceptor_.lost_through() && !repair_through_) {
-    repair_through_ = heartbeat.chosen_through;
+  if (heartbeat.recovery_complete && heartbeat.ballot > acceptor_.lost_through() &&
+      !repaired_at_slot_) {
+    repaired_at_slot_ = heartbeat.chosen_through;
   }
   MaybeMarkRepaired();
   sealed_slot_ = std::max(sealed_slot_, heartbeat.sealed);
   transferring_ballot_ = heartbeat.transferring ? heartbeat.ballot : Ballot();
   if (heartbeat.read_round == 0) return;
-  // Reply with round 0, which confirms no read, if this log may not vote. Such a log could have
-  // lost a promise to a newer leader.
+  // A node that may not vote replies with round 0, which does not confirm any read. Such a node
+  // could have made a promise to a newer leader and then lost it along with an earlier log.
   const uint64_t confirmed_round = may_vote() ? heartbeat.read_round : 0;
   outbox_.Send(from,
                HeartbeatReply{heartbeat.ballot, confirmed_round, learner_.chosen_through(),
@@ -225,18 +228,18 @@ void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
   peer.durable_chosen = std::max(peer.durable_chosen, reply.durable_chosen);
   peer.chosen_through = reply.chosen_through;
   peer.durable_applied = std::max(peer.durable_applied.value_or(Slot()), reply.durable_applied);
-  UpdateTruncation();
+  UpdateTruncationPoint();
   ConfirmRead(from, reply.read_round);
-  peer.log_intact = !reply.lost_through;
+  peer.is_log_intact = !reply.lost_through;
   if (reply.holds_commands) leadership->paused_forwarders.Add(from);
   if (reply.lost_through >= reply.ballot) MaybeRaiseBallot();
 }
 
-// Called when a member has lost votes at the current ballot. They count as lost until a leader with
-// a higher ballot completes recovery, so this leader moves to a higher ballot itself. Otherwise, if
-// every member suffered corruption once under the same leader, no complete promise would remain.
-// The leader waits until a quorum of intact logs is reachable, because the new ballot could not
-// serve requests without one.
+// Called when a member has lost votes at the current ballot. The member's log counts as damaged
+// until a leader with a higher ballot completes recovery, so this leader runs phase 1 again at a
+// higher ballot. Otherwise, damage would accumulate under a long-lived leader until no member could
+// send a complete promise (see promises.h). The leader first waits until it can reach a quorum of
+// members with intact logs, because it could not serve requests at the new ballot without them.
 void Replica::Core::MaybeRaiseBallot() {
   const Slot watermark = learner_.chosen_through();
   if (!leadership_->proposer.IsRecoveryComplete(watermark) || !MayLead()) return;
@@ -244,9 +247,9 @@ void Replica::Core::MaybeRaiseBallot() {
   Tally intact_members;
   if (!acceptor_.lost_through()) intact_members.Add(options_.self);
   for (const auto& [node, peer] : leadership_->peers) {
-    const bool active =
+    const bool is_reachable =
         now_ - peer.last_contact_tick <= static_cast<uint64_t>(options_.election_ticks);
-    if (active && peer.log_intact) intact_members.Add(node);
+    if (is_reachable && peer.is_log_intact) intact_members.Add(node);
   }
   if (!history_.IsQuorumInAllConfigurations(intact_members, watermark)) return;
   StepDown();
@@ -263,8 +266,8 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
   const Slot old_watermark = learner_.chosen_through();
   for (const ChosenValue& chosen : learned.values) {
     if (chosen.slot <= learner_.chosen_through()) continue;
-    // Learn values only in order. Values after a gap would need buffering and are requested again
-    // anyway.
+    // Learn values only in order. Values after a gap would have to be buffered, and they will be
+    // requested again anyway.
     if (chosen.slot != learner_.chosen_through().next()) break;
     const AcceptedValue* accepted = acceptor_.Find(chosen.slot);
     if (accepted == nullptr || !(accepted->value == chosen.value) ||
@@ -283,8 +286,9 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
 void Replica::Core::On(NodeId from, const ReadRequest& request) {
   if (!is_leader()) return;
   const Slot watermark = learner_.chosen_through();
-  // The request was sent after the read began, so it is equivalent to a heartbeat reply for this
-  // read. It does not confirm other nodes' reads, which may have begun later.
+  // The follower sent the request after its read began, so for this read the request confirms the
+  // leadership just as a heartbeat reply would. It cannot be used for other nodes' reads, because
+  // they may have begun later.
   if (request.confirms_leader && LeadershipFor(request.ballot) != nullptr &&
       leadership_->proposer.IsRecoveryComplete(watermark)) {
     Tally acks;
@@ -327,8 +331,8 @@ void Replica::Core::On(NodeId from, Forward& forward) {
   Leadership* leadership = LeadershipFor(forward.ballot);
   if (leadership == nullptr || !is_leader()) return;
   if (leadership->last_forward_numbers.size() >= kMaxForwardBootIds) {
-    // Stepping down clears the table. This is safe because a new ballot invalidates all in-flight
-    // forwards.
+    // Stepping down clears the table. This is safe because in-flight Forward messages carry the old
+    // ballot and will be ignored.
     StepDown();
     return;
   }
@@ -346,7 +350,7 @@ void Replica::Core::On(NodeId from, Forward& forward) {
 }
 
 void Replica::Core::On(NodeId /*from*/, const Rejection& rejection) {
-  outbox_.AddRejected(rejection.sequences);
+  outbox_.AddRejectedSequences(rejection.sequences);
 }
 
 }  // namespace synod::paxos

@@ -8,7 +8,7 @@
 namespace synod::paxos {
 namespace {
 
-constexpr size_t kCommandOverhead = 8 + 8 + 4;
+constexpr size_t kCommandHeaderBytes = 8 + 8 + 4;
 
 CommandView ReadCommand(ByteReader& reader) {
   const NodeId origin(reader.ReadFixed<uint64_t>());
@@ -16,7 +16,7 @@ CommandView ReadCommand(ByteReader& reader) {
   return {{origin, sequence}, reader.ReadBytes()};
 }
 
-// All no-ops share one buffer, since they are common after elections.
+// All no-ops share one buffer, because they are common after elections.
 std::shared_ptr<const std::string> NoOpBytes() {
   static const auto* const bytes = new std::shared_ptr<const std::string>(
       std::make_shared<const std::string>(1, static_cast<char>(Value::Kind::kNoOp)));
@@ -35,7 +35,7 @@ Value Value::FromCommands(const std::vector<Command>& commands) {
   size_t size = 1;
   for (const Command& command : commands) {
     SYNOD_CHECK(command.kind == kind) << "mixed command kinds in one value";
-    size += kCommandOverhead + command.payload.size();
+    size += kCommandHeaderBytes + command.payload.size();
   }
   SYNOD_CHECK(kind == CommandKind::kRequest || commands.size() == 1);
   std::string bytes;

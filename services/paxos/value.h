@@ -23,8 +23,9 @@
 
 namespace synod::paxos {
 
-// Uniquely identifies a command. The origin never reuses a sequence number, even across restarts,
-// because the driver starts from a random 64-bit number in each process.
+// Uniquely identifies a command. The origin is the node that submitted the command. It does not
+// reuse a sequence number even after a restart, because each process starts counting from a random
+// 64-bit number.
 struct CommandId {
   NodeId origin;
   uint64_t sequence = 0;

@@ -18,7 +18,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   ~DialedConnection() override { deps().loop->CancelTimer(handshake_timer_); }
 
   void Start(DialedTransport dialed) {
-    http_ = StartPeerPortConnection(deps().loop, std::move(dialed.transport), this);
+    http_connection_ = StartPeerPortConnection(deps().loop, std::move(dialed.transport), this);
     authority_ = dialed.url.address.ToString();
     handshake_timer_ = deps().loop->AddTimer(kHandshakeTimeout, [this] {
       if (!in_handshake()) return;
@@ -39,7 +39,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
       owner_->OnEnvelope(channel_, bytes);
     }
     void OnWritable() override {
-      if (unsent() == 0) owner_->OnDrained(channel_);
+      if (unsent_size() == 0) owner_->OnDrained(channel_);
     }
     void OnDone(const absl::Status& status) override {
       owner_->Close(status.ok() ? absl::UnavailableError("the peer ended the stream") : status);
@@ -56,7 +56,7 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
   void OnHello(absl::string_view bytes) {
     paxos::v1::Envelope envelope;
     if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-      return Close(absl::InvalidArgumentError("received a hello that cannot be parsed"));
+      return Close(absl::InvalidArgumentError("received a malformed hello message"));
     }
     const paxos::v1::Hello& hello = envelope.hello();
     if (absl::Status status = CheckHello(deps().options, hello); !status.ok()) return Close(status);
@@ -67,13 +67,14 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
     if (!StartStream(snapshot_stream_, kSnapshotsPath)) return;
     exchange_stream_.SetMaxMessageBytes(kMaxEnvelopeBytes);
     snapshot_stream_.SetMaxMessageBytes(kMaxEnvelopeBytes);
-    AcceptHello(hello);
+    ReportPeerIntroduction(hello);
     Open();
   }
 
   // Starts `stream`. On failure, closes the connection and returns false.
   bool StartStream(Stream& stream, absl::string_view path) {
-    if (http_->HasCapacity() && stream.Start(http_.get(), authority_, path)) return true;
+    if (http_connection_->HasCapacity() && stream.Start(http_connection_.get(), authority_, path))
+      return true;
     Close(absl::UnavailableError("the peer is not accepting new streams"));
     return false;
   }
@@ -86,15 +87,16 @@ class DialedConnection final : public PeerConnection, private ClientConnection::
     (channel == kExchange ? exchange_stream_ : snapshot_stream_).Send(std::move(frame));
   }
   size_t UnsentBytes(Channel channel) const override {
-    return (channel == kExchange ? exchange_stream_ : snapshot_stream_).unsent();
+    return (channel == kExchange ? exchange_stream_ : snapshot_stream_).unsent_size();
   }
-  void CloseSocket() override { http_->session().Close("closed by this node"); }
+  void CloseSocket() override { http_connection_->session().Close("closed by this node"); }
 
   std::string authority_;
-  // nghttp2 sends data on the older of two streams first, so the Exchange stream has priority.
+  // When both streams have data to send, nghttp2 serves the older stream first. The Exchange stream
+  // is started first, so snapshot data does not delay Paxos messages.
   Stream exchange_stream_{this, kExchange};
   Stream snapshot_stream_{this, kSnapshots};
-  std::unique_ptr<ClientConnection> http_;
+  std::unique_ptr<ClientConnection> http_connection_;
   EventLoop::TimerId handshake_timer_{absl::InfiniteDuration(), 0};
 };
 

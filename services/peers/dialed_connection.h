@@ -18,10 +18,10 @@
 namespace synod::peers {
 
 // Returns the options for dialing the peer port at `url`. `tls` is used only for an https URL. If
-// it is needed but null, each attempt fails with Unavailable.
+// the URL is https and `tls` is null, every connection attempt fails with Unavailable.
 DialerOptions PeerPortDialerOptions(const Url& url, TlsContext* tls);
 
-// Starts an HTTP/2 connection to a peer port on a transport from a Dialer.
+// Starts an HTTP/2 connection to a peer port. `transport` is the result of a Dialer.
 std::unique_ptr<ClientConnection> StartPeerPortConnection(EventLoop* loop,
                                                           std::unique_ptr<Transport> transport,
                                                           ClientConnection::Observer* observer);
@@ -32,7 +32,7 @@ struct DialedTransport {
   std::unique_ptr<Transport> transport;
 };
 
-// Runs the dialer's side of the handshake with `peer`. The observer is not called before this
+// Starts the client side of the handshake with `peer`. The observer is not called before this
 // function returns.
 std::unique_ptr<PeerConnection> StartDialedConnection(const LinkDeps& deps, NodeId peer,
                                                       DialedTransport dialed,

@@ -23,7 +23,9 @@ absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
                                {*uuid, hello.incarnation(), hello.receiver_incarnation()})) {
     const auto describe = [](ClusterUuid id) { return id ? id.ToString() : "not chosen yet"; };
     return HelloRejectedError(
-        options.self, "different clusters with the same flags: the local cluster UUID is ",
+        options.self,
+        "the nodes belong to different clusters that were bootstrapped with the same flags: "
+        "the local cluster UUID is ",
         describe(options.identity_for(sender).cluster_uuid), ", but node ", absl::Hex(hello.from()),
         " has ", describe(*uuid), "; run synodctl doctor");
   }
@@ -62,16 +64,16 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
   }
   if (ClusterId(hello.cluster_id()) != options.cluster) {
     return HelloRejectedError(
-        self, "cluster ", absl::Hex(hello.cluster_id()), ", this node belongs to ",
-        absl::Hex(options.cluster.value()),
-        "; compare --initial-cluster and --initial-cluster-token (after a restore: the backup and "
-        "--bump-revision as well), or, to join a running cluster, start with an empty --data-dir "
-        "and "
+        self, "the sender is in cluster ", absl::Hex(hello.cluster_id()),
+        ", but this node belongs to ", absl::Hex(options.cluster.value()),
+        "; check that both nodes use the same --initial-cluster and --initial-cluster-token (and, "
+        "after a restore, the same backup and --bump-revision); to join a running cluster, start "
+        "with an empty --data-dir and "
         "--initial-cluster-state=existing");
   }
   if (NodeId(hello.to()) != self) {
     return HelloRejectedError(self, "the hello is meant for node ", absl::Hex(hello.to()),
-                              "; compare the peer addresses in --initial-cluster");
+                              "; check the peer URLs in --initial-cluster");
   }
   return CheckHelloIdentity(options, hello);
 }
@@ -80,7 +82,8 @@ absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration
                               const paxos::v1::Hello& hello) {
   if (!configuration_version) return absl::UnavailableError("the peer is starting or stopping");
   if (hello.configuration_version() < *configuration_version) {
-    // A proxy or firewall cannot cause NotFound, because non-gRPC responses map to Unavailable.
+    // NotFound makes the sender shut down. A proxy or firewall cannot trigger that by accident,
+    // because the sender treats any non-gRPC response as Unavailable.
     return absl::NotFoundError(
         absl::StrCat("node ", absl::Hex(hello.from()), " has been removed from the cluster"));
   }

@@ -1,4 +1,5 @@
-// The hello message that each member sends first on a connection, and its validation.
+// Builds and validates the hello, which is the first message that each side sends on a peer
+// connection.
 //
 // Thread safety: the functions are pure, except that they invoke callbacks in the options.
 #ifndef SYNOD_SERVICES_PEERS_HELLO_H_
@@ -15,23 +16,24 @@
 
 namespace synod::peers {
 
-// Maximum size of a message from a caller whose hello has not been accepted.
+// Maximum size of a message from a peer whose hello has not been accepted yet.
 inline constexpr size_t kMaxHelloBytes = 16 << 10;
 
-// Returns this node's hello to the member `to`.
+// Returns the hello that this node sends to the member `to`.
 paxos::v1::Hello MakeHello(const PeerTransportOptions& options, NodeId to);
 
-// Returns FailedPrecondition, naming both versions, unless `version` is this node's version of the
-// peer protocol.
+// Returns FailedPrecondition if `version` differs from this node's peer protocol version. The error
+// message includes both versions.
 absl::Status CheckProtocolVersion(NodeId self, uint32_t version);
 
-// Returns FailedPrecondition unless the hello comes from a node of the same protocol version and
-// cluster and is addressed to this node. Both sides of a connection run this check.
+// Returns FailedPrecondition if the sender uses another protocol version or belongs to another
+// cluster, or if the hello is addressed to another node. Both sides of a connection run this check.
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello);
 
 // Returns the error for rejecting a hello from an unknown peer. NotFound means that the sender has
 // been removed from the cluster, and causes the sender to shut down. `configuration_version` is the
-// version of this node's peer set, or nullopt while this node is starting or stopping.
+// version of the cluster membership known to this node, or nullopt while this node is starting or
+// stopping.
 absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,
                               const paxos::v1::Hello& hello);
 

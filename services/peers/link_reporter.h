@@ -19,14 +19,14 @@ namespace synod::peers {
 
 class LinkReporter {
  public:
-  // Reasons can alternate, for example between two addresses of a peer. A recurring reason is
-  // reported again only after this interval.
+  // Minimum interval between two reports of the same failure reason. Without it, a peer with two
+  // addresses that fail for different reasons would cause a report on every attempt.
   static constexpr absl::Duration kRepeatInterval = absl::Seconds(30);
 
   explicit LinkReporter(std::function<void(const absl::Status&)> report)
       : report_(std::move(report)) {}
 
-  // `status` is OK when the link is up. `now` is monotonic.
+  // `status` is OK when the link is up. `now` must come from a monotonic clock.
   void Update(const absl::Status& status, absl::Duration now) {
     if (!report_ || last_reported_status_ == status) return;
     std::erase_if(failure_report_times_, [&](const auto& entry) {
@@ -43,7 +43,8 @@ class LinkReporter {
  private:
   std::function<void(const absl::Status&)> report_;
   std::optional<absl::Status> last_reported_status_;
-  // Recent failures since the link was last up.
+  // When each recent failure was reported, keyed by its status text. Cleared when the link comes
+  // up.
   std::map<std::string, absl::Duration> failure_report_times_;
 };
 

@@ -11,7 +11,8 @@
 namespace synod::peers {
 namespace {
 
-// Limits on the resources used by one peer's requests. A correct peer stays far below both.
+// Limits on the resources used by one peer's requests. A well-behaved peer stays far below these
+// limits.
 constexpr size_t kMaxIncomingCalls = 64;
 constexpr size_t kMaxUnsentResponseBytes = 32 << 20;
 
@@ -44,7 +45,7 @@ void PeerConnection::SendHello() {
   Write(kExchange, GrpcFrame(envelope));
 }
 
-void PeerConnection::AcceptHello(const paxos::v1::Hello& hello) {
+void PeerConnection::ReportPeerIntroduction(const paxos::v1::Hello& hello) {
   deps_.options.on_peer_introduced(
       peer_, {hello.name(), {hello.client_urls().begin(), hello.client_urls().end()}});
 }
@@ -56,14 +57,14 @@ void PeerConnection::Open() {
 
 void PeerConnection::Retire() {
   state_ = State::kRetired;
-  for (const auto& [id, call] : incoming_calls_) call->cancelled.store(true);
+  for (const auto& [id, call] : incoming_calls_) call->canceled.store(true);
 }
 
 void PeerConnection::Close(const absl::Status& reason) {
   if (std::exchange(state_, State::kClosed) == State::kClosed) return;
   EndStreams(reason);
   deps_.loop->ScheduleFlush(this);
-  for (const auto& [id, call] : std::exchange(incoming_calls_, {})) call->cancelled.store(true);
+  for (const auto& [id, call] : std::exchange(incoming_calls_, {})) call->canceled.store(true);
   for (const auto& [id, call] : std::exchange(outgoing_calls_, {})) {
     call.done(absl::UnavailableError(reason.message()));
   }
@@ -99,7 +100,7 @@ void PeerConnection::OnEnvelope(Channel channel, absl::string_view bytes) {
   }
   paxos::v1::Envelope& envelope = receive_envelope_.Reset();
   if (!envelope.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) {
-    return Close(absl::InvalidArgumentError("received an envelope that cannot be parsed"));
+    return Close(absl::InvalidArgumentError("received a malformed envelope"));
   }
   if (absl::Status status = Dispatch(channel, envelope); !status.ok()) Close(status);
 }
@@ -111,7 +112,7 @@ absl::Status PeerConnection::Dispatch(Channel channel, paxos::v1::Envelope& enve
     CompleteCall(envelope.response());
   } else if (const auto call = incoming_calls_.find(envelope.cancel());
              call != incoming_calls_.end()) {
-    call->second->cancelled.store(true);
+    call->second->canceled.store(true);
   }
   return absl::OkStatus();
 }
@@ -133,7 +134,7 @@ absl::Status PeerConnection::Serve(Channel channel, const paxos::v1::Request& re
   const uint64_t id = request.id();
   if (id == 0 || incoming_calls_.contains(id)) {
     return absl::InvalidArgumentError(
-        absl::StrCat("received a request with invalid (zero or duplicate) ID ", id));
+        absl::StrCat("received a request with a zero or duplicate ID: ", id));
   }
   size_t& unsent_bytes = unsent_response_bytes_[channel];
   unsent_bytes = std::min(unsent_bytes, UnsentBytes(channel));
@@ -177,7 +178,7 @@ void PeerConnection::Respond(Channel channel, uint64_t id,
 
 void PeerConnection::CompleteCall(const paxos::v1::Response& response) {
   const auto call = outgoing_calls_.extract(response.id());
-  if (call.empty()) return;  // The call was cancelled.
+  if (call.empty()) return;  // The call was canceled.
   if (response.code() != 0) return call.mapped().done(StatusOf(response));
   call.mapped().done(response);
 }

@@ -1,6 +1,7 @@
-// Base class for inbound and outbound peer connections. It carries Paxos messages and calls in both
-// directions. The subclasses provide the streams and the handshake (dialed_connection.h,
-// peer_server.h).
+// Base class for inbound and outbound peer connections. A connection carries Paxos messages and
+// RPCs ("calls") in both directions. It has two gRPC streams, called channels: Snapshots carries
+// snapshot transfers, and Exchange carries everything else. The subclasses provide the streams and
+// the handshake (dialed_connection.h, peer_server.h).
 //
 //   handshake --Open()--> open --Close()--> closed
 //
@@ -35,7 +36,7 @@ inline constexpr char kExchangePath[] = "/synod.paxos.v1.Peer/Exchange";
 inline constexpr char kSnapshotsPath[] = "/synod.paxos.v1.Peer/Snapshots";
 inline constexpr char kJoinPath[] = "/synod.paxos.v1.Peer/Join";
 
-// Target size of an envelope, the gRPC message that carries a batch of Paxos messages. It is large
+// An envelope is the gRPC message that carries a batch of Paxos messages. Its target size is large
 // enough to amortize framing and small enough to bound latency.
 inline constexpr size_t kTargetEnvelopeBytes = 1 << 20;
 // Envelopes from members have no practical size limit, because a single catch-up message may be
@@ -50,10 +51,11 @@ inline constexpr int kMaxUnsentSocketBytes = 128 << 10;
 
 // Idle time after which a PING is sent to the peer. Also the timeout for the PING response.
 inline constexpr absl::Duration kPingInterval = absl::Seconds(2);
-// Limit on the time from connecting to the end of the handshake.
+// A new connection is closed if it has not completed the handshake within this time.
 inline constexpr absl::Duration kHandshakeTimeout = absl::Seconds(4);
 
-// Dependencies shared by all links and connections of a transport. Must outlive them.
+// Dependencies shared by all links and connections of a transport. This struct must outlive the
+// links and connections.
 struct LinkDeps {
   const PeerTransportOptions& options;
   const PeerTransport::Receiver& receiver;
@@ -72,7 +74,8 @@ class PeerConnection : public EventLoop::Handler {
     virtual void OnOpen(PeerConnection* connection) = 0;
     // Called when all data queued on the Exchange stream has been written to the socket.
     virtual void OnDrained() = 0;
-    // Called once. The observer must delete the connection with EventLoop::DeleteLater.
+    // Called exactly once, when the connection closes. The observer must delete the connection with
+    // EventLoop::DeleteLater.
     virtual void OnClosed(PeerConnection* connection, const absl::Status& reason) = 0;
   };
 
@@ -84,8 +87,9 @@ class PeerConnection : public EventLoop::Handler {
   void Call(paxos::v1::Request request, PeerTransport::ResponseCallback done);
   void CancelCall(uint64_t id);
 
-  // Ignores the peer's messages and rejects its requests from now on. Requests in progress are
-  // marked as cancelled, but their responses are still sent.
+  // Called when the peer has been removed from the cluster. From now on, the connection ignores the
+  // peer's messages and rejects its requests. Requests in progress are marked as canceled, but
+  // their responses are still sent.
   void Retire();
   // Returns whether a request from the peer is in progress.
   bool has_incoming_calls() const { return !incoming_calls_.empty(); }
@@ -101,15 +105,15 @@ class PeerConnection : public EventLoop::Handler {
   NodeId peer() const { return peer_; }
   bool in_handshake() const { return state_ == State::kHandshake; }
 
-  // Sends this node's hello.
+  // Sends this node's hello message (see hello.h).
   void SendHello();
   // Passes the name and client URLs in the peer's hello to `on_peer_introduced`. The hello must
   // have been validated.
-  void AcceptHello(const paxos::v1::Hello& hello);
+  void ReportPeerIntroduction(const paxos::v1::Hello& hello);
   // Completes the handshake. Both streams must exist.
   void Open();
 
-  // Stream event handlers.
+  // Subclasses call these when a stream receives an envelope or has written all of its queued data.
   void OnEnvelope(Channel channel, absl::string_view bytes);
   void OnDrained(Channel channel) {
     if (channel == kExchange) observer_->OnDrained();
@@ -120,7 +124,7 @@ class PeerConnection : public EventLoop::Handler {
   virtual size_t UnsentBytes(Channel channel) const = 0;
   // Stops using the streams and sends `reason` to the peer if possible.
   virtual void EndStreams(const absl::Status& /*reason*/) {}
-  // Runs after Close, outside of the HTTP/2 session's callbacks.
+  // Called after Close(), outside the HTTP/2 session's callbacks.
   virtual void CloseSocket() = 0;
 
  private:
@@ -137,8 +141,8 @@ class PeerConnection : public EventLoop::Handler {
     paxos::v1::Envelope& Reset();
 
    private:
-    alignas(8) std::array<char, 4096> block_;  // Large enough for an idle cluster's envelopes.
-    google::protobuf::Arena arena_{block_.data(), block_.size()};
+    alignas(8) std::array<char, 4096> initial_block_;  // Fits the envelopes of an idle cluster.
+    google::protobuf::Arena arena_{initial_block_.data(), initial_block_.size()};
   };
 
   void OnFlush() final { CloseSocket(); }
@@ -157,7 +161,7 @@ class PeerConnection : public EventLoop::Handler {
   ScratchEnvelope receive_envelope_;
   std::map<uint64_t, OutgoingCall> outgoing_calls_;
   std::map<uint64_t, std::shared_ptr<IncomingCall>> incoming_calls_;
-  std::array<size_t, 2> unsent_response_bytes_{};  // Upper bound, indexed by channel.
+  std::array<size_t, 2> unsent_response_bytes_{};  // Per channel. May be an overestimate.
   const std::shared_ptr<SnapshotCursor> snapshot_cursor_ = std::make_shared<SnapshotCursor>();
   TaskScope scope_;
 };

@@ -11,7 +11,7 @@ namespace {
 constexpr absl::Duration kMinBackoff = absl::Milliseconds(20);
 constexpr absl::Duration kMaxBackoff = absl::Milliseconds(320);
 
-// A lookup that takes longer than this is reported.
+// A DNS lookup that takes longer than this is reported through `on_failed`.
 constexpr absl::Duration kSlowLookupThreshold = absl::Seconds(2);
 
 }  // namespace
@@ -54,7 +54,8 @@ void PeerDialer::Cancel() {
 }
 
 void PeerDialer::Dial() {
-  // Keep the URL while its lookup is running, so that a hung resolver blocks one thread per peer.
+  // Do not move on to the next URL while the DNS lookup for this URL is still running. A hung
+  // resolver then blocks at most one thread per peer.
   const bool is_first_attempt = backoff_.delay() == absl::ZeroDuration();
   if (!is_first_attempt && !dialers_[url_index_]->is_resolving()) {
     url_index_ = (url_index_ + 1) % urls_.size();

@@ -26,7 +26,8 @@ namespace synod::peers {
 class PeerDialer {
  public:
   struct Callbacks {
-    // Starts the handshake. Call Schedule() again if the handshake fails.
+    // Called with the new transport. The callback should start the handshake. If the handshake
+    // fails, the owner must call Schedule() again.
     std::function<void(DialedTransport dialed)> on_dialed;
     // Called when name resolution fails or is slow, and when connecting fails immediately. The
     // dialer keeps trying.
@@ -36,14 +37,14 @@ class PeerDialer {
   PeerDialer(const LinkDeps& deps, NodeId peer, Callbacks callbacks);
   ~PeerDialer() { CancelTimer(); }
 
-  // Replaces the URLs and returns whether they changed. If so, the pending attempt is cancelled,
-  // and the next one has no backoff. `urls` must not be empty.
+  // Replaces the URLs and returns whether they changed. If they did, the pending attempt is
+  // canceled, and the next attempt starts without a backoff delay. `urls` must not be empty.
   bool SetUrls(std::vector<Url> urls);
 
   // Returns the URL of the latest attempt.
   const Url& url() const { return urls_[url_index_]; }
 
-  // Schedules one attempt after the backoff, unless one is already pending.
+  // Schedules a connection attempt after the backoff delay, unless an attempt is already pending.
   void Schedule();
   // Cancels the pending attempt and resets the backoff.
   void Cancel();
@@ -58,9 +59,10 @@ class PeerDialer {
   std::vector<Url> urls_;
   std::vector<std::unique_ptr<Dialer>> dialers_;  // One for each URL.
   size_t url_index_ = 0;
-  Backoff backoff_;  // Zero before the first attempt.
+  Backoff backoff_;  // The delay is zero before the first attempt.
   Random random_;
-  // The backoff timer, then the slow-lookup timer. Set while an attempt is pending.
+  // Set while an attempt is pending. It first times the backoff delay, and then detects a slow DNS
+  // lookup.
   std::optional<EventLoop::TimerId> timer_;
 };
 

@@ -43,7 +43,7 @@ void PeerLink::Accept(std::unique_ptr<PeerConnection> connection) {
   Discard(std::exchange(accepting_connection_, std::move(connection)), ConnectionReplacedError());
   if (dialing_connection_ != nullptr && deps_.options.self > peer_) {
     Discard(std::move(dialing_connection_), ConnectionReplacedError());
-    dialer_.Schedule();  // In case the peer does not complete the handshake.
+    dialer_.Schedule();  // Redial if the peer does not complete the handshake.
   }
 }
 
@@ -69,12 +69,12 @@ void PeerLink::OnClosed(PeerConnection* connection, const absl::Status& reason) 
     deps_.loop->DeleteLater(std::move(open_connection_));
     SetQueueOpen(false);
     reporter_.Update(reason, deps_.loop->now());
-    if (!retired_) dialer_.Schedule();
+    if (!is_retired_) dialer_.Schedule();
   }
 }
 
 void PeerLink::Retire() {
-  retired_ = true;
+  is_retired_ = true;
   StopConnecting();
   SetQueueOpen(false);
   if (open_connection_ != nullptr) {
@@ -128,7 +128,8 @@ void PeerLink::OnDrained() {
 }
 
 void PeerLink::OnFlush() {
-  // Cleared before reading the queue, so that a message queued later schedules another flush.
+  // Clear the flag before reading the queue, so that a message queued later schedules another
+  // flush.
   flush_scheduled_.store(false);
   if (open_connection_ == nullptr) return;
   while (!open_connection_->is_send_buffer_full()) {

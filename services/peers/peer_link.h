@@ -1,5 +1,5 @@
-// The link to one peer. It keeps one connection open, dialed by either side, and queues Paxos
-// messages for the peer.
+// The link to one peer. It keeps one connection open and queues Paxos messages for the peer. Either
+// side may have dialed the connection.
 //
 // Both members dial while they have no connection. A connection that completes its handshake
 // replaces all others, because the peer would not have dialed if its old connection still worked.
@@ -53,9 +53,9 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   // Schedules the queued messages to be written at the end of the loop iteration.
   void Flush();
 
-  // Stops dialing and reporting status changes because the peer is no longer a member. The
-  // connection stays open to deliver outstanding responses, such as the response to the peer's own
-  // removal request.
+  // Called when the peer is no longer a member. The link stops dialing and stops reporting status
+  // changes. The connection stays open to deliver outstanding responses, such as the response to
+  // the peer's own removal request.
   void Retire();
   // Closes all connections without reporting a status change. The caller must then delete the link
   // with EventLoop::DeleteLater.
@@ -80,11 +80,11 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   LinkReporter reporter_;
   PeerDialer dialer_;
   std::unique_ptr<PeerConnection> open_connection_;
-  // Outbound handshake. Null while open_connection_ is set.
+  // The outbound connection whose handshake is in progress. Null while open_connection_ is set.
   std::unique_ptr<PeerConnection> dialing_connection_;
-  std::unique_ptr<PeerConnection> accepting_connection_;  // Inbound handshake.
-  bool awaiting_drain_ = false;  // Whether sending is waiting for OnDrained().
-  bool retired_ = false;
+  std::unique_ptr<PeerConnection> accepting_connection_;  // Inbound, still in its handshake.
+  bool awaiting_drain_ = false;  // Whether sending is paused until OnDrained().
+  bool is_retired_ = false;
 
   absl::Mutex mutex_;
   bool queue_open_ ABSL_GUARDED_BY(mutex_) = false;

@@ -15,8 +15,8 @@
 namespace synod::peers {
 namespace {
 
-// Each member needs one connection. A flood of inbound connections that exhausts this limit does
-// not isolate this node, because it also dials its peers.
+// Each member needs one connection. Even if a flood of inbound connections exhausts this limit,
+// this node can still reach its peers by dialing them.
 constexpr size_t kMaxPeerConnections = 128;
 constexpr uint32_t kMaxStreamsPerConnection = 4;
 
@@ -34,11 +34,12 @@ struct ServerState {
 class AcceptedConnection final : public PeerConnection {
  public:
   AcceptedConnection(ServerState* server, ServerConnection* http, NodeId peer, Observer* observer)
-      : PeerConnection(server->deps, peer, observer), server_(server), http_(http) {
-    server_->connections[http_] = this;
+      : PeerConnection(server->deps, peer, observer), server_(server), http_connection_(http) {
+    server_->connections[http_connection_] = this;
   }
 
-  // The two steps of the handshake.
+  // The handshake has two steps. The peer sends its hello on the Exchange stream, and then it opens
+  // the Snapshots stream.
   void AttachExchange(AcceptedStream* stream, const paxos::v1::Hello& hello);
   void AttachSnapshots(AcceptedStream* stream);
 
@@ -50,11 +51,12 @@ class AcceptedConnection final : public PeerConnection {
   void Write(Channel channel, std::string frame) override;
   size_t UnsentBytes(Channel channel) const override;
   void EndStreams(const absl::Status& reason) override;
-  // The server keeps `http_` alive until the end of the loop iteration in which the streams end.
-  void CloseSocket() override { http_->Close("closed by this node"); }
+  // The server keeps `http_connection_` alive until the end of the event loop iteration in which
+  // the streams end.
+  void CloseSocket() override { http_connection_->Close("closed by this node"); }
 
   ServerState* const server_;
-  ServerConnection* const http_;
+  ServerConnection* const http_connection_;
   std::array<AcceptedStream*, 2> streams_{};  // Indexed by channel.
 };
 
@@ -63,9 +65,9 @@ class AcceptedConnection final : public PeerConnection {
 class AcceptedStream final : public GrpcCall {
  public:
   AcceptedStream(const GrpcCallArgs& args, ServerState* server, PeerConnection::Channel channel)
-      : GrpcCall(args), server_(server), http_(args.connection), channel_(channel) {}
+      : GrpcCall(args), server_(server), http_connection_(args.connection), channel_(channel) {}
 
-  using GrpcCall::unsent;
+  using GrpcCall::unsent_size;
 
   void End(const absl::Status& reason) {
     connection_ = nullptr;
@@ -75,9 +77,10 @@ class AcceptedStream final : public GrpcCall {
  private:
   void OnStart() override {
     if (channel_ != PeerConnection::kSnapshots) return;
-    const auto found = server_->connections.find(http_);
+    const auto found = server_->connections.find(http_connection_);
     if (found == server_->connections.end() || !found->second->in_handshake()) {
-      return End(absl::FailedPreconditionError("this stream must follow an accepted hello"));
+      return End(
+          absl::FailedPreconditionError("the Snapshots stream was opened outside the handshake"));
     }
     Attach(found->second);
     connection_->AttachSnapshots(this);
@@ -98,11 +101,11 @@ class AcceptedStream final : public GrpcCall {
     if (absl::Status status = CheckHello(server_->deps.options, hello); !status.ok()) return status;
     const absl::StatusOr<PeerLink*> link = server_->find_link(hello);
     if (!link.ok()) return link.status();
-    if (server_->connections.contains(http_)) {
+    if (server_->connections.contains(http_connection_)) {
       return absl::FailedPreconditionError("this connection has already sent a hello");
     }
-    auto new_connection =
-        std::make_unique<AcceptedConnection>(server_, http_, NodeId(hello.from()), *link);
+    auto new_connection = std::make_unique<AcceptedConnection>(server_, http_connection_,
+                                                               NodeId(hello.from()), *link);
     Attach(new_connection.get());
     new_connection->AttachExchange(this, hello);
     (*link)->Accept(std::move(new_connection));
@@ -117,14 +120,15 @@ class AcceptedStream final : public GrpcCall {
   void OnAllSent() override {
     if (connection_ != nullptr) connection_->OnDrained(channel_);
   }
-  // Pings detect a dead peer, and the link limits the data queued for a slow peer.
+  // There is no need to disconnect a slow reader. Pings detect a dead peer, and PeerLink limits the
+  // data queued for a slow peer.
   bool AllowsSlowReader() const override { return true; }
 
   void OnHalfClose() override { Fail("the peer ended the stream"); }
   void OnConnectionLost(absl::string_view reason) override {
     Fail(absl::StrCat("connection lost: ", reason));
   }
-  void OnCancel() override { Fail("the stream was cancelled"); }
+  void OnCancel() override { Fail("the stream was canceled"); }
 
   void Fail(absl::string_view reason) {
     const absl::Status status = absl::UnavailableError(reason);
@@ -132,7 +136,7 @@ class AcceptedStream final : public GrpcCall {
   }
 
   ServerState* const server_;
-  ServerConnection* const http_;
+  ServerConnection* const http_connection_;
   const PeerConnection::Channel channel_;
   AcceptedConnection* connection_ = nullptr;
   bool ended_ = false;
@@ -140,14 +144,14 @@ class AcceptedStream final : public GrpcCall {
 
 void AcceptedConnection::AttachExchange(AcceptedStream* stream, const paxos::v1::Hello& hello) {
   streams_[kExchange] = stream;
-  AcceptHello(hello);
+  ReportPeerIntroduction(hello);
   SendHello();
 }
 
 void AcceptedConnection::AttachSnapshots(AcceptedStream* stream) {
   streams_[kSnapshots] = stream;
-  http_->MarkIdentified();
-  LimitUnsentBytes(http_->fd(), kMaxUnsentSocketBytes);
+  http_connection_->MarkIdentified();
+  LimitUnsentBytes(http_connection_->fd(), kMaxUnsentSocketBytes);
   Open();
 }
 
@@ -156,11 +160,11 @@ void AcceptedConnection::Write(Channel channel, std::string frame) {
 }
 
 size_t AcceptedConnection::UnsentBytes(Channel channel) const {
-  return streams_[channel]->unsent();
+  return streams_[channel]->unsent_size();
 }
 
 void AcceptedConnection::EndStreams(const absl::Status& reason) {
-  server_->connections.erase(http_);
+  server_->connections.erase(http_connection_);
   for (AcceptedStream* stream : std::exchange(streams_, {})) {
     if (stream != nullptr) stream->End(reason);
   }
@@ -173,12 +177,13 @@ class JoinServerCall final : public GrpcCall {
 
  private:
   void OnMessage(absl::string_view bytes) override {
-    parsed_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+    is_request_valid_ = request_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
 
   void OnHalfClose() override {
-    if (!parsed_) return Finish(absl::InvalidArgumentError("the request cannot be parsed"));
+    if (!is_request_valid_)
+      return Finish(absl::InvalidArgumentError("the request cannot be parsed"));
     const absl::Status version_status =
         CheckProtocolVersion(options_.self, request_.protocol_version());
     if (!version_status.ok()) return Finish(version_status);
@@ -198,7 +203,7 @@ class JoinServerCall final : public GrpcCall {
 
   const PeerTransportOptions& options_;
   paxos::v1::JoinRequest request_;
-  bool parsed_ = false;
+  bool is_request_valid_ = false;
 };
 
 class PeerServer final : public HttpService {

@@ -20,14 +20,15 @@
 
 namespace synod::peers {
 
-// Returns the link to the sender of a hello that has passed CheckHello(), or an error to reject it.
+// Returns the PeerLink for the sender of `hello`, or an error to reject the connection. The hello
+// has already passed CheckHello().
 using LinkFinder = std::function<absl::StatusOr<PeerLink*>(const paxos::v1::Hello& hello)>;
 
 // Returns the options of the HTTP server for the peer port.
 HttpServerOptions PeerServerOptions(const PeerTransportOptions& options);
 
-// Returns the HTTP service for the peer port. It must outlive the connections that it passes to
-// links.
+// Returns the HTTP service for the peer port. The service hands each accepted connection to a
+// PeerLink, and it must outlive those connections.
 std::unique_ptr<HttpService> MakePeerServer(const LinkDeps& deps, LinkFinder find_link);
 
 }  // namespace synod::peers

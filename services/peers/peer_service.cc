@@ -16,8 +16,8 @@ namespace {
 constexpr size_t kMaxSnapshotRequests = 128;
 constexpr size_t kMaxHashRequests = 2;
 
-// Upper limit on the timeout that a peer may request. It exceeds the client request timeout even
-// when the election timeout is at its maximum.
+// Upper limit on the timeout that a peer may request. The client request timeout grows with the
+// election timeout, and this limit is above its largest possible value.
 constexpr uint64_t kMaxTimeoutMs = 300'000;
 
 absl::Duration TimeoutOf(const paxos::v1::Request& request) {
@@ -65,13 +65,14 @@ void PeerService::ChangeMembers(const IncomingCall& call) const {
 }
 
 void PeerService::QueryLeases(const IncomingCall& call) const {
-  const auto& encoded = call.request.leases().queries();
-  if (static_cast<size_t>(encoded.size()) > kMaxLeaseQueries) {
-    return call.respond(absl::InvalidArgumentError(absl::StrCat(
-        "the request contains ", encoded.size(), " leases; the limit is ", kMaxLeaseQueries)));
+  const auto& encoded_queries = call.request.leases().queries();
+  if (static_cast<size_t>(encoded_queries.size()) > kMaxLeaseQueries) {
+    return call.respond(
+        absl::InvalidArgumentError(absl::StrCat("the request contains ", encoded_queries.size(),
+                                                " leases; the limit is ", kMaxLeaseQueries)));
   }
   std::vector<cluster::LeaseQuery> queries;
-  for (const paxos::v1::LeaseQuery& query : encoded) {
+  for (const paxos::v1::LeaseQuery& query : encoded_queries) {
     queries.push_back({static_cast<int64_t>(query.id()), query.renew(), query.grant()});
   }
   const auto done = [respond = call.respond](const std::vector<cluster::LeaseResult>& results) {
@@ -100,7 +101,7 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
         "hash format mismatch: requested version ", request.form(), ", this node uses version ",
         kv::kHashVersion, "; run the same release on all nodes"));
   }
-  const auto hash = options_.hash_store(request.revision(), [&] { return call.cancelled.load(); });
+  const auto hash = options_.hash_store(request.revision(), [&] { return call.canceled.load(); });
   if (!hash.ok()) return hash.status();
   paxos::v1::Response response;
   response.mutable_hash_store()->set_hash(hash->hash);
@@ -110,7 +111,7 @@ PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
 
 PeerService::Result PeerService::OpenSnapshot(const IncomingCall& call) const {
   call.snapshot_cursor->source.reset();
-  if (call.cancelled.load()) return absl::CancelledError();
+  if (call.canceled.load()) return absl::CancelledError();
   const paxos::v1::OpenSnapshotRequest& request = call.request.open_snapshot();
   const auto open_result = options_.open_snapshot(Slot(request.at_least()), request.snapshot());
   if (!open_result.ok()) return open_result.status();
@@ -128,9 +129,9 @@ PeerService::Result PeerService::OpenSnapshot(const IncomingCall& call) const {
 
 PeerService::Result PeerService::ReadSnapshot(const IncomingCall& call) const {
   auto& [source, next] = *call.snapshot_cursor;
-  if (call.cancelled.load()) return absl::CancelledError();
-  // There is no source if a read has failed, or if the connection on which the caller opened the
-  // snapshot has been replaced.
+  if (call.canceled.load()) return absl::CancelledError();
+  // The source is null if an earlier read failed, or if the peer opened the snapshot on a
+  // connection that has since been replaced.
   if (source == nullptr) return absl::UnavailableError("no snapshot transfer is in progress");
   absl::StatusOr<group::SnapshotChunk> chunk = source->ReadNext(next);
   if (!chunk.ok()) {
@@ -138,10 +139,10 @@ PeerService::Result PeerService::ReadSnapshot(const IncomingCall& call) const {
     return chunk.status();
   }
   paxos::v1::Response response;
-  paxos::v1::SnapshotChunk& encoded = *response.mutable_snapshot_chunk();
-  encoded.set_file(chunk->file);
-  encoded.set_offset(chunk->offset);
-  encoded.set_data(std::move(chunk->data));
+  paxos::v1::SnapshotChunk& encoded_chunk = *response.mutable_snapshot_chunk();
+  encoded_chunk.set_file(chunk->file);
+  encoded_chunk.set_offset(chunk->offset);
+  encoded_chunk.set_data(std::move(chunk->data));
   return response;
 }
 

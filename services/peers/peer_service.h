@@ -22,13 +22,13 @@ struct SnapshotCursor {
   group::SnapshotPosition next;
 };
 
-// A request from a peer that is being executed.
+// An in-progress request from a peer.
 struct IncomingCall {
   paxos::v1::Request request;
   std::shared_ptr<SnapshotCursor> snapshot_cursor;
-  // Must be called exactly once, from any thread, even if the call has been cancelled.
+  // Must be called exactly once, from any thread, even if the call has been canceled.
   PeerTransport::ResponseCallback respond;
-  std::atomic<bool> cancelled{false};
+  std::atomic<bool> canceled{false};
 };
 
 class PeerService final {

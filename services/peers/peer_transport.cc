@@ -19,7 +19,8 @@
 namespace synod::peers {
 namespace {
 
-// How often the link of a removed member is checked for requests in progress.
+// The link to a removed member is "retired": it stays open until that member's requests have
+// completed. Retired links are checked for completion at this interval.
 constexpr absl::Duration kRetiredLinkPollInterval = absl::Milliseconds(20);
 
 class LoopPeerTransport final : public PeerTransport {
@@ -97,7 +98,7 @@ class LoopPeerTransport final : public PeerTransport {
     done.WaitWithTimeout(absl::InfiniteDuration());
   }
 
-  // The remaining methods run on the loop.
+  // The remaining methods run on the event loop.
 
   PeerLink* FindLink(NodeId peer) {
     absl::ReaderMutexLock lock(&mutex_);
@@ -147,7 +148,8 @@ class LoopPeerTransport final : public PeerTransport {
   }
 
   void CloseLinks() {
-    // Otherwise a late hello would be rejected as coming from a removed member.
+    // Clear the version first. Otherwise a peer that connects during shutdown could be told that it
+    // has been removed from the cluster.
     configuration_version_.reset();
     const absl::Status reason = absl::UnavailableError("the peer has shut down");
     for (auto& [peer, link] : ReplaceLinks({})) DeleteLink(std::move(link), reason);
@@ -164,14 +166,14 @@ class LoopPeerTransport final : public PeerTransport {
   const SystemClock clock_;
   PeerService service_;
   LinkDeps deps_{options_, receiver_, &service_, /*loop=*/nullptr};  // Start() sets `loop`.
-  std::unique_ptr<HttpServer> server_;  // Its only thread runs the loop.
+  std::unique_ptr<HttpServer> server_;  // Its single thread runs the event loop.
   std::atomic<uint64_t> next_call_id_{1};
 
-  // Accessed only on the loop.
+  // Accessed only on the event loop.
   std::optional<uint64_t> configuration_version_;
   std::vector<std::unique_ptr<PeerLink>> retired_links_;
 
-  // Only the loop changes the map. Other threads use a link only while they hold the mutex.
+  // Only the event loop modifies `links_`. Other threads use a link only while they hold the mutex.
   absl::Mutex mutex_;
   Links links_ ABSL_GUARDED_BY(mutex_);
 };

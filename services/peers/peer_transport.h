@@ -1,6 +1,6 @@
 // Connects this node to the other members. Each pair of members shares one connection, which either
-// member may have dialed. It carries all of their traffic, including Paxos messages, keep-alives,
-// membership changes, hashes and snapshots (synod/paxos/v1/peer.proto).
+// member may have dialed. The connection carries all of their traffic, including Paxos messages,
+// lease keep-alives, membership changes, store hashes and snapshots (synod/paxos/v1/peer.proto).
 //
 // Paxos messages are dropped while a peer is unreachable or its queue is full. A lost connection is
 // redialed indefinitely with jittered backoff. See calls/peer_calls.h for typed calls to a peer.
@@ -48,22 +48,22 @@ struct PeerTransportOptions {
   ClusterId cluster;
   NodeId self;
   std::string listen;  // Listen address of the peer server (host:port). Port 0 picks a free port.
-  size_t max_queue_bytes = 64 << 20;  // Per-peer limit, above which new messages are dropped.
+  size_t max_queue_bytes = 64 << 20;  // Per peer. New messages are dropped above this limit.
 
   // TLS context for the listener. If null, the listener accepts plaintext.
   std::shared_ptr<TlsContext> server_tls;
-  // TLS context for dialing https URLs, which fails if this is null. http URLs use plaintext.
+  // TLS context for dialing https URLs. If it is null, dialing an https URL fails. Connections to
+  // http URLs always use plaintext.
   std::shared_ptr<TlsContext> client_tls;
 
   Logger* logger = nullptr;  // Logs why connections are rejected. Must outlive the transport.
 
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
 
-  // Sent to peers in the hello.
-  cluster::PeerIntroduction introduction;
+  cluster::PeerIntroduction introduction;  // Sent to peers in the hello (see hello.h).
 
-  // Returns the version of the newest configuration that includes this node. Sent to peers in the
-  // hello.
+  // Returns the version of the newest cluster configuration (membership) that includes this node.
+  // The version is sent to peers in the hello.
   std::function<uint64_t()> configuration_version;
 
   // Returns the identity to send in a hello to `peer`.
@@ -79,12 +79,13 @@ struct PeerTransportOptions {
   // Called with the metadata that a peer advertised when it connected.
   std::function<void(NodeId peer, cluster::PeerIntroduction introduction)> on_peer_introduced;
 
-  // Called when a connection to a peer opens (OK), ends or cannot be established. NotFound means
-  // that the peer reports this node as removed from the cluster. A failure is reported again only
-  // if its reason changes.
+  // Called when a connection to a peer opens, ends or cannot be established. The status is OK if
+  // the connection has opened. NotFound means that the peer reports this node as removed from the
+  // cluster. A failure is reported again only if its reason changes.
   std::function<void(NodeId peer, const absl::Status&)> on_link_changed;
 
-  // Looks up the member with these peer URLs. Returns NotFound if there is none.
+  // Handles a request from a joining node by looking up the member that has these peer URLs.
+  // Returns NotFound if there is none.
   std::function<absl::StatusOr<cluster::JoinResult>(const std::vector<std::string>& peer_urls)>
       join;
 
@@ -94,9 +95,9 @@ struct PeerTransportOptions {
                                                                              uint64_t id)>
       open_snapshot;
 
-  // Returns the hash of the store at a revision that another member has applied (see
-  // kv::ReadView::Hash), or OutOfRange if the revision has been compacted. Runs on a worker thread
-  // and may block.
+  // Returns the hash of the store at `revision` (see kv::ReadView::Hash), or OutOfRange if the
+  // revision has been compacted. The requesting member has already applied that revision. Runs on a
+  // worker thread and may block.
   std::function<absl::StatusOr<kv::HashResponse>(kv::Revision revision,
                                                  kv::IsCancelled is_cancelled)>
       hash_store;
@@ -119,28 +120,31 @@ class PeerTransport {
   using Receiver = std::function<void(std::vector<paxos::Message>)>;
   using ResponseCallback = std::function<void(absl::StatusOr<paxos::v1::Response>)>;
 
-  // Starts the transport. Returns FailedPrecondition, naming the address, if the port is in use.
+  // Starts the transport. If the port is in use, returns a FailedPrecondition error that includes
+  // the address.
   static absl::StatusOr<std::unique_ptr<PeerTransport>> Start(PeerTransportOptions options,
                                                               Receiver receiver);
 
-  // Closes all connections, which fails the calls in progress, and waits for `open_snapshot` and
-  // `hash_store` to return. No callback runs afterwards. The `done` functions that were passed to
-  // callbacks may still be called.
+  // Closes all connections, fails the calls in progress, and waits for `open_snapshot` and
+  // `hash_store` to return. No callback runs afterward. It remains safe to call the `done`
+  // functions that were passed to `change_members` and `query_leases`.
   virtual ~PeerTransport() = default;
 
   // Returns the event loop that sends and receives messages. It runs for the transport's lifetime.
   virtual EventLoop* loop() = 0;
 
-  // Replaces the set of peers with the peers of the given configuration version. `peers` must not
-  // contain this node. An open connection survives a change of its peer's URLs. Blocks until the
-  // change is in effect, so it must not be called from a callback.
+  // Replaces the set of peers. `configuration_version` identifies the cluster configuration that
+  // `peers` comes from. `peers` must not contain this node. An open connection survives a change of
+  // its peer's URLs. Blocks until the change is in effect, so it must not be called from a
+  // callback.
   virtual void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) = 0;
 
   // Sends the messages without blocking. Messages to unknown peers are dropped.
   virtual void Send(std::vector<paxos::Message> messages) = 0;
 
-  // Sends `request` to `peer` and returns the ID of the call. Never blocks. `done` runs once unless
-  // the call is cancelled, with the peer's response or error, or with
+  // Sends `request` to `peer` and returns the ID of the call. Never blocks. Unless the call is
+  // canceled, `done` runs exactly once. It receives the peer's response, the peer's error, or one
+  // of these:
   //   FailedPrecondition  if there is no connection; the request was not sent;
   //   Unavailable         if the connection ended; the peer may have executed the request.
   virtual uint64_t Call(NodeId peer, paxos::v1::Request request, ResponseCallback done) = 0;

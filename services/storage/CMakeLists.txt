@@ -1,4 +1,5 @@
-# There are three targets so that the state machine and its tests do not link RocksDB.
+# The storage code is split into three targets so that the state machine and its tests do not have
+# to link RocksDB.
 
 # The engine interface.
 synod_library(engine DEPS synod::base absl::status absl::statusor absl::strings)
@@ -15,9 +16,9 @@ synod_library(storage
   DEPS synod::base synod::paxos absl::btree absl::synchronization Threads::Threads
   PRIVATE_DEPS PkgConfig::xxhash)
 
-# The production engine. It links Debian's static RocksDB library. The shared library calls into the
-# dynamic loader for a thread-local counter on every key comparison, which slows a node down by
-# about 20%.
+# The production engine. It links Debian's static RocksDB library, because the shared library makes
+# a node about 20% slower. The shared library calls into the dynamic loader on every key comparison
+# to access a thread-local counter.
 synod_library(rocksdb_engine
   SOURCES engine/rocksdb_engine.cc engine/rocksdb_options.cc engine/rocksdb_status.cc
   DEPS synod::engine

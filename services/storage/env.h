@@ -1,5 +1,6 @@
-// The minimal filesystem interface used by Synod's own storage code. The simulator replaces it, and
-// it is the only place where torn writes, lost syncs, bit rot, EIO and ENOSPC are injected.
+// The minimal filesystem interface used by Synod's own storage code. The simulator provides its own
+// implementation, which injects torn writes, lost syncs, bit rot, EIO and ENOSPC. Disk faults are
+// not injected anywhere else.
 //
 // The durability contract follows POSIX. WriteAt() is not durable until Sync() on the same file
 // returns OK. CreateZeroed(), Rename() and Remove() are not durable until SyncDir() on the

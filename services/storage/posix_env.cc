@@ -40,8 +40,8 @@ class PosixFile final : public File {
     return Write(offset, data);
   }
 
-  // Waits for writeback after each block. Otherwise the final sync would submit all blocks at once,
-  // and acceptor log syncs would queue behind them.
+  // Writes zeros one block at a time and waits for each block to reach the disk. Otherwise the
+  // final sync would submit all blocks at once and delay concurrent syncs of the acceptor log.
   absl::Status FillWithZeros(uint64_t size) {
     const std::string zeros(static_cast<size_t>(std::min<uint64_t>(size, kZeroFillBlockBytes)),
                             '\0');
@@ -129,16 +129,17 @@ class PosixEnv final : public Env {
     const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return ErrnoError("create", path, errno);
     auto file = std::make_unique<PosixFile>(path, fd);
-    // Allocate all space up front so that creation fails without first filling a nearly full disk.
-    // Filesystems without fallocate support return EOPNOTSUPP.
+    // Allocate all space up front so that, if there is not enough, creation fails immediately
+    // instead of filling up the disk first. Filesystems without fallocate support return
+    // EOPNOTSUPP.
     if (size > 0 && ::fallocate(fd, 0, 0, static_cast<off_t>(size)) != 0 && errno != EOPNOTSUPP &&
         errno != EINTR) {
       const int error = errno;
       ::unlink(path.c_str());
       return ErrnoError("allocate", path, error);
     }
-    // Write actual zeros. The first sync of a block that is only reserved requires a metadata
-    // update.
+    // fallocate only reserves the blocks, so the first sync of each block would still need a
+    // metadata update. Write zeros now to avoid that cost later.
     if (absl::Status status = file->FillWithZeros(size); !status.ok()) {
       ::unlink(path.c_str());  // Release the space in case the disk is full.
       return status;

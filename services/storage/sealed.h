@@ -1,9 +1,9 @@
-// Framing for binary files and messages that are read in one piece. A single checksum covers the
-// magic, the length and the contents.
+// Adds and verifies the framing of binary files and messages that are read in one piece. A sealed
+// frame consists of a magic string, a length, the contents and a checksum of all three.
 //
-// The magic consists of seven letters for the type and one digit for the format version. Because
-// the checksum covers the magic, corruption is never mistaken for a different format version. The
-// functions are pure.
+// The magic string consists of seven letters for the type of the contents and one digit for the
+// format version. Because the checksum covers the magic string, corruption is never mistaken for a
+// different format version.
 #ifndef SYNOD_SERVICES_STORAGE_SEALED_H_
 #define SYNOD_SERVICES_STORAGE_SEALED_H_
 
@@ -15,8 +15,9 @@
 
 namespace synod::storage {
 
-// Returns `contents` framed with `magic`, a length and a checksum. `seed` ties the checksum to the
-// location where the bytes will be stored.
+// Returns `contents` framed with `magic`, a length and a checksum. `seed` initializes the checksum.
+// Callers can derive it from the storage location, so that a frame found elsewhere fails
+// verification.
 std::string Seal(absl::string_view magic, absl::string_view contents, uint64_t seed = 0);
 
 // Returns the contents of the frame at the start of `bytes`. Returns DataLoss if the frame is

@@ -8,9 +8,9 @@
 namespace synod::watch {
 namespace {
 
-// Returns the memory used by a watcher, which stores its request and both bounds of its range. For
-// a single-key watch, both bounds are copies of the key.
-size_t CostOf(const WatchRequest& request) {
+// Returns the number of bytes that a watcher uses. A watcher stores its request and both bounds of
+// its key range. For a single-key watch, both bounds are copies of the key.
+size_t MemoryUsageOf(const WatchRequest& request) {
   const size_t upper_bytes =
       request.range_end.empty() ? request.key.size() : request.range_end.size();
   return sizeof(Watcher) + 2 * request.key.size() + request.range_end.size() + upper_bytes;
@@ -26,7 +26,7 @@ const std::string& NulKey() {
 // Client requests.
 
 Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision current_revision) {
-  // etcd: v3rpc/watch.go, recvLoop; mvcc/watcher.go, Watch.
+  // This follows etcd's recvLoop() in v3rpc/watch.go and Watch() in mvcc/watcher.go.
   std::string lower = request.key.empty() ? NulKey() : request.key;
   std::string upper = request.range_end;
   if (upper.empty()) {
@@ -39,7 +39,8 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   auto& watchers = stream->watchers_;
   int64_t id = request.id;
   if (id != 0 && watchers.contains(id)) return {Rejection::kDuplicateId};
-  if (!memory_.Acquire(stream->memory_owner(), CostOf(request))) return {Rejection::kMemoryLimit};
+  if (!memory_quota_.Acquire(stream->memory_owner(), MemoryUsageOf(request)))
+    return {Rejection::kMemoryLimit};
   if (id == 0) {
     while (watchers.contains(stream->next_id_)) ++stream->next_id_;
     id = stream->next_id_++;
@@ -49,7 +50,7 @@ Hub::CreateResult Hub::Create(Stream* stream, WatchRequest request, kv::Revision
   auto watcher =
       std::make_unique<Watcher>(stream, std::move(request), std::move(lower), std::move(upper));
   if (watcher->request.start_revision == 0) watcher->next_revision = current_revision + 1;
-  ++stream->unsynced_watchers_;
+  ++stream->unsynced_watcher_count_;
   ++watcher_count_;
   AssignToGroup(watcher.get());
   watchers.emplace(id, std::move(watcher));
@@ -75,8 +76,8 @@ void Hub::Close(Stream* stream) {
 
 void Hub::Resume(Stream* stream) {
   if (!std::exchange(stream->full_, false)) return;
-  // If any watcher is behind, resume all of them as unsynced. Otherwise, the up-to-date watchers
-  // could fill the stream again and starve the lagging ones.
+  // If any watcher is behind, resume all watchers of the stream as unsynced. Otherwise, the
+  // up-to-date watchers could fill the stream again and starve the lagging ones.
   bool any_unsynced = false;
   for (const auto& [id, watcher] : stream->watchers_)
     any_unsynced = any_unsynced || watcher->next_revision <= current_revision_;
@@ -139,7 +140,7 @@ void Hub::RemoveFromGroup(Watcher* watcher) {
 }
 
 void Hub::SetState(Watcher* watcher, State state) {
-  size_t& unsynced_count = watcher->stream->unsynced_watchers_;
+  size_t& unsynced_count = watcher->stream->unsynced_watcher_count_;
   if (watcher->state != State::kSynced) --unsynced_count;
   if (state != State::kSynced) ++unsynced_count;
   watcher->state = state;
@@ -147,9 +148,9 @@ void Hub::SetState(Watcher* watcher, State state) {
 
 void Hub::Destroy(Watcher* watcher) {
   RemoveFromGroup(watcher);
-  if (watcher->state != State::kSynced) --watcher->stream->unsynced_watchers_;
+  if (watcher->state != State::kSynced) --watcher->stream->unsynced_watcher_count_;
   --watcher_count_;
-  memory_.Release(watcher->stream->memory_owner(), CostOf(watcher->request));
+  memory_quota_.Release(watcher->stream->memory_owner(), MemoryUsageOf(watcher->request));
   Stream& stream = *watcher->stream;
   const int64_t id = watcher->request.id;
   stream.watchers_.erase(id);
@@ -159,34 +160,34 @@ void Hub::Destroy(Watcher* watcher) {
   }
 }
 
-void Hub::AdmitWaiting(Lane& lane) {
+void Hub::AdmitWaitingWatchers(Lane& lane) {
   if (lane.unsynced.size() > 0 || lane.waiting.size() == 0) return;
-  std::vector<Watcher*> admitted;
+  std::vector<Watcher*> admitted_watchers;
   Watcher* first_isolated = nullptr;
   lane.waiting.VisitAll([&](IndexedRange* range) {
     auto* watcher = static_cast<Watcher*>(range);
     if (!watcher->isolated) {
-      admitted.push_back(watcher);
+      admitted_watchers.push_back(watcher);
     } else if (first_isolated == nullptr) {
       first_isolated = watcher;
     }
   });
-  // Alternate between isolated watchers and the rest.
-  lane.isolated = first_isolated != nullptr && (admitted.empty() || !lane.isolated);
-  if (lane.isolated) admitted = {first_isolated};
+  // Alternate between admitting one isolated watcher and admitting all non-isolated watchers.
+  lane.isolated = first_isolated != nullptr && (admitted_watchers.empty() || !lane.isolated);
+  if (lane.isolated) admitted_watchers = {first_isolated};
   kv::Revision first_revision =
-      current_revision_ + 1;  // A throttled watcher may start in the future.
-  for (const Watcher* watcher : admitted)
+      current_revision_ + 1;  // A throttled watcher may start at a future revision.
+  for (const Watcher* watcher : admitted_watchers)
     first_revision = std::min(first_revision, watcher->next_revision);
   lane.unsynced.SkipTo(first_revision);
-  for (Watcher* watcher : admitted) {
+  for (Watcher* watcher : admitted_watchers) {
     lane.waiting.Remove(watcher);
     lane.unsynced.Add(watcher);
     SetState(watcher, State::kUnsynced);
   }
 }
 
-void Hub::PromoteCaughtUp(Lane& lane) {
+void Hub::PromoteCaughtUpWatchers(Lane& lane) {
   WatcherGroup& unsynced = lane.unsynced;
   if (unsynced.is_mid_revision() ||
       unsynced.next_revision() <
@@ -195,9 +196,9 @@ void Hub::PromoteCaughtUp(Lane& lane) {
   // Do not promote throttled watchers that are ahead of the synced group. That group would spend
   // time visiting them for revisions that they have already read.
   if (&lane == &throttled_lane_ && unsynced.next_revision() > synced_group_.next_revision()) return;
-  std::vector<Watcher*> caught_up;
-  unsynced.VisitAll([&](Watcher* watcher) { caught_up.push_back(watcher); });
-  for (Watcher* watcher : caught_up) {
+  std::vector<Watcher*> caught_up_watchers;
+  unsynced.VisitAll([&](Watcher* watcher) { caught_up_watchers.push_back(watcher); });
+  for (Watcher* watcher : caught_up_watchers) {
     RemoveFromGroup(watcher);
     AddSynced(watcher, unsynced.next_revision());
   }
@@ -208,23 +209,23 @@ void Hub::PromoteCaughtUp(Lane& lane) {
 Hub::RunResult Hub::RunOnce(const kv::ReadView& view) {
   current_revision_ = std::max(current_revision_, view.revision());
   if (synced_group_.size() == 0) synced_group_.SkipTo(current_revision_ + 1);
-  bool readable = ReadPage(synced_group_, view);
-  ThrottleMostExpensive(synced_group_);
+  bool is_readable = ReadPage(synced_group_, view);
+  ThrottleMostExpensiveWatchers(synced_group_);
   for (Lane* lane : {&normal_lane_, &throttled_lane_}) {
-    AdmitWaiting(*lane);
-    if (!readable || lane->unsynced.size() == 0) continue;
-    readable = ReadPage(lane->unsynced, view);
-    if (lane == &normal_lane_) ThrottleMostExpensive(lane->unsynced);
-    PromoteCaughtUp(*lane);
+    AdmitWaitingWatchers(*lane);
+    if (!is_readable || lane->unsynced.size() == 0) continue;
+    is_readable = ReadPage(lane->unsynced, view);
+    if (lane == &normal_lane_) ThrottleMostExpensiveWatchers(lane->unsynced);
+    PromoteCaughtUpWatchers(*lane);
   }
-  if (!readable) return RunResult::kUnreadable;
+  if (!is_readable) return RunResult::kUnreadable;
   if (synced_group_.next_revision() > current_revision_) SendPendingProgress();
   const bool has_more = synced_group_.next_revision() <= current_revision_ ||
                         !normal_lane_.empty() || !throttled_lane_.empty();
   return has_more ? RunResult::kMore : RunResult::kIdle;
 }
 
-void Hub::ThrottleMostExpensive(WatcherGroup& group) {
+void Hub::ThrottleMostExpensiveWatchers(WatcherGroup& group) {
   for (Watcher* watcher : group.TakeMostExpensiveWatchers()) {
     RemoveFromGroup(watcher);
     watcher->throttled = true;
@@ -233,18 +234,19 @@ void Hub::ThrottleMostExpensive(WatcherGroup& group) {
 }
 
 bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
-  // The synced group may briefly read below the compaction revision until it catches up.
+  // Only unsynced watchers are canceled up front. The synced group may briefly read below the
+  // compaction revision while it catches up.
   const kv::Revision compact_revision = view.compact_revision();
   if (&group != &synced_group_ && !group.is_mid_revision() &&
       group.next_revision() < compact_revision) {
-    CancelCompacted(group, compact_revision);
+    CancelCompactedWatchers(group, compact_revision);
   }
   if (group.size() == 0) return true;
   const kv::Error error = group.Read(view);
   if (error == kv::Error::kCompacted) {
     // If the group is not below the view's compaction revision, the compaction happened after the
     // view was taken, and the next view will reflect it.
-    if (group.next_revision() < compact_revision) CancelCompacted(group, compact_revision);
+    if (group.next_revision() < compact_revision) CancelCompactedWatchers(group, compact_revision);
     return true;
   }
   if (error != kv::Error::kNone) return false;
@@ -253,15 +255,15 @@ bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
 }
 
 void Hub::Deliver(WatcherGroup& group) {
-  const std::vector<Watcher*> pending = group.TakePendingWatchers();
+  const std::vector<Watcher*> pending_watchers = group.TakePendingWatchers();
   std::vector<Stream*> full_streams;
-  for (Watcher* watcher : pending) {
+  for (Watcher* watcher : pending_watchers) {
     const bool was_writable = !watcher->stream->full_;
     DeliverTo(watcher, group);
     if (was_writable && watcher->stream->full_) full_streams.push_back(watcher->stream);
   }
   group.ClearEvents();
-  for (Watcher* watcher : pending) {
+  for (Watcher* watcher : pending_watchers) {
     if (watcher->eviction_reason != Watcher::Eviction::kNone) HandleEviction(watcher);
   }
   for (const Stream* stream : full_streams) {
@@ -278,7 +280,7 @@ void Hub::DeliverTo(Watcher* watcher, const WatcherGroup& group) {
   group.FindEvents(*watcher, /*first_only=*/stream.full_, events_);
   if (events_.empty()) return;
   if (!stream.full_ && stream.Deliver(*watcher, events_)) {
-    watcher->sent_events = true;
+    watcher->sent_events_since_timer = true;
     return;
   }
   stream.full_ = true;
@@ -302,13 +304,13 @@ void Hub::HandleEviction(Watcher* watcher) {
   AssignToGroup(watcher);
 }
 
-void Hub::CancelCompacted(WatcherGroup& group, kv::Revision compact_revision) {
-  std::vector<Watcher*> compacted;
+void Hub::CancelCompactedWatchers(WatcherGroup& group, kv::Revision compact_revision) {
+  std::vector<Watcher*> compacted_watchers;
   group.VisitAll([&](Watcher* watcher) {
     if (std::max(watcher->next_revision, group.first_undelivered_revision()) < compact_revision)
-      compacted.push_back(watcher);
+      compacted_watchers.push_back(watcher);
   });
-  for (Watcher* watcher : compacted) {
+  for (Watcher* watcher : compacted_watchers) {
     watcher->stream->OnCompacted(*watcher, compact_revision);
     Destroy(watcher);
   }
@@ -325,19 +327,20 @@ void Hub::SendPendingProgress() {
 }
 
 bool Hub::TrySendProgress(Stream* stream) {
-  bool all_started = true;  // No watcher starts at a future revision.
+  bool all_watchers_started = true;  // No watcher starts at a future revision.
   for (const auto& [id, watcher] : stream->watchers_) {
-    const bool started = watcher->request.start_revision <= current_revision_;
-    all_started = all_started && started;
+    const bool has_started = watcher->request.start_revision <= current_revision_;
+    all_watchers_started = all_watchers_started && has_started;
     if (!stream->progress_due_ || !watcher->request.progress_notify) continue;
-    const bool sent_events = std::exchange(watcher->sent_events, false);
-    if (!sent_events && started && watcher->state == State::kSynced) {
+    const bool sent_events_since_timer = std::exchange(watcher->sent_events_since_timer, false);
+    if (!sent_events_since_timer && has_started && watcher->state == State::kSynced) {
       stream->OnProgress(watcher.get(), current_revision_);
     }
   }
   stream->progress_due_ = false;
-  if (stream->progress_requested_ && all_started && stream->unsynced_watchers_ > 0) return false;
-  if (std::exchange(stream->progress_requested_, false) && all_started &&
+  if (stream->progress_requested_ && all_watchers_started && stream->unsynced_watcher_count_ > 0)
+    return false;
+  if (std::exchange(stream->progress_requested_, false) && all_watchers_started &&
       !stream->watchers_.empty()) {
     stream->OnProgress(nullptr, current_revision_);
   }

@@ -1,23 +1,24 @@
 // Manages all watchers on a node. Each change is read from the store once per group of watchers and
-// dispatched to the matching ones. A watcher is in one of four states:
+// dispatched to the matching watchers. A watcher is in one of four states:
 //
 //   synced    follows new revisions as they are applied
 //   unsynced  reads history in a group, starting at the lowest revision that the group needs
-//   waiting   needs a revision that the unsynced group has passed, and waits for its next pass
+//   waiting   needs a revision that the unsynced group has already read; joins the next group
 //   blocked   belongs to a stream whose buffer is full
 //
-// A slow watcher, or one that starts at an old revision, holds only a position in the history and
-// does not delay other watchers. The cost of a change is proportional to the number of matching
-// watchers.
+// A slow watcher, or one that starts at an old revision, buffers no events and does not delay other
+// watchers. It only remembers the next revision that it needs. The cost of a change is proportional
+// to the number of matching watchers.
 //
-// Unsynced watchers catch up in one of two lanes, normal or throttled, each with its own group. If
-// one principal's watchers make a page of history too expensive to dispatch
-// (PageLimits::max_page_visits), they move to the throttled lane until they have caught up. Each
-// RunOnce() call reads one page for the synced group and one for each lane.
+// History is read in batches called pages (see watcher_group.h). Unsynced watchers catch up in one
+// of two lanes, normal or throttled, and each lane has its own group. If the watchers of one
+// principal (a user or IP address) make a page too expensive to dispatch
+// (PageLimits::max_page_visits), those watchers move to the throttled lane until they have caught
+// up. Each RunOnce() call reads one page for the synced group and one for each lane.
 //
 // Invariants: a watcher receives each matching change exactly once and in order, or is canceled
 // with a reason. All of its events for one revision are delivered together. A progress notification
-// is sent only after all events through its revision.
+// is sent only after all events up to and including its revision have been delivered.
 //
 // Not thread-safe. The hub uses no clocks, threads or sockets.
 #ifndef SYNOD_SERVICES_WATCH_HUB_H_
@@ -64,7 +65,7 @@ class Hub {
   // Cancels all watchers of `stream`. The stream receives no further callbacks.
   void Close(Stream* stream);
 
-  // Unblocks the watchers of `stream` once it has buffer space again.
+  // Unblocks the watchers of `stream`. Call this when the stream has buffer space again.
   void Resume(Stream* stream);
 
   // These methods schedule progress notifications, which are sent at the end of RunOnce(). They do
@@ -73,7 +74,7 @@ class Hub {
   // RequestProgress() sends one notification for the whole stream once all of its watchers are
   // synced. The request is dropped if any watcher starts at a future revision. OnProgressTimer()
   // notifies each synced watcher that enabled progress notifications and has received no events
-  // since the previous timer.
+  // since the timer last fired.
   void RequestProgress(Stream* stream);
   void OnProgressTimer(Stream* stream);
 
@@ -97,7 +98,7 @@ class Hub {
     bool empty() const { return unsynced.size() == 0 && waiting.size() == 0; }
 
     WatcherGroup unsynced;
-    bool isolated = false;  // `unsynced` has a single watcher, and no other may join it.
+    bool isolated = false;  // True if `unsynced` is reserved for a single watcher.
     RangeIndex waiting;
   };
 
@@ -105,11 +106,12 @@ class Hub {
     return watcher.throttled ? throttled_lane_ : normal_lane_;
   }
 
-  // Places the watcher in the group or state that matches its position and its stream.
+  // Blocks the watcher if its stream is full. Otherwise, adds it as synced or unsynced, depending
+  // on its next revision.
   void AssignToGroup(Watcher* watcher);
   void AddUnsynced(Watcher* watcher);
-  // If the synced group is empty, it resumes at `next_revision`. The watcher must have received all
-  // events below `next_revision`.
+  // Adds the watcher to the synced group. If that group was empty, it continues reading at
+  // `next_revision`. The watcher must have received all events below `next_revision`.
   void AddSynced(Watcher* watcher, kv::Revision next_revision);
   void RemoveFromGroup(Watcher* watcher);
   void SetState(Watcher* watcher, State state);
@@ -119,14 +121,14 @@ class Hub {
   bool ReadPage(WatcherGroup& group, const kv::ReadView& view);
   void Deliver(WatcherGroup& group);
   // Delivers the watcher's events from the current page. If the stream is full, marks the watcher
-  // for eviction at the first of these events.
+  // for eviction from its group, so that it later resumes at the first of these events.
   void DeliverTo(Watcher* watcher, const WatcherGroup& group);
   void HandleEviction(Watcher* watcher);
-  void CancelCompacted(WatcherGroup& group, kv::Revision compact_revision);
+  void CancelCompactedWatchers(WatcherGroup& group, kv::Revision compact_revision);
 
-  void ThrottleMostExpensive(WatcherGroup& group);
-  void AdmitWaiting(Lane& lane);
-  void PromoteCaughtUp(Lane& lane);
+  void ThrottleMostExpensiveWatchers(WatcherGroup& group);
+  void AdmitWaitingWatchers(Lane& lane);
+  void PromoteCaughtUpWatchers(Lane& lane);
   void SendPendingProgress();
   // Returns false if the notification must wait for unsynced watchers.
   bool TrySendProgress(Stream* stream);
@@ -138,7 +140,7 @@ class Hub {
   std::vector<Stream*> progress_queue_;  // Streams with a pending progress notification.
   std::vector<const Event*> events_;     // Scratch buffer for one watcher's events.
   size_t watcher_count_ = 0;
-  FairShare memory_{kMaxWatcherBytes};
+  FairShare memory_quota_{kMaxWatcherBytes};
 };
 
 }  // namespace synod::watch

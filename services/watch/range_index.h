@@ -1,9 +1,9 @@
-// An index of key ranges that finds the ranges containing a key without scanning all of them.
+// An index of key ranges. It finds the ranges that contain a given key without a full scan.
 //
 // The index is an interval tree (Cormen et al., Introduction to Algorithms, section 14.3), balanced
-// as a treap. The priorities are unpredictable, so a client cannot choose keys that degenerate the
-// tree into a list. Ranges are visited in a deterministic order: by lower bound, then by insertion
-// order.
+// as a treap. The priorities are unpredictable, so a client cannot choose keys that make the tree
+// degenerate into a list. Ranges are visited in a deterministic order: by lower bound, then by
+// insertion order.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_WATCH_RANGE_INDEX_H_
@@ -39,7 +39,7 @@ class IndexedRange {
   const std::string lower_;
   const std::string upper_;
   uint64_t sequence_ = 0;  // Insertion sequence number.
-  uint64_t priority_ = 0;  // At least as high as the priorities of the children.
+  uint64_t priority_ = 0;  // Treap priority. Never lower than those of the children.
   IndexedRange* left_ = nullptr;
   IndexedRange* right_ = nullptr;
   const IndexedRange* max_upper_ = nullptr;  // Range with the highest upper bound in this subtree.

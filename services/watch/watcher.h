@@ -35,7 +35,7 @@ struct WatchRequest {
   bool fragment = false;         // Allow the stream to split a revision across responses.
 };
 
-// A change in wire format. It is encoded once and shared by all matching watchers.
+// A change in wire format. It is encoded once and shared by all watchers that match it.
 struct Event {
   kv::Revision revision = 0;
   std::string key{};
@@ -68,10 +68,12 @@ class Watcher final : public IndexedRange {
   const WatchRequest request;
 
   // The watcher has received all matching events below this revision, as well as those below its
-  // group's position.
+  // group's first_undelivered_revision().
   kv::Revision next_revision;
 
-  // The remaining members are managed by WatcherGroup and Hub (see hub.h).
+  // The remaining members are managed by WatcherGroup and Hub (see hub.h). An evicted watcher
+  // leaves its group after the current page of history. It then catches up in an unsynced group
+  // (kDeferred), catches up alone (kIsolated), or is canceled (kCompacted, kTooLarge).
   enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
   enum class Eviction : uint8_t { kNone, kDeferred, kIsolated, kCompacted, kTooLarge };
 
@@ -79,11 +81,11 @@ class Watcher final : public IndexedRange {
   bool isolated = false;                       // Must catch up in a group of its own.
   bool throttled = false;                      // Catches up in the lane for expensive watchers.
   Eviction eviction_reason = Eviction::kNone;  // Why the watcher must leave its group.
-  kv::Revision eviction_revision = kNever;     // The group delivers no events from here on.
+  kv::Revision eviction_revision = kNever;     // First revision that the group will not deliver.
   size_t pending_index = 0;                    // 1-based index in the group's pending list, or 0.
-  size_t first_event = 0;                      // Index range of this watcher's events in the page.
-  size_t last_event = 0;
-  bool sent_events = false;  // Events were sent since the last progress timer.
+  size_t first_event_index = 0;                // Bounds of this watcher's events in the page.
+  size_t last_event_index = 0;
+  bool sent_events_since_timer = false;  // Cleared whenever the progress timer fires.
 };
 
 // A client's watch stream, which can have many watchers. Implementations must send responses in the
@@ -92,8 +94,8 @@ class Stream {
  public:
   virtual ~Stream() = default;
 
-  // Returns the client that is charged for the memory of this stream's watchers. The result must
-  // not change while the stream has watchers.
+  // Returns the client whose memory quota this stream's watchers count against. The result must not
+  // change while the stream has watchers.
   virtual ClientId memory_owner() const { return {}; }
 
   // Delivers events to a watcher. A revision is never split across calls. Returns false without
@@ -101,8 +103,8 @@ class Stream {
   // Hub::Resume(), so that none of them falls behind the others.
   virtual bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) = 0;
 
-  // Reports that `watcher` has received all events through `revision`. If `watcher` is null, this
-  // applies to all watchers of the stream.
+  // Reports that `watcher` has received all events through `revision`. If `watcher` is null, the
+  // report applies to all watchers of the stream.
   virtual void OnProgress(const Watcher* watcher, kv::Revision revision) = 0;
 
   // Reports that the watcher was canceled because its next revision has been compacted.
@@ -117,7 +119,7 @@ class Stream {
 
   std::map<int64_t, std::unique_ptr<Watcher>> watchers_;
   int64_t next_id_ = 0;
-  size_t unsynced_watchers_ = 0;  // Number of watchers in any state but kSynced.
+  size_t unsynced_watcher_count_ = 0;  // Number of watchers in any state but kSynced.
   bool full_ = false;
   bool progress_requested_ = false;  // Set by Hub::RequestProgress().
   bool progress_due_ = false;        // Set by Hub::OnProgressTimer().

@@ -39,7 +39,7 @@ void WatcherGroup::ResetPending(Watcher* watcher) {
 
 kv::Error WatcherGroup::Read(const kv::ReadView& view) {
   if (next_revision() > view.revision()) return kv::Error::kNone;
-  if (!mid_revision_) page_start_ = next_revision();
+  if (!mid_revision_) page_start_revision_ = next_revision();
   compact_revision_ = view.compact_revision();
   page_stats_ = {};
   kv::ReadResult<kv::ChangeCursor> end = view.Changes(cursor_, *this);
@@ -59,7 +59,7 @@ void WatcherGroup::Rewind() {
   }
   pending_watchers_.clear();
   ClearEvents();
-  SkipTo(page_start_);
+  SkipTo(page_start_revision_);
 }
 
 std::vector<Watcher*> WatcherGroup::TakePendingWatchers() {
@@ -73,7 +73,8 @@ std::vector<Watcher*> WatcherGroup::TakePendingWatchers() {
 void WatcherGroup::FindEvents(const Watcher& watcher, bool first_only,
                               std::vector<const Event*>& events) const {
   events.clear();
-  for (size_t i = watcher.first_event; i <= watcher.last_event && i < events_.size(); ++i) {
+  for (size_t i = watcher.first_event_index; i <= watcher.last_event_index && i < events_.size();
+       ++i) {
     if (watcher.Matches(events_[i])) events.push_back(&events_[i]);
     if (first_only && !events.empty()) return;
   }
@@ -87,15 +88,15 @@ void WatcherGroup::VisitWatchersOfKey(absl::string_view key,
 
 std::vector<Watcher*> WatcherGroup::TakeMostExpensiveWatchers() {
   if (!std::exchange(page_stats_.hit_visit_limit, false)) return {};
-  std::map<uint64_t, std::vector<Watcher*>> by_principal;
+  std::map<uint64_t, std::vector<Watcher*>> watchers_by_principal;
   VisitWatchersOfKey(page_stats_.busiest_key, [&](Watcher* watcher) {
-    by_principal[watcher->stream->memory_owner().principal].push_back(watcher);
+    watchers_by_principal[watcher->stream->memory_owner().principal].push_back(watcher);
   });
-  std::vector<Watcher*> largest;
-  for (auto& [principal, watchers] : by_principal) {
-    if (watchers.size() > largest.size()) largest = std::move(watchers);
+  std::vector<Watcher*> most_expensive;
+  for (auto& [principal, watchers] : watchers_by_principal) {
+    if (watchers.size() > most_expensive.size()) most_expensive = std::move(watchers);
   }
-  return largest;
+  return most_expensive;
 }
 
 // `revision` is the revision of the next change.
@@ -106,7 +107,8 @@ bool WatcherGroup::IsPageFull(kv::Revision revision) {
   if (revision == current_revision_) {
     return page_stats_.changes >= limits_.max_page_changes && kind_ == Kind::kUnsynced;
   }
-  // End the page as soon as a partially read revision is complete, to deliver its buffered events.
+  // End the page as soon as a partially read revision is complete, so that its buffered events can
+  // be delivered.
   return mid_revision_ || page_stats_.changes >= limits_.target_page_changes ||
          event_bytes_ >= limits_.target_page_bytes;
 }
@@ -135,7 +137,7 @@ WatcherGroup::Interest WatcherGroup::InterestIn(kv::Revision revision, absl::str
 
 bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lower,
                                    absl::string_view upper) {
-  bool wanted = false;
+  bool is_wanted = false;
   index_.VisitOverlapping(lower, upper, [&](IndexedRange* range) {
     auto* watcher = static_cast<Watcher*>(range);
     ++page_stats_.visits;
@@ -145,9 +147,9 @@ bool WatcherGroup::WantsBulkDelete(kv::Revision revision, absl::string_view lowe
     // Compaction may already have removed the deleted keys.
     if (revision <= compact_revision_)
       return Evict(watcher, Watcher::Eviction::kCompacted, revision);
-    wanted = true;
+    is_wanted = true;
   });
-  return wanted;
+  return is_wanted;
 }
 
 void WatcherGroup::OnChange(kv::Change change) {
@@ -172,9 +174,9 @@ void WatcherGroup::OnChange(kv::Change change) {
 
 // Marks the watcher as a recipient of the next event appended to events_.
 void WatcherGroup::MarkPending(Watcher* watcher) {
-  watcher->last_event = events_.size();
+  watcher->last_event_index = events_.size();
   if (watcher->pending_index > 0) return;
-  watcher->first_event = events_.size();
+  watcher->first_event_index = events_.size();
   pending_watchers_.push_back(watcher);
   watcher->pending_index = pending_watchers_.size();
 }
@@ -195,7 +197,7 @@ void WatcherGroup::DropRevision(kv::Revision revision) {
                                                           : kTooLarge;
   for (Watcher* watcher : pending_watchers_) {
     if (watcher == nullptr || watcher->eviction_reason != kNone) continue;
-    if (events_[watcher->last_event].revision == revision) Evict(watcher, reason, revision);
+    if (events_[watcher->last_event_index].revision == revision) Evict(watcher, reason, revision);
   }
   while (!events_.empty() && events_.back().revision == revision) {
     event_bytes_ -= SizeOf(events_.back());

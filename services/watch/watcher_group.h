@@ -1,9 +1,9 @@
 // A group of watchers that share a cursor into the history. Each change is read once, regardless of
 // how many watchers match it.
 //
-// History is read in pages. A page normally ends at a revision boundary. A revision with a very
-// large delete or very many watchers spans several pages, and its events are buffered until the
-// revision has been read completely.
+// History is read in pages. A page normally ends at a revision boundary. However, a revision can
+// span several pages if it deletes a very large number of keys or matches a very large number of
+// watchers. Its events are then buffered until the revision has been read completely.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_WATCH_WATCHER_GROUP_H_
@@ -29,18 +29,20 @@ namespace synod::watch {
 using EventEncoder = std::function<std::string(const kv::Change&, bool with_previous)>;
 
 struct PageLimits {
-  // A page ends at the next revision boundary after this many changes or event bytes. This limits a
-  // page to a few milliseconds of work. It also keeps responses below the clients' size limit (4
-  // MiB by default), unless a single revision exceeds that limit.
+  // A page ends at the next revision boundary after this many changes or event bytes. These targets
+  // limit a page to a few milliseconds of work. They also keep responses below the clients' size
+  // limit (4 MiB by default), unless a single revision exceeds that limit.
   size_t target_page_changes = 1024;
   size_t target_page_bytes = 512 << 10;
-  // An unsynced group's page ends even within a revision after this many changes. Only large
-  // deletes reach this limit.
+  // In an unsynced group, a page ends after this many changes, even in the middle of a revision.
+  // Only large deletes reach this limit.
   size_t max_page_changes = 4096;
-  // A page also ends, even within a revision, after this many (change, watcher) pairs have been
-  // visited. Filtered changes produce no events, so no other limit covers this work.
+  // A page also ends after this many (change, watcher) pairs have been examined, even in the middle
+  // of a revision. The other limits do not bound this work, because changes that watchers filter
+  // out produce no events.
   size_t max_page_visits = 64 << 10;
-  // Limits on the buffered events of a single revision, which must be delivered together.
+  // Maximum total size of the events of a single revision. These events are buffered because they
+  // must be delivered together.
   size_t max_synced_revision_bytes = 8 << 20;
   size_t max_unsynced_revision_bytes = 64 << 20;
 };
@@ -48,7 +50,7 @@ struct PageLimits {
 class WatcherGroup final : private kv::ChangeReader {
  public:
   enum class Kind : uint8_t {
-    kSynced,    // Must not stall, so it evicts watchers that match a very large revision.
+    kSynced,    // Must never stall. Evicts watchers that match a very large revision.
     kUnsynced,  // May spend several pages on a large revision.
   };
 
@@ -62,10 +64,10 @@ class WatcherGroup final : private kv::ChangeReader {
   kv::Revision next_revision() const { return cursor_.position.revision; }
   // Returns true if next_revision() has been read partially.
   bool is_mid_revision() const { return mid_revision_; }
-  // Returns the revision below which all events have been delivered. Events read since then are
-  // buffered until the current revision is complete.
+  // Returns the revision below which all events have been delivered. Any later events that have
+  // been read are buffered until the current revision is complete.
   kv::Revision first_undelivered_revision() const {
-    return mid_revision_ ? page_start_ : next_revision();
+    return mid_revision_ ? page_start_revision_ : next_revision();
   }
   // Moves the cursor to `revision`. Precondition: no watcher needs any of the skipped revisions.
   void SkipTo(kv::Revision revision);
@@ -81,8 +83,9 @@ class WatcherGroup final : private kv::ChangeReader {
   kv::Error Read(const kv::ReadView& view);
 
   // If the last page reached PageLimits::max_page_visits, returns the most expensive watchers.
-  // These are the watchers of the principal that has the most watchers on the page's busiest key.
-  // Otherwise, returns an empty vector.
+  // Otherwise, returns an empty vector. To find these watchers, it takes the most-watched key in
+  // the page, groups that key's watchers by principal (user or IP address), and picks the largest
+  // group.
   std::vector<Watcher*> TakeMostExpensiveWatchers();
 
   // Returns the watchers that have pending events or were evicted, and clears the pending list.
@@ -123,7 +126,7 @@ class WatcherGroup final : private kv::ChangeReader {
   RangeIndex index_;
   kv::ChangeCursor cursor_;
   bool mid_revision_ = false;
-  kv::Revision page_start_ = 0;
+  kv::Revision page_start_revision_ = 0;
   kv::Revision current_revision_ = 0;  // Last revision passed to InterestIn().
   kv::Revision compact_revision_ = 0;  // Compaction revision of the view being read.
   PageStats page_stats_;

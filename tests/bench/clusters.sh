@@ -1,8 +1,8 @@
 # Functions that start the Synod clusters, etcd clusters and proxies for tests/bench/compare.sh. All
 # processes listen on loopback and store their data under $work. Source this file after defining
-# $bin, $etcd, $work and fail.
+# $bin, $etcd, $work and the fail() function.
 
-declare -A members=()   # Member PIDs by system (synod or etcd), which these scripts call a "side".
+declare -A members=()   # Member PIDs by side. A "side" is a system under test, e.g. synod or etcd.
 declare -A addresses=() # Comma-separated host:port list by side.
 declare -A proxies=()   # PIDs by proxy name.
 declare -A running=()   # Names of all running processes by PID.
@@ -17,7 +17,7 @@ run() { # run NAME PROGRAM ARGUMENT...: starts PROGRAM in the background and set
   running[$pid]=$name
 }
 
-stop() { # stop PID...: stops processes started by run. Ignores those already stopped.
+stop() { # stop PID...: stops processes started by run(), unless they were already stopped.
   local process stopped=()
   for process in "$@"; do
     [ -n "${running[$process]:-}" ] || continue
@@ -84,7 +84,8 @@ leader_of() { # leader_of SIDE: prints the address of the leader.
     jq -r '.[] | select(.Status.leader == .Status.header.member_id) | .Endpoint'
 }
 
-# haproxy_configuration PORT HOST:PORT...: uses HTTP/2 for both the frontend and the backends.
+# haproxy_configuration PORT HOST:PORT...: prints an HAProxy configuration that uses HTTP/2 for both
+# the frontend and the backends.
 haproxy_configuration() {
   local port=$1 address n=0
   shift
@@ -142,7 +143,8 @@ start_proxies() { # Starts all proxies. Both clusters must be running.
   haproxy_configuration 4800 $etcd_members > "$work/haproxy.cfg"
   run haproxy haproxy -db -f "$work/haproxy.cfg"
   proxies[haproxy]=$pid
-  # To compare generic gRPC proxying, put both proxies in front of the faster backend, Synod.
+  # To compare generic gRPC proxying, put a second balancer and a second HAProxy in front of the
+  # same backend. Use Synod, because it is faster than etcd.
   run plain-balancer "$bin/synod-balancer" --generic --listen=127.0.0.1:4703 \
     "--backends=${addresses[synod]}" --admin-listen=127.0.0.1:4704 --admin-grpc-listen=127.0.0.1:4705
   proxies[plain-balancer]=$pid

@@ -8,9 +8,9 @@
 #   ... --quick --seconds=2 --keys=1000000       set the run duration and the maximum key count
 #   tests/bench/compare.sh --output=/tmp/page    write to a directory other than docs
 #
-# Requires build/release. Installs or unpacks other missing dependencies (deploy/packages.sh bench)
-# and builds etcd on the first run (newest_etcd.sh). Raw results are kept in
-# build/bench/results.jsonl.
+# Requires build/release. The script installs or unpacks any other missing dependencies
+# (deploy/packages.sh bench) and builds etcd on the first run (newest_etcd.sh). Raw results are kept
+# in build/bench/results.jsonl.
 set -euo pipefail
 shopt -s inherit_errexit
 
@@ -58,8 +58,8 @@ numbers_to_json() { # numbers_to_json NUMBER...: prints a JSON array.
 }
 
 # measure LOAD SIDE CLUSTER X ENDPOINTS FLAG...: runs synod-bench and appends one line to $results.
-# CLUSTER is the cluster that serves the load. X is the round number or the value of the scaling
-# parameter.
+# CLUSTER is the cluster that serves the workload named LOAD. X is the round number or the value of
+# the scaling parameter.
 measure() {
   local load=$1 side=$2 cluster=$3 x=$4 endpoints=$5 out=$work/out.json processes
   shift 5
@@ -82,7 +82,8 @@ half_rate() { # half_rate LOAD: prints half of etcd's throughput in the first ro
   jq -s --arg load "$1" 'map(select(.load == $load and .side == "etcd"))[0].calls_per_second / 2 | floor' "$results"
 }
 
-# Workloads that run against both systems, in the format name|target|flags.
+# Workloads that run against both systems, in the format name|target|flags. The target is either the
+# leader or all members.
 many='--connections=8 --in-flight=32'
 one='--connections=1 --in-flight=1'
 loads=(
@@ -156,7 +157,7 @@ growth() { # growth PARAMETER X FLAG...: measures gets and puts at one value of 
   done
 }
 
-# memory LOAD KEYS SIDE...: records the RSS of each member in bytes, with and without mapped files.
+# memory LOAD KEYS SIDE...: records each member's RSS in bytes, with and without mapped files.
 memory() {
   local side process
   for side in "${@:3}"; do
@@ -187,7 +188,7 @@ log() { echo "$(date +%T) $*" >&2; }
 
 etcd_version=$("$etcd" --version | awk 'NR == 1 { print $3 }')
 busy_before=$(busy)
-log "starting three members of Synod and of etcd $etcd_version"
+log "starting three-member clusters of Synod and etcd $etcd_version"
 start_cluster synod 3
 start_cluster etcd 3
 start_proxies

@@ -1,5 +1,5 @@
 // synod-bench is a load generator for the etcd v3 KV service. In open-loop mode, its latency
-// percentiles account for coordinated omission.
+// percentiles account for coordinated omission (see load/schedule.h).
 #include <unistd.h>
 
 #include <algorithm>
@@ -101,7 +101,8 @@ void ShowProgress(const LoadOptions& load, const Progress& progress, uint64_t& p
   previous_calls = progress.calls;
 }
 
-// Does nothing if `path` is empty. Prints an error and returns false if the write fails.
+// Writes `text` to `path`, or does nothing if `path` is empty. Prints an error and returns false if
+// the write fails.
 bool WriteFile(const std::string& path, const std::string& text,
                std::ios::openmode mode = std::ios::trunc) {
   if (path.empty()) return true;
@@ -112,13 +113,15 @@ bool WriteFile(const std::string& path, const std::string& text,
   return static_cast<bool>(file);
 }
 
-// Like WriteFile(), but leaves the contents of an existing file unchanged.
+// Returns true if `path` is empty or writable, and prints an error otherwise. Creates the file if
+// necessary, but does not change the contents of an existing file.
 bool CheckWritable(const std::string& path) {
   return WriteFile(path, "", std::ios::app);
 }
 
 int Run(const Settings& settings) {
-  // Reject an unwritable path before a long run, but keep earlier results in case the run fails.
+  // Reject an unwritable path now rather than after a long run. Do not truncate the files yet, so
+  // that earlier results survive if the run fails.
   if (!CheckWritable(settings.json_path) || !CheckWritable(settings.svg_path)) return 1;
   std::function<void(const Progress&)> on_progress;
   uint64_t previous_calls = 0;
@@ -151,15 +154,16 @@ int Main(int argc, char** argv) {
   flags.Add("endpoints", &settings.endpoints,
             "Comma-separated host:port list; connections are assigned round-robin");
   flags.Add("trusted-ca-file", &load.trusted_ca_file,
-            "PEM file with the CA that signs the server certificates; enables TLS");
+            "PEM file with the CA that signed the server certificates; enables TLS");
   flags.Add("operation", &settings.operation,
             "put, get, serializable-get, range, txn, mixed (gets and puts), or a weighted list "
             "such as get=8,put=1,range=1");
   flags.Add("read-percent", &settings.read_percent,
             "Percentage of linearizable gets for --operation=mixed");
   flags.Add("connections", &load.connections, "Total number of HTTP/2 connections");
-  flags.Add("in-flight", &load.in_flight_per_connection, "Calls in flight per connection");
-  flags.Add("threads", &load.threads, "Client threads");
+  flags.Add("in-flight", &load.in_flight_per_connection,
+            "Maximum number of concurrent calls per connection");
+  flags.Add("threads", &load.threads, "Number of client threads");
   flags.Add("rate", &settings.rate, "Target calls per second (open loop); 0 means closed loop");
   flags.Add("warmup", &load.warmup, "Warm-up time before the measurement");
   flags.Add("duration", &load.duration, "Duration of the measurement");
@@ -167,8 +171,8 @@ int Main(int argc, char** argv) {
   flags.Add("keys", &load.dataset.keys,
             "Number of distinct keys; each call picks its keys uniformly at random");
   flags.Add("value-bytes", &load.dataset.value_bytes, "Size of each value in bytes");
-  flags.Add("range-keys", &load.dataset.range_keys, "Keys per range request");
-  flags.Add("txn-puts", &load.dataset.txn_puts, "Puts per transaction");
+  flags.Add("range-keys", &load.dataset.range_keys, "Number of keys per range request");
+  flags.Add("txn-puts", &load.dataset.txn_puts, "Number of puts per transaction");
   flags.Add("fill", &load.preload_keys, "Preload all keys before the measurement");
   flags.Add("processes", &settings.processes,
             "Comma-separated PIDs of local processes for which to report CPU time per call");

@@ -12,7 +12,8 @@ namespace {
 
 using ::testing::HasSubstr;
 
-// The run fails before it sends a request, because no process has the given PID.
+// Runs synod-bench so that it fails before sending a request: --processes names a PID that does not
+// exist.
 testing::ProcessResult RunFailingBenchmark(const std::string& output_flag) {
   return testing::RunToCompletion(
       {.argv = {SYNOD_BENCH_PROGRAM, "--processes=2147483647", output_flag}}, absl::Seconds(30));

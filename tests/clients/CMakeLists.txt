@@ -1,4 +1,4 @@
-# Tests with third-party clients. There is one test binary per toolchain.
+# Tests that use third-party clients. There is one test binary per toolchain.
 set(interop ${CMAKE_CURRENT_BINARY_DIR}/tests/clients/interop)
 add_custom_command(
   OUTPUT ${interop}.pb.cc ${interop}.pb.h
@@ -38,6 +38,6 @@ foreach(toolchain go java node python rust)
   set_property(TEST ${toolchain}_clients_test compatibility_clients_test APPEND PROPERTY
     FIXTURES_REQUIRED ${toolchain}_clients)
 endforeach()
-# The go_clients fixture builds the newest etcd.
+# These tests need the newest etcd release, which the go_clients fixture builds.
 set_tests_properties(backup_clients_test etcdctl_clients_test gateway_clients_test PROPERTIES
   FIXTURES_REQUIRED go_clients)

@@ -30,7 +30,7 @@ using e2e::Etcd;
 using ::testing::HasSubstr;
 
 constexpr absl::Duration kTimeout = absl::Seconds(20);
-constexpr int kLeases = 5;
+constexpr int kLeaseCount = 5;
 
 testing::ProcessResult RunClient(const Argv& argv) {
   return testing::RunToCompletion({.argv = argv, .environment = {{"ETCDCTL_API", "3"}}}, kTimeout);
@@ -59,18 +59,19 @@ std::string KeysOf(const std::string& address) {
   return absl::StrJoin(keys, "\n");
 }
 
-// Performs 4,000 puts and deletes on about 500 keys, some with leases, and one compaction.
+// Performs 4,000 puts and deletes on about 500 keys, and compacts once halfway through. Some of the
+// puts attach a lease.
 void WriteRandomData(const std::string& address) {
   Client client(address);
   Random random(11);
-  for (int lease = 1; lease <= kLeases; ++lease) {
+  for (int lease = 1; lease <= kLeaseCount; ++lease) {
     ASSERT_TRUE(client.LeaseGrant(lease, 10'000, kTimeout).ok());
   }
   pb::TxnResponse response;
   for (int i = 0; i < 200; ++i) {
     pb::TxnRequest txn;
-    const uint64_t first = random.Below(500);
-    for (uint64_t key = first; key < first + 20; ++key) {
+    const uint64_t first_key = random.Below(500);
+    for (uint64_t key = first_key; key < first_key + 20; ++key) {
       if (random.Below(3) == 0) {
         txn.add_success()->mutable_request_delete_range()->set_key(absl::StrCat("k/", key));
         continue;
@@ -78,7 +79,7 @@ void WriteRandomData(const std::string& address) {
       pb::PutRequest& put = *txn.add_success()->mutable_request_put();
       put.set_key(absl::StrCat("k/", key));
       put.set_value(std::string(random.Below(random.Below(50) == 0 ? 20'000 : 100), 'v'));
-      if (random.Below(4) == 0) put.set_lease(static_cast<int64_t>(1 + random.Below(kLeases)));
+      if (random.Below(4) == 0) put.set_lease(static_cast<int64_t>(1 + random.Below(kLeaseCount)));
     }
     const grpc::Status status = client.Txn(txn, kTimeout, &response);
     ASSERT_TRUE(status.ok()) << status.error_message();
@@ -91,7 +92,7 @@ void WriteRandomData(const std::string& address) {
 struct Release {
   std::string etcd;
   std::string etcdctl;
-  std::string etcdutl;  // In etcd 3.4, these commands are part of etcdctl.
+  std::string etcdutl;  // For etcd 3.4, which has no etcdutl, this is etcdctl.
   bool is_newest = false;
 };
 
@@ -199,8 +200,8 @@ class CounterWriter {
 TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
   const testing::TempDir dir;
   const std::string file = dir / "backup";
-  int written_before = 0;
-  int written_after = 0;
+  int last_written_before_save = 0;
+  int last_written_after_save = 0;
   {
     const Cluster cluster({});
     Client client(cluster.balancer_address());
@@ -209,29 +210,29 @@ TEST(SynodctlSnapshotTest, SavesConsistentSnapshotDuringWrites) {
     }
     const CounterWriter writer(cluster.balancer_address());
     while (writer.last_written() < 20) std::this_thread::yield();
-    written_before = writer.last_written();
+    last_written_before_save = writer.last_written();
     OutputOf(Synodctl({"--endpoints=" + cluster.balancer_address(), "snapshot", "save", file}));
-    written_after = writer.last_written();
+    last_written_after_save = writer.last_written();
   }
-  const Cluster restored({.nodes = 1, .backup = file});
+  const Cluster restored_cluster({.nodes = 1, .backup = file});
   pb::RangeResponse range_response;
-  ASSERT_TRUE(Client(restored.balancer_address())
+  ASSERT_TRUE(Client(restored_cluster.balancer_address())
                   .List("k/", e2e::Read::kLinearizable, kTimeout, &range_response)
                   .ok());
   std::map<std::string, int> numbers;
   for (const auto& pair : range_response.kvs()) numbers[pair.key()] = std::stoi(pair.value());
-  const int last = numbers["k/last"];
-  EXPECT_GE(last, written_before) << "an acknowledged write is missing";
-  EXPECT_LT(last, written_after) << "writes stalled during the snapshot";
-  for (int number = last; number > last - 10; --number) {
+  const int last_in_snapshot = numbers["k/last"];
+  EXPECT_GE(last_in_snapshot, last_written_before_save) << "an acknowledged write is missing";
+  EXPECT_LT(last_in_snapshot, last_written_after_save) << "writes stalled during the snapshot";
+  for (int number = last_in_snapshot; number > last_in_snapshot - 10; --number) {
     EXPECT_EQ(numbers[absl::StrCat("k/", number % 10)], number);
   }
 }
 
 TEST(SynodctlSnapshotTest, RejectsCorruptSnapshotAndNonEmptyDataDir) {
   const testing::TempDir dir;
-  const std::string intact_path = dir / "whole";
-  const std::string corrupt_path = dir / "broken";
+  const std::string intact_path = dir / "intact";
+  const std::string corrupt_path = dir / "corrupt";
   {
     const Cluster cluster({.nodes = 1});
     ASSERT_TRUE(Client(cluster.balancer_address()).Put("k/1", "1", kTimeout).ok());

@@ -1,5 +1,6 @@
-// Sends the same random requests and commands to etcd and to Synod, through the balancer and to
-// each node, and expects identical responses. Writes build/clients/compatibility.md.
+// Sends the same random gRPC requests and etcdctl commands to etcd and to Synod, and expects
+// identical responses. Synod is accessed both through the balancer and directly at each node.
+// Writes build/clients/compatibility.md.
 //
 // SYNOD_SEED overrides the default random seed.
 #include <cstdlib>
@@ -22,8 +23,8 @@
 namespace synod::clients {
 namespace {
 
-constexpr int kCalls = 10'000;
-constexpr int kCommands = 1'000;
+constexpr int kCallCount = 10'000;
+constexpr int kCommandCount = 1'000;
 constexpr absl::Duration kTimeout = absl::Seconds(20);
 
 // Everything before this heading in docs/compatibility.md is written by hand.
@@ -46,15 +47,16 @@ class DifferentialTester {
   // Returns the address of etcd, followed by the addresses of Synod.
   Argv addresses() const { return Argv{etcd_.address()} + synod_.endpoints(); }
 
-  // Runs the same random commands with `program` against Synod and with the release's etcdctl
-  // against etcd. Returns the counts of successful and failed commands as Markdown table cells.
+  // Runs each random command twice: against Synod using `program`, and against etcd using the
+  // etcdctl of that release. Returns the counts of successful and failed commands as Markdown table
+  // cells.
   std::string CompareCommands(const std::string& program) {
     Random random(Seed());
-    int failed_commands = 0;
-    int differences = 0;
-    for (int i = 0; i < kCommands && differences < 5; ++i) {
+    int failure_count = 0;
+    int difference_count = 0;
+    for (int i = 0; i < kCommandCount && difference_count < 5; ++i) {
       if (i % 50 == 0) GrantLeases();
-      const e2e::Step step = RandomCommand(random, AwaitAllApplied(), !release_.is_older_than_36);
+      const e2e::Step step = RandomCommand(random, AwaitAllApplied(), !release_.is_older_than_v3_6);
       auto etcd_output = std::async(std::launch::async, e2e::RunStepAsText, release_.etcdctl,
                                     etcd_.address(), step);
       const std::string output = e2e::RunStepAsText(program, synod_.endpoints()[i % 4], step);
@@ -63,17 +65,17 @@ class DifferentialTester {
       static const std::regex rpc_error_prefix("rpc error: code = \\w+ desc = ");
       if (program != release_.etcdctl)
         expected = std::regex_replace(expected, rpc_error_prefix, "");
-      if (output != expected) ++differences;
+      if (output != expected) ++difference_count;
       EXPECT_EQ(output, expected) << program << " " << absl::StrJoin(step.arguments, " ") << "\n"
                                   << step.input;
-      if (!absl::StartsWith(output, "exit 0")) ++failed_commands;
+      if (!absl::StartsWith(output, "exit 0")) ++failure_count;
     }
-    return absl::StrCat(kCommands - failed_commands, " | ", failed_commands);
+    return absl::StrCat(kCommandCount - failure_count, " | ", failure_count);
   }
 
  private:
-  // Grants the leases through the API because etcdctl cannot choose lease IDs. The grant fails on
-  // both sides if the lease still exists.
+  // Grants the leases through the API because etcdctl cannot choose lease IDs. If a lease still
+  // exists, the grant fails on both etcd and Synod.
   void GrantLeases() {
     for (int64_t id = 1; id <= kMaxCommandLeaseId; ++id) {
       EXPECT_EQ(clients_[0].LeaseGrant(id, 100'000, kTimeout).ok(),
@@ -123,7 +125,7 @@ std::string MethodTable() {
     testing::WriteFile(table_command.back(),
                        ExpectSuccess(Argv{table_command.front()} + arguments));
   };
-  save_tally("compared", Argv{"compare", absl::StrCat(Seed()), absl::StrCat(kCalls)} +
+  save_tally("compared", Argv{"compare", absl::StrCat(Seed()), absl::StrCat(kCallCount)} +
                              DifferentialTester(e2e::NewestEtcd()).addresses());
   const e2e::Cluster cluster({});
   const Argv record_arguments = {"record", cluster.balancer_address()};

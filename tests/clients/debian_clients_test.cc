@@ -1,4 +1,4 @@
-// Tests with clients from Debian packages.
+// Tests that use clients from Debian packages.
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
 #include "tests/clients/support/etcd_clusters.h"

@@ -1,5 +1,6 @@
-// Runs the same sequence of etcdctl commands against the matching etcd release and against the
-// balancer, and expects the same output and exit codes. Also compares synodctl with etcdctl.
+// Runs the same sequence of etcdctl commands against etcd and against Synod's balancer, and expects
+// the same output and exit codes. Each etcdctl version is paired with the etcd server of the same
+// release. Also compares synodctl with etcdctl.
 #include <cstdint>
 #include <nlohmann/json.hpp>
 #include <optional>
@@ -27,7 +28,7 @@ using nlohmann::json;
 const char kInstallHint[] = " not found; install it with 'deploy/packages.sh test'";
 
 // The order matters. Each step depends on the state left by earlier steps, including revisions.
-std::vector<Step> Steps() {
+std::vector<Step> KvSteps() {
   return {
       {{"get", "missing"}, ""},
       {{"put", "a", "1"}, ""},
@@ -156,7 +157,8 @@ std::string FirstHash(const std::string& hashes) {
   return std::regex_search(hashes, match, line) ? match.str(1) : "no hash";
 }
 
-// Returns the errors in the endpoint's status. Strips spaces, which differ between releases.
+// Returns the errors in the endpoint's status. Spaces are removed because the spacing differs
+// between etcd releases.
 std::string StatusErrors(const std::string& endpoint) {
   static const std::regex errors(R"re("errors":\[[^\]]*\])re");
   const std::string status = RunEtcdctl(endpoint, {{"endpoint", "status", "-w", "json"}, ""});
@@ -192,15 +194,16 @@ class EtcdctlComparisonTest : public ::testing::TestWithParam<EtcdRelease> {
 };
 
 TEST_P(EtcdctlComparisonTest, KvCommandsMatchEtcd) {
-  ExpectSameOutputAsEtcd(Steps());
+  ExpectSameOutputAsEtcd(KvSteps());
 }
 
 TEST_P(EtcdctlComparisonTest, SynodctlOutputMatchesEtcdctl) {
-  for (const Step& step : Steps()) {
+  for (const Step& step : KvSteps()) {
     // Only etcdctl supports this output format.
     if (!step.arguments.empty() && step.arguments.back() == "fields") continue;
-    // synodctl labels transaction responses as etcdctl 3.7 does.
-    if (GetParam().is_older_than_36 && step.arguments.size() > 1 && step.arguments[0] == "txn")
+    // synodctl labels transaction responses the way etcdctl 3.7 does, which differs from older
+    // versions.
+    if (GetParam().is_older_than_v3_6 && step.arguments.size() > 1 && step.arguments[0] == "txn")
       continue;
     const testing::ProcessResult expected = RunStep(GetParam().etcdctl, etcd_->address(), step);
     const testing::ProcessResult actual =
@@ -239,7 +242,8 @@ TEST_P(EtcdctlComparisonTest, LeaseCommandsMatchEtcd) {
 }
 
 TEST_P(EtcdctlComparisonTest, EndpointHealthOutputMatchesEtcdctl) {
-  // Durations vary and affect column widths. etcdctl 3.7 also uses different table borders.
+  // Mask the durations and the table layout. Durations vary and affect the column widths, and
+  // etcdctl 3.7 uses different table borders than older versions.
   const auto mask_durations = [](const std::string& output) {
     const std::string masked_output =
         std::regex_replace(output, std::regex("[0-9.]+(m|µ)?s"), "TIME");
@@ -299,11 +303,11 @@ TEST(SynodctlTest, SupportsClusterFlagWatchExecAndDowngrade) {
   }
   ASSERT_TRUE(
       Client(cluster.balancer_address()).Put("k", "it's \"é\"\001abc\a", absl::Seconds(10)).ok());
-  const Step watch{{"watch", "k", "--rev=1", "--", "sh", "-c",
-                    "[ -d / ] && env | grep ETCD_WATCH | sort; [ -f / ]"},
-                   ""};
-  EXPECT_EQ(RunStep(Program("synodctl"), cluster.balancer_address(), watch).output,
-            RunStep(DebianEtcd().etcdctl, cluster.balancer_address(), watch).output);
+  const Step watch_step{{"watch", "k", "--rev=1", "--", "sh", "-c",
+                         "[ -d / ] && env | grep ETCD_WATCH | sort; [ -f / ]"},
+                        ""};
+  EXPECT_EQ(RunStep(Program("synodctl"), cluster.balancer_address(), watch_step).output,
+            RunStep(DebianEtcd().etcdctl, cluster.balancer_address(), watch_step).output);
   EXPECT_EQ(RunSynodctl(cluster.balancer_address(), {"downgrade", "validate", "3.6"}),
             "exit 0\nDowngrade validate success, cluster version 3.7\n");
 }

@@ -1,5 +1,5 @@
-// Uses curl to send the same sequence of JSON gateway requests to etcd and to Synod, either to a
-// node or through the balancer, and expects the same responses.
+// Uses curl to send the same sequence of JSON gateway requests to etcd and to Synod, and expects
+// the same responses. Requests to Synod go either directly to a node or through the balancer.
 #include <nlohmann/json.hpp>
 #include <optional>
 #include <string>
@@ -19,7 +19,7 @@ namespace {
 
 using nlohmann::json;
 
-enum Release { kAllReleases, kNewest };  // Debian's etcd 3.4 responds differently to some requests.
+enum Release { kAllReleases, kNewestOnly };  // Debian's etcd 3.4 differs for some requests.
 
 struct Step {
   const char* path;
@@ -43,13 +43,13 @@ const Step kSteps[] = {
     {"kv/range", R"({"key":"Zm9v"} trailing)"},
     {"kv/range", R"({"key":"Zm9v"}{"key":"Zg=="})"},
     {"kv/range", R"({"key":"Zm9v","nothing":1,"x":{"y":[1]}})"},
-    {"kv/range", R"({"key":"Zm8"})", 0, kNewest},
-    {"kv/range", R"({"key":"_-_-"})", 0, kNewest},
-    {"kv/range", R"({"key":"Zm9v","limit":1e2})", 0, kNewest},
+    {"kv/range", R"({"key":"Zm8"})", 0, kNewestOnly},
+    {"kv/range", R"({"key":"_-_-"})", 0, kNewestOnly},
+    {"kv/range", R"({"key":"Zm9v","limit":1e2})", 0, kNewestOnly},
     {"kv/range", R"({"key":"Zm9v","limit":null,"keysOnly":true})"},
     {"kv/range", R"({"key":"AA==","range_end":"AA==","count_only":true})"},
     {"kv/range", R"({"key":"AA==","rangeEnd":"AA==","sort_order":"DESCEND","sort_target":3})"},
-    {"kv/range", R"({"key":"Zm9v","sort_order":"NOPE"})", 0, kNewest},
+    {"kv/range", R"({"key":"Zm9v","sort_order":"NOPE"})", 0, kNewestOnly},
     {"kv/range", R"({"key":"Zm9v","revision":"2"})"},
     {"kv/range", R"({"key":"Zm9v","revision":"100"})"},
     {"kv/range", R"({"key":"!!!"})"},
@@ -67,12 +67,12 @@ const Step kSteps[] = {
                R"({"request_delete_range":{"key":"Zm9v","prev_kv":true}}]}}]})"},
     {"kv/txn", R"({"success":[{"request_put":{"key":"YQ=="}},{"request_put":{"key":"YQ=="}}]})"},
     {"kv/txn", R"({"success":[{"request_put":{"key":"YQ=="},"request_range":{"key":"YQ=="}}]})", 0,
-     kNewest},
+     kNewestOnly},
     {"kv/txn", "{}"},
     {"kv/deleterange", R"({"key":"YQ==","prev_kv":true})"},
     {"kv/deleterange", R"({"key":"YQ=="})"},
     {"lease/grant", R"({"TTL":100000,"ID":"77"})"},
-    {"lease/grant", R"({"TTL":100000,"ID":77})", 0, kNewest},
+    {"lease/grant", R"({"TTL":100000,"ID":77})", 0, kNewestOnly},
     {"lease/grant", R"({"TTL":"9000000001"})"},
     {"kv/put", R"({"key":"bA==","lease":"77"})"},
     {"lease/keepalive", R"({"ID":"77"})"},
@@ -89,56 +89,59 @@ const Step kSteps[] = {
      R"({"create_request":{"key":"AA==","rangeEnd":"AA==","watch_id":"7","prevKv":true,)"
      R"("startRevision":3,"filters":["NOPUT"]}})",
      2},
-    {"watch", R"({"create_request":{"key":"Zm9v","start_revision":"-1"}})", 1, kNewest},
+    {"watch", R"({"create_request":{"key":"Zm9v","start_revision":"-1"}})", 1, kNewestOnly},
     {"watch", R"({"create_request":{"key":"Zm9v"}}{"cancel_request":{}})", 2},
     {"kv/compaction", R"({"revision":"4","physical":true})"},
     {"kv/compaction", R"({"revision":"4"})"},
     {"kv/range", R"({"key":"Zm9v","revision":"3"})"},
     {"watch", R"({"create_request":{"key":"Zm9v","start_revision":"1"}})", 2},
-    {"maintenance/alarm", "{}", 0, kNewest},
-    {"maintenance/alarm", R"({"action":"ACTIVATE","memberID":"5","alarm":"NOSPACE"})", 0, kNewest},
+    {"maintenance/alarm", "{}", 0, kNewestOnly},
+    {"maintenance/alarm", R"({"action":"ACTIVATE","memberID":"5","alarm":"NOSPACE"})", 0,
+     kNewestOnly},
     {"kv/put", R"({"key":"Zm9v"})"},
-    {"maintenance/alarm", R"({"action":2,"memberID":5,"alarm":1})", 0, kNewest},
-    {"kv/nothing", "{}", 0, kNewest},
-    {"kv/range/", "{}", 0, kNewest},
-    {"lease/grant", R"({"TTL":100000,"ID":5})", 0, kNewest},
-    {"lock/lock", R"({"name":"bA==","lease":5})", 0, kNewest},
-    {"lock/lock", R"({"name":"bA==","lease":"99"})", 0, kNewest},
-    {"lock/unlock", R"({"key":"bC81"})", 0, kNewest},
-    {"election/leader", R"({"name":"ZQ=="})", 0, kNewest},
-    {"election/campaign", R"({"name":"ZQ==","lease":5,"value":"djE="})", 0, kNewest},
+    {"maintenance/alarm", R"({"action":2,"memberID":5,"alarm":1})", 0, kNewestOnly},
+    {"kv/nothing", "{}", 0, kNewestOnly},
+    {"kv/range/", "{}", 0, kNewestOnly},
+    {"lease/grant", R"({"TTL":100000,"ID":5})", 0, kNewestOnly},
+    {"lock/lock", R"({"name":"bA==","lease":5})", 0, kNewestOnly},
+    {"lock/lock", R"({"name":"bA==","lease":"99"})", 0, kNewestOnly},
+    {"lock/unlock", R"({"key":"bC81"})", 0, kNewestOnly},
+    {"election/leader", R"({"name":"ZQ=="})", 0, kNewestOnly},
+    {"election/campaign", R"({"name":"ZQ==","lease":5,"value":"djE="})", 0, kNewestOnly},
     {"election/proclaim",
      R"({"leader":{"name":"ZQ==","key":"ZS81","rev":"11","lease":"5"},"value":"djI="})", 0,
-     kNewest},
-    {"election/leader", R"({"name":"ZQ=="})", 0, kNewest},
+     kNewestOnly},
+    {"election/leader", R"({"name":"ZQ=="})", 0, kNewestOnly},
     {"election/resign", R"({"leader":{"name":"ZQ==","key":"ZS81","rev":"11","lease":"5"}})", 0,
-     kNewest},
-    {"auth/status", R"({})", 0, kNewest},
-    {"auth/enable", R"({})", 0, kNewest},
-    {"auth/user/add", R"({"name":"root","password":"root"})", 0, kNewest},
-    {"auth/user/add", R"({"name":"eve","password":"eve"})", 0, kNewest},
-    {"auth/user/add", R"({"name":"eve","password":"eve"})", 0, kNewest},
-    {"auth/role/add", R"({"name":"root"})", 0, kNewest},
-    {"auth/role/add", R"({"name":"reader"})", 0, kNewest},
+     kNewestOnly},
+    {"auth/status", R"({})", 0, kNewestOnly},
+    {"auth/enable", R"({})", 0, kNewestOnly},
+    {"auth/user/add", R"({"name":"root","password":"root"})", 0, kNewestOnly},
+    {"auth/user/add", R"({"name":"eve","password":"eve"})", 0, kNewestOnly},
+    {"auth/user/add", R"({"name":"eve","password":"eve"})", 0, kNewestOnly},
+    {"auth/role/add", R"({"name":"root"})", 0, kNewestOnly},
+    {"auth/role/add", R"({"name":"reader"})", 0, kNewestOnly},
     {"auth/role/grant",
-     R"({"name":"reader","perm":{"permType":"READ","key":"YQ==","range_end":"Yg=="}})", 0, kNewest},
-    {"auth/role/get", R"({"role":"reader"})", 0, kNewest},
-    {"auth/user/grant", R"({"user":"root","role":"root"})", 0, kNewest},
-    {"auth/user/grant", R"({"user":"eve","role":"reader"})", 0, kNewest},
-    {"auth/enable", R"({})", 0, kNewest},
-    {"kv/range", R"({"key":"YQ=="})", 0, kNewest},
-    {"auth/authenticate", R"({"name":"eve","password":"wrong"})", 0, kNewest},
-    {"kv/range", R"({"key":"YQ=="})", 0, kNewest, "eve"},
-    {"kv/range", R"({"key":"eQ=="})", 0, kNewest, "eve"},
-    {"kv/put", R"({"key":"YQ=="})", 0, kNewest, "eve"},
-    {"lease/keepalive", R"({"ID":5})", 0, kNewest, "mallory"},
-    {"auth/user/list", R"({})", 0, kNewest, "eve"},
-    {"auth/user/get", R"({"name":"eve"})", 0, kNewest, "root"},
-    {"auth/disable", R"({})", 0, kNewest, "root"},
+     R"({"name":"reader","perm":{"permType":"READ","key":"YQ==","range_end":"Yg=="}})", 0,
+     kNewestOnly},
+    {"auth/role/get", R"({"role":"reader"})", 0, kNewestOnly},
+    {"auth/user/grant", R"({"user":"root","role":"root"})", 0, kNewestOnly},
+    {"auth/user/grant", R"({"user":"eve","role":"reader"})", 0, kNewestOnly},
+    {"auth/enable", R"({})", 0, kNewestOnly},
+    {"kv/range", R"({"key":"YQ=="})", 0, kNewestOnly},
+    {"auth/authenticate", R"({"name":"eve","password":"wrong"})", 0, kNewestOnly},
+    {"kv/range", R"({"key":"YQ=="})", 0, kNewestOnly, "eve"},
+    {"kv/range", R"({"key":"eQ=="})", 0, kNewestOnly, "eve"},
+    {"kv/put", R"({"key":"YQ=="})", 0, kNewestOnly, "eve"},
+    {"lease/keepalive", R"({"ID":5})", 0, kNewestOnly, "mallory"},
+    {"auth/user/list", R"({})", 0, kNewestOnly, "eve"},
+    {"auth/user/get", R"({"name":"eve"})", 0, kNewestOnly, "root"},
+    {"auth/disable", R"({})", 0, kNewestOnly, "root"},
 };
 
-// Removes the fields that differ between clusters and releases: the server's identity, `error` (a
-// copy of the message in older etcd releases) and the messages of JSON parse errors.
+// Removes the fields that differ between clusters and releases. These are the cluster ID, member ID
+// and Raft term, the text of JSON parse errors, and `error`, which duplicates `message` in older
+// etcd releases.
 void Normalize(json& value) {
   if (!value.is_structured()) return;
   if (value.is_object()) {
@@ -153,7 +156,7 @@ void Normalize(json& value) {
 }
 
 // Returns a token for `user`, or "none" if authentication fails.
-std::string TokenOf(const std::string& address, const std::string& user) {
+std::string Authenticate(const std::string& address, const std::string& user) {
   const std::string credentials =
       absl::StrCat(R"({"name":")", user, R"(","password":")", user, "\"}");
   const testing::ProcessResult result = testing::RunToCompletion(
@@ -165,9 +168,10 @@ std::string TokenOf(const std::string& address, const std::string& user) {
 
 std::string SendRequest(const std::string& address, const Step& step) {
   const std::string token =
-      step.user == nullptr ? ""
-                           : absl::StrCat("-H 'Authorization: ", TokenOf(address, step.user), "' ");
-  // For an endless stream, read only the first `step.max_lines` lines.
+      step.user == nullptr
+          ? ""
+          : absl::StrCat("-H 'Authorization: ", Authenticate(address, step.user), "' ");
+  // If the response stream never ends, read only the first `step.max_lines` lines.
   const std::string curl =
       absl::StrCat("exec 3< <(curl -sSN --noproxy '*' --max-time 20 -w '\\n%{http_code}\\n' ",
                    token, "-d '", step.body, "' http://", address, "/v3/", step.path, ")\n",
@@ -184,14 +188,15 @@ std::string SendRequest(const std::string& address, const Step& step) {
   return response;
 }
 
-// Compares the etcd binary `program` with a Synod node, or with the balancer if `node` is 0.
+// Sends each step to the etcd binary `program` and to Synod node number `node`, and compares the
+// responses. If `node` is 0, the requests to Synod go through the balancer.
 void ExpectSameResponsesAsEtcd(const std::string& program, Release release, int node) {
   const e2e::Etcd etcd({.program = program});
   const e2e::Cluster cluster({});
   ASSERT_TRUE(etcd.AwaitServing());
   const std::string address = node == 0 ? cluster.balancer_address() : cluster.node_address(node);
   for (const Step& step : kSteps) {
-    if (release == kAllReleases && step.release == kNewest) continue;
+    if (release == kAllReleases && step.release == kNewestOnly) continue;
     const std::string expected = SendRequest(etcd.address(), step);
     EXPECT_NE(expected, "");
     EXPECT_EQ(SendRequest(address, step), expected) << "/v3/" << step.path << " " << step.body;
@@ -205,7 +210,7 @@ TEST(GatewayTest, NodeMatchesDebianEtcd) {
 TEST(GatewayTest, BalancerMatchesNewestEtcd) {
   const std::string go = InstallDir("go");
   if (go.empty()) GTEST_SKIP() << "Go is missing, or too old for go/go.mod";
-  ExpectSameResponsesAsEtcd(go + "/etcd", kNewest, 0);
+  ExpectSameResponsesAsEtcd(go + "/etcd", kNewestOnly, 0);
 }
 
 }  // namespace

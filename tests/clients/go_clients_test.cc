@@ -1,4 +1,4 @@
-// Tests with Go clients.
+// Runs etcd and gRPC clients written in Go against Synod.
 #include <string>
 
 #include "absl/strings/str_cat.h"

@@ -4,8 +4,8 @@
 #
 #   tests/clients/install.sh go|java|node|python|rust
 #
-# If the toolchain is missing, the script prints a message and the tests are skipped. It uses the
-# registries and proxies that the toolchain is configured with.
+# If the toolchain is missing, the script prints a message and the tests are skipped. Packages are
+# downloaded through the registries and proxies that are configured for the toolchain.
 set -euo pipefail
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 cd "$root/tests/clients"
@@ -13,7 +13,7 @@ toolchain=${1:?usage: install.sh go, java, node, python or rust}
 target=$root/build/clients/$toolchain
 log=$target.log
 
-# Each function checks that a usable version of the toolchain is installed.
+# Each has_* function checks that a usable version of the toolchain is installed.
 has_go() { (cd go && go list -m); }
 has_java() { javac -version && mvn -version; }
 has_node() { npm --version; }

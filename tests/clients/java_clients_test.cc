@@ -1,4 +1,4 @@
-// Tests with Java clients.
+// Runs etcd and gRPC clients written in Java against Synod.
 #include "absl/strings/str_cat.h"
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"

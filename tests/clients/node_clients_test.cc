@@ -1,4 +1,4 @@
-// Tests with Node.js clients.
+// Runs the Node.js etcd client against Synod.
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
 #include "tests/clients/support/etcd_clusters.h"

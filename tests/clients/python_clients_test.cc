@@ -1,4 +1,4 @@
-// Tests with Python clients.
+// Runs etcd and gRPC clients written in Python against Synod.
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
 #include "tests/clients/support/etcd_clusters.h"

@@ -1,4 +1,4 @@
-// Tests with Rust clients.
+// Runs the Rust etcd client against Synod.
 #include "gtest/gtest.h"
 #include "tests/clients/support/clients.h"
 #include "tests/clients/support/etcd_clusters.h"

@@ -1,4 +1,5 @@
-# End-to-end tests on real processes. They run serially because they check latencies and deadlines.
+# End-to-end tests that start real server processes. The tests run serially because they check
+# latencies and deadlines.
 add_library(faulty_resolver MODULE support/faulty_resolver.cc)
 target_link_libraries(faulty_resolver PRIVATE ${CMAKE_DL_LIBS})
 

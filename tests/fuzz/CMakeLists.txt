@@ -34,7 +34,7 @@ synod_library(fuzz_targets
 
 synod_test(fuzz_replay_test SOURCES mutation.cc replay_test.cc DEPS synod::fuzz_targets
   LABELS integration)
-# Every target file defines its own Run() and Seeds().
+# Each file in targets/ defines its own Run() and Seeds(), which would collide in a unity build.
 set_target_properties(synod_fuzz_targets PROPERTIES UNITY_BUILD OFF)
 target_compile_definitions(fuzz_replay_test PRIVATE
   SYNOD_FUZZ_REGRESSIONS="${CMAKE_CURRENT_SOURCE_DIR}/regressions")

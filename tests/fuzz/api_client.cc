@@ -47,7 +47,7 @@ std::string EncodeBody(const ApiCall& call) {
   return body;
 }
 
-void ReadGrpcResult(const test::RawStream& stream, ApiResult& result) {
+void ParseGrpcResult(const test::RawStream& stream, ApiResult& result) {
   constexpr size_t kPrefixBytes = 5;
   for (absl::string_view rest = stream.data; rest.size() >= kPrefixBytes;) {
     size_t size = 0;
@@ -64,7 +64,7 @@ void ReadGrpcResult(const test::RawStream& stream, ApiResult& result) {
   result.error = stream.Header("grpc-message") + stream.Trailer("grpc-message");
 }
 
-void ReadJsonResult(const ApiMethod& method, const test::RawStream& stream, ApiResult& result) {
+void ParseJsonResult(const ApiMethod& method, const test::RawStream& stream, ApiResult& result) {
   if (!stream.has_headers) return;
   const std::string status = stream.Header(":status");
   if (status != "200") {
@@ -73,7 +73,7 @@ void ReadJsonResult(const ApiMethod& method, const test::RawStream& stream, ApiR
     return;
   }
   std::vector<absl::string_view> lines = absl::StrSplit(stream.data, '\n');
-  // Drop the incomplete or empty last line
+  // Drop the last line if it is incomplete or empty.
   if (!stream.ended || lines.back().empty()) lines.pop_back();
   for (absl::string_view line : lines) {
     if (method.descriptor->server_streaming() &&
@@ -135,20 +135,20 @@ int32_t ApiClient::Send(const ApiCall& call) {
     headers.emplace_back(call.use_json ? "authorization" : "token", call.token);
   headers.insert(headers.end(), call.metadata.begin(), call.metadata.end());
   const bool is_watch = call.method->descriptor->name() == "Watch";
-  const int32_t id = connection_->Request(headers, EncodeBody(call), /*end=*/!is_watch);
-  const test::RawStream& stream = connection_->stream(id);
+  const int32_t stream_id = connection_->Request(headers, EncodeBody(call), /*end=*/!is_watch);
+  const test::RawStream& stream = connection_->stream(stream_id);
   const auto has_responded = [&] { return stream.ended || (is_watch && !stream.data.empty()); };
   const bool is_blocking = call.method->may_block();
   test::RunUntil({connection_.get()}, has_responded,
                  is_blocking ? absl::Milliseconds(10) : absl::Seconds(9));
   SYNOD_CHECK(is_blocking || has_responded()) << "no response to " << call.method->grpc_path;
-  return id;
+  return stream_id;
 }
 
-ApiResult ApiClient::GetResult(const ApiCall& call, int32_t id) {
-  const test::RawStream& stream = connection_->stream(id);
+ApiResult ApiClient::GetResult(const ApiCall& call, int32_t stream_id) {
+  const test::RawStream& stream = connection_->stream(stream_id);
   ApiResult result{.ended = stream.ended};
-  call.use_json ? ReadJsonResult(*call.method, stream, result) : ReadGrpcResult(stream, result);
+  call.use_json ? ParseJsonResult(*call.method, stream, result) : ParseGrpcResult(stream, result);
   return result;
 }
 

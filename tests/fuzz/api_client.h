@@ -1,5 +1,5 @@
-// A node's API layer on top of the real state machine, and a client that calls it over gRPC or
-// through the JSON gateway.
+// Runs a node's API server in this process, on top of the real state machine, and calls it over
+// gRPC or through the JSON gateway.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_FUZZ_API_CLIENT_H_
@@ -63,11 +63,11 @@ class ApiClient {
   ~ApiClient();
 
   // Sends the call and returns its stream ID. Normally waits until the call completes. For a watch,
-  // waits only for the first response, and for a blocking method, only briefly; in both cases the
-  // stream stays open. CHECK-fails if the node does not respond.
+  // it waits only for the first response. For a method that may block, it waits only briefly. In
+  // both cases, the stream stays open. CHECK-fails if the node does not respond.
   int32_t Send(const ApiCall& call);
 
-  // Returns the responses received so far for `call` on `stream_id`. CHECK-fails if one is
+  // Returns the responses received so far for `call` on `stream_id`. CHECK-fails if a response is
   // malformed.
   ApiResult GetResult(const ApiCall& call, int32_t stream_id);
 

@@ -14,11 +14,11 @@
 namespace synod::fuzz {
 namespace {
 
-// Number of steps for which the remote end stays connected after sending all data. At one second
-// per step, this exceeds every production timeout.
+// The number of steps (event loop iterations) for which the remote end stays connected after it has
+// sent all data. At one second per step, that is longer than every timeout in the code under test.
 constexpr int kLingerSteps = 60;
 
-// Large enough to send the longest input at one byte per step.
+// This limit is high enough for the longest input to be sent at one byte per step.
 constexpr int kMaxSteps = 1 << 20;
 
 }  // namespace
@@ -52,7 +52,7 @@ RemoteEnd::RemoteEnd(EventLoop* loop, int fd, const RemoteBehavior& behavior,
       fd_(fd),
       behavior_(behavior),
       unsent_data_(data),
-      linger_steps_(behavior.stays_connected ? kLingerSteps : 0) {
+      remaining_linger_steps_(behavior.stays_connected ? kLingerSteps : 0) {
   loop_->Add(fd_, behavior.reads_responses ? EPOLLIN | EPOLLOUT : EPOLLOUT, this);
 }
 
@@ -80,7 +80,7 @@ void RemoteEnd::OnEvents(uint32_t epoll_events) {
     const size_t size = std::min(unsent_data_.size(), behavior_.bytes_per_step);
     const ssize_t n = send(fd_, unsent_data_.data(), size, MSG_NOSIGNAL);
     if (n > 0) unsent_data_.remove_prefix(static_cast<size_t>(n));
-  } else if (linger_steps_-- == 0) {
+  } else if (remaining_linger_steps_-- == 0) {
     shutdown(fd_, SHUT_WR);
     loop_->Modify(fd_, EPOLLIN, this);
   }

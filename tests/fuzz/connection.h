@@ -1,7 +1,8 @@
-// A connection with both ends on one thread. The local end is production code on an event loop, and
-// the remote end writes the fuzz input to it.
+// Drives both ends of a socket connection from a single thread. The local end is the code under
+// test, which runs on an event loop. The remote end writes the fuzz input to the socket.
 //
-// Time is simulated. The clock advances on every loop iteration, so nothing blocks.
+// Time is simulated. Each loop iteration, called a step, advances the clock by a fixed duration, so
+// timeouts expire without any real waiting.
 #ifndef SYNOD_TESTS_FUZZ_CONNECTION_H_
 #define SYNOD_TESTS_FUZZ_CONNECTION_H_
 
@@ -23,7 +24,7 @@ struct RemoteBehavior {
 
   size_t bytes_per_step = 0;
   bool reads_responses = true;
-  bool stays_connected = false;  // delays closing the connection after sending all data
+  bool stays_connected = false;  // whether to delay the close after all data has been sent
   absl::Duration step_duration;
 };
 
@@ -33,8 +34,8 @@ class SteppedLoop {
 
   EventLoop& loop() { return loop_; }
 
-  // Runs the loop until `is_done` returns true. May be called only once. CHECK-fails if the
-  // iteration limit is exceeded.
+  // Runs the loop until `is_done` returns true. May be called only once. CHECK-fails if that takes
+  // too many steps.
   void RunUntil(std::function<bool()> is_done);
 
  private:
@@ -65,7 +66,7 @@ class RemoteEnd final : public EventLoop::Handler {
   int fd_;  // -1 once closed
   const RemoteBehavior behavior_;
   absl::string_view unsent_data_;
-  int linger_steps_;  // loop iterations left before shutdown
+  int remaining_linger_steps_;  // steps until shutdown(), counted once all data is sent
   std::string received_;
 };
 

@@ -2,8 +2,8 @@
 //
 //   synod-fuzz --target=NAME [--seeds=DIR] [libFuzzer flags] [FILE | CORPUS ...]
 //
-// Without a FILE, fuzzes the target starting from the given corpora. With --seeds, first writes the
-// target's seeds to DIR.
+// If a FILE is given, the target runs on that input only. Otherwise, it is fuzzed starting from the
+// given corpora. --seeds writes the target's seed inputs to DIR first.
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>

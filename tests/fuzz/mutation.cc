@@ -27,14 +27,14 @@ std::string Mutate(std::string input, const std::vector<std::string>& corpus, Ra
   for (uint64_t remaining_mutations = 1 + random.Below(4); remaining_mutations > 0;
        --remaining_mutations) {
     const Slice slice = RandomSlice(input, random);
-    const bool has_byte = slice.offset < input.size();
+    const bool is_offset_in_range = slice.offset < input.size();
     switch (random.Below(5)) {
       case 0:
-        if (has_byte)
+        if (is_offset_in_range)
           input[slice.offset] = static_cast<char>(input[slice.offset] ^ 1 << random.Below(8));
         break;
       case 1:
-        if (has_byte)
+        if (is_offset_in_range)
           input[slice.offset] =
               static_cast<char>(kBoundaryBytes[random.Below(kBoundaryBytes.size())]);
         break;

@@ -9,8 +9,9 @@
 
 namespace synod::fuzz {
 
-// Applies one to four random mutations to `input`. Each flips a bit, sets a byte to a boundary
-// value, deletes or duplicates a slice, or splices in a slice of an input in `corpus`.
+// Applies one to four random mutations to `input`. Each mutation flips a bit, sets a byte to a
+// boundary value, deletes or duplicates a slice, or replaces a slice with part of another input
+// from `corpus`.
 // Precondition: `corpus` is not empty.
 std::string Mutate(std::string input, const std::vector<std::string>& corpus, Random& random);
 

@@ -17,7 +17,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// Returns the contents of the files named regressions/TARGET-description.
+// Returns the contents of the files in regressions/ whose names start with `target` and a hyphen.
 std::vector<std::string> ReadRegressionInputs(const std::string& target) {
   std::vector<std::string> inputs;
   for (const auto& entry : fs::directory_iterator(SYNOD_FUZZ_REGRESSIONS)) {
@@ -41,7 +41,7 @@ TEST_P(ReplayTest, HandlesSeedsRegressionsAndMutations) {
   target.run("");
   for (const std::string& input : inputs) target.run(input);
   Random random(1);
-  for (int i = 0; i < target.mutations; ++i) {
+  for (int i = 0; i < target.mutation_count; ++i) {
     target.run(Mutate(inputs[random.Below(inputs.size())], inputs, random));
   }
 }

@@ -10,7 +10,7 @@ namespace {
 
 using google::protobuf::FieldDescriptor;
 
-// Exceeds the maximum transaction nesting depth that a node accepts.
+// Deep enough to generate transactions that exceed a node's nesting limit.
 constexpr int kMaxMessageDepth = 24;
 
 template <class T>
@@ -34,7 +34,8 @@ std::string PickText(const FieldDescriptor& field, uint8_t choice) {
   return PickValue<std::string>({"root", "alice", "bob", "carol", ""}, choice);
 }
 
-// Returns zero for half of all choices, because zero means "not set" in most fields.
+// Returns zero for half of the possible values of `choice`, because zero means "not set" in most
+// fields.
 int64_t PickNumber(uint8_t choice) {
   if (choice % 2 == 0) return 0;
   return PickValue<int64_t>({1, 1, 1, 2, 2, 3, 5, 60, -1, std::numeric_limits<int64_t>::max(),
@@ -45,25 +46,25 @@ int64_t PickNumber(uint8_t choice) {
 void FillFields(google::protobuf::Message& message, ByteReader& input, int depth);
 
 // Sets a singular field, or appends to a repeated one.
-void AddValue(google::protobuf::Message& message, const FieldDescriptor* field, ByteReader& input,
-              int depth) {
+void SetOrAppendValue(google::protobuf::Message& message, const FieldDescriptor* field,
+                      ByteReader& input, int depth) {
   const auto choice = input.ReadFixed<uint8_t>();
   if (!input.ok()) return;
   const auto& reflection = *message.GetReflection();
-  const bool repeated = field->is_repeated();
+  const bool is_repeated_field = field->is_repeated();
   switch (field->cpp_type()) {
     case FieldDescriptor::CPPTYPE_STRING:
-      return repeated ? reflection.AddString(&message, field, PickText(*field, choice))
-                      : reflection.SetString(&message, field, PickText(*field, choice));
+      return is_repeated_field ? reflection.AddString(&message, field, PickText(*field, choice))
+                               : reflection.SetString(&message, field, PickText(*field, choice));
     case FieldDescriptor::CPPTYPE_ENUM: {
       const auto* value = field->enum_type()->value(choice % field->enum_type()->value_count());
-      return repeated ? reflection.AddEnum(&message, field, value)
-                      : reflection.SetEnum(&message, field, value);
+      return is_repeated_field ? reflection.AddEnum(&message, field, value)
+                               : reflection.SetEnum(&message, field, value);
     }
     case FieldDescriptor::CPPTYPE_MESSAGE:
       if (depth == kMaxMessageDepth || choice == 0) return;
-      return FillFields(repeated ? *reflection.AddMessage(&message, field)
-                                 : *reflection.MutableMessage(&message, field),
+      return FillFields(is_repeated_field ? *reflection.AddMessage(&message, field)
+                                          : *reflection.MutableMessage(&message, field),
                         input, depth + 1);
     case FieldDescriptor::CPPTYPE_BOOL:
       return reflection.SetBool(&message, field, choice % 4 == 1);
@@ -72,7 +73,7 @@ void AddValue(google::protobuf::Message& message, const FieldDescriptor* field, 
     case FieldDescriptor::CPPTYPE_UINT64:
       return reflection.SetUInt64(&message, field, static_cast<uint64_t>(PickNumber(choice)));
     default:
-      return;  // No request has a field of another type.
+      return;  // Requests have no fields of any other type.
   }
 }
 
@@ -85,7 +86,7 @@ void FillFields(google::protobuf::Message& message, ByteReader& input, int depth
       field = oneof->field(input.ReadFixed<uint8_t>() % oneof->field_count());
     }
     const int count = field->is_repeated() ? input.ReadFixed<uint8_t>() % 3 : 1;
-    for (int n = 0; n < count; ++n) AddValue(message, field, input, depth);
+    for (int n = 0; n < count; ++n) SetOrAppendValue(message, field, input, depth);
   }
 }
 

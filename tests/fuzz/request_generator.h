@@ -1,6 +1,6 @@
-// Converts fuzzer input into well-formed requests of any type in the etcd API. Values come from
-// small sets, so that the requests in a sequence refer to the same keys, leases, users and
-// revisions.
+// Converts fuzzer input into well-formed requests of any type in the etcd API. Field values are
+// drawn from small sets, so that the requests in a sequence refer to the same keys, leases, users
+// and revisions.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_FUZZ_REQUEST_GENERATOR_H_

@@ -36,7 +36,7 @@ std::unique_ptr<GrpcCall> MakeEchoCall(const GrpcCallArgs& args) {
   return std::make_unique<EchoCall>(args);
 }
 
-// Serves gRPC and, like a node, the JSON gateway.
+// Serves both gRPC and the JSON gateway, as a node does.
 class EchoService final : public HttpService {
  public:
   std::unique_ptr<Exchange> Begin(const HeaderList& headers,
@@ -60,11 +60,12 @@ class EchoService final : public HttpService {
 
 struct CloseObserver final : public ServerConnection::Owner {
   void OnClosedForAbuse() override {}
-  void OnConnectionClosed(ServerConnection*) override { closed = true; }
-  bool closed = false;
+  void OnConnectionClosed(ServerConnection*) override { is_closed = true; }
+  bool is_closed = false;
 };
 
-// The service and the endpoints own threads, so they are shared across inputs.
+// The service and the endpoints start threads, which is too slow to repeat for every input. All
+// inputs therefore share one instance of each.
 EchoService& SharedService() {
   static auto& service = *new EchoService;
   return service;
@@ -89,7 +90,7 @@ std::string ServeConnection(absl::string_view input) {
   connection.Start();
   RemoteEnd client(&stepped_loop.loop(), sockets.remote_fd, behavior,
                    input.substr(input.empty() ? 0 : 1));
-  stepped_loop.RunUntil([&owner] { return owner.closed; });
+  stepped_loop.RunUntil([&owner] { return owner.is_closed; });
   MemoryBudget& request_memory = SharedService().request_memory();
   SYNOD_CHECK(MemoryShare(&request_memory, ClientId{}).Resize(kRequestMemoryBytes))
       << "a finished call leaked request memory";

@@ -1,4 +1,5 @@
-// Feeds the bytes of a single client connection to a node's client port.
+// Feeds fuzz input to the HTTP server that nodes use on their client port, as the bytes of a single
+// client connection.
 #ifndef SYNOD_TESTS_FUZZ_SERVED_CLIENT_H_
 #define SYNOD_TESTS_FUZZ_SERVED_CLIENT_H_
 
@@ -8,9 +9,10 @@
 
 namespace synod::fuzz {
 
-// Serves a client until its connection closes, and returns the bytes that the client received.
-// CHECK-fails unless the connection closes soon after the client disconnects and all request memory
-// is released. The first byte of `input` selects the RemoteBehavior (connection.h).
+// Serves one client until its connection closes, and returns the bytes that the client received.
+// The first byte of `input` selects the client's RemoteBehavior (see connection.h), and the client
+// sends the remaining bytes. CHECK-fails if the connection stays open long after the client has
+// disconnected, or if request memory is leaked.
 std::string ServeConnection(absl::string_view input);
 
 }  // namespace synod::fuzz

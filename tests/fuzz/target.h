@@ -16,13 +16,13 @@ namespace synod::fuzz {
 struct Target {
   // Name of the target and of its source file.
   const char* name;
-  // Passes `input` to the parser and CHECK-fails if an invariant is violated. Other errors are left
-  // to the sanitizers. Keeps no state between calls.
+  // Passes `input` to the parser and CHECK-fails if an invariant is violated. The sanitizers detect
+  // memory errors and undefined behavior. Keeps no state between calls.
   void (*run)(absl::string_view input);
   // Returns well-formed inputs for the initial corpus.
   std::vector<std::string> (*seeds)();
   // The number of mutated inputs that fuzz_replay_test runs.
-  int mutations = 1000;
+  int mutation_count = 1000;
 };
 
 extern const Target kAddresses;

@@ -1,4 +1,5 @@
-// Checks that the functions, tests and scenarios in the rule table of docs/protocol.md exist.
+// The appendix of docs/protocol.md lists the functions, tests and scenarios for each protocol rule.
+// This test checks that all of them exist.
 #include <cctype>
 #include <filesystem>
 #include <fstream>

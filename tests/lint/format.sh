@@ -17,6 +17,6 @@ esac
 
 if ! find balancer common services tests \( -name '*.cc' -o -name '*.h' \) -print0 |
   xargs -0 -P "$(nproc)" -n 100 clang-format-16 "${options[@]}"; then
-  echo "format.sh: formatting differs; run tests/lint/format.sh --fix" >&2
+  echo "format.sh: some files are not formatted; run tests/lint/format.sh --fix" >&2
   exit 1
 fi

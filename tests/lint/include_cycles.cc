@@ -8,8 +8,9 @@
 namespace synod::lint {
 namespace {
 
-// graph[from][to] describes the first include of a header in directory `to` by a file in directory
-// `from`. Every directory with a C++ file has an entry.
+// The graph has an edge from directory `from` to directory `to` if a file in `from` includes a
+// header in `to`. graph[from][to] describes the first such #include. Every directory that contains
+// a C++ file has an entry.
 using DirectoryGraph = std::map<std::string, std::map<std::string, std::string>>;
 
 DirectoryGraph BuildDirectoryGraph(const SourceTree& tree) {
@@ -27,7 +28,7 @@ DirectoryGraph BuildDirectoryGraph(const SourceTree& tree) {
   return graph;
 }
 
-// A depth-first search that reports a cycle for each edge that leads back into the current path.
+// Finds cycles by depth-first search. Each back edge is reported as one cycle.
 class CycleSearch {
  public:
   explicit CycleSearch(DirectoryGraph graph) : graph_(std::move(graph)) {}

@@ -12,7 +12,7 @@ using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 using ::testing::StartsWith;
 
-TEST(IncludeCyclesTest, TreeHasNoCycle) {
+TEST(IncludeCyclesTest, SourceTreeHasNoCycles) {
   const SourceTree tree = ReadAllFiles(SYNOD_SOURCE_DIR);
   ASSERT_TRUE(tree.contains("tests/lint/include_cycles.h")) << "the sources were not found";
   for (const std::string& cycle : IncludeCycles(tree)) ADD_FAILURE() << cycle;
@@ -49,7 +49,7 @@ TEST(IncludeCyclesTest, PrintsOneIncludePerEdgeOfCycle) {
                                                "  d/d.cc:1: includes b/b.h"));
 }
 
-TEST(IncludeCyclesTest, CatchesCycleWithSubdirectory) {
+TEST(IncludeCyclesTest, DetectsCycleBetweenDirectoryAndSubdirectory) {
   const SourceTree tree = {
       {"a/a.cc", "#include \"a/b/b.h\"\n"},
       {"a/a.h", ""},

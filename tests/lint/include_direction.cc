@@ -7,12 +7,13 @@ namespace {
 
 struct Rule {
   std::string directory;
-  // Directory trees or individual headers allowed in addition to `directory` itself.
+  // Files under `directory` may always include each other. They may also include the directory
+  // trees and individual headers listed here.
   std::vector<std::string> allowed_includes;
 };
 
-// The layering described in docs/ARCHITECTURE.md. The rule with the longest matching prefix
-// applies.
+// The layering described in docs/ARCHITECTURE.md. If several rules match a file, the rule for the
+// most specific directory applies.
 const std::vector<Rule>& Rules() {
   static const auto& rules = *new std::vector<Rule>{
       {"common", {}},
@@ -65,14 +66,14 @@ const std::vector<Rule>& Rules() {
   return rules;
 }
 
-struct Library {
+struct RestrictedLibrary {
   // A header name, or a directory prefix if it ends in a slash.
   std::string header;
   std::vector<std::string> allowed_directories;
 };
 
-const std::vector<Library>& RestrictedLibraries() {
-  static const auto& libraries = *new std::vector<Library>{
+const std::vector<RestrictedLibrary>& RestrictedLibraries() {
+  static const auto& libraries = *new std::vector<RestrictedLibrary>{
       {"grpc/", {"common/grpc", "services/api", "services/ctl", "balancer/control"}},
       {"grpcpp/", {"common/grpc", "services/ctl", "balancer/control", "balancer/admin"}},
       {"google/protobuf/",
@@ -123,7 +124,8 @@ const Rule* RuleFor(const std::string& path) {
   return best;
 }
 
-// Adds the protos/ prefix to generated headers, which are included without it.
+// Returns the path that is matched against the rules. Generated protobuf headers count as part of
+// protos/, although their #include lines omit that prefix.
 std::string LocationOf(const std::string& header) {
   return header.ends_with(".pb.h") ? "protos/" + header : header;
 }
@@ -142,7 +144,7 @@ std::string FindViolation(const Rule& rule, const std::string& path, const std::
     for (const std::string& directory : rule.allowed_includes) allowed_list += ", " + directory;
     return "it may include only " + allowed_list;
   }
-  for (const Library& library : RestrictedLibraries()) {
+  for (const RestrictedLibrary& library : RestrictedLibraries()) {
     if (IsUnder(header, library.header) && !IsUnderAny(path, library.allowed_directories)) {
       std::string allowed_list;
       for (const std::string& directory : library.allowed_directories)
@@ -152,7 +154,7 @@ std::string FindViolation(const Rule& rule, const std::string& path, const std::
   }
   if (IsUnderAny(path, DeterministicDirectories()) &&
       IsUnderAny(header, NondeterministicHeaders())) {
-    return "the directory must stay pure: no clocks, threads, files, or unseeded randomness";
+    return "this code must be deterministic: no clocks, threads, files, or unseeded randomness";
   }
   return "";
 }

@@ -14,7 +14,7 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 using ::testing::StartsWith;
 
-TEST(IncludeDirectionTest, TreeHasNoForbiddenInclude) {
+TEST(IncludeDirectionTest, SourceTreeHasNoForbiddenIncludes) {
   const SourceTree tree = ReadProductionSources(SYNOD_SOURCE_DIR);
   ASSERT_TRUE(tree.contains("common/base/check.h")) << "the sources were not found";
   EXPECT_THAT(ForbiddenIncludes(tree), IsEmpty());
@@ -43,11 +43,11 @@ TEST(IncludeDirectionTest, CatchesEachForbiddenInclude) {
       {"common/a.cc", "\"services/paxos/ballot.h\"", "may include only common"},
       {"services/paxos/a.cc", "\"services/kv/model/types.h\"", "may include only services/paxos"},
       {"services/paxos/a.cc", "\"synod/paxos/v1/peer.pb.h\"", "may include only"},
-      {"services/paxos/a.cc", "<thread>", "pure"},
+      {"services/paxos/a.cc", "<thread>", "deterministic"},
       {"services/kv/a.cc", "\"services/storage/env.h\"", "services/storage/engine/engine.h"},
-      {"services/kv/a.cc", "<chrono>", "pure"},
+      {"services/kv/a.cc", "<chrono>", "deterministic"},
       {"services/kv/mvcc/a.cc", "\"services/kv/state_machine.h\"", "may include only"},
-      {"services/group/a.cc", "<thread>", "pure"},
+      {"services/group/a.cc", "<thread>", "deterministic"},
       {"services/group/a.cc", "\"services/peers/peer_link.h\"", "may include only"},
       {"services/storage/a.cc", "\"services/cluster/interface/backend.h\"", "may include only"},
       {"services/node/a.cc", "\"balancer/view/view.h\"", "may include only"},

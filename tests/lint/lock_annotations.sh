@@ -1,9 +1,9 @@
 #!/bin/bash
 # Runs Clang's thread safety analysis, which checks that fields marked ABSL_GUARDED_BY are accessed
-# only under their mutex. Covers the production sources that lock a mutex or include an annotated
-# header.
+# only while their mutex is held. The analysis covers the production sources that lock a mutex or
+# include an annotated header.
 #
-#   lock_annotations.sh build/release/protos      the argument is the generated header directory
+#   lock_annotations.sh build/release/protos      the argument is the directory of generated headers
 set -euo pipefail
 generated=$(realpath "$1")
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
@@ -11,7 +11,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 headers=$(grep -rlE 'ABSL_(GUARDED_BY|[A-Z_]+LOCKS_REQUIRED)' --include='*.h' common services balancer)
 sources=$(grep -rlF -e MutexLock -f <(echo "$headers") --include='*.cc' common services balancer)
 
-# One translation unit per component, because most of the time goes to parsing shared headers.
+# Combine the sources of each component into one translation unit, because most of the time is spent
+# parsing shared headers.
 units=$(mktemp -d)
 trap 'rm -r "$units"' EXIT
 for source in $sources; do

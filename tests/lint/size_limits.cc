@@ -23,8 +23,7 @@ std::vector<std::string> OversizedDirectories(const SourceTree& tree) {
   for (const auto& [directory, count] : file_counts) {
     if (count <= kMaxFilesPerDirectory || directory == "services/paxos") continue;
     violations.push_back(directory + ": " + std::to_string(count) + " files (limit " +
-                         std::to_string(kMaxFilesPerDirectory) +
-                         "); split the directory by subject");
+                         std::to_string(kMaxFilesPerDirectory) + "); split the directory by topic");
   }
   return violations;
 }
@@ -36,7 +35,7 @@ std::vector<std::string> OversizedFiles(const SourceTree& tree) {
     const int count = CountLines(text);
     if (count <= kMaxLinesPerFile) continue;
     violations.push_back(path + ": " + std::to_string(count) + " lines (limit " +
-                         std::to_string(kMaxLinesPerFile) + "); split the file by subject");
+                         std::to_string(kMaxLinesPerFile) + "); split the file by topic");
   }
   return violations;
 }

@@ -1,4 +1,4 @@
-// Checks the limits on the sizes of directories and files (see CONTRIBUTING.md).
+// Checks the size limits for directories and files (see CONTRIBUTING.md).
 //
 // All functions are thread-safe.
 #ifndef SYNOD_TESTS_LINT_SIZE_LIMITS_H_
@@ -12,12 +12,12 @@
 namespace synod::lint {
 
 // Returns one message for each directory that directly contains more than 22 files of any type,
-// sorted by path. services/paxos is exempt because it covers a single subject. Example:
-//   common/base: 23 files (limit 22); split the directory by subject
+// sorted by path. services/paxos is exempt because it covers a single topic. Example:
+//   common/base: 23 files (limit 22); split the directory by topic
 std::vector<std::string> OversizedDirectories(const SourceTree& tree);
 
 // Returns one message for each .h or .cc file with more than 400 lines, sorted by path. Example:
-//   common/base/random.cc: 401 lines (limit 400); split the file by subject
+//   common/base/random.cc: 401 lines (limit 400); split the file by topic
 std::vector<std::string> OversizedFiles(const SourceTree& tree);
 
 }  // namespace synod::lint

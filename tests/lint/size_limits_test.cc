@@ -18,7 +18,7 @@ SourceTree TreeWithFiles(const std::string& directory, int count) {
   return tree;
 }
 
-TEST(SizeLimitsTest, TreeIsWithinLimits) {
+TEST(SizeLimitsTest, SourceTreeIsWithinLimits) {
   const SourceTree tree = ReadAllFiles(SYNOD_SOURCE_DIR);
   ASSERT_TRUE(tree.contains("tests/lint/CMakeLists.txt")) << "the sources were not found";
   EXPECT_THAT(OversizedDirectories(tree), IsEmpty());

@@ -11,7 +11,8 @@
 
 namespace synod::lint {
 
-// Maps a path relative to the root, with forward slashes, to the contents of the file.
+// Maps the path of each file to its contents. Paths are relative to the repository root and use
+// forward slashes.
 using SourceTree = std::map<std::string, std::string>;
 
 // Reads all files of any type in balancer/, common/, services/ and tests/ under `root`.
@@ -31,7 +32,7 @@ struct Include {
   std::string header;   // Without the quotes or angle brackets.
 };
 
-// Returns the #include directives in the contents of a file, in order.
+// Returns the #include directives in `text`, in order of appearance.
 std::vector<Include> IncludesOf(const std::string& text);
 
 }  // namespace synod::lint

@@ -34,14 +34,14 @@ constexpr std::array kPatterns = {
 // Files and directories that may use the wall clock.
 constexpr std::array kAllowedPaths = {
     "common/base/clock.h",              // The clock abstraction itself.
-    "services/api/",                    // gRPC deadlines use the wall clock.
+    "services/api/",                    // gRPC deadlines are wall-clock times.
     "services/ctl/",                    // gRPC deadlines.
     "balancer/control/subscription.h",  // gRPC deadlines.
     "balancer/admin/admin_server.cc",   // gRPC deadlines.
     "balancer/proxy/proxy.cc",          // Seeds a random number generator.
-    // The age of a cluster must survive restarts.
+    // Computes the age of the cluster, which must be measured across restarts.
     "services/cluster/membership/cluster_identity.cc",
-    // Certificate expiration is in wall-clock time.
+    // Certificate expiration dates are wall-clock times.
     "balancer/main.cc",
     "common/tls/certificates.cc",
     "services/node/main.cc",

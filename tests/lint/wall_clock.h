@@ -10,8 +10,8 @@
 
 namespace synod::lint {
 
-// Returns one message for each line outside the allowed paths that reads the wall clock or waits on
-// it, sorted by path. Example:
+// Returns one message for each line that reads the wall clock or waits for a wall-clock deadline,
+// sorted by path. The paths listed in wall_clock.cc are exempt. Example:
 //   services/kv/store.cc:12: absl::Now( reads the wall clock
 std::vector<std::string> WallClockUses(const SourceTree& tree);
 

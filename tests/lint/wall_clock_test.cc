@@ -10,7 +10,7 @@ using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 using ::testing::StartsWith;
 
-TEST(WallClockTest, TreeHasNoForbiddenUse) {
+TEST(WallClockTest, SourceTreeHasNoForbiddenUses) {
   const SourceTree tree = ReadProductionSources(SYNOD_SOURCE_DIR);
   ASSERT_TRUE(tree.contains("common/base/clock.h")) << "the sources were not found";
   EXPECT_THAT(WallClockUses(tree), IsEmpty());

@@ -16,7 +16,8 @@
 namespace synod::scenarios {
 namespace {
 
-// A single protocol bug changes all later output, so only the first few differences are useful.
+// A single protocol bug can change the output of every later command, so only the first few
+// differences are useful.
 constexpr int kMaxReportedDifferences = 3;
 
 std::string CommandNames() {
@@ -48,7 +49,7 @@ absl::StatusOr<Script> ReadScript(const std::string& path) {
   return ParseScript(text.str());
 }
 
-absl::Status WithPath(const std::string& path, const absl::Status& status) {
+absl::Status PrefixWithPath(const std::string& path, const absl::Status& status) {
   if (absl::IsNotFound(status)) return status;
   return absl::Status(status.code(), absl::StrCat(path, ":", status.message()));
 }
@@ -68,15 +69,16 @@ absl::StatusOr<Script> Run(const Script& script) {
 std::string FormatDifferences(const std::string& path, const Script& recorded,
                               const Script& actual) {
   std::string text;
-  int mismatches = 0;
+  int num_mismatches = 0;
   for (size_t i = 0; i < recorded.steps.size(); ++i) {
     const Step& step = recorded.steps[i];
-    if (step.output == actual.steps[i].output || ++mismatches > kMaxReportedDifferences) continue;
+    if (step.output == actual.steps[i].output || ++num_mismatches > kMaxReportedDifferences)
+      continue;
     absl::StrAppend(&text, path, ":", step.line, ": > ", step.command, "  (- expected, + got)\n",
                     absl::StrJoin(Diff(step.output, actual.steps[i].output), "\n"), "\n");
   }
-  if (mismatches > kMaxReportedDifferences) {
-    absl::StrAppend(&text, "and ", mismatches - kMaxReportedDifferences,
+  if (num_mismatches > kMaxReportedDifferences) {
+    absl::StrAppend(&text, "and ", num_mismatches - kMaxReportedDifferences,
                     " more commands have different output\n");
   }
   return text;
@@ -84,18 +86,18 @@ std::string FormatDifferences(const std::string& path, const Script& recorded,
 
 absl::Status Check(const std::string& path) {
   const auto recorded = ReadScript(path);
-  if (!recorded.ok()) return WithPath(path, recorded.status());
+  if (!recorded.ok()) return PrefixWithPath(path, recorded.status());
   const auto actual = Run(*recorded);
-  if (!actual.ok()) return WithPath(path, actual.status());
+  if (!actual.ok()) return PrefixWithPath(path, actual.status());
   const std::string differences = FormatDifferences(path, *recorded, *actual);
   return differences.empty() ? absl::OkStatus() : absl::AbortedError(differences);
 }
 
 absl::StatusOr<bool> Rewrite(const std::string& path) {
   const auto recorded = ReadScript(path);
-  if (!recorded.ok()) return WithPath(path, recorded.status());
+  if (!recorded.ok()) return PrefixWithPath(path, recorded.status());
   const auto actual = Run(*recorded);
-  if (!actual.ok()) return WithPath(path, actual.status());
+  if (!actual.ok()) return PrefixWithPath(path, actual.status());
   const std::string text = FormatScript(*actual);
   if (text == FormatScript(*recorded)) return false;
   std::ofstream file(path, std::ios::trunc);

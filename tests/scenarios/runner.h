@@ -11,20 +11,22 @@
 
 namespace synod::scenarios {
 
-// Runs `script` and returns a copy with the actual output. Returns InvalidArgument ("LINE: reason")
-// if a command is unknown, has invalid arguments or fails.
+// Runs `script` and returns a copy in which the recorded output is replaced by the actual output.
+// Returns InvalidArgument ("LINE: reason") if a command is unknown, has invalid arguments or fails.
 absl::StatusOr<Script> Run(const Script& script);
 
-// Returns a human-readable diff for each command whose output differs, with its line number in
-// `path`. Returns "" if there are no differences.
+// Returns a human-readable diff for each command whose actual output differs from the recorded
+// output. Each diff starts with `path` and the line number of the command. Returns "" if there are
+// no differences.
 std::string FormatDifferences(const std::string& path, const Script& recorded,
                               const Script& actual);
 
-// Runs the file. Returns OK if the output matches the recorded output, Aborted with the diff if it
-// does not, or another error if the file is unreadable or invalid.
+// Runs the scenario file at `path`. Returns OK if the output matches the recorded output, Aborted
+// with the diff if it does not, or another error if the file is unreadable or invalid.
 absl::Status Check(const std::string& path);
 
-// Runs the file and replaces the recorded output. Returns true if the file changed.
+// Runs the scenario file at `path` and overwrites its recorded output with the actual output.
+// Returns true if the file changed.
 absl::StatusOr<bool> Rewrite(const std::string& path);
 
 // Returns the sorted paths of all scenario files (*.txt) under `dir`.

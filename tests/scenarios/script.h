@@ -4,8 +4,7 @@
 //   # A comment is any line that starts with '#'.
 //   > command and arguments
 //   expected output, up to the next blank line, comment or command
-//
-// A Script is not modified after parsing, except for its outputs.
+// After parsing, only the `output` fields of a Script are modified.
 #ifndef SYNOD_TESTS_SCENARIOS_SCRIPT_H_
 #define SYNOD_TESTS_SCENARIOS_SCRIPT_H_
 
@@ -26,7 +25,7 @@ struct Step {
 
 struct Script {
   std::vector<Step> steps;
-  std::vector<std::string> trailing_lines;  // lines below the last output
+  std::vector<std::string> trailing_lines;  // comments and blank lines at the end of the file
 };
 
 // Parses a scenario file. Returns InvalidArgument, with the line number, if an output line has no
@@ -36,7 +35,8 @@ absl::StatusOr<Script> ParseScript(absl::string_view text);
 // Serializes `script`. This is the inverse of ParseScript().
 std::string FormatScript(const Script& script);
 
-// Returns a line-by-line diff: "  common", "- only in expected", "+ only in actual".
+// Returns a line-by-line diff. Lines found only in `expected` are prefixed with "- ", lines found
+// only in `actual` with "+ ", and common lines with two spaces.
 std::vector<std::string> Diff(const std::vector<std::string>& expected,
                               const std::vector<std::string>& actual);
 

@@ -68,7 +68,7 @@ TEST(RunnerTest, ReportsFileLineAndDiff) {
                 "+ n1 has no leader, promised none, chosen through 0, applied nothing\n");
 }
 
-TEST(RunnerTest, RewritesOnlyOutput) {
+TEST(RunnerTest, RewriteChangesOnlyRecordedOutput) {
   const std::string path =
       WriteFile("rewritten.txt", "# Title\n\n> nodes 1\nstale\n> transfer n1 n1\n\n# The end\n");
   EXPECT_TRUE(Rewrite(path).value());
@@ -80,7 +80,7 @@ TEST(RunnerTest, RewritesOnlyOutput) {
 }
 
 TEST(RunnerTest, ReportsInvalidCommands) {
-  const std::vector<std::pair<std::string, std::string>> table = {
+  const std::vector<std::pair<std::string, std::string>> test_cases = {
       {"fly n1", "unknown command 'fly n1'; valid commands: nodes, tick"},
       {"tick", "missing argument: expected a node; usage: tick NODE|all [TIMES]"},
       {"tick n9", "n9 does not exist"},
@@ -100,7 +100,7 @@ TEST(RunnerTest, ReportsInvalidCommands) {
       {"damage n3 slot 7", "n3 has no record of slot 7"},
       {"show everything", "unknown output level 'everything'"},
   };
-  for (const auto& [command, expected] : table) {
+  for (const auto& [command, expected] : test_cases) {
     const std::string path =
         WriteFile("wrong.txt", "> nodes 3\n> crash n3\n\n> " + command + "\nsomething\n");
     const absl::Status status = Check(path);
@@ -119,7 +119,7 @@ TEST(CommandsTest, NamesAreUnique) {
   }
 }
 
-// With an empty directory, the scenario suite would pass vacuously.
+// If no scenario files were found, the scenario suite would pass without testing anything.
 TEST(ScenariosTest, DirectoryIsNotEmpty) {
   EXPECT_FALSE(ListScenarios(SYNOD_SCENARIOS_DIR).empty());
 }

@@ -35,7 +35,8 @@ function(synod_sim_test name program)
 endfunction()
 
 synod_sim_test(sim_corruption_matrix synod-corruption-matrix)
-# The matrix must detect a log that treats unreadable records as never written.
+# Injects a bug that treats unreadable log records as if they had never been written. The corruption
+# matrix must report the result as unsafe.
 synod_sim_test(sim_corruption_matrix_injected synod-corruption-matrix --forget --until-failure
   PROPERTIES PASS_REGULAR_EXPRESSION "unsafe: 1:")
 
@@ -44,29 +45,30 @@ synod_test(sim_linearizer_test SOURCES checks/linearizer_test.cc DEPS synod::sim
 synod_test(sim_schedule_test SOURCES schedule_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_test SOURCES sim_test.cc DEPS synod::sim LABELS sim TIMEOUT 300)
 
-# This test is expected to fail. It verifies that a sweep can detect a bug at all.
+# This test is expected to fail. It verifies that the simulator exits with an error when it detects
+# an injected bug.
 synod_sim_test(sim_canary synod-sim --seeds 1-20 --bug hide-votes PROPERTIES WILL_FAIL TRUE)
 
-# Uses different seeds on every run and prints the range.
+# Uses a different range of seeds on every run and prints that range.
 synod_sim_test(sim_random synod-sim --random 300)
 
 # Verifies that every coverage point in coverage.h is reached.
 synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 
-# Regression seeds and the cases they cover:
+# Regression tests. Each seed once exposed the following problem in Synod or in the simulator:
 #   1650: a slot covered by a snapshot is delivered after the snapshot is installed
-#   3711: truncation removes a segment whose file is missing and forgets which slots were lost
-#     with it
-#   3835: the checker expects a write from a node that only becomes a voter later
+#   3711: log truncation drops a segment whose file is missing, and the log forgets which slots
+#     were lost with that segment
+#   3835: the checker expects a node to complete a write before that node has become a voter
 #   3393: the ID of a former member is reused for a new member
 #   1709: the checker starts timing the election while a slow disk is still syncing
-#   4845: an unreadable zeroed sector passes the scan and fails the subsequent read
-#   3539: the checker expects a leader although too few initial members can ever vote
+#   4845: an unreadable, zeroed sector passes the log scan, but a later read of it fails
+#   3539: the checker expects a leader although too few initial members will ever be able to vote
 #   756356893171: same as 3539, and one of the members that can vote has a corrupt log
-#   132967858082: a majority is healed while a pending membership change makes it a minority
-#   451308266856: the watcher's check applies an old leader's lease decision, which is void
+#   132967858082: a pending membership change turns the healed majority into a minority
+#   451308266856: the watch checker applies an old leader's lease command that the nodes ignore
 #   590175265011: a misdirected read returns the bytes that a misdirected write overwrote
-#   765381153167, 765381155919: a view delayed by a stall makes a dead node appear alive
+#   765381153167, 765381155919: a delayed cluster view makes a balancer treat a dead node as alive
 #   765381176914: a new leader must fetch about 50 votes, and only one or two fit in each
 #     Promise message
 #   891589649594: a leader waits for a command from an earlier ballot and never expires leases
@@ -75,12 +77,12 @@ foreach(seed 1650 1709 3393 3539 3711 3835 4845 132967858082 451308266856 590175
   synod_sim_test(sim_seed_${seed} synod-sim --seed ${seed})
 endforeach()
 
-# Minimized fault schedules. Each schedule passes with the unmodified core and fails when the
+# Minimized fault schedules. Each schedule passes with the unmodified code and fails when the
 # corresponding bug is injected.
-foreach(shrunk "lowest-vote-wins:225" "reuse-ballot:12" "durable-early:12" "truncate-after-swap:3")
-  string(REPLACE ":" ";" shrunk ${shrunk})
-  list(GET shrunk 0 bug)
-  list(GET shrunk 1 seed)
+foreach(bug_and_seed "lowest-vote-wins:225" "reuse-ballot:12" "durable-early:12" "truncate-after-swap:3")
+  string(REPLACE ":" ";" bug_and_seed ${bug_and_seed})
+  list(GET bug_and_seed 0 bug)
+  list(GET bug_and_seed 1 seed)
   set(replay synod-sim --seed ${seed}
       --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/${bug}.txt)
   synod_sim_test(sim_schedule_${bug} ${replay})
@@ -88,28 +90,29 @@ foreach(shrunk "lowest-vote-wins:225" "reuse-ballot:12" "durable-early:12" "trun
     PROPERTIES PASS_REGULAR_EXPRESSION "seed ${seed} FAILED: ")
 endforeach()
 
-# A delayed view makes a dead node appear alive.
+# Regression test: a delayed cluster view must not make a balancer treat a dead node as alive.
 synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919
   --schedule ${CMAKE_CURRENT_SOURCE_DIR}/schedules/late-view.txt)
 
 # Every injected bug must be caught. bug_seeds.txt records the first seed that catches each bug, so
-# a test normally runs a single seed. If that seed no longer fails, the test tries the following
-# seeds. To make the tests fast again, run `synod-sim --bugs > tests/sim/bug_seeds.txt`.
+# a test normally runs a single seed. If that seed no longer fails, the test tries subsequent seeds,
+# which takes longer. To update the recorded seeds, run `synod-sim --bugs >
+# tests/sim/bug_seeds.txt`.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS bug_seeds.txt)
 file(STRINGS bug_seeds.txt rows)
 foreach(row IN LISTS rows)
   string(REPLACE " " ";" row ${row})
   list(GET row 0 bug)
-  list(GET row 1 first)
-  # If one of the first 100 seeds caught the bug, try fewer seeds, so that the test fails if the
-  # bug becomes hard to catch.
-  if(first LESS 100)
-    math(EXPR last "${first} + 300")
+  list(GET row 1 first_seed)
+  # A bug that was caught within the first 100 seeds is easy to catch. Try fewer seeds for such a
+  # bug, so that the test fails if the bug becomes much harder to catch.
+  if(first_seed LESS 100)
+    math(EXPR last_seed "${first_seed} + 300")
   else()
-    math(EXPR last "${first} + 3000")
+    math(EXPR last_seed "${first_seed} + 3000")
   endif()
   synod_command_test(sim_bug_${bug}
-    COMMAND synod-sim --seeds ${first}-${last} --until-failure --jobs 1 --bug ${bug}
+    COMMAND synod-sim --seeds ${first_seed}-${last_seed} --until-failure --jobs 1 --bug ${bug}
     BUILD synod-sim LABELS bugs TIMEOUT 580
     PROPERTIES PASS_REGULAR_EXPRESSION "seed [0-9]+ FAILED: |crashed. replay: ")
 endforeach()

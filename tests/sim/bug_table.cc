@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-bool PrintFirstSeed(const BugInfo& info, uint64_t last_seed, std::ostream& out) {
+bool PrintFirstFailingSeed(const BugInfo& info, uint64_t last_seed, std::ostream& out) {
   for (uint64_t seed = 1; seed <= last_seed; ++seed) {
     if (RunInSubprocess({seed, info.bug, std::nullopt}).empty()) continue;
     out << info.name << " " << seed << std::endl;
@@ -22,7 +22,7 @@ bool PrintFirstSeed(const BugInfo& info, uint64_t last_seed, std::ostream& out) 
 
 bool PrintBugTable(uint64_t last_seed, std::ostream& out) {
   bool all_caught = true;
-  for (const BugInfo& info : Bugs()) all_caught &= PrintFirstSeed(info, last_seed, out);
+  for (const BugInfo& info : Bugs()) all_caught &= PrintFirstFailingSeed(info, last_seed, out);
   return all_caught;
 }
 

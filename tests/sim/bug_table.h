@@ -1,5 +1,6 @@
 // Finds the first seed that catches each injected bug. The result is kept in
-// tests/sim/bug_seeds.txt. Forks, so the caller must have only one thread.
+// tests/sim/bug_seeds.txt. Each seed runs in a forked process, so the caller must be
+// single-threaded.
 #ifndef SYNOD_TESTS_SIM_BUG_TABLE_H_
 #define SYNOD_TESTS_SIM_BUG_TABLE_H_
 

@@ -28,7 +28,8 @@ namespace synod::sim {
 class Cluster {
  public:
   Cluster(const RunSpec& spec, std::ostream* trace);
-  // Pending events hold node resources, such as snapshots on disk, and must be destroyed first.
+  // Pending events hold resources that belong to nodes, such as snapshots on disk, so the events
+  // must be destroyed before the nodes.
   ~Cluster() { world_.loop.Clear(); }
   void Simulate();
   RunResult Result(uint64_t seed) const;
@@ -36,37 +37,40 @@ class Cluster {
  private:
   void MakeNodes();
   void MakeBalancers(Random random);
-  // Runs until `done` returns true, `duration` elapses, or a rule is violated. Returns true in the
-  // first case.
+  // Runs until `done` returns true, `duration` elapses, or a rule is violated. Returns true only if
+  // `done` was satisfied.
   template <class Done>
   bool RunUntil(absl::Duration duration, Done done);
   void RunFor(absl::Duration duration);
   absl::Duration ElectionTimeout() const;
   absl::Duration MaxMessageDelay() const;
-  // Returns the time allowed for each additional part of a truncated promise (docs/protocol.md,
-  // "How long a new leader takes").
-  absl::Duration PromisePartTime() const;
-  // Returns enough time for delayed messages to arrive, a slow sync to finish, a few elections to
-  // complete, and a node that never flushed to reapply the whole log.
+  // A promise that does not fit in one message is sent in parts. Returns the extra time that an
+  // election may take for each additional part (docs/protocol.md, "How long a new leader takes").
+  absl::Duration TimePerPromisePart() const;
+  // Returns the time within which a healed cluster must make progress. It is long enough for
+  // delayed messages to arrive, a slow sync to finish, and a few elections to complete. It also
+  // allows a node that never flushed its state to reapply the whole log.
   absl::Duration ProgressTimeout() const;
-  // Stops removed members that have not learned of their removal, as an operator would.
+  // Permanently stops members that were removed from the cluster but have not learned of their
+  // removal. An operator would do the same.
   void RetireRemovedMembers();
   void HealMajority(NodeSet healed_nodes);
   // A balancer that starts after all of its seed nodes were removed cannot discover the cluster.
-  // Adds the current voters as seeds, as an operator would.
+  // This method adds the current voters as seeds, as an operator would.
   void ReseedBalancers(NodeSet healed_nodes);
-  // Returns true if every node in `expected_nodes` that is still a healthy voter has passed its
-  // barrier.
+  // Returns true if every node in `expected_nodes` that is still a healthy voter has completed its
+  // probe write (see clients/barriers.h).
   bool AllNodeBarriersPassed(NodeSet expected_nodes) const;
   bool AllBalancerBarriersPassed() const;
-  // Returns the time at which all messages delayed during the fault phase have arrived and all slow
-  // syncs have finished.
+  // Returns the time by which all messages delayed during the fault phase will have arrived and all
+  // slow syncs will have finished.
   absl::Duration QuiescentAt(NodeSet healed_nodes) const;
-  // Waits for a leader and checks that it was elected in time (L3). Returns false if bootstrap
-  // failed and no leader can be expected.
+  // Waits for a leader and checks that it was elected in time (rule L3 in docs/testing.md). Returns
+  // false if the cluster failed to bootstrap and therefore cannot elect a leader.
   bool ExpectLeader(NodeSet healed_nodes);
   // Checks that a leader is elected (L3) and that writes succeed on every node (L1) and through
-  // every balancer (L4). Returns false if bootstrap failed and no progress can be expected.
+  // every balancer (L4). Returns false if the cluster failed to bootstrap and therefore cannot make
+  // progress.
   bool ExpectProgress(NodeSet healed_nodes);
   void HealAll();
   bool HasConverged() const;
@@ -82,7 +86,7 @@ class Cluster {
   CoverageTracker coverage_tracker_;
   History history_;
   std::optional<LeaseChecker> lease_checker_;          // Set if clients use leases.
-  std::optional<kv::DedupLimits> small_dedup_limits_;  // Set if request IDs are evicted.
+  std::optional<kv::DedupLimits> small_dedup_limits_;  // Set to force eviction of request IDs.
   std::vector<std::unique_ptr<Node>> nodes_;
   std::vector<std::unique_ptr<Balancer>> balancers_;
   const LivenessOracle oracle_{observer_, nodes_, options_.faulty_disks};

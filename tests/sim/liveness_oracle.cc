@@ -21,11 +21,11 @@ std::vector<uint64_t> LivenessOracle::HealthyVoters() const {
 
 NodeSet LivenessOracle::DrawHealthyMajority(Random& random) const {
   std::vector<uint64_t> ids = HealthyVoters();
-  const size_t majority = observer_.latest_epoch().voters.size() / 2 + 1;
-  if (!observer_.IsMembershipSettled() || ids.size() < majority) return kAllNodes;
+  const size_t majority_size = observer_.latest_epoch().voters.size() / 2 + 1;
+  if (!observer_.IsMembershipSettled() || ids.size() < majority_size) return kAllNodes;
   for (size_t i = ids.size(); i > 1; --i) std::swap(ids[i - 1], ids[random.Below(i)]);
   NodeSet selected_nodes = 0;
-  for (size_t i = 0; i < majority; ++i) {
+  for (size_t i = 0; i < majority_size; ++i) {
     selected_nodes |= NodeSet{1} << ids[i];
     if (!nodes_[ids[i] - 1]->may_vote()) return kAllNodes;
   }
@@ -45,30 +45,30 @@ bool LivenessOracle::HasServingLeader(NodeSet healed_nodes) const {
 }
 
 bool LivenessOracle::HasBootstrapFailed() const {
-  size_t usable_voters = 0;  // Nodes that may vote and have not lost any votes.
-  bool any_voter_lost = false;
+  size_t num_usable_voters = 0;  // Nodes that may vote and have not lost votes.
+  bool has_lost_voter = false;
   for (const NodeId voter : observer_.latest_epoch().voters) {
     const Node& node = *nodes_[voter.value() - 1];
-    // A node that has applied a configuration knows all incarnations and propagates them to the
-    // others.
+    // Bootstrap can still succeed if any node has applied a configuration. That node knows the
+    // incarnations of all logs and passes them on to the other nodes.
     if (const auto status = node.Status(); status && status->configuration_slot) return false;
-    any_voter_lost = any_voter_lost || (node.wiped() && node.retired());
-    if (node.may_vote() && !node.wiped() && !node.log_corrupted()) ++usable_voters;
+    has_lost_voter = has_lost_voter || (node.wiped() && node.retired());
+    if (node.may_vote() && !node.wiped() && !node.log_corrupted()) ++num_usable_voters;
   }
-  return any_voter_lost && usable_voters < observer_.latest_epoch().voters.size() / 2 + 1;
+  return has_lost_voter && num_usable_voters < observer_.latest_epoch().voters.size() / 2 + 1;
 }
 
 bool LivenessOracle::IsWaitingForSnapshots(NodeSet healed_nodes) const {
   const std::vector<NodeId>& voters = observer_.latest_epoch().voters;
-  size_t ready_voters = 0;
-  bool any_fetching = false;
+  size_t num_ready_voters = 0;
+  bool is_any_voter_fetching = false;
   for (const NodeId voter : voters) {
     const Node& node = *nodes_[voter.value() - 1];
     if (!ContainsNode(healed_nodes, voter) || !node.running()) continue;
-    any_fetching = any_fetching || node.fetching();
-    if (!node.fetching()) ++ready_voters;
+    is_any_voter_fetching = is_any_voter_fetching || node.IsFetchingSnapshot();
+    if (!node.IsFetchingSnapshot()) ++num_ready_voters;
   }
-  return any_fetching && ready_voters < voters.size() / 2 + 1;
+  return is_any_voter_fetching && num_ready_voters < voters.size() / 2 + 1;
 }
 
 }  // namespace synod::sim

@@ -1,5 +1,5 @@
-// Determines which nodes can participate, and what progress to expect from them, after part or all
-// of the cluster has been healed.
+// Decides what progress the liveness checks can expect, and from which nodes, after part or all of
+// the cluster has been healed.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_LIVENESS_ORACLE_H_
@@ -34,9 +34,9 @@ class LivenessOracle {
   bool IsHealthyVoter(NodeId node) const;
   std::vector<uint64_t> HealthyVoters() const;
 
-  // Returns a random majority that can make progress without the other nodes. Returns all nodes if
-  // a majority may not suffice, for example because a configuration change is in progress or a log
-  // is not yet allowed to vote (incarnations.h).
+  // Returns a random majority that can make progress without the other nodes. Returns kAllNodes if
+  // a majority might not be enough, for example because a configuration change is in progress or
+  // because a node with a new log is not yet allowed to vote (paxos/incarnations.h).
   NodeSet DrawHealthyMajority(Random& random) const;
 
   bool IsMember(const Node& node) const;
@@ -47,15 +47,16 @@ class LivenessOracle {
 
   bool HasServingLeader(NodeSet healed_nodes) const;
 
-  // Returns true if the cluster can never elect a leader and must be recreated. This can happen if
-  // a minority of the initial members lose their disks before the others have recorded all
-  // incarnations or learned them from a leader. The remaining members then cannot prove that they
-  // never voted, so they are never allowed to vote (incarnations.h). Together with a corrupt log on
-  // another node, this can leave too few voters for a quorum.
+  // Returns true if the cluster can never elect a leader and must be recreated. During bootstrap, a
+  // node may vote only after all other initial members have acknowledged its log's incarnation (a
+  // random ID, see paxos/incarnations.h) or after a leader has recorded that incarnation. If a
+  // member loses its disk before then, the nodes that are still waiting are never allowed to vote.
+  // If another node also has a corrupt log, too few voters may remain for a quorum.
   bool HasBootstrapFailed() const;
 
-  // Returns true if `healed_nodes` lacks a quorum without the voters that are fetching a snapshot.
-  // Such voters cannot vote in slots far beyond their chosen prefix (configuration.h).
+  // Returns true if `healed_nodes` cannot form a quorum until some of its voters have finished
+  // fetching a snapshot. Those voters do not count yet, because a node cannot vote in slots far
+  // beyond the slots that it knows to be chosen (paxos/configuration.h).
   bool IsWaitingForSnapshots(NodeSet healed_nodes) const;
 
  private:

@@ -1,4 +1,4 @@
-// synod-sim: runs simulated clusters by seed. See docs/testing.md.
+// synod-sim: runs one deterministic cluster simulation per seed. See docs/testing.md.
 
 #include <chrono>
 #include <fstream>
@@ -33,7 +33,7 @@ using synod::sim::RunSpec;
 using synod::sim::Schedule;
 
 constexpr int kMaxShrinkRuns = 2000;
-constexpr uint64_t kMaxBugSeeds = 5000;
+constexpr uint64_t kMaxSeedsPerBug = 5000;
 constexpr uint64_t kMaxRandomFirstSeed = 1'000'000'000'000;
 
 int UsageError(absl::string_view message) {
@@ -57,26 +57,29 @@ int RunSeed(const RunSpec& spec, bool trace) {
             << " faults=" << result.faults << " messages_disturbed=" << result.disturbed_messages
             << " elections=" << result.elections << " chosen_slots=" << result.chosen_slots
             << " operations=" << result.operations << " succeeded=" << result.successful_operations
-            << " leader_timeouts=" << result.leader_timeouts
-            << " recovery_timeouts=" << result.recovery_timeouts << "\n";
+            << " leader_timeouts=" << result.timeouts_until_leader
+            << " recovery_timeouts=" << result.timeouts_until_recovery << "\n";
   if (result.failure.empty()) return kExitSuccess;
   PrintFailure(result, spec.bug);
   return kExitViolation;
 }
 
-// Prints the shortest failing schedule found, in the format that --schedule accepts.
+// Shrinks the fault schedule of a failing seed. Prints the shortest schedule that still fails, in
+// the format that --schedule accepts.
 int ShrinkSeed(const RunSpec& spec) {
   const std::string rule = synod::sim::RunInSubprocess(spec);
   if (rule.empty()) return UsageError(Concat("seed ", spec.seed, " does not fail"));
-  const Schedule original = spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec.seed);
-  const Schedule minimal =
-      synod::sim::Shrink(original, kMaxShrinkRuns, [&](const Schedule& schedule) {
+  const Schedule original_schedule =
+      spec.schedule ? *spec.schedule : synod::sim::ScheduleOf(spec.seed);
+  const Schedule minimal_schedule =
+      synod::sim::Shrink(original_schedule, kMaxShrinkRuns, [&](const Schedule& schedule) {
         return synod::sim::RunInSubprocess({spec.seed, spec.bug, schedule}) == rule;
       });
-  std::cout << "# " << minimal.size() << " of " << original.size() << " faults still violate "
-            << rule << "; replay: " << synod::sim::ReplayCommand(spec.seed, spec.bug)
+  std::cout << "# " << minimal_schedule.size() << " of " << original_schedule.size()
+            << " faults still violate " << rule
+            << "; replay: " << synod::sim::ReplayCommand(spec.seed, spec.bug)
             << " --schedule FILE\n"
-            << synod::sim::FormatSchedule(minimal);
+            << synod::sim::FormatSchedule(minimal_schedule);
   return kExitViolation;
 }
 
@@ -88,57 +91,59 @@ absl::StatusOr<Schedule> ReadSchedule(const std::string& path) {
   return synod::sim::ParseSchedule(text.str());
 }
 
-void PrintTotals(const synod::sim::SweepTotals& totals, double wall_time, int jobs) {
+void PrintTotals(const synod::sim::SweepTotals& totals, double wall_seconds, int jobs) {
   const double simulated_seconds = absl::ToDoubleSeconds(totals.simulated_time);
   const double cpu_seconds = absl::ToDoubleSeconds(totals.cpu_time);
   std::cout << absl::StrFormat(
-      "%d runs, %d failed, %d run twice; %.0f s simulated in %.1f s (%.0f simulated seconds per "
-      "wall-clock second, %d threads; %.1f simulated hours per CPU minute)\n"
-      "faults %d (%.1f per run), messages disturbed %d, elections %d, chosen slots %d, events %d, "
+      "%d runs, %d failed, %d repeated to check determinism; %.0f s simulated in %.1f s "
+      "(%.0f simulated seconds per wall-clock second, %d threads; "
+      "%.1f simulated hours per CPU minute)\n"
+      "%d faults (%.1f per run), %d messages lost, duplicated or delayed, %d elections, "
+      "%d chosen slots, %d events, "
       "trace_hash %016x\n"
-      "operations %d, succeeded %d; short histories searched %d, step limit reached %d\n"
+      "%d operations, %d succeeded; "
+      "the linearizability search verified %d histories and gave up on %d\n"
       "runs exempt from liveness checks because initial members were wiped during bootstrap: "
       "%d\n"
-      "a healed majority elected a leader within %.1f election timeouts (seed %d), and completed a "
-      "write on "
-      "every node within %.1f timeouts (seed %d); %d runs exclude time spent waiting for snapshots "
-      "or "
-      "truncated promises\n",
-      totals.runs, totals.failures, totals.repeated_runs, simulated_seconds, wall_time,
-      simulated_seconds / wall_time, jobs, simulated_seconds / 60 / cpu_seconds, totals.faults,
+      "worst case after healing a majority: %.1f election timeouts to elect a leader (seed %d), "
+      "%.1f to complete a write on every node (seed %d); %d runs needed extra time for snapshots "
+      "or for promises split across messages\n",
+      totals.runs, totals.failures, totals.repeated_runs, simulated_seconds, wall_seconds,
+      simulated_seconds / wall_seconds, jobs, simulated_seconds / 60 / cpu_seconds, totals.faults,
       static_cast<double>(totals.faults) / static_cast<double>(totals.runs),
       totals.disturbed_messages, totals.elections, totals.chosen_slots, totals.events,
       totals.combined_trace_hash, totals.operations, totals.successful_operations,
-      totals.verified_histories, totals.step_limit_reached, totals.bootstrap_failures,
-      totals.max_leader_timeouts, totals.max_leader_timeouts_seed, totals.max_recovery_timeouts,
-      totals.max_recovery_timeouts_seed, totals.adjusted_election_times);
+      totals.verified_histories, totals.abandoned_searches, totals.bootstrap_failures,
+      totals.max_timeouts_until_leader, totals.slowest_election_seed,
+      totals.max_timeouts_until_recovery, totals.slowest_recovery_seed,
+      totals.runs_with_adjusted_election_time);
 }
 
 int RunSweep(const synod::sim::SweepOptions& options, bool check_coverage) {
   const auto start = std::chrono::steady_clock::now();
   const synod::sim::SweepTotals totals = synod::sim::Sweep(
       options, [&options](const RunResult& result) { PrintFailure(result, options.bug); });
-  const std::chrono::duration<double> wall_time = std::chrono::steady_clock::now() - start;
-  PrintTotals(totals, wall_time.count(), options.jobs);
+  const std::chrono::duration<double> wall_seconds = std::chrono::steady_clock::now() - start;
+  PrintTotals(totals, wall_seconds.count(), options.jobs);
   if (totals.failures > 0) return kExitViolation;
   if (!check_coverage) return kExitSuccess;
   std::cout << totals.coverage.FormatTable();
-  const std::string missing = totals.coverage.FormatMissingPoints();
-  if (missing.empty()) return kExitSuccess;
-  std::cout << "NOT COVERED: " << missing << "\n";
+  const std::string missing_points = totals.coverage.FormatMissingPoints();
+  if (missing_points.empty()) return kExitSuccess;
+  std::cout << "NOT COVERED: " << missing_points << "\n";
   return kExitViolation;
 }
 
 // Parses a seed range such as "1-1000".
-bool ParseRange(const std::string& range, synod::sim::SweepOptions& options) {
+bool ParseSeedRange(const std::string& range, synod::sim::SweepOptions& options) {
   const std::pair<std::string, std::string> bounds = absl::StrSplit(range, absl::MaxSplits('-', 1));
   return absl::SimpleAtoi(bounds.first, &options.first_seed) &&
          absl::SimpleAtoi(bounds.second, &options.last_seed) && options.first_seed > 0 &&
          options.first_seed <= options.last_seed;
 }
 
-// Picks a random range of seeds, because the code would become overfitted to a fixed range.
-void DrawRange(int64_t runs, synod::sim::SweepOptions& options) {
+// Picks a random range of seeds. A fixed range would stop finding bugs once all of its seeds pass.
+void DrawSeedRange(int64_t runs, synod::sim::SweepOptions& options) {
   std::random_device device;
   const uint64_t random_bits = uint64_t{device()} << 32 | device();
   options.first_seed = 1 + random_bits % kMaxRandomFirstSeed;
@@ -157,8 +162,8 @@ int ListBugs() {
 }  // namespace
 
 int main(int argc, char** argv) {
-  // Debian's Abseil build runs deadlock detection on every lock. A run is single-threaded and does
-  // not need it.
+  // Debian's Abseil build runs deadlock detection on every lock. Disable the detection, because
+  // each run is single-threaded.
   absl::SetMutexDeadlockDetectionMode(absl::OnDeadlockCycle::kIgnore);
   int64_t seed = 0;
   int64_t num_random_seeds = 0;
@@ -177,7 +182,7 @@ int main(int argc, char** argv) {
   flags.Add("seed", &seed, "Run a single seed (must be positive)");
   flags.Add("seeds", &seed_range, "Run all seeds in a range, such as 1-1000");
   flags.Add("random", &num_random_seeds,
-            "Run this many consecutive seeds from a random start, and print the range");
+            "Run this many consecutive seeds, starting at a random seed, and print the range");
   flags.Add("jobs", &jobs, "Number of seeds to run in parallel");
   flags.Add("bug", &bug_name, "Inject this bug (see --list-bugs)");
   flags.Add("trace", &trace, "With --seed: print every event");
@@ -187,14 +192,15 @@ int main(int argc, char** argv) {
             "With --seeds: print coverage counts, and fail if a coverage point was not reached");
   flags.Add("until-failure", &options.stop_at_failure, "With --seeds: stop at the first failure");
   flags.Add("list-bugs", &list_bugs, "List the bugs that can be injected");
-  flags.Add("bugs", &print_bug_seeds,
-            "Print the first seed that catches each injected bug; takes several minutes");
+  flags.Add(
+      "bugs", &print_bug_seeds,
+      "For each injectable bug, print the first seed that detects it (takes several minutes)");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) return UsageError(Concat(outcome.status().message()));
   if (*outcome != synod::FlagsOutcome::kRun) return kExitSuccess;
   if (list_bugs) return ListBugs();
   if (print_bug_seeds)
-    return synod::sim::PrintBugTable(kMaxBugSeeds, std::cout) ? kExitSuccess : kExitViolation;
+    return synod::sim::PrintBugTable(kMaxSeedsPerBug, std::cout) ? kExitSuccess : kExitViolation;
 
   options.jobs = jobs;
   if (!bug_name.empty()) {
@@ -218,9 +224,9 @@ int main(int argc, char** argv) {
     return shrink ? ShrinkSeed(spec) : RunSeed(spec, trace);
   }
   if (num_random_seeds > 0) {
-    DrawRange(num_random_seeds, options);
-  } else if (!ParseRange(seed_range, options)) {
-    return UsageError(Concat("--seeds '", seed_range, "' is not a range like 1-1000"));
+    DrawSeedRange(num_random_seeds, options);
+  } else if (!ParseSeedRange(seed_range, options)) {
+    return UsageError(Concat("--seeds '", seed_range, "' is not a valid range (example: 1-1000)"));
   }
   return RunSweep(options, check_coverage);
 }

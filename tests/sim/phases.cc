@@ -1,4 +1,5 @@
-// The phases of a run (run.h), and the liveness and consistency checks that end each phase.
+// The phases of a run (run.h), and the liveness and consistency checks at the end of each phase.
+// docs/testing.md explains the labels in the failure messages, such as L1.
 #include <algorithm>
 #include <utility>
 
@@ -9,15 +10,16 @@
 namespace synod::sim {
 namespace {
 
-// A run that exceeds this limit is assumed to be in a livelock that consumes no virtual time.
+// A run that executes more events than this is assumed to be in a livelock, in which virtual time
+// no longer advances.
 constexpr uint64_t kMaxEvents = 20'000'000;
 
 // A connected majority must elect a leader within this many election timeouts.
 constexpr double kMaxTimeoutsUntilLeader = 5;
 
-// Progress is guaranteed only if messages arrive within this fraction of an election timeout.
-// Followers then receive heartbeats, and the leader receives a quorum of replies, before either
-// times out.
+// Progress is guaranteed only if messages arrive within this fraction of an election timeout. With
+// this bound, followers receive heartbeats before they time out, and the leader receives replies
+// from a quorum before it times out.
 constexpr double kMaxMessageDelayRatio = 0.25;
 
 }  // namespace
@@ -46,7 +48,8 @@ bool Cluster::RunUntil(absl::Duration duration, Done done) {
   while (!world_.verdict.failed() && world_.loop.now() < end) {
     if (done()) return true;
     if (!world_.loop.RunOne()) break;
-    if (world_.loop.num_executed() > kMaxEvents) world_.verdict.Fail("too many events");
+    if (world_.loop.num_executed() > kMaxEvents)
+      world_.verdict.Fail("the run exceeded the event limit, probably because of a livelock");
   }
   return false;
 }
@@ -65,7 +68,7 @@ absl::Duration Cluster::MaxMessageDelay() const {
          options_.node.tick_interval;
 }
 
-absl::Duration Cluster::PromisePartTime() const {
+absl::Duration Cluster::TimePerPromisePart() const {
   return 4 * MaxMessageDelay() + options_.node.sync_latency;
 }
 
@@ -96,8 +99,9 @@ void Cluster::HealMajority(NodeSet healed_nodes) {
     }
   }
   ReseedBalancers(healed_nodes);
-  // Stop the clients, which could otherwise keep a slow replica from ever catching up. The
-  // barriers provide enough load.
+  // Stop the clients, because their load could keep a slow replica from ever catching up. From now
+  // on, progress is tested with barriers, which are writes that are retried until they succeed
+  // (clients/barriers.h).
   for (const auto& client : clients_) client->Stop();
   for (const auto& holder : lease_holders_) holder->Stop();
 }
@@ -136,19 +140,19 @@ absl::Duration Cluster::QuiescentAt(NodeSet healed_nodes) const {
 
 bool Cluster::ExpectLeader(NodeSet healed_nodes) {
   const absl::Duration quiescent_time = QuiescentAt(healed_nodes);
-  absl::Duration adjusted_start =
-      quiescent_time;  // Advanced by the time that does not count toward L3.
-  uint64_t previous_parts = world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
-  absl::Duration part_start = quiescent_time;
+  absl::Duration adjusted_start = quiescent_time;  // Moved forward to exclude time from check L3.
+  uint64_t previous_num_parts = world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
+  absl::Duration promise_part_start = quiescent_time;
   const auto has_serving_leader = [&] {
     const absl::Duration now = world_.loop.now();
     if (oracle_.IsWaitingForSnapshots(healed_nodes))
-      adjusted_start = part_start = std::max(adjusted_start, now);
-    const uint64_t requested_parts =
+      adjusted_start = promise_part_start = std::max(adjusted_start, now);
+    const uint64_t num_promise_parts =
         world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
-    if (std::exchange(previous_parts, requested_parts) != requested_parts && now > part_start) {
-      adjusted_start += std::min(now - part_start, PromisePartTime());
-      part_start = now;
+    if (std::exchange(previous_num_parts, num_promise_parts) != num_promise_parts &&
+        now > promise_part_start) {
+      adjusted_start += std::min(now - promise_part_start, TimePerPromisePart());
+      promise_part_start = now;
     }
     return oracle_.HasServingLeader(healed_nodes);
   };
@@ -157,13 +161,13 @@ bool Cluster::ExpectLeader(NodeSet healed_nodes) {
     return false;
   }
   const absl::Duration now = world_.loop.now();
-  result_.leader_timeouts =
+  result_.timeouts_until_leader =
       std::max(0.0, absl::FDivDuration(now - adjusted_start, ElectionTimeout()));
   result_.election_time_adjusted =
       now - quiescent_time > kMaxTimeoutsUntilLeader * ElectionTimeout();
-  if (result_.leader_timeouts > kMaxTimeoutsUntilLeader) {
+  if (result_.timeouts_until_leader > kMaxTimeoutsUntilLeader) {
     world_.verdict.Fail(Concat("L3: a healed majority has no leader after ",
-                               result_.leader_timeouts, " election timeouts"));
+                               result_.timeouts_until_leader, " election timeouts"));
   }
   return true;
 }
@@ -172,7 +176,7 @@ bool Cluster::ExpectProgress(NodeSet healed_nodes) {
   const absl::Duration start = world_.loop.now();
   // On slow links, a write may take longer than the clients' request timeout.
   for (const auto& node : nodes_) node->SetRequestTimeout(ProgressTimeout());
-  NodeSet expected_nodes = 0;  // Nodes that become voters later get no barrier.
+  NodeSet expected_nodes = 0;  // Excludes nodes that become voters later.
   for (const uint64_t id : oracle_.HealthyVoters()) {
     if (!ContainsNode(healed_nodes, NodeId(id))) continue;
     expected_nodes |= NodeSet{1} << id;
@@ -184,14 +188,15 @@ bool Cluster::ExpectProgress(NodeSet healed_nodes) {
   }
   if (!ExpectLeader(healed_nodes)) return false;
   if (!RunUntil(ProgressTimeout(), [&] { return AllNodeBarriersPassed(expected_nodes); })) {
-    world_.verdict.Fail(Concat("L1: a healed majority makes no progress within ",
+    world_.verdict.Fail(Concat("L1: a healed majority made no progress within ",
                                absl::FormatDuration(ProgressTimeout())));
   }
   if (!RunUntil(ProgressTimeout(), [this] { return AllBalancerBarriersPassed(); })) {
     world_.verdict.Fail(Concat("L4: a healed majority completed no write via a balancer within ",
                                absl::FormatDuration(ProgressTimeout())));
   }
-  result_.recovery_timeouts = absl::FDivDuration(world_.loop.now() - start, ElectionTimeout());
+  result_.timeouts_until_recovery =
+      absl::FDivDuration(world_.loop.now() - start, ElectionTimeout());
   return true;
 }
 
@@ -205,8 +210,8 @@ bool Cluster::HasConverged() const {
   for (const auto& client : clients_) {
     if (!client->idle()) return false;
   }
-  // A late configuration change can still be chosen, which changes the set of nodes that must
-  // converge.
+  // Determine anew on each call which nodes must converge, because a configuration change may still
+  // be chosen this late in the run.
   for (const auto& node : nodes_) {
     const bool is_behind = node->applied().value() != observer_.chosen_slots();
     if (is_behind && oracle_.MustConverge(*node)) return false;
@@ -223,25 +228,25 @@ void Cluster::ExpectConvergence() {
     std::string applied_slots;
     for (const auto& node : nodes_) {
       if (oracle_.MustConverge(*node))
-        applied_slots += Concat(" node ", node->id(), " ", node->applied());
+        applied_slots += Concat(" node", node->id(), "=", node->applied());
     }
     world_.verdict.Fail(Concat("L2: healed nodes did not converge within ",
-                               absl::FormatDuration(ProgressTimeout()), "; chosen ",
-                               observer_.chosen_slots(), ", applied", applied_slots));
+                               absl::FormatDuration(ProgressTimeout()), "; chosen through slot ",
+                               observer_.chosen_slots(), "; applied slots:", applied_slots));
   }
 }
 
 void Cluster::CompareStates() {
   if (world_.verdict.failed()) return;
-  const Node* first = nullptr;
+  const Node* first_node = nullptr;
   for (const auto& node : nodes_) {
     if (!oracle_.MustConverge(*node)) continue;
-    if (first == nullptr) first = node.get();
-    const auto hash = first->StateHash();
+    if (first_node == nullptr) first_node = node.get();
+    const auto hash = first_node->StateHash();
     const auto other_hash = node->StateHash();
     if (!hash.ok() || !other_hash.ok() || *hash != *other_hash) {
-      world_.verdict.Fail(
-          Concat("E1: nodes ", first->id(), " and ", node->id(), " hold different states"));
+      world_.verdict.Fail(Concat("E1: nodes ", first_node->id(), " and ", node->id(),
+                                 " have different state hashes"));
     }
   }
 }
@@ -262,8 +267,8 @@ void Cluster::VerifyHistory() {
   if (std::string error = watcher_.Check(observer_.ChosenLog(), dedup); !error.empty()) {
     world_.verdict.Fail(std::move(error));
   }
-  if (lease_checker_.has_value()) return;  // The linearizer does not model lease expiry.
-  if (small_dedup_limits_) return;         // The linearizer does not model empty revisions.
+  if (lease_checker_.has_value()) return;  // The search below does not model lease expiry.
+  if (small_dedup_limits_) return;         // Nor does it model revisions that change no key.
   result_.search_outcome = SearchLinearization(history_, SearchLimits());
   if (result_.search_outcome == SearchOutcome::kNotLinearizable) {
     world_.verdict.Fail("W5: the history is not linearizable");

@@ -14,9 +14,10 @@ constexpr uint64_t kBalancerSalt = 0xd0045;
 constexpr uint64_t kLeaseSalt = 0x1ea5ed;
 constexpr uint64_t kWatcherSalt = 0x3a7c4;
 
-constexpr int kLeaseHolders = 4;
+constexpr int kNumLeaseHolders = 4;
 
-// Lease expiry relies on the leader's clock to measure elapsed time correctly.
+// Runs with leases must not have clock jumps, because the leader can expire leases correctly only
+// if its clock measures elapsed time correctly.
 void RemoveClockJumps(RunOptions& options) {
   std::erase_if(options.schedule,
                 [](const PlannedFault& fault) { return fault.fault == Fault::kClockJump; });
@@ -24,8 +25,8 @@ void RemoveClockJumps(RunOptions& options) {
 
 RunOptions DrawOptions(uint64_t seed, Random random) {
   RunOptions options = DrawRunOptions(std::move(random));
-  DrawBalancers(seed, options);
-  DrawStalls(seed, options);
+  MaybeAddBalancers(seed, options);
+  MaybeAddApplierStalls(seed, options);
   return options;
 }
 
@@ -41,14 +42,14 @@ Cluster::Cluster(const RunSpec& spec, std::ostream* trace)
       coverage_tracker_(world_, options_.node.replica.max_promise_bytes),
       barriers_(world_, history_),
       operator_(world_, observer_, nodes_,
-                {options_.faulty_disks, DrawDirectReconfiguration(spec.seed)}),
+                {options_.faulty_disks, ShouldProposeDirectly(spec.seed)}),
       nemesis_(world_, network_, operator_, nodes_, balancers_),
       watcher_(world_, nodes_, Random(spec.seed ^ kWatcherSalt)) {
   options_.node.bug = spec.bug;
   if (trace != nullptr) *trace << "seed=" << spec.seed << " " << DescribeRun(options_) << "\n";
-  const bool use_leases = DrawLeases(spec.seed) || RequiresLeases(spec.bug);
+  const bool use_leases = ShouldUseLeases(spec.seed) || RequiresLeases(spec.bug);
   if (use_leases) lease_checker_.emplace(world_);
-  options_.client.retry_writes = DrawRequestIds(spec.seed) || RequiresRequestIds(spec.bug);
+  options_.client.retry_writes = ShouldUseRequestIds(spec.seed) || RequiresRequestIds(spec.bug);
   if (options_.client.retry_writes) small_dedup_limits_ = DrawSmallDedupLimits(spec.seed);
   if (small_dedup_limits_) options_.node.dedup = *small_dedup_limits_;
   MakeNodes();
@@ -61,7 +62,7 @@ Cluster::Cluster(const RunSpec& spec, std::ostream* trace)
   if (!use_leases) return;
   RemoveClockJumps(options_);
   Random random(spec.seed ^ kLeaseSalt);
-  for (int i = 0; i < kLeaseHolders; ++i) {
+  for (int i = 0; i < kNumLeaseHolders; ++i) {
     lease_holders_.push_back(
         std::make_unique<LeaseHolder>(world_, LeaseHolder::Deps{nodes_, history_, *lease_checker_},
                                       options_.num_clients + i, random.Fork()));
@@ -99,8 +100,8 @@ void Cluster::MakeNodes() {
                                Node::Deps{network_, observer_, coverage_tracker_, nodes_,
                                           lease_checker_.has_value() ? &*lease_checker_ : nullptr},
                                std::move(node), random_.Fork()));
-    // A node that has lost its state and whose log is truncated requests a snapshot from these
-    // peers, as if they were listed on its command line.
+    // These contacts stand in for the peers on a real node's command line. The node asks them for a
+    // snapshot if it has lost its state and its log is already truncated.
     std::vector<NodeId> peer_ids = voters;
     std::erase(peer_ids, NodeId(static_cast<uint64_t>(i)));
     nodes_.back()->SetContacts(std::move(peer_ids));

@@ -1,11 +1,11 @@
 // A run builds a cluster from a seed, injects faults, heals the cluster, and checks the result.
 //
-//   1. Safety phase: clients send requests while the nemesis injects faults.
+//   1. Safety phase: clients send requests while faults are injected (faults/nemesis.h).
 //   2. The clients stop. A majority is selected and healed, and the other nodes stay down or
 //      partitioned. Every node in the majority and every balancer must complete a write within a
 //      bounded time.
 //   3. All nodes are healed. Every node must apply every chosen slot.
-//   4. All states must be equal, and the client history must be linearizable (witness.h).
+//   4. All states must be equal, and the client history must be linearizable.
 #ifndef SYNOD_TESTS_SIM_RUN_H_
 #define SYNOD_TESTS_SIM_RUN_H_
 
@@ -37,23 +37,23 @@ struct RunResult {
   absl::Duration simulated_time;
   Schedule schedule;  // The fault schedule that was used.
   Coverage coverage;
-  uint64_t faults = 0;              // Number of faults injected by the nemesis.
+  uint64_t faults = 0;              // Number of faults injected.
   uint64_t disturbed_messages = 0;  // Number of messages lost, duplicated, or delayed.
   uint64_t elections = 0;
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
   uint64_t successful_operations = 0;
-  bool bootstrap_failed =
-      false;  // True if too few initial members could ever vote, so liveness was not checked.
-  // True if the election deadline (rule L3) was met only after excluding the time spent on
-  // snapshots and truncated promises.
+  bool bootstrap_failed = false;  // If true, no quorum could form and liveness was not checked.
+  // True if the election deadline (check L3 in docs/testing.md) was met only after excluding the
+  // time spent waiting for snapshots and for promises that were split across messages.
   bool election_time_adjusted = false;
-  // Result of the linearizer. A violation is also reported in `failure`.
+  // Result of the linearizability search. A violation is also reported in `failure`.
   SearchOutcome search_outcome = SearchOutcome::kHistoryTooLong;
-  // Time from healing a majority until it has a serving leader (leader_timeouts), and until each of
-  // its nodes has completed a write (recovery_timeouts). Both are measured in election timeouts.
-  double leader_timeouts = 0;
-  double recovery_timeouts = 0;
+  // These two times are measured in election timeouts, starting when a majority is healed. The
+  // first ends when the majority has a leader that serves requests. The second ends when each of
+  // its nodes has completed a write.
+  double timeouts_until_leader = 0;
+  double timeouts_until_recovery = 0;
 };
 
 // Executes a run. The result depends only on `spec`. `trace` may be null.

@@ -25,7 +25,7 @@ Schedule OneFaultPerSecond(int count) {
   return schedule;
 }
 
-TEST(ScheduleTest, RoundTripsThroughText) {
+TEST(ScheduleTest, FormatThenParseReturnsSameSchedule) {
   const Schedule original = ScheduleOf(11);
   ASSERT_GT(original.size(), 5);
   const auto parsed = ParseSchedule("# by hand\n\n" + FormatSchedule(original));
@@ -33,7 +33,7 @@ TEST(ScheduleTest, RoundTripsThroughText) {
   EXPECT_EQ(FormatSchedule(*parsed), FormatSchedule(original));
 }
 
-TEST(ScheduleTest, ReportsLineOfParseError) {
+TEST(ScheduleTest, ParseErrorIncludesLineNumber) {
   for (const char* bad_line : {"1s", "1s explode", "soon kill", "1s kill node", "1s kill nodes=1",
                                "1s kill node=x", "1s kill lasts=1"}) {
     const auto parsed = ParseSchedule(std::string("1s kill node=1\n") + bad_line);
@@ -50,33 +50,36 @@ TEST(ScheduleTest, ParsedScheduleReproducesRun) {
   EXPECT_NE(sim::Run({11, Bug::kNone, Schedule()}, nullptr).trace_hash, original_run.trace_hash);
 }
 
-TEST(ShrinkTest, KeepsOnlyRequiredFaults) {
+TEST(ShrinkTest, KeepsOnlyFaultsNeededForFailure) {
   const auto fails = [](const Schedule& schedule) {
     return HasFaultAt(schedule, absl::Seconds(3)) && HasFaultAt(schedule, absl::Seconds(17));
   };
-  const Schedule minimal = Shrink(OneFaultPerSecond(40), 1000, fails);
-  EXPECT_EQ(minimal.size(), 2);
-  EXPECT_TRUE(fails(minimal));
+  const Schedule minimal_schedule = Shrink(OneFaultPerSecond(40), 1000, fails);
+  EXPECT_EQ(minimal_schedule.size(), 2);
+  EXPECT_TRUE(fails(minimal_schedule));
 }
 
 TEST(ShrinkTest, StopsAtMaxRuns) {
-  int calls = 0;
-  const Schedule minimal = Shrink(OneFaultPerSecond(40), 7, [&calls](const Schedule& schedule) {
-    ++calls;
-    return HasFaultAt(schedule, absl::Seconds(3)) && HasFaultAt(schedule, absl::Seconds(17));
-  });
-  EXPECT_EQ(calls, 7);
-  EXPECT_TRUE(HasFaultAt(minimal, absl::Seconds(3)) && HasFaultAt(minimal, absl::Seconds(17)));
+  int num_calls = 0;
+  const Schedule minimal_schedule =
+      Shrink(OneFaultPerSecond(40), 7, [&num_calls](const Schedule& schedule) {
+        ++num_calls;
+        return HasFaultAt(schedule, absl::Seconds(3)) && HasFaultAt(schedule, absl::Seconds(17));
+      });
+  EXPECT_EQ(num_calls, 7);
+  EXPECT_TRUE(HasFaultAt(minimal_schedule, absl::Seconds(3)) &&
+              HasFaultAt(minimal_schedule, absl::Seconds(17)));
 }
 
-TEST(ShrinkTest, ExtractsRuleLabel) {
-  EXPECT_EQ(RuleOf("node 2: A1: promise decreased"), "A1");
-  EXPECT_EQ(RuleOf("L1: a healed majority makes no progress"), "L1");
-  EXPECT_EQ(RuleOf("something else"), "");
+TEST(ShrinkTest, ExtractsRuleLabelFromFailureMessage) {
+  EXPECT_EQ(ViolatedRuleOf("node 2: A1: promise decreased"), "A1");
+  EXPECT_EQ(ViolatedRuleOf("L1: a healed majority makes no progress"), "L1");
+  EXPECT_EQ(ViolatedRuleOf("something else"), "");
 }
 
-// Finds a failing seed in a subprocess and shrinks its schedule end to end.
-TEST(ShrinkTest, ShrinksScheduleOfInjectedBug) {
+// An end-to-end test: finds a seed that fails with an injected bug, and shrinks the fault schedule
+// of that seed.
+TEST(ShrinkTest, ShrinksScheduleThatExposesInjectedBug) {
   const RunSpec spec{1, Bug::kForgetPromise, std::nullopt};
   uint64_t seed = 1;
   std::string rule;
@@ -84,11 +87,11 @@ TEST(ShrinkTest, ShrinksScheduleOfInjectedBug) {
   ASSERT_FALSE(rule.empty());
   --seed;
   const Schedule original = ScheduleOf(seed);
-  const Schedule minimal = Shrink(original, 200, [&](const Schedule& schedule) {
+  const Schedule minimal_schedule = Shrink(original, 200, [&](const Schedule& schedule) {
     return RunInSubprocess({seed, spec.bug, schedule}) == rule;
   });
-  EXPECT_LT(minimal.size(), original.size());
-  EXPECT_EQ(RunInSubprocess({seed, spec.bug, minimal}), rule);
+  EXPECT_LT(minimal_schedule.size(), original.size());
+  EXPECT_EQ(RunInSubprocess({seed, spec.bug, minimal_schedule}), rule);
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
-// Minimizes the fault schedule of a failing run by removing chunks of it as long as the run still
-// violates the same rule. This is the ddmin algorithm from Zeller and Hildebrandt, "Simplifying and
-// Isolating Failure-Inducing Input" (TSE 2002).
+// Minimizes the fault schedule of a failing run by repeatedly removing groups of faults, as long as
+// the run still violates the same rule. This is the ddmin algorithm from Zeller and Hildebrandt,
+// "Simplifying and Isolating Failure-Inducing Input" (TSE 2002).
 #ifndef SYNOD_TESTS_SIM_SHRINK_H_
 #define SYNOD_TESTS_SIM_SHRINK_H_
 
@@ -13,18 +13,19 @@
 
 namespace synod::sim {
 
-// Returns the rule label in a failure message, such as "O1", or an empty string if there is none.
-std::string RuleOf(absl::string_view failure);
+// Returns the rule label in a failure message, such as "O1" (see docs/testing.md), or an empty
+// string if there is none.
+std::string ViolatedRuleOf(absl::string_view failure);
 
 // RunInSubprocess() executes the run in a child process. It returns the label of the violated rule,
-// kCrash if a signal killed the child (for example after a failed CHECK), or an empty string on
-// success. The caller must be single-threaded.
-inline constexpr absl::string_view kCrash = "crash";
+// kCrashLabel if a signal killed the child (for example after a failed CHECK), or an empty string
+// on success. The caller must be single-threaded.
+inline constexpr absl::string_view kCrashLabel = "crash";
 std::string RunInSubprocess(const RunSpec& spec);
 
-// Returns a subset of `schedule` for which `still_fails` returns true. No single fault can be
-// removed from the result, unless the limit of `max_runs` calls was reached. Requires
-// still_fails(schedule).
+// Returns a subset of `schedule` for which `still_fails` returns true. The result is minimal:
+// removing any single fault would make the run pass. However, shrinking stops early after
+// `max_runs` calls to `still_fails`. Requires that still_fails(schedule) is true.
 Schedule Shrink(Schedule schedule, int max_runs,
                 const std::function<bool(const Schedule&)>& still_fails);
 

@@ -1,5 +1,5 @@
-// Tests that the simulator exercises the cluster and that a seed replays exactly. The sweeps and
-// injected bugs are separate CTest tests (CMakeLists.txt).
+// Tests that the simulator exercises the cluster and that the same seed always produces the same
+// run. CMakeLists.txt defines separate tests that run large ranges of seeds and that inject bugs.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -13,7 +13,7 @@
 namespace synod::sim {
 namespace {
 
-TEST(SimTest, SweepPassesAndExercisesCluster) {
+TEST(SimTest, SeedRangePassesAndExercisesCluster) {
   SweepOptions options;
   options.last_seed = 30;
   options.jobs = 2;
@@ -22,14 +22,14 @@ TEST(SimTest, SweepPassesAndExercisesCluster) {
                   << " --trace";
   });
   EXPECT_EQ(totals.runs, 30);
-  // Guard against a sweep that passes only because nothing happened.
+  // Make sure that the runs did not pass merely because nothing happened in them.
   EXPECT_GT(totals.faults, 300);
   EXPECT_GT(totals.elections, 30);
   EXPECT_GT(totals.chosen_slots, 1500);
   EXPECT_GT(totals.successful_operations, 3000);
 }
 
-TEST(SimTest, SeedIsDeterministicWithAndWithoutTracing) {
+TEST(SimTest, SameSeedProducesSameRunWithAndWithoutTracing) {
   const RunResult first = sim::Run({7}, nullptr);
   std::ostringstream trace;
   const RunResult second = sim::Run({7}, &trace);

@@ -21,8 +21,8 @@ thread_local char crash_message[128] = "";
 extern "C" void PrintCrashMessageAndExit(int signal) {
   size_t length = 0;
   while (crash_message[length] != '\0') ++length;
-  // Exit with the shell's status code for the signal. A core dump is unnecessary because the run
-  // can be replayed.
+  // Exit with the status that a shell reports for a process killed by this signal. A core dump is
+  // unnecessary because the run can be replayed.
   if (write(STDERR_FILENO, crash_message, length) < 0) _exit(1);
   _exit(128 + signal);
 }
@@ -51,18 +51,18 @@ void AddToTotals(SweepTotals& totals, const RunResult& result) {
   totals.operations += result.operations;
   totals.successful_operations += result.successful_operations;
   totals.verified_histories += result.search_outcome == SearchOutcome::kLinearizable ? 1 : 0;
-  totals.step_limit_reached += result.search_outcome == SearchOutcome::kStepLimitReached ? 1 : 0;
+  totals.abandoned_searches += result.search_outcome == SearchOutcome::kStepLimitReached ? 1 : 0;
   totals.bootstrap_failures += result.bootstrap_failed ? 1 : 0;
-  totals.adjusted_election_times += result.election_time_adjusted ? 1 : 0;
+  totals.runs_with_adjusted_election_time += result.election_time_adjusted ? 1 : 0;
   totals.simulated_time += result.simulated_time;
   totals.coverage.Add(result.coverage);
-  if (result.leader_timeouts > totals.max_leader_timeouts) {
-    totals.max_leader_timeouts = result.leader_timeouts;
-    totals.max_leader_timeouts_seed = result.seed;
+  if (result.timeouts_until_leader > totals.max_timeouts_until_leader) {
+    totals.max_timeouts_until_leader = result.timeouts_until_leader;
+    totals.slowest_election_seed = result.seed;
   }
-  if (result.recovery_timeouts > totals.max_recovery_timeouts) {
-    totals.max_recovery_timeouts = result.recovery_timeouts;
-    totals.max_recovery_timeouts_seed = result.seed;
+  if (result.timeouts_until_recovery > totals.max_timeouts_until_recovery) {
+    totals.max_timeouts_until_recovery = result.timeouts_until_recovery;
+    totals.slowest_recovery_seed = result.seed;
   }
   if (result.failure.empty()) return;
   ++totals.failures;
@@ -85,11 +85,12 @@ class SweepRunner {
       const absl::Duration start = ThreadCpuTime();
       RunResult result = Run(spec, nullptr);
       const absl::Duration cpu_time = ThreadCpuTime() - start;
-      const bool repeat = seed % options_.repeat_every == 0;
-      if (repeat && result.failure.empty() && Run(spec, nullptr).trace_hash != result.trace_hash) {
+      const bool should_repeat = seed % options_.repeat_every == 0;
+      if (should_repeat && result.failure.empty() &&
+          Run(spec, nullptr).trace_hash != result.trace_hash) {
         result.failure = "D1: the same seed produced a different trace";
       }
-      RecordResult(result, cpu_time, repeat);
+      RecordResult(result, cpu_time, should_repeat);
     }
   }
 
@@ -102,15 +103,15 @@ class SweepRunner {
   // Returns the next seed, or zero when the sweep is done.
   uint64_t NextSeed() {
     absl::MutexLock lock(&mutex_);
-    const bool stop = options_.stop_at_failure && totals_.failures > 0;
-    return stop || next_seed_ > options_.last_seed ? 0 : next_seed_++;
+    const bool should_stop = options_.stop_at_failure && totals_.failures > 0;
+    return should_stop || next_seed_ > options_.last_seed ? 0 : next_seed_++;
   }
 
-  void RecordResult(const RunResult& result, absl::Duration cpu_time, bool repeated) {
+  void RecordResult(const RunResult& result, absl::Duration cpu_time, bool was_repeated) {
     absl::MutexLock lock(&mutex_);
     AddToTotals(totals_, result);
     totals_.cpu_time += cpu_time;
-    totals_.repeated_runs += repeated ? 1 : 0;
+    totals_.repeated_runs += was_repeated ? 1 : 0;
     if (!result.failure.empty()) on_failure_(result);
   }
 

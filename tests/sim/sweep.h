@@ -1,4 +1,5 @@
-// A sweep executes many runs in parallel. Each run uses a single thread.
+// A sweep runs the simulation for every seed in a range. The runs execute in parallel, and each run
+// uses a single thread.
 #ifndef SYNOD_TESTS_SIM_SWEEP_H_
 #define SYNOD_TESTS_SIM_SWEEP_H_
 
@@ -19,7 +20,7 @@ struct SweepOptions {
   int jobs = 1;
   Bug bug = Bug::kNone;
   bool stop_at_failure = false;
-  uint64_t repeat_every = 20;  // Every nth seed runs twice and must produce the same trace.
+  uint64_t repeat_every = 20;  // Every nth seed is run twice to check determinism.
 };
 
 struct SweepTotals {
@@ -36,20 +37,21 @@ struct SweepTotals {
   uint64_t chosen_slots = 0;
   uint64_t operations = 0;
   uint64_t successful_operations = 0;
-  uint64_t verified_histories = 0;  // Histories that the linearizer verified.
-  uint64_t step_limit_reached = 0;
+  uint64_t verified_histories = 0;  // Histories verified by the linearizability search.
+  uint64_t abandoned_searches = 0;  // Searches that reached their step limit.
   uint64_t bootstrap_failures = 0;
-  uint64_t adjusted_election_times = 0;
+  uint64_t runs_with_adjusted_election_time = 0;
   absl::Duration simulated_time;
   absl::Duration cpu_time;  // Total CPU time of the runs, excluding repetitions.
   Coverage coverage;
-  double max_leader_timeouts = 0;
-  uint64_t max_leader_timeouts_seed = 0;
-  double max_recovery_timeouts = 0;
-  uint64_t max_recovery_timeouts_seed = 0;
+  double max_timeouts_until_leader = 0;
+  uint64_t slowest_election_seed = 0;
+  double max_timeouts_until_recovery = 0;
+  uint64_t slowest_recovery_seed = 0;
 };
 
-// Runs the sweep. `on_failure` is called on the thread of the failed run, and calls are serialized.
+// Runs the sweep. `on_failure` is called on the thread that executed the failed run, but never on
+// two threads at once.
 SweepTotals Sweep(const SweepOptions& options,
                   const std::function<void(const RunResult&)>& on_failure);
 

@@ -1,5 +1,5 @@
-# Utilities for tests that run real processes. Cluster fixtures, which need protos, are in
-# tests/e2e.
+# Utilities for tests that run real processes. The cluster fixtures are in tests/e2e, because they
+# depend on the generated protobuf code.
 synod_test_library(test_support
   SOURCES await.cc process/delay_proxy.cc process/http_get.cc process/process.cc process/temp_dir.cc process/tcp_ports.cc
   DEPS synod::base absl::status absl::statusor absl::strings absl::time absl::synchronization Threads::Threads)
@@ -9,7 +9,8 @@ synod_library(memory_engine
   SOURCES memory_disk.cc memory_engine.cc memory_tree.cc
   DEPS synod::engine absl::synchronization
   PRIVATE_DEPS PkgConfig::xxhash)
-# In-memory file system with fault injection. It is optimized because the simulator runs on it.
+# In-memory file system with fault injection. It is compiled with optimization, because the
+# simulator uses it heavily.
 synod_library(fault_env
   SOURCES
     disk/damage.cc disk/disk_image.cc disk/disk_state.cc disk/fault_env.cc disk/manifest_copies.cc
@@ -20,7 +21,7 @@ synod_library(reference_model
   SOURCES model/key_space.cc model/queries.cc model/reference_model.cc model/request_id_model.cc
   DEPS synod::base absl::statusor absl::strings
   PRIVATE_DEPS PkgConfig::xxhash)
-# GCC 12 reports the inactive alternative of a moved std::variant as uninitialized.
+# GCC 12 wrongly reports the inactive alternative of a moved std::variant as uninitialized.
 target_compile_options(synod_reference_model PRIVATE
   $<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 add_subdirectory(http2)

@@ -1,4 +1,5 @@
-// Builds a configuration that contains only the given voters, with unknown log incarnations.
+// Builds a configuration whose only members are the given voters. Their log incarnations are set to
+// zero, which means unknown.
 #ifndef SYNOD_TESTS_SUPPORT_CONFIGURATION_OF_H_
 #define SYNOD_TESTS_SUPPORT_CONFIGURATION_OF_H_
 

@@ -12,7 +12,7 @@
 
 namespace synod::testing {
 
-// Replaces the value of `key` with "wrong" without changing its revisions. Wrap the call in
+// Replaces the value of `key` with "wrong" without changing the key's revisions. Wrap the call in
 // ASSERT_NO_FATAL_FAILURE. The caller must link synod::kv and synod::rocksdb_engine.
 inline void CorruptStoredValue(const std::string& state_dir, const std::string& key) {
   const auto engine = storage::OpenRocksdbEngine({.dir = state_dir});

@@ -1,4 +1,4 @@
-// A counter that other threads increment and a test can wait on.
+// A counter of events. Other threads increment it, and a test can wait for it to reach a value.
 //
 // Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_EVENT_COUNT_H_
@@ -26,9 +26,9 @@ class EventCount {
 
   // Waits until the count reaches `value`. Returns false if `timeout` elapses first.
   bool Await(uint64_t value, absl::Duration timeout = absl::Seconds(10)) const {
-    const auto reached = [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return value_ >= value; };
+    const auto is_reached = [&]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return value_ >= value; };
     absl::MutexLock lock(&mutex_);
-    return mutex_.AwaitWithTimeout(absl::Condition(&reached), timeout);
+    return mutex_.AwaitWithTimeout(absl::Condition(&is_reached), timeout);
   }
 
  private:

@@ -25,7 +25,7 @@ class ForwardingReplica : public paxos::Replica {
   paxos::Admission Read(uint64_t read_id) override { return core_->Read(read_id); }
   void CancelReads() override { core_->CancelReads(); }
   void OnPersisted(paxos::PersistToken token) override { core_->OnPersisted(token); }
-  void OnApplied(Slot durable) override { core_->OnApplied(durable); }
+  void OnApplied(Slot durable_slot) override { core_->OnApplied(durable_slot); }
   void OnSnapshotInstalled(Slot slot, paxos::ConfigurationHistory configurations) override {
     core_->OnSnapshotInstalled(slot, std::move(configurations));
   }

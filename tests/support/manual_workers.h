@@ -1,4 +1,5 @@
-// Workers that run on the test's thread, and only when the test calls Run().
+// A WorkerFactory whose workers have no threads of their own. They run on the test's thread when
+// the test calls Run().
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_MANUAL_WORKERS_H_
@@ -20,8 +21,8 @@ class ManualWorkers final : public group::WorkerFactory {
   // If not null, `clock` must outlive this object. Without a clock, time never advances.
   explicit ManualWorkers(const Clock* clock = nullptr) : clock_(clock) {}
 
-  std::unique_ptr<group::Worker> New(group::WorkerKind task) override {
-    auto worker = std::make_unique<Worker>(task, *this);
+  std::unique_ptr<group::Worker> New(group::WorkerKind kind) override {
+    auto worker = std::make_unique<Worker>(kind, *this);
     workers_.push_back(worker.get());
     return worker;
   }
@@ -29,18 +30,18 @@ class ManualWorkers final : public group::WorkerFactory {
   // Runs the workers until none is due at the current time.
   void Run() {
     while (std::any_of(workers_.begin(), workers_.end(),
-                       [this](Worker* worker) { return worker->RunIfDue(held_tasks_); })) {
+                       [this](Worker* worker) { return worker->RunIfDue(paused_kinds_); })) {
     }
   }
 
-  // Pauses the workers for `task` until Release() is called.
-  void Hold(group::WorkerKind task) { held_tasks_.insert(task); }
-  void Release(group::WorkerKind task) { held_tasks_.erase(task); }
+  // Pauses all workers of the given kind until Release() is called.
+  void Hold(group::WorkerKind kind) { paused_kinds_.insert(kind); }
+  void Release(group::WorkerKind kind) { paused_kinds_.erase(kind); }
 
  private:
   class Worker final : public group::Worker {
    public:
-    Worker(group::WorkerKind task, ManualWorkers& owner) : task_(task), owner_(owner) {}
+    Worker(group::WorkerKind kind, ManualWorkers& owner) : kind_(kind), owner_(owner) {}
     ~Worker() override { std::erase(owner_.workers_, this); }
 
     void Start(group::RunOnceFn run_once) override {
@@ -50,10 +51,11 @@ class ManualWorkers final : public group::WorkerFactory {
     void Wake() override { due_time_ = absl::ZeroDuration(); }
     void Stop() override { run_once_ = nullptr; }
 
-    // Runs one iteration if the worker is due and not held. Returns true if it ran.
-    bool RunIfDue(const std::set<group::WorkerKind>& held_tasks) {
+    // Runs one iteration if the worker is due and has not been paused by Hold(). Returns true if it
+    // ran.
+    bool RunIfDue(const std::set<group::WorkerKind>& paused_kinds) {
       const absl::Duration now = owner_.Now();
-      if (run_once_ == nullptr || due_time_ > now || held_tasks.contains(task_)) return false;
+      if (run_once_ == nullptr || due_time_ > now || paused_kinds.contains(kind_)) return false;
       due_time_ = absl::InfiniteDuration();
       const absl::Duration wait = run_once_();
       due_time_ = std::min(due_time_, now + wait);
@@ -61,7 +63,7 @@ class ManualWorkers final : public group::WorkerFactory {
     }
 
    private:
-    const group::WorkerKind task_;
+    const group::WorkerKind kind_;
     ManualWorkers& owner_;
     group::RunOnceFn run_once_;
     absl::Duration due_time_ = absl::InfiniteDuration();
@@ -73,7 +75,7 @@ class ManualWorkers final : public group::WorkerFactory {
 
   const Clock* const clock_;
   std::vector<Worker*> workers_;
-  std::set<group::WorkerKind> held_tasks_;
+  std::set<group::WorkerKind> paused_kinds_;
 };
 
 }  // namespace synod::testing

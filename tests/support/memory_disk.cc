@@ -15,7 +15,7 @@ constexpr uint64_t kMagic = 0x32474d49444e5953;  // "SYNDIMG2"
 constexpr size_t kPartBytes = 8 << 10;
 constexpr size_t kChecksumBytes = sizeof(uint64_t);
 
-// Encodes one part in the following format:
+// Encodes one part of an image in the following format:
 //   magic (u64), part index (u32), part count (u32)
 //   for each entry: column (u8, starting at 1), key, value
 //   terminator (u8, 0)
@@ -122,8 +122,8 @@ absl::StatusOr<std::vector<std::string>> MemoryDisk::ReadFiles(const std::string
   return files;
 }
 
-// Skips files that were already imported, because the engine may have stored a newer image in the
-// meantime.
+// Loads the image for `dir` from the directory's files. Does nothing if the same files were
+// imported before, because the engine may have stored a newer image since then.
 absl::Status MemoryDisk::ImportFiles(const std::string& dir) {
   const auto files = ReadFiles(dir);
   if (!files.ok()) return files.status();

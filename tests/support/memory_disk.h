@@ -1,9 +1,10 @@
 // Durable storage for the in-memory engine. A MemoryDisk outlives its engines and holds one image
-// per directory name, analogous to RocksDB's data directories.
+// (the complete contents of an engine) per directory name. An image takes the place of a RocksDB
+// data directory.
 //
 // If an Env is provided, checkpoints are written as files in that Env, so they can be transferred
-// and installed like RocksDB checkpoints. When a directory contains new files, its image is loaded
-// from them.
+// and installed like RocksDB checkpoints. If Open() finds new files in a directory, it loads the
+// directory's image from those files.
 //
 // Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_MEMORY_DISK_H_
@@ -40,9 +41,10 @@ class MemoryDisk {
   // If `env` is null, checkpoints are stored as images on this disk.
   explicit MemoryDisk(Env* env = nullptr) : env_(env) {}
 
-  // Returns the initial image for an engine opened in `dir`. This is the newer of the directory's
-  // files and its stored image, or an empty image if neither exists. If the files are corrupt,
-  // returns DataLoss and discards the stored image.
+  // Returns the initial image for an engine opened in `dir`. The image is loaded from the
+  // directory's files if they have not been loaded before. Otherwise, the stored image is returned,
+  // or an empty image if there is none. If the files are corrupt, returns DataLoss and discards the
+  // stored image.
   absl::StatusOr<MemoryImage> Open(const std::string& dir);
 
   // Returns the image most recently stored for `dir`.
@@ -61,7 +63,7 @@ class MemoryDisk {
  private:
   struct StoredImage {
     MemoryImage image;
-    uint64_t files_checksum = 0;  // Checksum of the files the image was loaded from, or 0.
+    uint64_t files_checksum = 0;  // Checksum of the imported files, or 0 if there were none.
   };
 
   absl::StatusOr<std::vector<std::string>> ReadFiles(const std::string& dir) const;

@@ -92,8 +92,8 @@ class MemorySnapshot final : public EngineReader {
   const MemoryImage image_;
 };
 
-// Readers copy the tree roots under the mutex and traverse the trees without it. This is safe
-// because shared nodes are immutable.
+// Readers hold the mutex only to copy the tree roots, and then traverse the trees without locking.
+// This is safe because shared nodes are immutable.
 class MemoryEngine final : public Engine {
  public:
   MemoryEngine(std::shared_ptr<MemoryDisk> disk, std::string dir, MemoryImage image)

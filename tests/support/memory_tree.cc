@@ -5,8 +5,8 @@
 namespace synod::storage {
 namespace {
 
-// Computes FNV-1a followed by the MurmurHash3 finalizer. The finalizer mixes the last input bytes
-// into the high bits, which decide most comparisons.
+// Computes FNV-1a followed by the MurmurHash3 finalizer. The finalizer makes the last bytes of the
+// key affect the high bits of the hash, which matter most when priorities are compared.
 uint64_t Priority(absl::string_view key) {
   uint64_t hash = 0xcbf29ce484222325;
   for (const char c : key) hash = (hash ^ static_cast<unsigned char>(c)) * 0x100000001b3;
@@ -25,14 +25,15 @@ struct TreeEntry {
 // Nodes are heap-ordered by priority. Nodes with equal priorities may appear in either order.
 struct MemoryTree::Node {
   std::shared_ptr<const TreeEntry>
-      entry;  // Shared between versions, so copying a path copies no keys or values.
+      entry;  // Shared, so that copying a node does not copy its key and value.
   uint64_t priority = 0;
   uint64_t bytes = 0;  // Total size of the keys and values in this subtree.
   NodePtr left;
   NodePtr right;
 };
 
-// Returns `node` for in-place modification if no other version shares it, and a copy otherwise.
+// Returns a node that may be modified in place. This is `node` itself if no other version of the
+// tree shares it, and a copy otherwise.
 std::shared_ptr<MemoryTree::Node> MemoryTree::MakeMutable(NodePtr node) {
   return node.use_count() == 1 ? std::const_pointer_cast<Node>(std::move(node))
                                : std::make_shared<Node>(*node);
@@ -58,8 +59,8 @@ MemoryTree::NodePtr MemoryTree::Join(NodePtr left, NodePtr right) {
   return UpdateSubtreeSize(std::move(node));
 }
 
-// Splits `root` into `left_part`, with the keys less than `key`, and `right_part`, with all other
-// keys.
+// Splits the tree at `root` in two. `left_part` receives the keys less than `key`, and `right_part`
+// receives the rest.
 void MemoryTree::Split(NodePtr root, absl::string_view key, NodePtr& left_part,
                        NodePtr& right_part) {
   if (!root) {

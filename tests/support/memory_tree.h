@@ -1,8 +1,10 @@
-// A persistent ordered map from strings to strings. Shared nodes are immutable, and an update
-// copies only the path to the changed key. Copying a tree therefore takes a snapshot in O(1) time.
+// A persistent (copy-on-write) ordered map from strings to strings. Shared nodes are immutable, and
+// an update copies only the path to the changed key. Copying a tree therefore takes a snapshot in
+// O(1) time.
 //
-// The map is a treap whose priorities are hashes of the keys. Its shape depends only on its
-// contents and not on insertion order or randomness, which keeps simulator runs reproducible.
+// The map is a treap whose priorities are hashes of the keys. The shape of the tree therefore
+// depends only on its contents, regardless of insertion order. No randomness is involved, so
+// simulator runs are reproducible.
 //
 // Thread safety: a single tree is not thread-safe, but different copies may be used concurrently.
 #ifndef SYNOD_TESTS_SUPPORT_MEMORY_TREE_H_
@@ -20,7 +22,7 @@ namespace synod::storage {
 class MemoryTree {
  public:
   // Returns the value of `key`, or null if the key is absent. The pointer remains valid as long as
-  // any copy of this version exists.
+  // an unmodified copy of this tree exists.
   const std::string* Find(absl::string_view key) const;
 
   void Put(absl::string_view key, absl::string_view value);

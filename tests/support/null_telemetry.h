@@ -1,4 +1,4 @@
-// A logger and group metrics for tests that do not inspect them.
+// A logger and a set of Paxos group metrics for tests that do not inspect them.
 #ifndef SYNOD_TESTS_SUPPORT_NULL_TELEMETRY_H_
 #define SYNOD_TESTS_SUPPORT_NULL_TELEMETRY_H_
 
@@ -9,7 +9,7 @@
 namespace synod::testing {
 
 struct NullTelemetry {
-  // Returns an instance shared by all groups on this thread, because construction is expensive.
+  // Returns the instance for this thread. It is shared because construction is expensive.
   static NullTelemetry& ForThisThread() {
     thread_local NullTelemetry instance;
     return instance;

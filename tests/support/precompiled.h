@@ -1,5 +1,5 @@
 // Third-party headers that most tests include. The build precompiles this file and includes it in
-// every test source; sources must still include what they use.
+// every test source file. Source files must still include the headers that they use.
 #ifndef SYNOD_TESTS_SUPPORT_PRECOMPILED_H_
 #define SYNOD_TESTS_SUPPORT_PRECOMPILED_H_
 

@@ -1,5 +1,6 @@
 // The main function for all test binaries. If any test is skipped, the exit code makes CTest report
-// the binary as skipped, so that a passing summary cannot hide tests that did not run.
+// the whole binary as skipped. Otherwise, the binary would be reported as passed even though some
+// of its tests did not run.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -15,8 +16,8 @@ int main(int argc, char** argv) {
   ::testing::InitGoogleMock(&argc, argv);
   const int exit_code = RUN_ALL_TESTS();
   if (exit_code != 0) return exit_code;
-  const int skipped_tests = ::testing::UnitTest::GetInstance()->skipped_test_count();
-  if (skipped_tests == 0) return 0;
-  std::cout << skipped_tests << " tests were skipped\n";
+  const int num_skipped_tests = ::testing::UnitTest::GetInstance()->skipped_test_count();
+  if (num_skipped_tests == 0) return 0;
+  std::cout << num_skipped_tests << " tests were skipped\n";
   return kSkippedExitCode;
 }

@@ -21,8 +21,9 @@ bool HasVoter(const std::vector<Member>& members) {
   return std::any_of(members.begin(), members.end(), [](const Member& m) { return !m.non_voting; });
 }
 
-// Adds or updates the sender of a restricted view in `members`. Removes all placeholders and any
-// other member that was known at `address`.
+// Adds the node that sent `view` to `members`, or updates its entry. `view` must be a restricted
+// view, which has no member list. Also removes all placeholder entries (ID 0), and any other member
+// that was previously known at `address`.
 void UpsertMember(const NodeView& view, const std::string& address, std::vector<Member>& members) {
   std::erase_if(members, [&](const Member& member) {
     return member.id == 0 || (member.id != view.member_id &&
@@ -65,13 +66,13 @@ void ClusterMap::Adopt(ClusterUuid uuid) {
 void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
                                  const std::vector<std::string>& seeds) {
   std::map<ClusterUuid, size_t> seed_counts;
-  if (uuid_) seed_counts[uuid_] = 0;  // Count the served UUID even if no seed reports it anymore.
-  bool seed_pending = false;
+  if (uuid_) seed_counts[uuid_] = 0;  // Include the current UUID even if no seed still reports it.
+  bool has_pending_seed = false;
   for (const std::string& seed : seeds) {
     const ObservedBackend* backend = FindObservedBackend(observed, seed);
     if (backend == nullptr ||
         (!backend->view && backend->error.empty() && backend->has_cluster_service)) {
-      seed_pending = true;
+      has_pending_seed = true;
     } else if (backend->view && backend->view->cluster_uuid) {
       ++seed_counts[backend->view->cluster_uuid];
     }
@@ -82,13 +83,14 @@ void ClusterMap::SelectFromSeeds(const ObservedBackends& observed,
   if (seed_counts.size() > 1) {
     *this = ClusterMap();
     selection_ = Selection::kSeedsDisagree;
-  } else if (seed_counts.size() == 1 && !seed_pending && !seeds_disagree()) {
+  } else if (seed_counts.size() == 1 && !has_pending_seed && !seeds_disagree()) {
     uuid_ = seed_counts.begin()->first;
   }
 }
 
 ClusterUuid ClusterMap::FindSuccessorCluster(const ObservedBackends& observed) const {
-  // Count addresses, because several members may advertise the same address.
+  // Count distinct addresses rather than members, because several members may advertise the same
+  // address.
   std::map<ClusterUuid, std::set<std::string>> addresses;
   for (const Member& member : members_) {
     const auto* replacement = FindReplacementBackend(member, observed);
@@ -122,7 +124,8 @@ void ClusterMap::MergeView(const NodeView& view) {
   if (HasVoter(view.members) && view.configuration_version >= configuration_version_) {
     std::vector<Member> members = view.members;
     if (view.configuration_version == configuration_version_) {
-      // A lagging node may not know the other members' addresses yet.
+      // A lagging node may not know the other members' names and addresses yet, so keep the values
+      // that are already known.
       for (Member& member : members) {
         const auto known_member = std::find_if(members_.begin(), members_.end(),
                                                [&](const Member& m) { return m.id == member.id; });
@@ -143,7 +146,7 @@ void ClusterMap::MergeView(const NodeView& view) {
 
 void ClusterMap::InferMembers(const ObservedBackends& observed) {
   const NodeView* newest_view = nullptr;
-  const size_t known_count = members_.size();  // Includes placeholders.
+  const size_t previous_member_count = members_.size();  // Includes placeholders.
   std::set<uint64_t> responding_ids;
   for (const auto& [address, backend] : observed) {
     if (!backend.connected || !backend.view || !IsFromCluster(*backend.view)) continue;
@@ -156,13 +159,14 @@ void ClusterMap::InferMembers(const ObservedBackends& observed) {
     }
   }
   if (newest_view == nullptr) return;
-  // A member that replays its log reports old configurations, which must not shrink the list.
-  if (newest_view->configuration_version < inferred_version_) {
-    return members_.resize(std::max(members_.size(), known_count));
+  // A member that is replaying its log reports old configurations. Do not let an old configuration
+  // shrink the member list.
+  if (newest_view->configuration_version < max_restricted_version_) {
+    return members_.resize(std::max(members_.size(), previous_member_count));
   }
-  inferred_version_ = newest_view->configuration_version;
-  // A removed member shuts down and cannot report its removal. It can be identified only by
-  // elimination, once all remaining members have responded.
+  max_restricted_version_ = newest_view->configuration_version;
+  // A removed member shuts down and cannot report its removal. Once all remaining members have
+  // responded, any member that has not responded must have been removed.
   const size_t member_count = newest_view->restriction->member_count;
   if (responding_ids.size() >= member_count) {
     std::erase_if(members_,

@@ -1,4 +1,5 @@
-// Merges the nodes' views into the cluster's identity, member list and leader.
+// Determines the cluster's identity, member list and leader by merging the views (NodeView) that
+// the individual nodes report.
 //
 // Invariants:
 // 1. Only the views of one cluster, identified by its UUID, are used. When the cluster changes, all
@@ -7,10 +8,10 @@
 // 3. The leader's ballot never decreases. The highest ballot reported by any node wins, so a
 //    partitioned node cannot reinstate an old leader.
 //
-// The cluster is selected as follows:
-// - A UUID that a majority of the seeds report is pinned.
-// - Until then, a UUID is served if every seed has responded or failed and none has reported a
-//   different UUID. Once seeds have reported two UUIDs, neither is served.
+// The seeds are the addresses given by --backends. They determine which cluster is served:
+// - If a majority of the seeds report the same UUID, that UUID is pinned.
+// - Until then, a cluster is served only if every seed has responded or failed and all reported
+//   UUIDs agree. Once the seeds have reported two different UUIDs, neither cluster is served.
 // - A pinned UUID is replaced only by Adopt(), or when the addresses of a majority of its members
 //   report the same new UUID, as they do after a restore.
 //
@@ -52,9 +53,10 @@ class ClusterMap {
     return IsFromCluster(view) && view.member_id == member_id;
   }
 
-  // Returns the member list, which is empty until a node has reported it. While nodes send only
-  // restricted views, the list consists of the previously known members, the nodes that have
-  // responded, and placeholders with ID 0.
+  // Returns the member list, which is empty until a node has reported it. If the nodes send only
+  // restricted views, which omit the member list, the list is inferred. It then consists of the
+  // previously known members, the nodes that have responded, and a placeholder with ID 0 for each
+  // unidentified member.
   const std::vector<Member>& members() const { return members_; }
 
   // Returns 0 if no leader is known.
@@ -71,7 +73,8 @@ class ClusterMap {
   const ObservedBackends::value_type* FindReplacementBackend(
       const Member& member, const ObservedBackends& observed) const;
   void MergeView(const NodeView& view);
-  // Updates the members from the restricted views that are newer than the last full list.
+  // Updates members_ from any restricted views that report a newer configuration than the last
+  // complete member list.
   void InferMembers(const ObservedBackends& observed);
 
   Selection selection_ = Selection::kUnpinned;
@@ -82,19 +85,20 @@ class ClusterMap {
   // that the member does not advertise.
   std::map<uint64_t, std::string> last_addresses_;
   uint64_t configuration_version_ = 0;
-  uint64_t inferred_version_ = 0;  // Highest configuration version in a restricted view.
+  uint64_t max_restricted_version_ = 0;  // Highest version seen in a restricted view.
   uint64_t leader_id_ = 0;
   LeaderBallot leader_ballot_;
 };
 
-// Returns the address to use for `member`, or nullopt if none is known. Connected addresses take
-// precedence. Seeds are preferred to advertised addresses because the operator configured them.
+// Returns the address to use for `member`, or nullopt if none is known. An address with a working
+// connection is preferred. As a second criterion, a seed is preferred to an advertised address,
+// because the operator configured the seeds.
 std::optional<std::string> SelectMemberAddress(const ClusterMap& cluster, const Member& member,
                                                const ObservedBackends& observed,
                                                const std::vector<std::string>& seeds);
 
 // Returns all seeds, plus the address of every member that is not connected through a seed. Seeds
-// are always monitored so that a stale map can be rebuilt.
+// are always monitored so that the cluster can be rediscovered if the member list becomes stale.
 std::set<std::string> AddressesToMonitor(const ClusterMap& cluster,
                                          const ObservedBackends& observed,
                                          const std::vector<std::string>& seeds);

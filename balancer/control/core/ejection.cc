@@ -4,25 +4,26 @@
 
 namespace synod::balancer {
 
-void OutlierDetector::Sweep(const std::vector<Candidate>& candidates, size_t min_active_backends,
-                            absl::Duration now) {
+void OutlierDetector::UpdateEjections(const std::vector<Candidate>& candidates,
+                                      size_t min_active_backends, absl::Duration now) {
   std::erase_if(records_, [&](const auto& record) {
     return std::none_of(candidates.begin(), candidates.end(),
                         [&](const Candidate& c) { return c.address == record.first; });
   });
   size_t active_count = 0;
-  std::vector<std::pair<uint32_t, const Candidate*>> failing;
+  std::vector<std::pair<uint32_t, const Candidate*>> failing_backends;
   for (const Candidate& candidate : candidates) {
     Record& record = records_[candidate.address];
-    MaybeUneject(record, *candidate.stats, now);
+    ExpireEjectionOrDecayMultiplier(record, *candidate.stats, now);
     if (record.ejected) continue;
     ++active_count;
     const uint32_t failures = candidate.stats->consecutive_failures.load(std::memory_order_relaxed);
-    if (failures >= kConsecutiveFailureThreshold) failing.emplace_back(failures, &candidate);
+    if (failures >= kConsecutiveFailureThreshold)
+      failing_backends.emplace_back(failures, &candidate);
   }
-  std::stable_sort(failing.begin(), failing.end(),
+  std::stable_sort(failing_backends.begin(), failing_backends.end(),
                    [](const auto& a, const auto& b) { return a.first > b.first; });
-  for (const auto& [failures, candidate] : failing) {
+  for (const auto& [failures, candidate] : failing_backends) {
     if (active_count <= min_active_backends) return;
     --active_count;
     Record& record = records_[candidate->address];
@@ -38,7 +39,8 @@ bool OutlierDetector::IsEjected(const std::string& address) const {
   return found != records_.end() && found->second.ejected;
 }
 
-void OutlierDetector::MaybeUneject(Record& record, BackendStats& stats, absl::Duration now) {
+void OutlierDetector::ExpireEjectionOrDecayMultiplier(Record& record, BackendStats& stats,
+                                                      absl::Duration now) {
   if (record.ejected) {
     if (now < record.ejection_end_time) return;
     record.ejected = false;

@@ -1,12 +1,13 @@
 // Outlier detection. Temporarily ejects a backend that appears healthy but fails consecutive calls.
 //
-// Based on the parts of gRFC A50 that work for three to five replicas. Backends are ejected for
-// consecutive failures, and the ejection time grows with each ejection and shrinks while the
-// backend is healthy.
+// This class implements the parts of gRPC's outlier detection (gRFC A50) that are suitable for
+// three to five replicas. The ejection time grows with each ejection and shrinks while the backend
+// is healthy.
 //
-// The success rate algorithm is omitted. A single outlier among n backends is always sqrt(n-1)
-// standard deviations from the mean, so the algorithm would never eject with three or four backends
-// and always eject with five. The 10% ejection limit is replaced by MinActiveBackends().
+// A50's success rate algorithm is omitted. A single outlier among n backends is always sqrt(n-1)
+// standard deviations from the mean, so the algorithm would never eject the outlier among three or
+// four backends, and would always eject it among five. A50 ejects at most 10% of the backends.
+// Here, the limit is given by MinActiveBackends() instead.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_EJECTION_H_
@@ -27,7 +28,7 @@ namespace synod::balancer {
 class OutlierDetector {
  public:
   static constexpr uint32_t kConsecutiveFailureThreshold = 5;
-  // Scaled by Record::multiplier.
+  // An ejection lasts kBaseEjectionTime * Record::multiplier, up to kMaxEjectionTime.
   static constexpr absl::Duration kBaseEjectionTime = absl::Seconds(5);
   static constexpr absl::Duration kMaxEjectionTime = absl::Minutes(5);
   // Record::multiplier decreases by one after each kDecayInterval without an ejection.
@@ -39,11 +40,11 @@ class OutlierDetector {
     std::shared_ptr<BackendStats> stats;
   };
 
-  // Unejects backends whose ejection time has elapsed. Then ejects failing backends, worst first,
-  // as long as at least `min_active_backends` remain. Drops the records of addresses not in
-  // `candidates`.
-  void Sweep(const std::vector<Candidate>& candidates, size_t min_active_backends,
-             absl::Duration now);
+  // Returns ejected backends to service once their ejection time has elapsed. Then ejects failing
+  // backends, starting with the one with the most failures, as long as at least
+  // `min_active_backends` remain in service. Drops the records of addresses not in `candidates`.
+  void UpdateEjections(const std::vector<Candidate>& candidates, size_t min_active_backends,
+                       absl::Duration now);
 
   bool IsEjected(const std::string& address) const;
 
@@ -55,7 +56,7 @@ class OutlierDetector {
     int multiplier = 0;
   };
 
-  void MaybeUneject(Record& record, BackendStats& stats, absl::Duration now);
+  void ExpireEjectionOrDecayMultiplier(Record& record, BackendStats& stats, absl::Duration now);
 
   std::map<std::string, Record> records_;
 };

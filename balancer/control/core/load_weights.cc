@@ -58,17 +58,17 @@ std::map<std::string, uint32_t> LoadWeights::ComputeScaledWeights(absl::Duration
            now - report.last_report_time <= kExpirationPeriod;
   };
   double sum = 0;
-  double count = 0;
+  double usable_count = 0;
   for (const auto& [address, report] : reports_) {
     if (!is_usable(report)) continue;
     sum += report.weight;
-    ++count;
+    ++usable_count;
   }
   std::map<std::string, uint32_t> weights;
-  if (count < 2) return weights;
+  if (usable_count < 2) return weights;
   for (const auto& [address, report] : reports_) {
     if (!is_usable(report)) continue;
-    const double scaled_weight = report.weight / (sum / count) * kMeanScaledWeight;
+    const double scaled_weight = report.weight / (sum / usable_count) * kMeanScaledWeight;
     weights[address] = static_cast<uint32_t>(
         std::lround(std::clamp(scaled_weight, kMinScaledWeight, kMaxScaledWeight)));
   }

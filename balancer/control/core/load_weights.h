@@ -1,14 +1,15 @@
-// Derives weights from the load that nodes report. Used by the weighted policy when there are no
-// static weights.
+// Derives weights from the load that nodes report. The weighted policy uses them if no static
+// weights are configured.
 //
-// As in gRFC A58, weight = requests per second / (utilization + error ratio * penalty). Weights are
-// recomputed once per second. A weight is ignored for the first 10 s of reports, while the node
-// warms up, and expires 180 s after the last report. If fewer than two weights are known, none are
-// published and the policy falls back to round robin.
+// As in gRPC's weighted round robin (gRFC A58), weight = requests per second / (utilization + error
+// ratio * penalty). Weights are recomputed once per second. A node's weight is ignored for 10 s
+// after its first report (the blackout period), so that the node can warm up. The weight expires
+// 180 s after the node's last report. If fewer than two weights are known, none are published and
+// the policy falls back to round robin.
 //
-// Weights are scaled to a mean of 1000 and clamped to between 1% and 10 times the mean. They are
-// updated only when a weight changes by more than 5%, because smaller changes are noise and every
-// update creates a new View.
+// Weights are scaled to a mean of 1000 and clamped to the range [10, 10000]. The published weights
+// are updated only when some weight changes by more than 5%, because smaller changes are noise and
+// every update creates a new View.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_LOAD_WEIGHTS_H_

@@ -29,7 +29,7 @@ struct LeaderBallot {
   friend auto operator<=>(const LeaderBallot&, const LeaderBallot&) = default;
 };
 
-// One message of a node's view stream.
+// One node's view of the cluster, as reported in a message of its WatchView stream.
 struct NodeView {
   uint64_t cluster_id = 0;
   ClusterUuid cluster_uuid = {};  // Nil if the node has not learned it yet.
@@ -61,8 +61,8 @@ struct ObservedBackend {
   bool connected = false;
   std::string error;       // Reason why the backend is not connected.
   bool timed_out = false;  // True if the error was a timeout rather than a connection failure.
-  // True if the backend cannot be reached, as opposed to having closed the connection or being
-  // reconnected after the idle timeout. Ignored while `connected` is true.
+  // True if the backend cannot be reached. False if the backend closed the connection normally, or
+  // if the balancer is reconnecting after the idle timeout. Ignored while `connected` is true.
   bool unreachable = false;
   Health health = Health::kUnknown;
   bool has_cluster_service = true;   // False if WatchView returned UNIMPLEMENTED.

@@ -57,7 +57,7 @@ absl::StatusOr<WeightMap> ParseWeights(absl::string_view text) {
   WeightMap weights;
   if (absl::StripAsciiWhitespace(text).empty()) return weights;
   for (const absl::string_view item : absl::StrSplit(text, ',')) {
-    // The weight follows the last '='.
+    // Split at the last '=', so that the name may contain that character.
     const size_t equals_pos = item.rfind('=');
     uint32_t weight = 0;
     const absl::string_view name = absl::StripAsciiWhitespace(item.substr(0, equals_pos));
@@ -90,7 +90,7 @@ absl::Status CheckWeightNames(const WeightMap& weights,
   for (const auto& [name, weight] : weights) {
     if (std::find(valid_names.begin(), valid_names.end(), name) != valid_names.end()) continue;
     return absl::InvalidArgumentError(
-        absl::StrCat("weight for unknown backend \"", name,
+        absl::StrCat("cannot set a weight for unknown backend \"", name,
                      "\"; valid backends: ", absl::StrJoin(valid_names, ", ")));
   }
   return absl::OkStatus();

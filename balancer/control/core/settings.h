@@ -54,13 +54,13 @@ absl::Status CheckWeightNames(const WeightMap& weights,
 // Returns InvalidArgument if the policy is unknown or a weight is out of range.
 absl::Status CheckSettings(const Settings& settings);
 
-// Returns `current` updated with the configuration file keys policy, weights and write-routing.
-// Other keys require a restart and are ignored.
+// Returns a copy of `current` with the "policy", "weights" and "write-routing" values from the
+// configuration file applied. Other keys are ignored, because changing them requires a restart.
 absl::StatusOr<Settings> WithFileValues(Settings current,
                                         const std::map<std::string, std::string>& values);
 
-// Returns the sorted keys that differ between two versions of the configuration file and cannot be
-// reloaded.
+// Compares two versions of the configuration file. Returns the changed keys that take effect only
+// after a restart, in sorted order.
 std::vector<std::string> KeysRequiringRestart(const std::map<std::string, std::string>& before,
                                               const std::map<std::string, std::string>& after);
 

@@ -9,9 +9,9 @@
 namespace synod::balancer {
 namespace {
 
-class Builder {
+class ViewBuilder {
  public:
-  explicit Builder(const ViewInputs& inputs) : inputs_(inputs) {}
+  explicit ViewBuilder(const ViewInputs& inputs) : inputs_(inputs) {}
 
   View Build() {
     View view;
@@ -39,7 +39,7 @@ class Builder {
       const auto address =
           SelectMemberAddress(inputs_.cluster, member, inputs_.observed, inputs_.desired.seeds);
       if (!address) {  // The member has not advertised an address yet.
-        voters_without_address_ += !member.non_voting;
+        num_voters_without_address_ += !member.non_voting;
         if (!member.name.empty()) view.members_without_address.push_back(member.name);
         continue;
       }
@@ -50,17 +50,18 @@ class Builder {
     }
   }
 
-  // Adds the seeds that are not members, so that the operator can see why they are unused. Skips
-  // additional addresses of known members. A seed that has never sent a view may be a voter whose
-  // address is still unknown.
+  // Adds the seeds (the addresses from --backends) that are not members, so that the operator can
+  // see why they are unused. Skips a seed that is merely another address of a known member. If some
+  // voter's address is still unknown, a seed that has never responded may be that voter, so the
+  // seed is listed as a voter.
   void AddNonMembers(View& view) {
     for (const std::string& seed : inputs_.desired.seeds) {
       const bool already_listed = std::any_of(view.backends.begin(), view.backends.end(),
                                               [&](const Backend& b) { return b.address == seed; });
       if (already_listed || IsMember(ObservedStateOf(seed))) continue;
       Backend backend = MakeSeedBackend(seed);
-      if (!ObservedStateOf(seed).view && voters_without_address_ > 0) {
-        --voters_without_address_;
+      if (!ObservedStateOf(seed).view && num_voters_without_address_ > 0) {
+        --num_voters_without_address_;
         view.backends.push_back(std::move(backend));
         continue;
       }
@@ -124,8 +125,9 @@ class Builder {
     std::tie(backend.state, backend.reason) = StateOf(backend, observed);
     backend.is_unreachable =
         backend.state == BackendState::kConnecting && !observed.connected && observed.unreachable;
-    // A reachable node of this cluster rejects the requests that it cannot serve, so it is safe to
-    // try. In generic mode, a backend whose health checks time out may still serve other calls.
+    // An unhealthy but reachable node of this cluster is safe to try as a last resort, because it
+    // rejects any request that it cannot serve. In generic mode, a backend whose health checks time
+    // out may still serve other calls.
     backend.is_last_resort = inputs_.generic
                                  ? backend.state == BackendState::kConnecting && observed.timed_out
                                  : backend.state == BackendState::kUnhealthy && observed.view &&
@@ -226,7 +228,7 @@ class Builder {
 
   const ViewInputs& inputs_;
   const ObservedBackend unobserved_backend_;
-  size_t voters_without_address_ = 0;
+  size_t num_voters_without_address_ = 0;
 };
 
 auto RoutingFields(const Backend& b) {
@@ -237,7 +239,7 @@ auto RoutingFields(const Backend& b) {
 }  // namespace
 
 View BuildView(const ViewInputs& inputs) {
-  return Builder(inputs).Build();
+  return ViewBuilder(inputs).Build();
 }
 
 bool HasSameRouting(const View& a, const View& b) {

@@ -1,5 +1,5 @@
-// Computes the View that the workers use for routing. This code is pure. All I/O (streams, health
-// checks, DNS resolution and publishing) is in control.cc.
+// Computes the View that the proxy's worker threads use for routing. These functions have no side
+// effects. All I/O (streams, health checks, DNS resolution and publishing) is in control.cc.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_VIEW_BUILDER_H_
 #define SYNOD_BALANCER_CONTROL_CORE_VIEW_BUILDER_H_
 
@@ -17,15 +17,15 @@
 
 namespace synod::balancer {
 
-// A node without quorum contact for longer than this is assumed unable to serve linearizable calls.
-// The value spans several election timeouts, so that an election alone does not mark all nodes
-// unhealthy.
+// A node that has not been in contact with a quorum for this long is assumed to be unable to serve
+// linearizable calls. The value spans several election timeouts, so that an election alone does not
+// mark all nodes unhealthy.
 inline constexpr absl::Duration kQuorumContactTimeout = absl::Seconds(3);
 
 // Inputs provided by the operator and the DNS resolver.
 struct DesiredState {
   Settings settings;
-  std::vector<std::string> seeds;  // Sorted host:port addresses.
+  std::vector<std::string> seeds;  // Sorted host:port addresses from --backends.
   std::set<std::string> drained;   // Backend names or addresses.
 };
 
@@ -45,21 +45,23 @@ struct ViewInputs {
 //   NOT_SERVING.
 // - Until the members are known, every seed is a backend. It is ready once it has sent a view.
 // - Otherwise there is one backend per member. Non-voting members and seeds that are not members
-//   are listed but never picked.
+//   are listed but never receive calls.
 //
-// Draining overrides every other state, except for nodes outside the cluster. Ejection has the
-// lowest precedence. Leaves `version` at 0 and creates any missing stats.
+// A drained backend is always reported as draining, unless it does not belong to the served
+// cluster. A backend is reported as ejected only if it would otherwise be ready. The returned view
+// has version 0. Backends that are missing from `inputs.stats` get new, empty statistics.
 View BuildView(const ViewInputs& inputs);
 
-// Returns true if `a` and `b` differ only in fields that do not affect routing, such as applied
-// slots and quorum contact ages.
+// Returns true if `a` and `b` differ only in fields that do not affect routing, such as
+// Backend::applied_slot and Backend::quorum_contact_age.
 bool HasSameRouting(const View& a, const View& b);
 
 // Returns the sorted, unique names and addresses that identify a backend in a drain request.
 std::vector<std::string> BackendNames(const View& view);
 
-// Returns the names that may be given a weight. These are BackendNames() plus the members whose
-// address is unknown because they have been down since the other members started.
+// Returns the names that may be given a weight. These are BackendNames() plus the names of the
+// members whose address is unknown. A member's address is unknown if the member has been down ever
+// since the other members started.
 std::vector<std::string> ValidWeightNames(const View& view);
 
 }  // namespace synod::balancer

@@ -41,7 +41,8 @@ void ViewUpdater::SyncStats(const std::vector<std::string>& seeds) {
   }
 }
 
-// Calls that failed while a backend was down or hung must not eject it after it reconnects.
+// Clears the failure count of each backend that has just reconnected. Otherwise, the backend would
+// be ejected for calls that failed while it was down or unresponsive.
 void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   for (const Backend& backend : view.backends) {
     if (backend.state != BackendState::kReady) continue;
@@ -55,17 +56,17 @@ void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   }
 }
 
-// Updates the ejections. They take effect in the next view, which follows shortly.
+// Runs outlier detection on the voters. Any change takes effect in the next iteration's view.
 void ViewUpdater::UpdateEjections(const View& view, absl::Duration now) {
   std::vector<OutlierDetector::Candidate> candidates;
   for (const Backend& backend : view.backends) {
-    const bool usable =
+    const bool is_ready_or_ejected =
         backend.state == BackendState::kReady || backend.state == BackendState::kEjected;
-    if (usable && backend.role == BackendRole::kVoter) {
+    if (is_ready_or_ejected && backend.role == BackendRole::kVoter) {
       candidates.push_back({backend.address, backend.stats});
     }
   }
-  outlier_detector_.Sweep(candidates, MinActiveBackends(view), now);
+  outlier_detector_.UpdateEjections(candidates, MinActiveBackends(view), now);
 }
 
 }  // namespace synod::balancer

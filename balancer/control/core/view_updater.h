@@ -1,8 +1,8 @@
-// Holds the state of the control loop and computes one iteration from the observed state, the
-// desired state and the current time. All I/O (streams, health checks and publishing) is in
-// control.cc.
+// Holds the state of the control loop. In each iteration of the loop, it computes a new routing
+// View from the observed state, the desired state and the current time. All I/O (streams, health
+// checks and publishing) is in control.cc.
 //
-// Deterministic, so the simulator runs it unmodified. Not thread-safe.
+// This class is deterministic, so the simulator can run it unmodified. Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
 #define SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
 
@@ -25,11 +25,13 @@ class ViewUpdater {
   explicit ViewUpdater(bool generic) { inputs_.generic = generic; }
 
   // Runs one iteration and returns the new View. The version starts at 1 and is incremented
-  // whenever routing changes. Ejections take effect in the following view.
+  // whenever routing changes. If this call ejects a failing backend, the ejection appears only in
+  // the next call's View.
   std::shared_ptr<const View> Update(const DesiredState& desired, const ObservedBackends& observed,
                                      absl::Duration now);
 
-  // Serves the cluster `uuid` starting with the next Update(). `uuid` must not be nil.
+  // Switches to the cluster with this UUID, effective from the next Update(). `uuid` must not be
+  // nil.
   void Adopt(ClusterUuid uuid) { inputs_.cluster.Adopt(uuid); }
 
   // Returns the cluster map as of the last Update().

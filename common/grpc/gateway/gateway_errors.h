@@ -1,4 +1,5 @@
-// The errors of the JSON gateway, shared by the gateway itself (json_gateway.h) and the balancer.
+// Builds the error responses of the JSON gateway. Both the gateway (json_gateway.h) and the
+// balancer use these functions.
 //
 // Thread safety: pure functions.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_GATEWAY_ERRORS_H_
@@ -14,7 +15,8 @@ namespace synod {
 int HttpStatusFor(absl::StatusCode code);
 
 // Returns the JSON response body for a failed call. etcd 3.7 sends `code` and `message`, and older
-// versions also send the message as `error`. Clients may read either field, so both are included.
+// versions also send the message as `error`. Clients may read either `message` or `error`, so the
+// body includes both.
 std::string GatewayError(const absl::Status& status);
 // Like GatewayError(), but formatted as the last line of a streaming response.
 std::string GatewayStreamError(const absl::Status& status);

@@ -18,8 +18,8 @@
 namespace synod {
 namespace {
 
-// Larger messages are converted on the conversion pool. Converting a message of this size takes at
-// most a millisecond.
+// Messages up to this size are converted on the event loop, which takes at most a millisecond.
+// Larger messages are converted on a thread pool.
 constexpr size_t kMaxInlineBytes = 4 << 10;
 
 // Yield to the event loop after this many messages from one stream.
@@ -58,7 +58,7 @@ JsonCall::JsonCall(JsonCallEnvironment* environment,
       factory_(factory),
       connection_(args.connection),
       splitter_(args.limits.max_decoding_overhead / kFieldOverheadBytes),
-      request_memory_(args.limits.request_budget, ClientOf(args.headers, connection_),
+      request_memory_(args.limits.request_budget, IdentifyClient(args.headers, connection_),
                       kMinChargedRequestBytes),
       slow_client_timer_(&connection_->loop(), this),
       response_memory_(args.limits.response_budget, request_memory_.client(),
@@ -75,17 +75,17 @@ void JsonCall::OnHeaders(HeaderList&& headers, bool end_stream) {
   inner_stream_ = static_cast<Exchange*>(inner_call_)->stream();
   connection_->Adopt(std::move(call));
   inner_stream_->OnHeaders(std::move(request), /*end_stream=*/false);
-  ChargeToInnerCallClient();
+  SyncClientIdentity();
   if (end_stream) OnEnd(HeaderList());
 }
 
 void JsonCall::OnRequestResumed() {
-  ChargeToInnerCallClient();
+  SyncClientIdentity();
   ChargeRequestMemory();
   ScheduleProcessing();
 }
 
-void JsonCall::ChargeToInnerCallClient() {
+void JsonCall::SyncClientIdentity() {
   request_memory_.Reassign(inner_call_->client());
   response_memory_.Reassign(inner_call_->client());
 }
@@ -105,7 +105,7 @@ void JsonCall::OnEnd(HeaderList&&) {
 }
 
 void JsonCall::ChargeRequestMemory() {
-  if (offloaded_ || finished_) return;  // Flow control bounds the data that arrives meanwhile.
+  if (conversion_offloaded_ || finished_) return;  // Flow control limits new data in the meantime.
   if (!inner_call_->wants_messages()) return;
   const size_t buffered_bytes = splitter_.buffered_bytes();
   const size_t max_bytes = inner_call_->max_message_bytes() / 2 * 3;  // Base64 adds a third.
@@ -120,9 +120,10 @@ void JsonCall::ChargeRequestMemory() {
 }
 
 void JsonCall::ProcessRequest() {
-  for (int messages = 0; !offloaded_ && !finished_ && !half_close_delivered_; ++messages) {
+  for (int message_count = 0; !conversion_offloaded_ && !finished_ && !half_close_delivered_;
+       ++message_count) {
     if (inner_call_->paused() || !inner_call_->wants_messages()) break;
-    if (messages == kMaxMessagesPerIteration) return ScheduleProcessing();
+    if (message_count == kMaxMessagesPerIteration) return ScheduleProcessing();
     absl::StatusOr<std::optional<std::string>> object = std::nullopt;
     if (expects_message()) object = splitter_.Next();
     if (!object.ok()) {
@@ -136,22 +137,23 @@ void JsonCall::ProcessRequest() {
       break;
     }
   }
-  if (offloaded_) return;
+  if (conversion_offloaded_) return;
   request_memory_.Resize(splitter_.buffered_bytes());
   connection_->session().Release(this, std::exchange(unreleased_bytes_, 0));
 }
 
 void JsonCall::Parse(absl::string_view json) {
-  message_ = environment_.codec.Parse(*method_.input_type(), json);
+  parsed_message_ = environment_.codec.Parse(*method_.input_type(), json);
 }
 
 void JsonCall::DeliverMessage() {
-  if (!message_.ok()) return Finish(message_.status());
+  if (!parsed_message_.ok()) return Finish(parsed_message_.status());
   message_delivered_ = true;
   std::string frame;
-  AddGrpcPrefix(message_->size(), frame);
-  frame.append(*message_);
-  std::string().swap(*message_);  // Free the buffer, because a stream may stay open for days.
+  AddGrpcPrefix(parsed_message_->size(), frame);
+  frame.append(*parsed_message_);
+  std::string().swap(
+      *parsed_message_);  // Free the buffer, because a stream may stay open for days.
   inner_stream_->OnData(frame);
 }
 
@@ -160,7 +162,7 @@ void JsonCall::EndRequest() {
     return Finish(absl::InvalidArgumentError("invalid JSON: unexpected end of input"));
   }
   if (!message_delivered_ && !method_.client_streaming()) {  // An empty body is an empty message.
-    message_ = std::string();
+    parsed_message_ = std::string();
     DeliverMessage();
   }
   half_close_delivered_ = true;
@@ -172,26 +174,26 @@ void JsonCall::EndRequest() {
 void JsonCall::SubmitResponse(const HeaderList& headers, Http2Stream*) {
   for (size_t i = 0; i < headers.size(); ++i) {
     const absl::string_view name = headers.name(i);
-    if (name != ":status" && name != "content-type") metadata_.Add(name, headers.value(i));
+    if (name != ":status" && name != "content-type")
+      inner_response_headers_.Add(name, headers.value(i));
   }
   ScheduleProcessing();
 }
 
 void JsonCall::ScheduleProcessing() {
-  if (std::exchange(scheduled_, true)) return;
+  if (std::exchange(processing_scheduled_, true)) return;
   connection_->loop().Post([this] {
-    scheduled_ = false;
-    if (closed_) return MaybeDelete();
+    processing_scheduled_ = false;
+    if (client_stream_closed_) return MaybeDelete();
     ProcessRequest();
     ProcessResponse();
   });
 }
 
 void JsonCall::ProcessResponse() {
-  while (!offloaded_ && !finished_ && body.unsent() == 0) {
+  while (!conversion_offloaded_ && !finished_ && body.unsent_size() == 0) {
     OutgoingBody& response = inner_stream_->body;
-    if (method_.server_streaming() &&
-        converted_bytes_ > 0) {  // The converted messages have been sent.
+    if (method_.server_streaming() && converted_bytes_ > 0) {  // Their JSON has been sent.
       const size_t sent_bytes = std::exchange(converted_bytes_, 0);
       response.MarkSent(sent_bytes);
       response_memory_.Resize(0);
@@ -200,7 +202,8 @@ void JsonCall::ProcessResponse() {
     absl::string_view frames = response.unsent_bytes().substr(converted_bytes_);
     if (frames.empty()) {
       if (!response.ended()) return;
-      const HeaderList& trailers = response.trailers().empty() ? metadata_ : response.trailers();
+      const HeaderList& trailers =
+          response.trailers().empty() ? inner_response_headers_ : response.trailers();
       return Finish(ParseTrailerStatus(trailers), trailers);
     }
     if (!response.ended()) frames = frames_copy_ = std::string(frames);
@@ -222,7 +225,7 @@ void JsonCall::ConvertToJson(absl::string_view frames) {
     if (is_streaming) response_json_ += "}\n";
   });
   conversion_status_ = read_status.ok() ? print_status : read_status;
-  // A method sends only whole messages, so the rest of a partial message never arrives.
+  // Handlers send only whole messages, so a partial message is an error.
   if (conversion_status_.ok() && reader.buffered_bytes() > 0) {
     conversion_status_ =
         absl::InternalError("synod: failed to encode the response as JSON: truncated message");
@@ -232,7 +235,7 @@ void JsonCall::ConvertToJson(absl::string_view frames) {
 void JsonCall::SendJson(size_t frame_bytes) {
   if (!conversion_status_.ok()) return Finish(conversion_status_);
   converted_bytes_ += frame_bytes;
-  if (!method_.server_streaming()) return;  // Buffer the text until the status is known.
+  if (!method_.server_streaming()) return;  // Buffer the JSON until the status is known.
   body.Append(std::exchange(response_json_, {}));
   slow_client_timer_.RestartWait();
   slow_client_timer_.Monitor(monitored_budget());
@@ -246,12 +249,13 @@ void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
     response_json_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
     response_memory_.Resize(response_json_.size());
   }
-  if (!status.ok() && trailers.empty()) {  // The gateway failed, not the method.
+  if (!status.ok() && trailers.empty()) {  // The error came from the gateway itself.
     etcd::Outcome outcome = etcd::OutcomeOf(status);
     outcome.fault = etcd::Fault::kClient;  // Any node would fail to convert the same messages.
-    const bool dispatched =
+    const bool may_have_executed =
         half_close_delivered_ || (message_delivered_ && method_.client_streaming());
-    outcome.execution = dispatched ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
+    outcome.execution =
+        may_have_executed ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
     trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
   }
   // On failure, copy the trailers into the response headers, so that a proxy can retry on another
@@ -284,10 +288,10 @@ const MemoryBudget* JsonCall::monitored_budget() const {
 }
 
 SlowClientTimer::Transfer JsonCall::PendingTransfer() const {
-  if (offloaded_) return {};  // The delay is not caused by the client.
+  if (conversion_offloaded_) return {};  // The delay is not caused by the client.
   const MemoryShare& memory = has_pending_response() ? response_memory_ : request_memory_;
   return {.budget = monitored_budget(),
-          .bytes = BytesForTimeout(memory.charged_bytes(), body.unsent())};
+          .bytes = BytesForTimeout(memory.charged_bytes(), body.unsent_size())};
 }
 
 void JsonCall::EvictSlowClient() {
@@ -295,16 +299,17 @@ void JsonCall::EvictSlowClient() {
   Finish(environment_.limits.out_of_memory_error);
 }
 
-void JsonCall::CheckStall(absl::Duration limit) {
-  if (offloaded_ || closed_) return;
-  const size_t bytes = finished_ ? BytesForTimeout(response_memory_.charged_bytes(), body.unsent())
-                                 : splitter_.buffered_bytes();
-  const absl::Duration timeout = TransferTimeout(bytes, limit);
+void JsonCall::CheckStall(absl::Duration stall_timeout) {
+  if (conversion_offloaded_ || client_stream_closed_) return;
+  const size_t bytes = finished_
+                           ? BytesForTimeout(response_memory_.charged_bytes(), body.unsent_size())
+                           : splitter_.buffered_bytes();
+  const absl::Duration timeout = TransferTimeout(bytes, stall_timeout);
   if (slow_client_timer_.elapsed() < timeout) return;
-  if (finished_) {  // Before Finish(), the inner call handles slow readers.
+  if (finished_) {  // Until Finish() is called, the inner call detects slow readers.
     connection_->session().Reset(this, NGHTTP2_CANCEL);
   } else if (bytes > 0) {
-    Finish(RequestTooSlow(timeout));
+    Finish(RequestTooSlowError(timeout));
   }
 }
 
@@ -316,18 +321,18 @@ void JsonCall::RunOrOffload(size_t bytes, const std::function<void()>& work,
     work();
     return continuation();
   }
-  offloaded_ = environment_.conversion_pool.Post(
+  conversion_offloaded_ = environment_.conversion_pool.Post(
       request_memory_.client(), [this, work, continuation, loop = &connection_->loop()] {
         work();
         loop->Post([this, continuation] {
-          offloaded_ = false;
-          if (closed_) return MaybeDelete();
+          conversion_offloaded_ = false;
+          if (client_stream_closed_) return MaybeDelete();
           continuation();
           ProcessRequest();
           ProcessResponse();
         });
       });
-  if (!offloaded_) Finish(environment_.limits.out_of_memory_error);
+  if (!conversion_offloaded_) Finish(environment_.limits.out_of_memory_error);
 }
 
 void JsonCall::CloseInnerCall() {
@@ -337,15 +342,15 @@ void JsonCall::CloseInnerCall() {
 }
 
 void JsonCall::OnClose(const StreamEnd&) {
-  closed_ = true;
+  client_stream_closed_ = true;
   connection_->session().Release(this, std::exchange(unreleased_bytes_, 0));
   MaybeDelete();
 }
 
 void JsonCall::MaybeDelete() {
-  if (offloaded_) return;
+  if (conversion_offloaded_) return;
   CloseInnerCall();
-  if (!scheduled_) connection_->End(this);  // Deletes this.
+  if (!processing_scheduled_) connection_->End(this);  // Deletes this.
 }
 
 }  // namespace synod

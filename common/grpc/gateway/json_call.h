@@ -1,11 +1,12 @@
-// Adapts a JSON request to a gRPC call. A JsonCall is the Http2Stream of the client's request and
-// acts as the HttpSession of the inner gRPC call.
+// Translates a JSON request into a gRPC call, referred to as the inner call. A JsonCall plays two
+// roles: to the client's connection it is an Http2Stream, and to the inner call it is the
+// HttpSession.
 //
 // The inner call (server_call.h) is owned by the connection like any other call. A streaming inner
-// call keeps its responses buffered until the client has read them, so its own slow-client policy
-// still applies.
+// call keeps its responses buffered until the client has read them, so the inner call can still
+// detect a client that reads too slowly.
 //
-// Thread safety: none; the connection's event loop owns it.
+// Not thread-safe. Use it only on the connection's event loop.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_CALL_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_JSON_CALL_H_
 
@@ -39,7 +40,7 @@ struct JsonCallEnvironment {
   // The JSON text of responses is charged to limits.response_budget.
   const GrpcServerLimits& limits;
   const JsonCodec codec;
-  FairPool conversion_pool;  // Converts messages that are too large for the event loop.
+  FairPool conversion_pool;  // Converts messages that are too large to convert inline.
 };
 
 class JsonCall final : public Exchange,
@@ -55,15 +56,15 @@ class JsonCall final : public Exchange,
   // Interface to the client's stream.
   Http2Stream* stream() override { return this; }
   void Abort(absl::string_view) override {}  // The inner call is aborted separately.
-  void CheckStall(absl::Duration limit) override;
+  void CheckStall(absl::Duration stall_timeout) override;
   void OnHeaders(HeaderList&& headers, bool end_stream) override;
   void OnData(absl::string_view bytes) override;
   void OnEnd(HeaderList&& trailers) override;
-  void OnHeadersTooLarge() override { OnEnd(HeaderList()); }  // Only trailers reach this point.
+  void OnHeadersTooLarge() override { OnEnd(HeaderList()); }  // Called only for trailers.
   void OnSent(size_t) override {
-    if (body.unsent() == 0 && !finished_) ScheduleProcessing();
+    if (body.unsent_size() == 0 && !finished_) ScheduleProcessing();
   }
-  // Remaining request data is discarded. See EndpointExchange.
+  // As in EndpointExchange, the stream is not reset, and the rest of the request is discarded.
   void OnSendComplete() override {}
   void OnClose(const StreamEnd& end) override;
 
@@ -73,39 +74,42 @@ class JsonCall final : public Exchange,
   void Reset(Http2Stream*, uint32_t code) override { connection_->session().Reset(this, code); }
   void Release(Http2Stream*, size_t) override {}  // The inner call receives whole messages.
   void OnRequestResumed() override;
-  bool closed() const override { return closed_; }
+  bool closed() const override { return client_stream_closed_; }
 
-  // Returns whether more JSON objects are read. Unless the method has a streaming request, all
-  // input after the first object is ignored.
+  // Returns true if the call expects another JSON object. Only client-streaming methods accept more
+  // than one. For other methods, all input after the first object is ignored.
   bool expects_message() const { return !message_delivered_ || method_.client_streaming(); }
   // Delivers all complete request messages to the inner call.
   void ProcessRequest();
   void Parse(absl::string_view json);
   void DeliverMessage();
   void EndRequest();
-  // Charges memory to the client that the inner call has identified.
-  void ChargeToInnerCallClient();
+  // Makes this call charge its memory to the same client as the inner call.
+  void SyncClientIdentity();
   // Reserves memory for the buffered request. Fails the call if a limit is exceeded.
   void ChargeRequestMemory();
 
-  // Posts a task that continues processing, so that the inner call is never reentered.
+  // Continues processing in a later event loop task. Continuing immediately could reenter the inner
+  // call.
   void ScheduleProcessing();
   void ProcessResponse();
   void ConvertToJson(absl::string_view frames);
   void SendJson(size_t frame_bytes);
-  // Ends the response, with an error body unless `status` is OK, and closes the inner call.
+  // Ends the response and closes the inner call. Sends an error body if `status` is not OK.
   void Finish(const absl::Status& status, HeaderList trailers = {});
   void Respond(int http_status, const HeaderList& extra_headers = {});
 
-  // The timer monitors the request until a response is pending, and then monitors the response.
+  // SlowClientTimer::Delegate implementation. The pending transfer is the response if there is one
+  // to send, and the request otherwise.
   SlowClientTimer::Transfer PendingTransfer() const override;
   void EvictSlowClient() override;
-  bool has_pending_response() const { return finished_ || body.unsent() > 0; }
-  // Returns the budget that the monitored transfer holds memory from, or null if it holds none.
+  bool has_pending_response() const { return finished_ || body.unsent_size() > 0; }
+  // Returns the memory budget that the pending transfer is charged to, or null if nothing is
+  // charged.
   const MemoryBudget* monitored_budget() const;
 
   // Runs `work` and then `continuation`. If `bytes` is large, `work` runs on the conversion pool.
-  // The call does no other processing in between.
+  // The call does no other processing until `continuation` runs.
   void RunOrOffload(size_t bytes, const std::function<void()>& work,
                     const std::function<void()>& continuation);
   void CloseInnerCall();
@@ -118,24 +122,24 @@ class JsonCall final : public Exchange,
   ServerConnection* const connection_;
   GrpcCall* inner_call_ = nullptr;       // Valid while inner_stream_ is not null.
   Http2Stream* inner_stream_ = nullptr;  // Null once the inner call is closed.
-  bool offloaded_ = false;               // Work is running on the conversion pool.
-  bool scheduled_ = false;
-  bool closed_ = false;
+  bool conversion_offloaded_ = false;    // Work is running on the conversion pool.
+  bool processing_scheduled_ = false;
+  bool client_stream_closed_ = false;
 
   JsonObjectSplitter splitter_;
   MemoryShare request_memory_;
-  absl::StatusOr<std::string> message_;  // Result of parsing the last JSON object.
-  size_t unreleased_bytes_ = 0;          // Flow-control bytes not yet released.
-  bool message_delivered_ = false;       // The inner call has received a message.
-  bool client_half_closed_ = false;      // The client has finished sending.
-  bool half_close_delivered_ = false;    // The inner call has seen the half-close.
+  absl::StatusOr<std::string> parsed_message_;  // Result of parsing the last JSON object.
+  size_t unreleased_bytes_ = 0;                 // Still count against the flow-control window.
+  bool message_delivered_ = false;              // The inner call has received a message.
+  bool client_half_closed_ = false;             // The client has finished sending.
+  bool half_close_delivered_ = false;           // The inner call has seen the half-close.
   SlowClientTimer slow_client_timer_;
 
-  std::string origin_;   // The browser's origin, which the gateway has allowed. May be empty.
-  HeaderList metadata_;  // Response headers of the inner call.
+  std::string origin_;  // The Origin header, if any. The gateway has already validated it.
+  HeaderList inner_response_headers_;
   // Bytes at the front of the inner call's body that have already been converted to JSON.
   size_t converted_bytes_ = 0;
-  std::string frames_copy_;  // Stable copy of frames while the inner call may still append.
+  std::string frames_copy_;  // Frames being converted, copied because the body may still grow.
   std::string response_json_;
   absl::Status conversion_status_;
   MemoryShare response_memory_;

@@ -27,7 +27,7 @@ std::string TypeUrl(const protobuf::Descriptor& type) {
   return absl::StrCat(kTypeUrlPrefix, "/", type.full_name());
 }
 
-// An output stream that appends to a string and charges its growth to a MemoryShare.
+// An output stream that appends to a string and reserves memory from a budget as the string grows.
 class BudgetedOutputStream final : public protobuf::io::ZeroCopyOutputStream {
  public:
   BudgetedOutputStream(std::string* out, MemoryShare* memory)

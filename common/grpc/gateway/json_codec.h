@@ -1,8 +1,8 @@
 // Converts gRPC messages to and from JSON using the protobuf library.
 //
-// Bytes are encoded as base64 and 64-bit integers as strings. Unset fields are omitted. Field names
-// are those of the .proto file, and lowerCamelCase names are also accepted as input. Unknown fields
-// and enum values are ignored.
+// Bytes are encoded as base64 and 64-bit integers as strings. Unset fields are omitted. Fields are
+// named as in the .proto file. The input may also use lowerCamelCase names. Unknown fields and enum
+// values are ignored.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_CODEC_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_JSON_CODEC_H_
 
@@ -31,8 +31,8 @@ class JsonCodec {
   absl::StatusOr<std::string> Parse(const google::protobuf::Descriptor& type,
                                     absl::string_view json) const;
 
-  // Appends the JSON form of the serialized `message` to `out` and resizes `memory` to match `out`.
-  // Returns ResourceExhausted if the memory cannot be reserved.
+  // Appends the JSON form of the serialized `message` to `out` and resizes the reservation in
+  // `memory` to the size of `out`. Returns ResourceExhausted if the memory cannot be reserved.
   absl::Status Print(const google::protobuf::Descriptor& type, absl::string_view message,
                      MemoryShare& memory, std::string& out) const;
 
@@ -59,8 +59,8 @@ class JsonObjectSplitter {
   size_t buffered_bytes() const { return text_.size() - object_offset_; }
 
  private:
-  // Frees the text before object_offset_ once it makes up at least half of the buffer. This keeps
-  // the total cost linear.
+  // Frees the text before object_offset_ once it makes up at least half of the buffer. Waiting
+  // until then keeps the total copying cost linear in the input size.
   void DropConsumed();
 
   const size_t max_values_;

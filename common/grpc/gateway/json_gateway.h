@@ -2,8 +2,8 @@
 // POST to /v3/kv/range becomes a call to /etcdserverpb.KV/Range.
 //
 // Each request creates a regular call (server_call.h) with the same handler, limits, and lifecycle
-// as a gRPC call. The call exchanges messages with the gateway rather than directly with the
-// connection. Request headers become metadata, and the `authorization` header supplies the token. A
+// as a gRPC call. The gateway sits between that call and the connection and converts the messages.
+// Request headers become metadata, and the `authorization` header supplies the auth token. A
 // streaming response is a sequence of {"result":...} lines.
 //
 // Thread safety: thread-safe. The exchanges that it creates are not.
@@ -24,9 +24,9 @@ namespace synod {
 class JsonGateway {
  public:
   // `limits` must outlive the gateway, and the gateway must outlive the server. JSON response text
-  // is charged to limits->response_budget. That budget must be separate from the one that the
-  // methods use, or large responses could deadlock. Browser requests from an origin that `origins`
-  // does not allow get status 403.
+  // is charged to limits->response_budget. The method handlers must use a different response
+  // budget. Otherwise, a large response could wait forever for memory that its own gRPC form is
+  // holding. A browser request is rejected with status 403 unless `origins` allows its origin.
   explicit JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins = {});
 
   // Returns the exchange for a request on a gateway path. `methods` must outlive the exchange.

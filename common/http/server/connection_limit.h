@@ -1,6 +1,6 @@
-// Limits the connections of a server, in total and per host. A host may use at most 90% of the
-// capacity that other hosts leave free, so a client that leaks connections cannot lock out the
-// operator.
+// Limits the number of connections to a server, in total and per host. A host may use at most 90%
+// of the capacity that other hosts leave free, so a client that leaks connections cannot lock out
+// the operator.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_HTTP_SERVER_CONNECTION_LIMIT_H_
@@ -29,7 +29,7 @@ class ConnectionLimit {
     return true;
   }
 
-  // Returns the number of connections that the host has.
+  // Returns the number of open connections from `host`.
   size_t ConnectionCount(const std::string& host) {
     absl::MutexLock lock(&mutex_);
     const auto it = connections_by_host_.find(host);

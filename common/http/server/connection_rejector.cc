@@ -17,7 +17,7 @@ namespace {
 
 constexpr absl::Duration kProtocolDetectionTimeout = absl::Seconds(1);
 
-std::string Http2Rejection(absl::string_view text) {
+std::string MakeHttp2Rejection(absl::string_view text) {
   // An empty SETTINGS frame, followed by a GOAWAY with last stream ID 0 and ENHANCE_YOUR_CALM. The
   // length and debug data of the GOAWAY are filled in below.
   constexpr char kFrames[] = {0, 0, 0, 4, 0, 0, 0, 0, 0,  //
@@ -29,17 +29,17 @@ std::string Http2Rejection(absl::string_view text) {
   return frames;
 }
 
-std::string Http1Rejection(absl::string_view text) {
+std::string MakeHttp1Rejection(absl::string_view text) {
   return absl::StrCat("HTTP/1.0 503 Service Unavailable\r\ncontent-type: text/plain\r\n",
                       "content-length: ", text.size() + 1, "\r\n\r\n", text, "\n");
 }
 
-// The write is best effort. A new socket's send buffer has room for these few bytes.
+// The write is not retried, because a new socket's send buffer has room for such a short message.
 void SendRejection(Transport& client, absl::string_view text) {
   std::array<char, Transport::kMinReadBufferBytes> buffer;
   const absl::string_view initial_bytes(buffer.data(), client.Read(absl::MakeSpan(buffer)).bytes);
   const bool is_http1 = initial_bytes.size() >= 3 && !absl::StartsWith(initial_bytes, "PRI");
-  client.Write(is_http1 ? Http1Rejection(text) : Http2Rejection(text));
+  client.Write(is_http1 ? MakeHttp1Rejection(text) : MakeHttp2Rejection(text));
 }
 
 }  // namespace
@@ -49,14 +49,14 @@ class ConnectionRejector::PendingConnection final : public EventLoop::Handler {
   PendingConnection(ConnectionRejector* owner, int fd)
       : owner_(owner),
         client_(std::in_place, fd),
-        timer_(owner->loop_->AddTimer(kProtocolDetectionTimeout, [this] { End(); })) {
+        timer_(owner->loop_->AddTimer(kProtocolDetectionTimeout, [this] { RejectAndClose(); })) {
     owner_->loop_->Add(fd, EPOLLIN, this);
   }
 
-  void OnEvents(uint32_t) override { End(); }
+  void OnEvents(uint32_t) override { RejectAndClose(); }
 
   // May be called more than once in the same loop iteration.
-  void End() {
+  void RejectAndClose() {
     if (!client_) return;
     EventLoop& loop = *owner_->loop_;
     loop.CancelTimer(timer_);
@@ -84,7 +84,7 @@ ConnectionRejector::ConnectionRejector(EventLoop* loop, std::string text, size_t
 ConnectionRejector::~ConnectionRejector() = default;
 
 void ConnectionRejector::Add(int fd) {
-  if (pending_connections_.size() == max_pending_) pending_connections_.front()->End();
+  if (pending_connections_.size() == max_pending_) pending_connections_.front()->RejectAndClose();
   pending_connections_.push_back(std::make_unique<PendingConnection>(this, fd));
 }
 

@@ -1,6 +1,7 @@
-// Rejects connections that exceed a server's limit. Each connection gets an error in the protocol
-// that it uses (GOAWAY for HTTP/2, status 503 otherwise) and is then closed. HTTP/2 is assumed if
-// the client sends nothing within a second or too many newer connections are waiting.
+// Rejects connections that exceed a server's connection limit. Each connection gets an error in the
+// protocol that it uses (GOAWAY for HTTP/2, status 503 otherwise) and is then closed. The protocol
+// is detected from the client's first bytes. The rejector stops waiting for them and assumes HTTP/2
+// after one second, or earlier if too many newer connections are waiting.
 //
 // Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_CONNECTION_REJECTOR_H_
@@ -18,7 +19,7 @@ namespace synod {
 class ConnectionRejector {
  public:
   // `loop` must outlive the rejector. `text` is the error message and must be shorter than 247
-  // bytes. At most `max_waiting` sockets are held at a time. Precondition: max_waiting >= 1.
+  // bytes. At most `max_pending` sockets are kept open at a time. Precondition: max_pending >= 1.
   ConnectionRejector(EventLoop* loop, std::string text, size_t max_pending);
   ~ConnectionRejector();
 

@@ -32,7 +32,7 @@ void EndpointExchange::Respond() {
   headers.Add(":status", absl::StrCat(response_.status));
   headers.Add("content-type", response_.content_type);
   headers.Add("content-length", absl::StrCat(response_.body.size()));
-  headers.Append(headers_);
+  headers.Append(extra_headers_);
   if (!is_head_request_) body.Append(std::move(response_.body));
   body.End(HeaderList());
   connection_->session().SubmitResponse(headers, this);

@@ -1,5 +1,5 @@
-// Serves a plain HTTP request, such as one from a browser or curl. The response either comes from
-// an endpoint handler or is fixed.
+// Serves a plain HTTP request, such as one from a browser or curl. The response is either produced
+// by an endpoint handler or passed to the constructor.
 //
 // Thread safety: none; the connection's event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ENDPOINT_EXCHANGE_H_
@@ -23,7 +23,9 @@ class EndpointExchange final : public Exchange, private Http2Stream {
       : connection_(connection), endpoints_(endpoints) {}
   // Serves a fixed response, with `headers` in addition to the standard headers.
   EndpointExchange(ServerConnection* connection, HttpResponse response, HeaderList headers = {})
-      : connection_(connection), response_(std::move(response)), headers_(std::move(headers)) {}
+      : connection_(connection),
+        response_(std::move(response)),
+        extra_headers_(std::move(headers)) {}
 
  private:
   Http2Stream* stream() override { return this; }
@@ -36,8 +38,9 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   void OnEnd(HeaderList&&) override {}
   void OnHeadersTooLarge() override;
   void OnSent(size_t) override {}
-  // Remaining request data is discarded. A reset would stop the client from sending, but curl
-  // treats a reset as a failed response.
+  // After the response has been sent, any remaining request data is read and discarded. Resetting
+  // the stream would stop the client from sending more, but curl would then report the request as
+  // failed.
   void OnSendComplete() override {}
   void OnClose(const StreamEnd&) override;
 
@@ -46,11 +49,10 @@ class EndpointExchange final : public Exchange, private Http2Stream {
   ServerConnection* const connection_;
   HttpEndpoints* const endpoints_ = nullptr;
   HttpResponse response_;
-  const HeaderList headers_ = {};
+  const HeaderList extra_headers_ = {};
   absl::Duration response_time_;
-  bool is_head_request_ = false;  // This is a HEAD request.
-  bool handler_running_ =
-      false;  // The handler is running. It completes even if the client disconnects.
+  bool is_head_request_ = false;
+  bool handler_running_ = false;  // A handler finishes even if the client disconnects.
   bool closed_ = false;
 };
 

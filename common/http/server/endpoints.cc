@@ -10,7 +10,8 @@
 namespace synod {
 namespace {
 
-// /health and /readyz block for up to a second on a node that has lost its quorum.
+// Several threads are needed because /health and /readyz block for up to a second on a node that
+// has lost its quorum.
 constexpr int kHandlerThreads = 4;
 constexpr size_t kMaxPendingRequests = 256;
 

@@ -30,11 +30,11 @@ using HttpHandler = std::function<HttpResponse(const HttpQuery&)>;
 class HttpEndpoints {
  public:
   // `handlers` is keyed by exact path. `description` explains the purpose of the port and is
-  // included in the 404 response for any other path.
+  // included in the 404 response for unknown paths.
   HttpEndpoints(std::map<std::string, HttpHandler> handlers, std::string description);
 
-  // Passes the response for a request target ("/health?exclude=NOSPACE") to `done`. `done` runs
-  // either on a pool thread or before Get() returns.
+  // Passes the response for a request target, such as "/health?exclude=NOSPACE", to `done`. The
+  // callback runs either on a pool thread or before Get() returns.
   void Get(absl::string_view target, std::function<void(HttpResponse)> done);
 
  private:

@@ -13,7 +13,7 @@ bool HasParameter(const HttpQuery& query, const std::string& name, absl::string_
   return std::any_of(begin, end, [&](const auto& parameter) { return parameter.second == value; });
 }
 
-HttpResponse ResponseForReason(absl::string_view reason) {
+HttpResponse MakeResponse(absl::string_view reason) {
   return {.status = reason.empty() ? 200 : 503,
           .content_type = "application/json",
           .body = absl::StrCat("{\"health\":\"", reason.empty() ? "true" : "false",
@@ -26,9 +26,9 @@ HttpResponse MakeHealthResponse(
     const HttpQuery& query, absl::Span<const std::string> alarms,
     absl::FunctionRef<std::string(bool serializable)> unhealthy_reason) {
   for (const std::string& alarm : alarms) {
-    if (!HasParameter(query, "exclude", alarm)) return ResponseForReason("ALARM " + alarm);
+    if (!HasParameter(query, "exclude", alarm)) return MakeResponse("ALARM " + alarm);
   }
-  return ResponseForReason(unhealthy_reason(HasParameter(query, "serializable", "true")));
+  return MakeResponse(unhealthy_reason(HasParameter(query, "serializable", "true")));
 }
 
 }  // namespace synod

@@ -10,10 +10,11 @@
 
 namespace synod {
 
-// Returns status 503 for the first of `alarms` ("NOSPACE") that the query does not exclude
-// (?exclude=NOSPACE). Otherwise calls `unhealthy_reason` to check reads, which are linearizable
-// unless the query has ?serializable=true. Returns status 200 if the reason is empty, and 503 if it
-// is not. Reasons are uppercase words and are not escaped.
+// Returns status 503 if `alarms` contains an alarm, such as "NOSPACE", that the query does not
+// exclude with ?exclude=NOSPACE. Otherwise calls `unhealthy_reason` to check whether reads can be
+// served. The check is for linearizable reads unless the query contains ?serializable=true. The
+// status is 200 if the callback returns an empty string, and 503 otherwise. The reason is copied
+// into the JSON response without escaping, so it must consist of plain uppercase words.
 HttpResponse MakeHealthResponse(const HttpQuery& query, absl::Span<const std::string> alarms,
                                 absl::FunctionRef<std::string(bool serializable)> unhealthy_reason);
 

@@ -11,7 +11,8 @@
 namespace synod {
 namespace {
 
-// "[::1]:2379", "[::1]" and "::1" all name the host "::1".
+// Returns the host part of `authority`. For example, "[::1]:2379", "[::1]", and "::1" all yield
+// "::1".
 absl::string_view WithoutPort(absl::string_view authority) {
   if (absl::ConsumePrefix(&authority, "[")) return authority.substr(0, authority.find(']'));
   const size_t colon = authority.find(':');

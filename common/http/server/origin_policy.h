@@ -1,10 +1,11 @@
 // Keeps web pages from using a visitor's browser to reach a server on the visitor's network.
 //
 // A page can send a POST to any address, even though it cannot read the response. AllowedOrigins
-// prevents that. A page can also make its own host name resolve to the server's address (DNS
-// rebinding) and so appear to have the same origin. AllowedHosts prevents that.
+// rejects such requests. A page can also make its own host name resolve to the server's address
+// (DNS rebinding) so that its requests appear to be same-origin. AllowedHosts rejects those
+// requests.
 //
-// Thread safety: immutable values.
+// Thread safety: both classes are immutable.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_
 #define SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_
 

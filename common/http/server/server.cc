@@ -34,7 +34,7 @@ std::unique_ptr<HttpService> MakeGetOnlyService(EventLoop*) {
 
 HttpServer::HttpServer(HttpServerOptions options)
     : options_(std::move(options)),
-      limit_(std::make_unique<ConnectionLimit>(options_.max_connections)) {}
+      connection_limit_(std::make_unique<ConnectionLimit>(options_.max_connections)) {}
 
 HttpServer::~HttpServer() {
   Drain(absl::ZeroDuration());
@@ -74,7 +74,7 @@ absl::StatusOr<std::unique_ptr<HttpServer>> HttpServer::Start(HttpServerOptions 
   std::move(close_all).Cancel();
   for (const auto& thread_sockets : sockets) {
     server->threads_.push_back(std::make_unique<HttpServerThread>(
-        thread_sockets, server->options_, server->limit_.get(), clock,
+        thread_sockets, server->options_, server->connection_limit_.get(), clock,
         make_service ? make_service : MakeGetOnlyService));
   }
   for (auto& thread : server->threads_) thread->Start(server->threads_);

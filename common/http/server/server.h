@@ -31,13 +31,13 @@ class HttpServerThread;
 
 class HttpServer {
  public:
-  // Called once per thread before any thread starts. While a thread runs, no other thread uses or
-  // deletes its service. The loop outlives the service.
+  // Called once per thread before any thread starts. While a server thread is running, its service
+  // is not used or deleted by any other thread. The event loop outlives the service.
   using ServiceFactory = std::function<std::unique_ptr<HttpService>(EventLoop*)>;
 
-  // Starts listening and starts the threads. Returns InvalidArgument for a malformed address and
-  // FailedPrecondition for an address that is in use. `clock` must outlive the server. If
-  // `make_service` is null, only options.endpoints are served.
+  // Binds the listen addresses and starts the threads. Returns InvalidArgument for a malformed
+  // address and FailedPrecondition for an address that is in use. `clock` must outlive the server.
+  // If `make_service` is null, only options.endpoints are served.
   static absl::StatusOr<std::unique_ptr<HttpServer>> Start(
       HttpServerOptions options, const Clock* clock, const ServiceFactory& make_service = nullptr);
   ~HttpServer();
@@ -47,17 +47,17 @@ class HttpServer {
 
   ConnectionCounters<uint64_t> counters() const;
 
-  // Shuts down gracefully. Stops accepting connections, sends two GOAWAYs, waits up to
-  // `grace_period` for exchanges to finish, aborts the remaining ones, and closes the connections.
-  // Returns when all exchanges have ended. Must not be called from a server thread. Subsequent
-  // calls do nothing. The destructor drains with no grace period.
+  // Shuts down gracefully. Stops accepting connections, sends GOAWAY frames, waits up to
+  // `grace_period` for in-flight requests to finish, aborts the remaining requests, and closes the
+  // connections. Returns when all requests have ended. Must not be called from a server thread.
+  // Subsequent calls do nothing. The destructor drains with no grace period.
   void Drain(absl::Duration grace_period);
 
  private:
   explicit HttpServer(HttpServerOptions options);
 
   const HttpServerOptions options_;
-  const std::unique_ptr<ConnectionLimit> limit_;
+  const std::unique_ptr<ConnectionLimit> connection_limit_;
   std::vector<uint16_t> ports_;
   std::vector<std::unique_ptr<HttpServerThread>> threads_;
 };

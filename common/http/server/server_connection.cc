@@ -11,26 +11,28 @@
 namespace synod {
 namespace {
 
-// Rate limit for rapid resets (CVE-2023-44487) and invalid frames. Each costs a few microseconds,
-// so the limit keeps an attacker below a few percent of a core. The limit cannot be much lower,
-// because calls whose deadlines expired while this process was paused also appear as rapid resets.
-// A proxy may deliver thousands of those on one connection, together with their cancellations.
+// Rate limit for rapid resets (CVE-2023-44487) and invalid frames. Handling one takes a few
+// microseconds, so the limit keeps an attacker below a few percent of a core. The limit cannot be
+// much lower, because calls whose deadlines expired while this process was paused also appear as
+// rapid resets. After such a pause, thousands of calls and their cancellations may arrive at once
+// on a connection from a proxy.
 constexpr double kMisuseBurst = 10'000;
 constexpr double kMisusesPerSecond = 1000;
 
-// HPACK lets a few bytes on the wire stand for kilobytes of headers, which a proxy then encodes and
-// its backend decodes again. Charging unusually large headers more than their size limits that CPU
-// cost as well as memory.
-size_t CostOfHeaders(const HeaderList& headers) {
+// Returns the number of bytes that `headers` count against the memory limit. Unusually large
+// headers count for more than their size, so that the limit bounds CPU time as well as memory. With
+// HPACK, a few bytes on the wire can expand to kilobytes of headers, and a proxy has to re-encode
+// all of them for its backend to decode.
+size_t BytesToChargeForHeaders(const HeaderList& headers) {
   constexpr size_t kTypicalBytes = 2 << 10;
   constexpr size_t kExcessFactor = 8;
   const size_t bytes = headers.wire_size();
   return bytes <= kTypicalBytes ? bytes : kTypicalBytes + kExcessFactor * (bytes - kTypicalBytes);
 }
 
-// Rate limit for PING, SETTINGS, and empty DATA frames. nghttp2 ignores PRIORITY frames. gRPC
-// clients estimate bandwidth with about one PING per round trip while receiving data, so each frame
-// sent to a client refunds one token.
+// Rate limit for PING, SETTINGS, and empty DATA frames. PRIORITY frames are not counted because
+// nghttp2 ignores them. gRPC clients estimate bandwidth with about one PING per round trip while
+// receiving data, so one token is refunded for each DATA or HEADERS frame sent to the client.
 constexpr double kControlFrameBurst = 1000;
 constexpr double kControlFramesPerSecond = 100;
 
@@ -138,18 +140,18 @@ void ServerConnection::FinishDrain() {
 void ServerConnection::Abort(absl::string_view reason) {
   Drain();
   FinishDrain();
-  // Iterate in reverse. An exchange whose stream is closed may end immediately, which moves the
-  // last element into its position.
+  // Iterate in reverse. An exchange whose stream is closed may call End() immediately, and End()
+  // fills the gap with the last element of exchanges_.
   for (size_t i = exchanges_.size(); i > 0; --i) exchanges_[i - 1]->Abort(reason);
 }
 
 Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
-  // An exchange may still be running after the client has cancelled its stream.
+  // An exchange may still be running after the client has canceled its stream.
   const bool too_many_exchanges =
       exchanges_.size() >= 2 * size_t{options_.max_streams_per_connection};
   if (drain_state_ == DrainState::kFinal || abuse_recorded_ || too_many_exchanges) return nullptr;
   size_t charge = 0;
-  if (!UpdateCharge(charge, kExchangeBytes + CostOfHeaders(headers))) return nullptr;
+  if (!UpdateCharge(charge, kExchangeBytes + BytesToChargeForHeaders(headers))) return nullptr;
   last_used_time_ = loop_->now();
   const absl::string_view method = headers.Get(":method");
   std::unique_ptr<Exchange> exchange;
@@ -168,7 +170,7 @@ Http2Stream* ServerConnection::OnNewStream(const HeaderList& headers) {
     return nullptr;
   }
   Adopt(std::move(exchange));
-  exchanges_.back()->fixed_bytes_ = charge;
+  exchanges_.back()->fixed_charge_bytes_ = charge;
   return exchanges_.back()->stream();
 }
 
@@ -178,7 +180,7 @@ void ServerConnection::Adopt(std::unique_ptr<Exchange> exchange) {
 }
 
 void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
-  const bool ack = (frame.hd.flags & NGHTTP2_FLAG_ACK) != 0;
+  const bool is_ack = (frame.hd.flags & NGHTTP2_FLAG_ACK) != 0;
   if (sent) {
     if (frame.hd.type == NGHTTP2_DATA || frame.hd.type == NGHTTP2_HEADERS)
       control_frame_limiter_.Refund(1);
@@ -194,7 +196,7 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
       TerminateForAbuse(
           RateLimitMessage("PING, SETTINGS or empty DATA frames", kControlFramesPerSecond));
     }
-  } else if (frame.hd.type == NGHTTP2_PING && ack) {
+  } else if (frame.hd.type == NGHTTP2_PING && is_ack) {
     FinishDrain();
   }
 }
@@ -278,7 +280,7 @@ void ServerConnection::OnSessionClosed(absl::string_view) {
 }
 
 void ServerConnection::End(Exchange* exchange) {
-  size_t charge = exchange->fixed_bytes_ + exchange->buffer_bytes_;
+  size_t charge = exchange->fixed_charge_bytes_ + exchange->buffer_charge_bytes_;
   UpdateCharge(charge, 0);
   const size_t position = exchange->index_;
   std::swap(exchanges_[position], exchanges_.back());

@@ -1,7 +1,7 @@
-// Server side of a client connection, and the exchanges on it.
+// The server side of a client connection, and the requests in progress on it (see Exchange).
 //
 // Enforces the per-connection limits: timeouts for sending headers and reading responses, the
-// number of streams, and the rates of resets and control frames.
+// maximum number of streams, and rate limits on resets and control frames.
 //
 // Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_CONNECTION_H_
@@ -40,24 +40,25 @@ class Exchange {
   // Called every few seconds. Ends the exchange if it has been waiting for its client for longer
   // than `limit`.
   virtual void CheckStall(absl::Duration limit) = 0;
-  // Returns whether the exchange is waiting only for the client.
+  // Returns whether the server has no work in progress for this exchange, so that only the client
+  // can keep it from finishing.
   virtual bool IsWaitingOnlyForClient() const { return false; }
 
  private:
   friend class ServerConnection;
   size_t index_ = 0;  // Index in ServerConnection::exchanges_.
-  size_t fixed_bytes_ = 0;
-  size_t buffer_bytes_ = 0;
+  size_t fixed_charge_bytes_ = 0;
+  size_t buffer_charge_bytes_ = 0;
 };
 
 // Creates the exchanges of one event loop. GET and HEAD requests go to HttpEndpoints instead.
 class HttpService {
  public:
   virtual ~HttpService() = default;
-  // Returns the exchange for a new request. Its stream receives the headers next. If the headers
-  // were too large, only content-type is present and the stream gets OnHeadersTooLarge() instead.
-  // Returning null rejects the request as unprocessed, with REFUSED_STREAM in HTTP/2 and status 503
-  // in HTTP/1.1.
+  // Returns the exchange for a new request. The headers are then delivered to its stream. If the
+  // headers were too large, only content-type is present and the stream gets OnHeadersTooLarge()
+  // instead. Returning null rejects the request as unprocessed, with REFUSED_STREAM in HTTP/2 and
+  // status 503 in HTTP/1.1.
   virtual std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                           ServerConnection* connection) = 0;
 };
@@ -74,7 +75,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
     // the connection with DeleteLater().
     virtual void OnConnectionClosed(ServerConnection* connection) = 0;
     // Updates the memory charged to a connection for its exchanges. Returns false without changing
-    // anything if an increase exceeds the connection's share.
+    // anything if an increase would exceed the connection's share of
+    // HttpServerOptions::exchange_memory_bytes.
     virtual bool ChargeMemory(const ServerConnection&, size_t /*before*/, size_t /*after*/) {
       return true;
     }
@@ -87,9 +89,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
 
   void Start();
 
-  // Shuts down gracefully and closes the connection after the last exchange. Sends a second GOAWAY
-  // only after the client has seen the first, so that in-flight streams are not rejected.
-  // Idempotent.
+  // Shuts down gracefully and closes the connection after the last exchange. Sends an advisory
+  // GOAWAY first and delays the final GOAWAY to give the client time to see it, so that in-flight
+  // streams are not rejected. Idempotent.
   void Drain();
   // Aborts the remaining exchanges and closes the connection once their responses are written.
   void Abort(absl::string_view reason);
@@ -113,11 +115,13 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   HttpSession& session() const;
   // Takes ownership of an inner exchange, such as the gRPC call behind a JSON request.
   void Adopt(std::unique_ptr<Exchange> exchange);
-  // Declares that the exchange now buffers `bytes`. Returns false, and keeps the previous charge,
-  // if that exceeds the connection's share of exchange_memory_bytes.
+  // Records that the exchange's buffers now hold `bytes` bytes. If this would exceed the
+  // connection's share of HttpServerOptions::exchange_memory_bytes, returns false and changes
+  // nothing.
   bool ChargeBuffer(Exchange* exchange, size_t bytes) {
     if (bytes <= kUnchargedBufferBytes) bytes = 0;
-    return bytes == exchange->buffer_bytes_ || UpdateCharge(exchange->buffer_bytes_, bytes);
+    return bytes == exchange->buffer_charge_bytes_ ||
+           UpdateCharge(exchange->buffer_charge_bytes_, bytes);
   }
   // Deletes the exchange. Precondition: its stream is closed.
   void End(Exchange* exchange);
@@ -146,14 +150,17 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
  private:
   enum class DrainState { kNotStarted, kAnnounced, kFinal };
 
-  // The estimated size of an exchange without its headers. It includes a small buffer.
+  // The estimated memory use of an exchange, excluding its headers. The estimate covers a buffer of
+  // up to kUnchargedBufferBytes, so a buffer that small is not charged separately.
   static constexpr size_t kExchangeBytes = 2 << 10;
   static constexpr size_t kUnchargedBufferBytes = 1 << 10;
 
-  // Replaces `charge`, a part of charged_bytes_, with `bytes` if the owner allows it.
+  // Sets `charge`, one of the amounts that make up charged_bytes_, to `bytes`. Returns false and
+  // changes nothing if the owner rejects the new total.
   bool UpdateCharge(size_t& charge, size_t bytes);
   void FinishDrain();
-  // Counts and logs, at most once, that the connection is being closed for client misbehavior.
+  // Notifies the owner and logs that the connection is being closed for client misbehavior. Only
+  // the first call has any effect.
   void RecordAbuse(absl::string_view reason);
   // TerminateForAbuse() sends a GOAWAY with the reason. CloseForAbuse() closes immediately and is
   // for clients that would not read the GOAWAY.

@@ -1,4 +1,4 @@
-// Listen addresses and client limits of an HTTP server.
+// The options of an HTTP server: its listen addresses and the limits that it imposes on clients.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_OPTIONS_H_
 #define SYNOD_COMMON_HTTP_SERVER_SERVER_OPTIONS_H_
 
@@ -16,10 +16,11 @@
 
 namespace synod {
 
-// Determines a server's share of the file descriptors (common/limits/descriptor_budget.h), and
-// which connections it may evict to admit a new one when that share is used up.
+// Determines how many file descriptors a server may use (common/limits/descriptor_budget.h). It
+// also determines which connections the server may evict to admit a new one when it runs out of
+// descriptors.
 enum class ListenerRole : uint8_t {
-  // Peers, metrics, and administration. May evict any connection without an active request.
+  // For the peer, metrics, and admin ports. May evict any connection without an active request.
   kControl,
   kClients,  // May evict only idle connections that have not started HTTP/2.
 };
@@ -36,17 +37,18 @@ struct HttpServerOptions {
   AllowedHosts allowed_hosts = {};  // Requests for any other host get status 421.
 
   // Limits. Exceeding a limit increments a counter and returns an explicit error.
-  size_t max_connections = 10'000;  // Capped at the role's share of file descriptors.
-  // Per-thread memory limit for the headers and buffers of exchanges. Once it is exceeded,
-  // connections that hold more than their share cannot open new streams. The memory is divided
-  // equally among hosts, and then among the connections of each host.
+  size_t max_connections = 10'000;  // Capped by the file descriptors available to `role`.
+  // Per-thread memory limit for the headers and buffers of requests in progress (exchanges). Once
+  // it is exceeded, connections that use more than their fair share cannot open new streams. The
+  // fair share is computed by dividing the limit equally among hosts, and then among the
+  // connections of each host.
   size_t exchange_memory_bytes = 128 << 20;
   uint32_t max_streams_per_connection = 1'000;
   size_t max_header_bytes = 16 << 10;
   size_t stream_buffer_bytes = 64 << 10;     // Flow-control window of a stream.
   size_t connection_buffer_bytes = 1 << 20;  // Flow-control window of a connection.
-  // Request bytes that exchanges may hold without consuming the connection window. Up to this
-  // amount, unread data does not block other streams on the connection.
+  // Number of request bytes that a connection may buffer without consuming its flow-control window.
+  // Up to this amount, unread data does not block other streams on the connection.
   size_t early_release_bytes = 4 << 20;
   // Time limit for receiving the preface, the SETTINGS frame, and each header section.
   absl::Duration header_timeout = absl::Seconds(10);
@@ -54,12 +56,13 @@ struct HttpServerOptions {
   // client.
   absl::Duration stall_timeout = absl::Seconds(30);
 
-  // The following are checked once per header_timeout.
+  // The timeouts below are checked once every header_timeout.
   // A client that has been silent for ping_interval is sent a PING and must respond within
   // ping_timeout. The defaults are etcd's.
   absl::Duration ping_interval = absl::Hours(2);
   absl::Duration ping_timeout = absl::Seconds(20);
-  // A connection of this age is closed unless ServerConnection::MarkIdentified has been called.
+  // Time limit for a new client to identify itself. The connection is closed unless the service
+  // calls ServerConnection::MarkIdentified() within this time.
   absl::Duration identify_timeout = absl::InfiniteDuration();
 };
 

@@ -17,11 +17,13 @@ namespace synod {
 namespace {
 
 constexpr int kMaxAcceptsPerIteration = 64;
-// Bounds the search for a connection to evict, which runs for every new connection during a flood.
+// Maximum number of connections examined when choosing one to evict. During a connection flood,
+// this search runs for every new connection.
 constexpr size_t kMaxEvictionCandidates = 256;
-// Exchange memory that every connection may use, regardless of the usage of other connections.
+// Memory that every connection may use for its exchanges, regardless of how much other connections
+// are using.
 constexpr size_t kGuaranteedExchangeBytes = 32 << 10;
-constexpr absl::Duration kAcceptPause = absl::Milliseconds(100);
+constexpr absl::Duration kAcceptPauseDuration = absl::Milliseconds(100);
 
 // Time allowed for writing the final responses of exchanges aborted after the grace period.
 constexpr absl::Duration kFinalWriteTimeout = absl::Milliseconds(500);
@@ -61,7 +63,7 @@ HttpServerThread::HttpServerThread(const std::vector<ListeningSocket>& listeners
                                    const Clock* clock,
                                    const HttpServer::ServiceFactory& make_service)
     : options_(options),
-      limit_(limit),
+      connection_limit_(limit),
       loop_(clock),
       rejector_(&loop_, RejectionMessage(options), MaxPendingRejections(options)),
       service_(make_service(&loop_)) {
@@ -98,7 +100,8 @@ void HttpServerThread::Accept(const Listener& listener) {
       return;
     }
     const std::string host = HostOf(PeerAddress(fd));
-    if (!limit_->Admit(host) && !(EvictConnectionFor(host) && limit_->Admit(host))) {
+    if (!connection_limit_->Admit(host) &&
+        !(EvictConnectionFor(host) && connection_limit_->Admit(host))) {
       ++counters_.rejected_total;
       if (options_.logger != nullptr) {
         options_.logger->Warn("too many connections; rejecting new connection")
@@ -121,8 +124,8 @@ void HttpServerThread::Accept(const Listener& listener) {
     if (thread == this) {
       Adopt(std::move(transport), host);
     } else {
-      // Tasks must be copyable, hence the shared_ptr. It closes the socket if the target loop has
-      // stopped.
+      // Tasks must be copyable, hence the shared_ptr. If the target loop has stopped, the task is
+      // destroyed without running, and the socket is closed with it.
       auto shared_transport = std::make_shared<std::unique_ptr<Transport>>(std::move(transport));
       thread->loop_.Post(
           [thread, shared_transport, host] { thread->Adopt(std::move(*shared_transport), host); });
@@ -131,14 +134,15 @@ void HttpServerThread::Accept(const Listener& listener) {
 }
 
 bool HttpServerThread::EvictConnectionFor(const std::string& host) {
-  const size_t host_connections = limit_->ConnectionCount(host);
+  const size_t host_connections = connection_limit_->ConnectionCount(host);
   ServerConnection* victim = nullptr;
   for (size_t i = 0; i < std::min(connections_.size(), kMaxEvictionCandidates); ++i) {
     ServerConnection* const candidate =
         connections_[eviction_cursor_++ % connections_.size()].get();
     if (!candidate->IsEvictable()) continue;
     if (victim != nullptr && victim->last_used_time() <= candidate->last_used_time()) continue;
-    if (candidate->host() == host || limit_->ConnectionCount(candidate->host()) > host_connections)
+    if (candidate->host() == host ||
+        connection_limit_->ConnectionCount(candidate->host()) > host_connections)
       victim = candidate;
   }
   if (victim == nullptr) return false;
@@ -153,18 +157,19 @@ bool HttpServerThread::EvictConnectionFor(const std::string& host) {
 
 bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t old_bytes,
                                     size_t new_bytes) {
-  // The connection limit bounds the guaranteed bytes, so only the rest counts against the budget.
+  // Only memory beyond kGuaranteedExchangeBytes counts against the budget. The total of the
+  // guaranteed amounts is already bounded by the connection limit.
   old_bytes -= std::min(old_bytes, kGuaranteedExchangeBytes);
   new_bytes -= std::min(new_bytes, kGuaranteedExchangeBytes);
   ServerConnection::HostUsage& host = *connection.host_usage;
   const size_t total = exchange_bytes_ - old_bytes + new_bytes;
   const size_t budget = options_.exchange_memory_bytes;
   if (total > budget && new_bytes > old_bytes) {
-    const size_t host_share = budget / hosts_.size();
+    const size_t host_share = budget / usage_by_host_.size();
     if (new_bytes > host_share / host.connections) return false;
-    // Shares shrink as connections are added, but existing connections keep the memory that they
-    // hold, so the total can exceed the budget. Cap it at twice the budget, or at 1.5 times the
-    // budget for a host that exceeds its share.
+    // Each connection's share shrinks as connections are added, but existing connections keep the
+    // memory that they already have, so the total can exceed the budget. Cap the total at twice the
+    // budget, or at 1.5 times the budget if the requesting host already exceeds its share.
     if (total > (host.exchange_bytes > host_share ? budget + budget / 2 : 2 * budget)) return false;
   }
   host.exchange_bytes = host.exchange_bytes - old_bytes + new_bytes;
@@ -172,16 +177,17 @@ bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t o
   return true;
 }
 
-// When file descriptors are exhausted, the listeners stay readable and the loop would spin.
+// When file descriptors are exhausted, accept4() fails but the listeners stay readable. Without a
+// pause, the event loop would spin.
 void HttpServerThread::PauseAccepting() {
   for (const auto& listener : listeners_) loop_.Modify(listener->fd(), 0, listener.get());
-  loop_.AddTimer(kAcceptPause, [this] {
+  loop_.AddTimer(kAcceptPauseDuration, [this] {
     for (const auto& listener : listeners_) loop_.Modify(listener->fd(), EPOLLIN, listener.get());
   });
 }
 
 void HttpServerThread::Adopt(std::unique_ptr<Transport> transport, std::string host) {
-  ServerConnection::HostUsage& usage = hosts_[host];
+  ServerConnection::HostUsage& usage = usage_by_host_[host];
   ++usage.connections;
   connections_.push_back(std::make_unique<ServerConnection>(
       &loop_, std::move(transport), std::move(host), options_, service_.get(), this));
@@ -203,8 +209,8 @@ HttpServerThread* HttpServerThread::LeastLoadedThread() const {
 }
 
 void HttpServerThread::OnConnectionClosed(ServerConnection* connection) {
-  limit_->Release(connection->host());
-  if (--connection->host_usage->connections == 0) hosts_.erase(connection->host());
+  connection_limit_->Release(connection->host());
+  if (--connection->host_usage->connections == 0) usage_by_host_.erase(connection->host());
   const size_t position = connection->index;
   loop_.DeleteLater(std::move(connections_[position]));
   if (position + 1 != connections_.size()) {
@@ -225,17 +231,17 @@ void HttpServerThread::BeginDrain(absl::Duration grace_period) {
   listeners_.clear();
   if (connections_.empty()) return loop_.Stop();
   for (const auto& connection : connections_) connection->Drain();
-  loop_.AddTimer(grace_period, [this] { EndDrain(); });
+  loop_.AddTimer(grace_period, [this] { AbortRemainingExchanges(); });
 }
 
-void HttpServerThread::EndDrain() {
+void HttpServerThread::AbortRemainingExchanges() {
   for (size_t i = connections_.size(); i > 0; --i) {
     connections_[i - 1]->Abort("server is shutting down and the drain timeout expired");
   }
-  loop_.AddTimer(kFinalWriteTimeout, [this] { CloseRemaining(); });
+  loop_.AddTimer(kFinalWriteTimeout, [this] { CloseRemainingConnections(); });
 }
 
-void HttpServerThread::CloseRemaining() {
+void HttpServerThread::CloseRemainingConnections() {
   for (size_t i = connections_.size(); i > 0; --i) {
     connections_[i - 1]->Close("the server has shut down");
   }

@@ -1,9 +1,9 @@
-// One thread of an HttpServer: an event loop, a listening socket for each address, and the
-// connections it owns.
+// One thread of an HttpServer. It owns an event loop, a listening socket for each address, and a
+// subset of the connections.
 //
 // A new connection is assigned to the thread with the fewest connections, regardless of which
-// socket accepted it. The kernel distributes by address hash, which is uneven when there are few
-// clients.
+// socket accepted it. The kernel assigns connections to sockets by hashing their addresses, and
+// that would spread the load unevenly when there are few clients.
 //
 // Thread safety: the public functions may be called from any thread.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_THREAD_H_
@@ -62,18 +62,19 @@ class HttpServerThread final : public ServerConnection::Owner {
                     size_t new_bytes) override;
 
   void Accept(const Listener& listener);
-  // Closes the least recently used evictable connection of `host`, or of a host that has more
-  // connections. Returns false if this thread has none.
+  // Makes room for a new connection from `host` by closing the least recently used evictable
+  // connection. Only connections from `host`, or from a host with more connections than `host`, are
+  // considered. Returns false if no such connection is found on this thread.
   bool EvictConnectionFor(const std::string& host);
   void PauseAccepting();
   void Adopt(std::unique_ptr<Transport> transport, std::string host);
   HttpServerThread* LeastLoadedThread() const;
   void BeginDrain(absl::Duration grace_period);
-  void EndDrain();
-  void CloseRemaining();
+  void AbortRemainingExchanges();
+  void CloseRemainingConnections();
 
   const HttpServerOptions& options_;
-  ConnectionLimit* const limit_;
+  ConnectionLimit* const connection_limit_;
   EventLoop loop_;
   ConnectionCounters<std::atomic<uint64_t>> counters_;
   ConnectionRejector rejector_;
@@ -81,9 +82,9 @@ class HttpServerThread final : public ServerConnection::Owner {
   absl::Span<const std::unique_ptr<HttpServerThread>> all_threads_;
   std::vector<std::unique_ptr<Listener>> listeners_;  // Empty once draining has started.
   std::vector<std::unique_ptr<ServerConnection>> connections_;
-  std::map<std::string, ServerConnection::HostUsage> hosts_;
+  std::map<std::string, ServerConnection::HostUsage> usage_by_host_;
   size_t eviction_cursor_ = 0;
-  size_t exchange_bytes_ = 0;  // Charged by all connections.
+  size_t exchange_bytes_ = 0;  // Total memory counted against exchange_memory_bytes.
   bool draining_ = false;
   std::thread thread_;
 };

@@ -8,7 +8,6 @@
 
 namespace synod {
 
-// Returns the response for /version in etcd's format.
 inline HttpResponse MakeVersionResponse() {
   return {.content_type = "application/json",
           .body = absl::StrCat("{\"etcdserver\":\"", kEtcdVersion, "\",\"etcdcluster\":\"",

@@ -1,4 +1,4 @@
-// Client credentials and their resolution to a principal.
+// Client credentials, and functions that determine which principal (user) they identify.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_AUTH_CREDENTIALS_H_
@@ -16,12 +16,12 @@
 namespace synod::api {
 
 struct Credentials {
-  // The metadata values in which etcd clients and the JSON gateway send the token. data() is null
-  // if the key is absent.
+  // Values of the `token` and `authorization` metadata keys. etcd clients send the auth token in
+  // the former, and JSON gateway clients in the latter. data() is null if the key is absent.
   absl::string_view token{};
   absl::string_view authorization{};
-  // Common name of the client certificate. Empty if there is no certificate or common name
-  // authentication is disabled.
+  // Common name of the client certificate. Empty if there is no certificate, or if authentication
+  // by common name is disabled.
   absl::string_view certificate_name{};
 };
 
@@ -32,10 +32,12 @@ std::optional<kv::Principal> ResolvePrincipal(const Credentials& credentials,
                                               const TokenProvider& tokens,
                                               const kv::AuthStore& auth_store);
 
-// Returns whether the user exists and has not changed its password since it authenticated.
+// Returns whether the principal's user still exists and the user's password has not changed since
+// the principal was authenticated.
 bool HasCurrentCredentials(const kv::Principal& principal, const kv::AuthStore& auth_store);
 
-// Version of the auth store. Changes whenever authentication or authorization results may change.
+// Version of the auth store. It changes with every update that could affect the result of an
+// authentication or authorization check.
 struct AuthVersion {
   bool enabled = false;
   uint64_t revision = 0;

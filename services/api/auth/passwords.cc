@@ -13,7 +13,8 @@ namespace {
 
 constexpr size_t kMaxPasswordBytes = 72;
 
-// Returns the hash, or an empty string if `setting` is invalid.
+// Hashes `password`. `setting` specifies the algorithm, cost and salt, as in crypt(3). Returns an
+// empty string if `setting` is invalid.
 std::string Crypt(const std::string& password, const std::string& setting) {
   const auto scratch = std::make_unique<crypt_data>();
   const char* const hash = crypt_r(password.c_str(), setting.c_str(), scratch.get());
@@ -50,8 +51,8 @@ std::string DummyPasswordHash(const std::string& password, int cost) {
 }
 
 bool VerifyPassword(const std::string& password, const std::string& hash, int dummy_cost) {
-  // Accept only bcrypt. A client may set the hash directly, and some of libcrypt's other algorithms
-  // can use unbounded memory.
+  // Accept only bcrypt. A client can store an arbitrary hash, and some of libcrypt's other
+  // algorithms would let that hash demand unbounded memory.
   if (!absl::StartsWith(hash, "$2") || password.find('\0') != std::string::npos) {
     DummyPasswordHash(password, dummy_cost);
     return false;

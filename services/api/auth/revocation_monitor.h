@@ -1,7 +1,8 @@
-// Rechecks the credentials of an event loop's long-lived calls whenever users or roles change, so
-// that an idle stream does not survive a password change or the deletion of its user.
+// Rechecks the credentials of an event loop's long-lived calls whenever users or roles change. This
+// ensures that even an idle stream is closed when its user is deleted or the password changes.
 //
-// Because the monitor polls, calls must also check their credentials before they send new data.
+// The monitor polls, so it detects a change only after a delay. Calls must therefore also check
+// their credentials before they send new data.
 //
 // Thread safety: not thread-safe. Owned by the event loop.
 #ifndef SYNOD_SERVICES_API_AUTH_REVOCATION_MONITOR_H_
@@ -22,8 +23,8 @@ class RevocationMonitor {
   class Call {
    public:
     virtual ~Call() = default;
-    // Ends the call if its credentials are no longer valid. Requires that authentication is enabled
-    // in `auth_store`.
+    // Ends the call if its credentials are no longer valid. Authentication must be enabled in
+    // `auth_store`.
     virtual void CheckCredentials(const kv::AuthStore& auth_store) = 0;
   };
 

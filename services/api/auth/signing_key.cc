@@ -21,7 +21,7 @@ struct Algorithm {
   absl::string_view name;
   int key_type;
   const EVP_MD* (*digest)();  // Null if the algorithm has a built-in digest.
-  int curve_bytes = 0;        // Size of the ECDSA values r and s, in bytes.
+  int curve_bytes = 0;        // Size of each of the ECDSA values r and s.
   bool uses_pss = false;
 };
 
@@ -44,22 +44,22 @@ struct OpenSslDeleter {
 using Key = std::unique_ptr<EVP_PKEY, OpenSslDeleter>;
 using Signature = std::unique_ptr<ECDSA_SIG, OpenSslDeleter>;
 
-const unsigned char* Bytes(absl::string_view text) {
-  return reinterpret_cast<const unsigned char*>(text.data());
+const unsigned char* AsBytes(absl::string_view message) {
+  return reinterpret_cast<const unsigned char*>(message.data());
 }
-unsigned char* Bytes(std::string& text) {
-  return reinterpret_cast<unsigned char*>(text.data());
+unsigned char* AsBytes(std::string& message) {
+  return reinterpret_cast<unsigned char*>(message.data());
 }
 
 // Converts an ECDSA signature from OpenSSL's DER encoding to the JWT encoding, which is the
 // concatenation of r and s.
-std::string DerToRawSignature(absl::string_view asn1, int curve_bytes) {
-  const unsigned char* der_cursor = Bytes(asn1);
-  const Signature signature(d2i_ECDSA_SIG(nullptr, &der_cursor, static_cast<int64_t>(asn1.size())));
+std::string DerToRawSignature(absl::string_view der, int curve_bytes) {
+  const unsigned char* der_cursor = AsBytes(der);
+  const Signature signature(d2i_ECDSA_SIG(nullptr, &der_cursor, static_cast<int64_t>(der.size())));
   SYNOD_CHECK(signature != nullptr);
   std::string out(2 * static_cast<size_t>(curve_bytes), '\0');
-  BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), Bytes(out), curve_bytes);
-  BN_bn2binpad(ECDSA_SIG_get0_s(signature.get()), Bytes(out) + curve_bytes, curve_bytes);
+  BN_bn2binpad(ECDSA_SIG_get0_r(signature.get()), AsBytes(out), curve_bytes);
+  BN_bn2binpad(ECDSA_SIG_get0_s(signature.get()), AsBytes(out) + curve_bytes, curve_bytes);
   return out;
 }
 
@@ -67,10 +67,10 @@ std::string DerToRawSignature(absl::string_view asn1, int curve_bytes) {
 std::string RawToDerSignature(absl::string_view raw, int curve_bytes) {
   if (raw.size() != 2 * static_cast<size_t>(curve_bytes)) return "";
   const Signature signature(ECDSA_SIG_new());
-  ECDSA_SIG_set0(signature.get(), BN_bin2bn(Bytes(raw), curve_bytes, nullptr),
-                 BN_bin2bn(Bytes(raw) + curve_bytes, curve_bytes, nullptr));
+  ECDSA_SIG_set0(signature.get(), BN_bin2bn(AsBytes(raw), curve_bytes, nullptr),
+                 BN_bin2bn(AsBytes(raw) + curve_bytes, curve_bytes, nullptr));
   std::string out(static_cast<size_t>(i2d_ECDSA_SIG(signature.get(), nullptr)), '\0');
-  unsigned char* der_cursor = Bytes(out);
+  unsigned char* der_cursor = AsBytes(out);
   i2d_ECDSA_SIG(signature.get(), &der_cursor);
   return out;
 }
@@ -83,44 +83,45 @@ class OpenSslKey final : public SigningKey {
   const std::string& algorithm() const override { return name_; }
   bool can_sign() const override { return can_sign_; }
 
-  std::string Sign(absl::string_view text) const override {
+  std::string Sign(absl::string_view message) const override {
     const auto context = NewContext(EVP_DigestSignInit);
     size_t size = 0;
-    SYNOD_CHECK(EVP_DigestSign(context.get(), nullptr, &size, Bytes(text), text.size()) == 1);
-    std::string signature(size, '\0');
-    SYNOD_CHECK(EVP_DigestSign(context.get(), Bytes(signature), &size, Bytes(text), text.size()) ==
+    SYNOD_CHECK(EVP_DigestSign(context.get(), nullptr, &size, AsBytes(message), message.size()) ==
                 1);
+    std::string signature(size, '\0');
+    SYNOD_CHECK(EVP_DigestSign(context.get(), AsBytes(signature), &size, AsBytes(message),
+                               message.size()) == 1);
     signature.resize(size);
     return algorithm_.curve_bytes == 0 ? signature
                                        : DerToRawSignature(signature, algorithm_.curve_bytes);
   }
 
-  bool Verify(absl::string_view text, absl::string_view signature) const override {
+  bool Verify(absl::string_view message, absl::string_view signature) const override {
     if (algorithm_.key_type == EVP_PKEY_HMAC) {
-      const std::string expected = Sign(text);
+      const std::string expected = Sign(message);
       return signature.size() == expected.size() &&
              CRYPTO_memcmp(signature.data(), expected.data(), expected.size()) == 0;
     }
-    std::string asn1;
+    std::string der;
     if (algorithm_.curve_bytes != 0) {
-      asn1 = RawToDerSignature(signature, algorithm_.curve_bytes);
-      signature = asn1;
+      der = RawToDerSignature(signature, algorithm_.curve_bytes);
+      signature = der;
     }
     const auto context = NewContext(EVP_DigestVerifyInit);
-    return EVP_DigestVerify(context.get(), Bytes(signature), signature.size(), Bytes(text),
-                            text.size()) == 1;
+    return EVP_DigestVerify(context.get(), AsBytes(signature), signature.size(), AsBytes(message),
+                            message.size()) == 1;
   }
 
  private:
   template <class Init>
   std::unique_ptr<EVP_MD_CTX, OpenSslDeleter> NewContext(Init init) const {
     std::unique_ptr<EVP_MD_CTX, OpenSslDeleter> context(EVP_MD_CTX_new());
-    EVP_PKEY_CTX* options = nullptr;
+    EVP_PKEY_CTX* key_context = nullptr;
     const EVP_MD* const digest = algorithm_.digest == nullptr ? nullptr : algorithm_.digest();
-    SYNOD_CHECK(init(context.get(), &options, digest, nullptr, key_.get()) == 1) << name_;
+    SYNOD_CHECK(init(context.get(), &key_context, digest, nullptr, key_.get()) == 1) << name_;
     if (algorithm_.uses_pss) {
-      EVP_PKEY_CTX_set_rsa_padding(options, RSA_PKCS1_PSS_PADDING);
-      EVP_PKEY_CTX_set_rsa_pss_saltlen(options, RSA_PSS_SALTLEN_DIGEST);
+      EVP_PKEY_CTX_set_rsa_padding(key_context, RSA_PKCS1_PSS_PADDING);
+      EVP_PKEY_CTX_set_rsa_pss_saltlen(key_context, RSA_PSS_SALTLEN_DIGEST);
     }
     return context;
   }
@@ -160,7 +161,7 @@ absl::StatusOr<Key> ReadKey(const std::string& path, bool is_private, const Algo
 
 std::shared_ptr<const SigningKey> MakeHmacKey(const Algorithm& algorithm,
                                               absl::string_view secret) {
-  Key key(EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, nullptr, Bytes(secret), secret.size()));
+  Key key(EVP_PKEY_new_raw_private_key(EVP_PKEY_HMAC, nullptr, AsBytes(secret), secret.size()));
   SYNOD_CHECK(key != nullptr);
   return std::make_shared<OpenSslKey>(algorithm, std::move(key), /*can_sign=*/true);
 }
@@ -201,7 +202,7 @@ absl::StatusOr<std::shared_ptr<const SigningKey>> SigningKey::Load(const std::st
   if (files.private_file.empty()) {
     if (public_key == nullptr) {
       return absl::InvalidArgumentError(absl::StrCat(
-          algorithm, " requires a key; set priv-key, or pub-key to only verify tokens"));
+          algorithm, " requires a key; set priv-key (or pub-key for verification only)"));
     }
     return std::make_shared<OpenSslKey>(*algorithm_info, std::move(public_key), /*can_sign=*/false);
   }

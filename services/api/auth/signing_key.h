@@ -15,7 +15,7 @@ namespace synod::api {
 class SigningKey {
  public:
   // Paths of PEM key files, as in etcd. For the HMAC algorithms, `private_file` contains the raw
-  // secret. A public key without a private key can only verify signatures.
+  // secret. If only `public_file` is set, the key can verify signatures but cannot sign.
   struct Files {
     std::string public_file{};
     std::string private_file{};
@@ -34,8 +34,8 @@ class SigningKey {
   virtual const std::string& algorithm() const = 0;
   virtual bool can_sign() const = 0;
   // Precondition: can_sign().
-  virtual std::string Sign(absl::string_view text) const = 0;
-  virtual bool Verify(absl::string_view text, absl::string_view signature) const = 0;
+  virtual std::string Sign(absl::string_view message) const = 0;
+  virtual bool Verify(absl::string_view message, absl::string_view signature) const = 0;
 };
 
 }  // namespace synod::api

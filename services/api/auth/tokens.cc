@@ -23,20 +23,21 @@ constexpr absl::Duration kDefaultJwtTtl = absl::Minutes(5);
 constexpr size_t kMaxCachedTokens = 4096;
 
 std::string EncodeJwtSegment(const json& claims) {
-  // Replacing invalid UTF-8 is safe because a user with such a name cannot authenticate.
+  // Invalid UTF-8 is replaced. This is safe because a user whose name is not valid UTF-8 cannot
+  // authenticate.
   return absl::WebSafeBase64Escape(claims.dump(-1, ' ', false, json::error_handler_t::replace));
 }
 
-// Returns an empty object if `part` does not encode a JSON object.
-json DecodeJwtSegment(absl::string_view part) {
+// Returns an empty object if `segment` does not encode a JSON object.
+json DecodeJwtSegment(absl::string_view segment) {
   std::string text;
-  if (!absl::WebSafeBase64Unescape(part, &text)) return json::object();
+  if (!absl::WebSafeBase64Unescape(segment, &text)) return json::object();
   json claims = json::parse(text, nullptr, /*allow_exceptions=*/false);
   return claims.is_object() ? claims : json::object();
 }
 
-// Returns whether a claim is a number that converts to a 64-bit integer without overflow.
-bool FitsInInt64(const json& claim) {
+// Returns whether `claim` is a nonnegative number that fits in an int64_t.
+bool IsNonNegativeInt64(const json& claim) {
   return claim.is_number() && claim.get<double>() >= 0 && claim.get<double>() < 0x1p63;
 }
 
@@ -86,14 +87,14 @@ absl::StatusOr<std::shared_ptr<const TokenProvider>> TokenProvider::Create(absl:
 }
 
 std::shared_ptr<const SigningKey> TokenProvider::KeyFor(const kv::AuthStore& auth_store) const {
-  if (key_ != nullptr) return key_;
+  if (configured_key_ != nullptr) return configured_key_;
   absl::MutexLock lock(&mutex_);
-  if (secret_key_ == nullptr || secret_ != auth_store.token_key()) {
-    cache_.clear();
-    secret_ = auth_store.token_key();
-    secret_key_ = SigningKey::FromSecret(secret_);
+  if (cached_key_ == nullptr || cached_secret_ != auth_store.token_key()) {
+    verified_tokens_.clear();
+    cached_secret_ = auth_store.token_key();
+    cached_key_ = SigningKey::FromSecret(cached_secret_);
   }
-  return secret_key_;
+  return cached_key_;
 }
 
 std::string TokenProvider::Sign(const std::string& user, const kv::AuthStore& auth_store) const {
@@ -111,32 +112,33 @@ std::optional<TokenProvider::Claims> TokenProvider::Verify(const std::string& to
   const auto key = KeyFor(auth_store);
   {
     absl::MutexLock lock(&mutex_);
-    const auto cached = cache_.find(token);
-    if (cached != cache_.end() && cached->second.key == key) return cached->second;
+    const auto cached = verified_tokens_.find(token);
+    if (cached != verified_tokens_.end() && cached->second.key == key) return cached->second;
   }
   const std::vector<absl::string_view> parts = absl::StrSplit(token, '.');
   std::string signature;
   if (parts.size() != 3 || !absl::WebSafeBase64Unescape(parts[2], &signature)) return std::nullopt;
-  // The decoder ignores padding and whitespace, so reject non-canonical encodings.
+  // The base64 decoder ignores padding and whitespace, so different strings can decode to the same
+  // signature. Accept only the canonical encoding.
   if (absl::WebSafeBase64Escape(signature) != parts[2]) return std::nullopt;
   const absl::string_view signing_input = absl::string_view(token).substr(0, token.rfind('.'));
   if (!key->Verify(signing_input, signature)) return std::nullopt;
-  // Parse only after verifying the signature, because the JSON library copies nested values
-  // recursively and untrusted input could overflow the stack.
+  // Parse the JSON only after verifying the signature. The JSON library copies nested values
+  // recursively, so untrusted input could overflow the stack.
   if (DecodeJwtSegment(parts[0]).value("alg", json()) != key->algorithm()) return std::nullopt;
   const json claims = DecodeJwtSegment(parts[1]);
   const json name = claims.value("username", json());
   const json revision = claims.value("revision", json());
   const json expiry = claims.value("exp", json());
-  if (!name.is_string() || !FitsInInt64(revision)) return std::nullopt;
-  if (expiry.is_number() && !FitsInInt64(expiry)) return std::nullopt;
+  if (!name.is_string() || !IsNonNegativeInt64(revision)) return std::nullopt;
+  if (expiry.is_number() && !IsNonNegativeInt64(expiry)) return std::nullopt;
   const Claims verified_claims{
       {name.get<std::string>(), revision.get<uint64_t>()},
       expiry.is_number() ? absl::FromUnixSeconds(expiry.get<int64_t>()) : absl::InfiniteFuture(),
       key};
   absl::MutexLock lock(&mutex_);
-  if (cache_.size() >= kMaxCachedTokens) cache_.clear();
-  cache_.insert_or_assign(token, verified_claims);
+  if (verified_tokens_.size() >= kMaxCachedTokens) verified_tokens_.clear();
+  verified_tokens_.insert_or_assign(token, verified_claims);
   return verified_claims;
 }
 

@@ -26,12 +26,14 @@
 
 namespace synod::api {
 
-// Default TTL of simple tokens. etcd expires them after five idle minutes, but a member cannot
-// observe token use on other members. The TTL is therefore fixed and must be long enough for
-// clients that authenticate only once.
+// Default TTL of simple tokens. In etcd, a simple token expires after it has been unused for five
+// minutes. A Synod member cannot tell whether a token is being used on other members, so tokens
+// expire a fixed time after they are issued. The TTL must therefore be long enough for clients that
+// authenticate only once.
 inline constexpr absl::Duration kDefaultTokenTtl = absl::Hours(24);
 
-// Returns a key for signing simple tokens: 256 bits from OpenSSL's CSPRNG.
+// Generates a 256-bit key for signing simple tokens, using OpenSSL's secure random number
+// generator.
 std::string NewTokenKey();
 
 class TokenProvider {
@@ -45,18 +47,19 @@ class TokenProvider {
                                                                      const Clock* clock);
 
   TokenProvider(std::shared_ptr<const SigningKey> key, absl::Duration ttl, const Clock* clock)
-      : key_(std::move(key)), ttl_(ttl), clock_(clock) {}
+      : configured_key_(std::move(key)), ttl_(ttl), clock_(clock) {}
 
   // Returns false if only a public key is configured.
-  bool can_sign() const { return key_ == nullptr || key_->can_sign(); }
+  bool can_sign() const { return configured_key_ == nullptr || configured_key_->can_sign(); }
 
-  // Returns false if a restored cluster has no token key yet. No token is valid until it has one.
+  // Returns whether a token key is available. A cluster that was restored from a backup initially
+  // has no key, and all tokens are invalid until a key has been generated.
   bool HasKey(const kv::AuthStore& auth_store) const {
-    return key_ != nullptr || !auth_store.token_key().empty();
+    return configured_key_ != nullptr || !auth_store.token_key().empty();
   }
 
-  // Issues a token for a user whose password was verified against `auth_store`. Preconditions:
-  // can_sign() and HasKey(auth_store).
+  // Issues a token for `user`. The caller must have verified the password against `auth_store`.
+  // Preconditions: can_sign() and HasKey(auth_store).
   std::string Sign(const std::string& user, const kv::AuthStore& auth_store) const;
 
   // Returns the principal that `token` identifies. Returns nullopt if the token is invalid, expired
@@ -68,7 +71,8 @@ class TokenProvider {
   struct Claims {
     kv::Principal principal;
     absl::Time expiry;
-    // The key that verified the token. Another thread may replace the current key at any time.
+    // The key that verified the token. Cached claims are used only if this is still the current
+    // key, because another thread may replace the key at any time.
     std::shared_ptr<const SigningKey> key;
   };
 
@@ -76,16 +80,16 @@ class TokenProvider {
   // Returns the token's claims if its signature is valid.
   std::optional<Claims> Verify(const std::string& token, const kv::AuthStore& auth_store) const;
 
-  const std::shared_ptr<const SigningKey> key_;  // Null if the key comes from the auth store.
+  const std::shared_ptr<const SigningKey> configured_key_;  // Null for simple tokens.
   const absl::Duration ttl_;
   const Clock* const clock_;
 
-  // Caches of the auth store's most recent key and of verified tokens. Clients send the same token
-  // with every call.
+  // The provider caches the auth store's most recent key. It also caches verified tokens, because
+  // clients send the same token with every call.
   mutable absl::Mutex mutex_;
-  mutable std::string secret_ ABSL_GUARDED_BY(mutex_);
-  mutable std::shared_ptr<const SigningKey> secret_key_ ABSL_GUARDED_BY(mutex_);
-  mutable absl::flat_hash_map<std::string, Claims> cache_ ABSL_GUARDED_BY(mutex_);
+  mutable std::string cached_secret_ ABSL_GUARDED_BY(mutex_);
+  mutable std::shared_ptr<const SigningKey> cached_key_ ABSL_GUARDED_BY(mutex_);
+  mutable absl::flat_hash_map<std::string, Claims> verified_tokens_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::api

@@ -1,4 +1,4 @@
-// Observer of client calls. The node implements it to collect metrics and its load report.
+// Observer of client calls. The node implements it to collect metrics and to measure its load.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_OBSERVER_H_
 #define SYNOD_SERVICES_API_CORE_CALL_OBSERVER_H_
 
@@ -11,8 +11,9 @@ namespace synod::api {
 
 using etcd::Method;
 
-// Number of observed methods. They precede the long-lived streams in the Method enum.
-inline constexpr int kMethodCount = static_cast<int>(Method::kSnapshot);
+// Number of methods that are reported to the observer. In the Method enum, they come before the
+// long-lived streaming methods, which are not reported.
+inline constexpr int kObservedMethodCount = static_cast<int>(Method::kSnapshot);
 
 // Returns the method's path without the leading slash, e.g. "etcdserverpb.KV/Range".
 inline absl::string_view MethodName(Method method) {

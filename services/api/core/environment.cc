@@ -15,13 +15,14 @@ constexpr size_t kMaxQueuedLargeReads = 1'024;
 constexpr size_t kMaxQueuedFullScans = 16;
 constexpr size_t kMaxQueuedPasswordHashes = 1'024;
 
-// Memory limits shared by all calls. A request is charged until its call completes, and a response
-// until it has been sent.
+// Memory limits shared by all calls. A request counts against its limit until the call completes. A
+// response counts until it has been sent.
 constexpr size_t kRequestBudgetBytes = 128 << 20;
 constexpr size_t kResponseBudgetBytes = 192 << 20;
 constexpr size_t kResponseBytesPerClient = 32 << 20;
 
-// A connection may run two concurrent backups, and a principal may run three.
+// Limits on concurrent backups. The reserves (see common/limits/fair_share.h) allow at most two
+// backups per connection and three per principal.
 constexpr size_t kMaxBackups = 4;
 constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 
@@ -52,7 +53,8 @@ CallEnvironment::CallEnvironment(ClientServerOptions server_options, cluster::Ba
   name = status.name;
 }
 
-// The certificate of a forwarded request identifies the proxy, not the client, so it is ignored.
+// If a proxy forwarded the request, the certificate identifies the proxy rather than the client, so
+// it is ignored.
 std::string CallEnvironment::CertificateName(const GrpcCallArgs& args) const {
   if (!options.cert_common_name_auth) return "";
   for (const char* proxy_header : {etcd::kForwardedKey, "grpcgateway-accept"}) {

@@ -1,7 +1,7 @@
-// The state that calls share: options, budgets, thread pools and the backend.
+// The state that calls share: options, resource limits, thread pools and the backend.
 //
 // Thread safety: a CallEnvironment may be used from any thread. The read gate and the revocation
-// monitor of a LoopEnvironment belong to its event loop.
+// monitor of a LoopEnvironment may be used only on its event loop.
 #ifndef SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
 #define SYNOD_SERVICES_API_CORE_ENVIRONMENT_H_
 
@@ -48,13 +48,13 @@ struct CallEnvironment {
   // Declaration order matters: each member may depend on earlier ones.
   MemoryBudget request_budget;
   MemoryBudget response_budget;
-  MemoryBudget stream_budget;  // One unit for each long-lived call.
-  // Replaces `stream_budget` for callers that failed to authenticate.
+  MemoryBudget stream_budget;  // Counts long-lived calls rather than bytes.
+  // Used instead of `stream_budget` for callers that failed to authenticate.
   MemoryBudget anonymous_stream_budget;
-  MemoryBudget backup_budget;  // One unit for each backup in progress.
+  MemoryBudget backup_budget;  // Counts backups in progress rather than bytes.
   LargeReadScheduler large_reads;
   FairPool range_read_pool;
-  FairPool full_scan_pool;  // Reads of the entire store.
+  FairPool full_scan_pool;  // Runs reads that scan the entire store.
   WriteScheduler write_scheduler;
   FairPool password_pool;
 

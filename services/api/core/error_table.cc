@@ -12,7 +12,8 @@ namespace {
 using enum absl::StatusCode;
 using etcd::Reason;
 
-// These attach an explicit outcome to failures whose status code does not imply the right one.
+// These two functions annotate an error with its reason and with whether the request may have been
+// executed. They are needed where the status code alone would be misleading.
 absl::Status NotExecuted(Reason reason, absl::Status status) {
   return etcd::WithOutcome(std::move(status), reason, etcd::Execution::kNotExecuted);
 }
@@ -98,7 +99,7 @@ absl::Status ToStatus(kv::Error error) {
     case kv::Error::kCancelled:
       return {kCancelled, "etcdserver: request canceled"};
     case kv::Error::kResponseTooLarge:
-      return ResponseTooLarge(kv::kMaxResultBytes);
+      return ResponseTooLargeError(kv::kMaxResultBytes);
     case kv::Error::kTooManyKeys:
       return {kResourceExhausted,
               absl::StrCat(
@@ -150,7 +151,7 @@ absl::Status ToStatus(cluster::MemberRejection rejection) {
     case cluster::MemberRejection::kTooManyNonVoting:
       return {kFailedPrecondition, "etcdserver: too many learner members in cluster"};
     case cluster::MemberRejection::kNotEnoughStarted:
-      // etcd returns the client-side form of this error, which has no gRPC status code.
+      // etcd does not assign a gRPC status code to this error, so its clients receive Unknown.
       return NotExecuted(
           Reason::kRejected,
           {kUnknown, "etcdserver: re-configuration failed due to not enough started members"});
@@ -190,7 +191,7 @@ absl::Status ToStatus(const EtcdError& error) {
   return {error.code, error.message};
 }
 
-absl::Status ResponseTooLarge(size_t max_bytes) {
+absl::Status ResponseTooLargeError(size_t max_bytes) {
   return {kResourceExhausted, absl::StrCat("synod: response would exceed ", max_bytes >> 20,
                                            " MiB; request a smaller range or set a limit")};
 }

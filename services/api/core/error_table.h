@@ -1,5 +1,5 @@
-// Maps errors to etcd's status codes and messages. Both must match etcd exactly because clients
-// compare them for equality.
+// Maps errors to etcd's status codes and messages. The codes and messages must match etcd's
+// exactly, because clients compare them for equality.
 //
 // Source: etcd's api/v3rpc/rpctypes/error.go.
 // Thread safety: all functions are stateless.
@@ -14,7 +14,8 @@
 
 namespace synod::api {
 
-// These return OK for kNone. kResponseTooLarge is reported with the size limit for writes.
+// These functions return OK for kNone. The message for kResponseTooLarge states the response size
+// limit that applies to writes. Reads use ResponseTooLargeError() with their own limit.
 absl::Status ToStatus(kv::Error error);
 absl::Status ToStatus(cluster::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);
@@ -52,8 +53,9 @@ inline constexpr EtcdError kPermissionNotGiven{kInvalidArgument,
 inline constexpr EtcdError kWatchCanceled{kCancelled, "etcdserver: watch canceled"};
 }  // namespace errors
 
-// Returns a Synod-specific error. etcd does not limit the size of responses.
-absl::Status ResponseTooLarge(size_t max_bytes);
+// Returns the error for a response that would exceed `max_bytes`. The error is specific to Synod,
+// because etcd does not limit the size of responses.
+absl::Status ResponseTooLargeError(size_t max_bytes);
 
 }  // namespace synod::api
 

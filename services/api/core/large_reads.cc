@@ -10,7 +10,7 @@ bool LargeReadScheduler::Post(ClientId id, std::function<void()> read) {
   absl::MutexLock lock(&mutex_);
   if (queue_slots_.HeldBy(id) >= limits_.max_reads_per_client || !queue_slots_.Acquire(id))
     return false;
-  clients_[id].reads.push_back(std::move(read));
+  clients_[id].queued_reads.push_back(std::move(read));
   ScheduleNextRead(id);
   return true;
 }
@@ -22,22 +22,22 @@ void LargeReadScheduler::OnMemoryReleased(ClientId id) {
 
 void LargeReadScheduler::ScheduleNextRead(ClientId id) {
   Client& client = clients_.at(id);
-  if (client.scheduled) return;
-  if (client.reads.empty()) {
+  if (client.has_scheduled_read) return;
+  if (client.queued_reads.empty()) {
     clients_.erase(id);
     return;
   }
   if (!HasCapacity(id)) return;
-  client.scheduled = true;
-  const bool posted = thread_.Post(id, [this, id, read = std::move(client.reads.front())] {
+  client.has_scheduled_read = true;
+  const bool posted = worker_.Post(id, [this, id, read = std::move(client.queued_reads.front())] {
     read();
     absl::MutexLock lock(&mutex_);
     queue_slots_.Release(id);
-    clients_.at(id).scheduled = false;
+    clients_.at(id).has_scheduled_read = false;
     ScheduleNextRead(id);
   });
   SYNOD_CHECK(posted);
-  client.reads.pop_front();
+  client.queued_reads.pop_front();
 }
 
 }  // namespace synod::api

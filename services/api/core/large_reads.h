@@ -1,8 +1,8 @@
-// Runs reads with large responses one at a time, in round-robin order across clients. A client
-// whose unread responses fill its memory share is skipped until it consumes some of them, so it
-// does not delay other clients.
-//
-// Thread-safe.
+// Runs reads with large responses one at a time, in round-robin order across clients. Responses
+// count against a per-client memory limit until the client has received them. A client that has
+// reached its limit is skipped until it receives some of its responses, so a slow client does not
+// delay the others.
+// Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_CORE_LARGE_READS_H_
 #define SYNOD_SERVICES_API_CORE_LARGE_READS_H_
 
@@ -23,14 +23,14 @@ namespace synod::api {
 class LargeReadScheduler {
  public:
   struct Limits {
-    size_t max_bytes_per_client;  // Per-client memory limit. May be exceeded by one response.
+    size_t max_bytes_per_client;  // May be exceeded by the size of one response.
     size_t max_reads_per_client;
     size_t max_reads;
   };
 
-  // `responses` must outlive this object.
-  LargeReadScheduler(const Limits& limits, const MemoryBudget* responses)
-      : limits_(limits), response_budget_(*responses), queue_slots_(limits.max_reads) {}
+  // `response_budget` must outlive this object.
+  LargeReadScheduler(const Limits& limits, const MemoryBudget* response_budget)
+      : limits_(limits), response_budget_(*response_budget), queue_slots_(limits.max_reads) {}
 
   // Queues `read` for the client. Returns false and drops `read` if the queue is full.
   bool Post(ClientId id, std::function<void()> read);
@@ -44,11 +44,12 @@ class LargeReadScheduler {
 
  private:
   struct Client {
-    std::deque<std::function<void()>> reads;
-    bool scheduled = false;  // One of the client's reads has been posted to `thread_`.
+    std::deque<std::function<void()>> queued_reads;
+    bool has_scheduled_read = false;  // One of the client's reads has been posted to `worker_`.
   };
 
-  // Schedules the client's next read if it is eligible. Removes the client if it is idle.
+  // Schedules the client's next read, unless the client already has a read scheduled or has reached
+  // its memory limit. Removes the client if it has no reads left.
   void ScheduleNextRead(ClientId id) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const Limits limits_;
@@ -56,7 +57,7 @@ class LargeReadScheduler {
   absl::Mutex mutex_;
   std::map<ClientId, Client> clients_ ABSL_GUARDED_BY(mutex_);
   FairShare queue_slots_ ABSL_GUARDED_BY(mutex_);
-  FairPool thread_{1, std::numeric_limits<size_t>::max()};  // Bounded by `queue_slots_`.
+  FairPool worker_{1, std::numeric_limits<size_t>::max()};  // `queue_slots_` limits its queue.
 };
 
 }  // namespace synod::api

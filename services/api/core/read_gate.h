@@ -1,6 +1,6 @@
 // Batches the linearizable reads of one event loop. Reads that arrive in the same loop iteration
-// share one AwaitReadable() call and resume together on the loop. This amortizes the thread
-// handoffs and allows the responses to be sent in a single write.
+// share one AwaitReadable() call and resume together on the loop. Batching amortizes the cost of
+// switching threads and allows the responses to be sent in a single socket write.
 //
 // Thread safety: not thread-safe. Owned by the event loop. Must not be destroyed while reads are
 // pending.
@@ -26,8 +26,9 @@ class ReadGate final : public EventLoop::Handler {
   // Runs on the event loop.
   using Callback = absl::AnyInvocable<void(group::Failure)>;
 
-  // Limits on pending reads. As an optimization, the first kMaxUnchargedReads are not charged to a
-  // client.
+  // Limits on pending reads. To avoid the cost of accounting, the first kMaxUnchargedReads reads
+  // are not attributed to a client. Further reads are charged to their clients, which share
+  // kMaxChargedReads fairly.
   static constexpr size_t kMaxUnchargedReads = 4 << 10;
   static constexpr size_t kMaxChargedReads = 60 << 10;
 
@@ -35,8 +36,9 @@ class ReadGate final : public EventLoop::Handler {
   ReadGate(cluster::Backend* backend, EventLoop* loop) : backend_(backend), loop_(loop) {}
 
   // Runs `done` once the backend's view reflects every write acknowledged by any member before this
-  // call. Fails soon after `deadline` (on the backend's clock), or immediately with kOverloaded if
-  // `client` has exhausted its share of the pending reads.
+  // call. If the view is not ready by `deadline` (on the backend's clock), `done` receives a
+  // failure shortly afterward. If `client` has too many pending reads, `done` immediately receives
+  // kOverloaded.
   void Await(const ClientId& client, absl::Duration deadline, Callback done);
 
   void OnFlush() override;
@@ -45,7 +47,7 @@ class ReadGate final : public EventLoop::Handler {
   struct Read {
     absl::Duration deadline;
     Callback done;
-    std::unique_ptr<ClientId> charged_client;  // The client whose share the read uses, if any.
+    std::unique_ptr<ClientId> charged_client;  // Null if the read is not charged to a client.
   };
   using Batch = std::vector<Read>;
 

@@ -1,6 +1,6 @@
 // Configuration of the server on a node's client port (see api/client_server.h).
 //
-// Thread safety: a plain value. The server never modifies its copy.
+// Thread safety: this is a plain value type. The server never modifies its copy.
 #ifndef SYNOD_SERVICES_API_CORE_SERVER_OPTIONS_H_
 #define SYNOD_SERVICES_API_CORE_SERVER_OPTIONS_H_
 
@@ -31,14 +31,14 @@ struct ClientServerOptions {
   int max_txn_ops = 128;
   int64_t min_lease_ttl_seconds = 2;                  // Shorter TTLs are rounded up.
   uint32_t max_concurrent_streams = 1'000;            // Per connection.
-  size_t max_long_lived_calls = 128 << 10;            // Total limit on streams and lock waiters.
-  absl::Duration request_timeout = absl::Seconds(7);  // etcd: 5 s + 2 election timeouts
+  size_t max_long_lived_calls = 128 << 10;            // Counts streams and lock waiters.
+  absl::Duration request_timeout = absl::Seconds(7);  // As in etcd: 5 s + 2 election timeouts.
 
   // The node reports NOT_SERVING after this long without contact with a quorum.
   absl::Duration quorum_contact_timeout = absl::Seconds(3);
 
-  // The node reports NOT_SERVING after this long without a known leader. Shorter gaps are tolerated
-  // because calls wait during a leader change.
+  // The node reports NOT_SERVING after this long without a known leader. Shorter periods without a
+  // leader are tolerated, because calls wait for the new leader to be elected.
   absl::Duration leaderless_timeout = absl::Seconds(1);
 
   // The node reports NOT_SERVING if its log or state machine is stalled for this long, for example
@@ -51,8 +51,9 @@ struct ClientServerOptions {
   // Interval between watch progress notifications. Up to 10% of jitter is added.
   absl::Duration watch_progress_interval = absl::Minutes(10);
 
-  // Scratch directory for sorting a backup while it is sent (see backup/sorted_records.h), and the
-  // amount of disk space to keep free. An empty `dir` disables backups.
+  // `dir` is the scratch directory in which the records of a backup are sorted (see
+  // backup/sorted_records.h). If it is empty, backups are disabled. `reserve_bytes` is the amount
+  // of disk space that a backup must leave free.
   struct {
     std::string dir;
     uint64_t reserve_bytes = 0;
@@ -70,12 +71,12 @@ struct ClientServerOptions {
   int serving_threads = 1;
   // Number of threads for range reads.
   int read_threads = 2;
-  // A range read that takes longer than this is restarted as a large read so that it does not block
-  // other reads.
+  // A range read that takes longer than this is restarted on the thread for large reads (see
+  // large_reads.h), so that it does not block other reads.
   absl::Duration max_small_read_duration = absl::Milliseconds(500);
 
   CallObserver* observer = nullptr;  // Must outlive the server.
-  Logger* logger = nullptr;          // Reports misbehaving clients. Must outlive the server.
+  Logger* logger = nullptr;          // Logs misbehaving clients. Must outlive the server.
 };
 
 }  // namespace synod::api

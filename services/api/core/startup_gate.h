@@ -1,7 +1,7 @@
-// Tracks whether a linearizable read has succeeded since the process started.
+// A gate that opens when the first linearizable read after startup succeeds. It never closes again.
 //
-// Until then the local state may be arbitrarily old, or empty, and may show authentication as
-// disabled although the cluster has enabled it. Once open, the gate never closes.
+// While the gate is closed, the local state may be empty or arbitrarily stale. In particular, it
+// may show authentication as disabled even though the cluster has enabled it.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_CORE_STARTUP_GATE_H_
@@ -23,8 +23,8 @@ class StartupGate {
   // Records that a linearizable read has succeeded.
   void Open() { state_->open.store(true, std::memory_order_release); }
 
-  // Starts a linearizable read, unless the gate is open or the previous read is still pending. The
-  // read may outlive the gate.
+  // Starts a linearizable read that opens the gate if it succeeds. Does nothing if the gate is
+  // already open or the previous read is still pending. The read may outlive the gate.
   void Probe(cluster::Backend& backend, absl::Duration timeout);
 
  private:

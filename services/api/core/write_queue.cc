@@ -13,9 +13,10 @@ constexpr int64_t kMaxClientCostInFlight = kv::kMaxApplyCost;
 constexpr int64_t kMaxTotalCostInFlight = 4 * kv::kMaxApplyCost;
 
 // Expected apply time of a write that costs kv::kMaxApplyCost.
-constexpr absl::Duration kPredictedApplyTime = absl::Milliseconds(10);
+constexpr absl::Duration kMaxExpectedApplyTime = absl::Milliseconds(10);
 constexpr int kPauseFactor = 3;
-// Prevents a process or disk stall from locking a client out.
+// Upper limit on a client's pause. Without it, a stall of the process or the disk could make one
+// write look so slow that its client would be locked out for a long time.
 constexpr absl::Duration kMaxClientPause = absl::Seconds(3);
 
 }  // namespace
@@ -44,10 +45,11 @@ std::vector<WriteQueue::Write> WriteQueue::TakeReady(absl::Duration now) {
   while (next_account_ != nullptr || !run_queue_.empty()) {
     if (next_account_ == nullptr) next_account_ = run_queue_.Pop();
     Account& account = *next_account_;
-    // While it was queued, the account may have been paused or its writes may have expired.
+    // While the account was in the run queue, it may have been paused or its writes may have
+    // expired.
     if (account.CanStart(now)) {
       const Charge charge = account.waiting_writes.front().charge;
-      // Cheaper writes must not overtake this one, or it could starve.
+      // Stop if this write does not fit. If cheaper writes could overtake it, it might starve.
       if (cost_in_flight_ + charge.cost > kMaxTotalCostInFlight) break;
       cost_in_flight_ += charge.cost;
       account.cost_in_flight += charge.cost;
@@ -86,7 +88,7 @@ void WriteQueue::Finish(const Charge& charge, absl::Duration apply_time, absl::D
   Account& account = entry->second;
   cost_in_flight_ -= charge.cost;
   account.cost_in_flight -= charge.cost;
-  const absl::Duration pause = kPauseFactor * (apply_time - kPredictedApplyTime);
+  const absl::Duration pause = kPauseFactor * (apply_time - kMaxExpectedApplyTime);
   if (pause > absl::ZeroDuration()) {
     account.paused_until =
         std::min(std::max(account.paused_until, now) + pause, now + kMaxClientPause);

@@ -1,18 +1,19 @@
-// Decides when expensive writes are proposed, so that clients share the applier's time fairly.
+// Decides when expensive writes are proposed, so that each client gets a fair share of the applier,
+// the thread that applies the log to the store.
 //
 // The log is applied in order, so a write waits for everything that was proposed before it.
 // Fairness therefore has to be enforced before proposing:
-//   1. The total cost of a client's in-flight writes is at most kv::kMaxApplyCost. A write of
-//      unpredictable cost is charged that maximum, so each client runs one such write at a time.
+//   1. The total cost of a client's in-flight writes is at most kv::kMaxApplyCost.
 //   2. The total cost of all in-flight writes is at most four times that maximum. Waiting clients
-//      are served round-robin (FairQueue), so a principal cannot increase its share by using more
+//      are served round-robin (see FairQueue). A user cannot get a larger share by using more
 //      connections or more client identities behind a proxy.
-//   3. If a write takes longer to apply than the maximum estimate, its client is paused for three
-//      times the excess. A client thus gets about a quarter of the applier's time per member.
+//   3. If applying a write takes longer than expected, its client is paused for three times the
+//      excess. Through each member, a client can thus use about a quarter of the applier's time.
 //
-// The writes of one client start in the order in which they were added.
+// A write whose cost cannot be predicted is charged kv::kMaxApplyCost, so a client can run only one
+// such write at a time. The writes of one client start in the order in which they were added.
 //
-// This class is not thread-safe and has no clock. WriteScheduler provides locking and time.
+// Thread safety: not thread-safe. WriteScheduler does the locking and supplies the current time.
 #ifndef SYNOD_SERVICES_API_CORE_WRITE_QUEUE_H_
 #define SYNOD_SERVICES_API_CORE_WRITE_QUEUE_H_
 
@@ -46,18 +47,19 @@ class WriteQueue {
     std::function<void()> expire{};
   };
 
-  // `max_waiting_writes` limits the number of writes that have not started. FairShare divides this
-  // limit among clients.
+  // `max_waiting_writes` limits the number of writes that have not started. This capacity is shared
+  // fairly among clients (see FairShare).
   explicit WriteQueue(size_t max_waiting_writes) : queue_slots_(max_waiting_writes) {}
 
-  // Returns false, and drops the write, if the client's share of the queue is full.
+  // Queues `write`. Returns false and drops the write if the client has used up its share of the
+  // queue.
   bool Add(Write write, absl::Duration now);
 
   // Removes and returns the writes that may start. Finish() must be called for each of them.
   std::vector<Write> TakeReady(absl::Duration now);
 
   // Removes and returns the waiting writes whose deadline has passed. Also resumes clients whose
-  // pause has ended and removes idle clients. Runs in time linear in the size of the queue.
+  // pause has ended and removes idle clients. The running time is linear in the size of the queue.
   std::vector<Write> Poll(absl::Duration now);
 
   // Reports that a write is no longer in flight.
@@ -68,7 +70,7 @@ class WriteQueue {
 
  private:
   struct Account {
-    // Returns whether the account's limits allow its first waiting write to start.
+    // Returns whether the per-client limits allow the first waiting write to start.
     bool CanStart(absl::Duration now) const;
     bool IsIdle(absl::Duration now) const {
       return waiting_writes.empty() && !scheduled && cost_in_flight == 0 && paused_until <= now;
@@ -77,16 +79,16 @@ class WriteQueue {
     std::list<Write> waiting_writes;
     int64_t cost_in_flight = 0;
     absl::Duration paused_until = -absl::InfiniteDuration();
-    bool scheduled = false;  // The account is in `run_queue_` or is `next_account_`.
+    bool scheduled = false;  // The client is in `run_queue_` or is `next_account_`.
   };
 
-  // Adds the account to the run queue if it can start a write and is not already scheduled.
+  // Adds the client to the run queue if it can start a write and is not already scheduled.
   void Schedule(Account& account, absl::Duration now);
 
   FairShare queue_slots_;
   std::map<ClientId, Account> accounts_;
   FairQueue<Account*> run_queue_;
-  Account* next_account_ = nullptr;  // Next account to run, once the total cost limit allows it.
+  Account* next_account_ = nullptr;  // Runs next, once the total cost limit allows it.
   int64_t cost_in_flight_ = 0;
 };
 

@@ -8,7 +8,7 @@ namespace {
 
 constexpr size_t kMaxWaitingWrites = 32'768;
 
-// Interval between checks for expired pauses and deadlines.
+// How often the scheduler checks for expired writes and for clients whose pause has ended.
 constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
 
 // Maximum time that a write counts as in flight after its deadline.
@@ -66,7 +66,8 @@ void WriteScheduler::FinishUnqueued(int64_t cost, const group::ProposeOutcome& o
 }
 
 // The next write is started by the scheduler's thread rather than here. A write can fail
-// synchronously and call Finish(), so starting it here could recurse through the entire queue.
+// synchronously and call Finish(), so starting the next write here could recurse through the entire
+// queue.
 void WriteScheduler::Release(const WriteQueue::Charge& charge, absl::Duration apply_time) {
   absl::MutexLock lock(&mutex_);
   queue_.Finish(charge, apply_time, backend_->Now());
@@ -77,7 +78,8 @@ void WriteScheduler::RunAfterApplierCatchesUp(std::function<void(absl::Duration)
   const absl::Duration start = backend_->Now();
   auto done = [this, alive = lifetime_.token(), release = std::move(release),
                start](group::Failure failure) {
-    // Other failures mean that the read waited for a quorum, not for the applier.
+    // With any other result, the read was delayed by the lack of a quorum rather than by the
+    // applier.
     const bool waited_for_applier =
         failure == group::Failure::kNone || failure == group::Failure::kTimeoutNotApplied;
     alive.RunIfAlive(

@@ -1,5 +1,5 @@
-// Decides when writes are proposed. Cheap writes are proposed immediately as long as few are in
-// flight. All other writes wait in a WriteQueue, so no client can fill the queues of the
+// Decides when writes are proposed. Cheap writes are proposed immediately as long as few of them
+// are in flight. All other writes wait in a WriteQueue, so that no single client can flood the
 // replication pipeline.
 //
 // Thread safety: all methods may be called from any thread. Callbacks run with no lock held, on the
@@ -43,19 +43,20 @@ class WriteScheduler {
   bool TryStartUnqueued(int64_t cost);
 
   // Calls `write.start` when the write is scheduled, or `write.expire` if its deadline passes
-  // first. Returns false, and calls neither, if the client's share of the queue is full.
+  // first. If the client has used up its share of the queue, returns false without calling either
+  // callback.
   bool Submit(WriteQueue::Write write);
 
-  // Reports the outcome of a started write. A write that timed out may still be in the log, so it
-  // counts as in flight until a linearizable read has completed. Otherwise a client could use short
-  // deadlines to fill the log with slow writes.
+  // Reports the outcome of a started write. A write that timed out may still be waiting in the log
+  // to be applied, so it counts as in flight until a subsequent linearizable read has completed.
+  // Otherwise a client could use short deadlines to fill the log with slow writes.
   void Finish(const WriteQueue::Charge& charge, const group::ProposeOutcome& outcome);
   void FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome);
 
  private:
   void Release(const WriteQueue::Charge& charge, absl::Duration apply_time);
-  // Calls `release` with the time spent waiting for the applier, once a linearizable read has
-  // completed. Does not call it if the scheduler has been destroyed by then.
+  // Performs a linearizable read and then calls `release` with the time that the read spent waiting
+  // for the log to be applied. `release` is not called if the scheduler has been destroyed by then.
   void RunAfterApplierCatchesUp(std::function<void(absl::Duration)> release);
   void Run();
 

@@ -62,9 +62,9 @@ class AuthenticateCall final
       return Fail(absl::UnknownError(
           "auth: authentication failed, password was given for no password user"));
     }
-    // Authenticate calls are anonymous, so the hashing pool is shared fairly by host and claimed
-    // user name. All unknown names count as one user. Failed logins as one user therefore do not
-    // delay other users.
+    // The caller is not authenticated yet, so the hashing pool treats each combination of host and
+    // requested user name as a separate client. Repeated failed logins for one user therefore do
+    // not delay other users. All unknown names count as a single user.
     ClientId client_id = client();
     client_id.principal = absl::HashOf(client_id.principal, user == nullptr ? "" : request_.name());
     SchedulePasswordHash(client_id, [this, hash = user == nullptr ? "" : user->password_hash] {
@@ -75,13 +75,14 @@ class AuthenticateCall final
     });
   }
 
-  // Signing may take milliseconds, so it runs on the password thread after the password check.
-  void IssueToken(const std::string& checked_hash) {
+  // Signing may take milliseconds, so this method stays on the hashing thread that verified the
+  // password.
+  void IssueToken(const std::string& verified_hash) {
     const std::shared_ptr<const kv::ReadView> view = backend().View();
     const kv::AuthStore& auth_store = view->auth();
     if (!auth_store.enabled()) return Fail(ToStatus(errors::kAuthNotEnabled));
     const kv::User* const user = auth_store.FindUser(request_.name());
-    if (user == nullptr || user->password_hash != checked_hash) {
+    if (user == nullptr || user->password_hash != verified_hash) {
       return Fail(ToStatus(errors::kAuthFailed));
     }
     response_.set_token(tokens().Sign(request_.name(), auth_store));
@@ -92,7 +93,8 @@ class AuthenticateCall final
     return kv::RequiredAccessFor(kv::AuthStatusAction());
   }
 
-  // After a restore, the first login proposes a new token key and then restarts the call.
+  // A cluster that was restored from a backup has no token key. The first login proposes a new key
+  // and then starts over.
   void ProposeTokenKey() {
     kv::Command command{kv::AuthRequest{kv::InitTokenKey{NewTokenKey()}},
                         {.member = backend().Status().self}};
@@ -165,18 +167,18 @@ class AuthChangeCall final : public UnaryCall<Request, Response> {
 };
 
 // Returns whether the request contains a plaintext password that must be hashed. As in etcd,
-// UserAdd takes a plaintext password, while UserChangePassword also accepts a hash.
-bool NeedsHash(const pb::AuthUserAddRequest& request) {
+// UserAdd accepts only a plaintext password, whereas UserChangePassword also accepts a hash.
+bool NeedsHashing(const pb::AuthUserAddRequest& request) {
   return !request.options().no_password();
 }
-bool NeedsHash(const pb::AuthUserChangePasswordRequest& request) {
+bool NeedsHashing(const pb::AuthUserChangePasswordRequest& request) {
   return !request.password().empty();
 }
 
-absl::StatusOr<std::string> ProvidedHash(const pb::AuthUserAddRequest&) {
+absl::StatusOr<std::string> ClientSuppliedHash(const pb::AuthUserAddRequest&) {
   return "";
 }
-absl::StatusOr<std::string> ProvidedHash(const pb::AuthUserChangePasswordRequest& request) {
+absl::StatusOr<std::string> ClientSuppliedHash(const pb::AuthUserChangePasswordRequest& request) {
   std::string hash;
   if (absl::Base64Unescape(request.hashedpassword(), &hash)) return hash;
   return absl::InvalidArgumentError("synod: hashedPassword must be base64-encoded");
@@ -190,13 +192,14 @@ kv::AuthChange ToAuthChange(const pb::AuthUserChangePasswordRequest& request,
   return kv::ChangePassword{request.name(), hash};
 }
 
-// UserAdd and UserChangePassword. Authorizes the caller first because hashing is expensive. The
-// local state is sufficient for that, because the state machine authorizes the change again.
+// Handles UserAdd and UserChangePassword. Hashing is expensive, so the caller is authorized first.
+// This check can use possibly stale local state, because the state machine checks permissions
+// again.
 template <class Request, class Response>
-class PasswordCall final : public UnaryCall<Request, Response, PasswordHashingCall> {
+class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashingCall> {
  public:
   using UnaryCall<Request, Response, PasswordHashingCall>::UnaryCall;
-  ~PasswordCall() override { WipePassword(this->request_.mutable_password()); }
+  ~SetPasswordCall() override { WipePassword(this->request_.mutable_password()); }
 
   void Begin() override {
     if (const absl::Status status = this->ParseMetadata(); !status.ok()) return this->Fail(status);
@@ -205,7 +208,7 @@ class PasswordCall final : public UnaryCall<Request, Response, PasswordHashingCa
 
  private:
   void OnAuthorized() override {
-    if (!NeedsHash(this->request_)) return ProposeWithHash(ProvidedHash(this->request_));
+    if (!NeedsHashing(this->request_)) return ProposeWithHash(ClientSuppliedHash(this->request_));
     this->SchedulePasswordHash(this->client(), [this] {
       const absl::StatusOr<std::string> hash =
           HashPassword(this->request_.password(), this->options().password_cost);
@@ -218,16 +221,18 @@ class PasswordCall final : public UnaryCall<Request, Response, PasswordHashingCa
     this->Propose(kv::AuthRequest{ToAuthChange(this->request_, *hash)});
   }
 
-  // The state machine cannot compare the passwords of two attempts: their hashes have different
-  // salts, and a fast unsalted hash in the log would expose the password to guessing.
+  // If the request ID is a duplicate, verify here that both attempts used the same password. The
+  // state machine cannot do that, because the two hashes have different salts. Adding a fast
+  // unsalted hash to the log would expose the password to guessing attacks.
   void OnApplied(kv::Result result) override {
     auto* const stored_response = std::get_if<kv::AuthResponse>(&result.response);
     if (!result.is_duplicate || stored_response == nullptr) return this->Reply(result.revision);
     const auto finish = [this, revision = result.revision](bool same_password) {
       same_password ? this->Reply(revision) : this->Fail(ToStatus(kv::Error::kRequestIdInUse));
     };
-    if (!NeedsHash(this->request_)) {
-      return finish(ProvidedHash(this->request_).value_or("") == stored_response->password_hash);
+    if (!NeedsHashing(this->request_)) {
+      return finish(ClientSuppliedHash(this->request_).value_or("") ==
+                    stored_response->password_hash);
     }
     auto verify = [this, finish, hash = std::move(stored_response->password_hash)] {
       finish(VerifyPassword(this->request_.password(), hash, this->options().password_cost));
@@ -332,7 +337,7 @@ void RegisterAuthService(const LoopEnvironment& environment, GrpcMethods& method
       environment, Method::kAuthDisable, methods);
   RegisterCall<AuthQueryCall<pb::AuthStatusRequest, pb::AuthStatusResponse>>(
       environment, Method::kAuthStatus, methods);
-  RegisterCall<PasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(
+  RegisterCall<SetPasswordCall<pb::AuthUserAddRequest, pb::AuthUserAddResponse>>(
       environment, Method::kUserAdd, methods);
   RegisterCall<AuthQueryCall<pb::AuthUserGetRequest, pb::AuthUserGetResponse>>(
       environment, Method::kUserGet, methods);
@@ -340,7 +345,8 @@ void RegisterAuthService(const LoopEnvironment& environment, GrpcMethods& method
       environment, Method::kUserList, methods);
   RegisterCall<AuthChangeCall<pb::AuthUserDeleteRequest, pb::AuthUserDeleteResponse>>(
       environment, Method::kUserDelete, methods);
-  RegisterCall<PasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
+  RegisterCall<
+      SetPasswordCall<pb::AuthUserChangePasswordRequest, pb::AuthUserChangePasswordResponse>>(
       environment, Method::kUserChangePassword, methods);
   RegisterCall<AuthChangeCall<pb::AuthUserGrantRoleRequest, pb::AuthUserGrantRoleResponse>>(
       environment, Method::kUserGrantRole, methods);

@@ -66,7 +66,7 @@ std::optional<cluster::MemberChange> ToMemberChange(const pb::MemberPromoteReque
   return cluster::PromoteMember{NodeId(request.id())};
 }
 
-// MemberAdd, MemberRemove, MemberUpdate and MemberPromote.
+// Handles MemberAdd, MemberRemove, MemberUpdate and MemberPromote.
 template <class Request, class Response>
 class MemberChangeCall final : public UnaryCall<Request, Response> {
  public:
@@ -106,8 +106,8 @@ class MemberChangeCall final : public UnaryCall<Request, Response> {
 
 }  // namespace
 
-// A new voting member is reported as a learner until it has caught up. It is then promoted
-// automatically (see member_change.h).
+// Even if MemberAdd requests a voting member, the new member starts as a learner. Once it has
+// caught up, it is promoted automatically (see member_change.h).
 void RegisterClusterService(const LoopEnvironment& environment, GrpcMethods& methods) {
   RegisterCall<MemberListCall>(environment, Method::kMemberList, methods);
   RegisterCall<MemberChangeCall<pb::MemberAddRequest, pb::MemberAddResponse>>(

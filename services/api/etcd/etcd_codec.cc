@@ -46,7 +46,8 @@ uint8_t* WriteField(int field, int64_t number, uint8_t* cursor) {
 
 // --- Requests ----------------------------------------------------------------------------------
 
-// The kv enums use etcd's values. Out-of-range values become 255, which fails validation.
+// The enums in namespace kv have the same numeric values as etcd's. Out-of-range values become 255,
+// which fails validation.
 template <class Enum>
 Enum EnumFromNumber(int number, int max_value) {
   return static_cast<Enum>(number < 0 || number > max_value ? 255 : number);
@@ -84,17 +85,18 @@ absl::Status Translate(const pb::Compare& in, kv::Compare& out) {
 }
 
 template <class In>
-absl::Status TranslateLeaf(const In& in, kv::Operation& out) {
-  auto leaf = FromProto(in);
-  if (const kv::Error error = kv::Validate(leaf); error != kv::Error::kNone) {
+absl::Status TranslateNonTxnOperation(const In& in, kv::Operation& out) {
+  auto operation = FromProto(in);
+  if (const kv::Error error = kv::Validate(operation); error != kv::Error::kNone) {
     return ToStatus(error);
   }
-  out = std::move(leaf);
+  out = std::move(operation);
   return absl::OkStatus();
 }
 
-// A transaction may contain this many times `max_ops` operations in total, including nested ones.
-// The limit is needed because a two-byte encoded operation takes far more memory once converted.
+// The total number of operations in a transaction, including nested ones, is limited to
+// kMaxNestedOpsFactor * max_ops. The limit is needed because an operation can take as little as two
+// bytes on the wire but far more memory after conversion.
 constexpr int kMaxNestedOpsFactor = 64;
 
 int CountOperations(const pb::TxnRequest& txn) {
@@ -109,15 +111,15 @@ int CountOperations(const pb::TxnRequest& txn) {
 
 absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& out);
 
-// `max_ops` is the remaining operation limit for a nested transaction.
+// If `in` is a nested transaction, `max_ops` is the number of operations that it may still use.
 absl::Status Translate(const pb::RequestOp& in, int max_ops, kv::Operation& out) {
   switch (in.request_case()) {
     case pb::RequestOp::kRequestRange:
-      return TranslateLeaf(in.request_range(), out);
+      return TranslateNonTxnOperation(in.request_range(), out);
     case pb::RequestOp::kRequestPut:
-      return TranslateLeaf(in.request_put(), out);
+      return TranslateNonTxnOperation(in.request_put(), out);
     case pb::RequestOp::kRequestDeleteRange:
-      return TranslateLeaf(in.request_delete_range(), out);
+      return TranslateNonTxnOperation(in.request_delete_range(), out);
     case pb::RequestOp::kRequestTxn:
       return Translate(in.request_txn(), max_ops, out.emplace<kv::TxnRequest>());
     case pb::RequestOp::REQUEST_NOT_SET:
@@ -147,15 +149,15 @@ absl::Status Translate(const pb::TxnRequest& in, int max_ops, kv::TxnRequest& ou
   return status.ok() ? translate(in.failure(), out.failure) : status;
 }
 
-// Converts the responses of a transaction in order and tracks the revision. The revision increases
-// once, at the first operation that modifies the store.
-class TxnWriter {
+// Converts the responses of a transaction's operations in order, and tracks the revision at which
+// each operation ran. The revision increases once, at the first operation that modifies the store.
+class TxnResponseConverter {
  public:
-  TxnWriter(const kv::TxnResponse& txn, kv::Revision final_revision)
+  TxnResponseConverter(const kv::TxnResponse& txn, kv::Revision final_revision)
       : revision_(HasModifiedStore(txn) ? final_revision - 1 : final_revision),
         final_revision_(final_revision) {}
 
-  void Write(kv::TxnResponse in, pb::TxnResponse& out) {
+  void Convert(kv::TxnResponse in, pb::TxnResponse& out) {
     out.set_succeeded(in.succeeded);
     for (kv::OperationResponse& response : in.responses) {
       std::visit([&](auto& item) { Add(std::move(item), *out.add_responses()); }, response);
@@ -194,7 +196,7 @@ class TxnWriter {
   void Add(kv::TxnResponse in, pb::ResponseOp& out) {
     auto& response = *out.mutable_response_txn();
     response.mutable_header();  // As in etcd, the header is present but empty.
-    Write(std::move(in), response);
+    Convert(std::move(in), response);
   }
 
   kv::Revision revision_;
@@ -262,22 +264,23 @@ void ToProto(kv::RangeResponse in, pb::RangeResponse& out) {
   out.set_count(in.count);
 }
 
-void AppendKeyValue(const kv::KeyValueView& pair, std::string& response) {
-  using Pair = mvccpb::KeyValue;
-  const size_t size = EncodedFieldSize(pair.key) + EncodedFieldSize(pair.create_revision) +
-                      EncodedFieldSize(pair.mod_revision) + EncodedFieldSize(pair.version) +
-                      EncodedFieldSize(pair.value) + EncodedFieldSize(pair.lease);
+void AppendKeyValue(const kv::KeyValueView& key_value, std::string& response) {
+  using KeyValueProto = mvccpb::KeyValue;
+  const size_t size =
+      EncodedFieldSize(key_value.key) + EncodedFieldSize(key_value.create_revision) +
+      EncodedFieldSize(key_value.mod_revision) + EncodedFieldSize(key_value.version) +
+      EncodedFieldSize(key_value.value) + EncodedFieldSize(key_value.lease);
   const size_t old_size = response.size();
   response.resize(old_size + 1 + Output::VarintSize64(size) + size);
   auto* cursor = reinterpret_cast<uint8_t*>(response.data() + old_size);
   cursor = WriteTag(pb::RangeResponse::kKvsFieldNumber, kLengthDelimited, cursor);
   cursor = Output::WriteVarint64ToArray(size, cursor);
-  cursor = WriteField(Pair::kKeyFieldNumber, pair.key, cursor);
-  cursor = WriteField(Pair::kCreateRevisionFieldNumber, pair.create_revision, cursor);
-  cursor = WriteField(Pair::kModRevisionFieldNumber, pair.mod_revision, cursor);
-  cursor = WriteField(Pair::kVersionFieldNumber, pair.version, cursor);
-  cursor = WriteField(Pair::kValueFieldNumber, pair.value, cursor);
-  WriteField(Pair::kLeaseFieldNumber, pair.lease, cursor);
+  cursor = WriteField(KeyValueProto::kKeyFieldNumber, key_value.key, cursor);
+  cursor = WriteField(KeyValueProto::kCreateRevisionFieldNumber, key_value.create_revision, cursor);
+  cursor = WriteField(KeyValueProto::kModRevisionFieldNumber, key_value.mod_revision, cursor);
+  cursor = WriteField(KeyValueProto::kVersionFieldNumber, key_value.version, cursor);
+  cursor = WriteField(KeyValueProto::kValueFieldNumber, key_value.value, cursor);
+  WriteField(KeyValueProto::kLeaseFieldNumber, key_value.lease, cursor);
 }
 
 void ToProto(kv::PutResponse in, pb::PutResponse& out) {
@@ -290,8 +293,8 @@ void ToProto(kv::DeleteRangeResponse in, pb::DeleteRangeResponse& out) {
 }
 
 void ToProto(kv::TxnResponse in, kv::Revision revision, pb::TxnResponse& out) {
-  TxnWriter writer(in, revision);
-  writer.Write(std::move(in), out);
+  TxnResponseConverter converter(in, revision);
+  converter.Convert(std::move(in), out);
 }
 
 }  // namespace synod::api

@@ -1,8 +1,8 @@
 // Conversions between etcd's protobuf messages and the state machine's requests and responses.
 //
 // Validation is left to kv/command/validate.h. Unknown enum values are converted to values that
-// fail validation. Transactions that cannot be converted are rejected here, in etcd's order of
-// checks.
+// fail validation. The exception is a transaction that cannot be converted. It is rejected here,
+// and the checks run in the same order as in etcd.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_ETCD_ETCD_CODEC_H_
@@ -20,20 +20,22 @@ kv::RangeRequest FromProto(const etcdserverpb::RangeRequest& in);
 kv::PutRequest FromProto(const etcdserverpb::PutRequest& in);
 kv::DeleteRangeRequest FromProto(const etcdserverpb::DeleteRangeRequest& in);
 
-// Converts a transaction. Returns the first error, using etcd's order and messages (v3rpc/key.go,
-// checkTxnRequest). Rejects more than `max_ops` operations before allocating memory for them, empty
-// operations, and operations that fail kv::Validate(). Returns InvalidArgument for an unknown
-// comparison, which etcd evaluates as true. Overlapping writes are left to kv::Validate().
+// Converts a transaction. Returns the first error found. The order of the checks and the error
+// messages match etcd's (checkTxnRequest in v3rpc/key.go). A transaction with more than `max_ops`
+// operations is rejected before memory is allocated for them. Empty operations and operations that
+// fail kv::Validate() are also rejected. An unknown kind of comparison results in InvalidArgument,
+// whereas etcd evaluates it as true. To detect overlapping writes, the caller must pass the result
+// to kv::Validate().
 absl::Status FromProto(const etcdserverpb::TxnRequest& in, int max_ops, kv::TxnRequest& out);
 
-// These move the strings out of `in`. They do not set the top-level response header.
+// These functions move the strings out of `in`. They do not set the top-level response header.
 void ToProto(kv::KeyValue in, mvccpb::KeyValue& out);
 void ToProto(kv::RangeResponse in, etcdserverpb::RangeResponse& out);
 void ToProto(kv::PutResponse in, etcdserverpb::PutResponse& out);
 void ToProto(kv::DeleteRangeResponse in, etcdserverpb::DeleteRangeResponse& out);
 
 // Appends a key-value pair to an encoded RangeResponse.
-void AppendKeyValue(const kv::KeyValueView& pair, std::string& response);
+void AppendKeyValue(const kv::KeyValueView& key_value, std::string& response);
 
 // `revision` is the store revision after the transaction. As in etcd, the header of a nested
 // response contains only the revision at which that operation ran.

@@ -20,8 +20,8 @@ void RegisterClusterService(const LoopEnvironment& environment, GrpcMethods& met
 // All Auth methods.
 void RegisterAuthService(const LoopEnvironment& environment, GrpcMethods& methods);
 
-// Status, Defragment, Hash, HashKV and MoveLeader, which apply to this member, and Alarm and
-// Downgrade, which apply to the cluster.
+// All Maintenance methods except Snapshot. Alarm and Downgrade apply to the whole cluster. The
+// other methods apply to this member.
 void RegisterMaintenanceService(const LoopEnvironment& environment, GrpcMethods& methods);
 
 // The Snapshot method of the Maintenance service (see services/backup).

@@ -16,8 +16,9 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// Size of the envelope that etcd adds to a proposal and counts toward the size limit. It consists
-// of a tag, a length of up to 2 MiB, and a header with the request ID.
+// Size of the envelope that etcd adds to a proposal and counts toward the size limit. The envelope
+// consists of a field tag and a length prefix (4 bytes for requests of up to 2 MiB) and a header
+// with the request ID (14 bytes).
 constexpr size_t kEnvelopeBytes = 4 + 14;
 
 template <class Request, class Response>
@@ -27,7 +28,7 @@ class KvCall : public UnaryCall<Request, Response> {
 
  protected:
   // Like Propose(), but rejects requests that are too large. As in etcd, the limit applies to the
-  // size of the log entry and is checked last.
+  // size of the log entry and is checked after all other validation.
   void ProposeWithSizeCheck(kv::Request request) {
     if (this->request_.ByteSizeLong() + kEnvelopeBytes > this->options().max_request_bytes) {
       return this->Fail(ToStatus(errors::kRequestTooLarge));
@@ -126,19 +127,20 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
     response.set_count(is_last_chunk ? total_key_count_ : 0);
     if (is_last_chunk) FillHeader(revision_, response.mutable_header());
     const size_t bytes = response_.ByteSizeLong();
-    const bool reserved = ReserveResponseMemory(bytes);
-    if (reserved && is_last_chunk) return Complete(revision_);
-    std::string message = reserved ? GrpcFrame(response_) : "";
+    const bool is_memory_reserved = ReserveResponseMemory(bytes);
+    if (is_memory_reserved && is_last_chunk) return Complete(revision_);
+    std::string message = is_memory_reserved ? GrpcFrame(response_) : "";
     pb::RangeStreamResponse().Swap(&response_);
-    if (!reserved) return OnResponseDropped();
+    if (!is_memory_reserved) return OnResponseDropped();
     range_.key = std::move(next_key);
     remaining_keys_ -= key_count;
-    AdjustLimit(bytes);
+    AdjustKeysPerChunk(bytes);
     SendChunk(std::move(message));
   }
 
-  // Adjusts the key limit so that the chunk size approaches the maximum request size.
-  void AdjustLimit(size_t bytes) {
+  // Adjusts the number of keys per chunk, so that the size of a chunk approaches max_request_bytes.
+  // `bytes` is the size of the previous chunk.
+  void AdjustKeysPerChunk(size_t bytes) {
     const size_t target_bytes = options().max_request_bytes;
     if (bytes < target_bytes / 2) range_.limit *= 2;
     if (bytes > target_bytes * 2) range_.limit = std::max<int64_t>(1, range_.limit / 2);
@@ -153,7 +155,7 @@ class RangeStreamCall final : public UnaryCall<pb::RangeRequest, pb::RangeStream
   int64_t total_key_count_ = 0;  // Number of keys in the entire range.
 };
 
-// Put and DeleteRange.
+// Handles Put and DeleteRange.
 template <class Request, class Response, class KvResponse>
 class WriteCall final : public KvCall<Request, Response> {
  public:

@@ -60,11 +60,12 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   void OnApplied(kv::Result result) override {
     const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
     if (revoke_response == nullptr || !revoke_response->more) return Reply(result.revision);
-    // The lease still has keys, so propose the rest of the revocation. A retry with the same
-    // request ID receives the stored result, which has the same grant ID. The follow-up proposal is
-    // therefore idempotent and needs no request ID.
+    // The lease still has keys, so propose the rest of the revocation. The follow-up is idempotent
+    // and needs no request ID, because it includes the grant ID, which distinguishes this lease
+    // from a later one with the same lease ID. If the client retries with the same request ID, the
+    // stored result contains the same grant ID.
     ProposeFollowUp(kv::LeaseRevokeRequest{
-        .id = revoke_response->id, .grant = revoke_response->grant, .large = true});
+        .id = revoke_response->id, .grant_id = revoke_response->grant_id, .allow_large = true});
   }
 };
 
@@ -94,7 +95,7 @@ class LeaseTimeToLiveCall final
       if (keys.error != kv::Error::kNone) return FailRead(keys.error);
       for (std::string& key : keys.response) response_.add_keys(std::move(key));
     }
-    const cluster::LeaseQuery query{.id = request_.id(), .grant_id = lease.response->grant};
+    const cluster::LeaseQuery query{.id = request_.id(), .grant_id = lease.response->grant_id};
     backend().QueryLease(query, Deadline(),
                          [this, revision = view.revision()](const cluster::LeaseOutcome& outcome) {
                            if (outcome.failure != group::Failure::kNone)
@@ -131,7 +132,7 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 
  private:
   static constexpr size_t kLeasesPerPage = 1024;
-  static constexpr size_t kBytesPerLease = 64;  // Estimated size in the unencoded response.
+  static constexpr size_t kBytesPerLease = 64;  // Estimated memory use in the response.
 
   void Read(const kv::ReadView& view) override {
     pb::LeaseLeasesResponse response;
@@ -166,11 +167,11 @@ class LeaseKeepAliveCall final : public AdmittedCall {
         server_(environment.server),
         read_gate_(environment.read_gate),
         loop_(args.connection->loop()),
-        memory_(&server_.request_budget, client(), kMinChargedResponseBytes) {}
+        memory_reservation_(&server_.request_budget, client(), kMinChargedResponseBytes) {}
 
  private:
-  // The stream is closed if the client sends requests faster than it reads responses and exceeds
-  // either limit.
+  // These limits protect against a client that sends requests faster than it reads responses. The
+  // stream is closed if either limit is exceeded.
   static constexpr size_t kMaxPendingRenewals = 64 << 10;
   static constexpr size_t kMaxUnsentResponseBytes = 4 << 20;
   // Approximate memory use of a pending renewal.
@@ -178,7 +179,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   // A permission check that needs more storage seeks than this is moved to a thread pool.
   static constexpr int kMaxSeeksOnLoop = 8;
-  static constexpr uint64_t kChecksPerBatch = 64;
+  static constexpr uint64_t kRenewalsPerBatch = 64;
 
   // Identifies a renewal by its sequence number and lease ID.
   struct RenewalRef {
@@ -192,8 +193,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   };
 
   void OnAdmitted() override {
-    memory_.Reassign(client());
-    FinishIfDone();  // The server may have begun to drain during admission.
+    memory_reservation_.Reassign(client());
+    FinishIfDone();  // The server may have started draining while the call awaited admission.
     if (Metadata(etcd::kHasLeaderKey) == "true" && !server_.backend->Status().leader) {
       End(ToStatus(group::Failure::kNoLeader));
     }
@@ -203,7 +204,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     if (final_status_.has_value()) return;
     pb::LeaseKeepAliveRequest request;
     if (const auto decoded = Decode(bytes, request); !decoded.ok()) return End(decoded.status());
-    if (renewals_.size() >= kMaxPendingRenewals || unsent() >= kMaxUnsentResponseBytes ||
+    if (renewals_.size() >= kMaxPendingRenewals || unsent_size() >= kMaxUnsentResponseBytes ||
         !UpdateMemoryCharge()) {
       return End(ToStatus(group::Failure::kOverloaded));
     }
@@ -213,14 +214,15 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     // revision.
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     FillHeader(server_, view->revision(), renewal.response.mutable_header());
-    ++outstanding_renewals_;
+    ++outstanding_renewal_count_;
     StartLinearizableRead();
   }
 
-  // A renewal extends a lease, so it is authorized against linearizable state, even if the local
-  // state shows authentication as disabled. A single read covers all waiting renewals.
+  // A renewal changes a lease without passing through the state machine, so it must be authorized
+  // after a linearizable read. The read is needed even if the local state shows authentication as
+  // disabled, because that state may be stale. A single read covers all waiting renewals.
   void StartLinearizableRead() {
-    const uint64_t end_sequence = first_sequence_ + renewals_.size();
+    const uint64_t end_sequence = front_sequence_ + renewals_.size();
     if (next_unchecked_sequence_ == end_sequence || std::exchange(read_in_progress_, true)) return;
     read_gate_.Await(client(), Deadline(), [this, end_sequence](group::Failure read_result) {
       ProcessRenewalsBefore(end_sequence, read_result);
@@ -231,11 +233,11 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   // of their linearizable read. Yields to the event loop between batches, so that a long backlog
   // does not delay other clients.
   void ProcessRenewalsBefore(uint64_t end_sequence, group::Failure read_result) {
-    const uint64_t batch_end = std::min(end_sequence, next_unchecked_sequence_ + kChecksPerBatch);
+    const uint64_t batch_end = std::min(end_sequence, next_unchecked_sequence_ + kRenewalsPerBatch);
     while (next_unchecked_sequence_ < batch_end) {
       const uint64_t sequence = next_unchecked_sequence_++;
       read_result == group::Failure::kNone
-          ? AuthorizeAndRenew({sequence, renewals_[sequence - first_sequence_].response.id()})
+          ? AuthorizeAndRenew({sequence, renewals_[sequence - front_sequence_].response.id()})
           : OnRenewalDone(sequence, {read_result, {}});
     }
     if (batch_end < end_sequence)
@@ -245,9 +247,10 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     StartLinearizableRead();
   }
 
-  // Returns false if the client's share of the request memory is used up.
+  // Updates the memory reserved for this stream. Returns false if the client has used up its share
+  // of the request memory.
   bool UpdateMemoryCharge() {
-    return memory_.Resize(renewals_.size() * kBytesPerRenewal + unsent());
+    return memory_reservation_.Resize(renewals_.size() * kBytesPerRenewal + unsent_size());
   }
   void OnAllSent() override { UpdateMemoryCharge(); }
 
@@ -255,28 +258,30 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     return server_.backend->Now() + server_.options.request_timeout;
   }
 
-  // Checks that the client may write all keys of the lease. Returns the grant ID of the lease that
-  // was checked, or zero if the local view has no such lease. Thread-safe.
+  // Checks that the client may write all keys of the lease. Returns the lease's grant ID, which
+  // distinguishes it from other leases that reuse the same ID, or zero if the lease does not exist
+  // locally. May be called from any thread.
   absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::IsCancelled is_cancelled) const {
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
-    const absl::Status status =
-        authorizer().Authorize(kv::RequiredAccessFor(kv::RenewLease{id}), *view, is_cancelled);
+    const absl::Status status = authorizer().Authorize(
+        kv::RequiredAccessFor(kv::RenewLeaseAction{id}), *view, is_cancelled);
     if (!status.ok()) return status;
     const auto lease = view->FindLease(id);
     if (lease.error != kv::Error::kNone) return ToStatus(lease.error);
-    return lease.response.has_value() ? lease.response->grant : 0;
+    return lease.response.has_value() ? lease.response->grant_id : 0;
   }
 
   void AuthorizeAndRenew(RenewalRef renewal_ref) {
-    if (!server_.backend->View()->auth().enabled()) return Renew(renewal_ref, /*grant=*/0);
-    int seeks = 0;
+    if (!server_.backend->View()->auth().enabled()) return Renew(renewal_ref, /*grant_id=*/0);
+    int seek_count = 0;
     const auto grant_id =
-        AuthorizeRenewal(renewal_ref.id, [&seeks] { return ++seeks > kMaxSeeksOnLoop; });
-    if (seeks <= kMaxSeeksOnLoop) return OnAuthorizationDone(renewal_ref, grant_id);
+        AuthorizeRenewal(renewal_ref.id, [&seek_count] { return ++seek_count > kMaxSeeksOnLoop; });
+    if (seek_count <= kMaxSeeksOnLoop) return OnAuthorizationDone(renewal_ref, grant_id);
     const bool posted = server_.range_read_pool.Post(client(), [this, renewal_ref] {
-      const auto grant_or_error = AuthorizeRenewal(renewal_ref.id, [this] { return cancelled(); });
-      loop_.Post([this, renewal_ref, grant_or_error] {
-        OnAuthorizationDone(renewal_ref, grant_or_error);
+      const auto grant_id_or_error =
+          AuthorizeRenewal(renewal_ref.id, [this] { return cancelled(); });
+      loop_.Post([this, renewal_ref, grant_id_or_error] {
+        OnAuthorizationDone(renewal_ref, grant_id_or_error);
       });
     });
     if (!posted) OnRenewalDone(renewal_ref.sequence, {group::Failure::kOverloaded, {}});
@@ -288,11 +293,12 @@ class LeaseKeepAliveCall final : public AdmittedCall {
       return OnRenewalDone(renewal_ref.sequence,
                            {.result = {cluster::LeaseResult::Kind::kNotFound, 0}});
     }
-    --outstanding_renewals_;
+    --outstanding_renewal_count_;
     End(grant_id.status());
   }
 
-  // A nonzero `grant_id` restricts the renewal to the lease that was authorized.
+  // If `grant_id` is nonzero, renews only the lease for which permissions were checked, and never a
+  // later lease with the same ID.
   void Renew(RenewalRef renewal_ref, int64_t grant_id) {
     const cluster::LeaseQuery query{.id = renewal_ref.id, .renew = true, .grant_id = grant_id};
     server_.backend->QueryLease(
@@ -303,9 +309,9 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   }
 
   void OnRenewalDone(uint64_t sequence, const cluster::LeaseOutcome& outcome) {
-    --outstanding_renewals_;
+    --outstanding_renewal_count_;
     if (outcome.failure == group::Failure::kNone) {
-      Renewal& renewal = renewals_[sequence - first_sequence_];
+      Renewal& renewal = renewals_[sequence - front_sequence_];
       renewal.response.set_ttl(outcome.result.ttl_seconds);  // Zero if the lease does not exist.
       renewal.completed = true;
       SendResponses();
@@ -317,7 +323,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   void SendResponses() {
     std::string frames;
-    for (; !renewals_.empty() && renewals_.front().completed; ++first_sequence_) {
+    for (; !renewals_.empty() && renewals_.front().completed; ++front_sequence_) {
       frames += GrpcFrame(renewals_.front().response);
       renewals_.pop_front();
     }
@@ -340,19 +346,20 @@ class LeaseKeepAliveCall final : public AdmittedCall {
 
   void FinishIfDone() {
     if (paused()) return;
-    if (final_status_.has_value() && outstanding_renewals_ == 0 && !std::exchange(finished_, true))
+    if (final_status_.has_value() && outstanding_renewal_count_ == 0 &&
+        !std::exchange(finished_, true))
       Finish(*final_status_);
   }
 
   CallEnvironment& server_;
   ReadGate& read_gate_;
   EventLoop& loop_;
-  MemoryShare memory_;
+  MemoryShare memory_reservation_;
   std::deque<Renewal> renewals_;          // Renewals whose responses have not been sent.
-  uint64_t first_sequence_ = 0;           // Sequence number of renewals_.front().
-  uint64_t next_unchecked_sequence_ = 0;  // The first renewal that still needs a linearizable read.
+  uint64_t front_sequence_ = 0;           // Sequence number of renewals_.front().
+  uint64_t next_unchecked_sequence_ = 0;  // First renewal that still needs a linearizable read.
   bool read_in_progress_ = false;
-  size_t outstanding_renewals_ = 0;  // Number of renewals that have not completed.
+  size_t outstanding_renewal_count_ = 0;  // Number of renewals that have not completed.
   std::optional<absl::Status> final_status_;
   bool finished_ = false;
 };

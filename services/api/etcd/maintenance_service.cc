@@ -33,15 +33,17 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
  public:
   using UnaryCall::UnaryCall;
 
-  // Served from local state even without a leader, so ParseMetadata() is skipped. Runs as a range
-  // read because computing the database size inspects all files.
+  // Status must work even without a leader, so it skips ParseMetadata() and uses the local state.
+  // It runs on the thread pool for range reads, because computing the database size requires
+  // inspecting all files.
   void Begin() override {
     if (!environment().startup_gate.is_open()) return ReplyWhileStarting();
     BeginRead(/*linearizable=*/false, ReadKind::kRange);
   }
 
  private:
-  // The caller cannot be authorized yet, so this reports nothing about the data or other members.
+  // The caller cannot be authorized yet, so the response reveals nothing about the data or other
+  // members.
   void ReplyWhileStarting() {
     const cluster::NodeStatus status = backend().Status();
     response_.set_version(kEtcdVersion);
@@ -98,7 +100,7 @@ class AlarmCall final : public UnaryCall<pb::AlarmRequest, pb::AlarmResponse> {
         !pb::AlarmType_IsValid(request_.alarm())) {
       return Fail({absl::StatusCode::kInvalidArgument, "etcdserver: unknown alarm action or type"});
     }
-    // GET is linearizable because etcd also sends it through the log.
+    // GET is linearizable to match etcd, which sends it through the Raft log.
     if (request_.action() == pb::AlarmRequest::GET) return BeginRead(/*linearizable=*/true);
     kv::AlarmRequest change;
     change.action = request_.action() == pb::AlarmRequest::ACTIVATE ? kv::AlarmAction::kActivate
@@ -138,24 +140,26 @@ class DefragmentCall final : public UnaryCall<pb::DefragmentRequest, pb::Defragm
 
   void Begin() override { BeginAuthorization(/*linearizable=*/true); }
 
-  // Also called on server shutdown, which waits for this call.
-  void OnAbandon() override { cancel_->store(true); }
+  // Also called when the server shuts down. Shutdown would otherwise have to wait for the
+  // defragmentation to finish.
+  void OnAbandon() override { cancel_flag_->store(true); }
 
  private:
   // As in etcd, the response has no header.
   void OnAuthorized() override {
-    backend().Defragment(cancel_, [this](const absl::Status& status) {
+    backend().Defragment(cancel_flag_, [this](const absl::Status& status) {
       if (status.ok()) return Complete(backend().View()->revision());
       Fail({status.code(), absl::StrCat("synod: ", status.message())});
     });
   }
 
-  const std::shared_ptr<std::atomic<bool>> cancel_ = std::make_shared<std::atomic<bool>>(false);
+  const std::shared_ptr<std::atomic<bool>> cancel_flag_ =
+      std::make_shared<std::atomic<bool>>(false);
 };
 
-// Hash and HashKV. Consistent members return the same hash for the same revision and
-// compact_revision. The hash is not comparable to etcd's. The scan is canceled when the client
-// disconnects.
+// Base class for Hash and HashKV. Members with consistent data return the same hash for the same
+// revision and compact_revision. The hash cannot be compared with one computed by etcd. The scan is
+// canceled when the client disconnects.
 template <class Request, class Response>
 class HashCall : public UnaryCall<Request, Response> {
  public:
@@ -231,7 +235,7 @@ class MoveLeaderCall final : public UnaryCall<pb::MoveLeaderRequest, pb::MoveLea
   }
 };
 
-// Behaves like the emulated etcd version, except that a downgrade cannot be enabled because the
+// Handles the VALIDATE and CANCEL actions as etcd does. ENABLE always fails, because Synod's
 // storage format differs from etcd's.
 class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::DowngradeResponse> {
  public:
@@ -265,12 +269,12 @@ class DowngradeCall final : public UnaryCall<pb::DowngradeRequest, pb::Downgrade
     const std::vector<std::string> parts =
         absl::StrSplit(request_.version(), absl::MaxSplits('.', 3));
     int numbers[3] = {};
-    bool valid = parts.size() == 2 || parts.size() == 3;
-    for (size_t i = 0; valid && i < parts.size(); ++i)
-      valid = absl::SimpleAtoi(parts[i], &numbers[i]);
-    if (!valid) return ToStatus(errors::kBadDowngradeFormat);
-    const bool supported = numbers[0] == kEtcdMajor && numbers[1] == kEtcdMinor - 1;
-    return supported ? absl::OkStatus() : ToStatus(errors::kBadDowngradeTarget);
+    bool is_valid = parts.size() == 2 || parts.size() == 3;
+    for (size_t i = 0; is_valid && i < parts.size(); ++i)
+      is_valid = absl::SimpleAtoi(parts[i], &numbers[i]);
+    if (!is_valid) return ToStatus(errors::kBadDowngradeFormat);
+    const bool is_supported = numbers[0] == kEtcdMajor && numbers[1] == kEtcdMinor - 1;
+    return is_supported ? absl::OkStatus() : ToStatus(errors::kBadDowngradeTarget);
   }
 };
 

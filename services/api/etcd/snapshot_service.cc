@@ -1,8 +1,8 @@
-// Maintenance/Snapshot, which streams an online backup.
+// Implements the Maintenance/Snapshot RPC, which streams an online backup.
 //
 // A worker thread first copies the store. After that, each chunk is produced on a pool thread once
-// the previous chunk has been sent. A slow client therefore holds the disk space of the copy and
-// some memory, but no thread.
+// the previous chunk has been sent. A slow client therefore ties up some memory and the disk space
+// for the copy, but it does not block a thread.
 #include <functional>
 #include <memory>
 #include <string>
@@ -23,8 +23,9 @@
 namespace synod::api {
 namespace {
 
-// Timeout of the linearizable read that makes a backup include all acknowledged writes. If the read
-// fails, the member sends its local state, which may be the only surviving copy.
+// A backup starts with a linearizable read so that it includes all acknowledged writes. If the read
+// fails or times out, the member sends its local state anyway, because it may hold the only
+// surviving copy of the data.
 constexpr absl::Duration kBackupReadTimeout = absl::Seconds(2);
 
 class SnapshotCall final : public AdmittedCall {
@@ -33,7 +34,7 @@ class SnapshotCall final : public AdmittedCall {
       : AdmittedCall(environment, Method::kSnapshot, args),
         environment_(environment.server),
         read_gate_(environment.read_gate),
-        backup_slot_(&environment_.backup_budget, client()) {}
+        backup_permit_(&environment_.backup_budget, client()) {}
 
  private:
   enum class Phase : uint8_t { kWaiting, kWorking, kEnded };
@@ -51,17 +52,19 @@ class SnapshotCall final : public AdmittedCall {
     }
     if (!TryStartWork()) return;
     read_gate_.Await(client(), environment_.backend->Now() + kBackupReadTimeout,
-                     [this](group::Failure) { ReserveBackupSlot(); });
+                     [this](group::Failure) { AcquireBackupPermit(); });
   }
 
-  // Only an authorized caller may reserve a backup slot or be queued for a full scan.
-  void ReserveBackupSlot() {
+  // Counts this call against the limit on concurrent backups and schedules the copy. Authorization
+  // is checked first, so that unauthorized callers cannot use up the limit.
+  void AcquireBackupPermit() {
     const absl::Status auth_status = AuthorizeBackup(*environment_.backend->View());
     if (!auth_status.ok()) return End(auth_status);
-    backup_slot_.Reassign(client());
-    if (!backup_slot_.Resize(1)) {
-      return End(absl::ResourceExhaustedError(
-          "synod: too many backups are in progress; wait for one to end or use another endpoint"));
+    backup_permit_.Reassign(client());
+    if (!backup_permit_.Resize(1)) {
+      return End(
+          absl::ResourceExhaustedError("synod: too many backups are in progress; wait for one to "
+                                       "finish or use another endpoint"));
     }
     Post(environment_.full_scan_pool, [this] { CopyStore(); });
   }
@@ -75,8 +78,8 @@ class SnapshotCall final : public AdmittedCall {
     if (TryStartWork()) Post(environment_.range_read_pool, [this] { SendNextChunk(); });
   }
 
-  // An active worker detects the cancellation itself. Otherwise, end the call on a pool thread
-  // because deleting the copy may be slow.
+  // If a worker is active, it notices the cancellation itself. Otherwise, end the call on a pool
+  // thread, because deleting the copy of the store may be slow.
   void OnCancel() override {
     if (TryStartWork()) Post(environment_.range_read_pool, [this] { End(ClientCancelledError()); });
   }
@@ -135,7 +138,7 @@ class SnapshotCall final : public AdmittedCall {
   // Finishes the call. The object may be destroyed by the time this returns.
   void End(const absl::Status& status) {
     stream_.reset();
-    backup_slot_.Resize(0);
+    backup_permit_.Resize(0);
     {
       absl::MutexLock lock(&mutex_);
       phase_ = Phase::kEnded;
@@ -148,7 +151,7 @@ class SnapshotCall final : public AdmittedCall {
   CallEnvironment& environment_;
   ReadGate& read_gate_;
   // Accessed only by the active worker.
-  MemoryShare backup_slot_;
+  MemoryShare backup_permit_;
   kv::Revision revision_ = 0;
   std::unique_ptr<backup::BackupStream> stream_;
 

@@ -12,17 +12,19 @@
 namespace synod::api {
 namespace {
 
-// Lease TTL, in seconds, if the client provides no lease (etcd: client/v3/concurrency/session.go).
+// TTL of the lease that is granted if the client does not provide one. The value comes from etcd's
+// client/v3/concurrency/session.go.
 constexpr int64_t kDefaultSessionTtlSeconds = 60;
 
-// Used to estimate the size of the log entry, which contains several copies of the name and the
-// value. kLeaseSuffixBytes covers the slash and the lease ID that are appended to the name.
+// These constants are used to estimate the size of the transaction that creates a candidate's key.
+// The transaction contains several copies of the name and the value. The suffix consists of the
+// slash and the lease ID that are appended to the name.
 constexpr size_t kNameCopies = 5;
 constexpr size_t kValueCopies = 3;
 constexpr size_t kLeaseSuffixBytes = 18;
 
-// A failed withdrawal is retried, for example while there is no leader. Most leases expire before
-// the attempts are exhausted.
+// A candidate withdraws from the queue by deleting its key. If the deletion fails, for example
+// because the cluster has no leader, it is retried. Most leases expire before the last attempt.
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 
@@ -53,11 +55,12 @@ void CandidateCall::Enqueue(const std::string& name, int64_t lease,
 }
 
 kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
-  key_ = candidates_->KeyOf(lease_);
+  key_ = candidates_->KeyForLease(lease_);
   const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
   kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
-  // Overwrite an existing key to take ownership of it, so that an earlier call cannot delete it.
+  // If the key already exists, overwrite it. This changes its mod revision, so an earlier call with
+  // the same key can no longer delete it when that call withdraws.
   kv::PutRequest overwrite = put;
   overwrite.ignore_value = !value_.has_value();
   txn.failure.emplace_back(std::move(overwrite));
@@ -74,7 +77,7 @@ void CandidateCall::OnApplied(kv::Result result) {
   create_revision_ = txn.succeeded
                          ? enqueue_revision_
                          : std::get<kv::RangeResponse>(txn.responses[0]).kvs.at(0).create_revision;
-  // This node has applied the entry, so a serializable read is sufficient.
+  // This node has already applied the transaction, so a serializable read is sufficient.
   PostToLoop([this] { BeginRead(/*linearizable=*/false, ReadKind::kRange); });
 }
 
@@ -88,28 +91,28 @@ void CandidateCall::Read(const kv::ReadView& view) {
       FindQueuePosition(view, *candidates_, {.key = key_, .create_revision = create_revision_},
                         {is_cancelled, max_response_bytes()});
   if (position.error != kv::Error::kNone) return FailRead(position.error);
-  if (!position.response.exists) {
+  if (!position.response.own_key_exists) {
     create_revision_ = 0;
     return Fail(SessionExpiredError());
   }
   predecessor_ = std::move(position.response.predecessor);
   if (cancelled()) return Fail(ToStatus(kv::Error::kCancelled));
   if (!predecessor_.has_value()) return OnGranted(view.revision());
-  const kv::Revision next_revision = view.revision() + 1;
-  AwaitChange(
-      {WatchForDeletion(key_, next_revision), WatchForDeletion(predecessor_->key, next_revision)});
+  const kv::Revision watch_start_revision = view.revision() + 1;
+  AwaitChange({WatchForDeletion(key_, watch_start_revision),
+               WatchForDeletion(predecessor_->key, watch_start_revision)});
 }
 
 void CandidateCall::Fail(const absl::Status& status) {
-  if (create_revision_ == 0 || (shares_key() && !predecessor_.has_value()))
+  if (create_revision_ == 0 || (reuses_existing_key() && !predecessor_.has_value()))
     return WaitingCall::Fail(status);
   if (!failure_.has_value()) {
     failure_ = status;
     return Withdraw();
   }
   // The withdrawal failed. Retry only if the client is no longer waiting for a response.
-  const bool stopped = etcd::OutcomeOf(status).reason == etcd::Reason::kStopping;
-  if (stopped || !cancelled() || ++withdraw_attempts_ >= kMaxWithdrawAttempts) {
+  const bool is_server_stopping = etcd::OutcomeOf(status).reason == etcd::Reason::kStopping;
+  if (is_server_stopping || !cancelled() || ++withdraw_attempts_ >= kMaxWithdrawAttempts) {
     return WaitingCall::Fail(*failure_);
   }
   PostToLoop([this] { loop().AddTimer(kWithdrawRetryInterval, [this] { Withdraw(); }); });
@@ -120,7 +123,7 @@ void CandidateCall::Withdraw() {
   kv::TxnRequest txn;
   txn.compare.push_back(
       {.target = kv::CompareTarget::kMod, .key = key_, .number = enqueue_revision_});
-  if (shares_key()) {
+  if (reuses_existing_key()) {
     txn.compare.push_back({.target = kv::CompareTarget::kCreate,
                            .key = predecessor_->key,
                            .number = predecessor_->create_revision});

@@ -1,13 +1,13 @@
-// Base class of Lock and Campaign. The call joins the queue of candidates for a lock or an election
-// and responds when it reaches the front.
+// Base class for Lock and Campaign calls. A call joins the queue of candidates for a lock or an
+// election and responds when it reaches the front of the queue.
 //
 // Invariants:
-//   1. The call succeeds only if its key exists and no older key does. Both are checked at a single
-//      revision that is not older than the end of the wait.
+//   1. The call succeeds only if its key exists and is the oldest in the queue. Both conditions
+//      are checked at a single revision, which is read after the wait has ended.
 //   2. If the call fails or its client disconnects, its key is deleted, because an orphaned key
 //      would block the other candidates. If the cluster is unreachable, the key is deleted when its
 //      lease expires.
-//   3. As an exception, a key is never deleted if another call of the same session may hold it.
+//   3. As an exception, a key is never deleted if another call with the same lease may be using it.
 //      This is the case if a later call has overwritten the key, or if an earlier call created the
 //      key and the key is now first in the queue.
 //
@@ -32,15 +32,16 @@ class CandidateCall : public WaitingCall {
 
  protected:
   // Joins the queue for `name`. As in etcd, calls with the same name and lease share a key. If
-  // `lease` is 0, a lease with a TTL of 60 seconds is granted. If `value` is set, it is written
-  // even if the key exists. Otherwise a new key is empty and an existing key keeps its value.
-  // Eventually calls OnGranted() or Fail().
+  // `lease` is 0, the call creates a lease with a TTL of 60 seconds. If `value` is set, it is
+  // written to the key whether or not the key already exists. If `value` is unset, a new key gets
+  // an empty value and an existing key keeps its value. Eventually calls OnGranted() or Fail().
   void Enqueue(const std::string& name, int64_t lease, std::optional<std::string> value);
 
-  // Called when the candidate is first in the queue. `revision` is the store revision at which its
-  // position was checked.
+  // Called when the candidate is first in the queue. `revision` is the store revision at which the
+  // queue was checked.
   virtual void OnGranted(kv::Revision revision) = 0;
-  // Returns the error to report if the key is deleted during the wait, typically by lease expiry.
+  // Returns the error to report if the key is deleted during the wait, which typically means that
+  // its lease expired.
   virtual absl::Status SessionExpiredError() const = 0;
 
   // create_revision() is the key's creation revision. enqueue_revision() is the store revision
@@ -59,8 +60,8 @@ class CandidateCall : public WaitingCall {
   kv::RequiredAccess RequiredAccess() const final { return candidates_->RequiredAccess(); }
   void OnChanged(const std::string& events) final;
   void Withdraw();
-  // Returns whether an earlier call created the key.
-  bool shares_key() const { return create_revision_ != enqueue_revision_; }
+  // Returns whether the key was created by an earlier call with the same name and lease.
+  bool reuses_existing_key() const { return create_revision_ != enqueue_revision_; }
 
   std::optional<CandidateRange> candidates_;
   std::optional<std::string> value_;
@@ -68,7 +69,7 @@ class CandidateCall : public WaitingCall {
   int64_t lease_ = 0;
   kv::Revision enqueue_revision_ = 0;
   kv::Revision create_revision_ = 0;         // 0 if this call has no key to delete.
-  std::optional<kv::KeyValue> predecessor_;  // As of the most recent read.
+  std::optional<kv::KeyValue> predecessor_;  // The candidate ahead in the queue, as last read.
   std::optional<absl::Status> failure_;      // Status to return after withdrawing.
   int withdraw_attempts_ = 0;
 };

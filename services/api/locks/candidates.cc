@@ -16,14 +16,14 @@ CandidateResult FirstKeyValue(kv::ReadResult<kv::RangeResponse> result) {
 }  // namespace
 
 CandidateRange::CandidateRange(absl::string_view name)
-    : begin(absl::StrCat(name, "/")), end(absl::StrCat(name, "0")) {  // '0' is '/' + 1.
+    : begin(absl::StrCat(name, "/")), end(absl::StrCat(name, "0")) {  // '0' follows '/' in ASCII.
 }
 
 kv::RequiredAccess CandidateRange::RequiredAccess() const {
   return kv::RequiredAccessFor(kv::RangeRequest{.key = begin, .range_end = end});
 }
 
-std::string CandidateRange::KeyOf(int64_t lease) const {
+std::string CandidateRange::KeyForLease(int64_t lease) const {
   // Match Go's %x, which prints negative numbers with a sign rather than in two's complement.
   if (lease < 0) return absl::StrCat(begin, "-", absl::Hex(-static_cast<uint64_t>(lease)));
   return absl::StrCat(begin, absl::Hex(lease));
@@ -46,9 +46,9 @@ kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
                                                 const CandidateRange& candidates,
                                                 const kv::KeyValue& own_key,
                                                 kv::ReadLimits limits) {
-  const CandidateResult current =
+  const CandidateResult own_key_result =
       FirstKeyValue(view.Range({.key = own_key.key, .keys_only = true}, limits));
-  if (current.error != kv::Error::kNone) return {current.error, {}};
+  if (own_key_result.error != kv::Error::kNone) return {own_key_result.error, {}};
   CandidateResult predecessor =
       FirstKeyValue(view.Range({.key = candidates.begin,
                                 .range_end = candidates.end,
@@ -58,9 +58,9 @@ kv::ReadResult<QueuePosition> FindQueuePosition(const kv::ReadView& view,
                                 .keys_only = true,
                                 .max_create_revision = own_key.create_revision - 1},
                                limits));
-  const bool exists =
-      current.response && current.response->create_revision == own_key.create_revision;
-  return {predecessor.error, {exists, std::move(predecessor.response)}};
+  const bool own_key_exists = own_key_result.response &&
+                              own_key_result.response->create_revision == own_key.create_revision;
+  return {predecessor.error, {own_key_exists, std::move(predecessor.response)}};
 }
 
 kv::TxnRequest TxnIfCreatedAt(kv::Revision expected_revision, const std::string& key,

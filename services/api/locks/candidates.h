@@ -1,7 +1,7 @@
 // The key layout of locks and elections, compatible with etcd's client library. Each candidate
-// creates the key NAME/LEASE, where LEASE is the lease ID in hexadecimal. The key is deleted by its
-// owner or along with its lease. The oldest key under a name holds the lock or leadership. The
-// other candidates wait in creation order.
+// creates the key NAME/LEASE, where LEASE is the lease ID in hexadecimal. The key exists until the
+// candidate deletes it or the lease ends. The candidate with the oldest key under NAME holds the
+// lock or is the leader. The other candidates wait in creation order.
 //
 // Source: etcd, client/v3/concurrency.
 // Thread safety: all functions are stateless.
@@ -22,7 +22,7 @@ namespace synod::api {
 struct CandidateRange {
   explicit CandidateRange(absl::string_view name);
 
-  std::string KeyOf(int64_t lease) const;
+  std::string KeyForLease(int64_t lease) const;
 
   // Returns the permissions required to read the candidates' keys.
   kv::RequiredAccess RequiredAccess() const;
@@ -41,9 +41,9 @@ CandidateResult FindHolder(const kv::ReadView& view, const CandidateRange& candi
 // A candidate's position in the queue. The candidate holds the lock if its key exists and has no
 // predecessor.
 struct QueuePosition {
-  bool exists = false;  // False if the key was deleted, for example by lease expiry.
-  // The most recently created older key, without its value. Each candidate waits only for its
-  // predecessor, which avoids a thundering herd.
+  bool own_key_exists = false;  // False if the key was deleted, such as by lease expiry.
+  // The key directly ahead in the queue, without its value. To avoid a thundering herd, each
+  // candidate waits only for its predecessor to be deleted.
   std::optional<kv::KeyValue> predecessor{};
 };
 // `own_key` must contain the candidate's key and creation revision.

@@ -33,11 +33,12 @@ class CampaignCall final : public UnaryCall<v3electionpb::CampaignRequest,
     leader.set_lease(lease());
     Reply(enqueue_revision());
   }
-  // Differs from etcd, where Campaign succeeds even if the session has expired.
+  // This differs from etcd, where Campaign succeeds even if the session has expired.
   absl::Status SessionExpiredError() const override { return NotLeaderError(); }
 };
 
-// Base class of Proclaim and Resign, which modify the leader key if its creation revision matches.
+// Base class for Proclaim and Resign calls. They modify the leader key only if its creation
+// revision matches the revision in the request.
 template <class Request, class Response>
 class LeaderKeyCall : public UnaryCall<Request, Response, WaitingCall> {
  public:
@@ -116,8 +117,8 @@ class LeaderCall final
   }
 };
 
-// Streams the leader's current value and each subsequent change. While the client is slow to read,
-// the call retains only its position in the history.
+// Streams the leader's current value and each subsequent change. If the client reads slowly, the
+// call does not queue further changes. It only remembers the next revision to send.
 class ObserveCall final
     : public UnaryCall<v3electionpb::LeaderRequest, v3electionpb::LeaderResponse, WaitingCall> {
  public:
@@ -191,7 +192,7 @@ class ObserveCall final
 
   std::string leader_key_;           // The leader's key. Empty if there is no leader.
   kv::Revision next_revision_ = 0;   // First revision that has not been sent to the client.
-  bool must_reread_leader_ = false;  // The leader key was deleted, or events were lost.
+  bool must_reread_leader_ = false;  // Set if the leader key was deleted or events were lost.
 };
 
 }  // namespace

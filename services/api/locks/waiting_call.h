@@ -1,5 +1,6 @@
-// Base class for calls of etcd's Lock and Election services. A call that waits for other clients
-// uses a watcher rather than a thread. The server's request timeout does not apply to the wait.
+// Base class for calls to etcd's Lock and Election services. To wait for other clients, a call
+// registers a watcher instead of blocking a thread. The server's request timeout does not apply to
+// the wait.
 //
 // Thread safety: same as Call. OnChanged() and OnAbandon() run on the event loop.
 #ifndef SYNOD_SERVICES_API_LOCKS_WAITING_CALL_H_
@@ -37,9 +38,9 @@ class WaitingCall : public Call {
   void AwaitChange(std::vector<watch::WatchRequest> watch_requests);
   virtual void OnChanged(const std::string& events);
 
-  // etcd implements these services with an internal client, which loses status codes, so rejections
-  // are reported as UNKNOWN. This method does the same but preserves the codes of transient and
-  // internal errors.
+  // etcd implements these services on top of an internal client that drops status codes, so it
+  // reports rejected requests as UNKNOWN. For compatibility, this method also uses UNKNOWN, except
+  // for transient and internal errors.
   void Fail(const absl::Status& status) override;
 
   void OnAbandon() override;

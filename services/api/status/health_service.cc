@@ -19,10 +19,13 @@ class HealthService::CheckCall final : public GrpcCall {
   static constexpr size_t kMaxRequestBytes = 4 << 10;
 
   bool AwaitsWholeRequest() const override { return true; }
-  void OnMessage(absl::string_view bytes) override { parsed_ = Decode(bytes, request_).ok(); }
+  void OnMessage(absl::string_view bytes) override {
+    request_parsed_ = Decode(bytes, request_).ok();
+  }
   void OnHalfClose() override {
-    if (!parsed_) return Finish(absl::InvalidArgumentError("synod: the request cannot be parsed"));
-    if (!service_->services_.contains(request_.service())) {
+    if (!request_parsed_)
+      return Finish(absl::InvalidArgumentError("synod: the request cannot be parsed"));
+    if (!service_->service_names_.contains(request_.service())) {
       return Finish(
           absl::NotFoundError(absl::StrCat("unknown service '", request_.service(), "'")));
     }
@@ -33,11 +36,11 @@ class HealthService::CheckCall final : public GrpcCall {
 
   HealthService* const service_;
   Request request_;
-  bool parsed_ = false;
+  bool request_parsed_ = false;
 };
 
 HealthService::HealthService(std::set<std::string> services)
-    : services_([&] {
+    : service_names_([&] {
         services.insert("");
         return std::move(services);
       }()) {}
@@ -69,10 +72,10 @@ void HealthService::Shutdown() {
 
 void HealthService::OnOpen(Watch* watch, const Request& request) {
   absl::MutexLock lock(&mutex_);
-  const bool is_known_service = services_.contains(request.service());
+  const bool is_known_service = service_names_.contains(request.service());
   watches_[watch] = is_known_service;
   Response response = CurrentStatus();
-  // This status is permanent because the set of services is fixed.
+  // An unknown service stays unknown, because the set of services never changes.
   if (!is_known_service) response.set_status(Response::SERVICE_UNKNOWN);
   watch->Publish(std::move(response));
   if (shut_down_) watch->End(ToStatus(group::Failure::kStopped));
@@ -84,9 +87,9 @@ void HealthService::OnDestroyed(Watch* watch) {
 }
 
 HealthService::Response HealthService::CurrentStatus() const {
-  Response state;
-  state.set_status(serving_ ? Response::SERVING : Response::NOT_SERVING);
-  return state;
+  Response response_message;
+  response_message.set_status(serving_ ? Response::SERVING : Response::NOT_SERVING);
+  return response_message;
 }
 
 void HealthService::Publish() {

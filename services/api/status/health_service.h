@@ -1,7 +1,8 @@
-// grpc.health.v1.Health. Reports SERVING while the node can serve linearizable reads and writes.
+// Implements grpc.health.v1.Health. Reports SERVING while the node can serve writes and
+// linearizable reads.
 //
-// The server as a whole ("") and all of its services share one status. Other service names are
-// unknown.
+// All services share one status with the server as a whole, whose service name is "". Any other
+// name is reported as unknown.
 //
 // Thread safety: SetServing() and Shutdown() may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_HEALTH_SERVICE_H_
@@ -28,7 +29,7 @@ class HealthService final : public LatestValueStream<grpc::health::v1::HealthChe
   // The initial status is NOT_SERVING. `services` lists the known service names other than "".
   explicit HealthService(std::set<std::string> services);
 
-  // Registers Check and Watch. The service must outlive their calls.
+  // Registers the Check and Watch methods. The service must outlive all calls to them.
   void Register(GrpcMethods& methods);
 
   void SetServing(bool serving);
@@ -46,7 +47,7 @@ class HealthService final : public LatestValueStream<grpc::health::v1::HealthChe
   Response CurrentStatus() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   void Publish() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  const std::set<std::string> services_;
+  const std::set<std::string> service_names_;
   absl::Mutex mutex_;
   bool serving_ ABSL_GUARDED_BY(mutex_) = false;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;

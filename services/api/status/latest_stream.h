@@ -1,6 +1,6 @@
-// A server stream in which only the latest value matters. While a send is in progress, each new
-// value replaces the pending one. A slow reader therefore buffers at most two values and always
-// receives the latest.
+// A server-streaming call for which only the latest value matters. While a send is in progress,
+// each new value replaces the pending one. The server therefore buffers at most two values for a
+// slow client, and the client always receives the latest value eventually.
 //
 // Thread safety: Publish() and End() may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_
@@ -29,8 +29,8 @@ class LatestValueStream final : public GrpcCall {
    public:
     virtual ~Owner() = default;
     virtual void OnOpen(LatestValueStream* stream, const Request& request) = 0;
-    // Called on destruction, even if OnOpen() was never called. Publish() and End() must not be
-    // called afterward.
+    // Called when the stream is destroyed, even if OnOpen() was never called. Publish() and End()
+    // must not be called afterward.
     virtual void OnDestroyed(LatestValueStream* stream) = 0;
   };
 
@@ -65,7 +65,7 @@ class LatestValueStream final : public GrpcCall {
   }
 
  private:
-  // The request is retained until the stream ends.
+  // This limit is low because the request stays in memory until the stream ends.
   static constexpr size_t kMaxRequestBytes = 4 << 10;
 
   bool AllowsSlowReader() const override { return true; }

@@ -1,5 +1,5 @@
-// A thread that polls the node's status periodically and on every change. It drives the health
-// service and the cluster view.
+// Runs a callback on a dedicated thread, both periodically and whenever the node's status changes.
+// The server uses it to update the health service and the WatchView streams.
 #ifndef SYNOD_SERVICES_API_STATUS_STATUS_FEED_H_
 #define SYNOD_SERVICES_API_STATUS_STATUS_FEED_H_
 

@@ -19,7 +19,7 @@ namespace wire = cluster::v1;
 constexpr absl::Duration kDefaultInterval = absl::Seconds(1);
 constexpr absl::Duration kMinInterval = absl::Milliseconds(20);
 
-wire::View ViewOf(const cluster::Backend& backend) {
+wire::View BuildFullView(const cluster::Backend& backend) {
   const cluster::NodeStatus status = backend.Status();
   wire::View view;
   view.set_cluster_id(status.cluster.value());
@@ -47,8 +47,9 @@ wire::View ViewOf(const cluster::Backend& backend) {
   return view;
 }
 
-// Removes the fields that otherwise only MemberList and Status disclose. The node's own ID and name
-// remain because every response carries them, including the public AuthStatus response.
+// Removes the fields that a client could otherwise get only from the MemberList and Status RPCs.
+// The node's own ID and name are kept because they are not secret: every response carries them,
+// even the response to AuthStatus, which requires no authentication.
 wire::View ToRestrictedView(wire::View view, bool starting) {
   wire::Restriction& restriction = *view.mutable_restriction();
   restriction.set_starting(starting);
@@ -68,12 +69,12 @@ wire::View ToRestrictedView(wire::View view, bool starting) {
 struct ViewService::Views {
   explicit Views(const CallEnvironment& environment)
       : starting(!environment.startup_gate.is_open()),
-        full(ViewOf(*environment.backend)),
+        full(BuildFullView(*environment.backend)),
         restricted(ToRestrictedView(full, starting)),
         state(environment.backend->View()) {}
 
-  // Initialized first, so that if it is false, `state` is at least as new as the first linearizable
-  // read.
+  // True until the node has completed its first linearizable read. Must be initialized before
+  // `state`, so that `state` is at least as recent as that read whenever `starting` is false.
   const bool starting;
   const wire::View full;
   const wire::View restricted;
@@ -87,7 +88,8 @@ const wire::View& ViewService::SelectView(const Views& views, const Stream& stre
                                           StreamState& stream_state) const {
   stream_state.sent_while_starting = views.starting;
   const Credentials credentials = stream.credentials();
-  // The common name need not match a user, so a certificate is sufficient for a balancer.
+  // Any verified client certificate is accepted, even if its common name is not a user name. A
+  // balancer therefore does not need a user account.
   if (!credentials.certificate_name.empty()) return views.full;
   if (views.starting) return views.restricted;
   const kv::AuthStore& auth_store = views.state->auth();
@@ -133,8 +135,8 @@ void ViewService::OnOpen(Stream* stream, const wire::WatchViewRequest& request) 
     stream->Publish(SelectView(Views(environment_), *stream, stream_state));
     stream_state.host = stream->connection()->host();
     stream_state.interval = interval;
-    ++streams_by_host_[stream_state.host];
-    stream_state.next_send_time = backend_->Now() + IntervalOf(stream_state);
+    ++stream_count_by_host_[stream_state.host];
+    stream_state.next_send_time = backend_->Now() + EffectiveInterval(stream_state);
   }
 }
 
@@ -143,7 +145,7 @@ void ViewService::OnDestroyed(Stream* stream) {
   const auto removed = streams_.extract({stream->connection(), stream});
   if (removed.empty()) return;
   const std::string& host = removed.mapped().host;
-  if (--streams_by_host_[host] == 0) streams_by_host_.erase(host);
+  if (--stream_count_by_host_[host] == 0) stream_count_by_host_.erase(host);
 }
 
 bool ViewService::HasStream(const ServerConnection* connection) const {
@@ -151,8 +153,8 @@ bool ViewService::HasStream(const ServerConnection* connection) const {
   return entry != streams_.end() && entry->first.first == connection;
 }
 
-absl::Duration ViewService::IntervalOf(const StreamState& stream_state) const {
-  const int stream_count = streams_by_host_.at(stream_state.host);
+absl::Duration ViewService::EffectiveInterval(const StreamState& stream_state) const {
+  const int stream_count = stream_count_by_host_.at(stream_state.host);
   return std::max(stream_state.interval, absl::Seconds(stream_count) / kMaxViewsPerSecondPerHost);
 }
 
@@ -160,18 +162,18 @@ absl::Duration ViewService::Publish(bool send_to_all) {
   absl::MutexLock lock(&mutex_);
   const absl::Duration now = backend_->Now();
   absl::Duration next_delay = absl::InfiniteDuration();
-  const bool started = environment_.startup_gate.is_open();
+  const bool startup_complete = environment_.startup_gate.is_open();
   std::optional<Views> views;
   for (auto& [key, stream_state] : streams_) {
     if (send_to_all || stream_state.next_send_time <= now ||
-        (started && stream_state.sent_while_starting)) {
+        (startup_complete && stream_state.sent_while_starting)) {
       if (!views) views.emplace(environment_);
       key.second->Publish(SelectView(*views, *key.second, stream_state));
-      stream_state.next_send_time = now + IntervalOf(stream_state);
+      stream_state.next_send_time = now + EffectiveInterval(stream_state);
     }
     next_delay = std::min(next_delay, stream_state.next_send_time - now);
   }
-  return std::max(next_delay, kMinInterval);  // Rate-limited because Publish() visits all streams.
+  return std::max(next_delay, kMinInterval);  // Publish() scans all streams, so limit its rate.
 }
 
 void ViewService::Shutdown() {

@@ -1,8 +1,10 @@
-// synod.cluster.v1.Cluster: the node's view of its cluster, for balancers and tools.
+// Implements synod.cluster.v1.Cluster, which streams the node's view of the cluster to balancers
+// and tools.
 //
 // The member list is visible to callers with a valid token or a verified client certificate, and to
-// all callers while authentication is disabled. Other callers get a restricted view, which is
-// enough for a balancer to route among the addresses that it already knows.
+// all callers while authentication is disabled. Other callers get a restricted view without the
+// member list. That is still enough for a balancer to route requests to the addresses that it
+// already knows.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_
@@ -37,18 +39,19 @@ class ViewService final
   // Streams beyond this limit are rejected with RESOURCE_EXHAUSTED. The first stream of each
   // connection is exempt, so that other clients cannot lock out a balancer.
   static constexpr size_t kMaxStreams = 256;
-  // Rate limit shared by the streams of one host. Their intervals are lengthened to stay within it.
+  // Rate limit shared by all streams from the same client host. If necessary, views are sent less
+  // often than requested to stay within the limit.
   static constexpr int kMaxViewsPerSecondPerHost = 2000;
 
   // `environment` must outlive the service.
   explicit ViewService(const CallEnvironment* environment);
 
-  // Registers WatchView. The service must outlive its calls.
+  // Registers the WatchView method. The service must outlive all calls to it.
   void Register(GrpcMethods& methods);
 
-  // Sends the current view to the streams that are due, or to all streams if `send_to_all` is true.
-  // Returns the delay until Publish() should be called again. New streams receive their first view
-  // immediately.
+  // Sends the current view to the streams whose interval has elapsed, or to all streams if
+  // `send_to_all` is true. Returns the delay until Publish() should be called again. New streams
+  // receive their first view immediately.
   absl::Duration Publish(bool send_to_all);
 
   // Closes all streams and rejects new ones.
@@ -64,7 +67,8 @@ class ViewService final
     std::string host;
     absl::Duration interval;        // Interval requested by the client.
     absl::Duration next_send_time;  // Time of the next send, on the backend's clock.
-    // Auth version at which the caller's token was last checked, and the result of that check.
+    // The version of the auth store when the caller's token was last checked, and the result of
+    // that check.
     std::optional<AuthVersion> checked_auth_version;
     bool authenticated = false;
     bool sent_while_starting = false;  // The last view was sent before startup completed.
@@ -76,7 +80,7 @@ class ViewService final
                                       StreamState& stream_state) const;
 
   bool HasStream(const ServerConnection* connection) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  absl::Duration IntervalOf(const StreamState& stream_state) const
+  absl::Duration EffectiveInterval(const StreamState& stream_state) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const CallEnvironment& environment_;
@@ -85,7 +89,7 @@ class ViewService final
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
   std::map<std::pair<const ServerConnection*, Stream*>, StreamState> streams_
       ABSL_GUARDED_BY(mutex_);
-  absl::flat_hash_map<std::string, int> streams_by_host_ ABSL_GUARDED_BY(mutex_);
+  absl::flat_hash_map<std::string, int> stream_count_by_host_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::api

@@ -23,22 +23,22 @@ class ChangeWaitRegistry::Wait final : public watch::Stream {
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override {
-    if (changed_) return false;
+    if (triggered_) return false;
     size_t bytes = 0;
     for (const watch::Event* event : events) bytes += watcher.BytesOf(*event).size();
     if (memory_.Resize(bytes)) {
       for (const watch::Event* event : events) absl::StrAppend(&events_, watcher.BytesOf(*event));
     }
-    MarkChanged();
+    MarkTriggered();
     return true;
   }
   void OnProgress(const watch::Watcher*, kv::Revision) override {}
-  void OnCompacted(const watch::Watcher&, kv::Revision) override { MarkChanged(); }
-  void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override { MarkChanged(); }
+  void OnCompacted(const watch::Watcher&, kv::Revision) override { MarkTriggered(); }
+  void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override { MarkTriggered(); }
 
  private:
-  void MarkChanged() {
-    if (!std::exchange(changed_, true)) triggered_wait_ids_.push_back(id_);
+  void MarkTriggered() {
+    if (!std::exchange(triggered_, true)) triggered_wait_ids_.push_back(id_);
   }
 
   const Callback callback_;
@@ -46,7 +46,7 @@ class ChangeWaitRegistry::Wait final : public watch::Stream {
   std::vector<uint64_t>& triggered_wait_ids_;
   MemoryShare memory_;
   std::string events_;
-  bool changed_ = false;
+  bool triggered_ = false;
 };
 
 ChangeWaitRegistry::ChangeWaitRegistry(watch::Hub* hub, MemoryBudget* event_memory)
@@ -77,7 +77,7 @@ void ChangeWaitRegistry::EndAll(const absl::Status& status) {
   while (!waits_.empty()) End(waits_.begin()->first, status);
 }
 
-void ChangeWaitRegistry::NotifyChanged() {
+void ChangeWaitRegistry::CompleteTriggeredWaits() {
   for (const uint64_t id : std::exchange(triggered_wait_ids_, {})) End(id, absl::OkStatus());
 }
 

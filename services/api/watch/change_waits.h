@@ -1,5 +1,5 @@
-// Lets calls other than Watch wait for a key to change. Each wait uses one or two watchers in the
-// hub.
+// Lets RPCs such as Lock and Campaign wait for a key to change. Each wait registers one or two
+// watchers with watch::Hub, which manages all watchers on the node.
 //
 // Not thread-safe. Used only on the watch thread.
 #ifndef SYNOD_SERVICES_API_WATCH_CHANGE_WAITS_H_
@@ -23,10 +23,10 @@ namespace synod::api {
 
 class ChangeWaitRegistry {
  public:
-  // Called once when the wait ends. Must be fast. An OK status means that a key changed, and
-  // `events` holds the first events, encoded as a WatchResponse. `events` is empty if the events
-  // were compacted or did not fit in memory, in which case the keys must be read again. Any other
-  // status means that the wait ended without a change.
+  // Called exactly once, when the wait ends. Must return quickly. An OK status means that a key
+  // changed, and `events` holds the first batch of matching events, encoded as a WatchResponse.
+  // `events` is empty if the events were compacted or did not fit in memory, in which case the keys
+  // must be read again. Any other status means that the wait ended without a change.
   using Callback = std::function<void(const absl::Status&, std::string events)>;
 
   // Large events are charged to `event_memory`. Both arguments must outlive this object.
@@ -34,7 +34,7 @@ class ChangeWaitRegistry {
   ~ChangeWaitRegistry();
 
   // Begin() waits for the first event that matches any of the requests. The wait fails with
-  // ResourceExhausted if the client's watcher memory is exhausted.
+  // ResourceExhausted if the client has reached its memory limit for watchers.
   struct Request {
     ClientId client{};
     std::vector<watch::WatchRequest> watch_requests{};
@@ -46,7 +46,7 @@ class ChangeWaitRegistry {
   void EndAll(const absl::Status& status);
 
   // Completes the waits that were triggered by the hub's last RunOnce().
-  void NotifyChanged();
+  void CompleteTriggeredWaits();
 
  private:
   class Wait;

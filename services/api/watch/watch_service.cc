@@ -15,11 +15,12 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// Memory limit for unread events larger than 64 KiB.
+// Limit on the total size of large event responses (64 KiB or more) that clients have not read yet.
 constexpr size_t kLargeEventBudgetBytes = 192 << 20;
 
-// Progress notifications are jittered by up to a tenth of their interval, so that streams opened
-// together, for example after a reconnect, are not all notified at once.
+// Each progress notification is delayed by a random amount of up to a tenth of the interval.
+// Otherwise, streams that were opened together, such as after a reconnect, would all be notified at
+// once.
 constexpr int kJitterDivisor = 10;
 
 watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
@@ -40,11 +41,11 @@ watch::WatchRequest FromProto(const pb::WatchCreateRequest& in) {
 absl::Status AuthorizeWatch(const kv::ReadView& view, const kv::Principal& principal,
                             const std::string& key, const std::string& range_end) {
   if (!view.auth().enabled()) return absl::OkStatus();
-  const kv::RequiredAccess access = kv::RequiredAccessFor(kv::WatchKeys{key, range_end});
+  const kv::RequiredAccess access = kv::RequiredAccessFor(kv::WatchAction{key, range_end});
   return ToStatus(view.Authorize(principal, access, [] { return false; }));
 }
 
-// Formats `status` as the Error() method of a Go gRPC error does, to match etcd.
+// Formats `status` the way gRPC-Go formats its errors, so that the text matches etcd's.
 std::string FormatAsGoRpcError(const absl::Status& status) {
   absl::string_view code = "InvalidArgument";
   if (absl::IsPermissionDenied(status)) code = "PermissionDenied";
@@ -81,10 +82,10 @@ void WatchService::Register(const LoopEnvironment& environment, GrpcMethods& met
 uint64_t WatchService::AwaitChange(ChangeWaitRegistry::Request request,
                                    ChangeWaitRegistry::Callback callback) {
   const uint64_t id = ++last_wait_id_;
-  ++open_count_;
+  ++stream_and_wait_count_;
   auto on_done = [this, callback = std::move(callback)](const absl::Status& status,
                                                         std::string events) {
-    --open_count_;
+    --stream_and_wait_count_;
     callback(status, std::move(events));
   };
   thread_.Post([this, id, request = std::move(request), on_done = std::move(on_done)]() mutable {
@@ -101,8 +102,9 @@ void WatchService::CancelWait(uint64_t wait_id) {
 }
 
 void WatchService::Poll(bool connected) {
-  if (open_count_.load(std::memory_order_relaxed) > 0) {
-    thread_.Post([this, connected] { connected ? SendDueProgress() : EndAllOnIsolation(); });
+  if (stream_and_wait_count_.load(std::memory_order_relaxed) > 0) {
+    thread_.Post(
+        [this, connected] { connected ? SendDueProgressNotifications() : EndAllOnIsolation(); });
   }
 }
 
@@ -116,7 +118,7 @@ void WatchService::Shutdown() {
 // --- Called on the event loops -----------------------------------------------------------------
 
 void WatchService::OnOpen(WatchStream* stream) {
-  ++open_count_;
+  ++stream_and_wait_count_;
   // `stream` remains valid until End() is called.
   thread_.Post([this, stream] {
     streams_[stream->id()] = {stream, NextProgressTime()};
@@ -130,7 +132,7 @@ void WatchService::OnRequest(uint64_t stream_id, WatchStream::Request request) {
     if (found == streams_.end()) return;
     StreamState& state = found->second;
     state.backlog.push_back(std::move(request));
-    if (state.backlog.size() == 1) HandleBacklog(state, /*caught_up=*/0);
+    if (state.backlog.size() == 1) HandleBacklog(state, /*caught_up_count=*/0);
   });
 }
 
@@ -180,7 +182,7 @@ bool WatchService::TryHandleRequest(WatchStream& stream, const pb::WatchRequest&
     pb::WatchResponse response;
     response.set_watch_id(request.cancel_request().watch_id());
     response.set_canceled(true);
-    // As in etcd, no response is sent.
+    // As in etcd, no response is sent if the watcher does not exist.
     if (!hub_.Cancel(&stream, response.watch_id())) return true;
     stream.SendResponse(environment_.backend->View()->revision(), std::move(response));
   } else if (request.has_progress_request()) {
@@ -207,10 +209,10 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRe
   StreamState& state = streams_[stream.id()];
   const AuthVersion version = VersionOf(view->auth());
   std::optional<kv::Principal> principal;
-  if (state.token_rejected_at != version) {
+  if (state.token_rejected_at_version != version) {
     principal =
         ResolvePrincipal(stream.authorizer().credentials(), *environment_.tokens, view->auth());
-    state.token_rejected_at = principal.has_value() ? std::nullopt : std::optional(version);
+    state.token_rejected_at_version = principal.has_value() ? std::nullopt : std::optional(version);
   }
   const absl::Status rejection =
       principal.has_value() ? AuthorizeWatch(*view, *principal, request.key(), request.range_end())
@@ -237,7 +239,7 @@ bool WatchService::TryCreateWatcher(WatchStream& stream, const pb::WatchCreateRe
   return true;
 }
 
-// A stream survives the expiry of its token, but not a password change.
+// A stream stays open when its token expires, but it is closed when the user's password changes.
 void WatchService::RecheckPermissions(const kv::ReadView& view) {
   const kv::AuthStore& auth_store = view.auth();
   const AuthVersion version = VersionOf(auth_store);
@@ -265,8 +267,9 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
 
 void WatchService::EndAllOnIsolation() {
   const absl::Status no_leader_error = ToStatus(group::Failure::kNoLeader);
-  // etcd clients return the "no leader" error to the application, so it is sent only to streams
-  // that require a leader. After the error below, clients reconnect automatically.
+  // etcd clients pass the "no leader" error on to the application, so only streams that require a
+  // leader get that error. All other streams get the error below, which makes clients reconnect
+  // automatically.
   const absl::Status isolation_error = absl::UnavailableError(
       "synod: member lost contact with the cluster; resume the watch on another endpoint");
   while (!streams_.empty()) {
@@ -276,10 +279,10 @@ void WatchService::EndAllOnIsolation() {
   change_waits_.EndAll(no_leader_error);
 }
 
-void WatchService::SendDueProgress() {
+void WatchService::SendDueProgressNotifications() {
   const absl::Duration now = environment_.backend->Now();
   for (auto& [id, state] : streams_) {
-    if (state.stream->TakeStarvedFlag()) {
+    if (state.stream->CheckAndClearOutOfMemory()) {
       hub_.Resume(state.stream);
       Wake();
     }
@@ -293,7 +296,7 @@ void WatchService::SendDueProgress() {
 void WatchService::End(WatchStream& stream, const absl::Status& status) {
   hub_.Close(&stream);
   streams_.erase(stream.id());
-  --open_count_;
+  --stream_and_wait_count_;
   stream.End(status);
 }
 
@@ -314,12 +317,13 @@ void WatchService::Wake() {
 void WatchService::RunOnce() {
   run_scheduled_ = false;
   if (hub_.size() == 0) return;
-  // Set the flag before fetching the view, so that any later apply wakes this thread again.
+  // Set the flag before fetching the view, so that this thread wakes up again if an entry is
+  // applied after the view was fetched.
   awaiting_apply_.store(true);
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   RecheckPermissions(*view);
   const watch::Hub::RunResult run_result = hub_.RunOnce(*view);
-  change_waits_.NotifyChanged();
+  change_waits_.CompleteTriggeredWaits();
   switch (run_result) {
     case watch::Hub::RunResult::kIdle:
       return;

@@ -1,17 +1,18 @@
-// etcd's Watch service. Manages this node's watch streams and the thread that serves them.
+// Implements etcd's Watch service. Manages this node's watch streams and the thread that serves
+// them.
 //
-// The watch thread owns the hub (services/watch/hub.h). It wakes up after the state machine applies
-// entries, reads the changes from the latest view, and passes the events to the event loops.
-// Watchers therefore block neither writes nor the event loops.
+// The watch thread owns the watch::Hub, which holds all watchers on the node. The thread wakes up
+// after the state machine applies entries, reads the changes from the latest view, and passes the
+// events to the event loops. Watchers therefore block neither writes nor the event loops.
 //
 // When authentication is enabled, watchers are checked against the current permissions. Unlike in
 // etcd, a watcher is canceled when its permission is revoked. A stream is closed when its user is
-// deleted or the user's password changes. Two checks share this task:
-//   - The RevocationMonitor polls the principal that admitted the stream, as it does for every
-//     long-lived call. It also closes streams that have no watchers.
-//   - The watch thread checks the principal that created the watchers before it delivers events, so
-//     no event is sent between a revocation and the next poll. A stream that was admitted without
-//     authentication has only this principal.
+// deleted or the user's password changes. This is enforced in two places:
+//   - RevocationMonitor periodically rechecks the user who opened the stream, as it does for every
+//     long-lived call. This check also covers streams that have no watchers.
+//   - Before delivering events, the watch thread rechecks the user who created the watchers, so no
+//     event is sent between a revocation and the next periodic check. For a stream that was opened
+//     without authentication, this is the only check.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_WATCH_WATCH_SERVICE_H_
@@ -51,13 +52,13 @@ class WatchService final : private WatchStream::Owner {
   explicit WatchService(const CallEnvironment* environment);
   ~WatchService() override;
 
-  // Registers the Watch method. The service must outlive its calls.
+  // Registers the Watch method. The service must outlive all calls to it.
   void Register(const LoopEnvironment& environment, GrpcMethods& methods);
 
   // Calls ChangeWaitRegistry::Begin() on the watch thread, where `callback` also runs. Returns the
   // wait ID.
   uint64_t AwaitChange(ChangeWaitRegistry::Request request, ChangeWaitRegistry::Callback callback);
-  // Ends the wait with Cancelled. Does nothing if the wait has already ended.
+  // Ends the wait with a CANCELLED status. Does nothing if the wait has already ended.
   void CancelWait(uint64_t wait_id);
 
   // Sends the progress notifications that are due. Must be called several times per second.
@@ -72,13 +73,13 @@ class WatchService final : private WatchStream::Owner {
   struct StreamState {
     WatchStream* stream = nullptr;
     absl::Duration next_progress_time;  // On the backend's clock.
-    // The principal that created the watchers. Empty without authentication.
+    // The principal that created the watchers. Empty if authentication is disabled.
     kv::Principal creator{};
-    // The auth version at which the stream's token was rejected, if it was. Avoids verifying the
-    // signature of a rejected token for each request.
-    std::optional<AuthVersion> token_rejected_at{};
-    // Clients match responses to requests by order, so later requests are queued here while the
-    // first one waits for a linearizable read.
+    // If the stream's token was rejected, the version of the auth store at that time. This avoids
+    // verifying the signature of a rejected token again for every request.
+    std::optional<AuthVersion> token_rejected_at_version{};
+    // Requests that have not been handled yet. Clients expect responses in request order, so while
+    // one request waits for a linearizable read, all later requests must wait too.
     std::list<WatchStream::Request> backlog{};
   };
 
@@ -92,11 +93,12 @@ class WatchService final : private WatchStream::Owner {
 
   // The methods below run on the watch thread.
   //
-  // Handles requests in order until one has to wait. The first `caught_up_count` requests arrived
-  // before a linearizable read that has since completed.
+  // Handles queued requests in order until one of them has to wait for a linearizable read. The
+  // first `caught_up_count` requests have already waited for such a read and do not wait again.
   void HandleBacklog(StreamState& state, size_t caught_up_count);
-  // These return false, without any effect, if the request would be denied and `caught_up` is
-  // false.
+  // A lagging node may deny a request because its auth state is stale. These methods therefore deny
+  // a request only if `caught_up` is true. Otherwise they return false without responding, and the
+  // caller must retry after a linearizable read.
   bool TryHandleRequest(WatchStream& stream, const etcdserverpb::WatchRequest& request,
                         bool caught_up);
   bool TryCreateWatcher(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request,
@@ -104,7 +106,7 @@ class WatchService final : private WatchStream::Owner {
   // Ends the streams whose creator's credentials have been revoked, and cancels the watchers whose
   // creator no longer has permission to read the watched keys.
   void RecheckPermissions(const kv::ReadView& view);
-  void SendDueProgress();
+  void SendDueProgressNotifications();
   void EndAllOnIsolation();
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
@@ -118,12 +120,12 @@ class WatchService final : private WatchStream::Owner {
   ChangeWaitRegistry change_waits_{&hub_, &large_event_memory_};
   std::map<uint64_t, StreamState> streams_;
   Random random_;
-  AuthVersion checked_auth_version_;  // Version at which the watchers were last authorized.
+  AuthVersion checked_auth_version_;  // Auth store version at the last permission check.
   bool shut_down_ = false;
   bool run_scheduled_ = false;               // A call to RunOnce() has been posted.
-  std::atomic<bool> awaiting_apply_{false};  // If set, the next apply wakes the watch thread.
+  std::atomic<bool> awaiting_apply_{false};  // If set, applying an entry wakes the watch thread.
   std::atomic<uint64_t> last_wait_id_{0};
-  std::atomic<size_t> open_count_{0};  // Number of open streams and waits.
+  std::atomic<size_t> stream_and_wait_count_{0};
   LifetimeGuard lifetime_;  // A linearizable read may complete after the service is destroyed.
   WorkPool thread_;
 };

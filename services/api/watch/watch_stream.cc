@@ -18,18 +18,21 @@ namespace pb = etcdserverpb;
 
 // Event delivery pauses when this many bytes are buffered for the client.
 constexpr size_t kMaxBufferedEventBytes = 256 << 10;
-// The stream is closed when more than this many bytes of control responses are buffered.
+// The stream is closed when more than this many bytes of control responses (responses without
+// events) are buffered.
 constexpr size_t kMaxBufferedControlBytes = 4 << 20;
 
-// Limits on the size of unhandled requests. A single request may exceed them.
-constexpr size_t kMaxPendingBytes = 16 << 20;
-constexpr size_t kMaxAnonymousPendingBytes = 64 << 10;
-constexpr size_t kQueuedRequestBytes = 128;  // Memory overhead of each queued request.
+// Per-stream limits on the total size of requests waiting to be handled. They do not apply to a
+// request that arrives when no other request is waiting.
+constexpr size_t kMaxPendingRequestBytes = 16 << 20;
+constexpr size_t kMaxAnonymousPendingRequestBytes = 64 << 10;
+constexpr size_t kPerRequestOverheadBytes = 128;  // Memory overhead of each queued request.
 
-// Added to --max-request-bytes to obtain the maximum fragment size (etcd: embed/config.go).
+// As in etcd (embed/config.go), the maximum size of a response fragment is --max-request-bytes plus
+// this overhead.
 constexpr size_t kFragmentOverheadBytes = 512 << 10;
 
-uint64_t NextId() {
+uint64_t NextStreamId() {
   static std::atomic<uint64_t> last_id{0};
   return ++last_id;
 }
@@ -50,7 +53,7 @@ WatchStream::WatchStream(const GrpcCallArgs& args, const LoopEnvironment& enviro
     : AdmittedCall(environment, Method::kWatch, args),
       environment_(environment.server),
       owner_(owner),
-      id_(NextId()),
+      id_(NextStreamId()),
       large_event_memory_(large_event_budget, client()),
       pending_request_memory_(&environment.server.request_budget, client(),
                               kMinChargedRequestBytes),
@@ -79,7 +82,7 @@ void WatchStream::OnMessage(absl::string_view bytes) {
   Request request;
   const absl::StatusOr<size_t> decoded_bytes = Decode(bytes, request.message);
   if (!decoded_bytes.ok()) return AbortWithStatus(decoded_bytes.status());
-  request.bytes = kQueuedRequestBytes + *decoded_bytes;
+  request.bytes = kPerRequestOverheadBytes + *decoded_bytes;
   if (!ReserveRequestMemory(request.bytes)) {
     return AbortWithStatus(absl::ResourceExhaustedError(
         "synod: too many pending requests on the watch stream; wait for the responses"));
@@ -89,7 +92,7 @@ void WatchStream::OnMessage(absl::string_view bytes) {
 
 bool WatchStream::ReserveRequestMemory(size_t bytes) {
   absl::MutexLock lock(&mutex_);
-  const size_t limit = is_anonymous() ? kMaxAnonymousPendingBytes : kMaxPendingBytes;
+  const size_t limit = is_anonymous() ? kMaxAnonymousPendingRequestBytes : kMaxPendingRequestBytes;
   if (pending_request_bytes_ > 0 && pending_request_bytes_ + bytes > limit) return false;
   if (!pending_request_memory_.Resize(pending_request_bytes_ + bytes)) return false;
   pending_request_bytes_ += bytes;
@@ -115,7 +118,8 @@ void WatchStream::OnAllSent() {
   owner_->OnWritable(id_);
 }
 
-// A slow client is tolerated indefinitely, unless it holds part of the shared memory budget.
+// A client may read as slowly as it likes, unless its unread events use memory from the budget that
+// all streams share.
 bool WatchStream::AllowsSlowReader() const {
   absl::MutexLock lock(&mutex_);
   return large_event_memory_.charged_bytes() == 0;
@@ -165,9 +169,9 @@ void WatchStream::SendResponse(kv::Revision revision, pb::WatchResponse response
                                         "read them before sending more requests"));
 }
 
-void WatchStream::AddResponse(const watch::Watcher& watcher,
-                              absl::Span<const watch::Event* const> events, bool has_more_fragments,
-                              std::string& frames) const {
+void WatchStream::AppendEventResponse(const watch::Watcher& watcher,
+                                      absl::Span<const watch::Event* const> events,
+                                      bool has_more_fragments, std::string& frames) const {
   pb::WatchResponse response;
   FillHeader(events.back()->revision, response);
   response.set_watch_id(watcher.request.id);
@@ -201,7 +205,7 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
         if (size >= max_fragment_bytes) break;
       }
     }
-    AddResponse(watcher, events.first(count), count < events.size(), frames);
+    AppendEventResponse(watcher, events.first(count), count < events.size(), frames);
     events.remove_prefix(count);
   }
   const size_t large_event_bytes = frames.size() >= kMinChargedResponseBytes ? frames.size() : 0;
@@ -215,7 +219,7 @@ bool WatchStream::Deliver(const watch::Watcher& watcher,
   return true;
 }
 
-bool WatchStream::TakeStarvedFlag() {
+bool WatchStream::CheckAndClearOutOfMemory() {
   absl::MutexLock lock(&mutex_);
   return !sending_ && std::exchange(backpressured_, false);
 }

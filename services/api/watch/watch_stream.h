@@ -1,8 +1,8 @@
 // A client's Watch stream. Forwards requests to the service and buffers responses for the client.
 //
 // The buffer is bounded. Deliver() returns false while it is full, and the owner is notified when
-// space becomes available. Large events are charged to a budget that all streams share. A client
-// that holds part of this budget is disconnected if it stops reading.
+// space becomes available. Large events count against a memory budget that all streams share. A
+// client is disconnected if it stops reading while its events use part of this budget.
 //
 // Thread safety: same as GrpcCall. The watch::Stream methods, SendResponse() and End() are called
 // on the watch thread.
@@ -36,16 +36,17 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
  public:
   struct Request {
     etcdserverpb::WatchRequest message;
-    size_t bytes = 0;  // Memory use, charged until OnRequestHandled().
+    size_t bytes = 0;  // Memory reserved for the request until OnRequestHandled() is called.
   };
 
-  // Receives the stream's events on the event loop. Must not block, and must outlive the stream.
+  // Receives notifications from the stream on the event loop. The methods must not block. The owner
+  // must outlive the stream.
   class Owner {
    public:
     virtual ~Owner() = default;
     virtual void OnOpen(WatchStream* stream) = 0;
-    // These take a stream ID because the stream may be destroyed before the owner handles the
-    // event.
+    // The following methods take a stream ID because the stream may be destroyed before the owner
+    // processes the notification.
     virtual void OnRequest(uint64_t stream_id, Request request) = 0;
     virtual void OnWritable(uint64_t stream_id) = 0;
     // The owner must respond by calling End().
@@ -61,15 +62,17 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   // Returns whether the client requires a leader, as with etcd's clientv3.WithRequireLeader().
   bool needs_leader() const { return Metadata(etcd::kHasLeaderKey) == "true"; }
 
-  // Sends a control response with `revision` in its header, even if the event buffer is full.
+  // Sends a control response (a response without events) with `revision` in its header. The
+  // response is sent even if the event buffer is full.
   void SendResponse(kv::Revision revision, etcdserverpb::WatchResponse response);
-  // Releases the memory that was charged for `request`.
+  // Releases the memory that was reserved for `request`.
   void OnRequestHandled(const Request& request);
   // Finishes the call. The stream may be destroyed by the time this returns.
   void End(const absl::Status& status);
-  // Returns whether Deliver() failed because other streams exhausted the shared budget, and clears
-  // that state. The owner must poll for this case because OnWritable() is not called.
-  bool TakeStarvedFlag();
+  // Returns true if Deliver() failed because other streams had used up the shared memory budget,
+  // and resets this condition. The owner must poll this method, because OnWritable() is not called
+  // when that memory becomes available.
+  bool CheckAndClearOutOfMemory();
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override;
@@ -78,7 +81,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnRevisionTooLarge(const watch::Watcher& watcher, kv::Revision revision) override;
 
  private:
-  // Buffered frames and the memory that is charged for them.
+  // Buffered gRPC frames, and how many of their bytes count against the memory budget.
   struct Frames {
     std::string bytes{};
     size_t large_event_bytes = 0;
@@ -95,8 +98,9 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
 
   bool ReserveRequestMemory(size_t bytes);
   void FillHeader(kv::Revision revision, etcdserverpb::WatchResponse& response) const;
-  void AddResponse(const watch::Watcher& watcher, absl::Span<const watch::Event* const> events,
-                   bool has_more_fragments, std::string& frames) const;
+  void AppendEventResponse(const watch::Watcher& watcher,
+                           absl::Span<const watch::Event* const> events, bool has_more_fragments,
+                           std::string& frames) const;
   void SendNext() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
   const CallEnvironment& environment_;
@@ -106,7 +110,7 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
 
   mutable absl::Mutex mutex_;
   Frames buffered_frames_ ABSL_GUARDED_BY(mutex_);
-  // Large events that are buffered or being sent.
+  // Memory reserved for large events that are buffered or being sent.
   MemoryShare large_event_memory_ ABSL_GUARDED_BY(mutex_);
   size_t pending_request_bytes_ ABSL_GUARDED_BY(mutex_) = 0;  // Size of the unhandled requests.
   MemoryShare pending_request_memory_ ABSL_GUARDED_BY(mutex_);

@@ -1,8 +1,9 @@
 // The interface through which the API serves client requests. Implemented by LocalMember and faked
 // in tests.
 //
-// Thread safety: all methods may be called from any thread. Completion callbacks run exactly once,
-// on the node's completion pool, and may perform short reads.
+// Thread safety: all methods may be called from any thread. Each `done` callback runs exactly once,
+// on the node's thread pool for completion callbacks. It may read from the store as long as the
+// read is quick.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
 
@@ -43,9 +44,9 @@ class Backend {
 
   virtual ~Backend() = default;
 
-  // Proposes `command`, forwarding it to the leader if necessary. `done` runs when this replica has
-  // applied the command, or with a failure no later than `deadline`. Precondition: the request is
-  // valid and within the size limit.
+  // Proposes `command`, forwarding it to the leader if necessary. `done` runs once this replica has
+  // applied the command. If that has not happened by `deadline`, `done` receives a failure.
+  // Precondition: the request is valid and within the size limit.
   virtual void Propose(kv::Command command, absl::Duration deadline,
                        group::ProposeCallback done) = 0;
 
@@ -56,9 +57,9 @@ class Backend {
   virtual void QueryLease(const LeaseQuery& query, absl::Duration deadline,
                           LeaseOutcomeCallback done) = 0;
 
-  // Submits a membership change to the leader. `done` runs when the leader has applied or rejected
-  // the change, or with a failure no later than `deadline`. Precondition: if the change has a list
-  // of peer URLs, the list is nonempty and well-formed.
+  // Submits a membership change to the leader. `done` runs once the leader has applied or rejected
+  // the change. If that has not happened by `deadline`, `done` receives a failure. Precondition: if
+  // the change has a list of peer URLs, the list is nonempty and well-formed.
   virtual void ChangeMembers(MemberChange change, absl::Duration deadline,
                              MemberChangeCallback done) = 0;
 
@@ -69,11 +70,12 @@ class Backend {
   virtual std::shared_ptr<const kv::ReadView> View() const = 0;
 
   // Checks a request against the local state (see StateMachine::Precheck). Returns an error if an
-  // active alarm blocks the request or a required principal is missing, and kNone otherwise.
+  // active alarm blocks the request or if the request lacks a required user identity. Returns kNone
+  // otherwise.
   virtual kv::Error CheckAdmission(const kv::Request& request,
                                    const kv::CommandHeader& header) const = 0;
 
-  // Reclaims the disk space of deleted data in this member's database, which may take minutes.
+  // Reclaims the disk space used by deleted data in this member's database. This may take minutes.
   // Completes with Cancelled soon after `*cancel` becomes true, or with FailedPrecondition if a
   // defragmentation is already in progress.
   virtual void Defragment(std::shared_ptr<std::atomic<bool>> cancel,
@@ -81,14 +83,17 @@ class Backend {
 
   virtual NodeStatus Status() const = 0;
 
-  // Returns the database size. Expensive, because the storage engine inspects all of its files.
+  // Returns the database size. This call is expensive, because the storage engine inspects all of
+  // its files.
   virtual DatabaseSize Size() const = 0;
 
-  // Returns the current ballot round. Cheap enough to call for every response header.
+  // Returns the round of the current Paxos ballot, which is reported as etcd's raft_term. Cheap
+  // enough to call for every response header.
   virtual uint64_t ballot_round() const = 0;
 
   // Sets the callback that runs whenever the membership, leader or role may have changed. The
-  // callback must not block and may be null. The previous callback does not run after this returns.
+  // callback must not block. Pass null to remove it. Once this method returns, the previous
+  // callback is never called again.
   virtual void SetStatusChangeCallback(std::function<void()> callback) = 0;
 
   // Like SetStatusChangeCallback(), but the callback runs whenever View() may have advanced.

@@ -1,5 +1,5 @@
-// Queries for the remaining TTL of a lease. Any member accepts them, but only the leader can
-// evaluate them.
+// Types for lease queries, which renew a lease or read its remaining TTL. Any member accepts a
+// query, but only the leader can answer it.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_LEASE_QUERY_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_LEASE_QUERY_H_
 
@@ -14,7 +14,7 @@ namespace synod::cluster {
 struct LeaseQuery {
   int64_t id = 0;
   bool renew = false;    // If true, restores the full TTL. Otherwise, the query is read-only.
-  int64_t grant_id = 0;  // If nonzero, any other grant of `id` yields kNotFound.
+  int64_t grant_id = 0;  // If nonzero, must equal kv::Lease::grant_id or the result is kNotFound.
 };
 
 struct LeaseResult {

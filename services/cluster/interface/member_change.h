@@ -21,8 +21,8 @@ struct Member {
   bool non_voting = false;
 };
 
-// Adds a member, initially as non-voting. Unless `non_voting` is set, the member is promoted
-// automatically once it has caught up.
+// Adds a member. Every new member starts as a non-voting member (a learner in etcd). Unless
+// `non_voting` is set, the member is promoted automatically once it has caught up.
 struct AddMember {
   std::vector<std::string> peer_urls;
   bool non_voting = false;
@@ -43,8 +43,8 @@ struct PromoteMember {
 
 using MemberChange = std::variant<AddMember, RemoveMember, UpdateMember, PromoteMember>;
 
-// Reason why a membership change was rejected. error_table.h maps each value to an etcd error. The
-// numeric values are part of the peer protocol.
+// The reason why a membership change was rejected. services/api/core/error_table.h maps each value
+// to an etcd error. The numeric values are part of the peer protocol.
 enum class MemberRejection : uint8_t {
   kNone = 0,
   kNotFound = 1,

@@ -13,7 +13,7 @@
 
 namespace synod::cluster {
 
-// The recent load of a node. Balancers use it to weight the nodes.
+// The recent load on a node. Balancers use it to decide how much traffic to send to each node.
 struct LoadReport {
   double cpu_utilization = -1;  // Fraction of all cores, from 0 to 1. Negative if unknown.
   double requests_per_second = 0;
@@ -21,23 +21,24 @@ struct LoadReport {
   uint32_t requests_in_flight = 0;
 };
 
-// An approximate snapshot of the node's state, for Status, view streams and response headers.
+// An approximate snapshot of the node's state. Used for the Status and WatchView RPCs and for
+// response headers.
 struct NodeStatus {
   ClusterId cluster;
-  ClusterUuid cluster_uuid = {};  // Nil until the node learns it, then immutable.
+  ClusterUuid cluster_uuid = {};  // Nil until known. Never changes afterward.
   NodeId self;
   std::string name;
   std::vector<Member> members;         // Sorted by ID.
   uint64_t configuration_version = 0;  // Increases with each membership change. 0 if unknown.
   NodeId leader;                       // NodeId() if unknown.
   uint64_t ballot_round = 0;           // Reported as etcd's raft_term.
-  NodeId ballot_node;
-  bool is_leader = false;  // True if this node is the leader and may serve requests.
-  Slot chosen;
-  Slot applied;
-  absl::Duration quorum_contact_age;
-  absl::Duration stall_duration;     // Age of the current log write or apply operation.
-  uint64_t db_size_quota_bytes = 0;  // 0 means no quota.
+  NodeId ballot_node;                  // The node that owns the current ballot.
+  bool is_leader = false;              // True if this node is the leader and may serve requests.
+  Slot chosen;                         // Like etcd's commit index.
+  Slot applied;                        // Like etcd's applied index.
+  absl::Duration quorum_contact_age;   // Time since last contact with the leader or a quorum.
+  absl::Duration stall_duration;       // How long the current log write or apply has been running.
+  uint64_t db_size_quota_bytes = 0;    // 0 means no quota.
   LoadReport load;
 };
 

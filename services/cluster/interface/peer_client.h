@@ -77,9 +77,10 @@ class PeerClient {
   // Sends Paxos messages. Delivery is best effort.
   virtual void Send(std::vector<paxos::Message> messages) = 0;
 
-  // Forwards a membership change to the leader. `deadline` is a monotonic time. FailedPrecondition,
-  // which is also returned if `leader` is not the leader, guarantees that nothing has changed.
-  // After any other error, the outcome is unknown. Cancelled means that this member is stopping.
+  // Forwards a membership change to the leader. `deadline` is a monotonic time. A
+  // FailedPrecondition error guarantees that the membership has not changed. It is returned, for
+  // example, if `leader` is no longer the leader. After any other error, the outcome is unknown.
+  // Cancelled means that this member is stopping.
   virtual void ForwardMemberChange(NodeId leader, MemberChange change, absl::Duration deadline,
                                    ForwardedChangeCallback done) = 0;
 
@@ -87,12 +88,13 @@ class PeerClient {
   virtual void ForwardLeaseQuery(NodeId leader, const LeaseQuery& query,
                                  LeaseResultCallback done) = 0;
 
-  // Fetches a hash for the corruption check. Fails with OutOfRange if the member has compacted the
-  // revision, and with DataLoss if the member cannot read its store.
+  // Fetches the hash of a member's store for the corruption check. Fails with OutOfRange if the
+  // member has compacted the revision, and with DataLoss if the member cannot read its store.
   virtual void FetchHash(HashQuery query, HashCallback done) = 0;
 
   // Starts a snapshot transfer from `sender`. The transfer has no timeout. `on_ready` runs whenever
-  // Poll() may have a new message, and may still run shortly after the stream has been destroyed.
+  // a new message may be available from Poll(). It may still run shortly after the stream has been
+  // destroyed.
   virtual std::unique_ptr<SnapshotStream> OpenSnapshot(NodeId sender,
                                                        const SnapshotRequest& request,
                                                        std::function<void()> on_ready) = 0;

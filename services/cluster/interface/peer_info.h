@@ -14,17 +14,18 @@
 
 namespace synod::cluster {
 
-// The peer URLs of each member. Every member has at least one.
+// The peer URLs of each member. Every member has at least one URL.
 using PeerUrls = std::map<NodeId, std::vector<Url>>;
 
 // The values that two members compare to verify that they belong to the same cluster. See
 // membership/cluster_identity.h.
 struct PeerIdentity {
-  // Nil until the sender knows the UUID.
+  // Nil if the sender does not know the cluster's UUID yet.
   ClusterUuid cluster_uuid = {};
-  // The incarnation of the sender's log (paxos/incarnations.h).
+  // The incarnation of the sender's log: a random number that is generated when the log is created
+  // (see paxos/incarnations.h).
   uint64_t incarnation = 0;
-  // The receiver's incarnation as recorded by the sender's cluster, or 0 if there is none.
+  // The receiver's incarnation as recorded by the sender's cluster, or 0 if none has been recorded.
   uint64_t receiver_incarnation = 0;
 };
 

@@ -10,7 +10,7 @@ namespace {
 // Maximum number of leases per checkpoint command.
 constexpr size_t kCheckpointPageSize = 1000;
 
-// Bounds on how long a lease that is not renewed goes without a checkpoint.
+// Bounds on the delay between the grant or last renewal of a lease and its checkpoint.
 constexpr absl::Duration kMinCheckpointDelay = absl::Seconds(2);
 constexpr absl::Duration kMaxCheckpointDelay = absl::Minutes(5);
 
@@ -22,7 +22,7 @@ const LeaseExpiryQueue::Entry* LeaseExpiryQueue::Find(int64_t id) const {
 }
 
 void LeaseExpiryQueue::Grant(GrantRef ref, int64_t ttl, absl::Duration now) {
-  if (const Entry* old = Find(ref.id)) Remove({ref.id, old->grant_id});
+  if (const Entry* old_entry = Find(ref.id)) Remove({ref.id, old_entry->grant_id});
   const auto lease_it = leases_.emplace(ref.id, Entry{.grant_id = ref.grant_id, .ttl = ttl}).first;
   Schedule(lease_it, now + absl::Seconds(ttl), now + kMinCheckpointDelay);
 }
@@ -30,7 +30,7 @@ void LeaseExpiryQueue::Grant(GrantRef ref, int64_t ttl, absl::Duration now) {
 void LeaseExpiryQueue::TakeOver(const kv::Lease& lease, absl::Duration now,
                                 absl::Duration extension) {
   const auto [lease_it, is_new] =
-      leases_.emplace(lease.id, Entry{.grant_id = lease.grant, .ttl = lease.ttl});
+      leases_.emplace(lease.id, Entry{.grant_id = lease.grant_id, .ttl = lease.ttl});
   if (!is_new) return;
   const bool has_checkpoint = lease.remaining_ttl != 0;
   if (has_checkpoint) lease_it->second.checkpoint_state = CheckpointState::kStored;
@@ -85,13 +85,13 @@ void LeaseExpiryQueue::RetryExpiry(GrantRef ref, absl::Duration retry_time) {
   expiries_.insert({retry_time, ref.id});
 }
 
-LeaseExpiryQueue::CheckpointPage LeaseExpiryQueue::TakeCheckpoints(int64_t first_id,
-                                                                   absl::Duration now) {
+LeaseExpiryQueue::CheckpointPage LeaseExpiryQueue::TakeDueCheckpoints(int64_t first_id,
+                                                                      absl::Duration now) {
   CheckpointPage page;
-  size_t scanned = 0;
+  size_t scanned_count = 0;
   for (auto lease = leases_.lower_bound(first_id); lease != leases_.end(); ++lease) {
-    if (++scanned > kCheckpointPageSize) {
-      page.next_page_id = lease->first;
+    if (++scanned_count > kCheckpointPageSize) {
+      page.next_page_first_id = lease->first;
       break;
     }
     Entry& entry = lease->second;

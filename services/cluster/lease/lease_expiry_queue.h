@@ -1,12 +1,12 @@
 // Tracks lease expiration times, which are kept in the leader's memory and are not replicated. The
 // caller supplies the current time.
 //
-// A lease is either active or expired. An expired lease is being revoked through the log and can no
-// longer be renewed.
+// A lease is either active or expired. An expired lease can no longer be renewed. It stays in the
+// queue until its revocation has been applied.
 //
-// The log may hold a deadline for a lease (a checkpoint), which the next leader honors. The
-// checkpoint must be cleared before a renewal is acknowledged, or the next leader would expire the
-// lease too early. This class therefore tracks the checkpoint state of each lease.
+// A checkpoint records a lease's deadline in the log, so that the next leader can honor the
+// deadline. The checkpoint must be cleared before a renewal is acknowledged, or the next leader
+// would expire the lease too early. This class therefore tracks the checkpoint state of each lease.
 //
 // Uses on the order of 100 bytes per lease. Not thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_LEASE_LEASE_EXPIRY_QUEUE_H_
@@ -25,8 +25,9 @@
 
 namespace synod::cluster {
 
-// Identifies one grant of a lease ID (see kv::Lease). LeaseExpiryQueue ignores a reference to a
-// revoked grant, even if the lease ID has been reused.
+// Identifies a lease unambiguously. A lease ID can be reused after the lease is revoked, so each
+// grant also gets a unique number (kv::Lease::grant_id). LeaseExpiryQueue ignores a reference to a
+// revoked lease, even if a new lease has the same ID.
 struct GrantRef {
   int64_t id = 0;
   int64_t grant_id = 0;
@@ -41,10 +42,10 @@ class LeaseExpiryQueue {
 
   struct Entry {
     int64_t grant_id = 0;
-    int64_t ttl = 0;                       // seconds
-    absl::Duration expiry{};               // monotonic
-    absl::Duration checkpoint_due_time{};  // Time at which a checkpoint is due.
-    bool revoking = false;                 // Set once TakeExpired() has returned the lease.
+    int64_t ttl = 0;          // In seconds.
+    absl::Duration expiry{};  // On the monotonic clock.
+    absl::Duration checkpoint_due_time{};
+    bool revoking = false;  // Set once TakeExpired() has returned the lease.
     CheckpointState checkpoint_state = CheckpointState::kNone;
   };
 
@@ -54,7 +55,8 @@ class LeaseExpiryQueue {
 
   // Starts tracking a new lease, replacing any existing entry with the same ID.
   void Grant(GrantRef ref, int64_t ttl, absl::Duration now);
-  // Starts tracking a lease that was granted under a previous leader, unless it is already tracked.
+  // Starts tracking a lease that was granted under a previous leader, and adds `extension` to its
+  // remaining TTL. Does nothing if the lease is already tracked.
   void TakeOver(const kv::Lease& lease, absl::Duration now, absl::Duration extension);
   // Restores the full TTL. Precondition: the lease is known, is not being revoked, and its
   // checkpoint state is not kPending.
@@ -66,11 +68,12 @@ class LeaseExpiryQueue {
   // Reschedules a lease whose revocation failed. TakeExpired() returns it again at `retry_time`.
   void RetryExpiry(GrantRef ref, absl::Duration retry_time);
 
-  // Scans one page of leases, starting at `first_id`, and returns those whose checkpoint is due.
-  // They remain kPending until SetCheckpointState() is called. A checkpoint is due
+  // TakeDueCheckpoints() scans one page of leases, starting at `first_id`, and returns the leases
+  // whose checkpoint is due. Their state is kPending until SetCheckpointState() is called. A
+  // checkpoint is due
   //   - immediately for a lease that was taken over,
   //   - two seconds after a grant, and
-  //   - half a TTL, but at most five minutes, after a renewal (clients renew every TTL/3).
+  //   - after a renewal, once half the TTL has passed, but within five minutes.
   struct CheckpointPage {
     struct DueLease {
       GrantRef ref;
@@ -79,9 +82,9 @@ class LeaseExpiryQueue {
     std::vector<DueLease> due_leases;
     // Earliest expiry among the leases in the page that already have a checkpoint.
     std::optional<absl::Duration> earliest_expiry;
-    std::optional<int64_t> next_page_id;  // first ID of the next page, if there is one
+    std::optional<int64_t> next_page_first_id;  // Unset on the last page.
   };
-  CheckpointPage TakeCheckpoints(int64_t first_id, absl::Duration now);
+  CheckpointPage TakeDueCheckpoints(int64_t first_id, absl::Duration now);
   // Records whether the log now holds a checkpoint for the lease.
   void SetCheckpointState(GrantRef ref, CheckpointState checkpoint_state);
 

@@ -1,4 +1,4 @@
-// Routes lease queries from this member's clients to the leader's lessor.
+// Routes lease renewals and TTL queries from this member's clients to the Lessor on the leader.
 //
 // Thread safety: Query() is thread-safe and never blocks. `done` may run before Query() returns.
 #ifndef SYNOD_SERVICES_CLUSTER_LEASE_LEASE_ROUTER_H_
@@ -18,8 +18,8 @@ class LeaseRouter {
   LeaseRouter(const LeaderCall::Deps& call_deps, Lessor* lessor, PeerClient* peers)
       : call_deps_(call_deps), lessor_(lessor), peers_(peers) {}
 
-  // Retries the query until the leader has evaluated it. At `deadline`, fails with kTimeout, or
-  // with kNoLeader if no leader is known.
+  // Retries the query until the leader has evaluated it. If `deadline` passes first, the query
+  // fails with kTimeout, or with kNoLeader if no leader is known.
   void Query(const LeaseQuery& query, absl::Duration deadline, LeaseOutcomeCallback done);
 
  private:

@@ -14,19 +14,20 @@ namespace {
 constexpr absl::Duration kExpiryPollInterval = absl::Milliseconds(200);
 // Minimum interval between two checkpoints.
 constexpr absl::Duration kCheckpointInterval = absl::Seconds(1);
-// A new leader does not count the time since the last checkpoint against leases. That lag is
-// limited to 1/kCheckpointLagDivisor of the time since the takeover or of the shortest remaining
-// TTL, whichever is less. A stable leader with long-lived leases therefore writes checkpoints
-// rarely.
+// After a leader change, leases are extended by the time that had passed since the last checkpoint.
+// To limit this extension, the leader writes a checkpoint at least every T / kCheckpointLagDivisor.
+// T is the time since this member became the leader or the shortest remaining TTL, whichever is
+// less. A stable leader with long-lived leases therefore rarely writes checkpoints.
 constexpr int kCheckpointLagDivisor = 16;
 
 // Maximum number of in-flight revocations of leases with few keys.
-constexpr size_t kMaxSmallRevocations = 64;
+constexpr size_t kMaxSmallRevocationsInFlight = 64;
 
 // Delay before a failed revocation is retried.
 constexpr absl::Duration kRevokeRetryDelay = absl::Seconds(1);
 
-// Number of leases loaded per step. The applier is blocked while a page is loaded.
+// Number of leases loaded per step. Applying log entries may have to wait while a page is being
+// loaded.
 constexpr size_t kLeaseLoadPageSize = 1000;
 
 bool Succeeded(const group::ProposeOutcome& outcome) {
@@ -72,7 +73,8 @@ void Lessor::TakeOver(const paxos::Ballot& ballot, DoneCallback done) {
               absl::MutexLock lock(&mutex_);
               ballot_ = ballot;
               expiry_queue_.emplace();
-              // The lease clock resumes one election timeout from now, which extends every lease.
+              // Resume the lease clock (see kv/lease/leases.h) one election timeout from now. This
+              // extends every lease by that amount.
               const auto& stored = std::get<kv::LeaseCheckpointResponse>(outcome.result.response);
               const absl::Duration now = Now();
               const absl::Duration resume_time = now + options_.election_timeout;
@@ -86,8 +88,8 @@ void Lessor::TakeOver(const paxos::Ballot& ballot, DoneCallback done) {
 void Lessor::LoadLeases(const paxos::Ballot& ballot, int64_t after_id, DoneCallback done) {
   size_t lease_count = 0;
   {
-    // Hold the mutex while reading the page, so that a lease removed by OnApplied() is not
-    // re-added.
+    // Hold the mutex while reading the page, to avoid adding back a lease that OnApplied() removes
+    // concurrently.
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return done();
     const auto page = deps_.state->View()->Leases(after_id, kLeaseLoadPageSize);
@@ -115,13 +117,14 @@ void Lessor::OnApplied(absl::Span<const kv::Result> results) {
     if (grant_response == nullptr && revoke_response == nullptr) continue;
     absl::MutexLock lock(&mutex_);
     if (!expiry_queue_.has_value()) continue;
-    // Free the queue after losing leadership.
+    // Free the queue if this member is no longer the leader.
     if (!group_->leader_tasks().IsLeaderAt(ballot_)) {
       expiry_queue_.reset();
     } else if (grant_response != nullptr) {
-      expiry_queue_->Grant({grant_response->id, grant_response->grant}, grant_response->ttl, Now());
+      expiry_queue_->Grant({grant_response->id, grant_response->grant_id}, grant_response->ttl,
+                           Now());
     } else if (!revoke_response->more) {
-      expiry_queue_->Remove({revoke_response->id, revoke_response->grant});
+      expiry_queue_->Remove({revoke_response->id, revoke_response->grant_id});
     }
   }
 }
@@ -135,15 +138,16 @@ void Lessor::RevokeExpired() {
     absl::MutexLock lock(&mutex_);
     if (!expiry_queue_.has_value()) return;
     ballot = ballot_;
-    const size_t capacity = kMaxSmallRevocations - takeover_.small_revocations_in_flight;
-    for (const GrantRef& ref : expiry_queue_->TakeExpired(Now(), capacity)) {
-      requests.push_back({.id = ref.id, .grant = ref.grant_id});
+    const size_t max_new_revocations =
+        kMaxSmallRevocationsInFlight - takeover_.small_revocations_in_flight;
+    for (const GrantRef& ref : expiry_queue_->TakeExpired(Now(), max_new_revocations)) {
+      requests.push_back({.id = ref.id, .grant_id = ref.grant_id});
       ++takeover_.small_revocations_in_flight;
     }
     if (!takeover_.large_revocation_active && !takeover_.large_revocation_queue.empty()) {
       const GrantRef ref = takeover_.large_revocation_queue.front();
       takeover_.large_revocation_queue.pop_front();
-      requests.push_back({.id = ref.id, .grant = ref.grant_id, .large = true});
+      requests.push_back({.id = ref.id, .grant_id = ref.grant_id, .allow_large = true});
       takeover_.large_revocation_active = true;
     }
   }
@@ -160,24 +164,25 @@ void Lessor::OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest
   {
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return;
-    if (!request.large) --takeover_.small_revocations_in_flight;
-    const GrantRef ref{request.id, request.grant};
+    if (!request.allow_large) --takeover_.small_revocations_in_flight;
+    const GrantRef ref{request.id, request.grant_id};
     if (!succeeded) {
       expiry_queue_->RetryExpiry(ref, Now() + kRevokeRetryDelay);
     } else if (std::get<kv::LeaseRevokeResponse>(outcome.result.response).more) {
       takeover_.large_revocation_queue.push_back(ref);
     }
   }
-  if (request.large) {
-    // Pause for as long as this revocation took, so that other writes can be applied.
+  if (request.allow_large) {
+    // Before the next large revocation, pause for as long as this one took, so that other writes
+    // can be applied.
     group_->leader_tasks().RunAfter(succeeded ? outcome.result.apply_time : kRevokeRetryDelay,
-                                    [this, ballot] { AllowLargeRevocation(ballot); });
+                                    [this, ballot] { AllowNextLargeRevocation(ballot); });
   } else if (succeeded) {  // After a failure, an immediate retry would fail too.
     RevokeExpired();
   }
 }
 
-void Lessor::AllowLargeRevocation(const paxos::Ballot& ballot) {
+void Lessor::AllowNextLargeRevocation(const paxos::Ballot& ballot) {
   {
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return;
@@ -196,14 +201,15 @@ void Lessor::WriteCheckpoints(const paxos::Ballot& ballot, int64_t first_id, Don
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return done();
     const absl::Duration now = Now();
-    page = expiry_queue_->TakeCheckpoints(first_id, now);
-    // The current time is rounded down and deadlines are rounded up, so no lease ends early.
+    page = expiry_queue_->TakeDueCheckpoints(first_id, now);
+    // The current time is rounded down and deadlines are rounded up, so that no lease expires
+    // early.
     request.time_ms =
         std::max<int64_t>(0, absl::ToInt64Milliseconds(now - takeover_.lease_clock_origin));
     for (const auto& [ref, expiry] : page.due_leases) {
       const int64_t expiry_ms =
           std::max<int64_t>(0, absl::ToInt64Milliseconds(expiry - takeover_.lease_clock_origin));
-      request.leases.push_back({.id = ref.id, .grant = ref.grant_id, .time_ms = expiry_ms + 1});
+      request.leases.push_back({.id = ref.id, .grant_id = ref.grant_id, .time_ms = expiry_ms + 1});
     }
     should_propose = !request.leases.empty();
     if (page.earliest_expiry.has_value()) {
@@ -214,10 +220,11 @@ void Lessor::WriteCheckpoints(const paxos::Ballot& ballot, int64_t first_id, Don
     }
     if (should_propose) takeover_.last_checkpoint_time = now;
   }
-  const auto process_next_page = [this, ballot, next = page.next_page_id, done = std::move(done)] {
-    if (!next.has_value()) return done();
-    group_->leader_tasks().RunAfter(absl::ZeroDuration(), [this, ballot, next, done] {
-      WriteCheckpoints(ballot, *next, done);
+  const auto process_next_page = [this, ballot, next_first_id = page.next_page_first_id,
+                                  done = std::move(done)] {
+    if (!next_first_id.has_value()) return done();
+    group_->leader_tasks().RunAfter(absl::ZeroDuration(), [this, ballot, next_first_id, done] {
+      WriteCheckpoints(ballot, *next_first_id, done);
     });
   };
   if (!should_propose) return process_next_page();
@@ -232,7 +239,8 @@ void Lessor::ProposeCheckpoint(const paxos::Ballot& ballot,
               absl::MutexLock lock(&mutex_);
               for (const auto& [id, grant_id, time_ms] : leases) {
                 if (!IsActiveAt(ballot)) break;
-                // After a failure the log may or may not hold a deadline.
+                // If the proposal failed, the log may or may not hold a checkpoint. Assume that it
+                // does.
                 const bool cleared = Succeeded(outcome) && time_ms == 0;
                 expiry_queue_->SetCheckpointState(
                     {id, grant_id}, cleared ? LeaseExpiryQueue::CheckpointState::kNone
@@ -254,11 +262,13 @@ void Lessor::Query(std::vector<LeaseQuery> queries, absl::Duration deadline,
     paxos::Ballot ballot;
     {
       absl::MutexLock lock(&mutex_);
-      // A new leader extends leases by only one election timeout, so an older leadership
-      // confirmation is not safe to use.
-      const bool confirmed =
+      // The read confirms that this member was still the leader after `requested_at`. A new leader
+      // extends leases by only one election timeout, so the confirmation is not safe to rely on
+      // once more time than that has passed.
+      const bool leadership_confirmed =
           failure == group::Failure::kNone && Now() - requested_at <= options_.election_timeout;
-      if (confirmed && expiry_queue_.has_value() && group_->leader_tasks().IsLeaderAt(ballot_)) {
+      if (leadership_confirmed && expiry_queue_.has_value() &&
+          group_->leader_tasks().IsLeaderAt(ballot_)) {
         ballot = ballot_;
         const std::shared_ptr<const kv::ReadView> view = deps_.state->View();
         for (size_t i = 0; i < queries.size(); ++i) {
@@ -277,7 +287,7 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
   using Kind = LeaseResult::Kind;
   const LeaseExpiryQueue::Entry* lease = expiry_queue_->Find(query.id);
   if (lease == nullptr) {
-    // The lease may not have been loaded yet.
+    // The lease may exist in the store even though LoadLeases() has not reached it yet.
     const auto stored = view.FindLease(query.id);
     const bool not_found = stored.error == kv::Error::kNone && !stored.response.has_value();
     return {not_found ? Kind::kNotFound : Kind::kRetry, 0};
@@ -286,10 +296,10 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
   const absl::Duration now = Now();
   if (!query.renew) {
     // A takeover may extend a lease beyond its granted TTL. Hide the extension from clients.
-    const int64_t remaining = absl::ToInt64Seconds(lease->expiry - now);
-    return {Kind::kOk, std::clamp<int64_t>(remaining, 0, lease->ttl)};
+    const int64_t remaining_seconds = absl::ToInt64Seconds(lease->expiry - now);
+    return {Kind::kOk, std::clamp<int64_t>(remaining_seconds, 0, lease->ttl)};
   }
-  // The lease has expired. Make the caller retry, so that "not found" is reported only after the
+  // If the lease has expired, make the caller retry, so that "not found" is reported only after the
   // revocation has been applied.
   if (lease->revoking || lease->expiry <= now) return {};
   if (lease->checkpoint_state == LeaseExpiryQueue::CheckpointState::kPending) return {};
@@ -299,7 +309,7 @@ LeaseResult Lessor::Evaluate(const LeaseQuery& query, const kv::ReadView& view,
   // Make the caller retry. The renewal succeeds once the checkpoint has been cleared.
   expiry_queue_->SetCheckpointState({query.id, lease->grant_id},
                                     LeaseExpiryQueue::CheckpointState::kPending);
-  checkpoints_to_clear.push_back({.id = query.id, .grant = lease->grant_id});
+  checkpoints_to_clear.push_back({.id = query.id, .grant_id = lease->grant_id});
   return {};
 }
 

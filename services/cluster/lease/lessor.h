@@ -1,25 +1,25 @@
-// Revokes expired leases, renews leases and reports their remaining TTL. Active only on the leader
-// (leader_tasks.h).
+// Revokes expired leases, renews leases and reports their remaining TTL. The lessor is active only
+// on the leader (see group/pipeline/leader_tasks.h).
 //
-//   takeover    A new leader claims the leases through the log. It then resets each lease to its
-//               full or checkpointed TTL, plus one election timeout.
+//   takeover    A new leader commits a command to take over the leases. It then resets each lease
+//               to its full or checkpointed TTL, plus one election timeout.
 //   renewal     A renewal is acknowledged once a quorum has confirmed this replica's leadership
 //               after the request arrived. Nothing is written to the log.
-//   expiry      An expired lease is revoked through the log. Small leases are revoked in batches
-//               and large leases one at a time, so that other writes are applied in between.
-//   checkpoint  The deadline of a lease that is not being renewed is written to the log once.
-//               While such leases exist, the leader advances the lease clock (kv/lease/leases.h),
-//               so that the next leader continues their TTLs instead of restarting them.
+//   expiry      An expired lease is revoked through the log. Leases with many keys are revoked
+//               one at a time, so that other writes can be applied in between.
+//   checkpoint  If a lease is not being renewed, its deadline is written to the log once. While
+//               such leases exist, the leader also advances a replicated clock (kv/lease/leases.h),
+//               so that the next leader resumes their countdowns instead of restarting them.
 //
 // Invariants:
 //   1. A lease does not expire until its TTL has elapsed since the last acknowledged renewal, even
-//      across leader changes. The takeover invalidates the decisions of previous leaders
-//      (kv/lease/leases.h), and the extra election timeout covers the maximum delay of an
-//      acknowledgment.
-//   2. The log never holds an earlier deadline than an acknowledged renewal granted. The first
+//      across leader changes. After a takeover, lease commands from earlier leaders are rejected
+//      by the state machine. The extra election timeout covers any renewal that the previous
+//      leader acknowledges late.
+//   2. The log never holds an earlier deadline than an acknowledged renewal promised. The first
 //      renewal after a checkpoint therefore goes through the log, as in etcd.
-//   3. Every proposal names the grant that it refers to, because a lease ID can be revoked and
-//      granted again while the proposal is in flight.
+//   3. Every proposal includes the lease's grant ID (kv::Lease::grant_id), because the lease can
+//      be revoked and its ID reused while the proposal is in flight.
 //
 // Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_LEASE_LESSOR_H_
@@ -54,7 +54,7 @@ class Lessor {
   // Evaluates the queries and runs `done` exactly once, no later than `deadline`.
   void Query(std::vector<LeaseQuery> queries, absl::Duration deadline, LeaseResultsCallback done);
 
-  // Must be called with every applied result, in order (Host::OnResults).
+  // Must be called with the result of every applied command, in order (see group::Host::OnResults).
   void OnApplied(absl::Span<const kv::Result> results);
 
  private:
@@ -65,7 +65,7 @@ class Lessor {
   struct TakeoverState {
     absl::Duration start_time{};            // Monotonic time of the takeover.
     absl::Duration lease_clock_origin{};    // Monotonic time at which the lease clock is zero.
-    absl::Duration last_checkpoint_time{};  // monotonic
+    absl::Duration last_checkpoint_time{};  // Monotonic time of the last checkpoint.
     size_t small_revocations_in_flight = 0;
     bool large_revocation_active = false;  // Also true during the pause after a revocation.
     std::deque<GrantRef> large_revocation_queue{};  // Expired leases with many keys.
@@ -79,7 +79,7 @@ class Lessor {
   void RevokeExpired();
   void OnRevoked(const paxos::Ballot& ballot, const kv::LeaseRevokeRequest& request,
                  const group::ProposeOutcome& outcome);
-  void AllowLargeRevocation(const paxos::Ballot& ballot);
+  void AllowNextLargeRevocation(const paxos::Ballot& ballot);
   // Writes the checkpoints that are due, page by page, starting at lease `first_id`.
   void WriteCheckpoints(const paxos::Ballot& ballot, int64_t first_id, DoneCallback done);
   // Precondition: the checkpoint state of the leases in `request` is kPending.
@@ -90,8 +90,8 @@ class Lessor {
   LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view,
                        Deadlines& checkpoints_to_clear) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 
-  // Proposes `request`, tagged with `ballot`. The outcome is known unless this replica loses
-  // leadership.
+  // Proposes `request`, tagged with `ballot`. The proposal has no deadline, so its outcome can be
+  // unknown only if this replica loses leadership.
   void Propose(const paxos::Ballot& ballot, const kv::Request& request,
                group::ProposeCallback done);
   bool IsActiveAt(const paxos::Ballot& ballot) const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {

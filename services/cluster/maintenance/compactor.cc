@@ -8,7 +8,7 @@
 namespace synod::cluster {
 namespace {
 
-constexpr absl::Duration kRevisionModeInterval = absl::Minutes(5);
+constexpr absl::Duration kRevisionModeCheckInterval = absl::Minutes(5);
 constexpr absl::Duration kMaxCompactionPeriod = absl::Hours(1);
 constexpr absl::Duration kMinSampleInterval = absl::Milliseconds(10);
 constexpr int kSamplesPerPeriod = 10;
@@ -16,7 +16,7 @@ constexpr int kSamplesPerPeriod = 10;
 constexpr absl::Duration kCompactTimeout = absl::Seconds(10);
 
 absl::Duration SampleInterval(const Compactor::Retention& retention) {
-  if (retention.revisions > 0) return kRevisionModeInterval;
+  if (retention.revisions > 0) return kRevisionModeCheckInterval;
   return std::max(kMinSampleInterval,
                   std::min(retention.period, kMaxCompactionPeriod) / kSamplesPerPeriod);
 }
@@ -33,8 +33,10 @@ Compactor::Compactor(const Retention& retention, group::Group* group)
   if (retention.revisions == 0) SampleRevision();
   group_->leader_tasks().RunEvery(
       check_interval_, [this](const paxos::ReplicaStatus& status, auto done) {
-        const kv::Revision next = NextCompactRevision();
-        next > compacted_revision_ ? Compact(status.leader_ballot, next, std::move(done)) : done();
+        const kv::Revision target_revision = NextCompactRevision();
+        target_revision > compacted_revision_
+            ? Compact(status.leader_ballot, target_revision, std::move(done))
+            : done();
       });
 }
 
@@ -54,7 +56,8 @@ kv::Revision Compactor::NextCompactRevision() const {
 
 void Compactor::Compact(const paxos::Ballot& ballot, kv::Revision revision,
                         std::function<void()> done) {
-  // Without a ballot, the command would be treated as a client request and require authentication.
+  // The ballot marks the command as coming from the leader. Without it, the command would be
+  // treated as a client request and require authentication.
   const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
   group_->Propose(
       paxos::CommandKind::kRequest,

@@ -1,6 +1,6 @@
-// Implements etcd's periodic and revision-based auto-compaction. Compaction is a leader task
-// (leader_tasks.h), but every member samples the current revision so that a new leader can continue
-// the schedule.
+// Implements etcd's periodic and revision-based auto-compaction. Only the leader starts
+// compactions, but every member samples the current revision so that a new leader can continue the
+// schedule.
 //
 // Source: etcd, server/etcdserver/api/v3compactor.
 // Thread safety: runs on the group's workers.
@@ -20,9 +20,9 @@ class Compactor {
  public:
   // Amount of history to retain. One of the fields must be nonzero.
   struct Retention {
-    // Checked every tenth of this period, or every six minutes if that is shorter.
+    // The compactor checks for work ten times per period, and at least every six minutes.
     absl::Duration period{};
-    kv::Revision revisions = 0;  // Checked every five minutes.
+    kv::Revision revisions = 0;  // The compactor checks for work every five minutes.
   };
 
   // The compactor must remain alive until the group has stopped.
@@ -37,11 +37,11 @@ class Compactor {
   const Retention retention_;
   group::Group* const group_;
   const group::Group::Deps& deps_;
-  const absl::Duration check_interval_;        // Interval between checks.
+  const absl::Duration check_interval_;
   std::deque<kv::Revision> revision_samples_;  // Samples within the retention period.
   kv::Revision compacted_revision_ = 0;        // Last revision that this member compacted to.
-  absl::Duration last_compaction_time_;        // Time of the last compaction, or the start time.
-  absl::Duration compaction_delay_;            // Delay until the next compaction.
+  absl::Duration last_compaction_time_;        // Initially the time of construction.
+  absl::Duration compaction_delay_;            // Time from the last compaction to the next.
 };
 
 }  // namespace synod::cluster

@@ -19,19 +19,19 @@ constexpr int kMaxAlarmAttempts = 10;
 std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count) {
   struct HashGroup {
     std::vector<NodeId> members;
-    size_t votes = 0;
+    size_t voter_count_in_group = 0;
   };
   std::map<kv::Revision, std::map<uint32_t, HashGroup>> by_compact_revision;
   for (const MemberHash& entry : hashes) {
     HashGroup& hash_group = by_compact_revision[entry.hash.compact_revision][entry.hash.hash];
     hash_group.members.push_back(entry.member);
-    if (entry.is_voter) ++hash_group.votes;
+    if (entry.is_voter) ++hash_group.voter_count_in_group;
   }
   std::vector<NodeId> divergent;
   for (const auto& [compact_revision, by_hash] : by_compact_revision) {
     if (by_hash.size() == 1) continue;
     for (const auto& [hash, hash_group] : by_hash) {
-      if (2 * hash_group.votes > voter_count) continue;
+      if (2 * hash_group.voter_count_in_group > voter_count) continue;
       divergent.insert(divergent.end(), hash_group.members.begin(), hash_group.members.end());
     }
   }
@@ -39,11 +39,11 @@ std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, si
   return divergent;
 }
 
-struct CorruptionChecker::Round {
+struct CorruptionChecker::CheckRound {
   paxos::ReplicaStatus leader_status;
   kv::Revision revision = 0;
   std::function<void()> done;
-  size_t next_member = 0;  // Index of the next member to query.
+  size_t next_member_index = 0;
   std::vector<MemberHash> hashes{};
 };
 
@@ -54,21 +54,22 @@ CorruptionChecker::CorruptionChecker(absl::Duration interval, group::Group* grou
       interval, [this](const paxos::ReplicaStatus& leader_status, auto done) {
         if (leader_status.configuration->members().size() < 2) return done();
         const kv::Revision revision = deps_.state->View()->revision();
-        FetchNextHash(std::make_shared<Round>(Round{leader_status, revision, std::move(done)}));
+        FetchNextHash(
+            std::make_shared<CheckRound>(CheckRound{leader_status, revision, std::move(done)}));
       });
 }
 
-void CorruptionChecker::FetchNextHash(const std::shared_ptr<Round>& round) {
+void CorruptionChecker::FetchNextHash(const std::shared_ptr<CheckRound>& round) {
   const auto is_cancelled = [this, ballot = round->leader_status.leader_ballot] {
     return !group_->leader_tasks().IsLeaderAt(ballot);
   };
   if (is_cancelled()) return round->done();
   const std::vector<paxos::ConfigMember>& members = round->leader_status.configuration->members();
-  if (round->next_member == members.size()) {
+  if (round->next_member_index == members.size()) {
     CompareHashes(*round);
     return round->done();
   }
-  const paxos::ConfigMember& member = members[round->next_member++];
+  const paxos::ConfigMember& member = members[round->next_member_index++];
   fetch_hash_({member.id, round->revision, is_cancelled},
               [this, round, is_cancelled, &member](const absl::StatusOr<kv::HashResponse>& hash) {
                 if (hash.ok()) {
@@ -82,7 +83,7 @@ void CorruptionChecker::FetchNextHash(const std::shared_ptr<Round>& round) {
               });
 }
 
-void CorruptionChecker::CompareHashes(const Round& round) {
+void CorruptionChecker::CompareHashes(const CheckRound& round) {
   const std::vector<NodeId> divergent =
       FindDivergentMembers(round.hashes, round.leader_status.configuration->voters().size());
   if (divergent.empty()) {

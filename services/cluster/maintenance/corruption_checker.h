@@ -3,13 +3,12 @@
 //
 // The check compares hashes at a fixed revision (kv::ReadView::Hash), so members can be queried
 // sequentially while the cluster keeps serving. It detects errors that checksums cannot, such as
-// values that were corrupted before they were stored or a log that was applied differently. A
-// member that does not respond or cannot read its own blocks is skipped, because neither failure is
-// evidence of divergence.
+// values that were corrupted before they were stored or log entries that two members applied
+// differently. A member that does not respond or cannot read its own store is skipped, because
+// neither failure is evidence of divergence.
 //
-// The check is a leader task and is canceled when this member loses leadership. A mismatch that has
-// already been found remains valid under any leader, so its alarms may be proposed through the next
-// leader.
+// The check runs only on the leader and is canceled if this member loses leadership. If a mismatch
+// has already been found, the alarm is still raised, by forwarding the proposal to the new leader.
 //
 // Thread safety: runs on the group's workers and on the threads that complete hash requests.
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_CORRUPTION_CHECKER_H_
@@ -35,9 +34,9 @@ struct MemberHash {
 };
 
 // Returns the members whose data cannot be trusted, in ascending order. Hashes are comparable only
-// if they have the same compaction revision. If comparable hashes differ, every member whose hash
-// is not shared by a majority of the `voter_count` voters is divergent. Without such a majority,
-// all compared members are divergent.
+// if they have the same compaction revision. If comparable hashes differ, a hash is trusted only if
+// a majority of the `voter_count` voters report it. If no hash has a majority, all of the compared
+// members are returned.
 std::vector<NodeId> FindDivergentMembers(absl::Span<const MemberHash> hashes, size_t voter_count);
 
 class CorruptionChecker {
@@ -50,10 +49,10 @@ class CorruptionChecker {
   CorruptionChecker(absl::Duration interval, group::Group* group, HashFetcher fetch_hash);
 
  private:
-  struct Round;
+  struct CheckRound;
 
-  void FetchNextHash(const std::shared_ptr<Round>& round);
-  void CompareHashes(const Round& round);
+  void FetchNextHash(const std::shared_ptr<CheckRound>& round);
+  void CompareHashes(const CheckRound& round);
   // `ballot` is the ballot at which the mismatch was found. The number of attempts is limited
   // because a much later alarm could name a member that has since been replaced.
   void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts_left);

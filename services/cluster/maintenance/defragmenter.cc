@@ -35,9 +35,10 @@ absl::Duration Defragmenter::RunOnce() {
     if (!request_) return absl::InfiniteDuration();
     request = std::move(*request_);
   }
-  // History is dropped in whole files. Drop it before defragmenting so that obsolete files are not
-  // rewritten, and again afterward to cover newly written files. This ensures that the space freed
-  // by a recent compaction is reclaimed.
+  // Drop the history below the compaction revision, so that the space freed by a recent compaction
+  // is reclaimed. History can only be dropped one whole file at a time. Drop it before
+  // defragmenting to avoid rewriting obsolete files, and again afterward in case newly written
+  // files are obsolete too.
   absl::Status status = group_->applier().DropHistory();
   if (status.ok()) status = group_->deps().state->Get()->engine->Defragment(request.cancel.get());
   if (status.ok()) status = group_->applier().DropHistory();

@@ -1,4 +1,4 @@
-// Reclaims the disk space of deleted data in this member's database, on a dedicated worker.
+// Reclaims the disk space used by deleted data in this member's database, on a dedicated worker.
 //
 // Thread safety: Defragment() is thread-safe and never blocks.
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_DEFRAGMENTER_H_
@@ -22,8 +22,8 @@ class Defragmenter {
   explicit Defragmenter(group::Group* group);
 
   void Start();
-  // Waits until the accepted request, if any, has completed. Must be called before the group stops,
-  // and Defragment() must not be called afterward.
+  // Waits for any pending defragmentation to complete. Must be called before the group stops.
+  // Defragment() must not be called afterward.
   void Stop();
 
   // See Backend::Defragment().

@@ -9,7 +9,8 @@
 namespace synod::cluster {
 namespace {
 
-// Timeout of each read and proposal. The next poll retries after a failure.
+// Timeout for the linearizable read and for the alarm proposal. If either fails, the next poll
+// tries again.
 constexpr absl::Duration kAlarmCallTimeout = absl::Seconds(1);
 
 }  // namespace
@@ -24,7 +25,7 @@ DiskSpaceMonitor::DiskSpaceMonitor(Limits limits, Probes probes, Backend* backen
 void DiskSpaceMonitor::Poll() {
   if (LowSpaceReason().empty() || IsAlarmActive()) return;
   // The local state may be stale, and the operator may have freed space and disarmed the alarm.
-  // Recheck both conditions after a linearizable read.
+  // Check the alarm and the free space again after a linearizable read.
   const auto read_failure = AwaitResult<group::Failure>(
       [&](auto done) { backend_->AwaitReadable(backend_->Now() + kAlarmCallTimeout, done); });
   if (read_failure != group::Failure::kNone || IsAlarmActive()) return;

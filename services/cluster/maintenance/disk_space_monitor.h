@@ -21,7 +21,8 @@ namespace synod::cluster {
 
 class DiskSpaceMonitor {
  public:
-  // Zero disables a limit. The alarm is always raised when the log exhausts its own reserve.
+  // Zero disables a limit. Regardless of these limits, the alarm is raised if the disk is too full
+  // for the log to allocate a new segment.
   struct Limits {
     uint64_t reserve_bytes = 0;  // Minimum free disk space.
     uint64_t quota_bytes = 0;    // Database size at which the alarm is raised.
@@ -36,7 +37,7 @@ class DiskSpaceMonitor {
 
   // Raises the alarm if space is low and the alarm is not already active. Blocks for at most a few
   // seconds. If the cluster does not respond, the next call retries. Call this frequently, because
-  // writes between two calls consume the reserve.
+  // writes can keep filling the disk between two calls.
   void Poll();
 
  private:

@@ -6,8 +6,8 @@
 namespace synod::cluster {
 namespace {
 
-// Timeout of the linearizable read before hashing. The read should be fast, because the requester
-// has recently reached a quorum.
+// Timeout for the linearizable read that precedes hashing. The read should be fast, because the
+// leader that requests the hash has recently been in contact with a quorum.
 constexpr absl::Duration kHashReadTimeout = absl::Seconds(10);
 
 }  // namespace
@@ -28,7 +28,7 @@ absl::StatusOr<kv::HashResponse> HashStore(Backend& backend, kv::Revision revisi
       return absl::OutOfRangeError(
           absl::StrCat("revision ", revision, " is compacted or not yet applied on this member"));
     case kv::Error::kCancelled:
-      return absl::CancelledError("hash request cancelled");
+      return absl::CancelledError("hash request canceled");
     default:
       return absl::DataLossError("failed to read the local store");
   }

@@ -9,7 +9,7 @@
 
 namespace synod::cluster {
 
-// Returns the hash of the store at `revision`, which any member may have applied before this call.
+// Returns the hash of the store at `revision`. If this member is lagging, it catches up first.
 // Errors:
 //   Unavailable  This member cannot complete a linearizable read.
 //   OutOfRange   The revision has been compacted or has not been applied by any member.

@@ -1,7 +1,8 @@
-// Publishes the configuration history as of the last applied slot to threads that need the cluster
-// membership.
+// Holds the history of cluster configurations as of the last applied slot, so that any thread can
+// look up the cluster's members.
 //
-// Thread safety: all methods are thread-safe. Only the applier calls Set().
+// Thread safety: all methods are thread-safe. Set() is called only by the thread that applies the
+// log.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_APPLIED_MEMBERS_H_
 #define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_APPLIED_MEMBERS_H_
 
@@ -15,14 +16,16 @@
 
 namespace synod::cluster {
 
-// Returns a version that starts at 1 and increases with each configuration, or 0 if none is known.
+// Returns the version of the latest configuration, or 0 if `history` is empty. Versions start at 1
+// and increase with each membership change.
 inline uint64_t VersionOf(const paxos::ConfigurationHistory& history) {
   return history.empty() ? 0 : history.latest().chosen_at.value() + 1;
 }
 
 class AppliedMembers {
  public:
-  // `join_version` is the configuration version that a joining node received in its join response.
+  // `join_version` is the configuration version that this node received when it joined the cluster,
+  // or 0 if it did not send a join request.
   AppliedMembers(NodeId self, paxos::ConfigurationHistory history, uint64_t join_version)
       : self_(self), version_(join_version) {
     Set(std::move(history));

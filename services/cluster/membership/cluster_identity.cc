@@ -56,18 +56,18 @@ ClusterIdentity::Verdict ClusterIdentity::Check(NodeId peer, const PeerIdentity&
   absl::MutexLock lock(&mutex_);
   const bool own_incarnation_mismatch =
       IsIncarnationMismatch(remote.receiver_incarnation, options_.incarnation);
-  const bool same_cluster =
+  const bool is_same_cluster =
       uuid_ && remote.cluster_uuid
           ? uuid_ == remote.cluster_uuid
           : !own_incarnation_mismatch &&
                 !IsIncarnationMismatch(IncarnationOf(peer), remote.incarnation);
-  if (same_cluster) return Verdict::kSameCluster;
+  if (is_same_cluster) return Verdict::kSameCluster;
   if (!own_incarnation_mismatch || options_.restored) return Verdict::kOtherCluster;
-  // A sole bootstrap member needs no peers, so it would create the duplicate cluster after a
-  // restart.
+  // A node that bootstraps a single-member cluster needs no votes from peers, so it would create a
+  // second cluster if it were restarted. Report a duplicate, which stops the node permanently.
   if (!uuid_) return members_.size() == 1 ? Verdict::kDuplicateCluster : Verdict::kWiped;
-  // If both clusters list both nodes, it is impossible to tell which cluster is the original,
-  // because the peer may be running on a stale disk.
+  // If both clusters list both nodes, there is no way to tell which cluster is the original,
+  // because the peer may be running from an outdated data directory. In that case, keep running.
   const bool is_newly_bootstrapped = members_ == options_.bootstrap_members &&
                                      clock_->Wall() - uuid_.generated_at() < kNewClusterPeriod;
   return is_newly_bootstrapped && !members_.contains(peer) ? Verdict::kDuplicateCluster

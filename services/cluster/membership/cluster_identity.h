@@ -1,8 +1,12 @@
-// Decides whether a peer belongs to this node's cluster or to another cluster with the same IDs.
+// Decides whether a peer belongs to this node's cluster or to another cluster that has the same
+// cluster ID and member IDs. The IDs can collide because they are derived from the command-line
+// flags.
 //
-// If both members know their cluster UUID, they compare UUIDs. A bootstrap member does not know the
-// UUID until it has applied the first leader's configuration. Until then, the members compare log
-// incarnations instead, and each must match the incarnation that the other has recorded.
+// If both members know their cluster UUID, they compare UUIDs. The first leader chooses the UUID,
+// so a bootstrap member does not know it until it has applied that leader's configuration. Until
+// then, the members compare log incarnations instead. An incarnation is a random ID that a log
+// receives when it is created. Each member's incarnation must match the one that its peer has
+// recorded for it.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_CLUSTER_IDENTITY_H_
@@ -26,13 +30,13 @@ namespace synod::cluster {
 
 class ClusterIdentity {
  public:
-  // How long a cluster is considered new. After this period, a cluster never shuts down as a
-  // duplicate, so a leftover member of a previous cluster cannot cause an outage.
+  // How long a cluster is considered new. Only a new cluster can be shut down as a duplicate. This
+  // prevents a leftover member of a previous cluster from causing an outage later.
   static constexpr absl::Duration kNewClusterPeriod = absl::Hours(1);
 
   struct Options {
-    ClusterUuid uuid = {};     // nil if the data directory does not record one
-    uint64_t incarnation = 0;  // the incarnation of this node's log
+    ClusterUuid uuid = {};     // Nil if the data directory does not record a UUID.
+    uint64_t incarnation = 0;  // The incarnation of this node's log.
     // The incarnations of other members, as recorded in this node's log.
     std::map<NodeId, uint64_t> peer_incarnations = {};
     // The members of the first configuration. Empty if this node joined later.
@@ -44,11 +48,12 @@ class ClusterIdentity {
     kSameCluster,
     // Reject the peer and keep running.
     kOtherCluster,
-    // Stop. The peer's cluster has recorded an earlier log incarnation for this node, and this node
-    // has no cluster UUID.
+    // This node must stop because its data directory was wiped: it has no cluster UUID, and the
+    // peer remembers it with a different log incarnation.
     kWiped,
-    // Stop permanently. This node is bootstrapping, or has just bootstrapped, a second cluster with
-    // the flags of the peer's cluster, which has since added members and still lists this node.
+    // This node must stop permanently. It was restarted with its original flags and is
+    // bootstrapping, or has just bootstrapped, a second cluster. Meanwhile, the peer's cluster has
+    // added members and still lists this node as a member.
     kDuplicateCluster,
   };
 
@@ -71,8 +76,9 @@ class ClusterIdentity {
   // Checks the identity received from `peer`.
   Verdict Check(NodeId peer, const PeerIdentity& remote) const;
 
-  // Returns whether to trust a peer's report that this node was removed. A restored member that
-  // does not know its UUID yet may have connected to a member of the cluster that it replaces.
+  // Returns whether to trust a peer's report that this node was removed. A member that was restored
+  // from a backup ignores such reports until it knows its cluster UUID, because the peer may belong
+  // to the old cluster.
   bool ShouldTrustRemovalReport() const { return !options_.restored || uuid(); }
 
  private:
@@ -84,7 +90,7 @@ class ClusterIdentity {
   mutable absl::Mutex mutex_;
   ClusterUuid uuid_ ABSL_GUARDED_BY(mutex_);
   std::set<NodeId> members_ ABSL_GUARDED_BY(mutex_);
-  std::map<NodeId, uint64_t> incarnations_ ABSL_GUARDED_BY(mutex_);  // includes former members
+  std::map<NodeId, uint64_t> incarnations_ ABSL_GUARDED_BY(mutex_);  // Includes former members.
 };
 
 }  // namespace synod::cluster

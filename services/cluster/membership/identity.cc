@@ -14,26 +14,26 @@
 namespace synod::cluster {
 namespace {
 
-// Bits of a restored cluster's ID that depend on the backup. The other bits depend only on the
-// flags.
+// Selects the bits of a restored cluster's ID that depend on the backup's contents. The other bits
+// depend only on the command-line flags.
 constexpr uint64_t kBackupHashMask = 0xffff'ffff;
 
-uint64_t Sha1Prefix(const std::string& text) {
+uint64_t Sha1Prefix(const std::string& bytes) {
   std::array<unsigned char, SHA_DIGEST_LENGTH> digest;
-  SHA1(reinterpret_cast<const unsigned char*>(text.data()), text.size(), digest.data());
+  SHA1(reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(), digest.data());
   uint64_t prefix = 0;
   for (int i = 0; i < 8; ++i) prefix = prefix << 8 | digest[i];
   return prefix;
 }
 
 ClusterId ClusterIdOf(const std::vector<IdentifiedMember>& members) {
-  std::string text;
+  std::string bytes;
   for (const IdentifiedMember& member : members) {
     for (int shift = 56; shift >= 0; shift -= 8) {
-      text += static_cast<char>(member.id.value() >> shift & 0xff);
+      bytes += static_cast<char>(member.id.value() >> shift & 0xff);
     }
   }
-  return ClusterId(Sha1Prefix(text));
+  return ClusterId(Sha1Prefix(bytes));
 }
 
 }  // namespace

@@ -2,8 +2,8 @@
 //
 // The algorithm matches etcd (server/etcdserver/api/membership), so a cluster that is migrated from
 // etcd keeps its IDs. A member ID is the first 64 bits, big-endian, of the SHA-1 hash of the
-// member's sorted peer URLs followed by the cluster token. The cluster ID is the same hash of all
-// sorted member IDs, each encoded as eight big-endian bytes.
+// member's sorted peer URLs followed by the cluster token. The cluster ID is computed in the same
+// way from the sorted member IDs, each encoded as eight big-endian bytes.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_IDENTITY_H_
 #define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_IDENTITY_H_
 
@@ -37,13 +37,14 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
 // Returns the first configuration of a new cluster, in which all members are voters.
 paxos::Configuration InitialConfiguration(const Identity& identity);
 
-// Returns the token for a cluster that is restored from a backup. The distinct token excludes nodes
-// that have the same flags but an empty or old data directory. Otherwise, those nodes could form a
-// quorum without the restored data.
+// Returns the cluster token to use after a restore from a backup. It differs from `token` so that
+// nodes with the same flags but an empty or old data directory cannot join the restored cluster.
+// Otherwise, those nodes could form a quorum without the restored data.
 std::string RestoredClusterToken(absl::string_view token);
 
-// Returns the ID of a restored cluster. The ID depends on `contents`, which identifies the restored
-// state, so that members restored from different backups reject each other.
+// Returns the ID of a restored cluster. `derived_id` is the cluster ID that DeriveIdentity()
+// returned, and `contents` identifies the restored state. Members that were restored from different
+// backups therefore get different cluster IDs and reject each other.
 ClusterId RestoredClusterId(ClusterId derived_id, absl::string_view contents);
 // Returns whether `id` equals RestoredClusterId(derived_id, contents) for some `contents`.
 bool IsRestoredClusterId(ClusterId id, ClusterId derived_id);

@@ -9,13 +9,13 @@
 namespace synod::cluster {
 namespace {
 
-constexpr uint32_t kAttributesFormat = 1;
+constexpr uint32_t kAttributesFormatVersion = 1;
 
 }  // namespace
 
 std::string MemberAttributes::Encode() const {
   std::string out;
-  AppendFixed(out, kAttributesFormat);
+  AppendFixed(out, kAttributesFormatVersion);
   AppendBytes(out, name);
   AppendFixed(out, static_cast<uint32_t>(peer_urls.size()));
   for (const std::string& url : peer_urls) AppendBytes(out, url);
@@ -33,7 +33,7 @@ absl::StatusOr<MemberAttributes> MemberAttributes::Parse(absl::string_view bytes
   }
   const auto auto_promote = reader.ReadFixed<uint8_t>();
   attributes.auto_promote = auto_promote != 0;
-  if (!reader.done() || format != kAttributesFormat || auto_promote > 1 ||
+  if (!reader.done() || format != kAttributesFormatVersion || auto_promote > 1 ||
       attributes.peer_urls.empty()) {
     return absl::DataLossError("cannot parse member attributes");
   }
@@ -58,9 +58,9 @@ std::vector<Member> MembersOf(const paxos::Configuration& configuration) {
   return members;
 }
 
-std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts) {
+std::vector<Url> ParsePeerUrls(const std::vector<std::string>& url_strings) {
   std::vector<Url> urls;
-  for (const std::string& text : texts) {
+  for (const std::string& text : url_strings) {
     if (auto url = ParseUrl(text); url.ok()) urls.push_back(*std::move(url));
   }
   return urls;

@@ -1,4 +1,5 @@
-// The attributes that a configuration stores for each member, and lookups based on them.
+// Defines the attributes that a cluster configuration stores for each member, and helper functions
+// that read them.
 //
 // Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_ATTRIBUTES_H_
@@ -17,12 +18,12 @@
 
 namespace synod::cluster {
 
-// The contents of ConfigMember::attributes. Client URLs and the names of non-voting members are
-// exchanged in the peer handshake instead.
+// The contents of ConfigMember::attributes. Client URLs and the names of non-voting members are not
+// stored here. Members exchange them in the peer handshake.
 struct MemberAttributes {
   std::string name;                    // Empty until the member is a voter.
   std::vector<std::string> peer_urls;  // Sorted and nonempty.
-  bool auto_promote = false;           // Promote the member once it has caught up.
+  bool auto_promote = false;           // Whether to promote the member once it has caught up.
 
   std::string Encode() const;
   // Returns DataLoss if `bytes` is not a valid encoding.
@@ -32,13 +33,14 @@ struct MemberAttributes {
 // Returns the attributes of `member`, or empty attributes if they cannot be parsed.
 MemberAttributes AttributesOf(const paxos::ConfigMember& member);
 
-// Returns the members as reported to clients, without the information from peer handshakes.
+// Returns the member list in the format that clients see. Client URLs and the names of non-voting
+// members are left empty.
 std::vector<Member> MembersOf(const paxos::Configuration& configuration);
 
 // Parses peer URLs and omits those that are malformed.
-std::vector<Url> ParsePeerUrls(const std::vector<std::string>& texts);
+std::vector<Url> ParsePeerUrls(const std::vector<std::string>& url_strings);
 
-// Returns the latest peer URLs of every member of any configuration in `history`.
+// Returns the most recent peer URLs of every member that appears anywhere in `history`.
 PeerUrls PeerUrlsOf(const paxos::ConfigurationHistory& history);
 
 // Returns the member with exactly these peer URLs, in any order, or NodeId() if there is none.

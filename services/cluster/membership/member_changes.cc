@@ -11,17 +11,18 @@ namespace {
 
 using group::Failure;
 
-// Limit on concurrent changes. Each pending change polls, so excess requests are rejected.
+// Maximum number of concurrent change requests. Further requests are rejected, because every
+// waiting request consumes CPU time by retrying periodically.
 constexpr int kMaxChangesInFlight = 256;
 
-// Interval at which a leadership transfer checks for the new leader.
+// How often to check whether the new leader has taken over during a leadership transfer.
 constexpr absl::Duration kSuccessorPollInterval = absl::Milliseconds(10);
 
-// Minimum age of a stable connection, in election timeouts. With the default election timeout, this
-// equals etcd's HealthInterval of five seconds.
-constexpr int kStableConnectionTimeouts = 5;
+// A connection is considered stable once it has been up for this many election timeouts. With the
+// default election timeout, this equals etcd's HealthInterval of five seconds.
+constexpr int kStableConnectionElectionTimeouts = 5;
 
-// Timeout of an automatic promotion, after which it is retried.
+// An automatic promotion is retried if it does not complete within this time.
 constexpr absl::Duration kPromotionTimeout = absl::Seconds(5);
 
 MemberOutcome FailedOutcome(Failure failure) {
@@ -40,7 +41,8 @@ struct MemberChanges::Call final : LeaderCall {
   void RunAsLeader() override { owner->AttemptAsLeader(SharedFromThis<Call>()); }
 
   void ForwardTo(NodeId leader) override {
-    // A change is forwarded only once. The member that forwarded it finds the new leader itself.
+    // Never forward a change a second time. The member that originally forwarded it will retry with
+    // the new leader.
     if (forwarded) return Fail(Failure::kNoLeader);
     owner->ForwardToLeader(leader, SharedFromThis<Call>());
   }
@@ -51,7 +53,7 @@ struct MemberChanges::Call final : LeaderCall {
   MemberChange change;
   bool forwarded = false;
   MemberChangeCallback done;
-  bool transfer_attempted = false;  // Used when the leader itself is being removed.
+  bool transfer_attempted = false;  // Set once a leader that is being removed tries to step down.
 };
 
 MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
@@ -65,22 +67,23 @@ MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)
 
 void MemberChanges::Change(MemberChange change, absl::Duration deadline, bool forwarded,
                            MemberChangeCallback done) {
-  if (in_flight_.fetch_add(1) >= kMaxChangesInFlight) {
-    in_flight_.fetch_sub(1);
+  if (changes_in_flight_.fetch_add(1) >= kMaxChangesInFlight) {
+    changes_in_flight_.fetch_sub(1);
     return done(FailedOutcome(Failure::kOverloaded));
   }
   const auto call = std::make_shared<Call>(this, deadline);
   call->change = std::move(change);
   call->forwarded = forwarded;
   call->done = [this, done = std::move(done)](MemberOutcome outcome) {
-    in_flight_.fetch_sub(1);
+    changes_in_flight_.fetch_sub(1);
     done(std::move(outcome));
   };
   call->Attempt();
 }
 
 void MemberChanges::AttemptAsLeader(const CallPtr& call) {
-  // Use a linearizable read so that a change is never rejected based on a stale configuration.
+  // Wait as a linearizable read would, so that the change is validated against the latest
+  // configuration.
   callbacks_.await_readable(call->deadline(), [this, call](Failure failure) {
     if (failure == Failure::kNoLeader) return call->RetryLater(failure);
     if (failure != Failure::kNone) return call->Fail(failure);
@@ -101,17 +104,19 @@ void MemberChanges::ValidateAndPropose(const CallPtr& call) {
   if (!next.configuration) return call->done({Failure::kNone, next.rejection, {}, {}});
   if (current.IsVoter(options_.self) && !next.configuration->Contains(options_.self) &&
       !std::exchange(call->transfer_attempted, true)) {
-    // The next attempt is forwarded to the new leader.
+    // The leader itself is being removed. Transfer leadership first, and then retry so that the
+    // change is forwarded to the new leader.
     const NodeId successor = ChooseSuccessor(*next.configuration);
     if (successor)
       return TransferLeadership(successor, call->deadline(), [call] { call->Attempt(); });
   }
   callbacks_.propose(
       paxos::ConfigurationChange{history.latest().chosen_at, *next.configuration}.Encode(),
-      call->deadline(), [this, call, added = next.added_id](const group::ProposeOutcome& outcome) {
+      call->deadline(),
+      [this, call, new_member_id = next.added_id](const group::ProposeOutcome& outcome) {
         if (outcome.failure == Failure::kSuperseded) return call->RetryLater(outcome.failure);
         if (outcome.failure != Failure::kNone) return call->Fail(outcome.failure);
-        call->done({Failure::kNone, MemberRejection::kNone, added,
+        call->done({Failure::kNone, MemberRejection::kNone, new_member_id,
                     deps_.status_cache->Read(Now()).members});
       });
 }
@@ -199,14 +204,14 @@ ObservedMembers MemberChanges::ObserveMembers() const {
   observed.self = options_.self;
   observed.names = deps_.status_cache->names();
   observed.chosen_through = deps_.status_cache->Read(Now()).chosen;
-  const std::map<NodeId, absl::Duration> links = deps_.status_cache->link_up_times();
+  const std::map<NodeId, absl::Duration> connected_since = deps_.status_cache->link_up_times();
   const absl::Duration stable_cutoff =
-      Now() - kStableConnectionTimeouts * options_.election_timeout;
+      Now() - kStableConnectionElectionTimeouts * options_.election_timeout;
   for (const paxos::MemberProgress& member : deps_.status_cache->progress()) {
-    // A new leader resets `ticks_since_contact` when it is elected, even for members that have
-    // never responded, so also require an established connection.
-    const auto link = links.find(member.id);
-    if (link != links.end() && member.ticks_since_contact <= options_.max_silent_ticks) {
+    // `ticks_since_contact` alone is not enough, because a new leader resets it even for members
+    // that have never responded. The member must also have an established connection.
+    const auto link = connected_since.find(member.id);
+    if (link != connected_since.end() && member.ticks_since_contact <= options_.max_silent_ticks) {
       observed.connected.insert(member.id);
       if (link->second <= stable_cutoff) observed.stably_connected.insert(member.id);
     }

@@ -2,12 +2,13 @@
 //
 // The leader makes all membership changes, and other nodes forward their requests to it. The leader
 // reads the latest configuration with a linearizable read, validates the change
-// (membership_rules.h) and proposes the result. If another change takes effect first, the leader
-// retries. A leader that is being removed transfers leadership first.
+// (membership_rules.h) and proposes the new configuration. If another change takes effect first,
+// the leader retries. A leader that is being removed transfers leadership first.
 //
-// A leader task (leader_tasks.h) promotes non-voting members that are marked for automatic
-// promotion. Changes are not tagged with a ballot, because a change takes effect only if it is
-// based on the latest configuration.
+// A periodic task on the leader (leader_tasks.h) promotes non-voting members that are marked for
+// automatic promotion. A stale change from a former leader is harmless, because a change takes
+// effect only if it is based on the latest configuration. Changes therefore do not need to carry
+// the leader's ballot.
 //
 // Thread safety: all public methods are thread-safe and non-blocking. `done` may run before the
 // method returns.
@@ -39,7 +40,7 @@ class MemberChanges {
   struct Options {
     NodeId self;
     absl::Duration election_timeout;
-    int max_silent_ticks = 0;  // A member that is silent for longer is considered disconnected.
+    int max_silent_ticks = 0;  // A member counts as disconnected after this many silent ticks.
   };
 
   // All dependencies must outlive this object.
@@ -51,8 +52,8 @@ class MemberChanges {
     const Clock* clock;
   };
 
-  // The callbacks must not block. Each `done` must run exactly once, before this object is
-  // destroyed.
+  // The callbacks must not block. A callback that takes a `done` argument must run it exactly once,
+  // before this object is destroyed.
   struct Callbacks {
     std::function<void(absl::Duration deadline, group::ReadCallback done)> await_readable;
     // `payload` is an encoded paxos::ConfigurationChange.
@@ -69,14 +70,14 @@ class MemberChanges {
 
   MemberChanges(Options options, Deps deps, Callbacks callbacks);
 
-  // See Backend. `forwarded` is true if another node sent the change to this node as the
-  // leader.
+  // These two methods implement Backend::ChangeMembers() and Backend::MoveLeader(). `forwarded` is
+  // true if another node forwarded the change because it considers this node the leader.
   void Change(MemberChange change, absl::Duration deadline, bool forwarded,
               MemberChangeCallback done);
   void MoveLeader(NodeId to, absl::Duration deadline, Backend::TransferCallback done);
 
-  // Transfers leadership if this node is the leader and a successor is available. Runs `done`
-  // afterward, no later than `deadline`.
+  // Transfers leadership if this node is the leader and a successor is available. Always runs
+  // `done`, at the latest when `deadline` is reached.
   void Resign(absl::Duration deadline, std::function<void()> done);
 
  private:
@@ -90,7 +91,8 @@ class MemberChanges {
 
   // Returns the most up-to-date connected voter, or NodeId() if there is none.
   NodeId ChooseSuccessor(const paxos::Configuration& configuration) const;
-  // Runs `done` when another member becomes the leader, or after at most one election timeout.
+  // Asks `to` to take over. Runs `done` as soon as another member is the leader, or when `deadline`
+  // or one election timeout has passed.
   void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> done);
   void AwaitSuccessor(absl::Duration deadline, std::function<void()> done);
   ObservedMembers ObserveMembers() const;
@@ -99,7 +101,7 @@ class MemberChanges {
   const Options options_;
   const Deps deps_;
   const Callbacks callbacks_;
-  std::atomic<int> in_flight_{0};  // Number of changes in progress.
+  std::atomic<int> changes_in_flight_{0};
 };
 
 }  // namespace synod::cluster

@@ -12,14 +12,14 @@ using paxos::ConfigMember;
 using paxos::Configuration;
 
 // etcd's default for --max-learners.
-constexpr int kMaxNonVoting = 1;
+constexpr int kMaxNonVotingMembers = 1;
 
-// A member must have at least 90% of the chosen slots to be promoted. Otherwise, it could stall the
-// cluster while it catches up.
-constexpr uint64_t kReadyNumerator = 9;
-constexpr uint64_t kReadyDenominator = 10;
+// A member can be promoted only after it has replicated at least 90% of the chosen slots.
+// Otherwise, it could stall the cluster while it catches up.
+constexpr uint64_t kMinProgressNumerator = 9;
+constexpr uint64_t kMinProgressDenominator = 10;
 
-// Maximum lag for automatic promotion, in slots.
+// A member is promoted automatically only if it is at most this many slots behind the leader.
 constexpr uint64_t kMaxAutoPromoteLagSlots = 1024;
 
 bool IsOrWillBeVoter(const ConfigMember& member) {
@@ -38,7 +38,8 @@ bool IsStablyConnected(NodeId member, const ObservedMembers& observed) {
   return member == observed.self || observed.stably_connected.count(member) != 0;
 }
 
-// Counts of current and future voters.
+// The number of members that are voters or will be promoted automatically, and how many of them
+// have started.
 struct VoterCount {
   size_t members = 0;
   size_t started = 0;
@@ -92,8 +93,8 @@ std::vector<ConfigMember> ReplaceMember(const Configuration& current, ConfigMemb
 
 class ChangeVisitor {
  public:
-  ChangeVisitor(const Configuration& current, const ObservedMembers& observed, uint64_t random)
-      : current_(current), observed_(observed), random_(random) {}
+  ChangeVisitor(const Configuration& current, const ObservedMembers& observed, uint64_t id_seed)
+      : current_(current), observed_(observed), id_seed_(id_seed) {}
 
   NextConfiguration operator()(const AddMember& change) const {
     if (IsPeerUrlInUse(current_, change.peer_urls, NodeId()))
@@ -103,12 +104,12 @@ class ChangeVisitor {
         return !IsOrWillBeVoter(member);
       };
       if (std::count_if(current_.members().begin(), current_.members().end(), stays_non_voting) >=
-          kMaxNonVoting) {
+          kMaxNonVotingMembers) {
         return RejectChange(MemberRejection::kTooManyNonVoting);
       }
     } else if (const VoterCount count = CountVoters(current_, observed_, NodeId());
-               // A single-member cluster may always grow, because there is no other way to repair
-               // it.
+               // A single-member cluster is exempt, because adding a member is the only way to
+               // repair it.
                count.members > 1 && !IsQuorum(count.started, count.members + 1)) {
       return RejectChange(MemberRejection::kNotEnoughStarted);
     }
@@ -168,8 +169,8 @@ class ChangeVisitor {
     if (member->voter) return RejectChange(MemberRejection::kIsVoter);
     const auto progress = observed_.non_voting_progress.find(change.id);
     if (progress == observed_.non_voting_progress.end() || progress->second.incarnation == 0 ||
-        progress->second.chosen_through.value() * kReadyDenominator <
-            observed_.chosen_through.value() * kReadyNumerator) {
+        progress->second.chosen_through.value() * kMinProgressDenominator <
+            observed_.chosen_through.value() * kMinProgressNumerator) {
       return RejectChange(MemberRejection::kNotReady);
     }
     const VoterCount others = CountVoters(current_, observed_, change.id);
@@ -198,21 +199,21 @@ class ChangeVisitor {
   }
 
   NodeId NewMemberId() const {
-    NodeId id(random_);
+    NodeId id(id_seed_);
     while (!id || current_.Contains(id)) id = NodeId(id.value() + 1);
     return id;
   }
 
   const Configuration& current_;
   const ObservedMembers& observed_;
-  const uint64_t random_;
+  const uint64_t id_seed_;
 };
 
 }  // namespace
 
 NextConfiguration ApplyChange(const Configuration& current, const MemberChange& change,
-                              const ObservedMembers& observed, uint64_t random) {
-  return std::visit(ChangeVisitor(current, observed, random), change);
+                              const ObservedMembers& observed, uint64_t id_seed) {
+  return std::visit(ChangeVisitor(current, observed, id_seed), change);
 }
 
 NodeId FindPromotableMember(const Configuration& current, const ObservedMembers& observed) {

@@ -2,7 +2,7 @@
 // api/membership/cluster.go) with --strict-reconfig-check always enabled.
 //
 // Unlike in etcd, a new member starts as non-voting and is promoted automatically once it has
-// caught up, so that adding a member never causes a loss of quorum (AddMember, MemberAttributes).
+// caught up, so adding a member never causes a loss of quorum (see MemberAttributes::auto_promote).
 // The quorum checks adopted from etcd count such a member as a voter even before its promotion.
 //
 // Thread safety: all functions are pure.
@@ -27,7 +27,7 @@ struct NonVotingProgress {
   Slot chosen_through;
 };
 
-// The leader's runtime view of the members, which is not part of the configuration.
+// What the leader currently knows about the members. This information is not replicated.
 struct ObservedMembers {
   NodeId self;                          // The leader.
   std::map<NodeId, std::string> names;  // Names received in peer handshakes.
@@ -45,9 +45,10 @@ struct NextConfiguration {
 };
 
 // Validates `change` and computes the next configuration. The ID of a new member is derived from
-// `random`. IDs are therefore not reused, and a removed member cannot rejoin with an old disk.
+// the random number `id_seed`. Member IDs are therefore never reused, so a removed member cannot
+// rejoin with its old data directory.
 NextConfiguration ApplyChange(const paxos::Configuration& current, const MemberChange& change,
-                              const ObservedMembers& observed, uint64_t random);
+                              const ObservedMembers& observed, uint64_t id_seed);
 
 // Returns a member that is ready for automatic promotion, or NodeId() if there is none.
 NodeId FindPromotableMember(const paxos::Configuration& current, const ObservedMembers& observed);

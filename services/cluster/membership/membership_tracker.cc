@@ -41,7 +41,7 @@ bool MembershipTracker::AcceptIdentity(NodeId peer, const PeerIdentity& remote) 
 }
 
 void MembershipTracker::OnLinkChanged(NodeId peer, const absl::Status& status) {
-  deps_.status_cache->SetLink(peer, status.ok(), deps_.clock->Monotonic());
+  deps_.status_cache->SetLinkState(peer, status.ok(), deps_.clock->Monotonic());
   if (status.ok()) {
     deps_.logger->Info("peer connected").With("peer", HexId(peer));
     return;

@@ -1,8 +1,9 @@
-// Tracks the membership as of the last applied slot, and this member's place in it. The tracker
-// validates the identity of peers, serves join requests, and detects that this member must stop.
+// Tracks the cluster membership as of the last applied slot. The tracker also validates the
+// identity of peers, serves join requests, and detects conditions that require this member to stop,
+// such as its removal from the cluster.
 //
-// The tracker is created before the peer transport and the group, because peers may connect while
-// the group is still starting.
+// The tracker is created before the peer transport and the Paxos group, because peers may connect
+// while the group is still starting.
 //
 // Thread safety: all methods are thread-safe, but calls to Update() must not overlap.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBERSHIP_TRACKER_H_
@@ -33,8 +34,8 @@ class MembershipTracker {
     ClusterId cluster;
     NodeId self;
     ClusterIdentity::Options identity = {};
-    // The configuration version and the other members, as reported in the join response. Zero and
-    // empty if this node did not send a join request.
+    // The configuration version and the other members, as reported to this node when it joined the
+    // cluster. Both fields are unset if this node did not send a join request.
     uint64_t join_version = 0;
     PeerUrls join_peers = {};
   };
@@ -46,13 +47,15 @@ class MembershipTracker {
     const Clock* clock;
   };
 
-  // Each callback reports a reason for the owner to stop this member. They may run on any thread.
+  // The owner must stop this member when any of these callbacks runs. They may run on any thread.
   struct Callbacks {
     // This member was removed from the cluster. Runs at most once.
     std::function<void()> on_removed;
-    // The other members have recorded a different log for this member, so its promises are lost.
+    // This member's data directory was wiped, so it has lost its Paxos promises. The other members
+    // still remember its previous log.
     std::function<void()> on_wiped;
-    // This member has bootstrapped a second cluster with the flags of the cluster `existing_uuid`.
+    // This member has bootstrapped a second cluster by reusing the flags that created an existing
+    // cluster. `existing_uuid` identifies that cluster, and `peer` is one of its members.
     std::function<void(NodeId peer, ClusterUuid existing_uuid)> on_duplicate_cluster;
   };
 
@@ -69,22 +72,23 @@ class MembershipTracker {
   // Returns whether `peer` belongs to this cluster. May run `on_wiped` or `on_duplicate_cluster`.
   bool AcceptIdentity(NodeId peer, const PeerIdentity& remote);
 
-  // Records that the connection to `peer` has opened (OK) or failed. NotFound means that the peer
-  // reports this member as removed.
+  // Records that the connection to `peer` was established (`status` is OK) or has failed. NotFound
+  // means that, according to the peer, this member was removed from the cluster.
   void OnLinkChanged(NodeId peer, const absl::Status& status);
 
   // Looks up the member with these peer URLs for a node that wants to join. Returns NotFound if
   // there is no such member, and Unavailable if this member does not know the membership yet.
   absl::StatusOr<JoinResult> HandleJoin(const std::vector<std::string>& peer_urls) const;
 
-  // These two methods receive the group's notifications of the same names (group::Host).
+  // Handlers for the group::Host notifications with the same names.
   void OnWiped() { callbacks_.on_wiped(); }
   void OnRemoved() { ReportRemoval("applied the membership change that removes this member"); }
 
   // Stops reporting removals. Called when the member is already shutting down.
   void IgnoreRemoval() { removal_handled_.store(true); }
 
-  // Returns the slot of the configuration in the join response, or Slot() if there was none.
+  // Returns the slot of the configuration in the join response, or Slot() if this node did not send
+  // a join request.
   Slot join_slot() const {
     return Slot(options_.join_version == 0 ? 0 : options_.join_version - 1);
   }

@@ -8,7 +8,8 @@
 namespace synod::cluster {
 namespace {
 
-// Maximum number of streams to open before the replica tries another member.
+// Maximum number of download attempts from one member. After that, the fetch fails and the replica
+// tries another member.
 constexpr int kMaxDownloadAttempts = 5;
 
 }  // namespace
@@ -32,7 +33,8 @@ absl::Duration SnapshotFetcher::RunOnce() {
   } else {
     EndAttempt(OnEnd(std::get<SnapshotEnd>(*message)));
   }
-  // Time spent on the local disk does not count against the sender.
+  // Restart the stall timeout only now, so that a slow local disk is not mistaken for a stalled
+  // sender.
   stall_deadline_ = deps_.clock->Monotonic() + kStallTimeout;
   return absl::ZeroDuration();
 }
@@ -62,8 +64,8 @@ void SnapshotFetcher::EndAttempt(const absl::Status& status) {
   if (absl::IsNotFound(status)) {
     // The sender has deleted the snapshot, so the download must start over.
     download_.reset();
-    if (auto discarded = directories().Discard(); !discarded.ok()) {
-      result_ = discarded;
+    if (auto discard_status = directories().Discard(); !discard_status.ok()) {
+      result_ = discard_status;
       return;
     }
   }

@@ -1,5 +1,6 @@
-// Downloads one snapshot from one member into the incoming state directory. After a lost
-// connection or a corrupt file, the fetcher opens a new stream and resumes the download.
+// Downloads a snapshot from another member into the directory for incoming snapshots. If the
+// connection is lost or a file arrives corrupted, the fetcher opens a new stream and resumes the
+// download.
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_FETCHER_H_
@@ -24,8 +25,9 @@ namespace synod::cluster {
 
 class SnapshotFetcher {
  public:
-  // A download is aborted if no data arrives for this long. The sender may still be creating a
-  // large snapshot. It retains that snapshot, so a later download can fetch it.
+  // A download is aborted if no data arrives for this long. The timeout can expire while the sender
+  // is still creating a large snapshot. No work is lost in that case, because the sender keeps the
+  // snapshot for a later download.
   static constexpr absl::Duration kStallTimeout = absl::Seconds(30);
 
   // All dependencies must outlive the fetcher.
@@ -40,15 +42,15 @@ class SnapshotFetcher {
 
   SnapshotFetcher(const paxos::SnapshotFetch& fetch, Deps deps);
 
-  // Processes at most one message from the sender, which blocks on the disk. Returns the maximum
-  // delay until the next call. The caller must also call this method after `on_ready` has run.
+  // Processes at most one message from the sender. May block on disk I/O. Returns how long the
+  // caller may wait before calling it again. The caller must stop waiting early if `on_ready` runs.
   // Precondition: result() is nullopt.
   absl::Duration RunOnce();
 
   // Returns nullopt until the download has finished. OK means that the incoming snapshot is
   // complete and durable. After an error, a partial download is kept for the next fetch.
-  // DeadlineExceeded means that the sender has stalled, for example because its disk hangs while
-  // the connection stays alive.
+  // DeadlineExceeded means that the sender has stalled, for example because its disk is hung even
+  // though the connection is still alive.
   const std::optional<absl::Status>& result() const { return result_; }
 
  private:

@@ -25,7 +25,7 @@ void SnapshotReceiver::Start() {
 void SnapshotReceiver::Stop() {
   Cancel();
   worker_->Stop();
-  fetcher_.reset();  // Closes the stream while the peer connections still exist.
+  fetcher_.reset();  // Close the stream before the peer connections are destroyed.
   new_state_.reset();
 }
 
@@ -49,12 +49,13 @@ absl::Duration SnapshotReceiver::RunOnce() {
     case Step::kDownload:
       return Download();
     case Step::kVerify:
-      if (auto status = VerifyAndPause(); !status.ok()) {
+      if (auto status = VerifyAndPauseApplier(); !status.ok()) {
         RejectSnapshot(status);
         break;
       }
-      // Truncate the log only when nothing else can fail. If the old state were kept after the
-      // truncation, a crash could lose its unflushed slots.
+      // Truncate the log only after the snapshot has passed all checks. The old state relies on the
+      // log for slots that it has not flushed yet. If the snapshot were rejected after the
+      // truncation, a crash could lose those slots.
       step_.store(Step::kTruncateLog);
       deps_.log_writer->TruncateDurably(new_state_->machine->applied(), [this] {
         step_.store(Step::kReplaceState);
@@ -98,10 +99,10 @@ absl::Duration SnapshotReceiver::Download() {
   return absl::ZeroDuration();
 }
 
-absl::Status SnapshotReceiver::VerifyAndPause() {
+absl::Status SnapshotReceiver::VerifyAndPauseApplier() {
   const storage::StateDirectories& directories = *deps_.state_storage.directories;
-  // Transfer checksums do not detect corruption that was already on the sender's disk, so verify
-  // every block.
+  // Verify every database block, because the checksums of the transfer cannot detect data that was
+  // already corrupt on the sender's disk.
   auto state = deps_.state_storage.store->OpenVerified(directories.incoming_dir(),
                                                        [this] { return cancelled_.load(); });
   if (!state.ok()) return state.status();
@@ -116,7 +117,7 @@ absl::Status SnapshotReceiver::VerifyAndPause() {
   if (!configurations.ok()) return configurations.status();
   if (deps_.applier->Pause() >= slot) {
     deps_.applier->Resume();
-    return absl::FailedPreconditionError("the state has caught up without the snapshot");
+    return absl::FailedPreconditionError("snapshot no longer needed; the node has caught up");
   }
   new_state_ = *std::move(state);
   return absl::OkStatus();

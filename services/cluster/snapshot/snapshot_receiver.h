@@ -1,10 +1,10 @@
-// Fetches a snapshot from another member and installs it as this member's state. The receiver is a
-// state machine that runs on its own worker. See Step for the sequence.
+// Fetches a snapshot from another member and installs it as this member's state. The receiver runs
+// on its own worker and goes through the steps listed in Step.
 //
-// A crash before the log is truncated changes nothing. After a later crash, the old state is behind
-// the log's truncation point, and the installation is completed at startup (state_recovery.h). If
-// the snapshot is rejected, the log is left intact, because it may hold the only durable copy of
-// recently applied slots.
+// If the member crashes before the log is truncated, it restarts with its old state. If it crashes
+// after that, the log no longer has the slots that follow the old state, so the installation is
+// completed at the next startup (state_recovery.h). If the snapshot is rejected, the log is left
+// intact, because it may hold the only durable copy of recently applied slots.
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_RECEIVER_H_
@@ -42,8 +42,9 @@ class SnapshotReceiver {
     // Open the new state alongside the old state, and verify every block so that corruption does
     // not spread. Then pause the applier.
     kVerify,
-    // Wait until the log is durably truncated through the snapshot's slot. The log's values in that
-    // range may differ from the chosen values, and must not be served to other members.
+    // Wait until the log is durably truncated through the snapshot's slot. The values that this
+    // member accepted for those slots may differ from the chosen values, so they must not be sent
+    // to other members.
     kTruncateLog,
     // Replace the state. Reads continue throughout, first on the old state and then on the new one.
     kReplaceState,
@@ -53,10 +54,10 @@ class SnapshotReceiver {
     kFinish,
   };
 
-  // All dependencies must outlive the receiver. `log_writer` and `peers` must stop running
-  // callbacks before the receiver is destroyed.
+  // All dependencies must outlive the receiver. `log_writer` and `peers` must not run any callbacks
+  // after the receiver is destroyed.
   struct Deps {
-    StateStorage state_storage;  // Its directories are used exclusively by the receiver.
+    StateStorage state_storage;  // Only the receiver may use `state_storage.directories`.
     group::AppliedState* state;
     group::Applier* applier;
     group::LogWriter* log_writer;
@@ -67,9 +68,10 @@ class SnapshotReceiver {
 
   // Both callbacks run on the receiver's worker.
   struct Callbacks {
-    // Receives the slot of the installed snapshot. After an error, the state is unchanged.
+    // Receives the slot of the installed snapshot, or an error if the state was not replaced.
     std::function<void(const paxos::SnapshotFetch& fetch, absl::StatusOr<Slot> result)> on_done;
-    // Called if the directories cannot be swapped, because the state has already been replaced.
+    // Called if the directories cannot be swapped. This error is fatal because the member is
+    // already using the new state.
     group::FatalHandler fatal;
   };
 
@@ -79,12 +81,12 @@ class SnapshotReceiver {
   // Stops the worker and abandons the current fetch, as a crash would.
   void Stop();
 
-  // Starts to fetch and install a snapshot. Precondition: `on_done` has been called for the
+  // Starts fetching and installing a snapshot. Precondition: `on_done` has been called for the
   // previous fetch.
   void Fetch(const paxos::SnapshotFetch& fetch);
 
-  // Makes the current fetch and all future fetches fail with Cancelled, unless they have already
-  // passed kVerify. Does not wait.
+  // Makes the current fetch and all future fetches fail with absl::CancelledError. A fetch that has
+  // already passed kVerify is not affected. Does not block.
   void Cancel();
 
   // Returns the step that is running or will run next.
@@ -93,7 +95,7 @@ class SnapshotReceiver {
  private:
   absl::Duration RunOnce();
   absl::Duration Download();
-  absl::Status VerifyAndPause();
+  absl::Status VerifyAndPauseApplier();
   void ReplaceState();
   absl::Duration SwapDirectories();
   // Discards the downloaded snapshot and fails the fetch.
@@ -105,7 +107,8 @@ class SnapshotReceiver {
   std::atomic<bool> cancelled_{false};
   std::atomic<Step> step_{Step::kIdle};
 
-  // Fetch() sets `fetch_` while the step is kIdle. Otherwise, only the worker uses these fields.
+  // Fetch() sets `fetch_` while the step is kIdle. Apart from that, only the worker accesses these
+  // fields.
   paxos::SnapshotFetch fetch_;
   std::optional<SnapshotFetcher> fetcher_;
   std::shared_ptr<group::State> new_state_;

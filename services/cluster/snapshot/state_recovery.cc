@@ -15,17 +15,18 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenOrReplaceActiveState(
   if (!absl::IsDataLoss(state.status())) return state;
   const auto quarantine_dir = state_storage.store->Quarantine(dir);
   if (!quarantine_dir.ok()) return quarantine_dir.status();
-  warnings.push_back(absl::StrCat("state corrupt: ", state.status().message(), "; moved to ",
-                                  *quarantine_dir, " and will be rebuilt"));
+  warnings.push_back(absl::StrCat("the state is corrupt: ", state.status().message(),
+                                  "; it was moved to ", *quarantine_dir, " and will be rebuilt"));
   return state_storage.store->Open(dir);
 }
 
 absl::StatusOr<paxos::ConfigurationHistory> RecoverConfigurations(
     const storage::AcceptorLog& log, const kv::StateMachine& machine,
     const std::optional<paxos::Configuration>& initial_configuration) {
-  const std::string& stored = machine.configurations();
-  if (!stored.empty()) return paxos::ConfigurationHistory::Parse(stored);
-  // An untruncated log contains every change since the initial configuration.
+  const std::string& encoded_history = machine.configurations();
+  if (!encoded_history.empty()) return paxos::ConfigurationHistory::Parse(encoded_history);
+  // The state does not record a configuration yet. Starting from the initial configuration is only
+  // correct if the log has never been truncated, so that it still has every membership change.
   if (log.State().truncated_through || !initial_configuration) return paxos::ConfigurationHistory();
   return paxos::ConfigurationHistory(*initial_configuration);
 }

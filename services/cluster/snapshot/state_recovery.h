@@ -1,7 +1,7 @@
-// Recovers a member's state at startup, including a snapshot installation that was interrupted
+// Recovers a member's state at startup and completes any interrupted snapshot installation
 // (snapshot_receiver.h).
 //
-// Thread safety: these are free functions that block on the disk.
+// Thread safety: these functions keep no state of their own. They block on disk I/O.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_
 #define SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_
 
@@ -19,11 +19,11 @@
 
 namespace synod::cluster {
 
-// Opens the current state. A corrupt state is quarantined and replaced with an empty state, which
-// the member later rebuilds from its log or from a peer. A completely downloaded snapshot that is
-// ahead of the state is verified and installed, which truncates `log`.
+// Opens the current state. If the state is corrupt, moves it aside and starts with an empty state.
+// The member later rebuilds the state from its log or from a peer. If a fully downloaded snapshot
+// is newer than the state, verifies the snapshot, truncates `log` and installs the snapshot.
 //
-// Appends one line to `warnings` for each problem that was handled. Returns Cancelled if
+// Appends one line to `warnings` for each problem that was handled. Returns absl::CancelledError if
 // `stop_requested` returns true while a snapshot is being verified.
 absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& state_storage,
                                                            storage::AcceptorLog& log,

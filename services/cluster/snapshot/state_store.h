@@ -1,7 +1,8 @@
-// The interface for opening and discarding state directories. A node implements it with RocksDB,
-// and the simulator with an in-memory engine.
+// The interface for opening and discarding state directories. The production implementation uses
+// RocksDB, and the simulator's implementation uses an in-memory engine.
 //
-// Thread safety: all methods are thread-safe for different directories. They block on the disk.
+// Thread safety: the methods may be called concurrently for different directories. They block on
+// disk I/O.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_STORE_H_
 #define SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_STORE_H_
 
@@ -27,21 +28,22 @@ class StateStore {
   // state is corrupt or was marked with MarkCorrupt().
   virtual absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) = 0;
 
-  // Like Open(), but also verifies every block of the database. Returns Cancelled soon after
-  // `is_cancelled` returns true.
+  // Like Open(), but also verifies every block of the database. Stops early and returns
+  // absl::CancelledError if `is_cancelled` returns true.
   virtual absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(
       const std::string& dir, std::function<bool()> is_cancelled) = 0;
 
-  // Durably marks the state in `dir` as corrupt, so that the next startup rebuilds it. Used for
-  // corruption that is detected at run time in a block that Open() does not read.
+  // Durably marks the state in `dir` as corrupt, so that the next startup rebuilds it. This is
+  // needed when corruption is found at run time, because Open() does not read every block and might
+  // miss it.
   virtual absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) = 0;
 
   // Durably moves the corrupt state in `dir` aside for inspection, and returns its new location.
   virtual absl::StatusOr<std::string> Quarantine(const std::string& dir) = 0;
 
-  // Deletes old quarantined states and returns one message per deletion. Call this only if the
-  // current state and log are intact. Otherwise, a quarantined state may be the only copy of the
-  // data.
+  // Deletes old quarantined states and returns a log message for each of them. Call this only if
+  // the current state and log are intact. Otherwise, a quarantined state may be the only copy of
+  // the data.
   virtual std::vector<std::string> PruneQuarantine() = 0;
 };
 

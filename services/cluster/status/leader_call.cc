@@ -7,7 +7,7 @@ namespace synod::cluster {
 void LeaderCall::Attempt() {
   const NodeStatus status = ReadStatus();
   if (status.is_leader) return RunAsLeader();
-  // A newly elected leader cannot serve requests immediately.
+  // Retry if there is no leader, or if this member was just elected and cannot serve requests yet.
   if (!status.leader || status.leader == status.self) return RetryLater(group::Failure::kNoLeader);
   ForwardTo(status.leader);
 }

@@ -17,7 +17,7 @@
 
 namespace synod::cluster {
 
-// Must be owned by a shared_ptr.
+// A call must be owned by a shared_ptr.
 class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
  public:
   static constexpr absl::Duration kMinRetryDelay = absl::Milliseconds(10);
@@ -38,8 +38,8 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
   // Calls RunAsLeader() or ForwardTo(). If no leader is known, calls RetryLater(kNoLeader).
   void Attempt();
 
-  // Schedules another attempt. Instead, calls Fail(failure) if the deadline has passed, or
-  // Fail(kStopped) if the member is stopping.
+  // Schedules another attempt. If the deadline has passed, calls Fail(failure) instead. If the
+  // member is stopping, calls Fail(kStopped).
   void RetryLater(group::Failure failure);
 
   absl::Duration deadline() const { return deadline_; }
@@ -54,7 +54,7 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
 
   NodeStatus ReadStatus() const { return deps_.status_cache->Read(deps_.clock->Monotonic()); }
 
-  // Returns an owning pointer to this call. `Derived` is the class of the call.
+  // Like shared_from_this(), but returns a pointer to the subclass `Derived`.
   template <class Derived>
   std::shared_ptr<Derived> SharedFromThis() {
     return std::static_pointer_cast<Derived>(shared_from_this());

@@ -41,7 +41,7 @@ void StatusCache::PublishProgress(std::vector<paxos::MemberProgress> progress) {
   progress_ = std::move(progress);
 }
 
-void StatusCache::SetLink(NodeId peer, bool up, absl::Duration now) {
+void StatusCache::SetLinkState(NodeId peer, bool up, absl::Duration now) {
   absl::MutexLock lock(&mutex_);
   if (up) {
     link_up_times_.emplace(peer, now);

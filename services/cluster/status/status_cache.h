@@ -1,8 +1,8 @@
-// Caches the node's status. Each part is written by the thread that owns it and can be read from
-// any thread.
+// Caches the node's status. Several threads each update their own part of the status, and any
+// thread can read all of it.
 //
-// Thread safety: all methods are thread-safe. Only the driver calls Publish() and
-// PublishProgress().
+// Thread safety: all methods are thread-safe. Publish() and PublishProgress() are called only by
+// the thread that runs the Paxos replica (driver.h).
 #ifndef SYNOD_SERVICES_CLUSTER_STATUS_STATUS_CACHE_H_
 #define SYNOD_SERVICES_CLUSTER_STATUS_STATUS_CACHE_H_
 
@@ -33,12 +33,13 @@ class StatusCache {
   // callback.
   void SetMembers(uint64_t configuration_version, std::vector<Member> members);
 
-  // Sets the replica status, and runs the change callback if the leader or the role has changed.
-  // `last_contact` is the monotonic time of the last contact with a quorum (on the leader) or with
-  // the leader (on a follower).
+  // Sets the replica status, and runs the change callback if the leader has changed or this node
+  // has started or stopped serving as the leader. `last_contact` is the monotonic time of the last
+  // contact with a quorum (on the leader) or with the leader (on a follower).
   void Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact);
 
-  // Sets the progress of the other members. `progress` is empty unless this replica is the leader.
+  // Sets the replication progress of the other members. `progress` is empty unless this replica is
+  // the leader.
   void PublishProgress(std::vector<paxos::MemberProgress> progress);
 
   // Sets the name and client URLs of `node`, which may be this node. Runs the change callback if
@@ -46,7 +47,7 @@ class StatusCache {
   void SetIntroduction(NodeId node, PeerIntroduction introduction);
 
   // Records that the connection to `peer` went up or down at time `now`.
-  void SetLink(NodeId peer, bool up, absl::Duration now);
+  void SetLinkState(NodeId peer, bool up, absl::Duration now);
 
   // Returns, for each connected peer, the time at which the current connection was established.
   std::map<NodeId, absl::Duration> link_up_times() const;
@@ -57,13 +58,15 @@ class StatusCache {
   // Returns the names received through SetIntroduction() since startup.
   std::map<NodeId, std::string> names() const;
 
-  // Returns the latest status. The caller fills in the applied slot, stall time, sizes and load.
+  // Returns the latest status. The applied slot, the stall time, the storage sizes and the load are
+  // not cached, so the caller must fill them in.
   NodeStatus Read(absl::Duration now) const;
 
   uint64_t ballot_round() const { return ballot_round_.load(std::memory_order_relaxed); }
 
-  // See Backend.
-  void OnChange(std::function<void()> changed) { change_hook_.Set(std::move(changed)); }
+  // Sets the callback that runs whenever the membership, the leader or this node's role may have
+  // changed. See Backend::SetStatusChangeCallback().
+  void SetChangeCallback(std::function<void()> callback) { change_hook_.Set(std::move(callback)); }
 
  private:
   std::atomic<uint64_t> ballot_round_{0};

@@ -30,11 +30,11 @@ class HttpExchange {
       : transport_(fd, std::move(tls)), deadline_(clock_.Monotonic() + timeout) {}
 
   absl::Status Open() {
-    for (uint32_t wait_for = EPOLLOUT; wait_for != 0;) {
-      if (!WaitForEvent(wait_for == EPOLLIN ? POLLIN : POLLOUT)) return TimeoutError();
+    for (uint32_t awaited_events = EPOLLOUT; awaited_events != 0;) {
+      if (!WaitForEvent(awaited_events == EPOLLIN ? POLLIN : POLLOUT)) return TimeoutError();
       const Transport::OpenResult open_result = transport_.Open();
       if (!open_result.error.empty()) return absl::UnavailableError(open_result.error);
-      wait_for = open_result.wait_events;
+      awaited_events = open_result.wait_events;
     }
     return absl::OkStatus();
   }
@@ -89,21 +89,21 @@ absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_vie
   }
   const auto addresses = Resolve(endpoint, /*numeric_only=*/false);
   if (!addresses.ok()) return addresses.status();
-  absl::Status failure;
+  absl::Status connect_status;
   for (const SocketAddress& address : *addresses) {
     const absl::StatusOr<int> fd = StartConnect(address);
     if (!fd.ok()) {
-      failure.Update(fd.status());
+      connect_status.Update(fd.status());
       continue;
     }
     HttpExchange exchange(
         *fd, context ? context->Connect(*fd, ParseHostPort(endpoint)->host) : nullptr, timeout);
-    failure = exchange.Open();
-    if (failure.ok()) {
+    connect_status = exchange.Open();
+    if (connect_status.ok()) {
       return exchange.Send(absl::StrCat("GET ", path, " HTTP/1.0\r\nhost: ", endpoint, "\r\n\r\n"));
     }
   }
-  return failure;
+  return connect_status;
 }
 
 }  // namespace synod::ctl

@@ -1,4 +1,4 @@
-// A blocking HTTP GET. Unlike the gRPC library, it reports why a TLS handshake failed.
+// A minimal blocking HTTP client. Unlike the gRPC library, it reports why a TLS handshake failed.
 #ifndef SYNOD_SERVICES_CTL_CLIENT_HTTP_GET_H_
 #define SYNOD_SERVICES_CTL_CLIENT_HTTP_GET_H_
 
@@ -11,8 +11,8 @@
 
 namespace synod::ctl {
 
-// Returns the body of the response. `endpoint` is host:port, or https://host:port to connect with
-// the TLS files in `tls`. Returns Unavailable with the reason if the status is not 200, the
+// Sends a GET request and returns the response body. `endpoint` is host:port, or https://host:port
+// to connect with the TLS files in `tls`. Returns Unavailable if the HTTP status is not 200, the
 // response exceeds 64 KiB, or `timeout` expires. As a side effect, the process ignores SIGPIPE from
 // then on.
 absl::StatusOr<std::string> HttpGet(absl::string_view endpoint, absl::string_view path,

@@ -18,16 +18,16 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> SendKeepAlive(
   pb::LeaseKeepAliveRequest request;
   request.set_id(lease);
   pb::LeaseKeepAliveResponse response;
-  bool received = false;
+  bool got_response = false;
   const auto attempt = [&](const std::shared_ptr<grpc::Channel>& connection) {
     const auto context = session.NewContext();
     const auto stream = pb::Lease::NewStub(connection)->LeaseKeepAlive(context.get());
-    received = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
+    got_response = stream->Write(request) && stream->WritesDone() && stream->Read(&response);
     return ToAbslStatus(stream->Finish());
   };
   const absl::Status status = session.CallWithTokenRefresh(*channel, attempt);
   if (!status.ok()) return status;
-  if (!received) return absl::UnavailableError("keep-alive stream ended without a response");
+  if (!got_response) return absl::UnavailableError("keep-alive stream ended without a response");
   return response;
 }
 
@@ -37,8 +37,8 @@ LeaseRenewer::LeaseRenewer(const Session* session, int64_t lease, absl::Duration
     : session_(*session), lease_(lease), ttl_(ttl), expiry_(clock_.Monotonic() + ttl) {}
 
 absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
-  // A new connection detects an unreachable member within the dial timeout, whereas a request on an
-  // old connection would wait for the longer command timeout.
+  // Reconnect for every renewal, so that an unreachable member is detected within the dial timeout.
+  // A request on an existing connection would fail only after the longer command timeout.
   const auto channel = session_.ConnectStartingAt(&endpoint_index_);
   const absl::Duration send_time = clock_.Monotonic();
   auto response = SendKeepAlive(session_, channel, lease_);
@@ -52,7 +52,7 @@ absl::StatusOr<pb::LeaseKeepAliveResponse> LeaseRenewer::Renew() {
   return response;
 }
 
-absl::Duration LeaseRenewer::delay() const {
+absl::Duration LeaseRenewer::NextRenewalDelay() const {
   const absl::Duration interval = ttl_ / 3;
   return last_renewal_failed_ ? std::min(interval, kRetryInterval) : interval;
 }

@@ -1,5 +1,6 @@
 // Renews a lease for the lock, elect and lease keep-alive commands. LeaseRenewer decides when and
-// where to send each renewal. The caller does the waiting, so that it can also wait for signals.
+// where to send each renewal. The caller is responsible for sleeping between renewals, so it can
+// handle signals in the meantime.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_CTL_CLIENT_LEASE_RENEWER_H_
@@ -28,9 +29,9 @@ class LeaseRenewer {
   absl::StatusOr<etcdserverpb::LeaseKeepAliveResponse> Renew();
 
   // Returns the time to wait before the next renewal: a third of the TTL, or less after a failure.
-  absl::Duration delay() const;
+  absl::Duration NextRenewalDelay() const;
 
-  // Returns true unless the grant or a renewal guarantees that the lease has not expired yet.
+  // Returns true if the TTL has elapsed since the lease was granted or last renewed successfully.
   bool MayHaveExpired() const { return clock_.Monotonic() >= expiry_; }
 
  private:

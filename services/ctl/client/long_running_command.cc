@@ -59,7 +59,8 @@ LongRunningCommand::~LongRunningCommand() {
 void LongRunningCommand::Run() {
   const sigset_t signals = TerminationSignals();
   while (true) {
-    const timespec timeout = absl::ToTimespec(lease_ == 0 ? absl::Hours(1) : renewer_.delay());
+    const timespec timeout =
+        absl::ToTimespec(lease_ == 0 ? absl::Hours(1) : renewer_.NextRenewalDelay());
     const bool signaled = sigtimedwait(&signals, nullptr, &timeout) > 0;
     {
       absl::MutexLock lock(&mutex_);

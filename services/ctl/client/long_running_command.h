@@ -1,5 +1,5 @@
-// Support for commands that run until they receive a signal, such as lock and elect. Provides
-// blocking calls that a signal cancels, and keeps a lease alive for the duration of the command.
+// Support for commands that run until they receive a signal, such as lock and elect. This class
+// keeps a lease alive for the duration of the command and lets a signal interrupt blocking RPCs.
 //
 // Not thread-safe. An internal thread handles signals and renews the lease.
 #ifndef SYNOD_SERVICES_CTL_CLIENT_LONG_RUNNING_COMMAND_H_
@@ -42,7 +42,7 @@ class LongRunningCommand {
   ExitReason Wait();
 
   // Call() runs `method` without a deadline and retries it while it fails with Unavailable. Returns
-  // Cancelled if a signal arrives or the lease expires before the call completes.
+  // absl::CancelledError if a signal arrives or the lease expires before the call completes.
   using Method =
       absl::FunctionRef<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;
   absl::Status Call(Method method);
@@ -55,7 +55,7 @@ class LongRunningCommand {
 
   void Run();
   void SetExitReason(ExitReason reason);
-  // Sets the call that is canceled once there is an exit reason. `context` may be null.
+  // Registers the RPC to cancel when a signal arrives or the lease expires. `context` may be null.
   void SetActiveContext(grpc::ClientContext* context);
 
   const Session& session_;

@@ -1,4 +1,4 @@
-// The retry loop of the calls that must survive the loss of a member, such as Watch and Lock.
+// A retry loop for RPCs that must survive the loss of a member, such as Watch and Lock.
 //
 // Thread safety: RetryWhileUnavailable() may be called from any thread.
 #ifndef SYNOD_SERVICES_CTL_CLIENT_RETRY_H_
@@ -18,9 +18,9 @@ namespace synod::ctl {
 
 inline constexpr absl::Duration kRetryInterval = absl::Milliseconds(500);
 
-// Runs `attempt` on `channel`, and refreshes the auth token if necessary. While the connection or
-// the attempt fails with Unavailable and `is_cancelled` returns false, waits for kRetryInterval,
-// reconnects and tries again. Returns the status of the last connection or attempt.
+// Runs `attempt` on `channel`, and refreshes the auth token if necessary. If connecting or running
+// `attempt` fails with Unavailable, waits for kRetryInterval, reconnects and tries again. Stops
+// retrying when `is_cancelled` returns true. Returns the status of the last try.
 absl::Status RetryWhileUnavailable(const Session& session,
                                    absl::StatusOr<std::shared_ptr<grpc::Channel>> channel,
                                    Session::Attempt attempt,

@@ -35,7 +35,7 @@ constexpr absl::string_view kTlsScheme = "https://";
 
 // Normalizes an endpoint to host:port, prefixed with https:// if it uses TLS.
 absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
-  // Accept URLs as well, like etcd clients.
+  // Like etcd's clients, accept a URL in addition to host:port.
   if (absl::ConsumePrefix(&text, kTlsScheme)) {
     tls = true;
   } else if (absl::ConsumePrefix(&text, "http://")) {
@@ -46,9 +46,10 @@ absl::StatusOr<std::string> ParseEndpoint(absl::string_view text, bool tls) {
   return absl::StrCat(tls ? kTlsScheme : "", address->ToString());
 }
 
-// Returns a hint for a failed connection, because gRPC does not expose TLS handshake errors.
+// Returns a troubleshooting hint to append to a connection error. The hint can only guess at the
+// cause, because gRPC does not expose TLS handshake errors.
 absl::string_view TlsHint(bool tls) {
-  return tls ? "; check that --cacert matches the server's CA and whether the server requires "
+  return tls ? "; check that --cacert matches the server's CA; the server may also require "
                "--cert and --key"
              : "; use https:// if the server uses TLS";
 }
@@ -86,7 +87,7 @@ absl::StatusOr<Session> Session::Make(const GlobalFlags& flags) {
   if (flags.tls.certificate.empty() != flags.tls.key.empty()) {
     return absl::InvalidArgumentError("--cert and --key must be specified together");
   }
-  if (tls) {  // Skip the check if no file is set, since loading the system CAs takes about 100 ms.
+  if (tls) {  // The check is conditional because loading the system CAs takes about 100 ms.
     const absl::Status tls_status = TlsContext::Check(flags.tls);
     if (!tls_status.ok()) return tls_status;
   }
@@ -159,7 +160,8 @@ absl::Status Session::Authenticate(const std::shared_ptr<grpc::Channel>& channel
   if (absl::IsUnavailable(status) || absl::IsDeadlineExceeded(status)) {
     return absl::UnavailableError(status.message());
   }
-  // The only precondition of Authenticate is that authentication is enabled.
+  // FailedPrecondition means that authentication is disabled. In that case, continue without a
+  // token.
   if (!status.ok() && !absl::IsFailedPrecondition(status)) {
     return absl::UnauthenticatedError(status.message());
   }
@@ -218,7 +220,7 @@ absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::ConnectStartingAt(size_t
                    "; check --endpoints and that the server is running", TlsHint(tls)));
 }
 
-std::shared_ptr<grpc::Channel> Session::FindEndpoint(Role role) const {
+std::shared_ptr<grpc::Channel> Session::ConnectToMemberWithRole(Role role) const {
   using etcdserverpb::Maintenance;
   for (const std::string& endpoint : endpoints_) {
     const auto channel = ConnectTo(endpoint);

@@ -30,7 +30,7 @@ enum ExitCode : int {
   kInvalidInput = 3,
   kServerError = 4,
   kUnhealthy = 5,
-  kInterrupted = 5,  // etcdctl uses 5 for both.
+  kInterrupted = 5,  // Same value as kUnhealthy, as in etcdctl.
   kBadArguments = 128,
 };
 
@@ -38,7 +38,7 @@ enum ExitCode : int {
 //   - kBadConnection if there is no response or no quorum, or if authentication fails.
 //   - kServerError if the server failed internally.
 //   - kError if the server rejected the request, as in etcdctl.
-// Input that is rejected before it is sent yields kInvalidInput. See Session::FailInput().
+// For input that synodctl itself rejects, use Session::FailInput(), which returns kInvalidInput.
 ExitCode ExitCodeOf(const absl::Status& status);
 
 struct GlobalFlags {
@@ -70,26 +70,26 @@ class Session {
   const std::string& output_format() const { return output_format_; }
   bool json() const { return output_format_ == "json"; }
 
-  // Returns a channel to the first endpoint that accepts a connection within the dial timeout.
-  // Returns Unavailable, listing all endpoints, if none does. Returns Unauthenticated with the
-  // server's message if authentication is rejected, or Unavailable if authentication times out or
-  // the cluster has no quorum.
+  // Returns a channel to the first endpoint that accepts a connection within the dial timeout. If
+  // no endpoint does, returns an Unavailable error that lists the endpoints. Also authenticates if
+  // a user is set. Returns Unauthenticated if the server rejects the credentials, and Unavailable
+  // if authentication times out or the cluster has no quorum.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> Connect() const;
   // Like Connect(), but starts with endpoints()[*index] and wraps around. Sets `*index` to the
-  // endpoint that accepted the connection.
+  // index of the endpoint that accepted the connection.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectStartingAt(size_t* index) const;
-  // Like Connect(), but for a specific endpoint. The error does not include the endpoint, so
+  // Like Connect(), but for a specific endpoint. The error message does not name the endpoint, so
   // callers should add it.
   absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectTo(const std::string& endpoint) const;
 
   // Returns a channel to the first endpoint whose member has `role`, or null if there is none.
   enum class Role { kLeader, kFollower };
-  std::shared_ptr<grpc::Channel> FindEndpoint(Role role) const;
+  std::shared_ptr<grpc::Channel> ConnectToMemberWithRole(Role role) const;
 
-  // Returns the response body of an HTTP GET of `path`, or the reason the request failed.
+  // Sends an HTTP GET request for `path` and returns the response body.
   absl::StatusOr<std::string> FetchHttp(const std::string& endpoint, absl::string_view path) const;
 
-  // Returns the time at which the command timeout expires if it starts now.
+  // Returns the current time plus the command timeout.
   std::chrono::system_clock::time_point CommandDeadline() const;
   // Returns a context with the auth token and a deadline based on the command timeout.
   std::unique_ptr<grpc::ClientContext> NewContext() const;
@@ -98,17 +98,17 @@ class Session {
 
   // Runs `attempt` on `channel`. If the server rejects the auth token, for example because the
   // token has expired, obtains a new token and runs `attempt` once more. Returns the status of the
-  // last attempt, or the error of the authentication as described for Connect().
+  // last attempt, or an authentication error as described for Connect().
   absl::Status CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>& channel,
                                     Attempt attempt) const;
 
   // Writes "Error: ..." to stderr and returns the exit code for `status`.
   static ExitCode Fail(const absl::Status& status);
-  // Like Fail(), but for input that is rejected before it is sent. Returns kInvalidInput.
+  // Like Fail(), but for invalid input that synodctl detects itself. Returns kInvalidInput.
   static ExitCode FailInput(const absl::Status& status);
 
  private:
-  // The auth token, which is valid on all members.
+  // A thread-safe holder for the auth token. The same token is valid on all members.
   class Token {
    public:
     std::string Get() const {

@@ -11,27 +11,27 @@ namespace {
 
 using namespace etcdserverpb;  // NOLINT
 
-constexpr char kRoot[] = "root";
+constexpr char kRootName[] = "root";
 
-// Enables authentication. Like etcdctl, first creates and grants the root role if the root user
-// exists but lacks that role.
-ExitCode Enable(const Session& session) {
+// Enables authentication. If the root user exists but lacks the root role, first creates that role
+// and grants it to the user, as etcdctl does.
+ExitCode EnableAuthentication(const Session& session) {
   const auto channel = session.Connect();
   const auto enable = [&] {
     return Call<Auth>(session, channel, &Auth::Stub::AuthEnable, AuthEnableRequest()).status();
   };
   absl::Status status = enable();
   AuthUserGetRequest user_request;
-  user_request.set_name(kRoot);
+  user_request.set_name(kRootName);
   // AuthEnable requires that the root user exists and has the root role.
   if (absl::IsFailedPrecondition(status) &&
       Call<Auth>(session, channel, &Auth::Stub::UserGet, user_request).ok()) {
     AuthRoleAddRequest role_request;
-    role_request.set_name(kRoot);
+    role_request.set_name(kRootName);
     status = Call<Auth>(session, channel, &Auth::Stub::RoleAdd, role_request).status();
     AuthUserGrantRoleRequest grant_request;
-    grant_request.set_user(kRoot);
-    grant_request.set_role(kRoot);
+    grant_request.set_user(kRootName);
+    grant_request.set_role(kRootName);
     if (status.ok()) {
       status = Call<Auth>(session, channel, &Auth::Stub::UserGrantRole, grant_request).status();
     }
@@ -42,7 +42,7 @@ ExitCode Enable(const Session& session) {
   return kOk;
 }
 
-ExitCode Disable(const Session& session) {
+ExitCode DisableAuthentication(const Session& session) {
   const auto response =
       Call<Auth>(session, session.Connect(), &Auth::Stub::AuthDisable, AuthDisableRequest());
   if (!response.ok()) return Session::Fail(response.status());
@@ -50,7 +50,7 @@ ExitCode Disable(const Session& session) {
   return kOk;
 }
 
-ExitCode Status(const Session& session) {
+ExitCode PrintAuthStatus(const Session& session) {
   return CallAndPrint<Auth>(session, &Auth::Stub::AuthStatus, AuthStatusRequest(),
                             [](const AuthStatusResponse& response) {
                               std::cout << "Authentication Status: " << std::boolalpha
@@ -65,12 +65,12 @@ void AddAuthCommands(CLI::App& app, Action& action) {
   auto* auth =
       app.add_subcommand("auth", "Enables or disables authentication")->require_subcommand(1);
   auth->add_subcommand("enable", "Enables authentication (requires the root user)")
-      ->callback([&action] { action = Enable; });
+      ->callback([&action] { action = EnableAuthentication; });
   auth->add_subcommand("disable", "Disables authentication")->callback([&action] {
-    action = Disable;
+    action = DisableAuthentication;
   });
   auth->add_subcommand("status", "Prints whether authentication is enabled")->callback([&action] {
-    action = Status;
+    action = PrintAuthStatus;
   });
 }
 

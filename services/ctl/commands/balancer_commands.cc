@@ -57,7 +57,7 @@ void PrintState(const State& state) {
                            rows);
 }
 
-// Calls an admin method and prints the result. Every admin method returns the balancer's state.
+// Calls an admin method and prints the balancer state that it returns.
 template <class Request>
 ExitCode CallAdmin(const Session& session, UnaryMethod<Admin, Request, State> method,
                    const Request& request) {

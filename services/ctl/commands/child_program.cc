@@ -26,9 +26,9 @@ std::vector<char*> ToCStringArray(std::vector<std::string>& strings) {
 
 ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment) {
   for (char** variable = environ; *variable != nullptr; ++variable) {
-    const absl::string_view name(*variable, std::strcspn(*variable, "=") + 1);
-    const auto has_same_name = [name](const std::string& entry) {
-      return absl::StartsWith(entry, name);
+    const absl::string_view name_with_equals(*variable, std::strcspn(*variable, "=") + 1);
+    const auto has_same_name = [name_with_equals](const std::string& entry) {
+      return absl::StartsWith(entry, name_with_equals);
     };
     if (absl::c_none_of(environment, has_same_name)) environment.emplace_back(*variable);
   }

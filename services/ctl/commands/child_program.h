@@ -10,8 +10,8 @@
 namespace synod::ctl {
 
 // Runs `program` with no signals blocked and waits for it to exit. The NAME=value entries in
-// `environment` are added to the inherited environment and take precedence. Returns the exit code
-// of the child. Failures are also reported on stderr.
+// `environment` are added to the inherited environment and override variables with the same name.
+// Returns the exit code of the child. Failures are also reported on stderr.
 ExitCode RunProgram(std::vector<std::string> program, std::vector<std::string> environment);
 
 }  // namespace synod::ctl

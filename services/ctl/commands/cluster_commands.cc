@@ -62,28 +62,28 @@ ExitCode CallEachEndpoint(const Session& session, absl::string_view name,
                           UnaryMethod<Maintenance, Request, Response> method,
                           const Request& request, const Row& header, MakeRow make_row) {
   std::vector<Row> rows;
-  std::vector<std::string> objects;
-  absl::Status failure;
+  std::vector<std::string> json_objects;
+  absl::Status last_error;
   for (const std::string& endpoint : session.endpoints()) {
     const absl::StatusOr<Response> response =
         Call<Maintenance>(session, session.ConnectTo(endpoint), method, request);
     if (!response.ok()) {
       std::cerr << "Failed to get the " << absl::AsciiStrToLower(name) << " of endpoint "
                 << endpoint << " (" << response.status().message() << ")\n";
-      failure = response.status();
+      last_error = response.status();
       continue;
     }
     // A host:port string needs no JSON escaping.
-    objects.push_back(
+    json_objects.push_back(
         absl::StrCat("{\"Endpoint\":\"", endpoint, "\",\"", name, "\":", ToJson(*response), "}"));
     rows.push_back(make_row(endpoint, *response));
   }
   if (session.json()) {
-    std::cout << "[" << absl::StrJoin(objects, ",") << "]\n";
+    std::cout << "[" << absl::StrJoin(json_objects, ",") << "]\n";
   } else {
     PrintRows(session, header, rows);
   }
-  return ExitCodeOf(failure);
+  return ExitCodeOf(last_error);
 }
 
 Row StatusRow(const std::string& endpoint, const etcdserverpb::StatusResponse& status) {
@@ -116,12 +116,12 @@ ExitCode EndpointStatus(const Session& session) {
       StatusRow);
 }
 
-// Checks each endpoint with a linearizable read, which verifies that it can reach a quorum.
+// Sends a linearizable read to each endpoint to verify that the endpoint can reach a quorum.
 ExitCode EndpointHealth(const Session& session) {
   etcdserverpb::RangeRequest request;
   request.set_key("health");
   std::vector<Row> rows;
-  nlohmann::ordered_json objects = nlohmann::ordered_json::array();
+  nlohmann::ordered_json json_objects = nlohmann::ordered_json::array();
   bool all_healthy = true;
   for (const std::string& endpoint : session.endpoints()) {
     const auto start_time = std::chrono::steady_clock::now();
@@ -134,11 +134,11 @@ ExitCode EndpointHealth(const Session& session) {
     all_healthy = all_healthy && status.ok();
     const std::string error(status.message());
     rows.push_back({endpoint, FormatBool(status.ok()), elapsed, error});
-    objects.push_back({{"endpoint", endpoint}, {"health", status.ok()}, {"took", elapsed}});
-    if (!status.ok()) objects.back()["error"] = error;
+    json_objects.push_back({{"endpoint", endpoint}, {"health", status.ok()}, {"took", elapsed}});
+    if (!status.ok()) json_objects.back()["error"] = error;
   }
   if (session.json()) {
-    std::cout << objects.dump() << "\n";
+    std::cout << json_objects.dump() << "\n";
   } else if (session.output_format() == "table") {
     std::cout << FormatTable({"ENDPOINT", "HEALTH", "TOOK", "ERROR"}, rows);
   } else {
@@ -184,7 +184,7 @@ void AddClusterCommands(CLI::App& app, Action& action) {
   auto* list = member->add_subcommand("list", "Lists all members of the cluster");
   const CLI::Option* consistency =
       list->add_option("--consistency")
-          ->description("Linearizable (l) or serializable (s); s works without a quorum")
+          ->description("Linearizable (l) or serializable (s); serializable needs no quorum")
           ->check(CLI::IsMember({"l", "s"}));
   list->callback([consistency, &action] {
     action = [consistency](const Session& session) {

@@ -1,6 +1,6 @@
-// The command groups of synodctl. Each Add function registers subcommands with the parser. Parsing
-// stores the action of the selected subcommand in `action`, and Run() then invokes it with the
-// session.
+// The command groups of synodctl. Each Add...() function registers subcommands with the
+// command-line parser. The parser stores the action of the selected subcommand in `action`. Run()
+// in program.h then invokes that action with the session.
 #ifndef SYNOD_SERVICES_CTL_COMMANDS_COMMANDS_H_
 #define SYNOD_SERVICES_CTL_COMMANDS_COMMANDS_H_
 
@@ -23,7 +23,8 @@ using Action = std::function<ExitCode(const Session&)>;
 void AddKvCommands(CLI::App& app, Action& action);
 // Adds lease grant, revoke, timetolive, list and keep-alive.
 void AddLeaseCommands(CLI::App& app, Action& action);
-// Adds watch. `program` must hold the arguments after "--" before the command line is parsed.
+// Adds watch. Before parsing the command line, the caller must store the arguments that follow "--"
+// in `program`.
 void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action);
 // Adds lock and elect. `program` is the same as for AddWatchCommand().
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action);
@@ -48,8 +49,8 @@ void AddNodeCommands(CLI::App& app, Action& action);
 // Adds completion bash, zsh and fish.
 void AddCompletionCommand(CLI::App& app, Action& action);
 
-// Returns the command selected by the partial command line `words`, or null if the next word must
-// be a flag value.
+// Returns the command selected by the partial command line `words`, or null if `words` ends with a
+// flag that still needs a value.
 const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> words);
 
 // Prints a "WORD<tab>HELP" line for each completion of the last element of `words`. The shell

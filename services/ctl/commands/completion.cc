@@ -1,5 +1,6 @@
-// The completion command, which prints scripts for bash, zsh and fish. The scripts get their
-// candidates from `synodctl __complete`, so they never go out of date.
+// The completion command, which prints scripts for bash, zsh and fish. To get the possible
+// completions, the scripts call `synodctl __complete`. They therefore need no update when commands
+// or flags change.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <map>
@@ -14,13 +15,13 @@
 namespace synod::ctl {
 namespace {
 
-constexpr char kBash[] = R"sh(_synodctl() {
+constexpr char kBashScript[] = R"sh(_synodctl() {
   mapfile -t COMPREPLY < <("${1/#\~/$HOME}" __complete "${COMP_WORDS[@]:1:COMP_CWORD}" | cut -f 1)
 }
 complete -o default -F _synodctl synodctl
 )sh";
 
-constexpr char kZsh[] = R"sh(#compdef synodctl
+constexpr char kZshScript[] = R"sh(#compdef synodctl
 _synodctl() {
   local -a choices=(${(f)"$(${~words[1]} __complete "${(@)words[2,CURRENT]}" | tr '\t' :)"})
   _describe synodctl choices || _files
@@ -28,7 +29,7 @@ _synodctl() {
 if [[ $funcstack[1] == _synodctl ]]; then _synodctl; else compdef _synodctl synodctl; fi
 )sh";
 
-constexpr char kFish[] = R"sh(function __synodctl
+constexpr char kFishScript[] = R"sh(function __synodctl
     set -l words (commandline -opc)
     set -l partial (commandline -ct)
     $words[1] __complete $words[2..] "$partial"
@@ -41,7 +42,7 @@ complete -c synodctl -n 'count (__synodctl) > /dev/null' -f -a '(__synodctl)'
 void AddCompletionCommand(CLI::App& app, Action& action) {
   auto* completion = app.add_subcommand("completion", "Generates a shell completion script")
                          ->require_subcommand(1);
-  const auto add = [&](const char* shell, const char* usage, const char* script) {
+  const auto add_shell = [&](const char* shell, const char* usage, const char* script) {
     completion->add_subcommand(shell, usage)->callback([&action, script] {
       action = [script](const Session&) {
         std::cout << script;
@@ -49,9 +50,9 @@ void AddCompletionCommand(CLI::App& app, Action& action) {
       };
     });
   };
-  add("bash", "Add to ~/.bashrc: source <(synodctl completion bash)", kBash);
-  add("zsh", "Add to ~/.zshrc after compinit: source <(synodctl completion zsh)", kZsh);
-  add("fish", "Add to config.fish: synodctl completion fish | source", kFish);
+  add_shell("bash", "Add to ~/.bashrc: source <(synodctl completion bash)", kBashScript);
+  add_shell("zsh", "Add to ~/.zshrc after compinit: source <(synodctl completion zsh)", kZshScript);
+  add_shell("fish", "Add to config.fish: synodctl completion fish | source", kFishScript);
 }
 
 const CLI::App* FindCommand(const CLI::App& app, absl::Span<const char* const> words) {

@@ -120,9 +120,9 @@ RangeRequest MakeRangeRequest(const GetFlags& flags) {
   return request;
 }
 
-// Calls RangeStream and passes each chunk to `on_chunk`. The command timeout applies to each wait
-// for the server, because a large range may take arbitrarily long. Only gRPC's asynchronous API
-// supports such a timeout.
+// Calls RangeStream and passes each chunk to `on_chunk`. Reading a large range may take arbitrarily
+// long, so the command timeout applies to each chunk rather than to the whole call. This requires
+// gRPC's asynchronous API, because the synchronous API has no per-read timeout.
 absl::Status ReadRangeStream(const Session& session, KV::Stub& stub, const RangeRequest& request,
                              absl::FunctionRef<void(const RangeResponse&)> on_chunk) {
   grpc::CompletionQueue queue;
@@ -151,7 +151,7 @@ absl::Status ReadRangeStream(const Session& session, KV::Stub& stub, const Range
   grpc::Status status;
   reader->Finish(&status, tag);
   await_operation();
-  // The message is the one that gRPC uses for an expired deadline.
+  // Use the same error message as gRPC does for an expired deadline.
   return timed_out ? absl::DeadlineExceededError("Deadline Exceeded") : ToAbslStatus(status);
 }
 
@@ -241,7 +241,7 @@ absl::StatusOr<PutRequest> MakePutRequest(const PutFlags& flags) {
 }
 
 void AddPutCommand(CLI::App& app, Action& action) {
-  auto* command = app.add_subcommand("put", "Puts a key into the store");
+  auto* command = app.add_subcommand("put", "Sets the value of a key");
   const auto flags = std::make_shared<PutFlags>();
   command->add_option("key", flags->key, "Key")->required();
   command->add_option("value", flags->value, "Value (read from stdin if omitted)");
@@ -287,7 +287,7 @@ void AddTxnCommand(CLI::App& app, Action& action) {
   auto* command = app.add_subcommand(
       "txn",
       "Runs a transaction read from stdin\n"
-      "Input: compares, success requests and failure requests, each ended by an empty line");
+      "The input has three sections, separated by empty lines: compares, success and failure");
   command->callback([&action] {
     action = [](const Session& session) {
       const absl::StatusOr<TxnRequest> request = ReadTxn(std::cin);

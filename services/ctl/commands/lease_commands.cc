@@ -36,15 +36,15 @@ std::string LeaseLabel(int64_t id) {
   return absl::StrFormat("lease %016x", id);
 }
 
-// Formats the error of a lease RPC the way etcdctl does.
+// Wraps an error from a lease RPC in the same message as etcdctl does.
 absl::Status WrapLeaseError(const absl::Status& status, absl::string_view verb) {
   return {status.code(), absl::StrCat("failed to ", verb, " lease (", status.message(), ")")};
 }
 
 // Adds a subcommand that takes a lease ID argument and passes the parsed ID to `run`.
 template <class Run>
-CLI::App* AddCommand(CLI::App& lease, Action& action, const std::string& name,
-                     const std::string& description, Run run) {
+CLI::App* AddLeaseIdCommand(CLI::App& lease, Action& action, const std::string& name,
+                            const std::string& description, Run run) {
   auto* command = lease.add_subcommand(name, description);
   const auto id_text = std::make_shared<std::string>();
   command->add_option("lease", *id_text, "Lease ID in hexadecimal")->required();
@@ -136,11 +136,11 @@ ExitCode ListLeases(const Session& session) {
   return kOk;
 }
 
-// Renews the lease until it expires or is revoked. If no member responds, retries for as long as
-// the last renewal keeps the lease alive.
+// Renews the lease until it expires or is revoked. If no member responds, keeps retrying until the
+// TTL has elapsed since the last successful renewal.
 ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
   LeaseRenewer renewer(&session, id, /*ttl=*/absl::ZeroDuration());
-  for (;; absl::SleepFor(renewer.delay())) {
+  for (;; absl::SleepFor(renewer.NextRenewalDelay())) {
     const auto response = renewer.Renew();
     if (!response.ok()) {
       const absl::Status& status = response.status();
@@ -170,14 +170,17 @@ ExitCode KeepAlive(const Session& session, int64_t id, bool once) {
 void AddLeaseCommands(CLI::App& app, Action& action) {
   auto* lease = app.add_subcommand("lease", "Manages leases")->require_subcommand(1);
   AddGrantCommand(*lease, action);
-  AddCommand(*lease, action, "revoke", "Revokes a lease and deletes its attached keys", Revoke);
+  AddLeaseIdCommand(*lease, action, "revoke", "Revokes a lease and deletes its attached keys",
+                    Revoke);
   const auto keys = std::make_shared<bool>(false);
-  AddCommand(*lease, action, "timetolive", "Prints the remaining TTL of a lease",
-             [keys](const Session& session, int64_t id) { return TimeToLive(session, id, *keys); })
+  AddLeaseIdCommand(
+      *lease, action, "timetolive", "Prints the remaining TTL of a lease",
+      [keys](const Session& session, int64_t id) { return TimeToLive(session, id, *keys); })
       ->add_flag("--keys", *keys, "List the keys attached to the lease");
   const auto once = std::make_shared<bool>(false);
-  AddCommand(*lease, action, "keep-alive", "Keeps a lease alive until interrupted",
-             [once](const Session& session, int64_t id) { return KeepAlive(session, id, *once); })
+  AddLeaseIdCommand(
+      *lease, action, "keep-alive", "Keeps a lease alive until interrupted",
+      [once](const Session& session, int64_t id) { return KeepAlive(session, id, *once); })
       ->add_flag("--once", *once, "Renew the lease once and exit");
   lease->add_subcommand("list", "Lists all active leases")->callback([&action] {
     action = ListLeases;

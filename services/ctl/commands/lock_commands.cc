@@ -19,7 +19,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr int64_t kElectionTtlSeconds = 60;  // seconds
+constexpr int64_t kElectionTtlSeconds = 60;
 
 void Print(const Session& session, const pb::RangeResponse& response) {
   if (session.json()) {
@@ -36,8 +36,9 @@ ExitCode FailUsage(absl::string_view message) {
   return kBadArguments;
 }
 
-// Prints the key that owns the lock or the leadership, in the same format as `get`.
-absl::Status PrintKey(const Session& session, const std::string& key) {
+// Prints the key that represents the lock holder or the elected leader, in the same format as
+// `get`.
+absl::Status PrintOwnerKey(const Session& session, const std::string& key) {
   pb::RangeRequest request;
   request.set_key(key);
   const auto response = Call<pb::KV>(session, session.Connect(), &pb::KV::Stub::Range, request);
@@ -48,7 +49,7 @@ absl::Status PrintKey(const Session& session, const std::string& key) {
 // Prints `key` and holds the lock or the leadership until a signal arrives or the lease expires.
 ExitCode HoldUntilSignal(const Session& session, LongRunningCommand& command,
                          const std::string& key, absl::string_view expired_message) {
-  if (const absl::Status status = PrintKey(session, key); !status.ok()) {
+  if (const absl::Status status = PrintOwnerKey(session, key); !status.ok()) {
     return Session::Fail(status);
   }
   if (command.Wait() == LongRunningCommand::ExitReason::kLeaseExpired) {
@@ -81,11 +82,12 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
     return v3lockpb::Lock::NewStub(channel)->Lock(context, request, &lock);
   });
   if (!status.ok()) {
-    (*command)->Revoke().IgnoreError();  // On failure, the lease expires anyway.
+    (*command)->Revoke().IgnoreError();  // If this fails, the lease will still expire.
     return Session::Fail(status);
   }
-  if (flags.command.empty())
+  if (flags.command.empty()) {
     return HoldUntilSignal(session, **command, lock.key(), "session expired");
+  }
   const ExitCode code =
       RunProgram(flags.command, {absl::StrCat("ETCD_LOCK_KEY=", lock.key()),
                                  absl::StrCat("ETCD_LOCK_REV=", lock.header().revision())});
@@ -96,7 +98,7 @@ ExitCode Lock(const Session& session, const LockFlags& flags) {
 // --- elect -------------------------------------------------------------------------------------
 
 struct ElectFlags {
-  std::vector<std::string> arguments;  // Election name and optional proposal.
+  std::vector<std::string> arguments;  // The election name and an optional value to propose.
   bool listen = false;
 };
 
@@ -112,14 +114,14 @@ ExitCode Campaign(const Session& session, const ElectFlags& flags) {
     return v3electionpb::Election::NewStub(channel)->Campaign(context, request, &response);
   });
   if (!status.ok()) {
-    (*command)->Revoke().IgnoreError();  // On failure, the lease expires anyway.
+    (*command)->Revoke().IgnoreError();  // If this fails, the lease will still expire.
     return Session::Fail(status);
   }
   return HoldUntilSignal(session, **command, response.leader().key(), "elect: session expired");
 }
 
-// Prints each leader and its proposal exactly once, even if the stream fails over to another
-// server.
+// Prints each new leader and the value that it campaigned with. Nothing is printed twice, even if
+// the stream fails over to another server.
 ExitCode Observe(const Session& session, const std::string& name) {
   if (const auto channel = session.Connect(); !channel.ok()) {
     return Session::Fail(channel.status());

@@ -64,8 +64,8 @@ void AddDowngradeCommands(CLI::App& app, Action& action) {
   auto* downgrade =
       app.add_subcommand("downgrade", "Manages cluster downgrades (for etcdctl compatibility)")
           ->require_subcommand(1);
-  const auto add = [&](const char* verb, Request::DowngradeAction downgrade_action,
-                       const char* help) {
+  const auto add_command = [&](const char* verb, Request::DowngradeAction downgrade_action,
+                               const char* help) {
     const auto request = std::make_shared<Request>();
     request->set_action(downgrade_action);
     auto* command = downgrade->add_subcommand(verb, help);
@@ -82,11 +82,11 @@ void AddDowngradeCommands(CLI::App& app, Action& action) {
       };
     });
   };
-  add("validate", Request::VALIDATE,
-      "Checks that the target is one minor version below the cluster version");
-  add("enable", Request::ENABLE,
-      "Starts a downgrade (always rejected: Synod does not use etcd's storage format)");
-  add("cancel", Request::CANCEL, "Cancels an ongoing downgrade");
+  add_command("validate", Request::VALIDATE,
+              "Checks that the target is one minor version below the cluster version");
+  add_command("enable", Request::ENABLE,
+              "Starts a downgrade (always rejected: Synod does not use etcd's storage format)");
+  add_command("cancel", Request::CANCEL, "Cancels an ongoing downgrade");
 }
 
 }  // namespace
@@ -96,11 +96,13 @@ void AddMaintenanceCommands(CLI::App& app, Action& action) {
   alarm->add_subcommand("list", "Lists all active alarms")->callback([&action] {
     action = AlarmList;
   });
-  alarm->add_subcommand("disarm", "Disarms all alarms (fix their cause first)")
+  alarm->add_subcommand("disarm", "Disarms all alarms (fix the underlying problem first)")
       ->callback([&action] { action = AlarmDisarm; });
   auto* defrag = app.add_subcommand(
       "defrag", "Defragments the storage of each endpoint (may need a longer --command-timeout)");
-  defrag->callback([at_each = AddClusterFlag(*defrag), &action] { action = at_each(Defrag); });
+  defrag->callback([with_cluster_flag = AddClusterFlag(*defrag), &action] {
+    action = with_cluster_flag(Defrag);
+  });
   AddDowngradeCommands(app, action);
 }
 

@@ -28,7 +28,7 @@ struct MemberArguments {
   bool learner = false;
 };
 
-absl::StatusOr<uint64_t> ParseId(const std::string& text) {
+absl::StatusOr<uint64_t> ParseMemberId(const std::string& text) {
   uint64_t id = 0;
   if (absl::SimpleHexAtoi(text, &id) && id != 0) return id;
   return absl::InvalidArgumentError(absl::StrCat(
@@ -76,13 +76,13 @@ ExitCode MemberAdd(const Session& session, const MemberArguments& arguments) {
       [&](const pb::MemberAddResponse& response) { PrintStartupFlags(arguments, response); });
 }
 
-// Calls `method` for the member in `arguments` and prints a confirmation that contains `verb`, such
-// as "removed from".
+// Calls `method` for the member given in `arguments` and prints "Member ID `verb` cluster ID". An
+// example of `verb` is "removed from".
 template <class Request, class Response>
 ExitCode ChangeMember(const Session& session, const MemberArguments& arguments,
                       UnaryMethod<pb::Cluster, Request, Response> method, Request request,
                       absl::string_view verb) {
-  const auto id = ParseId(arguments.id);
+  const auto id = ParseMemberId(arguments.id);
   if (!id.ok()) return Session::FailInput(id.status());
   request.set_id(*id);
   return CallAndPrint<pb::Cluster>(session, method, request, [&](const Response& response) {
@@ -107,14 +107,15 @@ ExitCode MemberPromote(const Session& session, const MemberArguments& arguments)
                       pb::MemberPromoteRequest(), "promoted in");
 }
 
-// Returns a channel to the endpoint that is the leader. Only the leader can transfer leadership.
+// Connects to the leader, because only the leader can transfer leadership.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToLeader(const Session& session) {
-  if (auto channel = session.FindEndpoint(Session::Role::kLeader)) return channel;
-  return absl::NotFoundError("no leader endpoint found; list all members in --endpoints");
+  if (auto channel = session.ConnectToMemberWithRole(Session::Role::kLeader)) return channel;
+  return absl::NotFoundError(
+      "none of the endpoints is the leader; list all members in --endpoints");
 }
 
 ExitCode MoveLeader(const Session& session, const MemberArguments& arguments) {
-  const auto id = ParseId(arguments.id);
+  const auto id = ParseMemberId(arguments.id);
   if (!id.ok()) return Session::FailInput(id.status());
   pb::MoveLeaderRequest request;
   request.set_targetid(*id);

@@ -25,8 +25,8 @@
 namespace synod::ctl {
 namespace {
 
-// Returns the first message of the node's WatchView stream, which is the stream that balancers
-// subscribe to.
+// Returns the node's current view of the cluster. The view is the first message of the WatchView
+// stream that balancers also use.
 absl::StatusOr<cluster::v1::View> FetchView(const Session& session, const std::string& endpoint) {
   const auto channel = session.ConnectTo(endpoint);
   if (!channel.ok()) return channel.status();
@@ -51,12 +51,12 @@ std::string LeaderName(const cluster::v1::View& view) {
 
 ExitCode PaxosStatus(const Session& session) {
   std::vector<Row> rows;
-  absl::Status failure;
+  absl::Status last_error;
   for (const std::string& endpoint : session.endpoints()) {
     const auto view = FetchView(session, endpoint);
     if (!view.ok()) {
       std::cerr << endpoint << ": " << view.status().message() << "\n";
-      failure = view.status();
+      last_error = view.status();
       continue;
     }
     if (session.json()) {
@@ -74,21 +74,22 @@ ExitCode PaxosStatus(const Session& session) {
                               "REVISION", "LAST QUORUM CONTACT"},
                              rows);
   }
-  return ExitCodeOf(failure);
+  return ExitCodeOf(last_error);
 }
 
 constexpr uint64_t kMaxQuorumContactAgeMs = 3000;
 constexpr uint64_t kMaxLagSlots = 1000;
 
-// Returns the address for reaching `member` directly, since a balancer endpoint may route to any
-// member. Returns an empty string if the member has not published its client URLs.
+// Returns the address of `member` itself. The --endpoints flag cannot be used for this, because it
+// may point to a balancer that routes to any member. Returns an empty string if the member has not
+// published its client URLs.
 std::string EndpointOf(const cluster::v1::Member& member) {
   if (member.client_urls_size() == 0) return "";
   return std::string(absl::StripPrefix(member.client_urls(0), "http://"));
 }
 
-// Checks every endpoint and every member that the endpoints list. Prints each problem with a
-// suggested fix.
+// Implements the doctor command. Checks each endpoint, and then each member in the member lists
+// that the endpoints return. Prints each problem with a suggested fix.
 class ClusterDoctor {
  public:
   explicit ClusterDoctor(const Session& session) : session_(session) {}
@@ -98,7 +99,8 @@ class ClusterDoctor {
       const auto view = CheckEndpoint(endpoint);
       if (view.ok()) {
         RecordCluster(endpoint, *view);
-        view->has_restriction() ? ReportRestricted(endpoint, *view) : RecordMembers(*view);
+        view->has_restriction() ? ReportMemberListUnavailable(endpoint, *view)
+                                : RecordMembers(*view);
         continue;
       }
       reported_endpoints_.insert(endpoint);
@@ -149,14 +151,13 @@ class ClusterDoctor {
     std::string endpoint;
   };
 
-  void ReportRestricted(const std::string& endpoint, const cluster::v1::View& view) {
+  void ReportMemberListUnavailable(const std::string& endpoint, const cluster::v1::View& view) {
     reported_endpoints_.insert(endpoint);
     ReportProblem(absl::StrCat(
         view.name(), " (", endpoint, ") ",
         view.restriction().starting()
             ? "has not caught up with a quorum since it started and rejects all requests; check "
-              "that "
-              "a majority of members is running and that their peer ports are reachable"
+              "that a majority of the members are running and that their peer ports are reachable"
             : "requires authentication to list its members; pass --user"));
   }
 
@@ -186,13 +187,13 @@ class ClusterDoctor {
     }
     const auto view = CheckEndpoint(endpoint);
     if (!view.ok()) {
-      ReportProblem(absl::StrCat("member at ", endpoint, " is unreachable (",
-                                 view.status().message(),
-                                 "); restart it before the cluster loses quorum"));
+      ReportProblem(
+          absl::StrCat("member at ", endpoint, " is unreachable (", view.status().message(),
+                       "); restart it so that another failure does not cause a loss of quorum"));
       return;
     }
     RecordCluster(endpoint, *view);
-    if (view->has_restriction()) return ReportRestricted(endpoint, *view);
+    if (view->has_restriction()) return ReportMemberListUnavailable(endpoint, *view);
     if (!views_.try_emplace(endpoint, *view).second) return;
     const std::string label = absl::StrCat(view->name(), " (", endpoint, ")");
     if (view->cluster_uuid().empty()) {
@@ -202,7 +203,7 @@ class ClusterDoctor {
     }
     if (view->leader_id() == 0) {
       ReportProblem(absl::StrCat(
-          label, " has no leader; check that a majority of members is running and that ",
+          label, " has no leader; check that a majority of the members are running and that ",
           "their peer ports are reachable"));
     } else if (view->quorum_contact_age_ms() > kMaxQuorumContactAgeMs) {
       ReportProblem(absl::StrCat(label, " has had no contact with a quorum for ",
@@ -234,35 +235,34 @@ class ClusterDoctor {
       if (max_chosen_slot <= view.chosen_slot() + kMaxLagSlots) continue;
       ReportProblem(absl::StrCat(view.name(), " (", endpoint, ") is ",
                                  max_chosen_slot - view.chosen_slot(),
-                                 " slots behind; check its log if it does not catch up"));
+                                 " slots behind; check its log output if it does not catch up"));
     }
   }
 
-  // Reports the active alarms. Returns false if the request fails, for example without a quorum.
+  // Reports the active alarms. Returns false if the request fails, for example because there is no
+  // quorum.
   bool CheckAlarms(const std::string& endpoint) {
     using etcdserverpb::Maintenance;
     const auto response =
         Call<Maintenance>(session_, session_.ConnectTo(endpoint), &Maintenance::Stub::Alarm, {});
     if (!response.ok()) return false;
     for (const auto& alarm : response->alarms()) {
-      const bool no_space = alarm.alarm() == etcdserverpb::NOSPACE;
+      const bool is_nospace_alarm = alarm.alarm() == etcdserverpb::NOSPACE;
       ReportProblem(absl::StrFormat(
           "member %x raised the alarm %s: %s", alarm.memberid(),
           etcdserverpb::AlarmType_Name(alarm.alarm()),
-          no_space ? "puts are rejected; free up space, then run 'alarm disarm'"
-                   : "writes are rejected; repair the member, then run 'alarm disarm'"));
+          is_nospace_alarm ? "puts are rejected; free up space, then run 'alarm disarm'"
+                           : "writes are rejected; repair the member, then run 'alarm disarm'"));
     }
     return true;
   }
 
   const Session& session_;
-  std::map<std::pair<std::string, uint64_t>, Member> members_;  // Keyed by cluster UUID and ID.
-  std::map<std::string, std::set<std::string>> clusters_;       // Nodes by cluster UUID.
+  std::map<std::pair<std::string, uint64_t>, Member> members_;  // Key: (cluster UUID, member ID).
+  std::map<std::string, std::set<std::string>> clusters_;       // Node names by cluster UUID.
   std::map<std::string, cluster::v1::View> views_;              // Keyed by endpoint.
-  std::set<std::string>
-      reported_endpoints_;  // Endpoints already reported as unreachable or restricted.
-  std::set<std::string>
-      certificate_checked_endpoints_;  // Endpoints whose certificates were checked.
+  std::set<std::string> reported_endpoints_;  // Endpoints already reported as unusable.
+  std::set<std::string> certificate_checked_endpoints_;
   bool healthy_ = true;
 };
 

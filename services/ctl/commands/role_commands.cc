@@ -93,7 +93,7 @@ ExitCode ListRoles(const Session& session) {
                             });
 }
 
-ExitCode Grant(const Session& session, const RoleFlags& flags) {
+ExitCode GrantRolePermission(const Session& session, const RoleFlags& flags) {
   AuthRoleGrantPermissionRequest request;
   request.set_name(flags.name);
   authpb::Permission& permission = *request.mutable_perm();
@@ -112,7 +112,7 @@ ExitCode Grant(const Session& session, const RoleFlags& flags) {
                             });
 }
 
-ExitCode Revoke(const Session& session, const RoleFlags& flags) {
+ExitCode RevokeRolePermission(const Session& session, const RoleFlags& flags) {
   AuthRoleRevokePermissionRequest request;
   request.set_role(flags.name);
   request.set_key(RangeStart(flags));
@@ -176,14 +176,15 @@ void AddRoleCommands(CLI::App& app, Action& action) {
   add_command("delete", "Deletes a role and revokes it from all users", DeleteRole);
   add_command("get", "Prints the permissions of a role", GetRole);
   role->add_subcommand("list", "Lists all roles")->callback([&action] { action = ListRoles; });
-  auto* grant =
-      add_command("grant-permission", "Grants a role access to a key or a range of keys", Grant);
+  auto* grant = add_command("grant-permission", "Grants a role access to a key or a range of keys",
+                            GrantRolePermission);
   grant->add_option("type", flags->permission_type, "Permission type: read, write or readwrite")
       ->required();
   AddRangeFlags(*grant, *flags);
-  AddRangeFlags(*add_command("revoke-permission",
-                             "Revokes a role's access to a key or a range of keys", Revoke),
-                *flags);
+  AddRangeFlags(
+      *add_command("revoke-permission", "Revokes a role's access to a key or a range of keys",
+                   RevokeRolePermission),
+      *flags);
 }
 
 }  // namespace synod::ctl

@@ -32,8 +32,8 @@ namespace {
 
 using etcdserverpb::Maintenance;
 
-// Large enough to exceed any revision that clients of the old cluster could have seen, even years
-// after the backup.
+// Default amount that a restore adds to the backup's revision. The result should exceed every
+// revision that clients of the old cluster have seen, even if the backup is years old.
 constexpr int64_t kDefaultRevisionBump = 1'000'000'000;
 
 struct SnapshotArguments {
@@ -42,7 +42,7 @@ struct SnapshotArguments {
   RestoreOptions restore = {.bump_revision = kDefaultRevisionBump};
 };
 
-// The synod-node flags that restore accepts.
+// A synod-node flag that `snapshot restore` also accepts.
 struct NodeFlag {
   const char* name;
   std::string RestoreOptions::*value;
@@ -60,7 +60,7 @@ class ProgressMeter {
  public:
   explicit ProgressMeter(std::string label) : label_(std::move(label)) {}
   ~ProgressMeter() {
-    if (shown_) std::cerr << "\n";
+    if (has_printed_) std::cerr << "\n";
   }
 
   void Add(uint64_t bytes, uint64_t remaining_bytes = 0) {
@@ -68,7 +68,7 @@ class ProgressMeter {
     const absl::Time now = absl::Now();
     if (!is_terminal_ || now < next_update_) return;
     next_update_ = now + absl::Milliseconds(200);
-    shown_ = true;
+    has_printed_ = true;
     std::cerr << "\r" << label_ << " " << FormatBytes(bytes_done_)
               << (remaining_bytes > 0
                       ? absl::StrCat(" of ", FormatBytes(bytes_done_ + remaining_bytes))
@@ -79,7 +79,7 @@ class ProgressMeter {
  private:
   const std::string label_;
   const bool is_terminal_ = isatty(STDERR_FILENO) != 0;
-  bool shown_ = false;
+  bool has_printed_ = false;
   uint64_t bytes_done_ = 0;
   absl::Time next_update_;
 };
@@ -104,7 +104,7 @@ class AtomicFileWriter {
       return absl::InvalidArgumentError(
           absl::StrCat(path_, " exists and is not a regular file; choose another path"));
     }
-    unlink(temp_path_.c_str());  // A leftover file would keep its old permissions.
+    unlink(temp_path_.c_str());  // Do not reuse a leftover file with other permissions.
     fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     return fd_ >= 0 ? absl::OkStatus() : IoError("create");
   }
@@ -141,7 +141,7 @@ class AtomicFileWriter {
 // Connects to a follower if there is one, to keep the backup load off the leader.
 absl::StatusOr<std::shared_ptr<grpc::Channel>> ConnectToFollower(const Session& session) {
   if (session.endpoints().size() > 1) {
-    if (auto channel = session.FindEndpoint(Session::Role::kFollower)) return channel;
+    if (auto channel = session.ConnectToMemberWithRole(Session::Role::kFollower)) return channel;
   }
   return session.Connect();
 }
@@ -174,7 +174,7 @@ absl::StatusOr<std::string> DownloadSnapshot(const Session& session, Maintenance
   return response.version();
 }
 
-ExitCode Save(const Session& session, const SnapshotArguments& arguments) {
+ExitCode SaveSnapshot(const Session& session, const SnapshotArguments& arguments) {
   const auto channel = ConnectToFollower(session);
   if (!channel.ok()) return Session::Fail(channel.status());
   AtomicFileWriter file(arguments.file);
@@ -193,7 +193,7 @@ ExitCode FailWithFileError(const SnapshotArguments& arguments, const absl::Statu
   return Session::Fail({status.code(), absl::StrCat(arguments.file, ": ", status.message())});
 }
 
-ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) {
+ExitCode PrintSnapshotStatus(const Session& session, const SnapshotArguments& arguments) {
   ProgressMeter progress("read");
   const auto file = backup::OpenBackup(arguments.file, backup::HashCheck::kIfPresent,
                                        [&](uint64_t bytes) { progress.Add(bytes); });
@@ -214,7 +214,7 @@ ExitCode ShowStatus(const Session& session, const SnapshotArguments& arguments) 
   return kOk;
 }
 
-// Returns the flags that are set in `options`, in the form that synod-node accepts.
+// Formats the nonempty fields of `options` as synod-node command-line flags.
 std::string FormatNodeFlags(const RestoreOptions& options) {
   std::vector<std::string> flags;
   for (const NodeFlag& flag : kNodeFlags) {
@@ -224,7 +224,7 @@ std::string FormatNodeFlags(const RestoreOptions& options) {
   return absl::StrJoin(flags, " ");
 }
 
-ExitCode Restore(const Session&, const SnapshotArguments& arguments) {
+ExitCode RestoreSnapshot(const Session&, const SnapshotArguments& arguments) {
   if (arguments.restore.bump_revision < 1) {
     return Session::FailInput(absl::InvalidArgumentError(
         "--bump-revision must be at least 1 so that existing watchers detect the restore"));
@@ -251,7 +251,7 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
   auto* snapshot = app.add_subcommand("snapshot", "Saves and restores snapshots in etcd's format")
                        ->require_subcommand(1);
   const auto arguments = std::make_shared<SnapshotArguments>();
-  const auto add = [&](const char* name, const char* description, auto command) {
+  const auto add_command = [&](const char* name, const char* description, auto command) {
     auto* subcommand =
         snapshot->add_subcommand(name, description)->callback([&action, arguments, command] {
           action = [arguments, command](const Session& session) {
@@ -261,13 +261,15 @@ void AddSnapshotCommands(CLI::App& app, Action& action) {
     subcommand->add_option("file", arguments->file, "Snapshot file")->required();
     return subcommand;
   };
-  add("save", "Saves a snapshot to a file, preferably from a follower (ignores --command-timeout)",
-      Save);
-  add("status", "Verifies an etcd or Synod snapshot file and prints its status", ShowStatus);
-  auto* restore =
-      add("restore",
-          "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
-          Restore);
+  add_command("save",
+              "Saves a snapshot to a file, preferably from a follower (ignores --command-timeout)",
+              SaveSnapshot);
+  add_command("status", "Verifies an etcd or Synod snapshot file and prints its status",
+              PrintSnapshotStatus);
+  auto* restore = add_command(
+      "restore",
+      "Restores an etcd or Synod snapshot into the data directory of a new cluster member",
+      RestoreSnapshot);
   for (const NodeFlag& flag : kNodeFlags) {
     restore->add_option(flag.name, arguments->restore.*flag.value,
                         absl::StrCat("Value of the restored member's ", flag.name, " flag"));

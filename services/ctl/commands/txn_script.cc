@@ -20,7 +20,8 @@ absl::Status SyntaxError(absl::string_view line, absl::string_view reason) {
   return absl::InvalidArgumentError(absl::StrCat("txn: \"", line, "\": ", reason));
 }
 
-// Returns the position of the first ')' after the word at `pos`, which may be quoted.
+// Returns the position of the first ')' at or after `pos`. If a quoted string starts at `pos`, any
+// ')' inside it is skipped.
 size_t FindClosingParen(absl::string_view line, size_t pos) {
   while (pos < line.size() && absl::ascii_isspace(static_cast<unsigned char>(line[pos]))) ++pos;
   if (pos < line.size() && line[pos] == '"') {

@@ -24,7 +24,8 @@ class TxnRequest;
 
 namespace synod::ctl {
 
-// Parses a transaction. Returns InvalidArgument, quoting the offending line, on a syntax error.
+// Parses a transaction. On a syntax error, returns InvalidArgument with the offending line in the
+// message.
 absl::StatusOr<etcdserverpb::TxnRequest> ReadTxn(std::istream& input);
 
 // Splits `line` at whitespace. A double-quoted word may contain whitespace and C escape sequences.

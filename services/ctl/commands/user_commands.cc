@@ -33,7 +33,7 @@ ExitCode FailWithBadArguments(const absl::Status& status) {
 }
 
 // Prompts for a new password, or reads one word from stdin in non-interactive mode.
-absl::StatusOr<std::string> NewPassword(const UserFlags& flags) {
+absl::StatusOr<std::string> ObtainNewPassword(const UserFlags& flags) {
   if (flags.interactive) return ReadNewPassword(flags.name);
   std::string password;
   std::cin >> password;
@@ -54,7 +54,7 @@ ExitCode AddUser(const Session& session, const UserFlags& flags) {
       return FailWithBadArguments(absl::InvalidArgumentError("empty user name is not allowed"));
     }
   } else if (!flags.no_password) {
-    const auto password = NewPassword(flags);
+    const auto password = ObtainNewPassword(flags);
     if (!password.ok()) return FailWithBadArguments(password.status());
     request.set_password(*password);
   }
@@ -108,7 +108,7 @@ ExitCode ListUsers(const Session& session) {
 }
 
 ExitCode ChangePassword(const Session& session, const UserFlags& flags) {
-  const auto password = NewPassword(flags);
+  const auto password = ObtainNewPassword(flags);
   if (!password.ok()) return FailWithBadArguments(password.status());
   AuthUserChangePasswordRequest request;
   request.set_name(flags.name);

@@ -96,7 +96,8 @@ std::string GoQuote(const std::string& text) {
 
 // Runs `program` once per event, with the same environment variables and quoting as etcdctl.
 // Returns false if the program fails.
-bool RunForEvents(const std::vector<std::string>& program, const pb::WatchResponse& response) {
+bool RunProgramForEachEvent(const std::vector<std::string>& program,
+                            const pb::WatchResponse& response) {
   const auto quoted_variable = [](absl::string_view name, const std::string& text) {
     return absl::StrCat(name, "=", GoQuote(text));
   };
@@ -111,22 +112,22 @@ bool RunForEvents(const std::vector<std::string>& program, const pb::WatchRespon
          });
 }
 
-// Returns the reason why the server canceled a watch, as Unauthenticated if the server rejected the
-// auth token and as Cancelled otherwise.
+// Returns an error that explains why the server canceled a watch. The code is kUnauthenticated if
+// the server rejected the auth token, and kCancelled otherwise.
 absl::Status CancellationStatus(const pb::WatchResponse& response) {
   if (response.compact_revision() != 0) {
     return absl::CancelledError("etcdserver: mvcc: required revision has been compacted");
   }
-  // etcd's API reports the status code of a rejected watch only as part of this text.
+  // etcd's API reports the status code of a rejected watch only as text in `cancel_reason`.
   const std::string& reason = response.cancel_reason();
   return absl::StartsWith(reason, "rpc error: code = Unauthenticated ")
              ? absl::UnauthenticatedError(reason)
              : absl::CancelledError(reason);
 }
 
-// Prints events until the stream ends, and returns the stream's status, or CancellationStatus() if
-// the server cancels the watch. Advances the start revision of `watch` so that the caller can
-// resume on a new stream.
+// Prints events until the stream ends, and returns the stream's status. If the server cancels the
+// watch, returns CancellationStatus() instead. Advances the start revision of `watch` so that the
+// caller can resume on a new stream.
 absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::Channel>& channel,
                             const std::vector<std::string>& program,
                             pb::WatchCreateRequest& watch) {
@@ -151,7 +152,7 @@ absl::Status RunWatchStream(const Session& session, const std::shared_ptr<grpc::
       watch.set_start_revision(response.header().revision() + 1);
     }
     if (!response.created()) Print(session, response);
-    if (!RunForEvents(program, response))
+    if (!RunProgramForEachEvent(program, response))
       return cancel_stream(absl::UnknownError("watch stopped because the command failed"));
   }
   return ToAbslStatus(stream->Finish());

@@ -51,7 +51,8 @@ Json SingularToJson(const Message& message, const FieldDescriptor& field) {
   return nullptr;
 }
 
-// Handles only strings, messages and maps. synodctl prints no other repeated fields.
+// Handles only repeated strings, repeated messages and maps, because synodctl prints no other kinds
+// of repeated fields.
 Json RepeatedToJson(const Message& message, const FieldDescriptor& field) {
   const Reflection& reflection = *message.GetReflection();
   Json list = Json::array();
@@ -97,8 +98,8 @@ Json MessageToJson(const Message& message) {
 }  // namespace
 
 std::string ToJson(const Message& message) {
-  // Bytes fields are already base64-encoded. Replace invalid UTF-8 in other fields instead of
-  // throwing.
+  // Replace invalid UTF-8 in string fields so that dump() does not throw. Bytes fields are not
+  // affected, because they are already base64-encoded.
   return MessageToJson(message).dump(-1, ' ', false, Json::error_handler_t::replace);
 }
 

@@ -11,7 +11,8 @@ class Message;
 
 namespace synod::ctl {
 
-// Protobuf's own JSON printer is not used because it writes 64-bit integers as strings.
+// Returns `message` as one line of JSON. Protobuf's own JSON printer cannot be used, because it
+// writes 64-bit integers as strings.
 std::string ToJson(const google::protobuf::Message& message);
 
 }  // namespace synod::ctl

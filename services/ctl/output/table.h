@@ -1,4 +1,4 @@
-// Table and size formatting that matches etcdctl.
+// Formats tables and byte sizes the same way as etcdctl.
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_TABLE_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_TABLE_H_
 

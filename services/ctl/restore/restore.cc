@@ -13,7 +13,7 @@
 namespace synod::ctl {
 namespace {
 
-// The restored state is treated as applied through this slot.
+// The restored state is treated as the result of applying the log up to and including this slot.
 constexpr Slot kRestoredSlot{1};
 
 std::string ValueOrDefault(const std::string& value, absl::string_view default_value) {

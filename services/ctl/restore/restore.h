@@ -1,10 +1,11 @@
-// Creates a data directory from a backup, for a member of a new cluster.
+// Restores a backup into the data directory for one member of a new cluster.
 //
 // Every member restores the same backup into its own directory, using the flags that it will be
-// started with. The backup takes the place of the first slot. No log contains that slot, so a
-// member that joins later or loses its state must fetch a snapshot from another member.
+// started with. The restored state counts as the result of applying the first log slot. Because no
+// member's log contains that slot, a member that joins later or loses its state must fetch a
+// snapshot from another member.
 //
-// Thread safety: this is a free function that blocks on the disk.
+// Thread safety: RestoreDataDir() keeps no shared state. It blocks on disk I/O.
 #ifndef SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_
 #define SYNOD_SERVICES_CTL_RESTORE_RESTORE_H_
 
@@ -25,7 +26,7 @@ struct RestoreOptions {
   std::string initial_advertise_peer_urls = {};
   std::string initial_cluster_token = {};
 
-  // Amount added to the backup's revision. Must be at least 1 (backup/backup_file.h).
+  // Amount added to the backup's revision. Must be at least 1 (see backup/backup_file.h).
   int64_t bump_revision = 1;
 };
 

@@ -5,7 +5,7 @@ namespace synod::group {
 std::shared_ptr<const kv::ReadView> AppliedState::View() const {
   struct PinnedView {
     std::shared_ptr<State> state;
-    std::shared_ptr<const kv::ReadView> view;  // Destroyed first because it pins engine files.
+    std::shared_ptr<const kv::ReadView> view;  // Must be destroyed before `state`.
   };
   std::shared_ptr<State> state = Get();
   std::shared_ptr<const kv::ReadView> view = state->machine->View();

@@ -10,11 +10,11 @@
 namespace synod::group {
 namespace {
 
-// Delay between the garbage collection steps of DropHistory(), so that the apply worker can acquire
-// the mutex.
-constexpr absl::Duration kSweepDelay = absl::Milliseconds(1);
+// DropHistory() sleeps for this long between garbage collection steps to give the apply worker a
+// chance to acquire the mutex.
+constexpr absl::Duration kGarbageCollectionPause = absl::Milliseconds(1);
 
-size_t CostOf(const paxos::ChosenValue& chosen) {
+size_t SizeInBytes(const paxos::ChosenValue& chosen) {
   return sizeof chosen + chosen.value.bytes().size();
 }
 
@@ -25,7 +25,7 @@ Applier::Applier(Options options, const Deps& deps, paxos::ConfigurationHistory 
     : options_(options),
       deps_(deps),
       worker_(workers.New(WorkerKind::kApply)),
-      flusher_(workers.New(WorkerKind::kFlush)),
+      flush_worker_(workers.New(WorkerKind::kFlush)),
       mailbox_(worker_.get()),
       stall_meter_(deps.clock),
       applied_(deps.state->Get()->machine->applied().value()),
@@ -35,16 +35,16 @@ Applier::Applier(Options options, const Deps& deps, paxos::ConfigurationHistory 
 
 void Applier::Start() {
   worker_->Start([this] { return RunOnce(); });
-  flusher_->Start([this] { return Flush(); });
+  flush_worker_->Start([this] { return Flush(); });
 }
 
 void Applier::Stop() {
   worker_->Stop();
-  flusher_->Stop();
+  flush_worker_->Stop();
 }
 
 void Applier::Post(std::vector<paxos::ChosenValue> chosen) {
-  mailbox_.PostAll(std::move(chosen), CostOf);
+  mailbox_.PostAll(std::move(chosen), SizeInBytes);
 }
 
 absl::Duration Applier::RunOnce() {
@@ -54,18 +54,18 @@ absl::Duration Applier::RunOnce() {
   if (paused_ || failed_) return absl::InfiniteDuration();
   if (!queued_slots_.empty()) Apply(TakeBatch());
   const absl::Duration now = deps_.clock->Monotonic();
-  if (!failed_ && now >= next_durable_check_) CheckDurableSlot(now);
+  if (!failed_ && now >= next_durable_check_time_) CheckDurableSlot(now);
   if (failed_) return absl::InfiniteDuration();
   if (!queued_slots_.empty()) return absl::ZeroDuration();
   stall_meter_.End();
-  return next_durable_check_ - now;
+  return next_durable_check_time_ - now;
 }
 
 std::vector<paxos::ChosenValue> Applier::TakeBatch() {
   std::vector<paxos::ChosenValue> batch;
   size_t bytes = 0;
   do {
-    bytes += CostOf(queued_slots_.front());
+    bytes += SizeInBytes(queued_slots_.front());
     batch.push_back(std::move(queued_slots_.front()));
     queued_slots_.pop_front();
   } while (!queued_slots_.empty() && batch.size() < options_.max_batch_slots &&
@@ -78,14 +78,15 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   kv::StateMachine& machine = *deps_.state->Get()->machine;
   const Slot last_applied = machine.applied();
   std::vector<kv::SlotCommands> batch;
-  std::vector<paxos::CommandId> ids;  // IDs of the requests, one per result.
+  std::vector<paxos::CommandId> command_ids;  // IDs of the requests, one per result.
   Results results;
   size_t bytes = 0;
-  // One encoded history per slot that changes it, because the state may be written after any slot.
+  // The encoded configuration history after each slot that changes it. Every version is needed,
+  // because the state machine may write to the engine after any slot of the batch.
   std::list<std::string> configurations;
   batch.reserve(slots.size());
   for (const paxos::ChosenValue& chosen : slots) {
-    bytes += CostOf(chosen);
+    bytes += SizeInBytes(chosen);
     kv::SlotCommands& commands = batch.emplace_back(kv::SlotCommands{chosen.slot, {}});
     if (chosen.slot <= last_applied) continue;  // Already covered by an installed snapshot.
     if (UpdateConfigurations(chosen, results) ||
@@ -95,12 +96,12 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
     if (chosen.value.kind() == paxos::Value::Kind::kConfiguration) continue;
     for (const paxos::CommandView& command : chosen.value.Commands()) {
       commands.commands.push_back(command.payload);
-      ids.push_back(command.id);
+      command_ids.push_back(command.id);
     }
   }
   // Commands that are replayed after a restart have no waiting client.
-  const std::vector<bool> has_waiter = deps_.pending->ArePending(ids);
-  std::vector<size_t> reserved_bytes(ids.size());
+  const std::vector<bool> has_waiter = deps_.pending->ArePending(command_ids);
+  std::vector<size_t> reserved_bytes(command_ids.size());
   auto command_results = machine.Apply(batch, [&](size_t i, size_t result_bytes) {
     if (!has_waiter[i] || !deps_.pending->ReserveMemory(result_bytes)) return false;
     reserved_bytes[i] = result_bytes;
@@ -112,21 +113,21 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
                                command_results.status());
     return;
   }
-  SYNOD_CHECK(command_results->size() == ids.size())
-      << command_results->size() << " results for " << ids.size() << " commands";
+  SYNOD_CHECK(command_results->size() == command_ids.size())
+      << command_results->size() << " results for " << command_ids.size() << " commands";
   deps_.host->OnResults(*command_results);
-  for (size_t i = 0; i < ids.size(); ++i) {
+  for (size_t i = 0; i < command_ids.size(); ++i) {
     if (has_waiter[i])
       results.completed.push_back(
-          {ids[i].sequence, std::move((*command_results)[i]), reserved_bytes[i]});
+          {command_ids[i].sequence, std::move((*command_results)[i]), reserved_bytes[i]});
   }
   mailbox_.MarkDone(bytes);
   bytes_since_flush_ += bytes;
   if (!configurations.empty()) deps_.host->OnConfigurationChanged(configurations_);
   Publish(machine.applied(), std::move(results));
 
-  deps_.metrics->commands_applied.Increment(static_cast<double>(ids.size()));
-  deps_.metrics->apply_batch_commands.Observe(static_cast<double>(ids.size()));
+  deps_.metrics->commands_applied.Increment(static_cast<double>(command_ids.size()));
+  deps_.metrics->apply_batch_commands.Observe(static_cast<double>(command_ids.size()));
   deps_.metrics->apply_seconds.Observe(absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
 }
 
@@ -200,7 +201,7 @@ absl::Status Applier::DropHistory() {
   if (auto status = deps_.state->Get()->engine->Flush(); !status.ok()) return status;
   absl::StatusOr<bool> has_more = true;
   while (has_more.ok() && *has_more) {
-    absl::SleepFor(kSweepDelay);
+    absl::SleepFor(kGarbageCollectionPause);
     absl::MutexLock lock(&mutex_);
     has_more = deps_.state->Get()->machine->Sweep();
   }
@@ -210,7 +211,7 @@ absl::Status Applier::DropHistory() {
 }
 
 void Applier::CheckDurableSlot(absl::Duration now) {
-  next_durable_check_ = now + options_.durable_check_interval;
+  next_durable_check_time_ = now + options_.durable_check_interval;
   const std::shared_ptr<State> state = deps_.state->Get();
   const auto durable_slot = state->machine->DurableAppliedSlot();
   if (!durable_slot.ok()) {
@@ -228,21 +229,22 @@ void Applier::CheckDurableSlot(absl::Duration now) {
     deps_.host->OnStateFailure(*state, "deleting obsolete records", has_more.status());
     return;
   }
-  if (*has_more) next_durable_check_ = now;
+  if (*has_more) next_durable_check_time_ = now;
   const Slot applied = state->machine->applied();
   if (applied - std::max(durable_slot_, flush_requested_slot_) >= options_.flush_threshold_slots ||
       bytes_since_flush_ >= options_.flush_threshold_bytes) {
     flush_requested_slot_ = applied;
     bytes_since_flush_ = 0;
     flush_due_.store(true);
-    flusher_->Wake();
+    flush_worker_->Wake();
   }
 }
 
 absl::Duration Applier::Flush() {
   if (!flush_due_.exchange(false)) return absl::InfiniteDuration();
   const absl::Duration start = deps_.clock->Monotonic();
-  // Keep a reference, so that a failure is reported for this state even if it has been replaced.
+  // Hold a reference to the state, so that a flush failure is attributed to the right state even if
+  // a snapshot replaces it in the meantime.
   const std::shared_ptr<State> state = deps_.state->Get();
   if (auto status = state->engine->Flush(); !status.ok()) {
     deps_.host->OnStateFailure(*state, "flushing the state engine", status);

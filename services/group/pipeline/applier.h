@@ -1,9 +1,11 @@
 // The applier is the only writer of the state machine. It applies chosen slots in order, batching
 // several slots per engine write, and completes this node's pending requests. It also determines
-// which membership changes take effect, and stores each configuration atomically with its slot.
+// which membership changes take effect, and stores each new configuration in the same atomic write
+// as the slot that produced it.
 //
 // The applier schedules engine flushes so that the log can be truncated. Flushes run on a separate
-// worker. After an engine failure, no further slots are applied (host.h).
+// worker. If the engine fails, the applier calls Host::OnStateFailure() and applies no further
+// slots.
 //
 // Thread safety: all public methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_APPLIER_H_
@@ -40,12 +42,12 @@ class Applier {
  public:
   struct Options {
     NodeId self;
-    uint64_t window = 0;                       // paxos::ReplicaOptions::window
+    uint64_t window = 0;                       // Must equal paxos::ReplicaOptions::window.
     size_t max_batch_slots = 256;              // Maximum number of slots per engine write.
     size_t max_batch_bytes = 1 << 20;          // Approximate size limit of an engine write.
     uint64_t flush_threshold_slots = 100'000;  // Number of unflushed slots that triggers a flush.
     size_t flush_threshold_bytes = 128 << 20;  // Size of unflushed values that triggers a flush.
-    // Interval between checks of the durable slot.
+    // How often to check the durable slot, i.e. the last applied slot that would survive a crash.
     absl::Duration durable_check_interval = absl::Seconds(1);
   };
 
@@ -67,24 +69,24 @@ class Applier {
   void Start();
   void Stop();
 
-  // Queues slots to be applied. They must be contiguous with the previously posted slots.
+  // Queues slots to be applied. They must directly follow the previously posted slots.
   void Post(std::vector<paxos::ChosenValue> chosen);
 
   // Stops applying slots until Replace() or Resume() is called, and returns the last applied slot.
-  // Reads are not affected. Used to install a snapshot, which may already cover some of the queued
-  // slots.
+  // Reads are not affected. Call this before installing a snapshot. Queued slots that the snapshot
+  // already covers are skipped.
   Slot Pause();
   void Resume();
-  // Replaces the state with a newer, durable state and resumes applying. Returns DataLoss, and
-  // changes nothing, if the new state has no valid configuration history.
+  // Replaces the state with a newer, durable state and resumes applying. If the new state has no
+  // valid configuration history, returns DataLoss and keeps the old state.
   // Precondition: the applier is paused.
   absl::Status Replace(std::shared_ptr<State> state);
 
   // Copies the durable state to `dir`, which must not exist. Returns the applied slot of the copy.
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
 
-  // Flushes the applied state and deletes the history below the compaction revision, which was
-  // retained only for crash recovery. Blocks until done.
+  // Flushes the applied state and deletes the key history below the compaction revision. Until the
+  // flush, that history is retained for crash recovery. Blocks until done.
   absl::Status DropHistory();
 
   // Returns the size of the values that have been posted but not yet applied.
@@ -97,8 +99,7 @@ class Applier {
   // Results of the commands that this node proposed.
   struct Results {
     std::vector<PendingTable::AppliedCommand> completed;
-    std::vector<uint64_t>
-        superseded_sequences;  // Sequence numbers of superseded membership changes.
+    std::vector<uint64_t> superseded_sequences;  // Membership changes that did not take effect.
   };
 
   absl::Duration RunOnce();
@@ -114,7 +115,7 @@ class Applier {
   const Options options_;
   const Deps deps_;
   const std::unique_ptr<Worker> worker_;
-  const std::unique_ptr<Worker> flusher_;
+  const std::unique_ptr<Worker> flush_worker_;
   Mailbox<paxos::ChosenValue> mailbox_;
   StallMeter stall_meter_;
   std::atomic<uint64_t> applied_;
@@ -125,10 +126,10 @@ class Applier {
   bool paused_ ABSL_GUARDED_BY(mutex_) = false;
   bool failed_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ConfigurationHistory configurations_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration next_durable_check_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration next_durable_check_time_ ABSL_GUARDED_BY(mutex_);
   Slot durable_slot_ ABSL_GUARDED_BY(mutex_);
   Slot flush_requested_slot_ ABSL_GUARDED_BY(mutex_);     // Applied slot at the last flush request.
-  size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Counts value bytes.
+  size_t bytes_since_flush_ ABSL_GUARDED_BY(mutex_) = 0;  // Total size of the applied values.
 };
 
 }  // namespace synod::group

@@ -40,7 +40,8 @@ void CatchUpSender::SendReply(const paxos::LearnReply& reply) {
     values = deps_.log->ReadValues(reply.first_slot, reply.last_slot, kMaxLearnedBytes);
   }
   if (!reply.first_slot || absl::IsOutOfRange(values.status())) {
-    // A node with an empty state has no snapshot to offer. The peer will try another member.
+    // The log no longer has the requested values, so offer a snapshot. If this node has applied
+    // nothing yet, it has no snapshot to offer, and the peer will try another member.
     const Slot applied = deps_.applier->applied();
     if (applied) deps_.host->Send({{self_, reply.to, paxos::SnapshotOffer{applied}}});
   } else if (!values.ok()) {

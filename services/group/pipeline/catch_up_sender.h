@@ -1,8 +1,9 @@
-// Serves catch-up requests from lagging members (Ready::learn_replies). Sends chosen values from
-// the log, or offers a snapshot if those values have been truncated.
+// Serves catch-up requests from lagging members. The consensus core passes these requests on in
+// Ready::learn_replies. Sends chosen values from the log, or offers a snapshot if those values have
+// been truncated.
 //
-// Log reads can be slow, so they run on a dedicated worker. Excess requests are dropped because a
-// member retries if it gets no response.
+// Log reads can be slow, so they run on a dedicated worker. If too many requests are queued, new
+// ones are dropped. This is safe because a member retries when it gets no response.
 //
 // Thread safety: Post() is thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_CATCH_UP_SENDER_H_

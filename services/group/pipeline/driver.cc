@@ -11,8 +11,8 @@
 namespace synod::group {
 namespace {
 
-// Timeout of the read barrier after a leader change, as a multiple of `no_leader_timeout`.
-constexpr int kBarrierTimeoutFactor = 3;
+// Timeout of the internal read that OnNewLeader() issues, as a multiple of `no_leader_timeout`.
+constexpr int kReadBarrierTimeoutFactor = 3;
 
 absl::string_view RoleName(paxos::Role role) {
   constexpr absl::string_view kNames[] = {"follower", "pre-voting", "preparing", "leader"};
@@ -47,7 +47,8 @@ void Driver::ProcessInputs(Inputs& inputs) {
   const size_t backlog = BacklogBytes();
   core_->SetRejectCommands(backlog > options_.reject_commands_backlog_bytes);
   if (inputs.empty()) return;
-  // Process completions first because they free capacity and can advance chosen_through.
+  // Process notifications from the other workers first, because finished work frees capacity in the
+  // core and can advance chosen_through.
   if (inputs.persisted_token != 0) core_->OnPersisted(inputs.persisted_token);
   if (inputs.durable_applied_slot) {
     durable_applied_slot_ = inputs.durable_applied_slot;
@@ -61,16 +62,16 @@ void Driver::ProcessInputs(Inputs& inputs) {
       core_->OnSnapshotFetchFailed();
     }
   }
-  size_t dropped = 0;
+  size_t dropped_count = 0;
   for (paxos::Message& message : inputs.messages) {
     if (backlog > BacklogLimit(message)) {
-      ++dropped;
+      ++dropped_count;
     } else {
       core_->Step(std::move(message));
     }
   }
-  if (dropped > 0) deps_.inbox->CountDropped(dropped);
-  if (inputs.transfer_to) core_->TransferLeadership(inputs.transfer_to);
+  if (dropped_count > 0) deps_.inbox->CountDropped(dropped_count);
+  if (inputs.transfer_target) core_->TransferLeadership(inputs.transfer_target);
   UpdateLeader();
   for (paxos::Command& command : inputs.commands) Propose(std::move(command));
 }
@@ -79,8 +80,8 @@ size_t Driver::BacklogBytes() const {
   return std::max(deps_.log->backlog_bytes(), deps_.applier->backlog_bytes());
 }
 
-// Only messages that add work are dropped. Dropping heartbeats or votes would turn overload into an
-// outage.
+// Returns the backlog size above which `message` is dropped. Only messages that add to the backlog
+// are ever dropped. Dropping heartbeats or votes would turn overload into an outage.
 size_t Driver::BacklogLimit(const paxos::Message& message) const {
   if (std::holds_alternative<paxos::Accept>(message.body) ||
       std::holds_alternative<paxos::Learned>(message.body)) {
@@ -132,11 +133,12 @@ void Driver::ProcessReady() {
 
 void Driver::ProcessStatus(absl::Duration now) {
   const paxos::ReplicaStatus status = core_->status();
-  const absl::Duration contact_age = status.ticks_since_quorum_contact * options_.ticks.tick();
+  const absl::Duration time_since_contact =
+      status.ticks_since_quorum_contact * options_.ticks.tick();
   if (ticked_ || status.leader_ballot != last_status_.leader_ballot ||
       status.leader_serving != last_status_.leader_serving ||
       status.chosen_through != last_status_.chosen_through) {
-    deps_.host->OnStatus(status, now - contact_age);
+    deps_.host->OnStatus(status, now - time_since_contact);
     deps_.leader_tasks->OnStatus(status);
   }
   if (ticked_) deps_.host->OnProgress(core_->progress());
@@ -158,7 +160,7 @@ void Driver::ProcessStatus(absl::Duration now) {
 
   TruncateLog(status);
   CheckWipedOrRemoved(status);
-  if (ticked_) UpdateGauges(status, contact_age);
+  if (ticked_) UpdateGauges(status, time_since_contact);
   last_status_ = status;
 }
 
@@ -187,10 +189,11 @@ void Driver::CheckWipedOrRemoved(const paxos::ReplicaStatus& status) {
 }
 
 void Driver::Propose(paxos::Command command) {
-  // Check first because the core consumes the command even if it rejects it.
+  // Check whether the core accepts commands before calling it. The core consumes even a command
+  // that it rejects, so the command could not be queued afterward.
   if (!accepts_commands_) {
     const size_t size = SizeOf(command);
-    if (leaderless_timed_out_) {
+    if (no_leader_timeout_expired_) {
       deps_.pending->Fail({command.id.sequence}, Failure::kNoLeader);
     } else if (waiting_bytes_ + size > options_.max_waiting_bytes) {
       deps_.pending->Fail({command.id.sequence}, Failure::kOverloaded);
@@ -231,8 +234,8 @@ void Driver::StartReads() {
 
 void Driver::CheckNoLeaderTimeout(absl::Duration now) {
   if (now - leaderless_since_ < options_.no_leader_timeout) return;
-  if (!leaderless_timed_out_) {
-    leaderless_timed_out_ = true;
+  if (!no_leader_timeout_expired_) {
+    no_leader_timeout_expired_ = true;
     deps_.logger->Warn("no leader; rejecting writes and linearizable reads")
         .With("for", absl::FormatDuration(options_.no_leader_timeout));
     // Commands sent to the failed leader may have been chosen, so their outcome is unknown.
@@ -253,21 +256,22 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
       .With("ballot", status.leader_ballot)
       .With("slot", status.chosen_through);
   deps_.metrics->leader_changes.Increment();
-  leaderless_timed_out_ = false;
+  no_leader_timeout_expired_ = false;
   const bool leader_changed = last_leader_ballot_ && last_leader_ballot_ != status.leader_ballot;
   last_leader_ballot_ = status.leader_ballot;
   if (!leader_changed || deps_.pending->size() == 0) return;
 
-  // Use a read through the new leader as a barrier. Its slot is after every command that survived
-  // the old leader. Once that slot is applied locally, any command that was sent to the old leader
-  // and is still pending has been lost or is being resent. Fail these commands with an unknown
-  // outcome instead of making their clients wait for the deadline. Fail them even if the read
-  // fails, because commands proposed by leader tasks have no deadline.
+  // Issue a linearizable read through the new leader and use it as a barrier. The slot that the
+  // read waits for comes after every command that survived the leader change. Once that slot is
+  // applied locally, any command that was sent to the old leader and is still pending has been lost
+  // or is being resent. Fail these commands with an unknown outcome instead of making their clients
+  // wait for the deadline. Fail them even if the read fails: commands proposed by leader tasks have
+  // no deadline and would otherwise wait forever.
   ReadCallback barrier = [pending = deps_.pending,
-                          through = last_sequence_to_old_leader_](Failure) {
-    pending->FailThrough(through, Failure::kTimeoutLeaderFailed);
+                          last_sequence = last_sequence_to_old_leader_](Failure) {
+    pending->FailThrough(last_sequence, Failure::kTimeoutLeaderFailed);
   };
-  const absl::Duration deadline = now + kBarrierTimeoutFactor * options_.no_leader_timeout;
+  const absl::Duration deadline = now + kReadBarrierTimeoutFactor * options_.no_leader_timeout;
   if (deps_.reads->Add(deadline, barrier) == ReadBatcher::AddResult::kFull) {
     return barrier(Failure::kOverloaded);
   }
@@ -275,13 +279,13 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
   ProcessReady();
 }
 
-void Driver::UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration contact_age) {
+void Driver::UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration time_since_contact) {
   GroupMetrics& metrics = *deps_.metrics;
   metrics.has_leader.Set(status.leader_ballot ? 1 : 0);
   metrics.is_leader.Set(status.leader_serving ? 1 : 0);
   metrics.ballot_round.Set(static_cast<double>(status.promised.round));
   metrics.chosen_slot.Set(static_cast<double>(status.chosen_through.value()));
-  metrics.quorum_contact_age_seconds.Set(absl::ToDoubleSeconds(contact_age));
+  metrics.quorum_contact_age_seconds.Set(absl::ToDoubleSeconds(time_since_contact));
 }
 
 }  // namespace synod::group

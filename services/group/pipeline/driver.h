@@ -1,13 +1,14 @@
-// The driver owns the consensus core. It feeds inbox contents and ticks to the core, and executes
-// or dispatches the resulting work (paxos/ready.h).
+// The driver owns the consensus core. It feeds the contents of the inbox and clock ticks to the
+// core. It then performs the work that the core produces (paxos/ready.h) or hands it to the other
+// pipeline stages.
 //
 // While there is no leader, commands and reads wait for up to three election timeouts, so that
 // clients see an election as a delay rather than an error. After that, they fail immediately until
 // a leader is known again.
 //
 // The driver also performs admission control. When the backlog of the log or the state machine
-// exceeds a first threshold, commands are rejected, including forwarded commands. Above a second
-// threshold, peer messages that carry values are dropped as well.
+// grows too large, the driver rejects both local and forwarded commands. If the backlog reaches a
+// second, higher threshold, the driver also drops peer messages that carry values.
 //
 // Thread safety: not thread-safe. The driver runs on a single worker.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_DRIVER_H_
@@ -38,12 +39,13 @@ class Driver {
   struct Options {
     Ticks ticks;
     absl::Duration no_leader_timeout;  // How long clients wait for a leader.
-    // Above this size, half of the log is truncated even if a member still needs it.
+    // When the log exceeds this size, it is truncated to about half this size, even if a lagging
+    // member still needs the truncated slots.
     uint64_t max_log_bytes = 1 << 30;
-    size_t max_waiting_bytes = 16 << 20;
+    size_t max_waiting_bytes = 16 << 20;  // Size limit for commands that wait for a leader.
 
-    // Thresholds for the larger of the log and apply backlogs, in bytes. Heartbeats and votes are
-    // never dropped.
+    // Overload thresholds. Each is compared with the log writer's backlog or the applier's backlog,
+    // whichever is larger. Heartbeats and votes are never dropped.
     size_t reject_commands_backlog_bytes = 32 << 20;
     size_t drop_messages_backlog_bytes = 128 << 20;
   };
@@ -84,7 +86,7 @@ class Driver {
   void OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now);
   void TruncateLog(const paxos::ReplicaStatus& status);
   void CheckWipedOrRemoved(const paxos::ReplicaStatus& status);
-  void UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration contact_age);
+  void UpdateGauges(const paxos::ReplicaStatus& status, absl::Duration time_since_contact);
 
   const Options options_;
   const Deps deps_;
@@ -93,18 +95,18 @@ class Driver {
   Inputs inputs_;           // Reused to avoid allocations.
 
   absl::Duration last_tick_time_;
-  bool ticked_ = false;
-  bool accepts_commands_ = false;  // Core status after the latest messages and ticks.
+  bool ticked_ = false;            // The core was ticked in the current iteration.
+  bool accepts_commands_ = false;  // Cached copy of ReplicaStatus::accepts_commands.
   Slot durable_applied_slot_;
   bool stop_requested_ = false;  // OnWiped() or OnRemoved() has been called.
 
-  paxos::ReplicaStatus last_status_;     // Status in the previous iteration.
-  paxos::Ballot last_leader_ballot_;     // Ballot of the last known leader.
-  absl::Duration leaderless_since_;      // Valid only while no leader is known.
-  bool leaderless_timed_out_ = false;    // `no_leader_timeout` has expired.
-  uint64_t last_proposed_sequence_ = 0;  // Highest sequence number proposed to the core.
+  paxos::ReplicaStatus last_status_;  // Status in the previous iteration.
+  paxos::Ballot last_leader_ballot_;  // Ballot of the last known leader.
+  absl::Duration leaderless_since_;   // Valid only while no leader is known.
+  bool no_leader_timeout_expired_ = false;
+  uint64_t last_proposed_sequence_ = 0;  // Highest sequence number that the core admitted.
   paxos::Ballot proposal_ballot_;        // Ballot of the leader that receives proposals.
-  // Highest sequence number proposed to a previous leader.
+  // Sequence number of the last command that was sent to a previous leader.
   uint64_t last_sequence_to_old_leader_ = 0;
 
   std::deque<paxos::Command> waiting_commands_;  // Commands waiting for a leader.

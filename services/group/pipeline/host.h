@@ -33,7 +33,8 @@ class Host {
   // Reports the current replica status. `last_contact` is the monotonic time of the last contact
   // with a quorum (on the leader) or with the leader (on a follower).
   virtual void OnStatus(const paxos::ReplicaStatus& status, absl::Duration last_contact) = 0;
-  // Reports the progress of the other members. Called on every tick of a leader.
+  // Reports the replication progress of the other members. On the leader, this is called on every
+  // tick.
   virtual void OnProgress(std::vector<paxos::MemberProgress> progress) = 0;
 
   // Reports the results of newly applied commands, in order, before any waiter is notified.
@@ -44,9 +45,10 @@ class Host {
   // Reports the membership as of the last applied slot.
   virtual void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) = 0;
 
-  // Called when this member must stop participating, either because its peers have recorded a
-  // different log incarnation for it (OnWiped) or because it was removed (OnRemoved). At most one
-  // of the two is called, and only once.
+  // Called when this member must stop participating, for one of two reasons. OnWiped() means that
+  // its log was lost and recreated: its peers have recorded a different log incarnation (the random
+  // ID of a log) for it. OnRemoved() means that it was removed from the cluster. At most one of
+  // these methods is called, and only once.
   virtual void OnWiped() = 0;
   virtual void OnRemoved() = 0;
 

@@ -10,7 +10,7 @@ void Inputs::Clear() {
   commands.clear();
   persisted_token = 0;
   durable_applied_slot = Slot();
-  transfer_to = NodeId();
+  transfer_target = NodeId();
   fetch_result.reset();
 }
 
@@ -31,8 +31,8 @@ void Inbox::PostMessages(std::vector<paxos::Message> messages) {
   for (const paxos::Message& message : messages) size += SizeOf(message);
   {
     absl::MutexLock lock(&mutex_);
-    // An empty queue accepts an oversized batch, because a Paxos promise message must be
-    // deliverable regardless of its size.
+    // Accept even an oversized batch if the queue is empty. Otherwise, a large Paxos promise
+    // message could never be delivered.
     if (!inputs_.messages.empty() && message_bytes_ + size > limits_.max_message_bytes) {
       CountDropped(messages.size());
       return;
@@ -60,10 +60,10 @@ void Inbox::PostDurableSlot(Slot applied) {
   inputs_.durable_applied_slot = std::max(inputs_.durable_applied_slot, applied);
 }
 
-void Inbox::PostTransfer(NodeId to) {
+void Inbox::PostLeadershipTransfer(NodeId to) {
   {
     absl::MutexLock lock(&mutex_);
-    inputs_.transfer_to = to;
+    inputs_.transfer_target = to;
   }
   driver_->Wake();
 }

@@ -1,8 +1,9 @@
 // The driver's bounded input queue. It holds client commands, peer messages and notifications from
 // other workers.
 //
-// Limits are in bytes. A full queue rejects commands and drops messages, which the protocol
-// tolerates. Notifications are coalesced to their latest value and do not count toward the limits.
+// The queue limits are in bytes. A full queue rejects commands and drops messages; Paxos tolerates
+// lost messages. Only the latest notification of each kind is kept, and notifications do not count
+// toward the limits.
 //
 // Thread safety: only the driver calls Take(). All other methods are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_INBOX_H_
@@ -33,14 +34,14 @@ struct FetchResult {
 struct Inputs {
   std::vector<paxos::Message> messages;
   std::vector<paxos::Command> commands;
-  paxos::PersistToken persisted_token = 0;  // Latest token, or 0 if none.
+  paxos::PersistToken persisted_token = 0;  // Identifies the latest synced Ready; 0 if none.
   Slot durable_applied_slot;                // Latest durable slot, or Slot() if none.
-  NodeId transfer_to;                       // Latest transfer target, or NodeId() if none.
+  NodeId transfer_target;                   // Requested new leader, or NodeId() if none.
   std::optional<FetchResult> fetch_result;  // Result of Ready::snapshot_fetch.
 
   bool empty() const {
     return messages.empty() && commands.empty() && persisted_token == 0 && !durable_applied_slot &&
-           !transfer_to && !fetch_result;
+           !transfer_target && !fetch_result;
   }
   // Resets all fields but retains the capacity of the vectors.
   void Clear();
@@ -53,7 +54,7 @@ struct InboxLimits {
 
 class Inbox {
  public:
-  // `driver` is the consuming worker and must outlive the inbox.
+  // `driver` is the worker to wake when an input arrives. It must outlive the inbox.
   Inbox(InboxLimits limits, Worker* driver) : limits_(limits), driver_(driver) {}
 
   // Returns false if the queue is full.
@@ -72,7 +73,7 @@ class Inbox {
   // Does not wake the driver because the update is not latency-sensitive.
   void PostDurableSlot(Slot applied);
 
-  void PostTransfer(NodeId to);
+  void PostLeadershipTransfer(NodeId to);
   void PostFetchResult(FetchResult result);
 
   // Moves all queued inputs into `inputs`.

@@ -5,13 +5,13 @@
 namespace synod::group {
 
 void LeaderTasks::Shutdown() {
-  std::multimap<absl::Duration, std::function<void()>> scheduled;
+  std::multimap<absl::Duration, std::function<void()>> remaining_work;
   {
     absl::MutexLock lock(&mutex_);
     shut_down_ = true;
-    scheduled.swap(scheduled_);
+    remaining_work.swap(scheduled_work_);
   }
-  for (const auto& [due_time, work] : scheduled) work();
+  for (const auto& [due_time, work] : remaining_work) work();
 }
 
 void LeaderTasks::RunEvery(absl::Duration interval, PeriodicTask task) {
@@ -26,7 +26,7 @@ bool LeaderTasks::RunAfter(absl::Duration delay, std::function<void()> work) {
   {
     absl::MutexLock lock(&mutex_);
     if (shut_down_) return false;
-    scheduled_.emplace(clock_->Monotonic() + delay, std::move(work));
+    scheduled_work_.emplace(clock_->Monotonic() + delay, std::move(work));
   }
   worker_->Wake();
   return true;
@@ -46,10 +46,10 @@ absl::Duration LeaderTasks::RunOnce() {
   std::function<void()> work;
   {
     absl::MutexLock lock(&mutex_);
-    if (scheduled_.empty()) return absl::InfiniteDuration();
-    const absl::Duration wait = scheduled_.begin()->first - clock_->Monotonic();
+    if (scheduled_work_.empty()) return absl::InfiniteDuration();
+    const absl::Duration wait = scheduled_work_.begin()->first - clock_->Monotonic();
     if (wait > absl::ZeroDuration()) return wait;
-    work = std::move(scheduled_.extract(scheduled_.begin()).mapped());
+    work = std::move(scheduled_work_.extract(scheduled_work_.begin()).mapped());
   }
   work();
   return absl::ZeroDuration();

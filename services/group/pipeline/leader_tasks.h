@@ -1,9 +1,10 @@
 // Schedules background tasks that run only on the leader, such as corruption checks and the
 // promotion of members that have caught up. All tasks share one worker.
 //
-// A task receives the ballot at which this replica is the serving leader. It must use callbacks
-// instead of blocking, and must check IsLeaderAt() before it continues, because its work becomes
-// invalid when this replica loses leadership. The next leader runs the same tasks.
+// A task receives the ballot with which this replica became the leader. A task must use callbacks
+// instead of blocking. After each asynchronous step, it must pass that ballot to IsLeaderAt() and
+// stop if the result is false, because its work is invalid once this replica loses leadership. The
+// next leader runs the same tasks.
 //
 // Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_LEADER_TASKS_H_
@@ -39,8 +40,8 @@ class LeaderTasks {
   }
   void Stop() { worker_->Stop(); }
 
-  // Prevents new tasks from starting and invalidates running tasks. Immediately runs all work that
-  // was scheduled with RunAfter().
+  // Prevents new tasks from starting, and makes IsLeaderAt() return false so that running tasks
+  // stop. Immediately runs all work that was scheduled with RunAfter().
   void Shutdown();
 
   // Runs `task` every `interval` while this replica is the leader. The interval is measured from
@@ -54,7 +55,7 @@ class LeaderTasks {
   // Updates the replica status. Called by the driver.
   void OnStatus(const paxos::ReplicaStatus& status);
 
-  // Returns whether this replica is still the serving leader at `ballot`.
+  // Returns whether this replica is still the leader at `ballot` and is ready to serve.
   bool IsLeaderAt(const paxos::Ballot& ballot) const {
     const paxos::ReplicaStatus status = Status();
     return status.leader_serving && status.leader_ballot == ballot;
@@ -68,7 +69,7 @@ class LeaderTasks {
   mutable absl::Mutex mutex_;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
   paxos::ReplicaStatus status_ ABSL_GUARDED_BY(mutex_);
-  std::multimap<absl::Duration, std::function<void()>> scheduled_
+  std::multimap<absl::Duration, std::function<void()>> scheduled_work_
       ABSL_GUARDED_BY(mutex_);  // Keyed by due time.
   const std::unique_ptr<Worker> worker_;
 };

@@ -1,5 +1,6 @@
-// Computes the truncation point for a log that exceeds its size limit. The limit prevents an
-// unavailable member from filling the disks of its peers. That member catches up from a snapshot.
+// Computes the truncation point for a log that exceeds its size limit. Members normally retain the
+// slots that a lagging member still needs, so without the limit their disks would fill up while a
+// member is down. A member that needs truncated slots catches up from a snapshot instead.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_
 #define SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_
 
@@ -15,17 +16,19 @@ struct LogUsage {
   uint64_t bytes = 0;
 };
 
-// Returns the slot to truncate through so that about half of `max_bytes` is retained, assuming that
-// all slots have the same size. Returns `usage.truncated_through` if the log is within the limit.
+// Returns the last slot to truncate in order to shrink the log to about half of `max_bytes`. The
+// estimate assumes that all slots have the same size. Returns `usage.truncated_through` if the log
+// is within the limit.
 inline Slot TruncationSlotForLimit(const LogUsage& usage, uint64_t max_bytes) {
   if (usage.bytes <= max_bytes || usage.chosen_through <= usage.truncated_through) {
     return usage.truncated_through;
   }
   const uint64_t slots = usage.chosen_through - usage.truncated_through;
   // Use floating point because slots * bytes can overflow 64 bits.
-  const double fraction = static_cast<double>(max_bytes) / 2 / static_cast<double>(usage.bytes);
+  const double retained_fraction =
+      static_cast<double>(max_bytes) / 2 / static_cast<double>(usage.bytes);
   return usage.truncated_through +
-         (slots - static_cast<uint64_t>(static_cast<double>(slots) * fraction));
+         (slots - static_cast<uint64_t>(static_cast<double>(slots) * retained_fraction));
 }
 
 }  // namespace synod::group

@@ -54,25 +54,25 @@ void LogWriter::TruncateThrough(Slot slot) {
 }
 
 void LogWriter::TruncateDurably(Slot slot, std::function<void()> done) {
-  pending_truncations_.fetch_add(1, std::memory_order_relaxed);
+  pending_truncation_count_.fetch_add(1, std::memory_order_relaxed);
   mailbox_.Post({{}, {}, {slot, std::move(done)}, 0}, 0);
 }
 
 std::optional<uint64_t> LogWriter::size_bytes_if_stable() const {
-  if (pending_truncations_.load(std::memory_order_acquire) != 0) return std::nullopt;
+  if (pending_truncation_count_.load(std::memory_order_acquire) != 0) return std::nullopt;
   return size_bytes();
 }
 
 absl::Duration LogWriter::RunOnce() {
   if (failed_) return absl::InfiniteDuration();
   for (const auto& done : std::exchange(truncation_callbacks_, {})) done();
-  if (synced_) ReleaseHeldItems();
+  if (synced_) ReleasePendingItems();
 
-  const size_t first_index = held_items_.size();
-  Append(held_items_, mailbox_.Take());
-  if (held_items_.empty()) return absl::InfiniteDuration();
+  const size_t first_index = pending_items_.size();
+  Append(pending_items_, mailbox_.Take());
+  if (pending_items_.empty()) return absl::InfiniteDuration();
   if (first_index == 0) stall_meter_.Begin();
-  if (absl::Status status = RunHeldTruncations(first_index); !status.ok()) {
+  if (absl::Status status = RunPendingTruncations(first_index); !status.ok()) {
     return Fail("truncating the acceptor log", status);
   }
   const absl::Duration until_retry = next_retry_time_ - deps_.clock->Monotonic();
@@ -83,9 +83,9 @@ absl::Duration LogWriter::RunOnce() {
   return truncation_callbacks_.empty() ? wait : absl::ZeroDuration();
 }
 
-absl::Status LogWriter::RunHeldTruncations(size_t first_index) {
-  for (size_t i = first_index; i < held_items_.size(); ++i) {
-    Truncation& truncation = held_items_[i].truncation;
+absl::Status LogWriter::RunPendingTruncations(size_t first_index) {
+  for (size_t i = first_index; i < pending_items_.size(); ++i) {
+    Truncation& truncation = pending_items_[i].truncation;
     if (!truncation.slot) continue;
     const auto kind =
         truncation.done ? storage::TruncationKind::kDurable : storage::TruncationKind::kLazy;
@@ -93,7 +93,7 @@ absl::Status LogWriter::RunHeldTruncations(size_t first_index) {
       return status;
     }
     size_bytes_.store(deps_.log->SizeBytes(), std::memory_order_relaxed);
-    pending_truncations_.fetch_sub(1, std::memory_order_release);
+    pending_truncation_count_.fetch_sub(1, std::memory_order_release);
     if (truncation.done) truncation_callbacks_.push_back(std::move(truncation.done));
   }
   return absl::OkStatus();
@@ -103,21 +103,21 @@ absl::Duration LogWriter::Persist() {
   const absl::Duration start = deps_.clock->Monotonic();
   const bool was_full = disk_full_;
   if (was_full) {
-    if (auto status = deps_.log->Sync(); !status.ok()) return WaitForSpace(status);
+    if (auto status = deps_.log->Sync(); !status.ok()) return HandleSyncError(status);
     disk_full_ = false;
     deps_.logger->Info("disk space available; resuming acceptor log writes");
   }
   size_t records = 0;
-  for (size_t i = appended_count_; i < held_items_.size(); ++i)
-    records += held_items_[i].records.size();
-  if (auto status = AppendHeldRecords(); !status.ok())
+  for (size_t i = appended_count_; i < pending_items_.size(); ++i)
+    records += pending_items_[i].records.size();
+  if (auto status = AppendPendingRecords(); !status.ok())
     return Fail("writing the acceptor log", status);
   if (records == 0 && !was_full) {
-    ReleaseHeldItems();
+    ReleasePendingItems();
     return absl::InfiniteDuration();
   }
   if (records > 0) {
-    if (auto status = deps_.log->Sync(); !status.ok()) return WaitForSpace(status);
+    if (auto status = deps_.log->Sync(); !status.ok()) return HandleSyncError(status);
     deps_.metrics->log_sync_seconds.Observe(
         absl::ToDoubleSeconds(deps_.clock->Monotonic() - start));
     deps_.metrics->log_batch_records.Observe(static_cast<double>(records));
@@ -126,16 +126,16 @@ absl::Duration LogWriter::Persist() {
   return absl::ZeroDuration();
 }
 
-absl::Status LogWriter::AppendHeldRecords() {
-  for (; appended_count_ < held_items_.size(); ++appended_count_) {
-    const std::vector<paxos::Record>& records = held_items_[appended_count_].records;
+absl::Status LogWriter::AppendPendingRecords() {
+  for (; appended_count_ < pending_items_.size(); ++appended_count_) {
+    const std::vector<paxos::Record>& records = pending_items_[appended_count_].records;
     if (records.empty()) continue;
     if (auto status = deps_.log->Append(records); !status.ok()) return status;
   }
   return absl::OkStatus();
 }
 
-absl::Duration LogWriter::WaitForSpace(const absl::Status& status) {
+absl::Duration LogWriter::HandleSyncError(const absl::Status& status) {
   if (!absl::IsResourceExhausted(status)) return Fail("syncing the acceptor log", status);
   if (!disk_full_) {
     deps_.logger
@@ -147,9 +147,9 @@ absl::Duration LogWriter::WaitForSpace(const absl::Status& status) {
   return disk_full_retry_interval_;
 }
 
-// Merges the deferred work of all held items into a single callback.
-void LogWriter::ReleaseHeldItems() {
-  std::vector<Item> items = std::exchange(held_items_, {});
+// Passes the deferred work of all pending items to `on_durable` in a single call.
+void LogWriter::ReleasePendingItems() {
+  std::vector<Item> items = std::exchange(pending_items_, {});
   appended_count_ = 0;
   synced_ = false;
   stall_meter_.End();

@@ -3,8 +3,8 @@
 //
 // One iteration writes and syncs the records, and the next iteration releases the dependent work. A
 // failed write or sync terminates the process (fatal.h), unless the disk is full. In that case, the
-// unwritten records and all dependent work are held until space is available. Truncations continue
-// in the meantime because they may free space.
+// unwritten records and all dependent work remain pending until space is available. Truncations
+// continue in the meantime because they may free space.
 //
 // Thread safety: Post(), the truncation methods and the accessors are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_LOG_WRITER_H_
@@ -32,9 +32,10 @@ namespace synod::group {
 
 class LogWriter {
  public:
-  // Work from one or more Ready batches that must wait until their records are durable. This
-  // includes learn replies because they are read from the log. Until a learned value is written,
-  // the log may still return a value that was accepted but never chosen.
+  // Work from one or more Ready batches that must wait until their records are durable. Learn
+  // replies (responses to catch-up requests) must wait too, because their values are read from the
+  // log. Until the chosen value of a slot has been written, the log may still return an older value
+  // that was accepted but never chosen.
   struct DeferredWork {
     paxos::PersistToken token = 0;
     std::vector<paxos::Message> messages;
@@ -67,11 +68,12 @@ class LogWriter {
   // Queues `records`. `work` is passed to `on_durable` once the records are durable.
   void Post(std::vector<paxos::Record> records, DeferredWork work);
 
-  // Lazily truncates all slots up to and including `slot`.
+  // Truncates all slots up to and including `slot`. The truncation may not survive a restart.
   void TruncateThrough(Slot slot);
 
-  // Like TruncateThrough(), but runs `done` on the worker once the truncation is durable. A full
-  // disk does not delay the truncation, because held records at or below `slot` are obsolete too.
+  // Like TruncateThrough(), but runs `done` on the worker once the truncation is durable. The
+  // truncation does not wait for records that are blocked by a full disk, because it also makes any
+  // such records at or below `slot` obsolete.
   void TruncateDurably(Slot slot, std::function<void()> done);
 
   // Returns the size of the records that have been posted but are not yet durable.
@@ -81,7 +83,7 @@ class LogWriter {
   // Like size_bytes(), but returns nullopt while a pending truncation may still reduce the size.
   std::optional<uint64_t> size_bytes_if_stable() const;
 
-  // Returns how long the oldest held record has been waiting to become durable.
+  // Returns how long the oldest pending record has been waiting to become durable.
   absl::Duration stalled_for() const { return stall_meter_.Elapsed(); }
 
  private:
@@ -97,15 +99,15 @@ class LogWriter {
   };
 
   absl::Duration RunOnce();
-  // Executes the truncations in `held_items_`, starting at `first_index`.
-  absl::Status RunHeldTruncations(size_t first_index);
-  // Makes the held records durable, unless the disk is full.
+  // Executes the truncations in `pending_items_`, starting at `first_index`.
+  absl::Status RunPendingTruncations(size_t first_index);
+  // Makes the pending records durable, unless the disk is full.
   absl::Duration Persist();
-  // Appends the held records. After a failed sync, the log accepts no records until a sync
-  // succeeds.
-  absl::Status AppendHeldRecords();
-  absl::Duration WaitForSpace(const absl::Status& status);
-  void ReleaseHeldItems();
+  // Appends the pending records to the log. After a failed sync, the log accepts no records until a
+  // sync succeeds.
+  absl::Status AppendPendingRecords();
+  absl::Duration HandleSyncError(const absl::Status& status);
+  void ReleasePendingItems();
   absl::Duration Fail(absl::string_view operation, const absl::Status& error);
 
   const Deps deps_;
@@ -115,9 +117,9 @@ class LogWriter {
   Mailbox<Item> mailbox_;
 
   // The following fields are accessed only by the worker.
-  std::vector<Item> held_items_;  // Unreleased items, in order.
-  size_t appended_count_ = 0;     // Number of held items already appended to the log.
-  bool synced_ = false;           // All held items are durable and ready to be released.
+  std::vector<Item> pending_items_;  // Dequeued items whose work has not been released.
+  size_t appended_count_ = 0;        // Number of pending items already appended to the log.
+  bool synced_ = false;              // All pending items are durable and can be released.
   std::vector<std::function<void()>> truncation_callbacks_;  // Run in the next iteration.
   bool disk_full_ = false;
   bool failed_ = false;
@@ -125,7 +127,7 @@ class LogWriter {
 
   StallMeter stall_meter_;
   std::atomic<uint64_t> size_bytes_;
-  std::atomic<size_t> pending_truncations_{0};
+  std::atomic<size_t> pending_truncation_count_{0};
 };
 
 }  // namespace synod::group

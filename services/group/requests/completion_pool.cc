@@ -38,18 +38,18 @@ void CompletionPool::Stop() {
 
 void CompletionPool::Post(std::vector<Completion> completions) {
   if (completions.empty()) return;
-  absl::InlinedVector<size_t, 8> to_wake;
+  absl::InlinedVector<size_t, 8> workers_to_wake;
   absl::ReleasableMutexLock lock(&mutex_);
   for (auto begin = completions.begin(); begin != completions.end();) {
     const auto size = std::min<std::ptrdiff_t>(kCompletionBatchSize, completions.end() - begin);
     batches_.emplace_back(std::make_move_iterator(begin), std::make_move_iterator(begin + size));
     begin += size;
     if (idle_workers_.empty()) continue;
-    to_wake.push_back(idle_workers_.back());
+    workers_to_wake.push_back(idle_workers_.back());
     idle_workers_.pop_back();
   }
   lock.Release();  // Unlock first because woken workers immediately acquire the mutex.
-  for (const size_t worker : to_wake) workers_[worker]->Wake();
+  for (const size_t worker : workers_to_wake) workers_[worker]->Wake();
 }
 
 absl::Duration CompletionPool::RunOnce(size_t worker) {

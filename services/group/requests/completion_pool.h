@@ -1,7 +1,8 @@
 // Runs client completion callbacks in batches on dedicated workers, so that neither consensus nor
 // the state machine waits for response encoding, small range reads or socket writes.
 //
-// The queue is implicitly bounded because only admitted requests have a completion.
+// The queue needs no size limit of its own, because admission control limits the number of requests
+// and each request has only one completion.
 //
 // Thread safety: Post() is thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_COMPLETION_POOL_H_
@@ -39,7 +40,7 @@ class CompletionPool {
   std::vector<std::unique_ptr<Worker>> workers_;
   absl::Mutex mutex_;
   std::deque<std::vector<Completion>> batches_ ABSL_GUARDED_BY(mutex_);
-  std::vector<size_t> idle_workers_ ABSL_GUARDED_BY(mutex_);  // Indexes of the idle workers.
+  std::vector<size_t> idle_workers_ ABSL_GUARDED_BY(mutex_);  // Indexes into `workers_`.
 };
 
 }  // namespace synod::group

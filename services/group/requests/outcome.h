@@ -27,7 +27,7 @@ struct ProposeOutcome {
   kv::Result result;  // Valid if `failure` is kNone.
 };
 
-// Callbacks that run exactly once, on a completion worker (completion_pool.h).
+// Each callback runs exactly once, on a completion worker (completion_pool.h).
 using ProposeCallback = std::function<void(ProposeOutcome)>;
 using ReadCallback = std::function<void(Failure)>;
 

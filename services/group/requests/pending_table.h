@@ -33,8 +33,8 @@ class PendingTable {
   // Memory limit for results that have been produced but not yet delivered, in bytes.
   static constexpr size_t kMaxResultBytes = 128 << 20;
 
-  // Sequence numbers start at `first_sequence` and must not have been used before a restart.
-  // `completions` must outlive the table.
+  // Sequence numbers start at `first_sequence`, which must be greater than every sequence number
+  // that this node used before it restarted. `completions` must outlive the table.
   PendingTable(NodeId self, uint64_t first_sequence, size_t max_pending,
                CompletionPool* completions)
       : self_(self),
@@ -51,8 +51,9 @@ class PendingTable {
   // Returns, for each command, whether a local client is waiting for its result.
   std::vector<bool> ArePending(absl::Span<const paxos::CommandId> commands) const;
 
-  // Reserves memory for a result until the result is delivered. Returns false if the limit would be
-  // exceeded, which happens when results are produced faster than they are delivered.
+  // Reserves memory for a result until the result is delivered. Returns false if the reservation
+  // would exceed kMaxResultBytes. That happens when results are produced faster than they are
+  // delivered.
   bool ReserveMemory(size_t bytes);
 
   // Result of an applied command. Resolve() ignores commands that are no longer pending.
@@ -90,13 +91,14 @@ class PendingTable {
   const NodeId self_;
   const size_t max_pending_;
   CompletionPool* const completions_;
-  std::atomic<size_t> reserved_bytes_{0};  // Bytes currently reserved.
+  std::atomic<size_t> reserved_bytes_{0};  // Total reserved with ReserveMemory().
 
   mutable absl::Mutex mutex_;
   uint64_t next_sequence_ ABSL_GUARDED_BY(mutex_);
   std::map<uint64_t, PendingProposal> pending_ ABSL_GUARDED_BY(mutex_);
   uint64_t failed_total_ ABSL_GUARDED_BY(mutex_) = 0;
-  // Lower bound on the pending deadlines. May belong to a proposal that has already completed.
+  // Lower bound on the pending deadlines. It may be the deadline of a proposal that has already
+  // completed.
   absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
 };
 

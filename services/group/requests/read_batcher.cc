@@ -11,7 +11,8 @@ ReadBatcher::AddResult ReadBatcher::Add(absl::Duration deadline, ReadCallback& d
   ++size_;
   waiting_reads_.push_back({deadline, std::move(done)});
   earliest_deadline_ = std::min(earliest_deadline_, deadline);
-  return waiting_reads_.size() == 1 && !round_in_flight_ ? AddResult::kFirst : AddResult::kJoined;
+  return waiting_reads_.size() == 1 && !round_in_flight_ ? AddResult::kNeedsNewRound
+                                                         : AddResult::kJoined;
 }
 
 std::optional<uint64_t> ReadBatcher::StartRound() {

@@ -1,10 +1,12 @@
-// Batches the linearizable reads of this node's clients into rounds. Each round requests one read
-// index from the core, and its reads complete when this replica has applied that slot.
+// Batches the linearizable reads of this node's clients into rounds. For each round, the consensus
+// core confirms one read index, i.e. a slot that covers all writes acknowledged so far. The reads
+// of the round complete when this replica has applied that slot.
 //
 //   waiting --StartRound()--> in round --OnConfirmed()--> awaiting apply --OnApplied()--> done
 //
-// Invariant: a read joins a round only if it arrived before the round started (Ongaro 2014, section
-// 6.4). At most one round is in flight. Reads that arrive in the meantime form the next round.
+// Invariant: a read joins a round only if it arrived before the round started (Ongaro's Raft
+// dissertation, 2014, section 6.4). At most one round is in flight. Reads that arrive in the
+// meantime form the next round.
 //
 // Thread safety: all methods are thread-safe. The driver calls StartRound(), OnConfirmed() and
 // RequeueRound(). The applier calls OnApplied().
@@ -33,9 +35,9 @@ class ReadBatcher {
       : max_reads_(max_reads), completions_(completions), applied_slot_(applied) {}
 
   enum class AddResult {
-    kFirst,   // The caller must wake the driver to start a round.
-    kJoined,  // The driver does not need to be woken.
-    kFull,    // The read was rejected, and `done` was not consumed.
+    kNeedsNewRound,  // The caller must wake the driver to start a round.
+    kJoined,         // The driver does not need to be woken.
+    kFull,           // The read was rejected, and `done` was not consumed.
   };
   AddResult Add(absl::Duration deadline, ReadCallback& done);
 
@@ -46,13 +48,12 @@ class ReadBatcher {
   // Requeues the reads of a round that the core rejected.
   void RequeueRound(uint64_t round);
 
-  // Records that the reads of `round` are linearizable once `slot` is applied. Ignores stale
-  // rounds.
+  // Records that the reads of `round` can be served once `slot` is applied. Ignores stale rounds.
   void OnConfirmed(uint64_t round, Slot slot);
 
   void OnApplied(Slot slot);
 
-  // Fails all reads that have no confirmed slot, and ends the round in flight.
+  // Fails all reads whose read index has not been confirmed yet, and ends the round in flight.
   void FailUnconfirmed(Failure failure);
 
   void FailAll(Failure failure);
@@ -90,7 +91,8 @@ class ReadBatcher {
   bool round_in_flight_ ABSL_GUARDED_BY(mutex_) = false;
   Batch round_reads_ ABSL_GUARDED_BY(mutex_);
   std::map<Slot, Batch> awaiting_apply_ ABSL_GUARDED_BY(mutex_);
-  // Lower bound on the pending deadlines. May belong to a read that has already completed.
+  // Lower bound on the pending deadlines. It may be the deadline of a read that has already
+  // completed.
   absl::Duration earliest_deadline_ ABSL_GUARDED_BY(mutex_) = absl::InfiniteDuration();
 };
 

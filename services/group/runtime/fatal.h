@@ -1,4 +1,5 @@
-// Handling of unrecoverable errors. It is safer for a replica to crash than to lose a promise.
+// Handling of unrecoverable errors. It is safer for a replica to crash than to continue after it
+// may have lost a Paxos promise.
 #ifndef SYNOD_SERVICES_GROUP_RUNTIME_FATAL_H_
 #define SYNOD_SERVICES_GROUP_RUNTIME_FATAL_H_
 
@@ -9,8 +10,8 @@
 
 namespace synod::group {
 
-// Called at most once per thread with the failed operation and its error. Terminates the process in
-// production. If the handler returns, the calling thread does no further work.
+// Called at most once per thread with the failed operation and its error. In production, the
+// handler terminates the process. If the handler returns, the calling thread does no further work.
 using FatalHandler = std::function<void(absl::string_view operation, const absl::Status& error)>;
 
 }  // namespace synod::group

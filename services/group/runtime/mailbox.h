@@ -1,9 +1,10 @@
 // A multi-producer, single-consumer queue that feeds a worker. The worker dequeues all items at
 // once.
 //
-// The mailbox tracks the total cost of its items until the worker marks them as done. It is
-// unbounded because chosen values and promises cannot be rejected in the middle of the pipeline.
-// Instead, the driver checks backlog() before it admits new work.
+// Each item has a cost, such as its size in bytes. The backlog is the total cost of the items that
+// the worker has not yet marked as done. The mailbox is unbounded because chosen values and
+// promises cannot be rejected in the middle of the pipeline. Instead, the driver checks backlog()
+// before it admits new work.
 //
 // Thread safety: Post(), PostAll() and backlog() are thread-safe. Only the worker calls Take() and
 // MarkDone().

@@ -1,7 +1,7 @@
 // Measures how long a thread has spent on its current unit of work. Used to detect a hung or full
 // disk.
 //
-// Thread safety: only the measured thread calls Begin() and End(). Age() is thread-safe.
+// Thread safety: only the measured thread calls Begin() and End(). Elapsed() is thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_RUNTIME_STALL_METER_H_
 #define SYNOD_SERVICES_GROUP_RUNTIME_STALL_METER_H_
 

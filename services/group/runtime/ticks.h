@@ -2,11 +2,13 @@
 //
 // A tick is a quarter of the heartbeat interval, so that randomized election timeouts have many
 // distinct values. A follower draws its timeout from [1, 1.5) * election_ticks (replica.h).
-// election_ticks is two thirds of --election-timeout, which makes that flag the upper bound.
+// election_ticks is two thirds of --election-timeout, so a randomized timeout never exceeds the
+// value of that flag.
 //
-// With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s.
-// Pre-vote, phase 1 and the first slot take three round trips and two syncs, or about 10 ms. Writes
-// therefore resume within about one second, which is half of the failover target.
+// With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s. The
+// pre-vote, Paxos phase 1 and choosing the first slot together take three round trips and two
+// syncs, or about 10 ms. Writes therefore resume within about one second, well within the goal of
+// two seconds for a failover.
 #ifndef SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 #define SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 
@@ -26,11 +28,11 @@ class Ticks {
   Ticks(absl::Duration heartbeat_interval, absl::Duration election_timeout)
       : tick_(heartbeat_interval / kTicksPerHeartbeat),
         election_ticks_(static_cast<int>(2 * election_timeout / (3 * tick_))),
-        timeout_ticks_(static_cast<int>(election_timeout / tick_)) {}
+        max_election_ticks_(static_cast<int>(election_timeout / tick_)) {}
 
   // Sets the tick duration and the election timeout in ticks directly.
   Ticks(absl::Duration tick, int election_ticks)
-      : tick_(tick), election_ticks_(election_ticks), timeout_ticks_(3 * election_ticks / 2) {}
+      : tick_(tick), election_ticks_(election_ticks), max_election_ticks_(3 * election_ticks / 2) {}
 
   absl::Duration tick() const { return tick_; }
   int election_ticks() const { return election_ticks_; }
@@ -38,13 +40,13 @@ class Ticks {
   void ApplyTo(paxos::ReplicaOptions& options) const {
     options.heartbeat_ticks = kTicksPerHeartbeat;
     options.election_ticks = election_ticks_;
-    options.log_stall_ticks = timeout_ticks_;
+    options.log_stall_ticks = max_election_ticks_;
   }
 
   // Returns the number of ticks that are due between `last_tick_time` and `now`, and advances
   // `last_tick_time` accordingly. After a long pause, such as a suspended process or a stalled
-  // machine, the result is capped at half an election timeout. This lets the core process queued
-  // peer messages before it times out.
+  // machine, the result is capped at half an election timeout. The cap gives the core a chance to
+  // process queued peer messages before its election timer expires.
   int TakeDueTicks(absl::Duration now, absl::Duration& last_tick_time) const {
     if (now - last_tick_time < tick_) return 0;  // Fast path that avoids an expensive division.
     const auto due_ticks = (now - last_tick_time) / tick_;
@@ -55,7 +57,7 @@ class Ticks {
  private:
   absl::Duration tick_;
   int election_ticks_;
-  int timeout_ticks_;
+  int max_election_ticks_;
 };
 
 }  // namespace synod::group

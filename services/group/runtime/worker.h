@@ -27,7 +27,8 @@ class Worker {
   // Starts the worker and schedules the first iteration immediately. Must be called only once.
   virtual void Start(RunOnceFn run_once) = 0;
 
-  // Guarantees that an iteration starts after this call. Multiple calls may be coalesced.
+  // Guarantees that an iteration starts after this call. Several calls may result in a single
+  // iteration.
   virtual void Wake() = 0;
 
   // Waits for the current iteration to finish and prevents further iterations.

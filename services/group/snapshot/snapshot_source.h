@@ -13,7 +13,7 @@ namespace synod::group {
 
 // Byte position within a snapshot.
 struct SnapshotPosition {
-  uint64_t snapshot_id = 0;  // Snapshot ID. Zero selects the start of any snapshot.
+  uint64_t snapshot_id = 0;  // Zero means the start of any available snapshot.
   uint32_t file = 0;
   uint64_t offset = 0;
 };

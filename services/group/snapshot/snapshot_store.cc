@@ -6,7 +6,7 @@
 
 namespace synod::group {
 
-// Deletes its files on destruction.
+// A snapshot on disk. The destructor deletes its files.
 class SnapshotStore::Snapshot final : public SnapshotSource {
  public:
   Snapshot(storage::Env* env, std::string dir, size_t chunk_bytes,
@@ -56,7 +56,7 @@ absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot m
                                                                           uint64_t id) {
   // Concurrent callers wait for the snapshot that is being created and then share it.
   absl::MutexLock lock(&mutex_);
-  last_used_ = clock_->Monotonic();
+  last_use_time_ = clock_->Monotonic();
   if (latest_snapshot_ != nullptr &&
       (id == 0 ? latest_snapshot_->slot() >= min_slot : latest_snapshot_->id() == id)) {
     return latest_snapshot_;
@@ -64,14 +64,14 @@ absl::StatusOr<std::shared_ptr<const SnapshotSource>> SnapshotStore::Open(Slot m
   if (id != 0) return absl::NotFoundError("snapshot no longer exists; request a new one");
 
   if (auto status = env_->CreateDirs(options_.dir); !status.ok()) return status;
-  const std::string dir = absl::StrCat(options_.dir, "/", ++created_count_);
+  const std::string dir = absl::StrCat(options_.dir, "/", ++snapshots_created_);
   auto created = Create(dir, min_slot);
   if (!created.ok()) {
     storage::RemoveDirectory(env_, dir).IgnoreError();
     return created.status();
   }
   latest_snapshot_ = *std::move(created);
-  last_used_ = clock_->Monotonic();
+  last_use_time_ = clock_->Monotonic();
   return latest_snapshot_;
 }
 
@@ -94,8 +94,8 @@ void SnapshotStore::RemoveIdle() {
   if (latest_snapshot_ != nullptr) {
     const absl::Duration now = clock_->Monotonic();
     if (latest_snapshot_.use_count() > 1) {
-      last_used_ = now;
-    } else if (now - last_used_ >
+      last_use_time_ = now;
+    } else if (now - last_use_time_ >
                (latest_snapshot_->was_read() ? options_.idle_timeout : options_.unread_timeout)) {
       idle_snapshot.swap(latest_snapshot_);
     }

@@ -1,6 +1,7 @@
 // Provides snapshots of this node's state to members that are too far behind. A snapshot is created
-// on demand, shared between requests, and deleted after an idle timeout. An unread snapshot is
-// retained longer, because the request may have timed out while the snapshot was being created.
+// on demand, shared between requests, and deleted after an idle timeout. A snapshot that has never
+// been read is retained longer, because the requesting member may have timed out while the snapshot
+// was being created and will ask again.
 //
 // Thread safety: all methods are thread-safe. Open() blocks.
 #ifndef SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_STORE_H_
@@ -33,11 +34,13 @@ class SnapshotStore {
     std::string dir;  // Owned by this store. Leftovers from a previous run are deleted.
     ClusterId cluster;
     size_t chunk_bytes = storage::kMaxSnapshotChunkBytes;
-    // Long enough for a member to reconnect and resume an interrupted transfer.
+    // How long an idle snapshot is retained. This must be long enough for a member to reconnect and
+    // resume an interrupted transfer.
     absl::Duration idle_timeout = absl::Seconds(30);
-    // A member that timed out while a large snapshot was being created tries all other members
-    // before it retries this one. Retaining the snapshot costs only the space of the data that
-    // changes in the meantime.
+    // How long a snapshot that has never been read is retained. The timeout is long because a
+    // member whose request timed out tries all other members before it asks this node again.
+    // Retaining a snapshot is cheap: it takes extra disk space only for data that changes in the
+    // meantime.
     absl::Duration unread_timeout = absl::Minutes(10);
   };
 
@@ -70,9 +73,9 @@ class SnapshotStore {
   std::atomic<bool> stopping_ = false;
 
   absl::Mutex mutex_;
-  uint64_t created_count_ ABSL_GUARDED_BY(mutex_) = 0;
+  uint64_t snapshots_created_ ABSL_GUARDED_BY(mutex_) = 0;
   std::shared_ptr<const Snapshot> latest_snapshot_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_used_ ABSL_GUARDED_BY(mutex_);  // Time of the last request or observed use.
+  absl::Duration last_use_time_ ABSL_GUARDED_BY(mutex_);
 };
 
 }  // namespace synod::group

@@ -17,13 +17,14 @@ class AccessCollector {
  public:
   void operator()(const RangeRequest& request) { RequireKeys(PermissionType::kRead, request); }
   void operator()(const Compare& compare) { RequireKeys(PermissionType::kRead, compare); }
-  void operator()(const WatchKeys& watch) {
+  void operator()(const WatchAction& watch) {
     // As in etcd, "\0" is the smallest key.
     RequireKeys(PermissionType::kRead,
-                WatchKeys{watch.key.empty() ? std::string(1, '\0') : watch.key, watch.range_end});
+                WatchAction{watch.key.empty() ? std::string(1, '\0') : watch.key, watch.range_end});
   }
 
-  // Revoking a lease deletes its keys, so attaching a key requires permission to revoke the lease.
+  // Attaching a key to a lease requires the same permission as revoking the lease: write access to
+  // all of the keys that are attached to it.
   void operator()(const PutRequest& put) {
     const Span key = SpanOf({put.key, {}});
     RequireKeys(PermissionType::kWrite, key);
@@ -36,7 +37,8 @@ class AccessCollector {
     if (request.prev_kv) RequireKeys(PermissionType::kRead, request);
   }
 
-  // Checks both branches, because the branch that runs reveals the result of the compares.
+  // Requires access for both branches. If only the branch that runs were checked, a permission
+  // error would reveal the result of the comparisons.
   void operator()(const TxnRequest& txn) {
     RequireAuthentication();
     for (const Compare& compare : txn.compare) (*this)(compare);
@@ -48,9 +50,9 @@ class AccessCollector {
   void operator()(const OpenSessionRequest&) { RequireAuthentication(); }
   void operator()(const LeaseGrantRequest&) { RequireAuthentication(); }
   void operator()(const LeaseRevokeRequest& revoke) {
-    RequireLease(PermissionType::kWrite, revoke.id, revoke.grant);
+    RequireLease(PermissionType::kWrite, revoke.id, revoke.grant_id);
   }
-  void operator()(const RenewLease& renew) { RequireLease(PermissionType::kWrite, renew.id); }
+  void operator()(const RenewLeaseAction& renew) { RequireLease(PermissionType::kWrite, renew.id); }
   void operator()(const GetLeaseAction& action) {
     RequireAuthentication();
     if (action.include_keys) RequireLease(PermissionType::kRead, action.id);
@@ -70,10 +72,10 @@ class AccessCollector {
 
   template <class Other>
   void operator()(const Other&) {
-    root_only_ = true;
+    requires_root_ = true;
   }
 
-  RequiredAccess Take() && { return root_only_ ? RequiredAccess() : std::move(access_); }
+  RequiredAccess Take() && { return requires_root_ ? RequiredAccess() : std::move(access_); }
 
  private:
   void RequireAuthentication() { access_.level = RequiredAccess::Level::kAuthenticated; }
@@ -87,18 +89,18 @@ class AccessCollector {
     access_.keys.push_back({type, std::move(span)});
   }
 
-  void RequireLease(PermissionType type, int64_t id, int64_t grant = 0) {
+  void RequireLease(PermissionType type, int64_t id, int64_t grant_id = 0) {
     RequireAuthentication();
     const bool already_required =
         std::any_of(access_.leases.begin(), access_.leases.end(),
                     [&](const RequiredAccess::LeaseKeys& required) {
                       return required.type == type && required.lease == id;
                     });
-    if (!already_required) access_.leases.push_back({type, id, grant});
+    if (!already_required) access_.leases.push_back({type, id, grant_id});
   }
 
   RequiredAccess access_;
-  bool root_only_ = false;
+  bool requires_root_ = false;
 };
 
 template <class T>
@@ -116,14 +118,14 @@ absl::StatusOr<bool> CanAccessLeaseKeys(const User& user, const RequiredAccess::
                                         const Versions& versions) {
   const KeySet& permitted_keys = PermittedKeys(user, keys.type);
   if (keys.lease != 0)
-    return ContainsAllLeaseKeys(permitted_keys, versions, keys.lease, keys.grant);
+    return ContainsAllLeaseKeys(permitted_keys, versions, keys.lease, keys.grant_id);
   for (int64_t after_id = 0;;) {
     const auto leases = ListLeases(versions, after_id, kLeasesPerPage);
     if (!leases.ok()) return leases.status();
     for (const Lease& lease : *leases) {
-      const absl::StatusOr<bool> contains =
-          ContainsAllLeaseKeys(permitted_keys, versions, lease.id, lease.grant);
-      if (!contains.ok() || !*contains) return contains;
+      const absl::StatusOr<bool> all_keys_permitted =
+          ContainsAllLeaseKeys(permitted_keys, versions, lease.id, lease.grant_id);
+      if (!all_keys_permitted.ok() || !*all_keys_permitted) return all_keys_permitted;
     }
     if (leases->size() < kLeasesPerPage) return true;
     after_id = leases->back().id;

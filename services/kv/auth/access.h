@@ -1,5 +1,5 @@
-// The permissions that each request requires while authentication is enabled. Collects etcd's rules
-// (server/etcdserver/apply/auth.go, v3_server.go) for the whole API in one place.
+// The permissions that each request requires while authentication is enabled. This file collects
+// etcd's rules (server/etcdserver/apply/auth.go, v3_server.go) for the whole API in one place.
 //
 // A request that has no rule here requires the root role.
 //
@@ -23,37 +23,39 @@ namespace synod::kv {
 
 class Versions;
 
-// The requirements that a principal must meet. A user with the root role meets all of them.
+// The requirements that a principal (the caller of a request) must meet. A user with the root role
+// meets all of them.
 struct RequiredAccess {
   enum class Level : uint8_t { kRoot, kAuthenticated, kPublic };
 
   // Permission on every key in the span, whether or not the key exists.
   struct Keys {
-    PermissionType type = PermissionType::kRead;  // or kWrite
+    PermissionType type = PermissionType::kRead;  // kRead or kWrite
     Span span{};
   };
   // Permission on every key attached to a lease.
   struct LeaseKeys {
     PermissionType type = PermissionType::kRead;
-    int64_t lease = 0;  // 0 means all leases
-    int64_t grant = 0;  // if nonzero, the check applies only to the lease with this grant number
+    int64_t lease = 0;     // 0 means all leases
+    int64_t grant_id = 0;  // if nonzero, the check is skipped unless Lease::grant_id matches
   };
 
   Level level = Level::kRoot;
   // Permissions required at level kAuthenticated.
   std::vector<Keys> keys{};
   std::vector<LeaseKeys> leases{};
-  // If set, the caller must also be this user or have this role.
+  // If `user` is set, the caller must be that user. If `role` is set, the caller must have that
+  // role.
   std::optional<std::string> user{};
   std::optional<std::string> role{};
 };
 
 // The following types describe the API calls that are not a Request, a range or a transaction.
-struct WatchKeys {
+struct WatchAction {
   std::string key{};  // empty means the smallest key
   std::string range_end{};
 };
-struct RenewLease {
+struct RenewLeaseAction {
   int64_t id = 0;
 };
 struct GetLeaseAction {
@@ -72,7 +74,7 @@ struct AuthStatusAction {};   // the AuthStatus and Authenticate RPCs
 struct AdminAction {};  // everything else: membership, defragmentation, hashes, snapshots, etc.
 
 using ApiAction =
-    std::variant<WatchKeys, RenewLease, GetLeaseAction, ListLeasesAction, GetUserAction,
+    std::variant<WatchAction, RenewLeaseAction, GetLeaseAction, ListLeasesAction, GetUserAction,
                  GetRoleAction, ListMembersAction, AuthStatusAction, AdminAction>;
 
 RequiredAccess RequiredAccessFor(const Request& request);

@@ -11,7 +11,7 @@
 namespace synod::kv {
 namespace {
 
-// etcd's isValidPermissionRange.
+// Equivalent to etcd's isValidPermissionRange().
 bool HasValidRange(const Permission& permission) {
   return !permission.key.empty() && !SpanOf({permission.key, permission.range_end}).empty();
 }
@@ -32,7 +32,7 @@ const User* AuthStore::FindUser(absl::string_view name) const {
   return found == users_.end() ? nullptr : &found->second;
 }
 
-// Applies each type of change. A change to users or roles increments the revision.
+// Applies each type of change. A change to users or roles increments the auth revision.
 struct AuthStore::ChangeApplier {
   AuthStore& auth;
 
@@ -135,10 +135,10 @@ struct AuthStore::ChangeApplier {
   Error operator()(const RevokePermission& change) const {
     const auto role = auth.roles_.find(change.role);
     if (role == auth.roles_.end()) return Error::kRoleNotFound;
-    const size_t revoked = std::erase_if(role->second, [&](const Permission& permission) {
+    const size_t revoked_count = std::erase_if(role->second, [&](const Permission& permission) {
       return MatchesRange(permission, change.key, change.range_end);
     });
-    return revoked == 0 ? Error::kPermissionNotGranted : OnRoleChanged(change.role);
+    return revoked_count == 0 ? Error::kPermissionNotGranted : OnRoleChanged(change.role);
   }
 
  private:

@@ -36,7 +36,8 @@ struct User {
   KeySet writable_keys{};
 };
 
-// Sorted by key. Permissions with the same key are in the order in which they were granted.
+// The permissions of a role, sorted by key. Permissions with the same key are in the order in which
+// they were granted.
 using Role = std::vector<Permission>;
 
 class AuthStore {
@@ -45,7 +46,8 @@ class AuthStore {
   // the root role, which has all permissions.
   static constexpr char kRoot[] = "root";
 
-  // Limit on the size of Encode()'s result. Every change rewrites the whole record.
+  // Maximum size of the encoded auth store. The size is limited because every change rewrites the
+  // whole record.
   static constexpr size_t kMaxEncodedBytes = 4 << 20;
 
   template <class T>
@@ -53,7 +55,8 @@ class AuthStore {
 
   bool enabled() const { return enabled_; }
   uint64_t revision() const { return revision_; }
-  // Empty while authentication is off, and after a restore until InitTokenKey is applied.
+  // Returns the key that signs auth tokens. The key is empty while authentication is disabled.
+  // After a restore from a backup, it is also empty until InitTokenKey is applied.
   const std::string& token_key() const { return token_key_; }
   const NameMap<User>& users() const { return users_; }
   const NameMap<Role>& roles() const { return roles_; }
@@ -61,16 +64,17 @@ class AuthStore {
   // Returns null if the user does not exist.
   const User* FindUser(absl::string_view name) const;
 
-  // Applies `change`, or returns an error and leaves the store unmodified. Unlike in etcd, a grant
-  // replaces the existing permission on the same range even if other permissions start at the same
-  // key. A permission can therefore always be narrowed.
+  // Applies `change`, or returns an error and leaves the store unmodified. Granting a permission
+  // replaces the role's existing permission on the same range, so a permission can always be
+  // narrowed. etcd may fail to replace it if another permission starts at the same key.
   Error Apply(const AuthChange& change);
 
   // Raises the revision of an imported auth store, so that clients that authenticated with the
   // source cluster must authenticate again.
   void AdvanceRevision(uint64_t revision) { revision_ = std::max(revision_, revision); }
 
-  // Encode and load the record stored under kAuthKey. See versions.h for status codes.
+  // Encode() returns the record that is stored under kAuthKey, and Load() reads that record. See
+  // mvcc/versions.h for the status codes that Load() returns.
   std::string Encode() const;
   static absl::StatusOr<AuthStore> Load(const storage::EngineReader& reader);
 

@@ -7,24 +7,26 @@ namespace synod::kv {
 namespace {
 
 constexpr size_t kBytesPerCostUnit = 8 << 10;
-// A value compare reads the stored value, which may be large.
+// Comparing a value requires reading the stored value, which may be large.
 constexpr int64_t kValueCompareCost = 8;
-// Only the keys in the buckets at both ends of the range are deleted individually.
+// A range delete has a bounded cost because it deletes whole buckets of keys at once
+// (mvcc/buckets.h). Only the keys in the two partially covered buckets are deleted individually.
 constexpr int64_t kRangeDeleteCost = kMaxApplyCost / 4;
-// Most leases have very few keys, and each key was already charged for when it was put. Closing a
-// session or releasing a lock should not wait behind expensive writes.
+// This estimate is deliberately low, so that closing a session or releasing a lock does not wait
+// behind expensive writes. Most leases have very few keys, and the put of each key has already been
+// charged a cost.
 constexpr int64_t kSmallRevocationCost = kMaxSmallLeaseKeys / 4;
-// A request that returns more stored values than this gets kMaxApplyCost, because its response may
-// be very large.
+// A request that returns more stored values than this is assigned kMaxApplyCost, because its
+// response may be very large.
 constexpr int64_t kMaxPredictableValues = 4;
 
 struct WorkEstimate {
   int64_t cost = 1;
-  int64_t returned_values = 0;
+  int64_t returned_value_count = 0;
 };
 
-// Returns the cost of the combined size of `fields`. All bytes of an operation are counted, so that
-// a limit on cost also limits the size of requests.
+// Returns the cost that is charged for the total size of `fields`. Every byte of an operation is
+// charged, so that limiting the cost also limits the request size.
 int64_t CostOfBytes(const auto&... fields) {
   return static_cast<int64_t>((fields.size() + ...) / kBytesPerCostUnit);
 }
@@ -46,25 +48,26 @@ struct WorkEstimator {
     const int64_t lookup_cost = compare.target == CompareTarget::kValue ? kValueCompareCost : 1;
     return {lookup_cost + CostOfBytes(compare.key, compare.value)};
   }
-  // Both branches are decoded and authorized, but only one returns values.
+  // Both branches add to the cost, because both are decoded and authorized. Only the branch that
+  // runs returns values.
   WorkEstimate operator()(const TxnRequest& txn) const {
     WorkEstimate total;
     for (const Compare& compare : txn.compare) total.cost += (*this)(compare).cost;
     for (const auto* branch : {&txn.success, &txn.failure}) {
-      int64_t values = 0;
+      int64_t value_count = 0;
       for (const Operation& operation : *branch) {
         const WorkEstimate estimate = std::visit(*this, operation);
         total.cost += estimate.cost;
-        values += estimate.returned_values;
+        value_count += estimate.returned_value_count;
       }
-      total.returned_values = std::max(total.returned_values, values);
+      total.returned_value_count = std::max(total.returned_value_count, value_count);
     }
     return total;
   }
   WorkEstimate operator()(const LeaseRevokeRequest& revoke) const {
-    return {revoke.large ? kMaxApplyCost : kSmallRevocationCost};
+    return {revoke.allow_large ? kMaxApplyCost : kSmallRevocationCost};
   }
-  // Every change copies and rewrites all users and roles.
+  // Every auth change copies and rewrites all users and roles.
   WorkEstimate operator()(const AuthRequest&) const { return {kMaxApplyCost}; }
 
   template <class Other>
@@ -77,7 +80,7 @@ struct WorkEstimator {
 
 int64_t EstimateApplyCost(const Request& request) {
   const WorkEstimate work = std::visit(WorkEstimator(), request);
-  if (work.returned_values > kMaxPredictableValues) return kMaxApplyCost;
+  if (work.returned_value_count > kMaxPredictableValues) return kMaxApplyCost;
   return std::min(work.cost, kMaxApplyCost);
 }
 

@@ -1,6 +1,6 @@
-// Estimates how long a request occupies the applier, from the request alone. The estimate is used
-// to schedule writes before they are proposed (api/core/write_scheduler.h) and never affects a
-// result.
+// Estimates how long it will take to apply a request, without looking at the store. The estimate is
+// used to schedule writes before they are proposed (api/core/write_scheduler.h) and never affects
+// the result of a request.
 //
 // Thread safety: the function is stateless.
 #ifndef SYNOD_SERVICES_KV_COMMAND_APPLY_COST_H_
@@ -12,11 +12,11 @@
 
 namespace synod::kv {
 
-// Corresponds to about 10 ms of work. Also used for requests whose cost depends on the contents of
-// the store and cannot be predicted.
+// The highest cost, which corresponds to about 10 ms of work. It is also assigned to requests whose
+// cost depends on the contents of the store and cannot be predicted.
 inline constexpr int64_t kMaxApplyCost = 1024;
 
-// Returns a cost from 1 to kMaxApplyCost. The unit is one put of a small value.
+// Returns a cost from 1 to kMaxApplyCost. A put of a small value has a cost of 1.
 int64_t EstimateApplyCost(const Request& request);
 
 }  // namespace synod::kv

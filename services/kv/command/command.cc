@@ -8,17 +8,18 @@
 namespace synod::kv {
 namespace {
 
-constexpr uint8_t kCommandFormat = 4;
+constexpr uint8_t kCommandFormatVersion = 4;
 
 // Header fields precede the request. Each field is a tag followed by its bytes, in ascending tag
-// order. kFieldBit distinguishes a tag from a request kind, so an empty header takes no space.
-constexpr uint8_t kFieldBit = 0x80;
-constexpr uint8_t kRequestIdTag = kFieldBit | 1;
-constexpr uint8_t kBallotTag = kFieldBit | 2;
-constexpr uint8_t kPrincipalTag = kFieldBit | 3;
-constexpr uint8_t kMemberTag = kFieldBit | 4;
-constexpr uint8_t kSessionTag = kFieldBit | 5;
-constexpr uint8_t kClientHashTag = kFieldBit | 6;
+// order. kHeaderTagBit is set in every tag and is clear in the kind byte that starts the request.
+// The header thus needs no length or terminator, and an empty header takes no space.
+constexpr uint8_t kHeaderTagBit = 0x80;
+constexpr uint8_t kRequestIdTag = kHeaderTagBit | 1;
+constexpr uint8_t kBallotTag = kHeaderTagBit | 2;
+constexpr uint8_t kPrincipalTag = kHeaderTagBit | 3;
+constexpr uint8_t kMemberTag = kHeaderTagBit | 4;
+constexpr uint8_t kSessionTag = kHeaderTagBit | 5;
+constexpr uint8_t kClientHashTag = kHeaderTagBit | 6;
 
 struct RequestKinds {
   template <class T>
@@ -30,7 +31,7 @@ struct RequestKinds {
 class Encoder final : public FieldWriter<RequestKinds> {
  public:
   explicit Encoder(const CommandHeader& header)
-      : FieldWriter(std::string(1, static_cast<char>(kCommandFormat))) {
+      : FieldWriter(std::string(1, static_cast<char>(kCommandFormatVersion))) {
     if (!header.request_id.empty()) WriteField(kRequestIdTag, header.request_id);
     if (header.ballot_round != 0) {
       std::string ballot;
@@ -71,10 +72,10 @@ class Encoder final : public FieldWriter<RequestKinds> {
 class Decoder final : public FieldReader<RequestKinds> {
  public:
   explicit Decoder(absl::string_view bytes) : FieldReader(bytes, kMaxTxnDepth) {
-    Expect(reader_.ReadFixed<uint8_t>() == kCommandFormat);
+    Expect(reader_.ReadFixed<uint8_t>() == kCommandFormatVersion);
   }
 
-  // Returns whether the input is exactly one command.
+  // Decodes the input into `command`. Returns false unless the input is exactly one valid command.
   bool Read(Command& command) {
     ReadHeader(command.header);
     OneOf(command.request);
@@ -83,7 +84,7 @@ class Decoder final : public FieldReader<RequestKinds> {
 
  private:
   void ReadHeader(CommandHeader& header) {
-    for (uint8_t last_tag = 0; ok() && (PeekByte() & kFieldBit) != 0;) {
+    for (uint8_t last_tag = 0; ok() && (PeekByte() & kHeaderTagBit) != 0;) {
       const auto tag = reader_.ReadFixed<uint8_t>();
       const absl::string_view bytes = reader_.ReadBytes();
       Expect(tag > last_tag && !bytes.empty());

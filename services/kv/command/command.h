@@ -1,5 +1,5 @@
-// The log encoding of a command, which consists of a usually empty header and a request. The
-// encoding is compact, versioned, and platform-independent.
+// The encoding of commands in the log. A command consists of a header, which is usually empty, and
+// a request. The encoding is compact, versioned, and platform-independent.
 //
 // Replicas must interpret a log identically even if they run different releases, and a restart
 // replays commands written by an older release. The encoding can therefore be extended in only two
@@ -32,14 +32,15 @@ struct Principal {
   friend bool operator==(const Principal&, const Principal&) = default;
 };
 
-// Number of sequence numbers that a session accepts, starting at first_incomplete_sequence.
+// A session accepts a write only if its sequence number is at least first_incomplete_sequence and
+// less than first_incomplete_sequence + kSessionWindow.
 inline constexpr int64_t kSessionWindow = 1024;
 
 // Identifies a write within a session (dedup/table.h).
 struct SessionWrite {
   int64_t session = 0;                    // OpenSessionResponse::id
   int64_t secret = 0;                     // OpenSessionRequest::secret
-  int64_t sequence = 0;                   // not negative; the same in every attempt
+  int64_t sequence = 0;                   // nonnegative; the same in every retry of a write
   int64_t first_incomplete_sequence = 0;  // the client never retries a lower sequence number
 
   friend bool operator==(const SessionWrite&, const SessionWrite&) = default;
@@ -50,22 +51,25 @@ struct CommandHeader {
   // Client-chosen ID that is the same in every attempt of a write (dedup/table.h). May be empty.
   std::string request_id{};
 
-  // Ballot of the leader that originated the command. The round is 0 if no leader originated it.
-  // The ballot is checked only for lease requests (types.h).
+  // If the leader issued the command itself, for example to revoke an expired lease, these fields
+  // hold its ballot. Otherwise, ballot_round is 0. The ballot is checked only for lease requests
+  // (model/types.h).
   uint64_t ballot_round = 0;
   NodeId ballot_node{};
 
-  // The caller. While authentication is enabled, the request is checked against its permissions.
+  // The caller. While authentication is enabled, the request is checked against the caller's
+  // permissions.
   Principal principal{};
 
-  // The member that originated the command on its own behalf, independently of the leader.
+  // If a member issued the command itself rather than for a client, this is the ID of that member.
+  // The member does not have to be the leader.
   NodeId member{};
 
-  // Takes precedence over request_id.
+  // Set if the write belongs to a session. If set, request_id is ignored.
   std::optional<SessionWrite> session{};
 
-  // Hash of an anonymous client's connection. Selects the share of the large-response budget that
-  // the client uses (dedup/large_responses.h).
+  // Hash of an anonymous client's connection. The deduplication table uses it to divide the space
+  // for large responses fairly among anonymous clients (dedup/large_responses.h).
   uint8_t client_hash = 0;
 
   bool is_deduplicated() const { return session || !request_id.empty(); }

@@ -1,5 +1,5 @@
-// The encoding of each request type: its kind byte, followed by its fields in order. The same
-// definitions serve both encoding and decoding. Internal to command.cc.
+// Defines the encoding of each request type. A request is encoded as a kind byte followed by its
+// fields in order. The same definitions serve both encoding and decoding. Internal to command.cc.
 #ifndef SYNOD_SERVICES_KV_COMMAND_COMMAND_FIELDS_H_
 #define SYNOD_SERVICES_KV_COMMAND_COMMAND_FIELDS_H_
 
@@ -117,11 +117,11 @@ void Fields(Codec& codec, Of<Codec, Operation>& operation) {
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, TxnRequest>& txn) {
-  codec.Enter();
+  codec.BeginNested();
   codec.List(txn.compare);
   codec.List(txn.success);
   codec.List(txn.failure);
-  codec.Leave();
+  codec.EndNested();
 }
 
 template <class Codec>
@@ -147,14 +147,14 @@ void Fields(Codec& codec, Of<Codec, LeaseGrantRequest>& grant) {
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, LeaseRevokeRequest>& revoke) {
   codec.Number(revoke.id);
-  codec.Number(revoke.grant);
-  codec.Bool(revoke.large);
+  codec.Number(revoke.grant_id);
+  codec.Bool(revoke.allow_large);
 }
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, LeaseCheckpointRequest::Deadline>& deadline) {
   codec.Number(deadline.id);
-  codec.Number(deadline.grant);
+  codec.Number(deadline.grant_id);
   codec.Number(deadline.time_ms);
 }
 

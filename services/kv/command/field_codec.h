@@ -1,4 +1,4 @@
-// Serialization in which one function defines both encoding and decoding. The function
+// A serialization scheme in which one function defines both encoding and decoding. The function
 //
 //   template <class Codec> void Fields(Codec& codec, Of<Codec, T>& value);
 //
@@ -39,9 +39,10 @@ class FieldWriter {
 
   // Appends a varint, because most numbers in most requests are zero.
   void Number(int64_t value) {
-    auto rest = static_cast<uint64_t>(value);
-    for (; rest >= 0x80; rest >>= 7) AppendFixed(out_, static_cast<uint8_t>(rest | 0x80));
-    AppendFixed(out_, static_cast<uint8_t>(rest));
+    auto remaining_bits = static_cast<uint64_t>(value);
+    for (; remaining_bits >= 0x80; remaining_bits >>= 7)
+      AppendFixed(out_, static_cast<uint8_t>(remaining_bits | 0x80));
+    AppendFixed(out_, static_cast<uint8_t>(remaining_bits));
   }
 
   void Id(NodeId value) { AppendFixed(out_, value.value()); }
@@ -58,7 +59,7 @@ class FieldWriter {
   }
 
   template <class T>
-  void Maybe(const std::optional<T>& value) {
+  void Optional(const std::optional<T>& value) {
     Bool(value.has_value());
     if (value.has_value()) Fields(*this, *value);
   }
@@ -73,8 +74,8 @@ class FieldWriter {
         value);
   }
 
-  void Enter() {}
-  void Leave() {}
+  void BeginNested() {}
+  void EndNested() {}
 
   std::string Finish() && { return std::move(out_); }
 
@@ -82,7 +83,8 @@ class FieldWriter {
   std::string out_;
 };
 
-// Never reads out of bounds. If the input is malformed, done() returns false.
+// Parses the output of FieldWriter and never reads out of bounds. If the input is malformed, done()
+// returns false.
 template <class Kinds>
 class FieldReader {
  public:
@@ -106,8 +108,8 @@ class FieldReader {
     uint64_t number = 0;
     for (int shift = 0;; shift += 7) {
       const auto byte = reader_.ReadFixed<uint8_t>();
-      // Accept only the canonical encoding: no overflow in the tenth byte and no trailing zero
-      // byte.
+      // Accept only the canonical varint encoding. The tenth byte must not overflow 64 bits, and
+      // the last byte of a multibyte varint must not be zero.
       Expect(shift < 63 || byte <= 1);
       Expect(shift == 0 || byte != 0);
       if (!ok()) return;
@@ -120,14 +122,14 @@ class FieldReader {
   void Id(NodeId& value) { value = NodeId(reader_.ReadFixed<uint64_t>()); }
 
   template <class E>
-  void Enum(E& value, E last) {
+  void Enum(E& value, E max_value) {
     const auto byte = reader_.ReadFixed<uint8_t>();
-    Expect(byte <= static_cast<uint8_t>(last));
+    Expect(byte <= static_cast<uint8_t>(max_value));
     if (ok()) value = static_cast<E>(byte);
   }
 
-  // Adds items as they are parsed instead of trusting the count, so that memory use stays
-  // proportional to the input size.
+  // Adds items as they are parsed instead of trusting the encoded item count, so that memory use
+  // stays proportional to the input size.
   template <class T>
   void List(std::vector<T>& list) {
     const auto size = reader_.ReadFixed<uint32_t>();
@@ -138,7 +140,7 @@ class FieldReader {
   }
 
   template <class T>
-  void Maybe(std::optional<T>& value) {
+  void Optional(std::optional<T>& value) {
     bool present = false;
     Bool(present);
     if (present) Fields(*this, value.emplace());
@@ -157,8 +159,8 @@ class FieldReader {
   // values are then unspecified, and only done() is meaningful.
   void ValidateOnly() { validate_only_ = true; }
 
-  void Enter() { Expect(++depth_ <= max_depth_); }
-  void Leave() { --depth_; }
+  void BeginNested() { Expect(++depth_ <= max_depth_); }
+  void EndNested() { --depth_; }
 
   bool done() const { return ok() && reader_.done(); }
 

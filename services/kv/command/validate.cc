@@ -12,11 +12,11 @@
 namespace synod::kv {
 namespace {
 
-// The keys that a branch, including its nested transactions, may put and delete.
+// The keys that one branch of a transaction may put or delete, including in nested transactions.
 class WriteFootprint {
  public:
-  // As in etcd, `range_end` is taken literally. "\0" does not mean infinity here, so an open-ended
-  // delete does not overlap any put.
+  // As in etcd, `range_end` is taken literally. "\0" does not mean "to the end of the key space"
+  // here, so an open-ended delete does not overlap any put.
   void AddDelete(const DeleteRangeRequest& request) {
     deleted_keys_.Add(
         Span{request.key, request.range_end.empty() ? request.key + '\0' : request.range_end});
@@ -24,13 +24,13 @@ class WriteFootprint {
 
   void AddDeletes(const WriteFootprint& other) { deleted_keys_.Add(other.deleted_keys_); }
 
-  // Returns false if the key is already put or deleted.
+  // Returns false if the branch already puts or deletes the key.
   bool AddPut(absl::string_view key) {
     return !deleted_keys_.Contains(key) && put_keys_.insert(key).second;
   }
 
-  // Adds the puts of both branches of a nested transaction. Only one branch runs, so both may put
-  // the same key.
+  // Adds the puts of both branches of a nested transaction. Returns false if one of them overlaps
+  // an earlier write. The two branches may put the same key, because only one of them runs.
   bool AddPuts(const WriteFootprint& success, const WriteFootprint& failure) {
     for (const absl::string_view key : success.put_keys_) {
       if (!AddPut(key)) return false;
@@ -46,10 +46,11 @@ class WriteFootprint {
   KeySet deleted_keys_;
 };
 
-// Returns true if `branch` puts a key twice, or both puts and deletes a key. The order of the
-// passes matches etcd and determines which transactions are rejected. Deletes at this level come
-// first, then each nested transaction, then puts at this level. A nested put followed by a
-// sibling's nested delete of the same key is therefore accepted, but the reverse order is not.
+// Returns true if `branch` puts a key twice, or both puts and deletes a key. Like etcd, this
+// function first visits the branch's own deletes, then its nested transactions, and then its own
+// puts. The order determines which transactions are rejected. If one nested transaction puts a key
+// and a later one deletes it, the branch is accepted. If the delete comes first, the branch is
+// rejected.
 bool HasOverlappingWrites(const std::vector<Operation>& branch, WriteFootprint* footprint) {
   for (const Operation& operation : branch) {
     if (const auto* request = std::get_if<DeleteRangeRequest>(&operation)) {
@@ -97,8 +98,8 @@ struct OperationChecker {
   }
 };
 
-// Recursively checks the limits and fields of a transaction. As in etcd, overlaps are checked
-// afterward.
+// Recursively checks the limits and fields of a transaction. As in etcd, the caller checks for
+// overlapping writes only after these checks have passed.
 Error CheckFields(const TxnRequest& request, int max_ops, int depth) {
   const size_t max_list_size =
       std::max({request.compare.size(), request.success.size(), request.failure.size()});
@@ -198,9 +199,9 @@ bool IsPointRead(const RangeRequest& request) {
 
 bool IsPointRead(const TxnRequest& request) {
   constexpr int kMaxLookups = 8;
-  int lookups = 0;
+  int lookup_count = 0;
   return HasOnlyReads(request, [&](const auto& read) {
-    return read.range_end.empty() && ++lookups <= kMaxLookups;
+    return read.range_end.empty() && ++lookup_count <= kMaxLookups;
   });
 }
 

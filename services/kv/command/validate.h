@@ -11,10 +11,11 @@ Error Validate(const RangeRequest& request);
 Error Validate(const PutRequest& request);
 Error Validate(const DeleteRangeRequest& request);
 
-// `max_ops` limits the compare, success, and failure lists separately. Nested transactions use the
-// remainder of the limit. Within a branch, including its nested transactions, a key must not be put
-// twice or be both put and deleted. Unlike etcd, returns kTooManyOps if transactions are nested
-// deeper than kMaxTxnDepth.
+// Each of the compare, success, and failure lists may have up to `max_ops` elements. The limit for
+// a nested transaction is its parent's limit minus the length of its parent's longest list. Within
+// a branch, including its nested transactions, a key must not be put twice or be both put and
+// deleted. Unlike etcd, this function also returns kTooManyOps if transactions are nested deeper
+// than kMaxTxnDepth.
 Error Validate(const TxnRequest& request, int max_ops);
 
 // Returns true if neither branch contains a put or a delete at any depth.
@@ -28,8 +29,9 @@ bool IsSerializable(const TxnRequest& request);
 bool IsPointRead(const RangeRequest& request);
 bool IsPointRead(const TxnRequest& request);
 
-// Limit on the size of a key. The work of a request is limited by its number of keys, which is
-// effective only if the key size is limited too. etcd has no such limit.
+// Maximum size of a key. The store bounds the work of a request by limiting how many keys it
+// touches. That bound would be meaningless if keys could be arbitrarily large. etcd has no such
+// limit.
 inline constexpr size_t kMaxKeyBytes = 8 << 10;
 // Returns the length of the longest key that the request may put at any depth, or 0 if the request
 // has no put.

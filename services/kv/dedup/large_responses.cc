@@ -13,11 +13,12 @@ constexpr char kResponseUsageKey[] = "kv.dedup.responses";
 constexpr absl::string_view kSharePrefix = "kv.dedup.share.";
 constexpr absl::string_view kResponsePrefix = "kv.dedup.response.";
 
-// An eviction frees 1/kExtraEvictionDivisor of the budget in addition to the space needed, which
-// amortizes the scan of the shares.
+// Every eviction has to scan all shares (see large_responses.h). To make evictions rare, each one
+// frees an extra 1/kExtraEvictionDivisor of the size limit.
 constexpr int64_t kExtraEvictionDivisor = 256;
 
-// The key of a share, and the common prefix of its responses, end in the share's number.
+// Returns the common key prefix of a share's responses. Like `share_key`, the prefix ends with the
+// share number.
 std::string ResponsePrefixOf(absl::string_view share_key) {
   return absl::StrCat(kResponsePrefix, share_key.substr(kSharePrefix.size()));
 }
@@ -34,13 +35,13 @@ int64_t ChargedBytes(absl::string_view key, absl::string_view response) {
 // The space used by all responses, or by one share.
 struct LargeResponses::Usage {
   int64_t bytes = 0;
-  int64_t responses_added = 0;  // total only; used to number the responses
-  std::string scan_from{};      // share only; lower bound on the keys of its responses
+  int64_t responses_added = 0;   // used only in the total, to number the responses
+  std::string scan_start_key{};  // used only in a share; lower bound on its response keys
 
   static void Fields(auto& codec, auto& usage) {
     codec.Number(usage.bytes);
     codec.Number(usage.responses_added);
-    codec.Bytes(usage.scan_from);
+    codec.Bytes(usage.scan_start_key);
   }
 };
 
@@ -48,7 +49,7 @@ std::string LargeResponses::Add(int64_t share_number, std::string response) {
   Usage total = reader_.Get<Usage>(kResponseUsageKey).value_or(Usage());
   const std::string share_key = NumberedKey(kSharePrefix, share_number);
   std::string key = NumberedKey(ResponsePrefixOf(share_key), ++total.responses_added);
-  Usage share = reader_.Get<Usage>(share_key).value_or(Usage{.scan_from = key});
+  Usage share = reader_.Get<Usage>(share_key).value_or(Usage{.scan_start_key = key});
   share.bytes += ChargedBytes(key, response);
   total.bytes += ChargedBytes(key, response);
   SaveShare(share_key, share);
@@ -85,17 +86,17 @@ int64_t LargeResponses::Evict(int64_t bytes) {
   int64_t freed_bytes = 0;
   for (auto& [share_key, share] : shares) {
     if (freed_bytes >= bytes) break;
-    const int64_t freed_before = freed_bytes;
+    const int64_t previously_freed_bytes = freed_bytes;
     std::vector<std::string> evicted_keys;
-    reader_.Walk(ResponsePrefixOf(share_key), share.scan_from,
+    reader_.Walk(ResponsePrefixOf(share_key), share.scan_start_key,
                  [&](absl::string_view key, absl::string_view response) {
                    evicted_keys.emplace_back(key);
                    freed_bytes += ChargedBytes(key, response);
                    return freed_bytes < bytes;
                  });
     for (const std::string& key : evicted_keys) writes_.EraseMeta(key);
-    if (!evicted_keys.empty()) share.scan_from = evicted_keys.back();
-    share.bytes -= freed_bytes - freed_before;
+    if (!evicted_keys.empty()) share.scan_start_key = evicted_keys.back();
+    share.bytes -= freed_bytes - previously_freed_bytes;
     SaveShare(share_key, share);
   }
   return freed_bytes;

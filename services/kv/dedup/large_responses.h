@@ -1,9 +1,11 @@
-// Stored responses that are too large to be inlined in their entries. Internal to this directory.
+// Stores the responses that are too large to be kept inline in a deduplication table entry
+// (table.h). Internal to this directory.
 //
-// Large responses have a separate budget, so that a few of them cannot evict entries. A retry whose
-// response was evicted is still recognized and is not executed again. Usage is tracked per share,
-// which is an authenticated user or a group of anonymous connections. When the budget is exceeded,
-// the oldest responses of the largest shares are evicted.
+// Large responses have their own size limit, so that a few of them cannot push other entries out of
+// the table. A retry whose response was evicted is still recognized and is not executed again. A
+// "share" is the set of responses that belong to one authenticated user or to one group of
+// anonymous connections. When the size limit is exceeded, the oldest responses of the largest
+// shares are evicted.
 //
 // Not thread-safe. Read failures are reported through the RecordReader.
 #ifndef SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_
@@ -20,15 +22,15 @@ namespace synod::kv {
 
 class LargeResponses {
  public:
-  // `reader` reads `writes`. Both must outlive this object.
+  // `reader` must read from `writes`. Both must outlive this object.
   LargeResponses(RecordReader& reader, WriteSet& writes, int64_t max_bytes)
       : reader_(reader), writes_(writes), max_bytes_(max_bytes) {}
 
-  // Stores `response`, charges it to `share`, and returns the key of its record. The record exists
-  // until it is erased or evicted, and its key is never reused.
-  std::string Add(int64_t share, std::string response);
+  // Stores `response`, adds it to the given share, and returns the key of its record. The record
+  // exists until it is erased or evicted, and its key is never reused.
+  std::string Add(int64_t share_number, std::string response);
 
-  // Does nothing if the response has been evicted.
+  // Erases the response stored under `key`. Does nothing if it has already been evicted.
   void Erase(absl::string_view key);
 
  private:

@@ -24,13 +24,13 @@ class RetryLookup {
     if (!id) return Reject(Error::kRequestIdTooOld);
     if (id->revision > revision_) return Reject(Error::kFutureRevision);
     const auto totals = reader_.Get<DedupTotals>(kDedupTotalsKey).value_or(DedupTotals());
-    Revision horizon = totals.restore_horizon;
+    Revision horizon = totals.restore_horizon;  // IDs up to this revision may have been evicted
     if (const auto account = reader_.Get<DedupAccount>(AccountKey(user()))) {
       if (const auto entry = FindEntry(*account, *id)) return ReplayIfSameRequest(*entry);
       horizon = std::max(horizon, account->horizon);
     }
-    // A different request with the same ID is not a conflict here, because it may have come from
-    // another client.
+    // Search the accounts of other principals too. If one of them has a different request with the
+    // same ID, that is not a conflict, because the request may have come from another client.
     for (const DedupAccount& account : AccountsBeforeAuthChange(totals, *id)) {
       const std::optional<DedupEntry> entry = FindEntry(account, *id);
       if (entry && entry->fingerprint == Fingerprint(command_.request)) return Replay(*entry);
@@ -46,11 +46,10 @@ class RetryLookup {
     const std::string key = SessionKey(account->number, write.session);
     const auto session = reader_.Get<SessionRecord>(key);
     if (!session || session->secret != write.secret) return Reject(Error::kSessionNotFound);
-    const int64_t first_incomplete =
-        std::max(session->first_needed, write.first_incomplete_sequence);
-    if (write.sequence < first_incomplete) return Reject(Error::kRequestIdTooOld);
-    if (write.sequence - first_incomplete >= kSessionWindow)
-      return Reject(Error::kSessionWindowFull);
+    const int64_t min_sequence =
+        std::max(session->first_incomplete_sequence, write.first_incomplete_sequence);
+    if (write.sequence < min_sequence) return Reject(Error::kRequestIdTooOld);
+    if (write.sequence - min_sequence >= kSessionWindow) return Reject(Error::kSessionWindowFull);
     const std::optional<absl::string_view> entry = session->Find(write.sequence);
     if (!entry) return std::nullopt;
     return ReplayIfSameRequest(reader_.Decode<DedupEntry>(key, *entry).value_or(DedupEntry()));

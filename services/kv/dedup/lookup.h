@@ -22,18 +22,18 @@ struct RetryResult {
 };
 
 // Returns nullopt if the write in `command` has never executed and may execute now. Otherwise
-// returns its first result, with `is_duplicate` set, or one of these errors:
+// returns the result of its original execution, with `is_duplicate` set, or one of these errors:
 //   kResponseNotStored  the write has executed, but its response was too large or was evicted
 //   kRequestIdInUse     the request ID or sequence number belongs to a different request
 //   kRequestIdTooOld    the write may have executed, but its entry has been removed
 //   kFutureRevision     the revision in the request ID is above the current `revision`
 //   kSessionNotFound    the principal has no such session; the write may have executed
-//   kSessionWindowFull  the sequence number is too far ahead of the first one still needed
+//   kSessionWindowFull  the sequence number is too far ahead of first_incomplete_sequence
 // A request ID is easy to guess, so these results are returned only if the principal is authorized
-// for the request. Otherwise the result is the authorization error. A session is protected by its
-// secret.
+// for the request. Otherwise the result is the authorization error. Writes in a session need no
+// such check, because only the session's owner knows its secret.
 //
-// Precondition: command.header.is_deduplicated(). See versions.h for status codes.
+// Precondition: command.header.is_deduplicated(). See mvcc/versions.h for status codes.
 absl::StatusOr<std::optional<RetryResult>> FindRetryResult(const Versions& versions,
                                                            const AuthStore& auth, Revision revision,
                                                            const Command& command);

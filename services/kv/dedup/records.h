@@ -1,6 +1,6 @@
-// The engine records of the deduplication table, all in the meta column. Internal to this
-// directory; docs/storage.md describes the layout. Numbers in keys are big-endian, so that keys
-// sort numerically.
+// The records that the deduplication table stores in the engine's meta column. Internal to this
+// directory. table.h defines the terms "account" and "horizon", and docs/storage.md describes the
+// layout. Numbers in keys are big-endian, so that keys sort numerically.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_DEDUP_RECORDS_H_
@@ -25,14 +25,14 @@ inline constexpr char kDedupTotalsKey[] = "kv.dedup.totals";
 struct DedupTotals {
   int64_t counter = 0;  // source of account numbers, session IDs, and session LRU order
   int64_t entries = 0;  // sum over all accounts
-  int64_t evictable_accounts = 0;
-  Revision restore_horizon = 0;     // applies to every account
+  int64_t evictable_account_count = 0;
+  Revision restore_horizon = 0;     // minimum horizon of every account; set by a restore
   Revision last_user_revision = 0;  // highest last_revision of an authenticated principal
 
   static void Fields(auto& codec, auto& totals) {
     codec.Number(totals.counter);
     codec.Number(totals.entries);
-    codec.Number(totals.evictable_accounts);
+    codec.Number(totals.evictable_account_count);
     codec.Number(totals.restore_horizon);
     codec.Number(totals.last_user_revision);
   }
@@ -42,24 +42,24 @@ struct DedupTotals {
 struct DedupAccount {
   int64_t number = 0;  // appears in the keys of the account's entries
   int64_t id_entries = 0;
-  int64_t sessions = 0;
-  int64_t session_entries = 0;  // one for each session and one for each result in it
-  Revision horizon = 0;         // highest revision of any evicted request ID
-  std::string last_evicted{};   // key of the last evicted ID; the next eviction starts here
-  Revision last_revision = 0;   // store revision after the last write with a request ID
-  int64_t ids_at_last_revision = 0;
-  bool deleted = false;    // the user no longer exists
-  bool evictable = false;  // counted in DedupTotals::evictable_accounts
+  int64_t session_count = 0;
+  int64_t session_entries = 0;       // one per session, plus one per stored result
+  Revision horizon = 0;              // highest revision of any evicted request ID
+  std::string last_evicted_key{};    // the next eviction of request IDs starts at this key
+  Revision last_revision = 0;        // store revision after the last write with a request ID
+  int64_t ids_at_last_revision = 0;  // IDs counted for invariant 2 in table.h
+  bool deleted = false;              // the user no longer exists
+  bool evictable = false;            // counted in DedupTotals::evictable_account_count
 
   int64_t entries() const { return id_entries + session_entries; }
 
   static void Fields(auto& codec, auto& account) {
     codec.Number(account.number);
     codec.Number(account.id_entries);
-    codec.Number(account.sessions);
+    codec.Number(account.session_count);
     codec.Number(account.session_entries);
     codec.Number(account.horizon);
-    codec.Bytes(account.last_evicted);
+    codec.Bytes(account.last_evicted_key);
     codec.Number(account.last_revision);
     codec.Number(account.ids_at_last_revision);
     codec.Bool(account.deleted);
@@ -67,10 +67,10 @@ struct DedupAccount {
   }
 };
 
-// The outcome of one write, under a request ID or in a session.
+// The stored outcome of one write that has a request ID or belongs to a session.
 struct DedupEntry {
   std::string fingerprint{};
-  int64_t error = 0;  // an Error
+  int64_t error = 0;  // numeric value of an Error
   Revision revision = 0;
   // At most one of these fields is set. Both are empty if the response exceeded the size limit.
   std::string response{};      // result of EncodeResponse()
@@ -88,7 +88,7 @@ struct DedupEntry {
 // Accounts of deleted users sort before all others.
 inline constexpr char kAccountPrefix[] = "kv.dedup.account.";
 std::string DeletedAccountKey(int64_t account);
-// The anonymous principal has the empty name, so its key is a prefix of every user's account key.
+// The anonymous principal's name is empty, so its key is a prefix of every user's account key.
 std::string AccountKey(absl::string_view user);
 
 std::string RequestIdPrefix(int64_t account);
@@ -134,8 +134,8 @@ class RecordReader {
     return std::nullopt;
   }
 
-  // Visits the records that have `prefix` in key order, until `visit` returns false. Starts at
-  // `start_key` if that is not empty. Nothing may be written during the walk.
+  // Visits the records whose keys start with `prefix`, in key order, until `visit` returns false.
+  // Starts at `start_key` if that is not empty. Nothing may be written during the walk.
   void Walk(absl::string_view prefix, absl::string_view start_key, Versions::BytesVisitor visit);
 
   void MarkCorrupt(absl::string_view key);

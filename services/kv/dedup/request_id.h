@@ -1,4 +1,4 @@
-// Identification of retries by the client-chosen request ID and a fingerprint of the request.
+// A retry is recognized by its client-chosen request ID and by a fingerprint of the request.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_KV_DEDUP_REQUEST_ID_H_
@@ -14,16 +14,17 @@ namespace synod::kv {
 
 // The parts of a request ID, which has the form "REVISION/NAME".
 struct RequestId {
-  Revision revision = 0;     // from a response that the client received before its first attempt
+  Revision revision = 0;     // a store revision that the client saw before its first attempt
   absl::string_view name{};  // not empty; points into the parsed text
 };
 
 // Returns nullopt if `text` is malformed.
 std::optional<RequestId> ParseRequestId(absl::string_view text);
 
-// Returns the SHA-256 of the request as the client sent it. Excludes the values that the receiving
-// member regenerates for each attempt: a server-assigned lease ID, a token key, and a salted
-// password hash. The API layer compares passwords instead (AuthResponse::password_hash).
+// Returns the SHA-256 of the request as the client sent it. The hash excludes the values that the
+// receiving member generates anew for each attempt: a server-assigned lease ID, a token key, and a
+// salted password hash. To detect a retry with a different password, the API layer checks the
+// password against AuthResponse::password_hash.
 std::string Fingerprint(const Request& request);
 
 }  // namespace synod::kv

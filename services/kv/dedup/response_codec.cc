@@ -11,7 +11,7 @@
 namespace synod::kv {
 namespace {
 
-// These numbers are part of the format.
+// These numbers are part of the storage format and must not change.
 struct ResponseKinds {
   template <class T>
   static constexpr uint8_t Of() {
@@ -48,7 +48,7 @@ void Fields(Codec& codec, Of<Codec, RangeResponse>& range) {
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, PutResponse>& put) {
-  codec.Maybe(put.prev_kv);
+  codec.Optional(put.prev_kv);
 }
 
 template <class Codec>
@@ -64,10 +64,10 @@ void Fields(Codec& codec, Of<Codec, OperationResponse>& operation) {
 
 template <class Codec>
 void Fields(Codec& codec, Of<Codec, TxnResponse>& txn) {
-  codec.Enter();
+  codec.BeginNested();
   codec.Bool(txn.succeeded);
   codec.List(txn.responses);
-  codec.Leave();
+  codec.EndNested();
 }
 
 template <class Codec>
@@ -88,7 +88,7 @@ template <class Codec>
 void Fields(Codec& codec, Of<Codec, LeaseGrantResponse>& grant) {
   codec.Number(grant.id);
   codec.Number(grant.ttl);
-  codec.Number(grant.grant);
+  codec.Number(grant.grant_id);
 }
 
 template <class Codec>
@@ -96,7 +96,7 @@ void Fields(Codec& codec, Of<Codec, LeaseRevokeResponse>& revoke) {
   codec.Number(revoke.id);
   codec.Number(revoke.keys);
   codec.Bool(revoke.more);
-  codec.Number(revoke.grant);
+  codec.Number(revoke.grant_id);
 }
 
 template <class Codec>

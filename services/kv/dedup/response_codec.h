@@ -10,7 +10,7 @@
 
 namespace synod::kv {
 
-// The result is never empty.
+// Never returns an empty string.
 std::string EncodeResponse(const Response& response);
 
 // Returns nullopt unless `bytes` encodes a response of the type that `request` produces, so the

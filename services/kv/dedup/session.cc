@@ -31,8 +31,8 @@ void SessionRecord::Add(int64_t sequence, absl::string_view entry) {
 
 void SessionRecord::ReleaseBelow(int64_t sequence,
                                  absl::FunctionRef<void(absl::string_view entry)> on_release) {
-  if (sequence <= first_needed) return;
-  first_needed = sequence;
+  if (sequence <= first_incomplete_sequence) return;
+  first_incomplete_sequence = sequence;
   const SessionRecord old_record{.entries = std::exchange(entries, {})};
   entries.reserve(old_record.entries.size());
   old_record.ForEach([&](int64_t entry_sequence, absl::string_view entry) {

@@ -18,7 +18,7 @@ DedupTable::DedupTable(WriteSet& writes, State& state, const DedupLimits& limits
       reader_(writes),
       large_responses_(reader_, writes, limits.max_total_large_response_bytes) {}
 
-void DedupTable::InitRestored(WriteSet& writes, Revision revision) {
+void DedupTable::InitAfterRestore(WriteSet& writes, Revision revision) {
   writes.PutMeta(kDedupTotalsKey, EncodeRecord(DedupTotals{.restore_horizon = revision - 1}));
 }
 
@@ -34,11 +34,11 @@ absl::Status DedupTable::Record(const Command& command, Result& result) {
 absl::StatusOr<int64_t> DedupTable::OpenSession(absl::string_view user, int64_t secret) {
   int64_t id = 0;
   const absl::Status status = Update(user, [&](DedupAccount& account) {
-    if (account.sessions >= limits_.max_sessions_per_principal) EvictLruSession(account);
+    if (account.session_count >= limits_.max_sessions_per_principal) EvictLruSession(account);
     id = ++totals_.counter;
     writes_.PutMeta(SessionKey(account.number, id),
                     EncodeRecord(SessionRecord{.secret = secret, .last_use = id}));
-    ++account.sessions;
+    ++account.session_count;
     ++account.session_entries;
   });
   if (!status.ok()) return status;
@@ -60,8 +60,9 @@ absl::Status DedupTable::Update(absl::string_view user,
   change(account);
   if (account.deleted) writes_.EraseMeta(std::exchange(key, DeletedAccountKey(account.number)));
   SaveAccount(key, std::move(account), entries_before);
-  // An update adds at most one entry, and an eviction removes at least one.
-  if (totals_.entries > limits_.max_entries && totals_.evictable_accounts > 0) {
+  // One eviction is enough, because an update adds at most one entry and an eviction removes at
+  // least one.
+  if (totals_.entries > limits_.max_entries && totals_.evictable_account_count > 0) {
     EvictFromLargestAccount();
   }
   writes_.PutMeta(kDedupTotalsKey, EncodeRecord(totals_));
@@ -70,13 +71,14 @@ absl::Status DedupTable::Update(absl::string_view user,
 
 void DedupTable::SaveAccount(const std::string& key, DedupAccount account, int64_t entries_before) {
   totals_.entries += account.entries() - entries_before;
-  if (account.evictable) --totals_.evictable_accounts;
-  // Only the account of a deleted user is ever erased. Other accounts must retain their horizon.
+  if (account.evictable) --totals_.evictable_account_count;
+  // Only the account of a deleted user is ever erased. Any other account must be kept even when it
+  // is empty, because its horizon (see table.h) is still needed to reject old request IDs.
   if (account.deleted && account.entries() == 0) return writes_.EraseMeta(key);
   account.evictable =
       account.deleted || std::max(account.id_entries, account.session_entries) >=
                              limits_.guaranteed_entries + limits_.eviction_batch_size;
-  if (account.evictable) ++totals_.evictable_accounts;
+  if (account.evictable) ++totals_.evictable_account_count;
   writes_.PutMeta(key, EncodeRecord(account));
 }
 
@@ -85,7 +87,9 @@ void DedupTable::AddRequestId(DedupAccount& account, const Command& command, Res
   if (account.last_revision != state_.revision) account.ids_at_last_revision = 0;
   if (id.revision == state_.revision &&
       ++account.ids_at_last_revision >= limits_.guaranteed_entries / 2) {
-    // The write changed no key. Otherwise the store revision would be above the ID's revision.
+    // Too many request IDs contain the current revision, so advance the revision (invariant 2 in
+    // table.h). This write cannot have changed a key, or the store revision would already be above
+    // the revision in its ID.
     state_.last_empty_revision = ++state_.revision;
     result.revision = state_.revision;
     account.ids_at_last_revision = 0;
@@ -100,7 +104,8 @@ void DedupTable::AddToSession(DedupAccount& account, const Command& command, con
   const SessionWrite& write = *command.header.session;
   const std::string key = SessionKey(account.number, write.session);
   std::optional<SessionRecord> session = reader_.Get<SessionRecord>(key);
-  // The command itself may have removed the session, by deleting its user or opening another one.
+  // The command itself may have removed the session, either by deleting its user or by opening a
+  // new session that evicted it.
   if (!session) return;
   session->ReleaseBelow(write.first_incomplete_sequence, [&](absl::string_view entry) {
     ReleaseEntry(key, entry);
@@ -122,7 +127,8 @@ std::string DedupTable::MakeEntry(const DedupAccount& account, const Command& co
   if (response.size() <= limits_.max_inline_response_bytes) {
     entry.response = std::move(response);
   } else if (response.size() <= limits_.max_response_bytes) {
-    // The share affects only the eviction order, so a retry may map to a different share.
+    // A retry may have a different client hash. That is harmless, because the share (see
+    // large_responses.h) affects only the order of eviction.
     const uint8_t client = command.header.principal.user.empty() ? command.header.client_hash : 0;
     entry.response_key = large_responses_.Add(account.number << 8 | client, std::move(response));
   }
@@ -153,22 +159,22 @@ void DedupTable::EvictFromLargestAccount() {
 }
 
 void DedupTable::EvictOldestRequestIds(DedupAccount& account) {
-  // New IDs are above the horizon, so they sort after last_evicted. Starting there skips the
-  // engine's tombstones.
-  std::vector<std::pair<std::string, std::string>> evicted;
-  reader_.Walk(RequestIdPrefix(account.number), account.last_evicted,
+  // Start at last_evicted_key to skip the tombstones that earlier evictions left in the engine. No
+  // ID is missed, because new IDs are above the horizon and therefore sort after that key.
+  std::vector<std::pair<std::string, std::string>> evicted_entries;
+  reader_.Walk(RequestIdPrefix(account.number), account.last_evicted_key,
                [&](absl::string_view key, absl::string_view entry) {
-                 evicted.emplace_back(std::string(key), std::string(entry));
-                 return std::ssize(evicted) < limits_.eviction_batch_size;
+                 evicted_entries.emplace_back(std::string(key), std::string(entry));
+                 return std::ssize(evicted_entries) < limits_.eviction_batch_size;
                });
-  if (evicted.empty()) return reader_.MarkCorrupt(RequestIdPrefix(account.number));
-  for (const auto& [key, entry] : evicted) {
+  if (evicted_entries.empty()) return reader_.MarkCorrupt(RequestIdPrefix(account.number));
+  for (const auto& [key, entry] : evicted_entries) {
     ReleaseEntry(key, entry);
     writes_.EraseMeta(key);
   }
-  account.id_entries -= std::ssize(evicted);
-  account.last_evicted = evicted.back().first;
-  account.horizon = RevisionOfRequestIdKey(account.last_evicted);
+  account.id_entries -= std::ssize(evicted_entries);
+  account.last_evicted_key = evicted_entries.back().first;
+  account.horizon = RevisionOfRequestIdKey(account.last_evicted_key);
 }
 
 void DedupTable::EvictLruSession(DedupAccount& account) {
@@ -189,7 +195,7 @@ void DedupTable::EvictLruSession(DedupAccount& account) {
     --account.session_entries;
   });
   writes_.EraseMeta(victim_key);
-  --account.sessions;
+  --account.session_count;
   --account.session_entries;
 }
 

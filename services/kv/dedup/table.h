@@ -2,12 +2,13 @@
 // most once, no matter how often it appears in the log, and every attempt gets the same result.
 // This file contains the write side. See lookup.h for the read side.
 //
-// Each principal has an account with two kinds of entries:
+// Each principal (user) has its own part of the table, called an account, with two kinds of
+// entries:
 //   - Request IDs of the form "REVISION/NAME". They are evicted in REVISION order. The highest
 //     evicted REVISION is the account's horizon. An unknown ID above the horizon has never
 //     executed. An unknown ID at or below the horizon may have executed and is rejected.
-//   - Sessions, which are opened through the log. A session holds the results starting at the first
-//     sequence number that its owner still needs. Sessions are evicted whole, in LRU order. A write
+//   - Sessions, which are opened by a log command. A session holds the result of each write that
+//     its owner may still retry. Sessions are evicted as a whole, in LRU order. A write
 //     in an unknown session is rejected.
 //
 // Invariants:
@@ -15,9 +16,9 @@
 //      the DedupLimits::guaranteed_entries request IDs with the highest revisions. Accounts of
 //      deleted users are evicted first and have no guarantee.
 //   2. Fewer than half of an account's guaranteed entries have the current revision in their IDs.
-//      If writes that change no key would violate this, the store advances by an empty revision.
+//      If writes that change no key would exceed this limit, the revision is incremented anyway.
 //   3. The horizon therefore stays below the revision of the principal's latest write, regardless
-//      of what other principals send. An ID built from a current response is accepted until the
+//      of what other principals send. An ID with the current revision is accepted until the
 //      same principal has made another guaranteed_entries / 2 writes.
 //
 // Without authentication, all clients share one principal, because a retry may arrive on another
@@ -26,7 +27,8 @@
 // The table keeps no state in memory and uses no clock, so it is identical on all replicas and is
 // included in snapshots.
 //
-// Not thread-safe. See versions.h for status codes. After an error, the WriteSet must be discarded.
+// Not thread-safe. See mvcc/versions.h for status codes. After an error, the WriteSet must be
+// discarded.
 #ifndef SYNOD_SERVICES_KV_DEDUP_TABLE_H_
 #define SYNOD_SERVICES_KV_DEDUP_TABLE_H_
 
@@ -51,16 +53,17 @@ class DedupTable {
   // All arguments must outlive the table.
   DedupTable(WriteSet& writes, State& state, const DedupLimits& limits);
 
-  // Initializes the table of a store that was restored at `revision`. Backups have no entries, so
-  // all request IDs with earlier revisions are rejected.
-  static void InitRestored(WriteSet& writes, Revision revision);
+  // Initializes the table of a store that was restored at `revision`. A backup does not include the
+  // table, so all request IDs with earlier revisions are rejected.
+  static void InitAfterRestore(WriteSet& writes, Revision revision);
 
-  // Stores the result of a command for which FindRetryResult() returned nullopt. May advance the
-  // revision of the state and of `result` (invariant 2).
+  // Stores the result of a command that has just been executed for the first time, i.e.
+  // FindRetryResult() returned nullopt for it. May increment the store revision and
+  // `result.revision` to maintain invariant 2.
   //
-  // An error result is not stored for a write with a request ID, so that the client can retry after
-  // fixing the cause. It is stored for a write in a session, so that a delayed attempt cannot
-  // execute after the client has seen the error.
+  // If a write with a request ID fails, the error is not stored, so that the client can retry after
+  // fixing the cause. If a write in a session fails, the error is stored, so that a delayed attempt
+  // cannot execute after the client has seen the error.
   absl::Status Record(const Command& command, Result& result);
 
   // Opens a session for `user`, which is empty for an anonymous client. Returns the session ID,

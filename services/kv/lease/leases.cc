@@ -7,8 +7,9 @@
 namespace synod::kv {
 namespace {
 
-// Index records read per seek. A read can be canceled between two seeks.
-constexpr size_t kIndexPageRecords = 64;
+// Number of records of the key index (see leases.h) that are read per seek. Limiting this number
+// allows a long read to be canceled between seeks.
+constexpr size_t kIndexRecordsPerSeek = 64;
 
 LeaderBallot BallotOf(const CommandHeader& header) {
   return {header.ballot_round, header.ballot_node};
@@ -25,33 +26,36 @@ absl::StatusOr<LeaseState> ReadLeaseState(const Versions& versions) {
   return state;
 }
 
-// Like ReadLease(), but returns nullopt if `grant` is nonzero and differs from the lease's grant
-// number.
-absl::StatusOr<std::optional<LeaseRecord>> ReadGrant(const Versions& versions, int64_t id,
-                                                     int64_t grant) {
+// Like ReadLease(), but returns nullopt if `grant_id` is nonzero and differs from the lease's grant
+// ID. Grant IDs distinguish leases that reuse the same lease ID (see leases.h).
+absl::StatusOr<std::optional<LeaseRecord>> ReadLeaseIfGrantMatches(const Versions& versions,
+                                                                   int64_t id, int64_t grant_id) {
   absl::StatusOr<std::optional<LeaseRecord>> lease = ReadLease(versions, id);
-  if (lease.ok() && lease->has_value() && grant != 0 && (*lease)->grant != grant) lease->reset();
+  if (lease.ok() && lease->has_value() && grant_id != 0 && (*lease)->grant_id != grant_id)
+    lease->reset();
   return lease;
 }
 
 Lease ToLease(const LeaseRecord& record, int64_t time_ms) {
-  Lease lease{.id = record.id, .ttl = record.ttl, .grant = record.grant};
+  Lease lease{.id = record.id, .ttl = record.ttl, .grant_id = record.grant_id};
   if (record.deadline_ms != 0) {
-    // Round up, so that the lease does not end early, and avoid zero, which means the full TTL.
+    // Round up so that the lease does not expire early. Report at least one second, because a
+    // remaining_ttl of zero means that the full TTL remains.
     const int64_t seconds = (record.deadline_ms - time_ms + 999) / 1000;
     lease.remaining_ttl = std::max<int64_t>(1, std::min(seconds, record.ttl));
   }
   return lease;
 }
 
-// Advances `span.lower` past buckets that have no live key. Returns false if no bucket in the span
-// has a live key.
+// Advances `span.lower` past the buckets (key ranges; see mvcc/buckets.h) that have no live key.
+// Returns false if no bucket in the span has a live key.
 bool SkipDeadBuckets(const Buckets& buckets, Span& span) {
   std::optional<std::string> lower;
-  buckets.Visit(span.lower, span.upper, /*only_live=*/true, [&](const Buckets::Segment& segment) {
-    lower.emplace(segment.lower);
-    return false;
-  });
+  buckets.Visit(span.lower, span.upper, /*skip_dead_buckets=*/true,
+                [&](const Buckets::Segment& segment) {
+                  lower.emplace(segment.lower);
+                  return false;
+                });
   if (lower.has_value()) span.lower = *std::move(lower);
   return lower.has_value();
 }
@@ -60,30 +64,31 @@ bool SkipDeadBuckets(const Buckets& buckets, Span& span) {
 absl::Status WalkLeaseIndex(const Versions& versions, const LeaseRecord& lease, Span span,
                             absl::FunctionRef<bool(absl::string_view key)> visit) {
   const Buckets& buckets = versions.buckets();
-  const std::string end = span.upper.empty() ? LeaseIndexKey(lease.id, lease.grant + 1)
-                                             : LeaseIndexKey(lease.id, lease.grant, span.upper);
+  const std::string end = span.upper.empty() ? LeaseIndexKey(lease.id, lease.grant_id + 1)
+                                             : LeaseIndexKey(lease.id, lease.grant_id, span.upper);
   span.lower = std::max(span.lower, lease.first_key);
   while (!span.empty()) {
-    size_t records = 0;
-    absl::Status corruption;
+    size_t record_count = 0;
+    absl::Status corruption_status;
     const auto visit_record = [&](absl::string_view index_key, absl::string_view bytes) {
       const absl::string_view key = UserKeyOfLeaseIndexKey(index_key);
-      if (++records > kIndexPageRecords) {
+      if (++record_count > kIndexRecordsPerSeek) {
         span.lower = std::string(key);
         return false;
       }
       Version version{.position = {}, .lease = lease.id};
       if (!DecodeLeaseIndexValue(bytes, &version.position)) {
-        corruption = CorruptRecordError("lease index record", index_key);
+        corruption_status = CorruptRecordError("lease index record", index_key);
         return false;
       }
       return FindDeletionPosition(buckets.DeletionsAt(key), version) != Position() || visit(key);
     };
-    const std::string begin = LeaseIndexKey(lease.id, lease.grant, span.lower);
+    const std::string begin = LeaseIndexKey(lease.id, lease.grant_id, span.lower);
     if (absl::Status status = versions.WalkMeta(begin, end, visit_record); !status.ok()) {
       return status;
     }
-    if (records <= kIndexPageRecords || !SkipDeadBuckets(buckets, span)) return corruption;
+    if (record_count <= kIndexRecordsPerSeek || !SkipDeadBuckets(buckets, span))
+      return corruption_status;
   }
   return absl::OkStatus();
 }
@@ -104,20 +109,20 @@ absl::StatusOr<std::vector<Lease>> ListLeases(const Versions& versions, int64_t 
   const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
   if (!state.ok()) return state.status();
   std::vector<Lease> leases;
-  absl::Status corruption;
+  absl::Status corruption_status;
   const absl::Status status =
       versions.WalkMeta(LeaseKey(after_id) + '\0', LeaseKeysEnd(),
                         [&](absl::string_view key, absl::string_view bytes) {
                           LeaseRecord record;
                           if (!DecodeLease(key, bytes, &record)) {
-                            corruption = CorruptRecordError("lease", key);
+                            corruption_status = CorruptRecordError("lease", key);
                             return false;
                           }
                           leases.push_back(ToLease(record, state->time_ms));
                           return leases.size() < limit;
                         });
   if (!status.ok()) return status;
-  if (!corruption.ok()) return corruption;
+  if (!corruption_status.ok()) return corruption_status;
   return leases;
 }
 
@@ -129,12 +134,14 @@ absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
 }
 
 absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
-                                          int64_t id, int64_t grant) {
-  const absl::StatusOr<std::optional<LeaseRecord>> lease = ReadGrant(versions, id, grant);
+                                          int64_t id, int64_t grant_id) {
+  const absl::StatusOr<std::optional<LeaseRecord>> lease =
+      ReadLeaseIfGrantMatches(versions, id, grant_id);
   if (!lease.ok()) return lease.status();
   if (!lease->has_value()) return true;
-  // Each search stops at the end of its gap, so it never scans the deleted records that the user
-  // may have left in the allowed ranges.
+  // Search each gap between the allowed ranges for a key of the lease. A search stops at the end of
+  // its gap, so it never has to skip deleted records within the allowed ranges, where the user may
+  // have deleted many keys.
   for (auto gap = allowed_keys.NextGap(""); gap.has_value();
        gap = allowed_keys.NextGap(gap->upper)) {
     bool found = false;
@@ -151,23 +158,24 @@ absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Vers
 absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request) {
   absl::StatusOr<LeaseState> state = ReadLeaseState(writes);
   if (!state.ok()) return state.status();
-  const LeaseRecord lease{.id = request.id, .grant = ++state->last_grant, .ttl = request.ttl};
+  const LeaseRecord lease{.id = request.id, .grant_id = ++state->last_grant_id, .ttl = request.ttl};
   writes.PutMeta(kLeaseStateKey, EncodeLeaseState(*state));
   writes.PutMeta(LeaseKey(lease.id), EncodeLease(lease));
-  return LeaseGrantResponse{.id = lease.id, .ttl = lease.ttl, .grant = lease.grant};
+  return LeaseGrantResponse{.id = lease.id, .ttl = lease.ttl, .grant_id = lease.grant_id};
 }
 
 absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
                                                                const LeaseRevokeRequest& request,
                                                                RevocationLimits limits) {
-  absl::StatusOr<std::optional<LeaseRecord>> found = ReadGrant(writes, request.id, request.grant);
+  absl::StatusOr<std::optional<LeaseRecord>> found =
+      ReadLeaseIfGrantMatches(writes, request.id, request.grant_id);
   if (!found.ok()) return found.status();
   if (!found->has_value()) {
-    if (request.grant == 0) return std::nullopt;
-    return LeaseRevokeResponse{.id = request.id, .grant = request.grant};
+    if (request.grant_id == 0) return std::nullopt;
+    return LeaseRevokeResponse{.id = request.id, .grant_id = request.grant_id};
   }
   LeaseRecord& lease = **found;
-  if (!request.large) limits.max_keys = kMaxSmallLeaseKeys;
+  if (!request.allow_large) limits.max_keys = kMaxSmallLeaseKeys;
 
   std::vector<std::string> keys;
   size_t key_bytes = 0;
@@ -183,8 +191,8 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
   });
   if (!status.ok()) return status;
   LeaseRevokeResponse response{
-      .id = lease.id, .more = !first_remaining_key.empty(), .grant = lease.grant};
-  if (response.more && !request.large) return response;
+      .id = lease.id, .more = !first_remaining_key.empty(), .grant_id = lease.grant_id};
+  if (response.more && !request.allow_large) return response;
 
   status = mutation.DeleteLeaseKeys(lease.id, keys, first_remaining_key);
   if (!status.ok()) return status;
@@ -215,7 +223,7 @@ absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
   writes.PutMeta(kLeaseStateKey, EncodeLeaseState(*state));
   for (const LeaseCheckpointRequest::Deadline& deadline : request.leases) {
     absl::StatusOr<std::optional<LeaseRecord>> lease =
-        ReadGrant(writes, deadline.id, deadline.grant);
+        ReadLeaseIfGrantMatches(writes, deadline.id, deadline.grant_id);
     if (!lease.ok()) return lease.status();
     if (!lease->has_value()) continue;
     (*lease)->deadline_ms = deadline.time_ms;

@@ -1,17 +1,19 @@
-// The replicated lease state, which records the existing leases and the keys attached to each. The
+// The replicated lease state: which leases exist and which keys are attached to each of them. The
 // leader decides when a lease expires (cluster/lease/lessor.h) and proposes its revocation.
 //
-// Grant numbers. Clients may reuse a lease ID, so every grant gets a unique number. A command that
-// is based on earlier state carries that number and never affects a later lease with the same ID.
+// Grant IDs. Clients may reuse a lease ID, so each lease also gets a unique grant ID when it is
+// granted. A command can specify the grant ID to make sure that it does not affect a later lease
+// with the same lease ID.
 //
-// Lease clock. Checkpoints use a logical clock, in milliseconds, that leaders advance through the
-// log and that is paused while there is no leader. A lease's deadline is written once. After that,
-// one small command that advances the clock updates the remaining TTL of all leases.
+// Lease clock. Checkpoints store lease deadlines as times on a logical clock, in milliseconds. The
+// leader advances this clock by proposing commands, so it is paused while there is no leader. A
+// deadline does not need to be rewritten as time passes: a single small command advances the clock
+// and thereby updates the remaining TTL of all leases.
 //
 // Key index. The engine has a record for each key whose newest version has a lease. WriteSet
 // maintains these records. The record of a bulk-deleted key (buckets.h) remains until the key is
-// swept or overwritten. Such stale records may differ between replicas, so results never depend on
-// them.
+// garbage-collected or overwritten. Such stale records may differ between replicas, so results must
+// never depend on them.
 //
 // Thread safety: all functions are stateless. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_LEASE_LEASES_H_
@@ -47,23 +49,24 @@ absl::Status WalkLeaseKeys(const Versions& versions, int64_t id,
                            absl::FunctionRef<bool(absl::string_view key)> visit);
 
 // Returns true if `allowed_keys` contains every live key of the lease, or if the lease does not
-// exist. A `grant` of zero matches any grant number. Searches only the gaps between the ranges of
-// `allowed_keys`, so it takes at most one seek per gap, regardless of the number of keys.
+// exist. A `grant_id` of zero matches any lease with this `id`. Only the gaps between the ranges of
+// `allowed_keys` are searched, so the cost is at most one seek per gap, regardless of the number of
+// keys.
 absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Versions& versions,
-                                          int64_t id, int64_t grant);
+                                          int64_t id, int64_t grant_id);
 
 // Creates a lease. Precondition: no lease has this ID.
 absl::StatusOr<LeaseGrantResponse> GrantLease(WriteSet& writes, const LeaseGrantRequest& request);
 
-// Limits on what one command deletes. Replicas must agree on them.
+// Limits on how much a single revoke command deletes. They must be the same on all replicas.
 struct RevocationLimits {
   int64_t max_keys = kMaxKeysPerCommand;
   size_t max_key_bytes = 64 << 20;
 };
 
-// Revokes a lease and deletes its keys. Returns nullopt if the request has no grant number and the
+// Revokes a lease and deletes its keys. Returns nullopt if the request has no grant ID and the
 // lease does not exist. The lease is kept, and the response has `more` set, in two cases:
-//   - The lease is large and `request.large` is not set. Nothing changes.
+//   - The lease exceeds kMaxSmallLeaseKeys and `request.allow_large` is false. No key is deleted.
 //   - The lease exceeds `limits`. Only the keys within the limits are deleted.
 absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
                                                                const LeaseRevokeRequest& request,
@@ -73,9 +76,9 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
 // leases. Always returns true for client commands, which have no ballot.
 absl::StatusOr<bool> OwnsLeases(const Versions& versions, const CommandHeader& header);
 
-// Applies a checkpoint and makes the leader that proposed it the owner of the leases. Ignores
-// entries for revoked leases. Returns nullopt, and changes nothing, if a later leader owns the
-// leases.
+// Applies a checkpoint and makes the leader that proposed it the owner of the leases. Deadlines of
+// leases that have been revoked are ignored. If a later leader already owns the leases, returns
+// nullopt without changing anything.
 absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
     WriteSet& writes, const CommandHeader& header, const LeaseCheckpointRequest& request);
 

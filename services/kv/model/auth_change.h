@@ -22,16 +22,18 @@ struct Permission {
   friend bool operator==(const Permission&, const Permission&) = default;
 };
 
-// Enables authorization of all later requests. `token_key` signs tokens (api/auth/tokens.h). It is
-// random, so tokens issued before authentication was last disabled are invalid.
+// Enables authentication for all subsequent requests. `token_key` is the key used to sign auth
+// tokens (api/auth/tokens.h). A new random key is generated each time, so tokens do not survive
+// disabling and re-enabling authentication.
 struct EnableAuth {
   std::string token_key{};
 };
 
 struct DisableAuth {};
 
-// Sets the key that signs tokens if authentication is enabled without one, as it is after a
-// restore. Otherwise it has no effect, so the first of several concurrent proposals wins.
+// Sets the token signing key if authentication is enabled but no key is stored, which happens after
+// a restore from a backup. An existing key is never replaced, so if several members propose a key
+// concurrently, the first proposal wins.
 struct InitTokenKey {
   std::string token_key{};
 };

@@ -1,4 +1,5 @@
-// Key ranges, in the form used by etcd requests and as explicit bounds.
+// Two representations of a key range: KeyRange follows the conventions of etcd requests, and Span
+// has explicit lower and upper bounds.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_KV_MODEL_KEY_RANGE_H_
@@ -13,7 +14,8 @@ namespace synod::kv {
 // A key range as specified in an etcd request.
 struct KeyRange {
   absl::string_view key;
-  // Exclusive upper bound. Empty means only `key`, and "\0" means all keys >= `key`.
+  // Exclusive upper bound. If it is empty, the range contains only `key`. If it is "\0", the range
+  // contains all keys >= `key`.
   absl::string_view range_end;
 };
 

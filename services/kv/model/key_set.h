@@ -25,8 +25,8 @@ class KeySet {
   // Returns true if the set contains every key in `span`.
   bool Covers(const Span& span) const;
 
-  // Returns the first maximal span at or after `from` that contains no key of the set, or nullopt
-  // if the set contains all keys >= `from`.
+  // Returns the first gap at or after `from`, where a gap is a maximal span of keys that are not in
+  // the set. Returns nullopt if the set contains all keys >= `from`.
   std::optional<Span> NextGap(absl::string_view from) const;
 
  private:

@@ -21,31 +21,32 @@ class RequestBudget {
         remaining_keys_(max_keys),
         has_key_limit_(max_keys != kUnlimitedKeys) {}
 
-  // Returns true if the number of keys is limited. In that case, all replicas must charge the same
-  // amounts to ChargeKeys().
+  // Returns true if the number of keys is limited. The limit then affects the result of the
+  // request, so all replicas must pass the same amounts to ChargeKeys().
   bool has_key_limit() const { return has_key_limit_; }
 
-  // Returns false if the budget is exceeded, in which case the request must be aborted.
+  // Deducts `keys` examined keys from the budget. Returns false if the budget is exceeded, in which
+  // case the request must be aborted.
   bool ChargeKeys(int64_t keys) {
     if (keys > remaining_keys_) SetError(Error::kTooManyKeys);
     remaining_keys_ -= keys;
     return error_ == Error::kNone;
   }
 
-  bool Fits(absl::string_view key, absl::string_view value) const {
+  bool FitsInResponse(absl::string_view key, absl::string_view value) const {
     return CostOf(key, value) <= remaining_response_bytes_;
   }
 
-  // Charges for a pair in the response. Returns false if the budget is exceeded, in which case the
-  // request must be aborted.
+  // Deducts the size of a key-value pair in the response from the budget. Returns false if the
+  // budget is exceeded, in which case the request must be aborted.
   bool ChargeResponse(absl::string_view key, absl::string_view value) {
-    if (!Fits(key, value)) SetError(Error::kResponseTooLarge);
+    if (!FitsInResponse(key, value)) SetError(Error::kResponseTooLarge);
     if (error_ == Error::kNone) remaining_response_bytes_ -= CostOf(key, value);
     return error_ == Error::kNone;
   }
   bool ChargeResponse(const KeyValue& kv) { return ChargeResponse(kv.key, kv.value); }
 
-  // Refunds a pair that was charged but is dropped from the response.
+  // Reverts ChargeResponse() for a key-value pair that is removed from the response.
   void RefundResponse(const KeyValue& kv) { remaining_response_bytes_ += CostOf(kv.key, kv.value); }
 
   // Returns the error for the first limit that was exceeded, or kNone.
@@ -54,7 +55,7 @@ class RequestBudget {
 
  private:
   static constexpr int64_t kUnlimitedKeys = std::numeric_limits<int64_t>::max();
-  // Memory overhead per pair, which dominates when pairs are small.
+  // Memory overhead per key-value pair. It dominates the cost when keys and values are small.
   static constexpr size_t kKeyValueOverheadBytes = 128;
 
   static size_t CostOf(absl::string_view key, absl::string_view value) {

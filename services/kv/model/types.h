@@ -1,9 +1,9 @@
-// etcd's data model as plain value types, which are the inputs and outputs of the state machine.
+// Plain value types for etcd's data model. They are the inputs and outputs of the state machine.
 //
-// Field meanings and limits follow etcd v3. README.md lists the supported API. The api layer
-// converts to and from protobuf. Every field has a default initializer, so designated initializers
-// may omit fields. Revisions are int64, as in etcd's wire format, and an empty store has revision
-// 1.
+// Field meanings and limits follow etcd v3. README.md lists the supported API. The API layer
+// converts these types to and from protobuf messages. Every field has a default initializer, so
+// designated initializers may omit fields. Revisions are int64, as in etcd's wire format, and an
+// empty store has revision 1.
 #ifndef SYNOD_SERVICES_KV_MODEL_TYPES_H_
 #define SYNOD_SERVICES_KV_MODEL_TYPES_H_
 
@@ -35,7 +35,8 @@ struct KeyValue {
   friend bool operator==(const KeyValue&, const KeyValue&) = default;
 };
 
-// A key-value pair that does not own its strings. The producer defines their lifetime.
+// A key-value pair that does not own its strings. The function that provides the view documents how
+// long they remain valid.
 struct KeyValueView {
   absl::string_view key{};
   absl::string_view value{};
@@ -45,7 +46,8 @@ struct KeyValueView {
   int64_t lease = 0;
 };
 
-// Receives the pairs of a range one at a time, in order. `view` is valid only during the call.
+// Receives the key-value pairs of a range one at a time, in order. `view` is valid only during the
+// call.
 using KeyValueSink = absl::FunctionRef<void(const KeyValueView& view)>;
 
 enum class SortOrder : uint8_t { kNone, kAscend, kDescend };
@@ -162,51 +164,54 @@ struct Lease {
   int64_t id = 0;             // nonzero
   int64_t ttl = 0;            // granted TTL, in seconds
   int64_t remaining_ttl = 0;  // in seconds, at the last checkpoint; zero means the full TTL
-  int64_t grant = 0;          // grant number: distinguishes leases that reuse an ID; starts at 1
+  int64_t grant_id = 0;       // distinguishes leases that reuse the same `id`; starts at 1
 
   friend bool operator==(const Lease&, const Lease&) = default;
 };
 
 inline constexpr int64_t kMaxLeaseTtl = 9'000'000'000;  // same as in etcd
 
-// The proposer has already chosen the ID and raised the TTL to the minimum.
+// Before proposing this request, the member picks an ID if the client did not specify one, and
+// raises the TTL if it is below the minimum.
 struct LeaseGrantRequest {
   int64_t id = 0;
   int64_t ttl = 0;
-  bool generated_id = false;  // the member generated the ID, so a retry has a different one
+  bool generated_id = false;  // the member picked `id`, so a retry will have a different ID
 };
 
 struct LeaseGrantResponse {
   int64_t id = 0;
   int64_t ttl = 0;
-  int64_t grant = 0;  // Lease::grant
+  int64_t grant_id = 0;  // see Lease::grant_id
 };
 
-// Revokes a lease and deletes its keys in one revision. A revocation that a leader proposed because
-// the lease expired (see CommandHeader) is rejected once another leader has taken over the leases.
+// Revokes a lease and deletes its keys in one revision. When a leader revokes an expired lease, the
+// command carries its ballot (see CommandHeader). Such a command is rejected if another leader has
+// since taken over the leases.
 struct LeaseRevokeRequest {
   int64_t id = 0;
-  // Grant number (Lease::grant) of the lease to revoke. Zero matches any lease with this ID. If no
-  // lease matches a nonzero number, the request succeeds without effect.
-  int64_t grant = 0;
-  // Required to revoke a lease with more than kMaxSmallLeaseKeys keys. The proposer schedules such
-  // a command as expensive.
-  bool large = false;
+  // The Lease::grant_id of the lease to revoke. Zero matches any lease with this `id`. If the grant
+  // ID is nonzero and no lease matches it, the request succeeds and has no effect.
+  int64_t grant_id = 0;
+  // Must be set to revoke a lease with more than kMaxSmallLeaseKeys keys. The proposer then treats
+  // the command as expensive to apply (command/apply_cost.h).
+  bool allow_large = false;
 };
 
 struct LeaseRevokeResponse {
   int64_t id = 0;
   int64_t keys = 0;   // number of keys deleted
-  bool more = false;  // the lease still exists; revoke `grant` again with `large` set
-  int64_t grant = 0;
+  bool more = false;  // the lease still exists; retry with `grant_id` and `allow_large`
+  int64_t grant_id = 0;
 };
 
-// Records the remaining TTLs for the next leader. Proposed only by a leader, which thereby takes
-// over the leases. Times refer to the lease clock (leases.h).
+// Records the remaining TTLs of leases so that they survive a leader change. Only the leader
+// proposes checkpoints, and applying one makes that leader the owner of the leases. Times refer to
+// the lease clock (leases.h).
 struct LeaseCheckpointRequest {
   struct Deadline {
     int64_t id = 0;
-    int64_t grant = 0;
+    int64_t grant_id = 0;
     int64_t time_ms = 0;  // zero clears the deadline and restores the full TTL
   };
   std::vector<Deadline> leases{};
@@ -222,8 +227,8 @@ struct AuthRequest {
 };
 
 struct AuthResponse {
-  // The password hash in the executed request, if it set a password. Hashes are salted, so only the
-  // API layer can check whether a repeated request has the same password.
+  // If the executed request set a password, this is its hash. The API layer uses it to check that a
+  // retry specifies the same password. The state machine cannot do that, because hashes are salted.
   std::string password_hash{};
 };
 
@@ -247,7 +252,8 @@ struct HashResponse {
   Revision revision = 0;
 };
 
-// The requests that are replicated through the log. Ranges and read-only transactions are not.
+// The requests that are replicated through the log. Range requests and read-only transactions do
+// not go through the log.
 using Request = std::variant<PutRequest, DeleteRangeRequest, TxnRequest, CompactRequest,
                              AlarmRequest, LeaseGrantRequest, LeaseRevokeRequest,
                              LeaseCheckpointRequest, AuthRequest, OpenSessionRequest>;
@@ -256,8 +262,8 @@ using Response = std::variant<PutResponse, DeleteRangeResponse, TxnResponse, Com
                               LeaseCheckpointResponse, AuthResponse, OpenSessionResponse>;
 
 // Reasons for which the state machine rejects a request. api/core/error_table.h maps each to etcd's
-// status code and message. Sessions store these numbers, so renumbering them changes the state
-// format.
+// status code and message. The numeric values are persisted in deduplication sessions, so
+// renumbering them changes the storage format.
 enum class Error : uint8_t {
   kNone,
   kEmptyKey,
@@ -272,14 +278,14 @@ enum class Error : uint8_t {
   kLeaseNotFound,
   kLeaseExists,
   kLeaseTtlTooLarge,
-  kLeaderChanged,  // leader commands only: another leader has taken over the leases
-  kUndecodable,    // the command was not proposed because replicas could not decode it
-  kNoSpace,        // a NOSPACE alarm is active (alarms.h)
-  kCorrupt,  // a CORRUPT alarm is active, or the engine could not read its data and the node stops
+  kLeaderChanged,     // the proposing leader no longer owns the leases
+  kUndecodable,       // the command was not proposed because replicas could not decode it
+  kNoSpace,           // a NOSPACE alarm is active (alarms.h)
+  kCorrupt,           // a CORRUPT alarm is active, or an engine read failed (which stops the node)
   kCancelled,         // reads only: the caller canceled the read (IsCancelled, read_view.h)
-  kResponseTooLarge,  // the response exceeds kMaxResultBytes or the limit of the read
-  kTooManyKeys,       // writes only: would examine more than kMaxKeysPerCommand keys
-  kResponseDropped,   // writes only: the write was applied, but its response was discarded
+  kResponseTooLarge,  // the response exceeds kMaxResultBytes or the limit in ReadLimits
+  kTooManyKeys,       // the write would examine more than kMaxKeysPerCommand keys
+  kResponseDropped,   // the write was applied, but its response was discarded
 
   // Deduplication; see dedup/lookup.h.
   kResponseNotStored,
@@ -305,36 +311,38 @@ enum class Error : uint8_t {
   kAuthStoreTooLarge,  // users and roles would exceed AuthStore::kMaxEncodedBytes
 };
 
-// Limits on the response size of one command, including per-pair overhead (request_budget.h), and
-// on the number of keys that it examines. Examining kMaxKeysPerCommand keys blocks other writes for
-// about a second. These limits affect results and must be the same on all replicas.
+// Limits on the response size of one command and on the number of keys that it examines. The size
+// includes a fixed overhead per key-value pair (request_budget.h). Examining kMaxKeysPerCommand
+// keys blocks other writes for about a second. These limits affect results and must be the same on
+// all replicas.
 inline constexpr size_t kMaxResultBytes = 16 << 20;
 inline constexpr int64_t kMaxKeysPerCommand = 1 << 20;
 
-// Maximum number of keys that a revocation may delete unless LeaseRevokeRequest::large is set. Must
-// be the same on all replicas.
+// Maximum number of keys that a revocation may delete unless LeaseRevokeRequest::allow_large is
+// set. Must be the same on all replicas.
 inline constexpr int64_t kMaxSmallLeaseKeys = 64;
 
 // Limits of the deduplication table (dedup/table.h). They affect results, so all replicas must use
 // the same values.
 struct DedupLimits {
-  // Limit across all principals. May be exceeded if no account has more than guaranteed_entries.
+  // Maximum number of entries across all principals. The table may exceed it as long as no
+  // principal has more than `guaranteed_entries` entries.
   int64_t max_entries = 1 << 19;
   int64_t guaranteed_entries = 1 << 13;  // per principal; at least 2
   int64_t eviction_batch_size = 256;     // request IDs evicted at a time
   int64_t max_sessions_per_principal = 1024;
   size_t max_inline_response_bytes = 96;              // larger responses are stored separately
   size_t max_response_bytes = 64 << 10;               // a larger response is not stored
-  int64_t max_total_large_response_bytes = 64 << 20;  // for all separately stored responses
+  int64_t max_total_large_response_bytes = 64 << 20;  // total size of separately stored responses
 };
 
-// The outcome of one applied command. It is the same on every replica, except for kResponseDropped
-// and `apply_time`.
+// The outcome of one applied command. It is the same on every replica, except that `apply_time`
+// varies and a replica may report kResponseDropped instead of the response.
 struct Result {
   Error error = Error::kNone;
   Response response;          // meaningful when error is kNone
   Revision revision = 0;      // store revision after the command, for the response header
-  bool is_duplicate = false;  // an earlier attempt produced this result; nothing changed
+  bool is_duplicate = false;  // a retry: this is the stored result of an earlier attempt
   // Execution time on this replica (StateMachine::Options::clock). Not measured for puts.
   absl::Duration apply_time{};
 };

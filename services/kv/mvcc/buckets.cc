@@ -8,21 +8,22 @@
 namespace synod::kv {
 namespace {
 
-// The smallest possible key, because keys are never empty.
+// The smallest possible key. (Keys are never empty.)
 constexpr absl::string_view kMinKey("\0", 1);
 
 }  // namespace
 
 Position FindDeletionPosition(const Deletions* deletions, const Version& version) {
   if (deletions == nullptr) return Position();
-  const auto first_later =
+  const auto first_later_deletion =
       std::upper_bound(deletions->begin(), deletions->end(), version.position,
                        [](Position version_position, const Deletion& candidate) {
                          return version_position < candidate.position;
                        });
-  const auto deletion = std::find_if(first_later, deletions->end(), [&](const Deletion& candidate) {
-    return candidate.lease == 0 || candidate.lease == version.lease;
-  });
+  const auto deletion =
+      std::find_if(first_later_deletion, deletions->end(), [&](const Deletion& candidate) {
+        return candidate.lease == 0 || candidate.lease == version.lease;
+      });
   return deletion == deletions->end() ? Position() : deletion->position;
 }
 
@@ -102,15 +103,16 @@ const Deletions* Buckets::DeletionsAt(absl::string_view key) const {
   return totals_.deletions == 0 ? nullptr : At(Locate(key)).deletions.get();
 }
 
-void Buckets::Visit(absl::string_view lower, absl::string_view upper, bool only_live,
+void Buckets::Visit(absl::string_view lower, absl::string_view upper, bool skip_dead_buckets,
                     absl::FunctionRef<bool(const Segment&)> visit) const {
   Segment segment;
   bool has_segment = false;
   for (Location location = Locate(lower); !AtEnd(location); location = Next(location)) {
     const Bucket& bucket = At(location);
     if (!upper.empty() && *bucket.lower >= upper) break;
-    const bool should_skip = only_live && bucket.live_keys == 0;
-    // A segment also ends at a chunk boundary, so that a short read does not scan all buckets.
+    const bool should_skip = skip_dead_buckets && bucket.live_keys == 0;
+    // Also end the segment at each chunk boundary. Otherwise a read that needs only a few keys
+    // could iterate over all buckets before `visit` is first called.
     const bool ends_segment =
         should_skip || location.bucket == 0 || segment.deletions || bucket.deletions;
     if (has_segment && ends_segment) {
@@ -137,10 +139,10 @@ Buckets::CoveredRange Buckets::FindCoveredRange(absl::string_view lower,
   const Location end = upper.empty() ? Location{chunks_.size(), 0} : Locate(upper);
   CoveredRange covered{*At(location).lower, AtEnd(end) ? absl::string_view() : *At(end).lower};
   while (location.chunk != end.chunk || location.bucket != end.bucket) {
-    const bool whole_chunk = location.bucket == 0 && location.chunk != end.chunk;
+    const bool covers_whole_chunk = location.bucket == 0 && location.chunk != end.chunk;
     covered.live_keys +=
-        whole_chunk ? chunks_[location.chunk]->totals.live_keys : At(location).live_keys;
-    location = whole_chunk ? Location{location.chunk + 1, 0} : Next(location);
+        covers_whole_chunk ? chunks_[location.chunk]->totals.live_keys : At(location).live_keys;
+    location = covers_whole_chunk ? Location{location.chunk + 1, 0} : Next(location);
   }
   return covered;
 }

@@ -2,16 +2,18 @@
 // number of live keys and the bulk deletes that affected it, so a range can be counted or deleted
 // one bucket at a time.
 //
-// A bucket covers the kCurrent records from its lower bound to the lower bound of the next bucket.
-// Deleting a whole bucket leaves these records unchanged and stores only the position of the
-// deletion. A version that is older than a deletion in its bucket is dead from that position on. A
-// deletion is kept while it applies to the newest version of some key. When such a key is written
-// again, its history record stores when the older version was deleted. The revocation of a large
-// lease is a deletion that applies only to versions with that lease.
+// A bucket covers the keys from its lower bound up to the lower bound of the next bucket. A bulk
+// delete does not modify the records of these keys in the kCurrent column (format.h). Instead, it
+// adds a Deletion to the bucket, which holds the position (revision and sub-revision) of the
+// delete. All older versions in the bucket count as deleted from that position on. The bucket keeps
+// the Deletion as long as it applies to the newest version of at least one key. When a bulk-deleted
+// key is written again, the position of the delete is copied into the key's history record.
+// Revoking a lease with many keys also adds a Deletion, but it applies only to the keys of that
+// lease.
 //
 // Bucket boundaries never affect a result, so they may differ between replicas.
 //
-// Memory use is about one key for every 256 keys in the store.
+// Only the lower bound of each bucket is kept in memory, which is about one in 256 keys.
 //
 // Thread safety: single writer. The result of Freeze() may be used from any thread.
 #ifndef SYNOD_SERVICES_KV_MVCC_BUCKETS_H_
@@ -51,15 +53,15 @@ class Buckets {
   // Returns the deletions of the bucket that contains `key`, or null if it has none.
   const Deletions* DeletionsAt(absl::string_view key) const;
 
-  // A range of adjacent keys that have the same deletions.
+  // A range of adjacent keys to which the same deletions apply.
   struct Segment {
     absl::string_view lower;
     absl::string_view upper;  // exclusive; empty means no bound
     const Deletions* deletions = nullptr;
   };
   // Visits the segments that cover [lower, upper), in order, until `visit` returns false. If
-  // `only_live` is set, skips buckets that have no live key.
-  void Visit(absl::string_view lower, absl::string_view upper, bool only_live,
+  // `skip_dead_buckets` is set, skips buckets that have no live key.
+  void Visit(absl::string_view lower, absl::string_view upper, bool skip_dead_buckets,
              absl::FunctionRef<bool(const Segment&)> visit) const;
 
   // The buckets that are fully contained in a range, and their number of live keys. If there is no
@@ -72,8 +74,8 @@ class Buckets {
   // Precondition: lower < upper, or `upper` is empty.
   CoveredRange FindCoveredRange(absl::string_view lower, absl::string_view upper) const;
 
-  // Finds the first bucket that has a dead key, starting at the bucket that contains `from`.
-  // Returns false if there is none.
+  // Finds the first bucket that still holds the record of a deleted key, starting at the bucket
+  // that contains `from`. Returns false if there is no such bucket.
   bool FindBucketWithDeadKeys(absl::string_view from, Segment* found) const;
 
   // Mutators.
@@ -88,18 +90,18 @@ class Buckets {
   // Deletes every live key in `covered`.
   void Delete(const CoveredRange& covered, Position position);
 
-  // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` are ascending and
-  // include every live key of the lease in each bucket that holds one of them.
+  // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` is sorted, and for
+  // each bucket it contains either all or none of the lease's live keys in that bucket.
   void DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys, Position position);
 
   // Undo() reverts all changes made since the last Begin().
-  void Begin() { undo_.clear(); }
+  void Begin() { undo_log_.clear(); }
   void Undo();
 
-  bool changed() const { return changed_; }
+  bool has_changes() const { return has_changes_; }
 
-  // Splits buckets that have more than `max_keys` keys and merges small buckets. Then adds the
-  // changes since the last call to `batch`.
+  // Splits buckets that have more than `max_keys` keys and merges small buckets. Then writes to
+  // `batch` all buckets that have changed since the previous Write().
   absl::Status Write(const Versions& versions, uint32_t max_keys, storage::EngineBatch& batch);
 
   // Returns an immutable copy.
@@ -111,7 +113,7 @@ class Buckets {
     uint32_t total_keys = 0;  // number of records in kCurrent
     uint32_t live_keys = 0;
     std::shared_ptr<const Deletions> deletions{};  // null if there are none
-    bool changed = false;                          // modified since the last Write()
+    bool is_dirty = false;                         // modified since the last Write()
   };
   struct Totals {
     int64_t total_keys = 0;
@@ -124,8 +126,8 @@ class Buckets {
   struct Chunk {
     std::vector<Bucket> buckets;  // never empty
     Totals totals;
-    bool changed = false;
-    bool frozen = false;
+    bool is_dirty = false;
+    bool is_frozen = false;
   };
   using Chunks = std::vector<std::shared_ptr<Chunk>>;
   struct Location {
@@ -140,7 +142,7 @@ class Buckets {
   };
   struct UndoRecord {
     Bucket bucket;
-    bool is_new = false;  // the bucket did not exist
+    bool is_new = false;  // the change created the bucket, so Undo() removes it
   };
 
   static std::shared_ptr<Chunk> MakeChunk(std::vector<Bucket> buckets);
@@ -164,8 +166,8 @@ class Buckets {
 
   Chunks chunks_;  // never empty
   Totals totals_;
-  bool changed_ = false;
-  std::vector<UndoRecord> undo_;  // oldest change first
+  bool has_changes_ = false;
+  std::vector<UndoRecord> undo_log_;  // oldest change first
 };
 
 }  // namespace synod::kv

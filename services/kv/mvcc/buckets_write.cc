@@ -10,8 +10,8 @@ namespace {
 
 constexpr size_t kBucketsPerChunk = 64;
 
-// Returns a copy of `deletions` with the key count of the deletion at `position` decremented. Drops
-// deletions that have no keys left, and returns null if none remains.
+// Copies `deletions` and decrements the key count of the deletion at `position`. A deletion whose
+// count reaches zero is removed. Returns the copy, or null if it is empty.
 std::shared_ptr<const Deletions> DecrementDeletion(const Deletions& deletions, Position position) {
   Deletions remaining;
   for (const Deletion& deletion : deletions) {
@@ -25,30 +25,30 @@ std::shared_ptr<const Deletions> DecrementDeletion(const Deletions& deletions, P
 
 std::shared_ptr<const Buckets> Buckets::Freeze() {
   for (const std::shared_ptr<Chunk>& chunk : chunks_) {
-    if (!chunk->frozen) chunk->frozen = true;
+    if (!chunk->is_frozen) chunk->is_frozen = true;
   }
-  undo_.clear();
+  undo_log_.clear();
   return std::make_shared<const Buckets>(*this);
 }
 
 Buckets::Chunk& Buckets::MutableChunk(size_t chunk) {
   std::shared_ptr<Chunk>& chunk_ptr = chunks_[chunk];
-  if (chunk_ptr->frozen) {
+  if (chunk_ptr->is_frozen) {
     chunk_ptr = std::make_shared<Chunk>(*chunk_ptr);
-    chunk_ptr->frozen = false;
+    chunk_ptr->is_frozen = false;
   }
   return *chunk_ptr;
 }
 
 void Buckets::Set(Location location, Bucket bucket) {
   Chunk& chunk = MutableChunk(location.chunk);
-  Bucket& old = chunk.buckets[location.bucket];
+  Bucket& old_bucket = chunk.buckets[location.bucket];
   for (Totals* totals : {&chunk.totals, &totals_}) {
-    totals->Add(old, -1);
+    totals->Add(old_bucket, -1);
     totals->Add(bucket, 1);
   }
-  bucket.changed = chunk.changed = changed_ = true;
-  old = std::move(bucket);
+  bucket.is_dirty = chunk.is_dirty = has_changes_ = true;
+  old_bucket = std::move(bucket);
 }
 
 void Buckets::Update(absl::string_view key, const Version* old_version,
@@ -70,7 +70,7 @@ void Buckets::Update(absl::string_view key, const Version* old_version,
   if (old_version != nullptr) --bucket.total_keys;
   if (new_version != nullptr) ++bucket.total_keys;
   if (is_live) ++bucket.live_keys;
-  undo_.push_back({At(location)});
+  undo_log_.push_back({At(location)});
   Set(location, std::move(bucket));
 }
 
@@ -82,8 +82,8 @@ absl::Status Buckets::SplitAt(const Versions& versions, absl::string_view key) {
       Split(versions, {.split_key = key}, At(location), UpperBoundOf(location), parts);
   if (!status.ok()) return status;
   const Bucket empty_bucket{.lower = parts.back().lower};
-  undo_.push_back({At(location)});
-  undo_.push_back({empty_bucket, /*absent=*/true});
+  undo_log_.push_back({At(location)});
+  undo_log_.push_back({empty_bucket, /*is_new=*/true});
   std::vector<Bucket>& buckets = MutableChunk(location.chunk).buckets;
   buckets.insert(buckets.begin() + static_cast<ptrdiff_t>(location.bucket) + 1, empty_bucket);
   Set(location, std::move(parts.front()));
@@ -116,28 +116,28 @@ void Buckets::AddDeletion(Location location, const Deletion& deletion) {
   deletions.push_back(deletion);
   bucket.deletions = std::make_shared<const Deletions>(std::move(deletions));
   bucket.live_keys -= deletion.key_count;
-  undo_.push_back({At(location)});
+  undo_log_.push_back({At(location)});
   Set(location, std::move(bucket));
 }
 
 void Buckets::Undo() {
-  for (auto record = undo_.rbegin(); record != undo_.rend(); ++record) {
+  for (auto record = undo_log_.rbegin(); record != undo_log_.rend(); ++record) {
     const Location location = Locate(*record->bucket.lower);
     Set(location, record->bucket);
     if (!record->is_new) continue;
     std::vector<Bucket>& buckets = MutableChunk(location.chunk).buckets;
     buckets.erase(buckets.begin() + static_cast<ptrdiff_t>(location.bucket));
   }
-  undo_.clear();
+  undo_log_.clear();
 }
 
 absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
                             storage::EngineBatch& batch) {
-  undo_.clear();
-  changed_ = false;
+  undo_log_.clear();
+  has_changes_ = false;
   // Iterate backward, so that splitting a chunk does not shift the unvisited chunks.
   for (size_t chunk = chunks_.size(); chunk-- > 0;) {
-    if (!chunks_[chunk]->changed) continue;
+    if (!chunks_[chunk]->is_dirty) continue;
     const absl::Status status = RebalanceBuckets(versions, max_keys, chunk, batch);
     if (!status.ok()) return status;
     RebalanceChunk(chunk);
@@ -149,38 +149,38 @@ absl::Status Buckets::Write(const Versions& versions, uint32_t max_keys,
 absl::Status Buckets::RebalanceBuckets(const Versions& versions, uint32_t max_keys, size_t chunk,
                                        storage::EngineBatch& batch) {
   const auto can_merge = [max_keys](const Bucket& a, const Bucket& b) {
-    return (a.changed || b.changed) && !a.deletions && !b.deletions &&
+    return (a.is_dirty || b.is_dirty) && !a.deletions && !b.deletions &&
            a.total_keys + b.total_keys <= max_keys / 2;
   };
   std::vector<Bucket>& buckets = chunks_[chunk]->buckets;
-  std::vector<Bucket> balanced;
-  balanced.reserve(buckets.size());
+  std::vector<Bucket> balanced_buckets;
+  balanced_buckets.reserve(buckets.size());
   for (size_t i = 0; i < buckets.size(); ++i) {
     Bucket& bucket = buckets[i];
     if (bucket.total_keys > max_keys) {
       const SplitPoints equal_parts{.keys_per_part =
                                         bucket.total_keys / (2 * bucket.total_keys / max_keys) + 1};
       const absl::Status status =
-          Split(versions, equal_parts, bucket, UpperBoundOf({chunk, i}), balanced);
+          Split(versions, equal_parts, bucket, UpperBoundOf({chunk, i}), balanced_buckets);
       if (!status.ok()) return status;
-    } else if (!balanced.empty() && can_merge(balanced.back(), bucket)) {
-      balanced.back().total_keys += bucket.total_keys;
-      balanced.back().live_keys += bucket.live_keys;
-      balanced.back().changed = true;
+    } else if (!balanced_buckets.empty() && can_merge(balanced_buckets.back(), bucket)) {
+      balanced_buckets.back().total_keys += bucket.total_keys;
+      balanced_buckets.back().live_keys += bucket.live_keys;
+      balanced_buckets.back().is_dirty = true;
       batch.Delete(storage::Column::kMeta, BucketKey(*bucket.lower));
     } else {
-      balanced.push_back(std::move(bucket));
+      balanced_buckets.push_back(std::move(bucket));
     }
   }
-  for (Bucket& bucket : balanced) {
-    if (!std::exchange(bucket.changed, false)) continue;
+  for (Bucket& bucket : balanced_buckets) {
+    if (!std::exchange(bucket.is_dirty, false)) continue;
     batch.Put(storage::Column::kMeta, BucketKey(*bucket.lower),
               EncodeBucket(bucket.total_keys, bucket.live_keys, bucket.deletions.get()));
   }
-  std::shared_ptr<Chunk> rebuilt = MakeChunk(std::move(balanced));
-  // A deletion counts once in each part of a bucket that was split.
-  totals_.deletions += rebuilt->totals.deletions - chunks_[chunk]->totals.deletions;
-  chunks_[chunk] = std::move(rebuilt);
+  std::shared_ptr<Chunk> rebuilt_chunk = MakeChunk(std::move(balanced_buckets));
+  // Splitting a bucket can copy its deletions into several new buckets, which changes the total.
+  totals_.deletions += rebuilt_chunk->totals.deletions - chunks_[chunk]->totals.deletions;
+  chunks_[chunk] = std::move(rebuilt_chunk);
   return absl::OkStatus();
 }
 
@@ -196,7 +196,7 @@ absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const 
     part_totals.Add(parts.back(), 1);
   };
   const auto begin_part = [&](absl::string_view lower) {
-    parts.push_back({.lower = std::make_shared<std::string>(lower), .changed = true});
+    parts.push_back({.lower = std::make_shared<std::string>(lower), .is_dirty = true});
     part_deletions = bucket.deletions == nullptr ? Deletions() : *bucket.deletions;
     for (Deletion& deletion : part_deletions) deletion.key_count = 0;
   };
@@ -205,27 +205,27 @@ absl::Status Buckets::Split(const Versions& versions, SplitPoints points, const 
     begin_part(lower);
   };
   begin_part(*bucket.lower);
-  absl::Status corruption;
+  absl::Status decode_status;
   const absl::Status status = versions.WalkNewest(
       *bucket.lower, upper, [&](absl::string_view key, absl::string_view bytes) {
         NewestRecord newest;
-        if (!DecodeNewest(bytes, &newest)) corruption = CorruptRecordError("version", key);
+        if (!DecodeNewest(bytes, &newest)) decode_status = CorruptRecordError("version", key);
         if (parts.back().total_keys == points.keys_per_part) split(key);
         if (!points.split_key.empty() && key >= points.split_key)
           split(std::exchange(points.split_key, {}));
         ++parts.back().total_keys;
-        if (!newest.version.is_live()) return corruption.ok();
+        if (!newest.version.is_live()) return decode_status.ok();
         const Position deleted_at = FindDeletionPosition(&part_deletions, newest.version);
         const auto deletion = std::find_if(
             part_deletions.begin(), part_deletions.end(),
             [&](const Deletion& candidate) { return candidate.position == deleted_at; });
         ++(deletion == part_deletions.end() ? parts.back().live_keys : deletion->key_count);
-        return corruption.ok();
+        return decode_status.ok();
       });
   if (!points.split_key.empty()) split(points.split_key);
   finish_part();
   if (!status.ok()) return status;
-  if (!corruption.ok()) return corruption;
+  if (!decode_status.ok()) return decode_status;
   if (part_totals.total_keys != bucket.total_keys || part_totals.live_keys != bucket.live_keys) {
     return CorruptRecordError("bucket key count", *bucket.lower);
   }

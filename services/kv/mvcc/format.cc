@@ -50,22 +50,22 @@ Position ReadPosition(ByteReader& reader) {
 }
 
 // Appends all fields of `version` except its position.
-void AppendContent(std::string& out, const Version& version) {
+void AppendVersionFields(std::string& out, const Version& version) {
   AppendNumber(out, version.create_revision);
   AppendNumber(out, version.version);
   AppendNumber(out, version.lease);
-  if (version.lease != 0) AppendNumber(out, version.grant);
+  if (version.lease != 0) AppendNumber(out, version.grant_id);
   AppendBytes(out, version.value);
   const bool is_out_of_line = version.value_position != Position();
   AppendFixed(out, static_cast<uint8_t>(is_out_of_line));
   if (is_out_of_line) AppendPosition(out, version.value_position);
 }
 
-void ReadContent(ByteReader& reader, Version* version) {
+void ReadVersionFields(ByteReader& reader, Version* version) {
   version->create_revision = ReadNumber(reader);
   version->version = ReadNumber(reader);
   version->lease = ReadNumber(reader);
-  version->grant = version->lease != 0 ? ReadNumber(reader) : 0;
+  version->grant_id = version->lease != 0 ? ReadNumber(reader) : 0;
   version->value = reader.ReadBytes();
   version->value_position = reader.ReadFixed<uint8_t>() != 0 ? ReadPosition(reader) : Position();
 }
@@ -94,7 +94,7 @@ std::string EncodeNewest(const NewestRecord& newest) {
   std::string out;
   out.reserve(kVersionBytes + newest.version.value.size() + newest.skip_path.size());
   AppendPosition(out, newest.version.position);
-  AppendContent(out, newest.version);
+  AppendVersionFields(out, newest.version);
   out.append(newest.skip_path.data(), newest.skip_path.size());
   return out;
 }
@@ -102,7 +102,7 @@ std::string EncodeNewest(const NewestRecord& newest) {
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
   ByteReader reader(bytes);
   newest->version.position = ReadPosition(reader);
-  ReadContent(reader, &newest->version);
+  ReadVersionFields(reader, &newest->version);
   newest->skip_path = reader.remaining();
   return reader.ok();
 }
@@ -125,7 +125,7 @@ std::string EncodeHistory(const HistoryRecord& record) {
   if (record.replaced) {
     AppendPosition(out, record.replaced->version.position);
     AppendPosition(out, record.replaced->bulk_deleted_at);
-    AppendContent(out, record.replaced->version);
+    AppendVersionFields(out, record.replaced->version);
   }
   return out;
 }
@@ -150,7 +150,7 @@ bool DecodeHistory(absl::string_view bytes, HistoryRecord* record) {
     ReplacedVersion& replaced = record->replaced.emplace();
     replaced.version.position = ReadPosition(reader);
     replaced.bulk_deleted_at = ReadPosition(reader);
-    ReadContent(reader, &replaced.version);
+    ReadVersionFields(reader, &replaced.version);
   }
   return reader.done();
 }
@@ -221,7 +221,7 @@ std::string BucketKeysEnd() {
 
 std::string EncodeLease(const LeaseRecord& lease) {
   std::string out;
-  AppendNumber(out, lease.grant);
+  AppendNumber(out, lease.grant_id);
   AppendNumber(out, lease.ttl);
   AppendNumber(out, lease.deadline_ms);
   AppendBytes(out, lease.first_key);
@@ -232,7 +232,7 @@ bool DecodeLease(absl::string_view key, absl::string_view bytes, LeaseRecord* le
   if (key.size() != kLeasePrefix.size() + sizeof lease->id) return false;
   lease->id = static_cast<int64_t>(ReadBigEndian<uint64_t>(key.substr(kLeasePrefix.size())));
   ByteReader reader(bytes);
-  lease->grant = ReadNumber(reader);
+  lease->grant_id = ReadNumber(reader);
   lease->ttl = ReadNumber(reader);
   lease->deadline_ms = ReadNumber(reader);
   lease->first_key = std::string(reader.ReadBytes());
@@ -251,10 +251,10 @@ std::string LeaseKeysEnd() {
   return end;
 }
 
-std::string LeaseIndexKey(int64_t lease, int64_t grant, absl::string_view key) {
+std::string LeaseIndexKey(int64_t lease, int64_t grant_id, absl::string_view key) {
   std::string out(kLeaseIndexPrefix);
   AppendBigEndian(out, static_cast<uint64_t>(lease));
-  AppendBigEndian(out, static_cast<uint64_t>(grant));
+  AppendBigEndian(out, static_cast<uint64_t>(grant_id));
   out.append(key.data(), key.size());
   return out;
 }
@@ -279,7 +279,7 @@ std::string EncodeLeaseState(const LeaseState& state) {
   std::string out;
   AppendFixed(out, state.ballot.round);
   AppendFixed(out, state.ballot.node.value());
-  AppendNumber(out, state.last_grant);
+  AppendNumber(out, state.last_grant_id);
   AppendNumber(out, state.time_ms);
   return out;
 }
@@ -288,7 +288,7 @@ bool DecodeLeaseState(absl::string_view bytes, LeaseState* state) {
   ByteReader reader(bytes);
   state->ballot.round = reader.ReadFixed<uint64_t>();
   state->ballot.node = NodeId(reader.ReadFixed<uint64_t>());
-  state->last_grant = ReadNumber(reader);
+  state->last_grant_id = ReadNumber(reader);
   state->time_ms = ReadNumber(reader);
   return reader.done();
 }

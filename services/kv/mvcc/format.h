@@ -1,4 +1,6 @@
 // The encoding of the state machine's records in the engine. See "MVCC layout" in docs/storage.md.
+// The table lists the column, key, and value of each kind of record. A position is a revision and a
+// sub-revision (position.h), and a skip path speeds up historical reads (skip_path.h).
 //
 //   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
 //   kHistory  position, key            -> the kind of change, and the version that it replaced
@@ -11,12 +13,12 @@
 //             "kv.rights"              -> users and roles (auth_store.h); absent until modified
 //             "kv.bucket." key         -> the bucket that starts at this key (buckets.h)
 //             "kv.replaced." position, position, key
-//                                      -> empty; marks a large value replaced at the first position
+//                                      -> empty; a large value was replaced at the first position
 //             "kv.lease." id           -> a lease
-//             "kv.attached." id, grant number, key
+//             "kv.attached." id, grant ID, key
 //                                      -> position of the key's newest version, which is
 //                                         attached to this lease
-//             "kv.lease_state"         -> the leader's ballot, number of grants, lease clock
+//             "kv.lease_state"         -> the leader's ballot, last grant ID, lease clock
 //             "kv.dedup." ...          -> the deduplication table (dedup/records.h)
 //             "kv.configurations"      -> cluster membership (StateMachine::configurations)
 //
@@ -47,13 +49,13 @@ inline constexpr char kAuthKey[] = "kv.rights";
 inline constexpr char kLeaseStateKey[] = "kv.lease_state";
 inline constexpr char kConfigurationsKey[] = "kv.configurations";
 
-// One version of a key, either written by a put or the tombstone of a delete.
+// One version of a key: either the value written by a put or the tombstone left by a delete.
 struct Version {
   Position position;
   Revision create_revision = 0;
   int64_t version = 0;  // zero for a tombstone, which has no lease and no value
   int64_t lease = 0;
-  int64_t grant = 0;          // the grant number of `lease` (Lease::grant)
+  int64_t grant_id = 0;       // Lease::grant_id of `lease`
   absl::string_view value{};  // empty if the value is stored out of line
   Position value_position{};  // location of a large value in kValues; Position() if inline
 
@@ -74,7 +76,7 @@ struct NewestRecord {
 std::string EncodeNewest(const NewestRecord& newest);
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest);
 
-// A version that was overwritten, and its state at that time.
+// A version that was replaced by a newer one, and whether it had been bulk-deleted before that.
 struct ReplacedVersion {
   Version version;
   Position bulk_deleted_at;  // position of the bulk delete that removed it, or Position()
@@ -92,19 +94,19 @@ struct HistoryRecord {
 
   Kind kind = Kind::kPut;
   Position skip_pointer{};                    // see SkipPath::skip_pointer()
-  std::optional<ReplacedVersion> replaced{};  // Unset if no older version survived compaction.
+  std::optional<ReplacedVersion> replaced{};  // unset if there is no readable older version
   absl::string_view upper{};  // kDeleteRange and kDeleteKeys; exclusive, empty if unbounded
-  absl::string_view keys{};   // kDeleteKeys only: ascending, encoded with AppendBytes
+  absl::string_view keys{};   // kDeleteKeys only: sorted keys, encoded with AppendBytes()
 };
-// The position and the user key form the engine key and are not repeated in the value. Keys in
-// kValues have the same form.
+// The engine key of a history record consists of the position and the user key, so the value does
+// not repeat them. Keys in the kValues column have the same form.
 std::string EncodeHistory(const HistoryRecord& record);
 bool DecodeHistory(absl::string_view bytes, HistoryRecord* record);
 std::string HistoryKey(Position position, absl::string_view key = {});
 bool DecodeHistoryKey(absl::string_view bytes, Position* position, absl::string_view* key);
 
-// Returns the key that marks a large value as replaced at `replaced_at`. Only reads below that
-// position need the value.
+// Returns the key that marks a large value as replaced at `replaced_at`. The value can be
+// garbage-collected once compaction has reached that position.
 std::string ReplacedValueKey(Position replaced_at, absl::string_view value_key = {});
 // Extracts the kValues key from a result of ReplacedValueKey().
 absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
@@ -132,10 +134,10 @@ std::string BucketKeysEnd();
 // The stored form of a lease. The ID is in the record's key; IDs sort as unsigned numbers.
 struct LeaseRecord {
   int64_t id = 0;
-  int64_t grant = 0;
+  int64_t grant_id = 0;
   int64_t ttl = 0;          // seconds
   int64_t deadline_ms = 0;  // on the lease clock (leases.h); zero if there is no checkpoint
-  // Lower bound of the keys still attached; advanced by each batch of a revocation.
+  // Lower bound of the keys that are still attached. Each batch of a revocation advances it.
   std::string first_key{};
 };
 std::string EncodeLease(const LeaseRecord& lease);
@@ -144,14 +146,14 @@ std::string LeaseKey(int64_t id);
 // Returns a key greater than all lease keys.
 std::string LeaseKeysEnd();
 
-// Key and value of a record in the index of a lease's keys.
-std::string LeaseIndexKey(int64_t lease, int64_t grant, absl::string_view key = {});
+// Encoding of the lease index, which lists the keys attached to each lease.
+std::string LeaseIndexKey(int64_t lease, int64_t grant_id, absl::string_view key = {});
 std::string EncodeLeaseIndexValue(Position position);
 bool DecodeLeaseIndexValue(absl::string_view bytes, Position* position);
 // Extracts the user key from a result of LeaseIndexKey().
 absl::string_view UserKeyOfLeaseIndexKey(absl::string_view index_key);
 
-// The ballot of a leader: its round and its node.
+// The Paxos ballot of a leader, which consists of a round number and the leader's node ID.
 struct LeaderBallot {
   uint64_t round = 0;  // zero if there is no ballot
   NodeId node;
@@ -159,11 +161,11 @@ struct LeaderBallot {
   friend auto operator<=>(const LeaderBallot&, const LeaderBallot&) = default;
 };
 
-// State that all leases share.
+// Lease state that is not specific to any one lease.
 struct LeaseState {
-  LeaderBallot ballot{};   // the leader that most recently took over the leases
-  int64_t last_grant = 0;  // the highest grant number so far
-  int64_t time_ms = 0;     // current value of the lease clock (leases.h)
+  LeaderBallot ballot{};      // the leader that most recently took over the leases
+  int64_t last_grant_id = 0;  // the highest grant ID assigned so far
+  int64_t time_ms = 0;        // current value of the lease clock (leases.h)
 };
 std::string EncodeLeaseState(const LeaseState& state);
 bool DecodeLeaseState(absl::string_view bytes, LeaseState* state);

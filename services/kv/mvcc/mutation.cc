@@ -14,8 +14,8 @@ namespace {
 
 // Deleting a key individually counts as this many keys against the request budget.
 constexpr int64_t kKeyDeleteCost = 4;
-// Maximum number of keys deleted individually in the partially covered buckets at the ends of a
-// range.
+// Maximum number of keys that a range delete removes individually. Only the keys in the partially
+// covered buckets at the two ends of the range are deleted that way.
 constexpr int64_t kMaxIndividualDeletes = 1024;
 
 // Estimated number of bytes copied per deleted key, used when the value has not been read.
@@ -50,11 +50,11 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
   new_version.version = key_exists ? old_version.version + 1 : 1;
   new_version.lease = request.ignore_lease ? old_version.lease : request.lease;
   if (key_exists && new_version.lease == old_version.lease) {
-    new_version.grant = old_version.grant;
+    new_version.grant_id = old_version.grant_id;
   } else if (new_version.lease != 0) {
-    const absl::StatusOr<int64_t> grant_number = AttachToLease(new_version.lease, request.key);
-    if (!grant_number.ok()) return grant_number.status();
-    new_version.grant = *grant_number;
+    const absl::StatusOr<int64_t> lease_grant_id = AttachToLease(new_version.lease, request.key);
+    if (!lease_grant_id.ok()) return lease_grant_id.status();
+    new_version.grant_id = *lease_grant_id;
   }
   new_version.value = request.ignore_value ? old_version.value : absl::string_view(request.value);
   new_version.value_position = request.ignore_value ? old_version.value_position : Position();
@@ -73,7 +73,7 @@ absl::StatusOr<int64_t> Mutation::AttachToLease(int64_t lease, const std::string
     record.first_key = key;
     writes_.PutMeta(LeaseKey(lease), EncodeLease(record));
   }
-  return record.grant;
+  return record.grant_id;
 }
 
 absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeRequest& request,
@@ -94,19 +94,20 @@ absl::StatusOr<DeleteRangeResponse> Mutation::DeleteRange(const DeleteRangeReque
   if (span.empty() || !budget.ChargeKeys(kRangeBaseCost)) return response;
   const Buckets::CoveredRange covered = writes_.buckets().FindCoveredRange(span.lower, span.upper);
   const auto [left_edge, right_edge] = EdgesOf(span, covered);
-  const absl::StatusOr<int64_t> left_deleted = DeleteEdge(left_edge, next_position());
-  if (!left_deleted.ok()) return left_deleted.status();
+  const absl::StatusOr<int64_t> left_deleted_count = DeleteRangeEdge(left_edge, next_position());
+  if (!left_deleted_count.ok()) return left_deleted_count.status();
   if (covered.live_keys > 0) writes_.DeleteCoveredRange(covered, next_position());
-  const absl::StatusOr<int64_t> right_deleted = DeleteEdge(right_edge, next_position());
-  if (!right_deleted.ok()) return right_deleted.status();
-  response.deleted = *left_deleted + covered.live_keys + *right_deleted;
+  const absl::StatusOr<int64_t> right_deleted_count = DeleteRangeEdge(right_edge, next_position());
+  if (!right_deleted_count.ok()) return right_deleted_count.status();
+  response.deleted = *left_deleted_count + covered.live_keys + *right_deleted_count;
   if (response.deleted > 0) ++change_count_;
-  // The charge must be the same on all replicas, so it cannot depend on bucket boundaries.
+  // All replicas must charge the same amount to the budget. Their bucket boundaries may differ, so
+  // estimate the number of individual deletes instead of counting them.
   budget.ChargeKeys(kKeyDeleteCost * std::min(response.deleted, kMaxIndividualDeletes));
   return response;
 }
 
-absl::StatusOr<int64_t> Mutation::DeleteEdge(const Span& span, Position position) {
+absl::StatusOr<int64_t> Mutation::DeleteRangeEdge(const Span& span, Position position) {
   std::vector<std::string> keys;
   size_t bytes = 0;
   absl::Status status =

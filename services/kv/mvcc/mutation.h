@@ -1,5 +1,5 @@
-// The puts and deletes of one command. They all share the next revision, which is created only if
-// the command changes a key.
+// Executes the puts and deletes of one command. They are all assigned the next revision. The store
+// advances to that revision only if the command changes at least one key.
 //
 // Not thread-safe. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_MVCC_MUTATION_H_
@@ -21,7 +21,7 @@ namespace synod::kv {
 
 class Mutation {
  public:
-  // `bounds` describes the store before the command.
+  // `bounds` holds the revision and the compaction revision of the store before the command.
   Mutation(WriteSet& writes, RevisionBounds bounds) : writes_(writes), bounds_(bounds) {}
 
   // Put() requires that CheckPut() (txn.h) has passed. If `budget` is exceeded, the response is
@@ -38,7 +38,7 @@ class Mutation {
   const Versions& versions() const { return writes_; }
 
   // Returns the current revision, including this command's changes. Later operations of the command
-  // read at this revision, and the result reports it.
+  // read at this revision. It is also the revision in the response header.
   Revision revision() const { return bounds_.revision + (change_count_ > 0 ? 1 : 0); }
 
  private:
@@ -47,20 +47,20 @@ class Mutation {
   absl::Status Write(absl::string_view key, const NewestRecord* current,
                      const Version& new_version);
 
-  // Updates the record of `lease`, which must exist, for a newly attached key. Returns the grant
-  // number of the lease.
+  // Updates the record of `lease`, which must exist, for a newly attached key. Returns the grant ID
+  // of the lease.
   absl::StatusOr<int64_t> AttachToLease(int64_t lease, const std::string& key);
 
-  // Deletes the live keys in `span`, which overlaps at most two buckets. Returns the number of keys
-  // deleted.
-  absl::StatusOr<int64_t> DeleteEdge(const Span& span, Position position);
+  // Deletes the live keys in `span`, the part at one end of a deleted range that does not cover a
+  // whole bucket. `span` overlaps at most two buckets. Returns the number of keys deleted.
+  absl::StatusOr<int64_t> DeleteRangeEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
 
   Position next_position() const { return {bounds_.revision + 1, change_count_}; }
 
   WriteSet& writes_;
   const RevisionBounds bounds_;
-  uint32_t change_count_ = 0;  // a delete counts as one change regardless of its key count
+  uint32_t change_count_ = 0;  // a range delete counts as one change, however many keys it removes
 };
 
 }  // namespace synod::kv

@@ -10,9 +10,9 @@ const PendingRecords::Bytes* PendingRecords::Find(absl::string_view key) const {
 }
 
 void PendingRecords::Set(absl::string_view key, Bytes bytes) {
-  const auto [pending, added] = records_.try_emplace(key);
+  const auto [pending, inserted] = records_.try_emplace(key);
   UndoRecord& undo_record = undo_log_.emplace_back(UndoRecord{std::string(key), {}});
-  if (!added) undo_record.old_value = std::move(pending->second);
+  if (!inserted) undo_record.old_value = std::move(pending->second);
   pending->second = std::move(bytes);
 }
 
@@ -23,8 +23,9 @@ absl::Status PendingRecords::Walk(
   auto pending = records_.lower_bound(lower);
   const auto end = upper.empty() ? records_.end() : records_.lower_bound(upper);
   bool stopped = false;
-  // Visits the pending records up to and including `key`. Returns false if the walk was stopped.
-  // Sets `*is_shadowed` if `key` itself has a pending change.
+  // Visits the pending records up to and including `key`, or all remaining ones if `key` is null.
+  // Returns false if the walk was stopped. Sets `*is_shadowed` if `key` itself has a pending
+  // change.
   const auto visit_pending = [&](const absl::string_view* key, bool* is_shadowed) {
     while (pending != end && (key == nullptr || pending->first <= *key)) {
       if (key != nullptr && pending->first == *key) *is_shadowed = true;
@@ -35,9 +36,9 @@ absl::Status PendingRecords::Walk(
     return true;
   };
   absl::Status status = walk_stored([&](absl::string_view key, absl::string_view bytes) {
-    bool shadowed = false;
-    if (!visit_pending(&key, &shadowed)) return false;
-    stopped = !shadowed && !visit(key, bytes);
+    bool has_pending_change = false;
+    if (!visit_pending(&key, &has_pending_change)) return false;
+    stopped = !has_pending_change && !visit(key, bytes);
     return !stopped;
   });
   if (status.ok() && !stopped) visit_pending(nullptr, nullptr);

@@ -1,5 +1,5 @@
-// Uncommitted writes and deletes of one column during an Apply(). Later commands see these records
-// overlaid on those of the engine.
+// Buffers the writes and deletes of one engine column during StateMachine::Apply(). Later commands
+// in the same batch see the buffered changes overlaid on the records in the engine.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_PENDING_RECORDS_H_
@@ -26,9 +26,9 @@ class PendingRecords {
   const Bytes* Find(absl::string_view key) const;
   void Set(absl::string_view key, Bytes bytes);
 
-  // Visits the merged records in [lower, upper), in order, until `visit` returns false.
-  // `walk_stored` must visit the engine's records in the same range. Set() must not be called
-  // during the walk.
+  // Merges the pending changes with the engine's records and visits the records in [lower, upper),
+  // in order, until `visit` returns false. `walk_stored` must visit the engine's records in the
+  // same range. Set() must not be called during the walk.
   absl::Status Walk(absl::string_view lower, absl::string_view upper,
                     absl::FunctionRef<absl::Status(Versions::BytesVisitor)> walk_stored,
                     Versions::BytesVisitor visit) const;

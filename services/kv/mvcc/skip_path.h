@@ -1,13 +1,15 @@
 // Skip pointers that let a historical read traverse many versions of one key in a few steps.
 //
-// The history records of a key form a list, newest first. Each record also points to an older
-// record, chosen as in a skew-binary random-access list. The path holds the roots of complete
-// binary trees over the list, and only the two newest trees may have equal height. If they do, a
-// new record becomes their common root. Otherwise it forms a tree of its own. In both cases it
-// points to the next root.
+// The history records of a key form a list, newest first. Each record also has a skip pointer to an
+// older record, as in a skew-binary random-access list. The list is divided into complete binary
+// trees, and a SkipPath holds the roots of these trees. Only the two newest trees may have the same
+// height. If they do, the next record joins them and becomes their common root. Otherwise the next
+// record forms a tree of its own. In both cases, its skip pointer refers to the root of the next
+// older tree.
 //
-// The first record above a given revision is reached in O(log n) steps. A write reads no history
-// records, because the path has O(log n) entries and is stored with the newest version.
+// A read finds the first record after a given revision in O(log n) steps. A write does not need to
+// read any history records, because the path has O(log n) entries and is stored with the newest
+// version.
 //
 // Source: Myers, "An applicative random-access stack", Information Processing Letters 17 (1983).
 //
@@ -30,8 +32,8 @@ class SkipPath {
   // below `compact_revision`, because reads no longer visit them.
   void Push(Position position, Revision compact_revision);
 
-  // Returns the skip pointer of the newest record, which is the next root, or Position() if there
-  // is none.
+  // Returns the skip pointer of the newest record, that is, the position of the second newest root.
+  // Returns Position() if there are fewer than two roots.
   Position skip_pointer() const;
 
   void AppendTo(std::string& out) const;
@@ -42,7 +44,7 @@ class SkipPath {
  private:
   struct Root {
     Position position;
-    uint8_t height = 1;  // its tree holds 2^height - 1 records
+    uint8_t height = 1;  // the tree holds 2^height - 1 records
   };
 
   absl::InlinedVector<Root, 8> roots_;  // oldest first, so that Push() appends

@@ -11,8 +11,8 @@
 namespace synod::kv {
 namespace {
 
-// Maximum number of keys, and separately of values, that one Sweep() call examines. Writes are
-// blocked during the call.
+// One call to Sweep() examines at most this many keys and at most this many large values. The limit
+// is needed because writes are blocked during the call.
 constexpr int kSweepBatchSize = 1024;
 
 constexpr absl::string_view kFirstKey("\0", 1);
@@ -35,8 +35,8 @@ bool Sweeper::MaybeStartPass(Revision compact_revision, absl::string_view first_
 
 absl::Status Sweeper::SweepKeys(Revision compact_revision, WriteSet& writes) {
   if (!MaybeStartPass(compact_revision, kFirstKey, key_pass_)) return absl::OkStatus();
-  for (int budget = kSweepBatchSize; key_pass_.in_progress && budget > 0;) {
-    const absl::StatusOr<bool> has_more = SweepBucket(compact_revision, writes, budget);
+  for (int remaining_records = kSweepBatchSize; key_pass_.in_progress && remaining_records > 0;) {
+    const absl::StatusOr<bool> has_more = SweepBucket(compact_revision, writes, remaining_records);
     if (!has_more.ok()) return has_more.status();
     key_pass_.in_progress = *has_more;
   }
@@ -44,7 +44,7 @@ absl::Status Sweeper::SweepKeys(Revision compact_revision, WriteSet& writes) {
 }
 
 absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& writes,
-                                          int& budget) {
+                                          int& remaining_records) {
   Buckets::Segment bucket;
   if (!writes.buckets().FindBucketWithDeadKeys(key_pass_.next_key, &bucket)) return false;
   struct DeadKey {
@@ -52,18 +52,18 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
     Version version;
   };
   std::vector<DeadKey> dead_keys;
-  absl::Status corruption;
+  absl::Status decode_status;
   const std::string start_key(std::max(bucket.lower, absl::string_view(key_pass_.next_key)));
   key_pass_.next_key = std::string(bucket.upper);
   const absl::Status status = writes.WalkNewest(
       start_key, bucket.upper, [&](absl::string_view key, absl::string_view bytes) {
-        if (budget == 0) {
+        if (remaining_records == 0) {
           key_pass_.next_key = std::string(key);
           return false;
         }
         NewestRecord newest;
         if (!DecodeNewest(bytes, &newest)) {
-          corruption = CorruptRecordError("version", key);
+          decode_status = CorruptRecordError("version", key);
           return false;
         }
         const ReplacedVersion current{newest.version,
@@ -73,24 +73,26 @@ absl::StatusOr<bool> Sweeper::SweepBucket(Revision compact_revision, WriteSet& w
           dead_keys.push_back({std::string(key), newest.version});
           dead_keys.back().version.value = {};
         }
-        --budget;
+        --remaining_records;
         return true;
       });
   if (!status.ok()) return status;
-  if (!corruption.ok()) return corruption;
+  if (!decode_status.ok()) return decode_status;
   for (const DeadKey& entry : dead_keys) writes.EraseNewest(entry.key, entry.version);
   return !key_pass_.next_key.empty();
 }
 
 absl::Status Sweeper::SweepValues(const storage::EngineReader& engine, Revision compact_revision,
                                   WriteSet& writes) {
-  // Resume where the last pass ended, to avoid scanning the tombstones of erased records.
+  // Resume where the previous pass ended. This skips the engine's tombstones for the records that
+  // were already erased.
   const std::string first_key = std::max(value_pass_.next_key, ReplacedValueKey(Position()));
   if (!MaybeStartPass(compact_revision, first_key, value_pass_)) return absl::OkStatus();
   const std::string end = ReplacedValueKey(ReadBoundAfter(compact_revision));
   const auto it = engine.NewIterator(storage::Column::kMeta, first_key, end);
   it->SeekToFirst();
-  for (int budget = kSweepBatchSize; it->Valid() && budget > 0; it->Next(), --budget) {
+  for (int remaining_records = kSweepBatchSize; it->Valid() && remaining_records > 0;
+       it->Next(), --remaining_records) {
     writes.EraseReplacedValue(std::string(it->key()));
   }
   value_pass_.in_progress = it->Valid();

@@ -1,8 +1,10 @@
-// Incrementally garbage-collects data that compaction has made unreachable: keys that were deleted
-// and large values that were replaced at or before the compaction revision.
+// Incrementally garbage-collects ("sweeps") data that compaction has made unreachable. It erases
+// deleted keys and overwritten large values once the delete or overwrite is at or before the
+// compaction revision.
 //
-// Sweeping does not affect any result, hash, or read at or after the compaction revision. Its
-// progress may therefore differ between replicas, and it can start over after a restart.
+// Sweeping does not affect any result, hash, or read at or after the compaction revision. Replicas
+// may therefore sweep at different times, and it is safe to start from the beginning after a
+// restart.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_SWEEPER_H_
@@ -20,21 +22,23 @@ namespace synod::kv {
 
 class Sweeper {
  public:
-  // Adds the next batch of erasures to `writes`, which must be based on `engine`. Returns false if
-  // nothing is left to erase below `compact_revision`.
+  // Erases the next batch of garbage through `writes`, which must read from the same `engine`.
+  // Returns false if no garbage is left for this `compact_revision`.
   absl::StatusOr<bool> Sweep(const storage::EngineReader& engine, Revision compact_revision,
                              WriteSet& writes);
 
  private:
   absl::Status SweepKeys(Revision compact_revision, WriteSet& writes);
-  // Scans up to `budget` keys of one bucket. Returns false if the pass is complete.
-  absl::StatusOr<bool> SweepBucket(Revision compact_revision, WriteSet& writes, int& budget);
+  // Scans up to `remaining_records` keys of one bucket. Returns false if the pass is complete.
+  absl::StatusOr<bool> SweepBucket(Revision compact_revision, WriteSet& writes,
+                                   int& remaining_records);
   absl::Status SweepValues(const storage::EngineReader& engine, Revision compact_revision,
                            WriteSet& writes);
 
-  // One full scan. A new pass runs after the compaction revision advances.
+  // The progress of one full scan for garbage. A new pass starts after the compaction revision
+  // advances.
   struct Pass {
-    Revision compact_revision = -1;  // as of the start of the pass
+    Revision compact_revision = -1;  // the compaction revision when the pass started
     bool in_progress = false;
     std::string next_key;  // next key to examine
   };

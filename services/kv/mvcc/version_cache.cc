@@ -13,41 +13,43 @@
 namespace synod::kv {
 namespace {
 
-// Small enough that evicting half of a shard does not block readers for long.
+// Shards are kept small because readers are blocked while half of a shard is evicted.
 constexpr size_t kShardBytes = 512 << 10;
 constexpr size_t kEntryOverheadBytes = 128;  // hash table slot and allocator overhead
 
-size_t CostOf(absl::string_view key, absl::string_view bytes) {
+size_t EntrySizeBytes(absl::string_view key, absl::string_view bytes) {
   return key.size() + bytes.size() + kEntryOverheadBytes;
 }
 
 }  // namespace
 
-// Writes go to the young generation. When it is full, it replaces the old generation, which is
-// evicted as a whole. Unlike an LRU list, this needs no bookkeeping on a hit. A young entry shadows
-// an old entry with the same key.
+// A shard has two generations of entries, and writes go to the young one. When the young generation
+// is full, the entire old generation is evicted and the young generation takes its place. Unlike an
+// LRU list, this needs no bookkeeping on a hit. A young entry shadows an old entry with the same
+// key.
 class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
  public:
-  bool Find(absl::string_view key, uint64_t batch, std::string* bytes) const {
+  bool Find(absl::string_view key, uint64_t batch_number, std::string* bytes) const {
     absl::MutexLock lock(&mutex_);
     for (const Generation* generation : {&young_, &old_}) {
       const auto found = generation->entries.find(key);
       if (found == generation->entries.end()) continue;
-      if (found->second.batch > batch) return false;
+      if (found->second.batch_number > batch_number) return false;
       *bytes = found->second.bytes;
       return true;
     }
     return false;
   }
 
-  // Precondition: the entry costs at most `generation_bytes`.
-  void Insert(absl::string_view key, uint64_t batch, std::string bytes, size_t generation_bytes) {
-    const size_t cost = CostOf(key, bytes);
+  // Precondition: EntrySizeBytes(key, bytes) <= `generation_bytes`.
+  void Insert(absl::string_view key, uint64_t batch_number, std::string bytes,
+              size_t generation_bytes) {
+    const size_t cost = EntrySizeBytes(key, bytes);
     absl::MutexLock lock(&mutex_);
     if (young_.bytes + cost > generation_bytes) old_ = std::exchange(young_, {});
-    const auto [entry, added] = young_.entries.try_emplace(key);
-    young_.bytes += cost - (added ? 0 : CostOf(key, entry->second.bytes));
-    entry->second = {batch, std::move(bytes)};
+    const auto [entry, inserted] = young_.entries.try_emplace(key);
+    young_.bytes += cost - (inserted ? 0 : EntrySizeBytes(key, entry->second.bytes));
+    entry->second = {batch_number, std::move(bytes)};
   }
 
   void Erase(absl::string_view key) {
@@ -55,7 +57,7 @@ class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
     for (Generation* generation : {&young_, &old_}) {
       const auto found = generation->entries.find(key);
       if (found == generation->entries.end()) continue;
-      generation->bytes -= CostOf(key, found->second.bytes);
+      generation->bytes -= EntrySizeBytes(key, found->second.bytes);
       generation->entries.erase(found);
     }
   }
@@ -67,7 +69,7 @@ class alignas(ABSL_CACHELINE_SIZE) VersionCache::Shard {
 
  private:
   struct Entry {
-    uint64_t batch = 0;
+    uint64_t batch_number = 0;
     std::string bytes;
   };
   struct Generation {
@@ -93,13 +95,13 @@ VersionCache::Shard& VersionCache::ShardOf(absl::string_view key) const {
   return shards_[XXH3_64bits(key.data(), key.size()) % shard_count_];
 }
 
-bool VersionCache::Find(absl::string_view key, uint64_t batch, std::string* bytes) const {
-  return ShardOf(key).Find(key, batch, bytes);
+bool VersionCache::Find(absl::string_view key, uint64_t batch_number, std::string* bytes) const {
+  return ShardOf(key).Find(key, batch_number, bytes);
 }
 
-void VersionCache::Insert(absl::string_view key, uint64_t batch, std::string bytes) {
-  if (CostOf(key, bytes) > generation_bytes_) return Erase(key);
-  ShardOf(key).Insert(key, batch, std::move(bytes), generation_bytes_);
+void VersionCache::Insert(absl::string_view key, uint64_t batch_number, std::string bytes) {
+  if (EntrySizeBytes(key, bytes) > generation_bytes_) return Erase(key);
+  ShardOf(key).Insert(key, batch_number, std::move(bytes), generation_bytes_);
 }
 
 void VersionCache::Erase(absl::string_view key) {

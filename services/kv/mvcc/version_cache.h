@@ -1,9 +1,10 @@
-// Caches the newest versions of recently written keys, so that overwriting or reading them needs no
-// engine lookup. Entries are encoded NewestRecords. The cache is bounded by size in bytes.
+// Caches the newest versions of recently written keys, so that these keys can be read or
+// overwritten without an engine lookup. Entries are encoded NewestRecords. The capacity of the
+// cache is measured in bytes.
 //
 // Invariant: the writer updates the cache with every record of a batch before writing the batch to
-// the engine. An entry is therefore never older than the record in any engine snapshot, and an
-// entry that is not newer than a snapshot equals the record in that snapshot.
+// the engine. An entry is therefore never older than the record in any engine snapshot. A reader of
+// a snapshot can use an entry unless it was written by a later batch.
 //
 // Thread-safe. Keys are distributed over shards, each with its own mutex.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSION_CACHE_H_
@@ -23,13 +24,13 @@ class VersionCache {
   explicit VersionCache(size_t capacity_bytes);
   ~VersionCache();
 
-  // Looks up the record of `key` in the state after `batch` (State::batch_number). Returns false on
-  // a cache miss.
-  bool Find(absl::string_view key, uint64_t batch, std::string* bytes) const;
+  // Looks up the record of `key` as of the given batch (State::batch_number). Returns false if the
+  // key is not cached or if its entry was written by a later batch.
+  bool Find(absl::string_view key, uint64_t batch_number, std::string* bytes) const;
 
-  // Records a write or an erasure by `batch`. When the cache is full, the least recently written
-  // entries are evicted.
-  void Insert(absl::string_view key, uint64_t batch, std::string bytes);
+  // Insert() records that the given batch wrote `key`, and Erase() records that `key` was erased.
+  // When the cache is full, the least recently written entries are evicted.
+  void Insert(absl::string_view key, uint64_t batch_number, std::string bytes);
   void Erase(absl::string_view key);
 
   size_t size_bytes() const;
@@ -40,7 +41,7 @@ class VersionCache {
   Shard& ShardOf(absl::string_view key) const;
 
   const size_t shard_count_;
-  const size_t generation_bytes_;  // a shard has two generations
+  const size_t generation_bytes_;  // capacity of each of the two generations of a shard
   const std::unique_ptr<Shard[]> shards_;
 };
 

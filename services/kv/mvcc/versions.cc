@@ -17,9 +17,10 @@ using storage::Column;
 // Reading a historical version counts as this many keys against the request budget.
 constexpr int64_t kHistoricalReadCost = 8;
 
-// Walks the history of `key` backward from `start`, which must be at or above `read_bound`, to the
-// newest version below `read_bound`. Returns false if there is no such version. Every record
-// visited is newer than the compaction revision. `*found` points into `*bytes`.
+// Finds the newest version of `key` before `read_bound` by walking the history backward from
+// `start`. Returns false if there is no such version. Precondition: `start` >= `read_bound`. The
+// walk visits only records that are newer than the compaction revision. `*found` points into
+// `*bytes`.
 absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_view key,
                                       Position start, ReadBound read_bound, ReplacedVersion* found,
                                       std::string* bytes) {
@@ -42,28 +43,28 @@ absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_vie
   }
 }
 
-// Decodes kCurrent records and visits the keys that were live at the read bound.
+// Decodes kCurrent records and visits the keys that were live at `options.read_bound`.
 class LiveKeyVisitor {
  public:
   LiveKeyVisitor(const Versions& versions, const ReadOptions& options, VersionVisitor visit)
       : versions_(versions), options_(options), visit_(visit) {}
 
-  // Returns false to end the walk. `deletions` belongs to the key's bucket.
+  // Returns false to end the walk. `deletions` lists the bulk deletes in the key's bucket.
   bool operator()(absl::string_view key, absl::string_view bytes, const Deletions* deletions) {
     NewestRecord newest;
     if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version", key));
     ReplacedVersion visible{newest.version, FindDeletionPosition(deletions, newest.version)};
     const ReadBound read_bound = options_.read_bound;
-    // Charge individual and bulk deletes equally, because the choice between them depends on the
-    // replica's buckets.
-    const bool changed_since =
+    // Charge the same amount whether the key was deleted individually or in bulk. The method
+    // depends on the bucket boundaries, which may differ between replicas.
+    const bool changed_after_read_bound =
         std::max(visible.version.position, visible.dead_since()) >= read_bound;
-    stopped_ = changed_since && options_.budget != nullptr &&
+    stopped_ = changed_after_read_bound && options_.budget != nullptr &&
                !options_.budget->ChargeKeys(kHistoricalReadCost);
     if (stopped_) return false;
     if (visible.version.position >= read_bound) {
       const absl::StatusOr<bool> found = FindOlderVersion(versions_, key, visible.version.position,
-                                                          read_bound, &visible, &history_);
+                                                          read_bound, &visible, &history_buffer_);
       if (!found.ok()) return Fail(found.status());
       if (!*found) return true;
     }
@@ -71,7 +72,7 @@ class LiveKeyVisitor {
         visible.bulk_deleted_at != Position() && visible.bulk_deleted_at < read_bound;
     if (!visible.version.is_live() || is_bulk_deleted) return true;
     if (options_.fetch_values) {
-      absl::Status fetch_status = FetchValue(versions_, key, &visible.version, &value_);
+      absl::Status fetch_status = FetchValue(versions_, key, &visible.version, &value_buffer_);
       if (!fetch_status.ok()) return Fail(std::move(fetch_status));
     }
     stopped_ = !visit_(key, visible.version);
@@ -90,8 +91,8 @@ class LiveKeyVisitor {
   const Versions& versions_;
   const ReadOptions options_;
   const VersionVisitor visit_;
-  std::string history_;
-  std::string value_;
+  std::string history_buffer_;
+  std::string value_buffer_;
   bool stopped_ = false;
   absl::Status status_;
 };
@@ -222,15 +223,15 @@ absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
   if (span.empty()) return absl::OkStatus();
   LiveKeyVisitor visitor(versions, options, visit);
   absl::Status status;
-  versions.buckets().Visit(span.lower, span.upper, /*only_live=*/options.read_bound == kNewest,
-                           [&](const Buckets::Segment& segment) {
-                             status = versions.WalkNewest(
-                                 segment.lower, segment.upper,
-                                 [&](absl::string_view key, absl::string_view bytes) {
-                                   return visitor(key, bytes, segment.deletions);
-                                 });
-                             return status.ok() && !visitor.done();
-                           });
+  versions.buckets().Visit(
+      span.lower, span.upper, /*skip_dead_buckets=*/options.read_bound == kNewest,
+      [&](const Buckets::Segment& segment) {
+        status = versions.WalkNewest(segment.lower, segment.upper,
+                                     [&](absl::string_view key, absl::string_view bytes) {
+                                       return visitor(key, bytes, segment.deletions);
+                                     });
+        return status.ok() && !visitor.done();
+      });
   return visitor.status().ok() ? status : visitor.status();
 }
 
@@ -252,33 +253,33 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
 // live now. Returns nullopt if this requires examining more than `max_records` records.
 absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions, const Span& span,
                                                        ReadBound read_bound, int64_t max_records) {
-  int64_t records = 0;
+  int64_t examined_records = 0;
   int64_t delta = 0;
-  absl::Status failure;
+  absl::Status visit_status;
   const auto in_span = [&span](absl::string_view key) {
     return key >= span.lower && (span.upper.empty() || key < span.upper);
   };
   const absl::Status status = versions.WalkHistory(
       read_bound, kNewest,
       [&](Position position, absl::string_view key, const HistoryRecord& record) {
-        if (++records > max_records) return false;
+        if (++examined_records > max_records) return false;
         if (record.kind == HistoryRecord::Kind::kDeleteRange) {
           const Span deleted_span = Intersect(span, {std::string(key), std::string(record.upper)});
           const absl::StatusOr<int64_t> count =
               CountByWalking(versions, deleted_span, {.read_bound = position});
           if (!count.ok()) {
-            failure = count.status();
+            visit_status = count.status();
             return false;
           }
           delta += *count;
-          records += *count;
+          examined_records += *count;
         } else if (record.kind == HistoryRecord::Kind::kDeleteKeys) {
-          failure = WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
+          visit_status = WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
             delta += in_span(deleted_key);
-            ++records;
+            ++examined_records;
             return true;
           });
-          return failure.ok();
+          return visit_status.ok();
         } else if (in_span(key)) {
           const bool was_live = record.replaced && record.replaced->dead_since() == Position();
           const bool is_live = record.kind == HistoryRecord::Kind::kPut;
@@ -286,9 +287,9 @@ absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions,
         }
         return true;
       });
-  if (!failure.ok()) return failure;
+  if (!visit_status.ok()) return visit_status;
   if (!status.ok()) return status;
-  if (records > max_records) return std::nullopt;
+  if (examined_records > max_records) return std::nullopt;
   return delta;
 }
 
@@ -298,8 +299,8 @@ absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
                                       ReadBound read_bound, RequestBudget& budget) {
   const Span span = SpanOf(range);
   if (span.empty()) return 0;
-  // The cost of the fast path below depends on the layout of the buckets and the history, but the
-  // charge must be the same on all replicas.
+  // All replicas must charge the same amount to the budget. The fast path below cannot guarantee
+  // that, because its cost depends on how this replica has laid out its buckets and history.
   if (read_bound != kNewest && budget.has_key_limit()) {
     return CountByWalking(versions, span, {.read_bound = read_bound, .budget = &budget});
   }

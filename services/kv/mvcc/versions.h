@@ -1,9 +1,10 @@
 // The interface for reading versions of keys, either from the engine or from a pending batch
-// overlaid on the engine (write_set.h). Also defines the basic read operation, a walk over the keys
-// that were live at a revision.
+// overlaid on the engine (write_set.h). This file also declares the basic read operation, which
+// visits the keys that were live (present and not deleted) at a given revision.
 //
 // All calls return DataLoss if stored data is missing or corrupt, and OutOfRange if the requested
-// history was dropped after the view was created. Other errors come from the engine.
+// history was dropped by a compaction after this object was created. Other errors come from the
+// engine.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSIONS_H_
 #define SYNOD_SERVICES_KV_MVCC_VERSIONS_H_
 
@@ -61,14 +62,15 @@ class Versions {
   virtual absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
                                 BytesVisitor visit) const = 0;
 
-  // Returns the buckets that belong to the same state.
+  // Returns the buckets (buckets.h) for the state of the store that this object reads.
   virtual const Buckets& buckets() const = 0;
 };
 
 // Reads versions from an engine or an engine snapshot.
 class EngineVersions final : public Versions {
  public:
-  // An optional cache of newest versions, and the last batch that is visible through `reader`.
+  // An optional cache of the newest versions. `batch` is the number of the last batch that is
+  // visible through `reader`; cache entries from later batches are ignored.
   struct CacheRef {
     const VersionCache* cache = nullptr;
     uint64_t batch = std::numeric_limits<uint64_t>::max();
@@ -106,13 +108,14 @@ class EngineVersions final : public Versions {
   const CacheRef cache_ref_;
 };
 
-// The range of revisions that can be read in a state of the store.
+// The range of revisions that can be read.
 struct RevisionBounds {
   Revision revision = 1;           // newest revision
   Revision compact_revision = -1;  // oldest readable revision
 };
 
-// A read sees all changes that precede this position.
+// The point in the history at which a read takes place. The read sees all changes before this
+// position (position.h), and no others.
 using ReadBound = Position;
 inline constexpr ReadBound kNewest{std::numeric_limits<Revision>::max(), 0};
 constexpr ReadBound ReadBoundAfter(Revision revision) {
@@ -131,15 +134,15 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
 
-// Scanning the two buckets at the ends of a range counts as this many keys against the request
-// budget.
+// Fixed cost of a range operation, as a number of keys to charge to the request budget. It accounts
+// for scanning the two buckets at the ends of the range.
 inline constexpr int64_t kRangeBaseCost = 128;
 
 // Options for WalkLiveKeys() and WalkLiveKeysInSpan().
 struct ReadOptions {
   ReadBound read_bound = kNewest;   // must not be below the compaction revision
   bool fetch_values = false;        // also read values that are stored out of line
-  RequestBudget* budget = nullptr;  // charged for history reads; the walk stops when exceeded
+  RequestBudget* budget = nullptr;  // charged for history reads; exceeding it ends the walk
 };
 
 // Calls `visit` in key order for every key in `range` that was live at `options.read_bound`, until
@@ -156,7 +159,7 @@ absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
 
 absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
                                 const ReadOptions& options, VersionVisitor visit);
-// Returns the parts of `span` before and after the buckets that it fully contains.
+// Returns the two ends of `span` that lie outside `covered`, the buckets that it fully contains.
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered);
 
 absl::Status CorruptRecordError(absl::string_view what, absl::string_view key);

@@ -12,11 +12,11 @@ using storage::Column;
 
 namespace {
 
-// Limit on the data that individual deletes copy to the history in one batch, in multiples of the
-// maximum inline value size.
+// Deleting a key individually copies its value to the history. This constant limits the amount
+// copied in one batch. The unit is the maximum size of an inline value.
 constexpr size_t kMaxCopiedValuesPerBatch = 1024;
-// A delete up to this size, in the same unit, is always done individually. This bounds the number
-// of buckets that bulk deletes create.
+// Keys are always deleted individually if their total size is at most this many inline values. A
+// bulk delete splits buckets, so using it for small deletes would create too many buckets.
 constexpr size_t kAlwaysCopiedValues = 8;
 
 // Approximate size of one kDeleteKeys record in the history.
@@ -128,9 +128,9 @@ void WriteSet::Undo() {
 void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
                          const NewestRecord& newest) {
   buckets_.Update(key, old_version, &newest.version);
-  bytes_ += key.size() + newest.version.value.size();
-  NewestRecord stored = newest;
-  Version& version = stored.version;
+  buffered_bytes_ += key.size() + newest.version.value.size();
+  NewestRecord stored_record = newest;
+  Version& version = stored_record.version;
   if (version.value.size() > large_value_threshold_ && version.value_position == Position()) {
     values_.push_back({HistoryKey(version.position, key), std::string(version.value)});
     version.value_position = version.position;
@@ -142,21 +142,22 @@ void WriteSet::PutNewest(absl::string_view key, const Version* old_version,
         ReplacedValueKey(version.position, HistoryKey(old_version->value_position, key)));
   }
   if (old_version != nullptr && old_version->lease != 0 &&
-      (old_version->lease != version.lease || old_version->grant != version.grant)) {
-    EraseMeta(LeaseIndexKey(old_version->lease, old_version->grant, key));
+      (old_version->lease != version.lease || old_version->grant_id != version.grant_id)) {
+    EraseMeta(LeaseIndexKey(old_version->lease, old_version->grant_id, key));
   }
   if (version.lease != 0) {
-    PutMeta(LeaseIndexKey(version.lease, version.grant, key),
+    PutMeta(LeaseIndexKey(version.lease, version.grant_id, key),
             EncodeLeaseIndexValue(version.position));
   }
-  newest_.Set(key, EncodeNewest(stored));
+  newest_.Set(key, EncodeNewest(stored_record));
 }
 
 void WriteSet::EraseNewest(absl::string_view key, const Version& old_version) {
   buckets_.Update(key, &old_version, nullptr);
   if (old_version.value_position != Position())
     erased_values_.push_back(HistoryKey(old_version.value_position, key));
-  if (old_version.lease != 0) EraseMeta(LeaseIndexKey(old_version.lease, old_version.grant, key));
+  if (old_version.lease != 0)
+    EraseMeta(LeaseIndexKey(old_version.lease, old_version.grant_id, key));
   newest_.Set(key, std::nullopt);
 }
 
@@ -173,7 +174,7 @@ void WriteSet::DeleteCoveredRange(const Buckets::CoveredRange& covered, Position
 
 bool WriteSet::CanDeleteIndividually(size_t bytes) const {
   return bytes <= kAlwaysCopiedValues * large_value_threshold_ ||
-         bytes_ + bytes <= kMaxCopiedValuesPerBatch * large_value_threshold_;
+         buffered_bytes_ + bytes <= kMaxCopiedValuesPerBatch * large_value_threshold_;
 }
 
 absl::Status WriteSet::BulkDelete(absl::string_view lower, absl::string_view upper,
@@ -207,7 +208,7 @@ absl::Status WriteSet::DeleteLeaseKeys(int64_t lease, absl::Span<const std::stri
 void WriteSet::AppendHistory(Position position, absl::string_view key,
                              const HistoryRecord& record) {
   history_.push_back({HistoryKey(position, key), EncodeHistory(record)});
-  bytes_ += history_.back().key.size() + history_.back().bytes.size();
+  buffered_bytes_ += history_.back().key.size() + history_.back().bytes.size();
 }
 
 absl::StatusOr<std::unique_ptr<storage::EngineBatch>> WriteSet::MakeBatch(

@@ -1,7 +1,7 @@
-// Buffers the effects of one Apply(). Later commands of the same Apply() see the buffered writes,
-// which are then committed to the engine in one atomic batch.
+// Buffers the writes of one call to StateMachine::Apply(), so that they can be committed to the
+// engine in one atomic batch. Each command sees the buffered writes of the earlier commands.
 //
-// Memory use depends on the size of the Apply(), not on the size of the store. Not thread-safe.
+// Memory use depends on the commands being applied, not on the size of the store. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_MVCC_WRITE_SET_H_
 #define SYNOD_SERVICES_KV_MVCC_WRITE_SET_H_
 
@@ -58,7 +58,7 @@ class WriteSet final : public Versions {
   // Returns true if keys with a total size of `bytes` may be deleted individually, which copies
   // them to the history. Otherwise the caller must use BulkDelete().
   bool CanDeleteIndividually(size_t bytes) const;
-  // Deletes the live keys in [lower, upper) as whole buckets.
+  // Splits the buckets at `lower` and `upper`, and then bulk-deletes the buckets in between.
   absl::Status BulkDelete(absl::string_view lower, absl::string_view upper, Position position);
 
   // Deletes `keys` without reading or rewriting their versions, and appends history records.
@@ -67,10 +67,10 @@ class WriteSet final : public Versions {
   absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                absl::string_view upper, Position position);
 
-  // Precondition: (position, key) is greater than that of every record appended before.
+  // Precondition: records are appended in strictly increasing order of (position, key).
   void AppendHistory(Position position, absl::string_view key, const HistoryRecord& record);
 
-  // Write and erase kMeta records that other modules encode.
+  // These methods write and erase records in the kMeta column. The caller encodes the records.
   void PutMeta(absl::string_view key, std::string bytes) { meta_.Set(key, std::move(bytes)); }
   void EraseMeta(absl::string_view key) { meta_.Set(key, std::nullopt); }
 
@@ -78,7 +78,7 @@ class WriteSet final : public Versions {
   void EraseReplacedValue(std::string replaced_value_key);
 
   // Returns the approximate number of bytes buffered.
-  size_t bytes() const { return bytes_; }
+  size_t bytes() const { return buffered_bytes_; }
 
   // Returns true if no key or large value has been written or erased.
   bool empty() const { return newest_.empty() && erased_replaced_values_.empty(); }
@@ -104,13 +104,13 @@ class WriteSet final : public Versions {
   const Versions& stored_;
   Buckets& buckets_;
   const size_t large_value_threshold_;
-  size_t bytes_ = 0;
+  size_t buffered_bytes_ = 0;
   PendingRecords newest_;
   PendingRecords meta_;
   Records history_;
   Records values_;
   std::vector<std::string> replaced_values_;         // results of ReplacedValueKey()
-  std::vector<std::string> erased_replaced_values_;  // likewise, but to be erased with their values
+  std::vector<std::string> erased_replaced_values_;  // ReplacedValueKey() records to erase
   std::vector<std::string> erased_values_;           // keys in kValues
 
   // Sizes of the vectors at the start of the current command.

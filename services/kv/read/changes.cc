@@ -37,7 +37,7 @@ class ChangeWalker {
     }
     if (interest == Interest::kChangeWithPrevKv && record.replaced &&
         record.replaced->dead_since() == Position()) {
-      ReadPrevious(position, key, record.replaced->version, change);
+      ReadPrevKv(position, key, record.replaced->version, change);
     }
     return Emit(std::move(change));
   }
@@ -66,15 +66,15 @@ class ChangeWalker {
                              if (interest == Interest::kStop) return StopAt(position, key);
                              Change change = MakeDeletion(position, key);
                              if (interest == Interest::kChangeWithPrevKv)
-                               ReadPrevious(position, key, version, change);
+                               ReadPrevKv(position, key, version, change);
                              return Emit(std::move(change));
                            });
     if (!status.ok()) return Fail(status);
     return !stopped() && status_.ok();
   }
 
-  // Visits one page of the keys of a revoked lease. Unlike a deleted range, the key list is still
-  // readable at the compaction revision.
+  // Visits one page of the keys of a revoked lease. The record lists these keys explicitly, so
+  // unlike the keys of a deleted range, they can be reported even at the compaction revision.
   bool VisitDeletedKeys(Position position, absl::string_view lower, const HistoryRecord& record) {
     if (position == from_.position) lower = std::max<absl::string_view>(lower, from_.key);
     if (lower >= record.upper) return true;
@@ -88,7 +88,7 @@ class ChangeWalker {
       if (interest == Interest::kStop) return StopAt(position, key);
       Change change = MakeDeletion(position, key);
       if (interest == Interest::kChangeWithPrevKv && is_after_compaction) {
-        ReadBeforeRevision(position.revision, key, change);
+        ReadPrevKvBeforeRevision(position.revision, key, change);
       }
       return Emit(std::move(change));
     });
@@ -97,8 +97,8 @@ class ChangeWalker {
   }
 
   // Reads the version that the put at `position` wrote. Returns false if there is no event to
-  // report, or on an error, which is stored in status_. Of the compaction revision, only the final
-  // state is readable.
+  // report or if an error occurs; the error is stored in status_. At the compaction revision, a put
+  // is reported only if it was the last change to the key in that revision.
   bool ReadPut(Position position, absl::string_view key, Change& change) {
     const ReadBound read_bound = position.revision == compact_revision_
                                      ? ReadBoundAfter(position.revision)
@@ -112,15 +112,15 @@ class ChangeWalker {
                        return true;
                      });
     if (status.ok() && (found || position.revision == compact_revision_)) return found;
-    // The version has been swept.
+    // The version has been garbage-collected.
     if (position.revision < compact_revision_) return Fail(CompactedError(position.revision));
     return Fail(status.ok() ? CorruptRecordError("history record (missing version)", key) : status);
   }
 
-  // Sets `change.prev_kv`. `replaced` was live until this change, and may have been written by the
-  // same command.
-  void ReadPrevious(Position position, absl::string_view key, const Version& replaced,
-                    Change& change) {
+  // Sets `change.prev_kv`. `replaced` is the version that was live until this change. If the same
+  // command wrote it, the version from before the command is used instead.
+  void ReadPrevKv(Position position, absl::string_view key, const Version& replaced,
+                  Change& change) {
     if (position.revision <= compact_revision_) return;
     std::string value;
     Version previous = replaced;
@@ -129,10 +129,10 @@ class ChangeWalker {
       if (status_.ok()) change.prev_kv = ToKeyValue(key, previous);
       return;
     }
-    ReadBeforeRevision(position.revision, key, change);
+    ReadPrevKvBeforeRevision(position.revision, key, change);
   }
 
-  void ReadBeforeRevision(Revision revision, absl::string_view key, Change& change) {
+  void ReadPrevKvBeforeRevision(Revision revision, absl::string_view key, Change& change) {
     status_ = WalkLiveKeys(versions_, {key, {}},
                            {.read_bound = ReadBoundAfter(revision - 1), .fetch_values = true},
                            [&](absl::string_view, const Version& version) {

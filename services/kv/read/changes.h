@@ -21,11 +21,11 @@ class Versions;
 struct Change {
   bool deleted = false;
   KeyValue kv{};                      // only `key` and `mod_revision` are set for a delete
-  std::optional<KeyValue> prev_kv{};  // state before the revision, if requested
+  std::optional<KeyValue> prev_kv{};  // the key before this revision, if requested
 };
 
-// A point in the history, immediately before the change of `key` at `position`. Marks where a walk
-// starts or has stopped.
+// A point in the history, immediately before the change of `key` at `position`. It identifies where
+// WalkChanges() starts or where it stopped.
 struct ChangeCursor {
   Position position{};
   std::string key{};
@@ -54,12 +54,12 @@ class ChangeReader {
 };
 
 // Visits the changes from `from` through `last_revision` in the order in which they were made. The
-// keys of one delete are visited in key order. Returns the cursor at which the walk stopped, which
-// is the start of `last_revision` + 1 unless the reader stopped it earlier.
+// keys of one delete are visited in key order. Returns the cursor at which the walk stopped. This
+// is the start of revision `last_revision` + 1, unless `reader` stopped the walk earlier.
 //
-// Previous versions are unavailable for changes at or below `compact_revision`. Of that revision
-// itself, only the final state is readable. Returns OutOfRange if the required history has been
-// dropped.
+// Changes at or below `compact_revision` have no `prev_kv`. For `compact_revision` itself, only the
+// versions that remained at the end of the revision can be read. Returns OutOfRange if the required
+// history has been dropped.
 absl::StatusOr<ChangeCursor> WalkChanges(const Versions& versions, const ChangeCursor& from,
                                          Revision last_revision, Revision compact_revision,
                                          ChangeReader& reader);

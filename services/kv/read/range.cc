@@ -9,8 +9,8 @@
 namespace synod::kv {
 namespace {
 
-// Each multiple of this many value bytes counts as one key against the request budget, because it
-// takes about as long to read.
+// Reading this many bytes of a value takes about as long as reading one key, so it counts as one
+// key against the request budget.
 constexpr size_t kValueBytesPerKeyCost = 128;
 
 // Returns the cost of reading a version and its value, as a number of keys to charge to the request
@@ -33,8 +33,9 @@ bool PassesFilters(const RangeRequest& request, const Version& version) {
                    request.max_create_revision);
 }
 
-// Returns true if the requested order is the storage order. Preserves an etcd quirk: without a sort
-// order this is true for every sort target, so the limit is applied before sorting.
+// Returns true if the requested order is the storage order. If the request has no sort order, this
+// returns true for every sort target, so the limit is applied before sorting. etcd has the same
+// quirk.
 bool IsStorageOrder(SortTarget target, SortOrder order) {
   return order == SortOrder::kNone || (target == SortTarget::kKey && order == SortOrder::kAscend);
 }
@@ -55,7 +56,7 @@ bool Precedes(SortTarget target, const KeyValue& a, const KeyValue& b) {
   return false;
 }
 
-// Uses a stable sort, so that equal pairs stay in key order on every replica.
+// Uses a stable sort, so that pairs that compare equal stay in key order on every replica.
 void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
   const SortTarget target = request.sort_target;
   SortOrder order = request.sort_order;
@@ -67,8 +68,9 @@ void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
   });
 }
 
-// Passes the pairs of a response to the sink while the range is walked. If the whole range must be
-// sorted first, buffers about twice as many pairs as the response will contain.
+// Collects the key-value pairs of a range response. In key order, they are streamed to the sink as
+// they are read. For any other order, they are buffered and sorted first. The buffer holds about
+// twice as many pairs as the response will contain.
 class RangeCollector {
  public:
   RangeCollector(const Versions& versions, const RangeRequest& request, RequestBudget& budget,
@@ -84,11 +86,11 @@ class RangeCollector {
         in_storage_order_(
             IsStorageOrder(request.sort_target, request.sort_order) &&
             (request.sort_target == SortTarget::kKey || !HasRevisionFilters(request))),
-        streaming_(request.sort_target == SortTarget::kKey &&
-                   request.sort_order != SortOrder::kDescend),
+        is_streaming_(request.sort_target == SortTarget::kKey &&
+                      request.sort_order != SortOrder::kDescend),
         drop_values_(request.keys_only && request.sort_target != SortTarget::kValue) {}
 
-  // Returns true if further keys cannot change the returned pairs.
+  // Returns true if reading more keys cannot change which pairs are returned.
   bool is_full() const { return in_storage_order_ && match_count_ >= fetch_limit_; }
 
   // Returns false if the read must be aborted, because the budget is exceeded or status() is an
@@ -98,16 +100,16 @@ class RangeCollector {
     if (drop_values_) {
       version.value = {};
     } else {
-      status_ = FetchValue(versions_, key, &version, &value_);
+      status_ = FetchValue(versions_, key, &version, &value_buffer_);
     }
     if (!status_.ok() || !budget_.ChargeKeys(CostOf(version))) return false;
-    if (!streaming_ && (kvs_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
-                        !budget_.Fits(key, version.value))) {
+    if (!is_streaming_ && (kvs_.size() / 2 >= std::max(fetch_limit_, kMinSortBatch) ||
+                           !budget_.FitsInResponse(key, version.value))) {
       TrimToLimit();
     }
     if (!budget_.ChargeResponse(key, version.value)) return false;
     ++match_count_;
-    if (!streaming_) {
+    if (!is_streaming_) {
       kvs_.push_back(ToKeyValue(key, version));
     } else if (match_count_ < fetch_limit_) {
       Emit(ViewOf(key, version));
@@ -148,11 +150,11 @@ class RangeCollector {
   const KeyValueSink sink_;
   const size_t fetch_limit_;
   const bool in_storage_order_;
-  const bool streaming_;
+  const bool is_streaming_;
   const bool drop_values_;
   size_t match_count_ = 0;     // number of pairs that passed the filters
   std::vector<KeyValue> kvs_;  // buffered pairs, if not streaming
-  std::string value_;
+  std::string value_buffer_;
   absl::Status status_;
 };
 
@@ -211,18 +213,19 @@ absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const Range
   RangeResponse response;
   RangeCollector collector(versions, request, budget, sink);
   if (!IsPointRead(request) && !budget.ChargeKeys(kRangeBaseCost)) return response;
-  bool walked_all = true;
+  bool visited_all_keys = true;
   absl::Status status = WalkLiveKeys(versions, range, {.read_bound = read_bound, .budget = &budget},
                                      [&](absl::string_view key, const Version& version) {
-                                       walked_all = !request.count_only && !collector.is_full();
-                                       if (!walked_all) return false;
+                                       visited_all_keys =
+                                           !request.count_only && !collector.is_full();
+                                       if (!visited_all_keys) return false;
                                        ++response.count;
                                        return collector.Add(key, version);
                                      });
   if (status.ok()) status = collector.status();
   if (!status.ok()) return status;
   response.more = collector.Finish();
-  if (walked_all || request.skip_count) return response;
+  if (visited_all_keys || request.skip_count) return response;
   const absl::StatusOr<int64_t> count = CountLiveKeys(versions, range, read_bound, budget);
   if (!count.ok()) return count.status();
   response.count = *count;
@@ -243,23 +246,23 @@ absl::StatusOr<bool> EvaluateCompares(const Versions& versions,
                                       const std::vector<Compare>& compares, RequestBudget& budget) {
   for (const Compare& compare : compares) {
     if (!budget.ChargeKeys(compare.range_end.empty() ? 0 : kRangeBaseCost)) return false;
-    bool holds = true;
+    bool compare_holds = true;
     bool is_key_missing = true;
     const ReadOptions options{.fetch_values = compare.target == CompareTarget::kValue};
-    const absl::Status status =
-        WalkLiveKeys(versions, {compare.key, compare.range_end}, options,
-                     [&](absl::string_view, const Version& version) {
-                       is_key_missing = false;
-                       holds = budget.ChargeKeys(options.fetch_values ? CostOf(version) : 1) &&
-                               CompareHolds(compare, version);
-                       return holds;
-                     });
+    const absl::Status status = WalkLiveKeys(
+        versions, {compare.key, compare.range_end}, options,
+        [&](absl::string_view, const Version& version) {
+          is_key_missing = false;
+          compare_holds = budget.ChargeKeys(options.fetch_values ? CostOf(version) : 1) &&
+                          CompareHolds(compare, version);
+          return compare_holds;
+        });
     if (!status.ok()) return status;
-    // A missing key has no value, so a value compare on it always fails. All other compare targets
-    // of a missing key are treated as zero.
+    // A missing key has no value, so comparing its value always fails. Its version, revisions, and
+    // lease are treated as zero.
     if (is_key_missing)
-      holds = compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
-    if (!holds) return false;
+      compare_holds = compare.target != CompareTarget::kValue && CompareHolds(compare, Version());
+    if (!compare_holds) return false;
   }
   return true;
 }

@@ -1,4 +1,4 @@
-// Executes ranges and transaction compares against one state of the store, with etcd's semantics.
+// Executes range requests and evaluates transaction comparisons, with the same semantics as etcd.
 //
 // Thread safety: all functions are stateless. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_READ_RANGE_H_
@@ -19,9 +19,10 @@ Error CheckRevision(const RangeRequest& request, RevisionBounds bounds);
 // revision. (etcd: txn/range.go, checkRange.)
 Error CheckRevisionInTxn(const RangeRequest& request, RevisionBounds bounds);
 
-// Passes the key-value pairs to `sink` and returns the other fields in the response. If `budget` is
-// exceeded, all output is invalid. Precondition: one of the checks above passed. (etcd:
-// txn/range.go, executeRange.)
+// Executes `request`. The key-value pairs are passed to `sink` instead of being stored in the
+// response. If `budget` is exceeded, the caller must discard both the pairs and the response.
+// Precondition: CheckRevision() or CheckRevisionInTxn() returned kNone. (etcd: txn/range.go,
+// executeRange.)
 absl::StatusOr<RangeResponse> ExecuteRange(const Versions& versions, const RangeRequest& request,
                                            Revision current_revision, RequestBudget& budget,
                                            KeyValueSink sink);

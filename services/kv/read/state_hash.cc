@@ -49,8 +49,8 @@ absl::Status HashLiveKeys(const Versions& versions, Revision revision, Hasher& h
                       });
 }
 
-// Hashes the history independently of its representation. A bulk delete hashes the same as
-// individual deletes of its keys.
+// Hashes the history in a way that does not depend on how it is stored. For example, a bulk delete
+// yields the same hash as deleting the same keys individually.
 class HistoryHasher {
  public:
   HistoryHasher(const Versions& versions, Revision compact_revision, Hasher& hasher)
@@ -62,26 +62,26 @@ class HistoryHasher {
       std::optional<ReplacedVersion> replaced = record.replaced;
       absl::Status status;
       if (replaced && replaced->dead_since() == Position()) {
-        status = FetchValue(versions_, key, &replaced->version, &value_);
+        status = FetchValue(versions_, key, &replaced->version, &value_buffer_);
       }
       AddChange(position, key, record.kind, replaced);
       return status;
     }
     const ReadOptions read_options{.read_bound = position, .fetch_values = true};
-    const auto add_deleted = [&](absl::string_view deleted_key, const Version& version) {
+    const auto add_deleted_key = [&](absl::string_view deleted_key, const Version& version) {
       AddChange(position, deleted_key, Kind::kDelete, ReplacedVersion{version, Position()});
       return true;
     };
     if (record.kind == Kind::kDeleteRange) {
       const Span span{std::string(key), std::string(record.upper)};
-      return WalkLiveKeysInSpan(versions_, span, read_options, add_deleted);
+      return WalkLiveKeysInSpan(versions_, span, read_options, add_deleted_key);
     }
-    absl::Status failure;
+    absl::Status visit_status;
     const absl::Status status = WalkDeletedKeys(record, [&](absl::string_view deleted_key) {
-      failure = WalkLiveKeys(versions_, {deleted_key, {}}, read_options, add_deleted);
-      return failure.ok();
+      visit_status = WalkLiveKeys(versions_, {deleted_key, {}}, read_options, add_deleted_key);
+      return visit_status.ok();
     });
-    return failure.ok() ? status : failure;
+    return visit_status.ok() ? status : visit_status;
   }
 
  private:
@@ -94,7 +94,8 @@ class HistoryHasher {
     if (!replaced) return hasher_.Add(Version());
     const Position deleted_at = replaced->dead_since();
     if (deleted_at == Position()) return hasher_.Add(replaced->version);
-    // Hash a tombstone. A tombstone that may already have been swept is hashed as absent.
+    // Hash a tombstone. If it is at or before the compaction revision, some replicas may already
+    // have garbage-collected it, so treat it as absent.
     hasher_.Add(deleted_at.revision > compact_revision_ ? Version{.position = deleted_at}
                                                         : Version());
   }
@@ -102,19 +103,19 @@ class HistoryHasher {
   const Versions& versions_;
   const Revision compact_revision_;
   Hasher& hasher_;
-  std::string value_;
+  std::string value_buffer_;
 };
 
 absl::Status HashHistory(const Versions& versions, HashedRange range, Hasher& hasher) {
   HistoryHasher history(versions, range.compact_revision, hasher);
-  absl::Status failure;
+  absl::Status visit_status;
   const absl::Status status = versions.WalkHistory(
       ReadBoundAfter(range.compact_revision), ReadBoundAfter(range.revision),
       [&](Position position, absl::string_view key, const HistoryRecord& record) {
-        failure = history.Add(position, key, record);
-        return failure.ok();
+        visit_status = history.Add(position, key, record);
+        return visit_status.ok();
       });
-  return failure.ok() ? status : failure;
+  return visit_status.ok() ? status : visit_status;
 }
 
 }  // namespace

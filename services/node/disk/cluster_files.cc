@@ -30,7 +30,7 @@ absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string
   const auto text = storage::Unseal(path, kUuidMagic, *bytes);
   if (!text.ok()) return text.status();
   const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(*text);
-  if (!uuid) return absl::DataLossError(absl::StrCat(path, ": not a UUID"));
+  if (!uuid) return absl::DataLossError(absl::StrCat(path, ": does not contain a valid UUID"));
   return *uuid;
 }
 

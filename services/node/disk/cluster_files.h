@@ -2,10 +2,10 @@
 //
 //   log/cluster-uuid    A copy of the cluster UUID, so that a member that loses its state can
 //                       still identify its cluster before it connects to a peer.
-//   duplicate-cluster   Present if the node stopped because it had bootstrapped a second cluster
-//                       with the flags of an existing cluster. Holds the error message.
+//   duplicate-cluster   Present if the node stopped because it had accidentally bootstrapped a
+//                       second copy of an existing cluster. Holds the error message.
 //
-// Thread safety: these are free functions that block on the disk.
+// Thread safety: all functions are stateless. They block on disk I/O.
 #ifndef SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
 #define SYNOD_SERVICES_NODE_DISK_CLUSTER_FILES_H_
 
@@ -19,17 +19,19 @@
 
 namespace synod::node {
 
-// Returns the nil UUID if there is no file, and DataLoss if the file is corrupt.
+// Reads log/cluster-uuid. Returns the nil UUID if the file is missing, and DataLoss if it is
+// corrupt.
 absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string& data_dir);
 
-// Writes the file atomically and durably. Precondition: log/ exists.
+// Writes log/cluster-uuid atomically and durably. Precondition: log/ exists.
 absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, ClusterUuid uuid);
 
-// Durably records that the node must not start from this directory again.
+// Durably creates the duplicate-cluster file, which prevents the node from starting from this
+// directory again.
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,
                                   absl::string_view message);
 
-// Returns FailedPrecondition, with the recorded message, if the directory is marked.
+// Returns FailedPrecondition, with the recorded message, if the duplicate-cluster file exists.
 absl::Status CheckNotDuplicateCluster(storage::Env* env, const std::string& data_dir);
 
 }  // namespace synod::node

@@ -45,13 +45,13 @@ absl::StatusOr<int> LockDirectory(const std::string& path) {
 absl::StatusOr<uint64_t> FreeBytes(const std::string& path) {
   struct statvfs info {};
   if (statvfs(path.c_str(), &info) != 0) {
-    return absl::ErrnoToStatus(errno, absl::StrCat("free space of ", path));
+    return absl::ErrnoToStatus(errno, absl::StrCat("cannot get the free space of ", path));
   }
   return static_cast<uint64_t>(info.f_bavail) * info.f_frsize;
 }
 
-// Promises are logged before anything is applied, so a state without a log implies that the log was
-// lost.
+// A node writes to its Paxos log before it applies anything to the state machine. If there is a
+// state directory but no log, the log must therefore have been lost.
 absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
   const auto identity = storage::ReadIdentity(env, data_dir + "/log");
   if (!absl::IsNotFound(identity.status())) return absl::OkStatus();
@@ -61,7 +61,7 @@ absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
         absl::StatusCode::kDataLoss, data_dir,
         absl::StrCat(
             "log/ is missing or has no identity file, but ", state_entry + 1,
-            " exists; this member has lost its promises and acknowledged writes. If the log "
+            " exists; this member has lost its Paxos promises and acknowledged writes. If the log "
             "was moved, move it back; never restore it from a backup. Otherwise remove the "
             "member (synodctl member remove), add it again (synodctl member add), and "
             "start it with an empty data directory and --initial-cluster-state=existing"));
@@ -71,8 +71,8 @@ absl::Status CheckLogNotLost(storage::Env* env, const std::string& data_dir) {
 
 absl::StatusOr<std::unique_ptr<DataDir>> DataDir::Open(Options options) {
   const std::string path = options.path;
-  if (auto created = options.env->CreateDirs(path); !created.ok()) {
-    return DataDirError(absl::StatusCode::kPermissionDenied, path, created.message());
+  if (auto create_status = options.env->CreateDirs(path); !create_status.ok()) {
+    return DataDirError(absl::StatusCode::kPermissionDenied, path, create_status.message());
   }
   const auto lock_fd = LockDirectory(path);
   if (!lock_fd.ok()) return lock_fd.status();
@@ -93,22 +93,22 @@ DataDir::~DataDir() {
 
 absl::Status DataDir::Load() {
   if (auto status = CheckNotDuplicateCluster(options_.env, path()); !status.ok()) return status;
-  // Load the log first because it verifies the owner of the directory.
+  // Load the log first because that verifies that the directory belongs to this member.
   if (auto status = LoadLog(); !status.ok()) return status;
   if (auto status = LoadState(); !status.ok()) return status;
   const Slot applied = state_->Get()->machine->applied();
-  // Quarantined states are not needed if the log is intact and the state covers all truncated
-  // slots.
+  // Delete old quarantined copies of the state only if they cannot be needed for recovery: the log
+  // is intact, and the current state includes every slot that was truncated from the log.
   if (log_->damage().empty() && applied >= log_->State().truncated_through) {
     for (std::string& warning : state_store_.PruneQuarantine()) {
       warnings_.push_back(std::move(warning));
     }
   }
-  auto recovered =
+  auto recovered_state =
       cluster::RecoverReplica(*log_, *state_->Get()->machine, options_.initial_configuration);
-  if (!recovered.ok()) return recovered.status();
-  recovered_ = *std::move(recovered);
-  return LoadClusterUuid(recovered_.configurations);
+  if (!recovered_state.ok()) return recovered_state.status();
+  recovered_state_ = *std::move(recovered_state);
+  return LoadClusterUuid(recovered_state_.configurations);
 }
 
 absl::Status DataDir::LoadLog() {
@@ -136,13 +136,13 @@ absl::Status DataDir::LoadState() {
 }
 
 absl::Status DataDir::LoadClusterUuid(const paxos::ConfigurationHistory& configurations) {
-  const absl::StatusOr<ClusterUuid> recorded = ReadClusterUuid(options_.env, path());
-  if (recorded.ok()) {
-    cluster_uuid_ = *recorded;
-  } else if (absl::IsDataLoss(recorded.status())) {
-    warnings_.push_back(absl::StrCat(recorded.status().message(), "; it will be rewritten"));
+  const absl::StatusOr<ClusterUuid> recorded_uuid = ReadClusterUuid(options_.env, path());
+  if (recorded_uuid.ok()) {
+    cluster_uuid_ = *recorded_uuid;
+  } else if (absl::IsDataLoss(recorded_uuid.status())) {
+    warnings_.push_back(absl::StrCat(recorded_uuid.status().message(), "; it will be rewritten"));
   } else {
-    return recorded.status();
+    return recorded_uuid.status();
   }
   if (configurations.empty()) return absl::OkStatus();
   return RecordClusterUuid(configurations.latest().configuration->cluster_uuid());

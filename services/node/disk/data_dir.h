@@ -1,8 +1,9 @@
-// Opens and recovers the persistent state of a node:
+// Opens and recovers the data directory of a node. In this file, "state" means the database of the
+// key-value state machine.
 //
-//   <data-dir>/log/                the acceptor log, including the member identity
+//   <data-dir>/log/                the Paxos log, including the member identity
 //   <data-dir>/log/cluster-uuid    a copy of the cluster UUID (cluster_files.h)
-//   <data-dir>/state/, state-2/    the current state and the target of an incoming snapshot
+//   <data-dir>/state/, state-2/    one holds the current state; the other receives snapshots
 //   <data-dir>/state-control       which state is current (storage/snapshot/state_directories.h)
 //   <data-dir>/state.damaged-<n>/  a corrupt state, retained for inspection
 //   <data-dir>/snapshots/          snapshots created for other members
@@ -50,11 +51,11 @@ class DataDir {
     // truncated.
     std::optional<paxos::Configuration> initial_configuration;
 
-    uint64_t new_incarnation = 0;  // Random incarnation to use if a new log is created.
+    uint64_t new_incarnation = 0;  // Random ID to assign to the log if a new one is created.
 
     std::function<bool()> stop_requested = [] { return false; };
 
-    // File system for the log and the state directories. The engine does its own I/O.
+    // File system for the log and the state directories. The storage engine does not use it.
     storage::Env* env = storage::Env::Posix();
     storage::AcceptorLogOptions log = {};  // Segment options. Open() sets the other fields.
   };
@@ -63,11 +64,12 @@ class DataDir {
   //   - FailedPrecondition: the directory is in use, belongs to another cluster or member, or has a
   //     newer format. It is left unmodified.
   //   - PermissionDenied: the directory is not accessible.
-  //   - DataLoss: this node's promises cannot be recovered, or there is a state but no log.
+  //   - DataLoss: this node's Paxos promises cannot be recovered, or there is a state but no log.
   //   - Cancelled: shutdown was requested.
   //
-  // A missing or corrupt state is not an error. A corrupt state is quarantined, and the state is
-  // rebuilt from the log or from another member. An interrupted snapshot installation is completed.
+  // A missing or corrupt state is not an error. A corrupt state is quarantined (moved to
+  // state.damaged-<n>) and then rebuilt from the log or from another member. Open() also completes
+  // an interrupted snapshot installation.
   static absl::StatusOr<std::unique_ptr<DataDir>> Open(Options options);
 
   ~DataDir();
@@ -85,12 +87,13 @@ class DataDir {
   ClusterUuid cluster_uuid() const { return cluster_uuid_; }
 
   // Durably records the UUID unless it is nil or already recorded. Returns FailedPrecondition if
-  // another UUID is recorded. Must not run concurrently with itself or cluster_uuid().
+  // another UUID is recorded. Calls must not overlap with each other or with calls to
+  // cluster_uuid().
   absl::Status RecordClusterUuid(ClusterUuid uuid);
 
   // Returns the replica state recovered from the log and the engine. May be called only once. The
   // configuration history is empty if the membership must be obtained from another member.
-  paxos::RecoveredState TakeRecoveredState() { return std::move(recovered_); }
+  paxos::RecoveredState TakeRecoveredState() { return std::move(recovered_state_); }
 
   // Returns one line for each problem that was found and handled during recovery.
   const std::vector<std::string>& warnings() const { return warnings_; }
@@ -111,7 +114,7 @@ class DataDir {
   std::unique_ptr<storage::AcceptorLog> log_;
   std::unique_ptr<storage::StateDirectories> directories_;
   std::unique_ptr<group::AppliedState> state_;
-  paxos::RecoveredState recovered_;
+  paxos::RecoveredState recovered_state_;
   ClusterUuid cluster_uuid_;
   std::vector<std::string> warnings_;
 };

@@ -15,8 +15,8 @@
 namespace synod::node {
 namespace {
 
-// Marker file that holds the error message. It is stored in the state directory so that it moves
-// with the state.
+// This file marks a state directory as corrupt and holds the error message. It is stored inside
+// that directory so that it stays with the state when the directory is renamed.
 constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
 constexpr size_t kMaxReasonBytes = 1 << 10;
 
@@ -54,7 +54,8 @@ absl::StatusOr<std::shared_ptr<group::State>> OpenStateWithOptions(
   if (auto status = CheckNotMarkedCorrupt(options.dir); !status.ok()) return status;
   auto state = std::make_shared<group::State>();
   state->dir = options.dir;
-  // The directory must be durable before the log is truncated in reliance on the state in it.
+  // Create the directory durably. Once the log is truncated, the state in this directory is the
+  // only local copy of the truncated data.
   if (auto status = storage::Env::Posix()->CreateDirs(options.dir); !status.ok()) return status;
   auto engine = storage::OpenRocksdbEngine(options);
   if (!engine.ok()) return engine.status();
@@ -85,9 +86,10 @@ absl::Status RocksdbStateStore::MarkCorrupt(const std::string& dir, absl::string
 }
 
 absl::StatusOr<std::string> RocksdbStateStore::Quarantine(const std::string& dir) {
-  const auto quarantined = ListQuarantinedStates(env_, data_dir_);
-  if (!quarantined.ok()) return quarantined.status();
-  const uint64_t number = quarantined->empty() ? 1 : quarantined->rbegin()->first + 1;
+  const auto quarantined_states_by_number = ListQuarantinedStates(env_, data_dir_);
+  if (!quarantined_states_by_number.ok()) return quarantined_states_by_number.status();
+  const uint64_t number =
+      quarantined_states_by_number->empty() ? 1 : quarantined_states_by_number->rbegin()->first + 1;
   const std::string quarantine_dir = absl::StrCat(data_dir_, "/", kQuarantinePrefix, number);
   absl::Status status = env_->Rename(dir, quarantine_dir);
   if (status.ok()) status = env_->SyncDir(data_dir_);
@@ -95,13 +97,15 @@ absl::StatusOr<std::string> RocksdbStateStore::Quarantine(const std::string& dir
   return quarantine_dir;
 }
 
-// Prevents a disk with recurring corruption from filling up with copies of the database.
+// Keeps only the newest quarantined states, so that recurring corruption does not fill the disk
+// with copies of the database.
 std::vector<std::string> RocksdbStateStore::PruneQuarantine() {
   std::vector<std::string> messages;
-  auto quarantined = ListQuarantinedStates(env_, data_dir_);
-  if (!quarantined.ok()) return messages;
-  for (; quarantined->size() > kMaxQuarantinedStates; quarantined->erase(quarantined->begin())) {
-    const std::string& oldest = quarantined->begin()->second;
+  auto quarantined_states_by_number = ListQuarantinedStates(env_, data_dir_);
+  if (!quarantined_states_by_number.ok()) return messages;
+  for (; quarantined_states_by_number->size() > kMaxQuarantinedStates;
+       quarantined_states_by_number->erase(quarantined_states_by_number->begin())) {
+    const std::string& oldest = quarantined_states_by_number->begin()->second;
     // A failed removal is retried on the next call.
     if (!storage::RemoveDirectory(env_, oldest).ok()) continue;
     messages.push_back(absl::StrCat(

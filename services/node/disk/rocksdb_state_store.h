@@ -1,5 +1,5 @@
-// Stores a member's state in RocksDB. A corrupt state is moved to <data-dir>/state.damaged-<n>, and
-// the newest two such directories are kept.
+// Stores a member's replicated state in RocksDB. A corrupt database is moved to
+// <data-dir>/state.damaged-<n>. Only the two newest such directories are kept.
 //
 // Thread safety: see cluster::StateStore.
 #ifndef SYNOD_SERVICES_NODE_DISK_ROCKSDB_STATE_STORE_H_
@@ -18,8 +18,8 @@ namespace synod::node {
 
 class RocksdbStateStore final : public cluster::StateStore {
  public:
-  // `env` is used to move and delete directories, and must outlive the store. RocksDB does its own
-  // I/O.
+  // `env` must outlive the store. It is used only for file management, such as moving and deleting
+  // directories. RocksDB's own I/O does not go through it.
   RocksdbStateStore(storage::Env* env, std::string data_dir)
       : env_(env), data_dir_(std::move(data_dir)) {}
 

@@ -38,14 +38,14 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
     dialer_.Dial();
     loop_.Run();
     if (!result_->ok()) return *result_;
-    if (!parsed_) return absl::InternalError("the response is missing or cannot be parsed");
+    if (!has_response_) return absl::InternalError("the response is missing or cannot be parsed");
     return response_;
   }
 
  private:
   void OnDialed(Dialer::Result transport) {
     if (!transport.ok()) return OnConnectFailed(transport.status());
-    http_ = StartPeerPortConnection(&loop_, *std::move(transport), this);
+    connection_ = StartPeerPortConnection(&loop_, *std::move(transport), this);
   }
 
   void OnConnectFailed(const absl::Status& reason) {
@@ -54,7 +54,7 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
 
   void OnReady() override {
-    if (!Start(http_.get(), url_.address.ToString(), kJoinPath)) {
+    if (!Start(connection_.get(), url_.address.ToString(), kJoinPath)) {
       return Stop(absl::UnavailableError("the peer is not accepting new streams"));
     }
     Send(GrpcFrame(request_));
@@ -62,12 +62,12 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   }
 
   void OnConnectionClosed(ClientConnection*, absl::string_view reason) override {
-    loop_.DeleteLater(std::move(http_));
+    loop_.DeleteLater(std::move(connection_));
     OnConnectFailed(absl::UnavailableError(reason));
   }
 
   void OnMessage(absl::string_view bytes) override {
-    parsed_ = response_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
+    has_response_ = response_.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
   }
   void OnDone(const absl::Status& status) override { Stop(status); }
 
@@ -82,9 +82,9 @@ class JoinCall final : private GrpcClientCall, private ClientConnection::Observe
   const SystemClock clock_;
   EventLoop loop_{&clock_};
   Dialer dialer_;
-  std::unique_ptr<ClientConnection> http_;
+  std::unique_ptr<ClientConnection> connection_;
   paxos::v1::JoinResponse response_;
-  bool parsed_ = false;
+  bool has_response_ = false;
   std::optional<absl::Status> result_;
 };
 

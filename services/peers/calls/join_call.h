@@ -1,5 +1,6 @@
-// The RPC that a starting node uses to obtain its IDs from a running cluster. The node has no IDs
-// to put in a hello yet, so the RPC uses a dedicated, short-lived connection.
+// The RPC that a starting node uses to obtain its cluster ID and member ID from a running cluster.
+// The handshake of a regular peer connection requires those IDs, so this RPC uses a separate,
+// short-lived connection.
 //
 // Thread safety: may be called from any thread.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_JOIN_CALL_H_

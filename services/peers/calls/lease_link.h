@@ -1,5 +1,6 @@
-// Forwards this node's keep-alive and time-to-live requests to the leader. Requests that arrive
-// during one call are batched into the next, so thousands of renewals need only a few calls.
+// Forwards this node's lease keep-alive and time-to-live requests to the leader. Requests that
+// arrive while a call is in progress are sent together in the next call, so thousands of renewals
+// need only a few calls.
 //
 // Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_LEASE_LINK_H_
@@ -21,14 +22,16 @@ namespace synod::peers {
 
 class LeaseLink {
  public:
-  // Called once and must not block. It runs on the link's thread, so that responding to clients
-  // does not delay Paxos messages. If the queue is full, it runs inside Query() instead.
+  // The callback is called once and must not block. It runs on this object's own thread, so that
+  // responding to clients does not delay Paxos messages. If the queue is full, it runs inside
+  // Query() instead.
   using ResultCallback = std::function<void(cluster::LeaseResult)>;
 
-  // `transport` must outlive the link. `timeout` applies to each call.
+  // `transport` must outlive this object. `timeout` applies to each call.
   LeaseLink(PeerTransport* transport, absl::Duration timeout)
       : transport_(transport), timeout_(timeout) {}
-  // Completes the pending requests with kRetry. Query() must no longer be called.
+  // Completes the pending requests with LeaseResult::Kind::kRetry. Query() must not be called once
+  // destruction has begun.
   ~LeaseLink() { stopping_.store(true); }
 
   // Sends the request to `leader`. If the call fails, the result is kRetry.

@@ -18,7 +18,7 @@ namespace {
 constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
 
 // Number of chunks (at most 1 MiB each) that the snapshot receiver requests in advance.
-constexpr size_t kSnapshotWindowChunks = 4;
+constexpr size_t kSnapshotReadAheadChunks = 4;
 
 // A call in progress. Destroying it cancels the call.
 class PendingCall {
@@ -46,7 +46,7 @@ class PendingCall {
     const SystemClock clock;
     const absl::Duration deadline = clock.Monotonic() + timeout;
     do {
-      if (is_cancelled()) return absl::CancelledError("the call was cancelled");
+      if (is_cancelled()) return absl::CancelledError("the call was canceled");
       if (clock.Monotonic() >= deadline) {
         return absl::DeadlineExceededError(
             absl::StrCat("no response within ", absl::FormatDuration(timeout)));
@@ -56,8 +56,8 @@ class PendingCall {
     return TakeResponse(expected);
   }
 
-  // Returns the response, which must have a body of the `expected` kind. Requires done(), and must
-  // be called at most once.
+  // Returns the response, which must have a body of the `expected` kind. May be called only once,
+  // and only after done() has become true.
   absl::StatusOr<paxos::v1::Response> TakeResponse(paxos::v1::Response::BodyCase expected) {
     if (state_->result.ok() && state_->result->body_case() != expected) {
       return absl::InternalError("the response does not match the request");
@@ -82,7 +82,8 @@ paxos::v1::Request RequestWithTimeout(absl::Duration timeout) {
   return request;
 }
 
-// Opens the snapshot, and then keeps a window of read requests in flight.
+// Downloads a snapshot from a peer. It opens the snapshot and then keeps several read requests in
+// flight.
 class RemoteSnapshotStream final : public cluster::SnapshotStream {
  public:
   RemoteSnapshotStream(Callee sender, const cluster::SnapshotRequest& request,
@@ -99,8 +100,8 @@ class RemoteSnapshotStream final : public cluster::SnapshotStream {
 
   ~RemoteSnapshotStream() override {
     calls_.clear();
-    // The sender executes the close request even if the call is cancelled, so there is no need to
-    // wait for the response.
+    // The snapshot's sender executes the close request even if the call is canceled, so there is no
+    // need to wait for the response.
     paxos::v1::Request close_request;
     close_request.mutable_close_snapshot();
     const PendingCall close_call(sender_, std::move(close_request));
@@ -108,23 +109,25 @@ class RemoteSnapshotStream final : public cluster::SnapshotStream {
 
   std::optional<cluster::SnapshotMessage> Poll() override {
     if (!calls_.front().done()) return std::nullopt;
-    const bool is_first = !std::exchange(opened_, true);
-    auto response = calls_.front().TakeResponse(is_first ? paxos::v1::Response::kSnapshotDescriptor
-                                                         : paxos::v1::Response::kSnapshotChunk);
+    const bool is_open_response = !std::exchange(opened_, true);
+    auto response =
+        calls_.front().TakeResponse(is_open_response ? paxos::v1::Response::kSnapshotDescriptor
+                                                     : paxos::v1::Response::kSnapshotChunk);
     calls_.pop_front();
     if (!response.ok()) return cluster::SnapshotEnd{response.status()};
-    if (!is_first && response->snapshot_chunk().data().empty()) return cluster::SnapshotEnd();
-    FillWindow();
-    if (is_first) return cluster::SnapshotBegin{response->snapshot_descriptor()};
+    if (!is_open_response && response->snapshot_chunk().data().empty())
+      return cluster::SnapshotEnd();
+    RequestMoreChunks();
+    if (is_open_response) return cluster::SnapshotBegin{response->snapshot_descriptor()};
     paxos::v1::SnapshotChunk& chunk = *response->mutable_snapshot_chunk();
     return cluster::SnapshotChunk{chunk.file(), chunk.offset(), std::move(*chunk.mutable_data())};
   }
 
  private:
-  void FillWindow() {
+  void RequestMoreChunks() {
     paxos::v1::Request read_request;
     read_request.mutable_read_snapshot();
-    while (calls_.size() < kSnapshotWindowChunks) {
+    while (calls_.size() < kSnapshotReadAheadChunks) {
       calls_.emplace_back(sender_, read_request, on_ready_);
     }
   }

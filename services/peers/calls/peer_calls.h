@@ -1,9 +1,9 @@
-// Typed calls to another member, over the connection of a PeerTransport. All functions except
+// Functions that make RPCs to another member over a PeerTransport connection. All functions except
 // OpenSnapshotStream() block until the response arrives.
 //
-// Every call fails with FailedPrecondition if there is no connection, in which case nothing was
-// sent, and with Unavailable if the connection ends before the response. `is_cancelled` is polled
-// about fifty times per second and ends the call with Cancelled.
+// If there is no connection, a call sends nothing and fails with FailedPrecondition. If the
+// connection closes before the response arrives, the call fails with Unavailable. `is_cancelled` is
+// polled every 20 ms. If it returns true, the call fails with Cancelled.
 //
 // Thread safety: the functions may be called from any thread except the transport's event loop.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_PEER_CALLS_H_
@@ -30,9 +30,9 @@ struct Callee {
   NodeId member;
 };
 
-// Forwards a membership change to the leader. FailedPrecondition, which is also returned if the
-// callee is not the leader, guarantees that nothing has changed. After any other error, the outcome
-// is unknown.
+// Forwards a membership change to the leader. Returns FailedPrecondition if there is no connection
+// or the callee is not the leader. That error guarantees that nothing has changed. After any other
+// error, the outcome is unknown.
 absl::StatusOr<cluster::MemberOutcome> ForwardMemberChange(Callee leader,
                                                            const cluster::MemberChange& change,
                                                            absl::Duration timeout,
@@ -43,8 +43,9 @@ absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
     Callee leader, const std::vector<cluster::LeaseQuery>& queries, absl::Duration timeout,
     kv::IsCancelled is_cancelled);
 
-// Returns the hash of the callee's store at a revision that this node has applied. Returns
-// OutOfRange if the callee has compacted the revision, and DataLoss if it cannot read its store.
+// Returns the hash of the callee's store at `revision`, which the calling node must already have
+// applied. Returns OutOfRange if the callee has compacted the revision, and DataLoss if it cannot
+// read its store.
 absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled);
 

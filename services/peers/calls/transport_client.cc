@@ -5,7 +5,8 @@
 namespace synod::peers {
 namespace {
 
-// Long enough to hash a 100 GB store. A broken connection fails the call within seconds.
+// Long enough to hash a 100 GB store. If the connection breaks, the call still fails within
+// seconds.
 constexpr absl::Duration kHashTimeout = absl::Hours(1);
 
 }  // namespace
@@ -49,7 +50,7 @@ void TransportClient::ForwardMemberChange(NodeId leader, cluster::MemberChange c
           absl::FailedPreconditionError("deadline exceeded before the change was forwarded"));
     }
     done(peers::ForwardMemberChange({transport_, leader}, change, remaining,
-                                    [this] { return cancelled_.load(); }));
+                                    [this] { return canceled_.load(); }));
   });
   if (!posted) done(absl::FailedPreconditionError("too many pending membership changes"));
 }
@@ -61,7 +62,7 @@ void TransportClient::ForwardLeaseQuery(NodeId leader, const cluster::LeaseQuery
 
 void TransportClient::FetchHash(cluster::HashQuery query, cluster::HashCallback done) {
   const bool posted = call_pool_.Post([=, this] {
-    const auto is_cancelled = [&] { return cancelled_.load() || query.is_cancelled(); };
+    const auto is_cancelled = [&] { return canceled_.load() || query.is_cancelled(); };
     done(query.member == options_.self
              ? options_.hash_local_store(query.revision, is_cancelled)
              : peers::FetchHash({transport_, query.member}, query.revision, kHashTimeout,

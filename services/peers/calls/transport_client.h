@@ -1,7 +1,7 @@
 // Implements cluster::PeerClient on top of a PeerTransport. The blocking calls of peer_calls.h run
 // on the client's own threads.
 //
-// Thread safety: all methods except Stop() are thread-safe.
+// Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_TRANSPORT_CLIENT_H_
 #define SYNOD_SERVICES_PEERS_CALLS_TRANSPORT_CLIENT_H_
 
@@ -29,7 +29,7 @@ class TransportClient final : public cluster::PeerClient {
   struct Options {
     NodeId self;
     absl::Duration lease_call_timeout;
-    // Serves FetchHash() for `self`. See PeerTransportOptions::hash_store.
+    // Handles FetchHash() when the member to query is `self`. See PeerTransportOptions::hash_store.
     std::function<absl::StatusOr<kv::HashResponse>(kv::Revision, kv::IsCancelled)> hash_local_store;
   };
 
@@ -39,8 +39,9 @@ class TransportClient final : public cluster::PeerClient {
   // Completes all calls and stops the threads. No other method may be called concurrently.
   ~TransportClient() override { CancelCalls(); }
 
-  // Makes current and future membership and hash calls fail with Cancelled. Does not wait.
-  void CancelCalls() { cancelled_.store(true); }
+  // Makes all current and future ForwardMemberChange() and FetchHash() calls fail with Cancelled.
+  // Does not wait for them to finish.
+  void CancelCalls() { canceled_.store(true); }
 
   void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) override;
   void Send(std::vector<paxos::Message> messages) override;
@@ -64,14 +65,14 @@ class TransportClient final : public cluster::PeerClient {
   const Options options_;
   PeerTransport* const transport_;
   const Clock* const clock_;
-  std::atomic<bool> cancelled_{false};
+  std::atomic<bool> canceled_{false};
   absl::Mutex mutex_;
   std::optional<PeerUpdate> pending_update_ ABSL_GUARDED_BY(mutex_);
 
   // These members own threads, so they are declared last and destroyed first.
   WorkPool update_pool_{/*threads=*/1, /*max_tasks=*/2};
   LeaseLink lease_link_;
-  WorkPool call_pool_{/*threads=*/1, /*max_tasks=*/256};  // Membership and hash calls.
+  WorkPool call_pool_{/*threads=*/1, /*max_tasks=*/256};  // Runs membership and hash calls.
 };
 
 }  // namespace synod::peers

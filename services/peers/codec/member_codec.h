@@ -22,7 +22,8 @@ absl::StatusOr<cluster::MemberChange> DecodeMemberChange(const paxos::v1::Change
 void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
                          paxos::v1::ChangeMembersResponse& out);
 
-// Decodes unrecognized failure and rejection codes as a failure with an unknown outcome.
+// If the failure or rejection code is not recognized, returns Failure::kTimeout, which means that
+// the change may or may not have been applied.
 cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersResponse& in);
 
 }  // namespace synod::peers

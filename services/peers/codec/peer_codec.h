@@ -1,8 +1,8 @@
 // Encoding and decoding of Paxos messages as synod.paxos.v1.Message.
 //
-// The sender and receiver are implied by the stream and are not encoded. The decoder treats its
-// input as untrusted. Every message that it accepts satisfies the contracts in
-// services/paxos/message.h, so the Paxos core does not need to validate it again.
+// The sender and receiver are not encoded, because the connection identifies them. The decoder
+// treats its input as untrusted. Every decoded message satisfies the contracts in
+// services/paxos/message.h, so the Paxos core needs no validation of its own.
 //
 // Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_PEERS_CODEC_PEER_CODEC_H_
@@ -22,20 +22,20 @@ namespace synod::peers {
 // cluster, so peers with a different version are rejected (docs/operations.md, "Rolling restart").
 inline constexpr uint32_t kPeerProtocolVersion = 8;
 
-// The only valid value of Message.group. Every peer that speaks this protocol version requires it.
+// The only valid value of Message.group. Peers reject a message with any other group number.
 inline constexpr uint64_t kWireGroupNumber = 1;
 
 // Encodes `message` into `out`, which must be empty. Values and commands are copied.
 void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out);
 
-// Decodes `in` and moves its byte fields into the result. Returns InvalidArgument, naming the
-// field, for any message that a correct peer could not have sent:
+// Decodes `in` and moves its byte fields into the result. If a correct peer could not have sent the
+// message, returns an InvalidArgument error that names the invalid field. The cases are:
 //   - The body is missing or of an unknown kind.
 //   - The group is not kWireGroupNumber.
 //   - A required slot or ballot is zero, or a ballot is only partially set.
-//   - A slot or round is 2^62 or greater.
+//   - A slot or a ballot's round number is 2^62 or greater.
 //   - A value cannot be parsed.
-//   - Slots are out of order or, in a promise, are not above the watermark.
+//   - Slots are out of order, or a promise reports a vote at or below its `reported_above` slot.
 absl::StatusOr<paxos::Message> DecodeMessage(paxos::v1::Message& in, NodeId from, NodeId to);
 
 }  // namespace synod::peers

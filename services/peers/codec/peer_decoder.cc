@@ -13,7 +13,7 @@ namespace wire = paxos::v1;
 using paxos::Ballot;
 using paxos::Value;
 
-// Limit on slots and rounds. It leaves enough headroom that additions cannot overflow.
+// Slots and ballot rounds must be below this limit, so that arithmetic on them cannot overflow.
 constexpr uint64_t kSlotAndRoundLimit = uint64_t{1} << 62;
 
 // Decodes fields one at a time. The first invalid field sets `status` and fails the whole message.
@@ -21,26 +21,26 @@ class Decoder {
  public:
   absl::Status status;
 
-  Ballot RequiredBallot(const wire::Ballot& in, const char* field) {
+  Ballot DecodeRequiredBallot(const wire::Ballot& in, const char* field) {
     const Ballot ballot{in.round(), NodeId(in.node())};
     if (!ballot || !ballot.node || in.round() >= kSlotAndRoundLimit)
       Fail(field, "is not a valid ballot");
     return ballot;
   }
-  Ballot OptionalBallot(const wire::Ballot& in, const char* field) {
-    return in.round() == 0 && in.node() == 0 ? Ballot() : RequiredBallot(in, field);
+  Ballot DecodeOptionalBallot(const wire::Ballot& in, const char* field) {
+    return in.round() == 0 && in.node() == 0 ? Ballot() : DecodeRequiredBallot(in, field);
   }
-  Slot RequiredSlot(uint64_t in, const char* field) {
+  Slot DecodeRequiredSlot(uint64_t in, const char* field) {
     if (in == 0) Fail(field, "is zero");
-    return OptionalSlot(in, field);
+    return DecodeOptionalSlot(in, field);
   }
   // Decodes a slot that must be greater than `last`, and updates `last`.
-  Slot NextSlot(uint64_t in, const char* field, Slot& last) {
-    const Slot slot = RequiredSlot(in, field);
+  Slot DecodeNextSlot(uint64_t in, const char* field, Slot& last) {
+    const Slot slot = DecodeRequiredSlot(in, field);
     Require(slot > last, field, "is out of order");
     return last = slot;
   }
-  Slot OptionalSlot(uint64_t in, const char* field) {
+  Slot DecodeOptionalSlot(uint64_t in, const char* field) {
     if (in >= kSlotAndRoundLimit) Fail(field, "is out of range");
     return Slot(in);
   }
@@ -70,36 +70,38 @@ class Decoder {
 };
 
 paxos::Promise Decoder::DecodePromise(wire::Promise& in) {
-  paxos::Promise out{RequiredBallot(in.ballot(), "promise.ballot"),
-                     OptionalSlot(in.chosen_through(), "promise.chosen_through"),
+  paxos::Promise out{DecodeRequiredBallot(in.ballot(), "promise.ballot"),
+                     DecodeOptionalSlot(in.chosen_through(), "promise.chosen_through"),
                      {},
-                     OptionalSlot(in.reported_above(), "promise.reported_above"),
+                     DecodeOptionalSlot(in.reported_above(), "promise.reported_above"),
                      {},
-                     OptionalBallot(in.lost_through(), "promise.lost_through")};
+                     DecodeOptionalBallot(in.lost_through(), "promise.lost_through")};
   Require(out.reported_above >= out.chosen_through, "promise.reported_above",
-          "is below the watermark");
+          "is less than chosen_through");
   out.accepted.reserve(static_cast<size_t>(in.accepted_size()));
-  Slot last_accepted = out.reported_above;
+  Slot last_accepted_slot = out.reported_above;
   for (wire::AcceptedValue& element : *in.mutable_accepted()) {
-    const Slot slot = NextSlot(element.slot(), "promise.accepted.slot", last_accepted);
-    out.accepted.push_back({slot, RequiredBallot(element.ballot(), "promise.accepted.ballot"),
+    const Slot slot = DecodeNextSlot(element.slot(), "promise.accepted.slot", last_accepted_slot);
+    out.accepted.push_back({slot, DecodeRequiredBallot(element.ballot(), "promise.accepted.ballot"),
                             TakeValue(element.mutable_value(), "promise.accepted.value")});
   }
-  Slot last_withheld = out.reported_above;
+  Slot last_withheld_slot = out.reported_above;
   for (const wire::WithheldVotes& element : in.withheld()) {
-    const Slot first = NextSlot(element.first(), "promise.withheld.first", last_withheld);
+    const Slot first =
+        DecodeNextSlot(element.first(), "promise.withheld.first", last_withheld_slot);
     Require(element.last() >= element.first(), "promise.withheld.last", "is out of order");
-    last_withheld = OptionalSlot(element.last(), "promise.withheld.last");
+    last_withheld_slot = DecodeOptionalSlot(element.last(), "promise.withheld.last");
     const Ballot bound = element.has_bound()
-                             ? RequiredBallot(element.bound(), "promise.withheld.bound")
+                             ? DecodeRequiredBallot(element.bound(), "promise.withheld.bound")
                              : Ballot::Max();
-    out.withheld.push_back({first, last_withheld, bound});
+    out.withheld.push_back({first, last_withheld_slot, bound});
   }
   return out;
 }
 
 paxos::Forward Decoder::DecodeForward(wire::Forward& in) {
-  paxos::Forward out{RequiredBallot(in.ballot(), "forward.ballot"), in.boot_id(), in.number(), {}};
+  paxos::Forward out{
+      DecodeRequiredBallot(in.ballot(), "forward.ballot"), in.boot_id(), in.number(), {}};
   Require(in.number() != 0, "forward.number", "is zero");
   Require(in.commands_size() != 0, "forward.commands", "is empty");
   out.commands.reserve(static_cast<size_t>(in.commands_size()));
@@ -114,10 +116,10 @@ paxos::Forward Decoder::DecodeForward(wire::Forward& in) {
 }
 
 paxos::Learned Decoder::DecodeLearned(wire::Learned& in) {
-  paxos::Learned out{{}, OptionalSlot(in.chosen_through(), "learned.chosen_through")};
+  paxos::Learned out{{}, DecodeOptionalSlot(in.chosen_through(), "learned.chosen_through")};
   out.values.reserve(static_cast<size_t>(in.values_size()));
   for (wire::ChosenValue& element : *in.mutable_values()) {
-    const Slot slot = RequiredSlot(element.slot(), "learned.values.slot");
+    const Slot slot = DecodeRequiredSlot(element.slot(), "learned.values.slot");
     Require(out.values.empty() || slot == out.values.back().slot.next(), "learned.values.slot",
             "is not contiguous");
     out.values.push_back({slot, TakeValue(element.mutable_value(), "learned.values.value")});
@@ -126,23 +128,23 @@ paxos::Learned Decoder::DecodeLearned(wire::Learned& in) {
 }
 
 paxos::Heartbeat Decoder::DecodeHeartbeat(const wire::Heartbeat& in) {
-  return {RequiredBallot(in.ballot(), "heartbeat.ballot"),
-          OptionalSlot(in.chosen_through(), "heartbeat.chosen_through"),
+  return {DecodeRequiredBallot(in.ballot(), "heartbeat.ballot"),
+          DecodeOptionalSlot(in.chosen_through(), "heartbeat.chosen_through"),
           in.read_round(),
-          OptionalSlot(in.truncated_through(), "heartbeat.truncated_through"),
+          DecodeOptionalSlot(in.truncated_through(), "heartbeat.truncated_through"),
           in.serves(),
-          OptionalSlot(in.sealed(), "heartbeat.sealed"),
+          DecodeOptionalSlot(in.sealed(), "heartbeat.sealed"),
           in.transferring()};
 }
 
 paxos::HeartbeatReply Decoder::DecodeHeartbeatReply(const wire::HeartbeatReply& in) {
-  return {RequiredBallot(in.ballot(), "heartbeat_reply.ballot"),
+  return {DecodeRequiredBallot(in.ballot(), "heartbeat_reply.ballot"),
           in.read_round(),
-          OptionalSlot(in.chosen_through(), "heartbeat_reply.chosen_through"),
-          OptionalSlot(in.durable_applied(), "heartbeat_reply.durable_applied"),
+          DecodeOptionalSlot(in.chosen_through(), "heartbeat_reply.chosen_through"),
+          DecodeOptionalSlot(in.durable_applied(), "heartbeat_reply.durable_applied"),
           in.incarnation(),
-          OptionalSlot(in.durable_chosen(), "heartbeat_reply.durable_chosen"),
-          OptionalBallot(in.lost_through(), "heartbeat_reply.lost_through"),
+          DecodeOptionalSlot(in.durable_chosen(), "heartbeat_reply.durable_chosen"),
+          DecodeOptionalBallot(in.lost_through(), "heartbeat_reply.lost_through"),
           in.holds_commands()};
 }
 
@@ -150,43 +152,45 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
   switch (in.body_case()) {
     case wire::Message::kPreVote:
       return paxos::PreVote{
-          RequiredBallot(in.pre_vote().ballot(), "pre_vote.ballot"),
-          OptionalSlot(in.pre_vote().chosen_through(), "pre_vote.chosen_through")};
+          DecodeRequiredBallot(in.pre_vote().ballot(), "pre_vote.ballot"),
+          DecodeOptionalSlot(in.pre_vote().chosen_through(), "pre_vote.chosen_through")};
     case wire::Message::kPreVoteReply: {
       const auto& body = in.pre_vote_reply();
       return paxos::PreVoteReply{
-          RequiredBallot(body.ballot(), "pre_vote_reply.ballot"), body.granted(),
-          OptionalBallot(body.promised(), "pre_vote_reply.promised"),
-          OptionalSlot(body.chosen_through(), "pre_vote_reply.chosen_through")};
+          DecodeRequiredBallot(body.ballot(), "pre_vote_reply.ballot"), body.granted(),
+          DecodeOptionalBallot(body.promised(), "pre_vote_reply.promised"),
+          DecodeOptionalSlot(body.chosen_through(), "pre_vote_reply.chosen_through")};
     }
     case wire::Message::kPrepare:
-      return paxos::Prepare{RequiredBallot(in.prepare().ballot(), "prepare.ballot"),
-                            OptionalSlot(in.prepare().chosen_through(), "prepare.chosen_through")};
+      return paxos::Prepare{
+          DecodeRequiredBallot(in.prepare().ballot(), "prepare.ballot"),
+          DecodeOptionalSlot(in.prepare().chosen_through(), "prepare.chosen_through")};
     case wire::Message::kPromise:
       return DecodePromise(*in.mutable_promise());
     case wire::Message::kReject:
-      return paxos::Reject{RequiredBallot(in.reject().ballot(), "reject.ballot"),
-                           RequiredBallot(in.reject().promised(), "reject.promised")};
+      return paxos::Reject{DecodeRequiredBallot(in.reject().ballot(), "reject.ballot"),
+                           DecodeRequiredBallot(in.reject().promised(), "reject.promised")};
     case wire::Message::kAccept: {
       auto& body = *in.mutable_accept();
-      return paxos::Accept{RequiredBallot(body.ballot(), "accept.ballot"),
-                           RequiredSlot(body.slot(), "accept.slot"),
+      return paxos::Accept{DecodeRequiredBallot(body.ballot(), "accept.ballot"),
+                           DecodeRequiredSlot(body.slot(), "accept.slot"),
                            TakeValue(body.mutable_value(), "accept.value"),
-                           OptionalSlot(body.chosen_through(), "accept.chosen_through")};
+                           DecodeOptionalSlot(body.chosen_through(), "accept.chosen_through")};
     }
     case wire::Message::kAccepted:
-      return paxos::Accepted{RequiredBallot(in.accepted().ballot(), "accepted.ballot"),
-                             RequiredSlot(in.accepted().slot(), "accepted.slot")};
+      return paxos::Accepted{DecodeRequiredBallot(in.accepted().ballot(), "accepted.ballot"),
+                             DecodeRequiredSlot(in.accepted().slot(), "accepted.slot")};
     case wire::Message::kHeartbeat:
       return DecodeHeartbeat(in.heartbeat());
     case wire::Message::kHeartbeatReply:
       return DecodeHeartbeatReply(in.heartbeat_reply());
     case wire::Message::kReadRequest:
-      return paxos::ReadRequest{RequiredBallot(in.read_request().ballot(), "read_request.ballot"),
-                                in.read_request().read_id(), in.read_request().confirms_leader()};
+      return paxos::ReadRequest{
+          DecodeRequiredBallot(in.read_request().ballot(), "read_request.ballot"),
+          in.read_request().read_id(), in.read_request().confirms_leader()};
     case wire::Message::kReadReply:
       return paxos::ReadReply{in.read_reply().read_id(),
-                              OptionalSlot(in.read_reply().slot(), "read_reply.slot")};
+                              DecodeOptionalSlot(in.read_reply().slot(), "read_reply.slot")};
     case wire::Message::kForward:
       return DecodeForward(*in.mutable_forward());
     case wire::Message::kRejection:
@@ -194,13 +198,14 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
           {in.rejection().sequences().begin(), in.rejection().sequences().end()}};
     case wire::Message::kLearnRequest:
       return paxos::LearnRequest{
-          OptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot")};
+          DecodeOptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot")};
     case wire::Message::kLearned:
       return DecodeLearned(*in.mutable_learned());
     case wire::Message::kSnapshotOffer:
-      return paxos::SnapshotOffer{RequiredSlot(in.snapshot_offer().slot(), "snapshot_offer.slot")};
+      return paxos::SnapshotOffer{
+          DecodeRequiredSlot(in.snapshot_offer().slot(), "snapshot_offer.slot")};
     case wire::Message::kTakeOver:
-      return paxos::TakeOver{RequiredBallot(in.take_over().ballot(), "take_over.ballot")};
+      return paxos::TakeOver{DecodeRequiredBallot(in.take_over().ballot(), "take_over.ballot")};
     case wire::Message::kGreeting: {
       const auto& body = in.greeting();
       Require(body.incarnation() != 0, "greeting.incarnation", "is zero");

@@ -1,4 +1,4 @@
-// Encodes Paxos messages.
+// Implements EncodeMessage() from peer_codec.h.
 #include <variant>
 
 #include "services/peers/codec/peer_codec.h"
@@ -82,7 +82,7 @@ class Encoder {
     out->set_chosen_through(body.chosen_through.value());
     out->set_read_round(body.read_round);
     out->set_truncated_through(body.truncated_through.value());
-    out->set_serves(body.serves);
+    out->set_serves(body.recovery_complete);
     out->set_sealed(body.sealed.value());
     out->set_transferring(body.transferring);
   }

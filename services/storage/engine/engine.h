@@ -2,8 +2,8 @@
 // an in-memory map in the simulator.
 //
 // Each batch is written atomically and is not durable until a flush. The engine has no write-ahead
-// log because the Paxos log serves that purpose. A crash preserves a prefix of the batches and
-// never a partial batch.
+// log because lost batches can be replayed from the Paxos log. A crash preserves a prefix of the
+// batches and never a partial batch.
 //
 // Thread safety: there must be a single writer. Get(), snapshots and iterators may be used from any
 // thread.
@@ -20,7 +20,8 @@
 
 namespace synod::storage {
 
-// Keys within a column are ordered bytewise.
+// A column is a separate keyspace, like a RocksDB column family. Its keys are ordered bytewise. See
+// services/kv/mvcc/format.h for the contents of each column.
 enum class Column { kMeta, kCurrent, kHistory, kValues };
 inline constexpr int kNumColumns = 4;
 
@@ -32,7 +33,7 @@ class EngineBatch {
 };
 
 // Iterates over the range [lower, upper) of one column. An empty upper bound means unbounded.
-//   for (it->SeekToFirst(); it->Valid(); it->Next()) ...   then check status().
+//   for (it->SeekToFirst(); it->Valid(); it->Next()) ...   // Check status() after the loop.
 class EngineIterator {
  public:
   virtual ~EngineIterator() = default;
@@ -59,14 +60,15 @@ class Engine : public EngineReader {
  public:
   virtual std::unique_ptr<EngineBatch> NewBatch() = 0;
 
-  // Applies the batch atomically across all columns. It is visible to reads once this call returns.
+  // Applies the batch atomically across all columns. The changes are visible to reads once this
+  // call returns.
   virtual absl::Status Write(EngineBatch& batch) = 0;
 
   // Returns a point-in-time view of all columns. The view must not outlive the engine.
   virtual std::shared_ptr<const EngineReader> Snapshot() = 0;
 
-  // Makes all previous writes durable, atomically across columns. Blocks. Used at startup, at
-  // shutdown and for log truncation.
+  // Makes all previous writes durable, atomically across columns. Blocks until the flush is
+  // complete. Called at startup, at shutdown and before the log is truncated.
   virtual absl::Status Flush() = 0;
 
   // Reads `key` from the flushed contents of the kMeta column. Returns false if the key does not
@@ -82,7 +84,7 @@ class Engine : public EngineReader {
 
   // Rewrites files to reclaim the space of deleted and overwritten entries that no snapshot
   // references. This is slow and needs temporary disk space, but does not block reads or writes.
-  // Returns Cancelled soon after `*cancel` becomes true. Thread-safe.
+  // Returns a Cancelled error soon after `*cancel` becomes true. Thread-safe.
   virtual absl::Status Defragment(std::atomic<bool>* cancel) = 0;
 
   // Creates a consistent copy in `dir`, which must not exist. The copy shares files with this

@@ -45,7 +45,7 @@ class RocksdbBatch final : public EngineBatch {
   }
 
   rocksdb::WriteBatch& batch() { return batch_; }
-  // Returns the first error from Put() or Delete(). Keys and values are limited to 4 GiB.
+  // Returns the first error from Put() or Delete(). They fail if a key or value exceeds 4 GiB.
   const rocksdb::Status& status() const { return status_; }
 
  private:
@@ -203,7 +203,7 @@ class RocksdbEngine final : public Engine {
     for (rocksdb::ColumnFamilyHandle* column : handles_) {
       const rocksdb::Status status = db_->CompactRange(options, column, nullptr, nullptr);
       if (status.IsManualCompactionPaused()) {
-        return absl::CancelledError("engine: defragmentation: cancelled");
+        return absl::CancelledError("engine: defragmentation was canceled");
       }
       if (!status.ok()) return FromRocksdb(status, "defragmentation");
     }
@@ -222,16 +222,16 @@ class RocksdbEngine final : public Engine {
   }
 
   uint64_t SizeBytes() const override {
-    return GetIntProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
-           GetIntProperty(rocksdb::DB::Properties::kSizeAllMemTables);
+    return SumIntProperty(rocksdb::DB::Properties::kTotalSstFilesSize) +
+           SumIntProperty(rocksdb::DB::Properties::kSizeAllMemTables);
   }
   uint64_t SizeInUseBytes() const override {
-    return GetIntProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
-           GetIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables);
+    return SumIntProperty(rocksdb::DB::Properties::kEstimateLiveDataSize) +
+           SumIntProperty(rocksdb::DB::Properties::kCurSizeAllMemTables);
   }
 
  private:
-  uint64_t GetIntProperty(const std::string& name) const {
+  uint64_t SumIntProperty(const std::string& name) const {
     uint64_t sum = 0;
     return db_->GetAggregatedIntProperty(name, &sum) ? sum : 0;
   }
@@ -239,12 +239,13 @@ class RocksdbEngine final : public Engine {
   const std::unique_ptr<rocksdb::DB> db_;
   const ColumnHandles handles_;
   const RocksdbReader latest_reader_;
-  size_t last_batch_bytes_ = 0;  // Used to presize the next batch, which avoids reallocations.
+  size_t last_batch_bytes_ = 0;  // Used to reserve memory for the next batch.
 };
 
 absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
   const std::string text = status.ToString();
-  // The lock error comes from the OS, or from RocksDB itself if this process holds the lock.
+  // Detect that the directory is locked. The first message comes from the OS when another process
+  // holds the lock. The second comes from RocksDB when this process holds it.
   if (status.IsIOError() && (absl::StrContains(text, "Resource temporarily unavailable") ||
                              absl::StrContains(text, "lock hold by current process"))) {
     return absl::FailedPreconditionError(absl::StrCat(
@@ -259,17 +260,17 @@ absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
   return FromRocksdb(status, absl::StrCat("open ", dir));
 }
 
-// Like DB::VerifyChecksum(), but cancellable.
+// Like DB::VerifyChecksum(), but can be canceled.
 absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
                              const RocksdbEngineOptions& options) {
   // Prevent compactions from deleting SST files before they have been read.
   rocksdb::Status status = db->DisableFileDeletions();
   std::vector<rocksdb::LiveFileMetaData> tables;
   db->GetLiveFilesMetaData(&tables);
-  bool cancelled = false;
+  bool canceled = false;
   for (const rocksdb::LiveFileMetaData& table : tables) {
-    cancelled = options.is_cancelled();
-    if (cancelled || !status.ok()) break;
+    canceled = options.is_cancelled();
+    if (canceled || !status.ok()) break;
     const auto column = std::find_if(handles.begin(), handles.end(),
                                      [&](const rocksdb::ColumnFamilyHandle* handle) {
                                        return handle->GetName() == table.column_family_name;
@@ -281,7 +282,7 @@ absl::Status VerifyChecksums(rocksdb::DB* db, const ColumnHandles& handles,
   if (const auto enable_status = db->EnableFileDeletions(force); status.ok())
     status = enable_status;
   const std::string operation = absl::StrCat("verify ", options.dir);
-  if (cancelled) return absl::CancelledError(absl::StrCat("engine: ", operation, ": cancelled"));
+  if (canceled) return absl::CancelledError(absl::StrCat("engine: ", operation, ": canceled"));
   return FromRocksdbRead(status, operation);
 }
 

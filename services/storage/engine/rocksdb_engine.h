@@ -1,9 +1,9 @@
 // The RocksDB implementation of Engine.
 //
-// RocksDB's write-ahead log is disabled because the Paxos log serves that purpose. All flushes,
-// including background flushes, are atomic across columns (atomic_flush), so the on-disk state
-// always ends at a batch boundary. Closing the engine does not flush. A shutdown without Flush() is
-// equivalent to a crash.
+// RocksDB's write-ahead log is disabled because lost writes can be replayed from the Paxos log. All
+// flushes, including background flushes, are atomic across columns (atomic_flush), so the on-disk
+// state always ends at a batch boundary. Closing the engine does not flush. A shutdown without
+// Flush() is equivalent to a crash.
 //
 // Thread safety: see Engine. Flushes and compactions run on RocksDB's background threads.
 #ifndef SYNOD_SERVICES_STORAGE_ENGINE_ROCKSDB_ENGINE_H_
@@ -26,16 +26,15 @@ struct RocksdbEngineOptions {
   size_t block_cache_bytes = 64 << 20;
   // Size of each column's memtable. When one memtable is full, all columns are flushed.
   size_t write_buffer_bytes = 16 << 20;
-  bool verify_checksums =
-      false;  // Whether to verify the checksum of every block on open, which is slow.
+  bool verify_checksums = false;  // Whether to verify every block's checksum on open. This is slow.
 
-  // Polled between SST files during verification. If it returns true, the open fails with
-  // Cancelled.
+  // Polled between SST files during verification. If it returns true, OpenRocksdbEngine() fails
+  // with a Cancelled error.
   std::function<bool()> is_cancelled = [] { return false; };
 };
 
-// Opens the engine. Returns FailedPrecondition if another process has the directory open or a newer
-// version wrote it, and DataLoss if its contents are corrupt.
+// Opens the engine. Returns FailedPrecondition if another process has the directory open or if a
+// newer release wrote it. Returns DataLoss if its contents are corrupt.
 absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOptions& options);
 
 }  // namespace synod::storage

@@ -12,14 +12,14 @@
 namespace synod::storage {
 namespace {
 
-constexpr int kBackgroundJobs = 2;
+constexpr int kMaxBackgroundJobs = 2;
 constexpr size_t kMaxInfoLogBytes = 1 << 20;
-constexpr size_t kWriteBackBytes = 256 << 10;
+constexpr size_t kBytesPerSync = 256 << 10;
 constexpr int kFilterBitsPerKey = 10;
 constexpr double kMemtableFilterSizeRatio = 0.01;
 constexpr size_t kBlockBytes = 8 << 10;
 constexpr int kNumLevels = 7;
-constexpr int kUncompressedLevels = 2;
+constexpr int kNumUncompressedLevels = 2;
 
 rocksdb::BlockBasedTableOptions TableOptions(const RocksdbEngineOptions& options) {
   rocksdb::BlockBasedTableOptions table;
@@ -48,7 +48,7 @@ rocksdb::ColumnFamilyOptions ColumnOptions(const RocksdbEngineOptions& options,
   // Data in the first levels is soon rewritten by compaction, so compressing it is not worthwhile.
   column.num_levels = kNumLevels;
   column.compression_per_level.assign(kNumLevels, rocksdb::kLZ4Compression);
-  for (int level = 0; level < kUncompressedLevels; ++level) {
+  for (int level = 0; level < kNumUncompressedLevels; ++level) {
     column.compression_per_level[static_cast<size_t>(level)] = rocksdb::kNoCompression;
   }
   return column;
@@ -63,11 +63,13 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
   database.atomic_flush = true;
   database.avoid_flush_during_shutdown = true;
   database.db_write_buffer_size = 3 * options.write_buffer_bytes;
-  database.max_background_jobs = kBackgroundJobs;
-  // Write files back incrementally so that acceptor log syncs do not queue behind a whole file.
-  database.bytes_per_sync = kWriteBackBytes;
+  database.max_background_jobs = kMaxBackgroundJobs;
+  // Write SST files to disk incrementally, so that a sync of the acceptor log never has to wait for
+  // a whole SST file to be written.
+  database.bytes_per_sync = kBytesPerSync;
   database.max_open_files = static_cast<int>(DescriptorBudget::ForProcess().engine_files);
-  // Insert hints require that writes are not concurrent, and there is only one writer.
+  // Memtable insert hints do not work with concurrent writes. The engine has only one writer
+  // anyway.
   database.allow_concurrent_memtable_write = false;
   database.info_log_level = rocksdb::WARN_LEVEL;
   database.max_log_file_size = kMaxInfoLogBytes;
@@ -80,20 +82,20 @@ rocksdb::DBOptions DatabaseOptions(const RocksdbEngineOptions& options) {
 std::vector<rocksdb::ColumnFamilyDescriptor> ColumnDescriptors(
     const RocksdbEngineOptions& options) {
   const rocksdb::BlockBasedTableOptions table = TableOptions(options);
-  const rocksdb::ColumnFamilyOptions common = ColumnOptions(options, table);
+  const rocksdb::ColumnFamilyOptions common_options = ColumnOptions(options, table);
   // Most reads of the kCurrent column are for keys that are not in the memtable, so give the
   // memtable a Bloom filter.
-  rocksdb::ColumnFamilyOptions current = common;
-  current.memtable_whole_key_filtering = true;
-  current.memtable_prefix_bloom_size_ratio = kMemtableFilterSizeRatio;
-  // History needs no Bloom filter. Its files do not overlap, and lookups are only for existing
-  // keys.
+  rocksdb::ColumnFamilyOptions current_column_options = common_options;
+  current_column_options.memtable_whole_key_filtering = true;
+  current_column_options.memtable_prefix_bloom_size_ratio = kMemtableFilterSizeRatio;
+  // The kHistory column needs no Bloom filter. Its files do not overlap, and lookups are only for
+  // existing keys.
   rocksdb::BlockBasedTableOptions table_without_filter = table;
   table_without_filter.filter_policy = nullptr;
-  return {{rocksdb::kDefaultColumnFamilyName, common},
-          {"current", current},
+  return {{rocksdb::kDefaultColumnFamilyName, common_options},
+          {"current", current_column_options},
           {"history", ColumnOptions(options, table_without_filter)},
-          {"values", common}};
+          {"values", common_options}};
 }
 
 }  // namespace synod::storage

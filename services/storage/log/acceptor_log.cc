@@ -32,13 +32,14 @@ std::optional<LogRecord> ToLogRecord(const paxos::Record& record) {
   }
   if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record)) {
     const RecordKey key{RecordKind::kLearned, learned->slot, paxos::Ballot()};
-    // A learned record always extends the chosen prefix, so its slot is also its chosen hint.
+    // A value is learned only when all earlier slots are known to be chosen, so the record's slot
+    // is also its chosen_through.
     return LogRecord{key, learned->slot, learned->value};
   }
   return std::nullopt;
 }
 
-// Applies a record to the acceptor's manifest entry.
+// Updates the acceptor state in `acceptor` (the promise and the voting status) from `record`.
 void ApplyRecord(AcceptorManifest& acceptor, const paxos::Record& record) {
   if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record)) {
     acceptor.promised = std::max(acceptor.promised, promise->ballot);
@@ -85,7 +86,8 @@ class SegmentedLog final : public AcceptorLog {
   uint64_t SizeBytes() const override;
 
  private:
-  // Returns the first failure. It is permanent because the on-disk state is unknown afterward.
+  // Returns the first write or sync error, or OK if there has been none. The error is permanent
+  // because the on-disk state is unknown afterward.
   absl::Status LatchedError() const {
     absl::MutexLock lock(&mutex_);
     return failure_;
@@ -93,22 +95,24 @@ class SegmentedLog final : public AcceptorLog {
   absl::Status LatchError(absl::Status status) {
     if (status.ok()) return status;
     absl::MutexLock lock(&mutex_);
-    // Latch ResourceExhausted as Unavailable, because the caller would otherwise retry.
+    // Convert ResourceExhausted to Unavailable. Callers retry on ResourceExhausted, but this error
+    // is permanent.
     const bool is_disk_full = absl::IsResourceExhausted(status);
     failure_.Update(is_disk_full ? absl::UnavailableError(status.message()) : status);
     return failure_;
   }
 
   absl::Status SyncPending();
-  absl::Status StoreAcceptor();
+  absl::Status StoreAcceptorState();
   absl::Status WriteOneBatch(absl::Span<const LogRecord> records);
   absl::Status Rotate();
   absl::Status Truncate(Slot slot, TruncationKind kind);
   ManifestState NextManifest() const;
 
-  // A record's location and its segment. The reference keeps the segment alive after truncation.
+  // A record's descriptor and its segment. The shared_ptr keeps the segment alive even if the log
+  // is truncated during the read.
   using PinnedRecord = std::pair<RecordDescriptor, std::shared_ptr<const Segment>>;
-  std::vector<PinnedRecord> Pin(const std::vector<RecordLocation>& locations) const
+  std::vector<PinnedRecord> PinRecords(const std::vector<RecordLocation>& locations) const
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
   // Appends the records' values to `values`, stopping at the first unreadable record.
   static absl::Status ReadPinnedRecords(const std::vector<PinnedRecord>& records,
@@ -119,16 +123,16 @@ class SegmentedLog final : public AcceptorLog {
 
   // Owned by the log writer thread.
   const std::unique_ptr<Manifest> manifest_;
-  AcceptorManifest acceptor_;    // The entry that the next Sync() will store.
-  bool repair_pending_ = false;  // Whether a RepairedRecord was appended but not yet synced.
+  AcceptorManifest acceptor_;        // The next Sync() stores this in the manifest.
+  bool has_pending_repair_ = false;  // Whether a RepairedRecord was appended but not yet synced.
   std::vector<LogRecord> pending_records_;
   uint64_t next_sequence_;
   // Whether the last Sync() left records unwritten because the disk was full.
   bool awaiting_space_ = false;
   SegmentPool pool_;
 
-  // Only the log writer modifies these fields, under the mutex, so it may read them without
-  // locking.
+  // Only the log writer thread modifies these fields, and it holds the mutex while doing so. That
+  // thread may therefore read them without locking.
   mutable absl::Mutex mutex_;
   Segments segments_;  // Oldest first. Batches are appended to the last segment.
   SlotIndex index_ ABSL_GUARDED_BY(mutex_);
@@ -136,7 +140,8 @@ class SegmentedLog final : public AcceptorLog {
 };
 
 // If the last segment is corrupt, starts a new segment before the log is used. The manifest then
-// permanently records how many batches the corrupt segment had, so none can be lost undetected.
+// permanently records how many batches the corrupt segment had, so any later loss of a batch is
+// detected.
 absl::Status SegmentedLog::Start() {
   if (segments_.empty() || segments_.back()->damaged()) return Rotate();
   pool_.Reserve();
@@ -145,11 +150,11 @@ absl::Status SegmentedLog::Start() {
 
 LogState SegmentedLog::State() const {
   LogState state;
-  const AcceptorManifest& durable = manifest_->state().acceptor;
-  state.promised = durable.promised;
-  state.may_vote = durable.may_vote;
-  state.incarnations = durable.incarnations;
-  if (!durable.repaired) state.lost_through = durable.lost_through;
+  const AcceptorManifest& durable_acceptor = manifest_->state().acceptor;
+  state.promised = durable_acceptor.promised;
+  state.may_vote = durable_acceptor.may_vote;
+  state.incarnations = durable_acceptor.incarnations;
+  if (!durable_acceptor.repaired) state.lost_through = durable_acceptor.lost_through;
   absl::MutexLock lock(&mutex_);
   state.chosen_hint = index_.chosen_hint();
   state.truncated_through = index_.truncated_through();
@@ -172,7 +177,7 @@ absl::Status SegmentedLog::Append(absl::Span<const paxos::Record> records) {
                        " bytes is too large for segment size ", segment_bytes_, " bytes"));
     }
     ApplyRecord(acceptor_, record);
-    if (std::holds_alternative<paxos::RepairedRecord>(record)) repair_pending_ = true;
+    if (std::holds_alternative<paxos::RepairedRecord>(record)) has_pending_repair_ = true;
     if (log_record) pending_records_.push_back(*std::move(log_record));
   }
   return absl::OkStatus();
@@ -187,34 +192,36 @@ absl::Status SegmentedLog::Sync() {
 absl::Status SegmentedLog::SyncPending() {
   if (absl::Status failure = LatchedError(); !failure.ok()) return failure;
   // Persist promises first. No record on disk may have a ballot above the durable promise.
-  if (absl::Status status = StoreAcceptor(); !status.ok()) return status;
+  if (absl::Status status = StoreAcceptorState(); !status.ok()) return status;
   size_t num_written = 0;
   absl::Status status;
   while (status.ok() && num_written < pending_records_.size()) {
-    const auto remaining = absl::MakeConstSpan(pending_records_).subspan(num_written);
-    const size_t batch_size = segments_.back()->CountRecordsThatFit(remaining);
-    status = batch_size == 0 ? Rotate() : WriteOneBatch(remaining.first(batch_size));
+    const auto remaining_records = absl::MakeConstSpan(pending_records_).subspan(num_written);
+    const size_t batch_size = segments_.back()->CountRecordsThatFit(remaining_records);
+    status = batch_size == 0 ? Rotate() : WriteOneBatch(remaining_records.first(batch_size));
     if (status.ok()) num_written += batch_size;
   }
   pending_records_.erase(pending_records_.begin(),
                          pending_records_.begin() + static_cast<ptrdiff_t>(num_written));
   if (!status.ok()) return status;
-  // Store the repair last, because it depends on the learned values that were just synced.
-  if (std::exchange(repair_pending_, false)) acceptor_.repaired = true;
-  return StoreAcceptor();
+  // Persist the `repaired` flag last. It is valid only once the learned values that replace the
+  // lost votes are durable.
+  if (std::exchange(has_pending_repair_, false)) acceptor_.repaired = true;
+  return StoreAcceptorState();
 }
 
-// This is a no-op unless the entry has changed (such as by a higher ballot), which is rare.
-absl::Status SegmentedLog::StoreAcceptor() {
+// Writes `acceptor_` to the manifest if it has changed. Changes, such as a promise of a higher
+// ballot, are rare.
+absl::Status SegmentedLog::StoreAcceptorState() {
   if (acceptor_ == manifest_->state().acceptor) return absl::OkStatus();
   return manifest_->Store(NextManifest());
 }
 
-// Returns the current manifest with the pending acceptor entry applied.
+// Returns a copy of the current manifest that includes any unsaved changes in `acceptor_`.
 ManifestState SegmentedLog::NextManifest() const {
-  ManifestState next = manifest_->state();
-  next.acceptor = acceptor_;
-  return next;
+  ManifestState next_manifest = manifest_->state();
+  next_manifest.acceptor = acceptor_;
+  return next_manifest;
 }
 
 absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
@@ -227,8 +234,8 @@ absl::Status SegmentedLog::WriteOneBatch(absl::Span<const LogRecord> records) {
   return absl::OkStatus();
 }
 
-// Starts a new segment. The old segment, including its identifiers, is made durable first. The
-// manifest lists the new segment before any batch is written to it.
+// Starts a new segment. The old segment, including its identifier file, is made durable first. The
+// new segment is added to the manifest before any batch is written to it.
 absl::Status SegmentedLog::Rotate() {
   if (!segments_.empty()) {
     if (absl::Status status = segments_.back()->SyncIdentifiers(); !status.ok()) return status;
@@ -238,9 +245,9 @@ absl::Status SegmentedLog::Rotate() {
     awaiting_space_ = absl::IsResourceExhausted(segment.status());
     return segment.status();
   }
-  ManifestState next = NextManifest();
-  next.segments.push_back({(*segment)->id(), next_sequence_});
-  if (absl::Status status = manifest_->Store(std::move(next)); !status.ok()) return status;
+  ManifestState next_manifest = NextManifest();
+  next_manifest.segments.push_back({(*segment)->id(), next_sequence_});
+  if (absl::Status status = manifest_->Store(std::move(next_manifest)); !status.ok()) return status;
   {
     absl::MutexLock lock(&mutex_);
     segments_.push_back(*std::move(segment));
@@ -266,12 +273,13 @@ absl::Status SegmentedLog::Truncate(Slot slot, TruncationKind kind) {
   }
   // A lazy truncation that frees no segment need not be persisted, because the records still exist.
   if (obsolete_segments.empty())
-    return kind == TruncationKind::kDurable ? StoreAcceptor() : absl::OkStatus();
-  ManifestState next = NextManifest();
-  next.segments.erase(next.segments.begin(),
-                      next.segments.begin() + static_cast<ptrdiff_t>(obsolete_segments.size()));
-  next.lost_batches.EraseBelow(next.segments.front().first_sequence);
-  if (absl::Status status = manifest_->Store(std::move(next)); !status.ok()) return status;
+    return kind == TruncationKind::kDurable ? StoreAcceptorState() : absl::OkStatus();
+  ManifestState next_manifest = NextManifest();
+  next_manifest.segments.erase(
+      next_manifest.segments.begin(),
+      next_manifest.segments.begin() + static_cast<ptrdiff_t>(obsolete_segments.size()));
+  next_manifest.lost_batches.EraseBelow(next_manifest.segments.front().first_sequence);
+  if (absl::Status status = manifest_->Store(std::move(next_manifest)); !status.ok()) return status;
   {
     absl::MutexLock lock(&mutex_);
     segments_.erase(segments_.begin(),
@@ -293,7 +301,7 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadValues(Slot 
     if (!failure_.ok()) return failure_;
     if (first <= index_.truncated_through()) return unavailable_error("has been truncated");
     if (index_.IsLost(first)) return unavailable_error("was lost to corruption");
-    records = Pin(index_.FindConsecutive(first, last, max_bytes));
+    records = PinRecords(index_.FindConsecutive(first, last, max_bytes));
     if (records.empty()) return unavailable_error("is not in the log");
   }
   std::vector<paxos::AcceptedValue> values;
@@ -308,24 +316,24 @@ absl::StatusOr<std::vector<paxos::AcceptedValue>> SegmentedLog::ReadAbove(Slot f
   {
     absl::MutexLock lock(&mutex_);
     if (!failure_.ok()) return failure_;
-    records = Pin(index_.FindAfterSlot(first));
+    records = PinRecords(index_.FindAfterSlot(first));
   }
   std::vector<paxos::AcceptedValue> values;
   if (absl::Status status = ReadPinnedRecords(records, values); !status.ok()) return status;
   return values;
 }
 
-std::vector<SegmentedLog::PinnedRecord> SegmentedLog::Pin(
+std::vector<SegmentedLog::PinnedRecord> SegmentedLog::PinRecords(
     const std::vector<RecordLocation>& locations) const {
-  std::vector<PinnedRecord> pinned;
-  pinned.reserve(locations.size());
+  std::vector<PinnedRecord> pinned_records;
+  pinned_records.reserve(locations.size());
   for (const RecordLocation& location : locations) {
     const auto segment = std::lower_bound(segments_.begin(), segments_.end(), location.segment,
                                           [](const std::shared_ptr<Segment>& segment_ptr,
                                              uint64_t id) { return segment_ptr->id() < id; });
-    pinned.emplace_back(location.record, *segment);
+    pinned_records.emplace_back(location.record, *segment);
   }
-  return pinned;
+  return pinned_records;
 }
 
 absl::Status SegmentedLog::ReadPinnedRecords(const std::vector<PinnedRecord>& records,

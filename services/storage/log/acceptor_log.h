@@ -1,9 +1,10 @@
-// Durable acceptor state. The log is stored in zero-filled, preallocated, recycled segments.
-// See docs/storage.md for the format.
+// The acceptor log holds the durable state of a Paxos acceptor. It is stored in preallocated,
+// zero-filled segment files that are recycled after truncation. See docs/storage.md for the format.
 //
-// This is not a state machine log. It tracks promises, accepted and learned values, and the
-// truncation point. It knows which slots are chosen only from the "chosen hint", which is the
-// chosen_through slot stored in each record.
+// Unlike a Raft log, it is not a single sequence of commands. It tracks promises, accepted and
+// learned values, and the truncation point. Each record also stores a "chosen hint", the highest
+// slot through which all slots were known to be chosen when the record was written. The log has no
+// other knowledge of which slots are chosen.
 //
 // Invariants:
 //   1. Once Sync() returns OK, every later Open() either reads back each previously appended record
@@ -14,9 +15,9 @@
 //      Otherwise the newest record with the highest ballot wins.
 //   3. No slot above the one passed to TruncateThrough() is ever dropped.
 //
-// Errors: the first write or sync failure is latched and returned by all later calls. The on-disk
-// state is then unknown, and the process must stop. A full disk is not such a failure. Space is
-// allocated in advance, so Sync() detects a full disk before it starts writing a batch.
+// Errors: the first write or sync failure is remembered and returned by all later calls. The
+// on-disk state is then unknown, and the process must stop. A full disk is recoverable, however.
+// Space is allocated in advance, so Sync() detects a full disk before it starts writing a batch.
 //
 // Thread safety: State(), Append(), Sync() and TruncateThrough() must be called from a single
 // thread. The other methods are thread-safe.
@@ -46,11 +47,11 @@ struct AcceptorLogOptions {
   // segment.
   uint64_t segment_bytes = 64 << 20;
 
-  // Number of segments that a background thread preallocates. With 0 there is no background thread,
-  // and one spare segment is preallocated inside Sync() instead.
+  // Number of segments that a background thread preallocates. If this is 0, there is no background
+  // thread, and Sync() preallocates one segment instead.
   int spare_segments = 1;
 
-  // Incarnation (see AcceptorLog::incarnation()) to assign if a new log is created. The caller
+  // The unique ID to assign if a new log is created (see AcceptorLog::incarnation()). The caller
   // supplies a random number.
   uint64_t new_incarnation = 0;
 };
@@ -65,55 +66,57 @@ struct LogState {
   Slot truncated_through;
 
   bool may_vote = false;  // Set by a MayVoteRecord.
-  // Peer incarnations from the latest PeerIncarnationsRecord or MayVoteRecord.
+  // The IDs of the peers' logs, from the latest PeerIncarnationsRecord or MayVoteRecord.
   std::map<NodeId, uint64_t> incarnations;
 
   // Slots above truncated_through whose newest record is lost, in ascending order. Each entry has
   // the highest ballot at which a vote may be missing, or Ballot() if only a learned value was
-  // lost. An older record for such a slot is only a vote and must not be treated as chosen,
-  // regardless of chosen_hint. For every other slot in (truncated_through, chosen_hint], except
-  // those in `reopened_slots`, the log holds the chosen value.
+  // lost. If an older record survives for such a slot, its value must not be treated as chosen,
+  // regardless of chosen_hint. The log holds the chosen value of every slot in (truncated_through,
+  // chosen_hint] that is listed neither here nor in `reopened_slots`.
   std::vector<paxos::UnknownVote> unknown_votes;
-  // Slots at or below chosen_hint for which the log holds only a vote, in ascending order. The
-  // chosen value of such a slot was lost to corruption, and this node voted in the slot again
+  // Slots at or below chosen_hint whose logged value is not known to be chosen, in ascending order.
+  // The chosen value of such a slot was lost to corruption, and this node voted in the slot again
   // before relearning the value.
   std::vector<Slot> reopened_slots;
-  // Votes up to this ballot may be missing in any slot above truncated_through. Cleared by a
-  // RepairedRecord.
+  // Set if corruption destroyed records that cannot be identified. Votes up to this ballot may then
+  // be missing in any slot above truncated_through. A RepairedRecord clears this field.
   paxos::Ballot lost_through;
 };
 
 enum class TruncationKind {
-  kLazy,     // Persisted only if it frees a segment. A restart may revert to an earlier slot.
+  kLazy,     // Persisted only if it frees a segment. Otherwise a restart may undo it.
   kDurable,  // Durable when TruncateThrough() returns.
 };
 
 class AcceptorLog {
  public:
   // Opens or creates the log in options.dir. Corrupt, truncated or missing segments do not cause a
-  // failure. State() and damage() report what was lost in them. A torn tail of unacknowledged bytes
-  // is dropped. The caller must hold the directory lock (node/disk/data_dir.h).
+  // failure. State() and damage() report what was lost in them. An incomplete write at the end of
+  // the log was never acknowledged and is dropped. The caller must hold the directory lock
+  // (node/disk/data_dir.h).
   //
   // Returns FailedPrecondition if the directory belongs to another cluster or node or has an
-  // unsupported format. Returns DataLoss if the node must never vote again, because the identity or
-  // both copies of the promises are lost or because the manifest is older than the segments.
-  // Returns ResourceExhausted if the disk is full and a new segment is required before the log is
-  // safe to use.
+  // unsupported format. Returns DataLoss if the identity file is lost, if both copies of the
+  // manifest are lost, or if the manifest is older than the segments. The node must then never vote
+  // again. Returns ResourceExhausted if the disk is full and a new segment is required before the
+  // log is safe to use.
   static absl::StatusOr<std::unique_ptr<AcceptorLog>> Open(Env* env, AcceptorLogOptions options);
 
   virtual ~AcceptorLog() = default;
 
-  // Returns the ID of this log instance, which is assigned when the directory is created and never
-  // changes. Returns 0 if none was supplied at creation.
+  // Returns the unique ID of this log. It is assigned when the directory is created and never
+  // changes, so peers can use it to detect a wiped disk. Returns 0 if no ID was supplied at
+  // creation.
   virtual uint64_t incarnation() const = 0;
 
-  // Returns an operator-readable line for each corruption that Open() found. Empty if none.
+  // Returns a human-readable description of each corrupt region that Open() found.
   virtual std::vector<std::string> damage() const = 0;
 
   // Returns the current state. Records that have not been synced yet are not reflected in it.
   virtual LogState State() const = 0;
 
-  // Buffers the records after all earlier records. They become durable with the next Sync(). If the
+  // Appends the records to an in-memory buffer. They become durable with the next Sync(). If the
   // last Sync() failed because the disk was full, returns ResourceExhausted and buffers nothing.
   virtual absl::Status Append(absl::Span<const paxos::Record> records) = 0;
 
@@ -124,16 +127,16 @@ class AcceptorLog {
   // space may be available. After any other error, all calls fail and the process must stop.
   virtual absl::Status Sync() = 0;
 
-  // Returns true while the disk is full and the log is writing to its reserve segment. Callers
-  // should reject nonessential writes until space is available again.
+  // Returns true while the disk is full and the log is writing to its last preallocated segment.
+  // Callers should reject nonessential writes until space is available again.
   virtual bool low_on_space() const = 0;
 
   // Returns the values of consecutive slots starting at `first`, each with its ballot (Ballot() for
-  // learned values). Reads no further than `last` and about `max_bytes`, but returns at least one
-  // value. Stops before the first slot that has no record or whose newest record is lost or
+  // learned values). Stops after slot `last` or after about `max_bytes`, but returns at least one
+  // value. Also stops before the first slot that has no record or whose newest record is lost or
   // unreadable. Returns OutOfRange if `first` is such a slot or has been truncated. A member that
   // needs that slot must fetch a snapshot. (A chosen slot has no record only if corruption
-  // destroyed every trace of it. The state machine may still reflect that slot.)
+  // destroyed every trace of it. The state machine may have applied that slot before it was lost.)
   virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(Slot first, Slot last,
                                                                        size_t max_bytes) const = 0;
 

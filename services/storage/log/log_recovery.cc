@@ -14,8 +14,8 @@ namespace {
 
 constexpr size_t kMaxDamageLines = 100;
 
-// Creates a log in a directory that has no identity file. The identity is written before the first
-// segment, so existing segments mean that the identity was lost.
+// Creates a log in a directory that has no identity file. The identity file is written before the
+// first segment, so if the directory contains segments, the identity file has been lost.
 absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& identity,
                        uint64_t new_incarnation) {
   if (absl::Status status = env->CreateDirs(dir); !status.ok()) return status;
@@ -36,15 +36,16 @@ absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& iden
   return WriteIdentity(env, dir, identity);
 }
 
-// Removes the files of segments that the manifest does not list. These are spare segments and freed
-// segments awaiting reuse, and they are recreated on demand.
+// Removes the files of segments that the manifest does not list. These segments were either
+// preallocated or waiting to be recycled, so they hold no live data.
 absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestState& manifest) {
   const auto names = env->List(dir);
   if (!names.ok()) return names.status();
   for (const std::string& name : *names) {
     const auto id = ParseSegmentId(name);
-    const auto matches = [&](const SegmentManifest& segment) { return segment.id == id; };
-    if (!id || std::any_of(manifest.segments.begin(), manifest.segments.end(), matches)) continue;
+    const auto has_same_id = [&](const SegmentManifest& segment) { return segment.id == id; };
+    if (!id || std::any_of(manifest.segments.begin(), manifest.segments.end(), has_same_id))
+      continue;
     if (absl::Status status = env->Remove(absl::StrCat(dir, "/", name)); !status.ok()) {
       return status;
     }
@@ -52,10 +53,10 @@ absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestS
   return absl::OkStatus();
 }
 
-// Reads the segments listed in `log.manifest` and fills in the rest of `log`. This builds the index
+// Reads the segments listed in `log.manifest` and fills in the rest of `log`. It builds the index
 // of readable records, identifies lost votes, and detects lost batches whose contents are unknown.
-// When such a batch is first detected, it is recorded in the manifest, and lost_through is raised
-// to the promised ballot.
+// When it first detects such a batch, it records the batch in the manifest and raises lost_through
+// to the promised ballot, because the batch may have held a vote at any ballot up to the promise.
 //
 // Fails with DataLoss if a record's ballot exceeds the promised ballot, which means that the
 // manifest is older than the segments.
@@ -66,8 +67,8 @@ class LogReplayer {
 
   absl::Status Run() {
     log_.index.TruncateThrough(manifest_.acceptor.truncated_through);
-    // Reapply earlier losses, because the segments that contained the lost batches may have been
-    // freed.
+    // Account for the losses that earlier recoveries found. The scan may not find them again,
+    // because the segments that contained the lost batches may have been freed.
     log_.index.MarkSuspect(manifest_.acceptor.lost_through);
     for (size_t i = 0; i < manifest_.segments.size(); ++i) {
       if (absl::Status status = ReplaySegment(i); !status.ok()) return status;
@@ -81,11 +82,11 @@ class LogReplayer {
   }
 
  private:
-  absl::Status ReplaySegment(size_t position) {
-    const SegmentManifest& entry = manifest_.segments[position];
+  absl::Status ReplaySegment(size_t segment_index) {
+    const SegmentManifest& entry = manifest_.segments[segment_index];
     std::optional<uint64_t> end_sequence;
-    if (position + 1 < manifest_.segments.size())
-      end_sequence = manifest_.segments[position + 1].first_sequence;
+    if (segment_index + 1 < manifest_.segments.size())
+      end_sequence = manifest_.segments[segment_index + 1].first_sequence;
     auto recovered = RecoverSegment(env_, dir_, {identity_.cluster, identity_.node, entry.id},
                                     entry.first_sequence, end_sequence, manifest_.lost_batches);
     if (!recovered.ok()) return recovered.status();
@@ -98,7 +99,7 @@ class LogReplayer {
     log_.segments.push_back(std::move(recovered->segment));
     log_.next_sequence = recovered->scan.next_sequence;
     log_.next_segment_id = std::max(log_.next_segment_id, entry.id + 1);
-    last_scan_ = std::move(recovered->scan);
+    last_segment_scan_ = std::move(recovered->scan);
     return absl::OkStatus();
   }
 
@@ -133,7 +134,8 @@ class LogReplayer {
         "again with a new ID and an empty data directory"));
   }
 
-  // Persists each lost batch only once, so that a restart does not undo a completed repair.
+  // Records newly detected losses in the manifest. Known losses are not recorded again, because
+  // that would clear the `repaired` flag on every restart.
   absl::Status PersistLosses() {
     if (!new_losses_.empty()) {
       ManifestState next = manifest_;
@@ -143,20 +145,20 @@ class LogReplayer {
       absl::Status status = log_.manifest->Store(std::move(next));
       if (!status.ok()) return status;
     }
-    // Mark gaps even if the segment with the lost batches has been freed, because that segment may
-    // have held slots above the truncation point.
+    // Treat slots that have no record as lost. Do so even if the segment with the lost batches has
+    // been freed, because those batches may have held slots above the truncation point.
     if (manifest_.acceptor.lost_through || !manifest_.lost_batches.ranges().empty()) {
       log_.index.MarkGapsLost(manifest_.acceptor.lost_through);
     }
     return absl::OkStatus();
   }
 
-  // The last batch may have been read from the page cache without ever reaching the disk. A corrupt
-  // segment is not rewritten. If its last batch is lost later, the gap in the sequence numbers
-  // reveals the loss.
+  // Rewrites and syncs the last batch, because it may have been read from the page cache without
+  // ever reaching the disk. A corrupt segment is not rewritten. If its last batch is lost later,
+  // recovery detects the loss from the gap in the sequence numbers.
   absl::Status RewriteTail() {
     if (log_.segments.empty() || log_.segments.back()->damaged()) return absl::OkStatus();
-    return log_.segments.back()->RewriteTail(last_scan_);
+    return log_.segments.back()->RewriteTail(last_segment_scan_);
   }
 
   Env* const env_;
@@ -166,7 +168,7 @@ class LogReplayer {
   const ManifestState& manifest_;
   std::vector<SequenceRange> new_losses_;
   size_t num_damage_lines_ = 0;
-  SegmentScan last_scan_;
+  SegmentScan last_segment_scan_;
 };
 
 }  // namespace

@@ -5,7 +5,7 @@
 namespace synod::storage {
 
 void SlotIndex::Add(uint64_t segment, const RecordDescriptor& record) {
-  ClearReopened(record);
+  ClearReopenedSlots(record);
   UpdateChosenHint(record);
   if (record.key.slot <= truncated_through_) return;
   const bool is_learned = record.key.kind == RecordKind::kLearned;
@@ -23,26 +23,26 @@ void SlotIndex::Add(uint64_t segment, const RecordDescriptor& record) {
 }
 
 void SlotIndex::MarkLost(const RecordDescriptor& record) {
-  // The descriptor is intact, so the record's hint about other slots is still valid.
+  // Only the value is lost. The descriptor is intact, so its chosen_through is still valid.
   UpdateChosenHint(record);
   if (record.key.slot <= truncated_through_) return;
   const auto existing = slots_.find(record.key.slot);
   if (existing != slots_.end() && existing->second.kind == RecordKind::kLearned) return;
   if (record.key.kind == RecordKind::kLearned) {
-    // A learned record is not a vote. Votes in this slot have their own records, unless those were
-    // among the unidentifiable losses.
+    // A learned record is not a vote, so losing it loses no vote. Any vote in this slot has its own
+    // record, and can be missing only if that record was lost without a trace.
     paxos::Ballot& bound = lost_slots_[record.key.slot];
-    bound = std::max(bound, unidentified_loss_bound_);
+    bound = std::max(bound, max_unidentified_lost_ballot_);
   } else if (existing == slots_.end() || existing->second.ballot < record.key.ballot) {
     lost_slots_[record.key.slot] = record.key.ballot;
   }
 }
 
 void SlotIndex::MarkSuspect(paxos::Ballot bound) {
-  unidentified_loss_bound_ = std::max(unidentified_loss_bound_, bound);
+  max_unidentified_lost_ballot_ = std::max(max_unidentified_lost_ballot_, bound);
   for (auto it = slots_.upper_bound(chosen_hint_); it != slots_.end(); ++it) {
-    // A slot that is already marked as lost keeps its tighter bound. The log-wide bound also
-    // covers that slot for as long as it is in effect.
+    // If the slot is already marked as lost, keep its existing ballot. That is safe because
+    // LogState::lost_through applies to every slot until the log has been repaired.
     if (it->second.kind == RecordKind::kAccepted) lost_slots_.try_emplace(it->first, bound);
   }
   for (const Slot slot : reopened_slots_) lost_slots_.try_emplace(slot, bound);
@@ -60,8 +60,9 @@ void SlotIndex::MarkGapsLost(paxos::Ballot bound) {
 }
 
 // When the node wrote `record`, it knew the chosen values of all slots up to record.chosen_through.
-// For each of those slots, its log held either the chosen value or no value.
-void SlotIndex::ClearReopened(const RecordDescriptor& record) {
+// For each of those slots, its log held either the chosen value or no value, so the slots no longer
+// count as reopened (see reopened_slots()).
+void SlotIndex::ClearReopenedSlots(const RecordDescriptor& record) {
   reopened_slots_.erase(reopened_slots_.begin(),
                         reopened_slots_.upper_bound(record.chosen_through));
   if (record.key.kind == RecordKind::kLearned) reopened_slots_.erase(record.key.slot);
@@ -101,8 +102,8 @@ std::vector<RecordLocation> SlotIndex::FindConsecutive(Slot first, Slot last,
   for (auto it = slots_.find(first); it != slots_.end(); ++it) {
     const auto& [slot, entry] = *it;
     bytes += entry.length;
-    const bool gap = slot - first != locations.size() || lost_slots_.contains(slot);
-    if (gap || slot > last || (!locations.empty() && bytes > max_bytes)) break;
+    const bool has_gap = slot - first != locations.size() || lost_slots_.contains(slot);
+    if (has_gap || slot > last || (!locations.empty() && bytes > max_bytes)) break;
     locations.push_back(MakeLocation(slot, entry));
   }
   return locations;

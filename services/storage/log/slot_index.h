@@ -1,11 +1,13 @@
 // An in-memory index from slots to the locations of their current records. It also tracks the slots
-// whose newest record is lost. Its size is bounded by the size of the log.
+// whose newest record is lost. Its size is bounded by the size of the log. See acceptor_log.h for
+// the definition of the chosen hint.
 //
-// Within a slot, a learned record takes precedence, then the highest ballot, then the newest
-// record.
+// If a slot has several records, a learned record takes precedence. Otherwise the newest record
+// with the highest ballot wins.
 //
 // Records must be added in the order in which they were written. An acceptor's ballots never
-// decrease from one record to the next, so a newer record for a slot supersedes a lost older one.
+// decrease from one record to the next, so the loss of a record does not matter if a newer record
+// exists for the same slot.
 //
 // Thread safety: not thread-safe. The log's mutex guards the index.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SLOT_INDEX_H_
@@ -33,16 +35,16 @@ class SlotIndex {
   // Adds a record. The record is not indexed if its slot has been truncated.
   void Add(uint64_t segment, const RecordDescriptor& record);
 
-  // Marks `record` as acknowledged but with an unreadable value.
+  // Notes that `record` was acknowledged but its value is unreadable.
   void MarkLost(const RecordDescriptor& record);
 
-  // Marks all votes above the currently known chosen prefix as possibly superseded by a higher
-  // ballot or a learned value. Called when unidentifiable records with ballots up to `bound` were
-  // lost, either at this point in the log or in freed segments.
+  // Called when records were lost without a trace, either at this point in the log or in freed
+  // segments. Their ballots were at most `bound`. A lost record may have superseded any vote that
+  // is not known to be chosen, so this marks the slots of all such votes as lost.
   void MarkSuspect(paxos::Ballot bound);
 
-  // Marks the slots of the chosen prefix that have no record as lost. Their records were among the
-  // unidentifiable ones. Must be called after the last record has been added.
+  // Marks a slot as lost if it is at or below chosen_hint() but has no record. Its record must have
+  // been lost without a trace. Must be called after the last record has been added.
   void MarkGapsLost(paxos::Ballot bound);
 
   // Removes the slots at or below `slot`. Does nothing if they are already truncated.
@@ -53,10 +55,10 @@ class SlotIndex {
 
   bool IsLost(Slot slot) const { return lost_slots_.contains(slot); }
 
-  // Returns, in ascending order, the slots whose newest record is a vote that was written after the
-  // chosen hint already covered the slot. This happens only if the chosen value was lost to
-  // corruption. Such a vote must not be treated as chosen until a later record's hint covers the
-  // slot or the slot is learned.
+  // Returns the reopened slots in ascending order. A slot is reopened if this node voted in it when
+  // it was already at or below the chosen hint. This happens only if the chosen value was lost to
+  // corruption. Such a vote must not be treated as chosen until a later record's chosen_through
+  // reaches the slot or the slot's value is learned.
   std::vector<Slot> reopened_slots() const;
 
   // See LogState::unknown_votes.
@@ -70,7 +72,8 @@ class SlotIndex {
   std::vector<RecordLocation> FindAfterSlot(Slot slot) const;
 
  private:
-  // Smaller than RecordLocation because the slot is the map key and only the highest hint is kept.
+  // A compact form of RecordLocation. It omits the slot, which is the map key, and chosen_through,
+  // because only the maximum (chosen_hint_) is needed.
   struct Entry {
     uint64_t segment;
     uint64_t checksum;
@@ -80,7 +83,7 @@ class SlotIndex {
     RecordKind kind;
   };
 
-  void ClearReopened(const RecordDescriptor& record);
+  void ClearReopenedSlots(const RecordDescriptor& record);
   void UpdateChosenHint(const RecordDescriptor& record);
   static RecordLocation MakeLocation(Slot slot, const Entry& entry);
 
@@ -88,7 +91,7 @@ class SlotIndex {
   // Slots whose newest record is lost, each with the ballot up to which votes may be missing.
   absl::btree_map<Slot, paxos::Ballot> lost_slots_;
   absl::btree_set<Slot> reopened_slots_;
-  paxos::Ballot unidentified_loss_bound_;  // Votes up to this ballot may be missing in any slot.
+  paxos::Ballot max_unidentified_lost_ballot_;  // Any slot may lack votes up to this ballot.
   Slot truncated_through_;
   Slot chosen_hint_;
 };

@@ -89,7 +89,7 @@ absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string&
   SnapshotDescriptor snapshot{cluster, slot, {}};
   for (const std::string& name : *names) {
     if (cancel != nullptr && cancel->load()) {
-      return absl::CancelledError(absl::StrCat("snapshot ", dir, ": cancelled"));
+      return absl::CancelledError(absl::StrCat("snapshot ", dir, ": canceled"));
     }
     auto file = env->Open(absl::StrCat(dir, "/", name));
     if (!file.ok()) return file.status();

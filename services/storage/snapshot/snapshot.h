@@ -1,11 +1,12 @@
-// A snapshot consists of the engine's files as of some slot, plus a descriptor that another node
-// uses to fetch and verify them. This file implements the sending side. snapshot_download.h
-// implements the receiving side, and state_directories.h installs a downloaded snapshot.
+// A snapshot consists of the engine's files as of some slot, plus a descriptor. Another node uses
+// the descriptor to fetch and verify the files. This file implements the sending side.
+// snapshot_download.h implements the receiving side, and state_directories.h installs a downloaded
+// snapshot.
 //
-// To create a snapshot, call Engine::Checkpoint() with a new directory between two Apply() calls,
-// so that the slot is known. Then call DescribeSnapshot(), which reads every file and may run on
-// any thread. Checkpoint files are immutable, so chunks may be read from any thread. The directory
-// may be removed once there are no readers.
+// To create a snapshot, call Engine::Checkpoint() with a new directory. Do this between two Apply()
+// calls, so that you know which slot the checkpoint reflects. Then call DescribeSnapshot(), which
+// reads every file and may run on any thread. Checkpoint files are immutable, so chunks may be read
+// from any thread. The directory may be removed once there are no readers.
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_H_
 #define SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_H_
 
@@ -29,7 +30,7 @@ inline constexpr size_t kMaxSnapshotChunkBytes = 1 << 20;
 struct SnapshotFile {
   std::string name;  // Base name, without a directory.
   uint64_t bytes = 0;
-  uint64_t checksum = 0;  // XXH3-64 of the contents
+  uint64_t checksum = 0;  // XXH3-64 of the contents.
 
   friend bool operator==(const SnapshotFile&, const SnapshotFile&) = default;
 };
@@ -44,7 +45,8 @@ struct SnapshotDescriptor {
   uint64_t TotalBytes() const;
 
   std::string Encode() const;
-  // Returns the errors of Unseal() in sealed.h, or InvalidArgument if the file list is invalid.
+  // Parses the output of Encode(). Returns InvalidArgument if the file list is invalid, and
+  // otherwise fails in the same way as Unseal() in sealed.h.
   static absl::StatusOr<SnapshotDescriptor> Parse(absl::string_view bytes);
 
   friend bool operator==(const SnapshotDescriptor&, const SnapshotDescriptor&) = default;
@@ -56,17 +58,17 @@ absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string&
                                                     ClusterId cluster, Slot slot,
                                                     const std::atomic<bool>* cancel = nullptr);
 
-// Reads a non-empty chunk of files[file_index] at `offset`, limited by `max_bytes` and
-// kMaxSnapshotChunkBytes. Returns OutOfRange if the file index or offset is invalid, and DataLoss
-// if the file has been truncated.
+// Reads a non-empty chunk of files[file_index] at `offset`. The size of the chunk is limited by
+// `max_bytes` and kMaxSnapshotChunkBytes. Returns OutOfRange if the file index or offset is
+// invalid, and DataLoss if the file has been truncated.
 absl::StatusOr<std::string> ReadSnapshotChunk(Env* env, const std::string& dir,
                                               const SnapshotDescriptor& snapshot, size_t file_index,
                                               uint64_t offset, size_t max_bytes);
 
-// Returns the XXH3-64 checksum of a whole file.
+// Returns the XXH3-64 checksum of a whole file. `bytes` is the size of the file.
 absl::StatusOr<uint64_t> ComputeFileChecksum(const File& file, uint64_t bytes);
 
-// Removes a directory and its files, without recursing. Returns OK if it does not exist.
+// Removes a directory and its files, without recursing. Returns OK if the directory does not exist.
 absl::Status RemoveDirectory(Env* env, const std::string& dir);
 
 }  // namespace synod::storage

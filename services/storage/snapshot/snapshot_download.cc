@@ -72,10 +72,10 @@ absl::Status SnapshotDownload::CompleteFile() {
 // verified.
 absl::Status SnapshotDownload::SkipCompleteFiles() {
   for (; position_.file < snapshot().files.size(); ++position_.file) {
-    if (is_cancelled_()) return absl::CancelledError("snapshot: download cancelled");
-    const auto valid = HasValidFile(file());
-    if (!valid.ok()) return valid.status();
-    if (*valid) continue;
+    if (is_cancelled_()) return absl::CancelledError("snapshot: download canceled");
+    const auto is_valid = HasValidFile(file());
+    if (!is_valid.ok()) return is_valid.status();
+    if (*is_valid) continue;
     absl::Status remove_status = env_->Remove(Path(file()));
     if (!remove_status.ok() && !absl::IsNotFound(remove_status)) return remove_status;
     if (file().bytes > 0) return absl::OkStatus();

@@ -1,8 +1,8 @@
-// Receives a snapshot in chunks from any peer. A download resumes at the same byte after a lost
-// connection, and at the first incomplete file after a restart.
+// Receives a snapshot in chunks from any peer. After a lost connection, a download resumes at the
+// byte where it stopped. After a restart, it resumes at the beginning of the first incomplete file.
 //
 // All data is verified against the checksums in the descriptor. The descriptor itself is trusted,
-// just like the chosen values that the sender provides.
+// just as a node trusts the chosen log entries that it receives from a peer.
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_DOWNLOAD_H_
@@ -46,9 +46,9 @@ class SnapshotDownload {
   std::optional<SnapshotPosition> next() const;
 
   // Writes `bytes` at next(). Returns InvalidArgument and has no effect if the chunk is empty, is
-  // too long, or has the wrong snapshot ID or position. Returns DataLoss if the chunk completes a
-  // file whose checksum does not match, and resets next() to the start of that file. Returns
-  // ResourceExhausted if the disk is full, and keeps the data received so far.
+  // too long, or has the wrong snapshot ID or position. If the chunk completes a file whose
+  // checksum does not match, resets next() to the start of that file and returns DataLoss. If the
+  // disk is full, keeps the data received so far and returns ResourceExhausted.
   absl::Status Write(uint64_t snapshot_id, const SnapshotPosition& position,
                      absl::string_view bytes);
 

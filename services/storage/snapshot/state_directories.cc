@@ -14,10 +14,10 @@ namespace {
 
 constexpr std::array<absl::string_view, 2> kDirectoryNames = {"state", "state-2"};
 constexpr absl::string_view kControlFileName = "state-control";
-constexpr absl::string_view kStateMagic = "SYNDTAT2";
+constexpr absl::string_view kControlFileMagic = "SYNDTAT2";
 
-// Encodes the index of the active directory (u8) and whether there is an incoming snapshot (u8). If
-// there is one, its complete flag (u8) and its descriptor follow.
+// Encodes the control file. It contains the index of the active directory (u8) and whether there is
+// an incoming snapshot (u8). An incoming snapshot adds its `complete` flag (u8) and its descriptor.
 std::string Encode(size_t active_index, const std::optional<IncomingSnapshot>& incoming) {
   std::string body;
   AppendFixed(body, static_cast<uint8_t>(active_index));
@@ -26,7 +26,7 @@ std::string Encode(size_t active_index, const std::optional<IncomingSnapshot>& i
     AppendFixed<uint8_t>(body, incoming->complete);
     AppendBytes(body, incoming->descriptor.Encode());
   }
-  return Seal(kStateMagic, body);
+  return Seal(kControlFileMagic, body);
 }
 
 bool Decode(absl::string_view body, size_t& active_index,
@@ -48,11 +48,11 @@ absl::StatusOr<std::unique_ptr<StateDirectories>> StateDirectories::Open(Env* en
                                                                          std::string root) {
   if (absl::Status status = env->CreateDirs(root); !status.ok()) return status;
   std::unique_ptr<StateDirectories> directories(new StateDirectories(env, std::move(root)));
-  if (absl::Status status = directories->Load(); !status.ok()) return status;
+  if (absl::Status status = directories->LoadControlFile(); !status.ok()) return status;
   return directories;
 }
 
-absl::Status StateDirectories::Load() {
+absl::Status StateDirectories::LoadControlFile() {
   const std::string path = absl::StrCat(root_, "/", kControlFileName);
   const auto file = env_->Open(path);
   if (absl::IsNotFound(file.status())) {
@@ -65,18 +65,18 @@ absl::Status StateDirectories::Load() {
     const auto size = (*file)->Size();
     if (!size.ok()) return size.status();
     const std::string bytes = (*file)->ReadAt(0, *size).value_or("");
-    const auto body = Unseal(path, kStateMagic, bytes);
+    const auto body = Unseal(path, kControlFileMagic, bytes);
     if (absl::IsFailedPrecondition(body.status())) return body.status();
     if (!body.ok() || !Decode(*body, active_index_, incoming_)) return ControlFileError("damaged");
   }
-  // Clean up after an interrupted installation. A failure only wastes space, and BeginDownload()
-  // retries the removal.
+  // Clean up after an interrupted installation. If the removal fails, it only wastes disk space
+  // until BeginDownload() tries again.
   if (!incoming_) RemoveDirectory(env_, incoming_dir()).IgnoreError();
   return absl::OkStatus();
 }
 
-absl::Status StateDirectories::ControlFileError(absl::string_view condition) const {
-  return absl::DataLossError(absl::StrCat(root_, "/", kControlFileName, " is ", condition,
+absl::Status StateDirectories::ControlFileError(absl::string_view problem) const {
+  return absl::DataLossError(absl::StrCat(root_, "/", kControlFileName, " is ", problem,
                                           ", so the active state directory is unknown; if ",
                                           "the other members are healthy, remove this file, ",
                                           Path(0), " and ", Path(1),
@@ -101,7 +101,7 @@ absl::Status StateDirectories::BeginDownload(const SnapshotDescriptor& snapshot)
     if (absl::Status status = Discard(); !status.ok()) return status;
   }
   if (!is_same_snapshot || incoming_->complete) {
-    absl::Status status = Store(active_index_, IncomingSnapshot{snapshot, false});
+    absl::Status status = WriteControlFile(active_index_, IncomingSnapshot{snapshot, false});
     if (!status.ok()) return status;
   }
   return env_->CreateDirs(incoming_dir());
@@ -109,12 +109,13 @@ absl::Status StateDirectories::BeginDownload(const SnapshotDescriptor& snapshot)
 
 absl::Status StateDirectories::MarkComplete() {
   SYNOD_CHECK(incoming_);
-  return Store(active_index_, IncomingSnapshot{incoming_->descriptor, true});
+  return WriteControlFile(active_index_, IncomingSnapshot{incoming_->descriptor, true});
 }
 
 absl::Status StateDirectories::Install() {
   SYNOD_CHECK(incoming_ && incoming_->complete);
-  if (absl::Status status = Store(1 - active_index_, std::nullopt); !status.ok()) return status;
+  if (absl::Status status = WriteControlFile(1 - active_index_, std::nullopt); !status.ok())
+    return status;
   RemoveDirectory(env_, incoming_dir()).IgnoreError();  // Retried by the next Open().
   return absl::OkStatus();
 }
@@ -122,13 +123,14 @@ absl::Status StateDirectories::Install() {
 absl::Status StateDirectories::Discard() {
   // Update the control file first, so that a partially deleted snapshot is never seen as complete.
   if (incoming_) {
-    if (absl::Status status = Store(active_index_, std::nullopt); !status.ok()) return status;
+    if (absl::Status status = WriteControlFile(active_index_, std::nullopt); !status.ok())
+      return status;
   }
   return RemoveDirectory(env_, incoming_dir());
 }
 
-absl::Status StateDirectories::Store(size_t active_index,
-                                     std::optional<IncomingSnapshot> incoming) {
+absl::Status StateDirectories::WriteControlFile(size_t active_index,
+                                                std::optional<IncomingSnapshot> incoming) {
   absl::Status status = WriteDurably(env_, root_, kControlFileName, Encode(active_index, incoming));
   if (!status.ok()) return status;
   active_index_ = active_index;

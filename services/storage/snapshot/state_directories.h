@@ -1,10 +1,12 @@
-// Tracks the engine's directory and replaces it with a snapshot. The data directory contains:
+// Tracks which directory holds the storage engine's files, and replaces those files when a snapshot
+// is installed. The data directory contains:
 //
-//   state, state-2   One directory holds the engine, and the other receives snapshots.
-//   state-control    Records the active directory and the incoming snapshot. Replaced by rename.
+//   state, state-2   The active one holds the engine's files, and the other receives snapshots.
+//   state-control    The control file. Records the active directory and the incoming snapshot.
 //
-// Switching to a new state is therefore a single rename, regardless of the engine's files, and
-// exactly one directory is active at any time. Without a control file, `state` is active.
+// The control file is replaced atomically by a rename. Switching to a new state therefore takes a
+// single rename, no matter how many files the engine has, and exactly one directory is active at
+// any time. Without a control file, `state` is active.
 //
 // Thread safety: not thread-safe. Only one process may use a data directory (node/disk/data_dir.h).
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_STATE_DIRECTORIES_H_
@@ -35,7 +37,7 @@ class StateDirectories {
  public:
   // Opens `root`, creating it if necessary. Returns DataLoss if the active directory is unknown
   // because the control file is corrupt or missing. Returns FailedPrecondition if the control file
-  // has a different format.
+  // has a different format version.
   static absl::StatusOr<std::unique_ptr<StateDirectories>> Open(Env* env, std::string root);
 
   std::string active_dir() const;    // The engine's directory.
@@ -60,9 +62,9 @@ class StateDirectories {
  private:
   StateDirectories(Env* env, std::string root) : env_(env), root_(std::move(root)) {}
   std::string Path(size_t index) const;
-  absl::Status Load();
-  absl::Status ControlFileError(absl::string_view condition) const;
-  absl::Status Store(size_t active_index, std::optional<IncomingSnapshot> incoming);
+  absl::Status LoadControlFile();
+  absl::Status ControlFileError(absl::string_view problem) const;
+  absl::Status WriteControlFile(size_t active_index, std::optional<IncomingSnapshot> incoming);
 
   Env* const env_;
   const std::string root_;

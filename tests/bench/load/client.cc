@@ -12,9 +12,10 @@ namespace {
 
 constexpr absl::Duration kReconnectDelay = absl::Milliseconds(50);
 
-// Large enough that the client's flow control never delays a response and skews the measurement.
-constexpr uint32_t kStreamWindow = 16 << 20;
-constexpr uint32_t kConnectionWindow = 256 << 20;
+// These HTTP/2 flow-control windows are large enough that the client never delays a response. A
+// delay would skew the measurement.
+constexpr uint32_t kStreamWindowBytes = 16 << 20;
+constexpr uint32_t kConnectionWindowBytes = 256 << 20;
 
 }  // namespace
 
@@ -29,8 +30,8 @@ void ClientConnection::Connect() {
     return ScheduleReconnect();
   }
   SessionOptions options;
-  options.stream_window = kStreamWindow;
-  options.connection_window = kConnectionWindow;
+  options.stream_window = kStreamWindowBytes;
+  options.connection_window = kConnectionWindowBytes;
   TlsSession tls =
       tls_ == nullptr ? nullptr : tls_->Connect(*fd, ParseHostPort(endpoint_.name)->host);
   session_ = std::make_unique<Http2Session>(loop_, std::make_unique<Transport>(*fd, std::move(tls)),
@@ -54,19 +55,19 @@ void ClientConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
 }
 
 void ClientConnection::OnStreamClosed() {
-  --open_streams_;
+  --open_stream_count_;
   if (!ready_) loop_->ScheduleFlush(this);
 }
 
-// Closes the session after a GOAWAY once the last call has ended. This must happen outside the
-// session's callbacks.
+// After a GOAWAY, closes the session as soon as the last call has ended. This must happen outside
+// the session's callbacks.
 void ClientConnection::OnFlush() {
-  if (!ready_ && open_streams_ == 0 && session_ != nullptr) session_->Close("received GOAWAY");
+  if (!ready_ && open_stream_count_ == 0 && session_ != nullptr) session_->Close("received GOAWAY");
 }
 
 void ClientConnection::OnSessionClosed(absl::string_view reason) {
   ready_ = false;
-  open_streams_ = 0;
+  open_stream_count_ = 0;
   last_error_ = std::string(reason);
   loop_->DeleteLater(std::move(session_));
   ScheduleReconnect();
@@ -81,7 +82,7 @@ void UnaryCall::Start(const HeaderList& headers, std::string frame) {
   body.Append(std::move(frame));
   body.End(HeaderList());
   if (connection_->session_->SubmitRequest(headers, this)) {
-    ++connection_->open_streams_;
+    ++connection_->open_stream_count_;
   } else {
     connection_->ready_ = false;
     connection_->loop_->ScheduleFlush(connection_);
@@ -114,8 +115,8 @@ void UnaryCall::ReadStatus(const HeaderList& trailers) {
 }
 
 void UnaryCall::OnClose(const StreamEnd& end) {
-  const bool draining = !connection_->is_ready() && (end.unprocessed || !request_started_);
-  if (draining && !has_status_ && error_.empty()) return OnUnprocessed();
+  const bool is_retriable = !connection_->is_ready() && (end.unprocessed || !request_started_);
+  if (is_retriable && !has_status_ && error_.empty()) return OnUnprocessed();
   if (!has_status_ && error_.empty()) {
     error_ = end.connection_lost ? absl::StrCat("connection lost: ", end.reason)
                                  : absl::StrCat("stream closed without a status, code ", end.code);

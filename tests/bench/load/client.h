@@ -23,7 +23,8 @@
 
 namespace synod::bench {
 
-// A resolved address and its name, which is used in error messages and as the :authority header.
+// A server's resolved address and its name. The name is used in error messages and as the
+// :authority header.
 struct Endpoint {
   std::string name;  // host:port
   SocketAddress address;
@@ -64,7 +65,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   Observer* const observer_;
   std::unique_ptr<Http2Session> session_;  // Null while disconnected.
   bool ready_ = false;  // True after SETTINGS is received, until a GOAWAY arrives.
-  uint32_t open_streams_ = 0;
+  uint32_t open_stream_count_ = 0;
   std::string last_error_;
 };
 
@@ -75,15 +76,15 @@ class UnaryCall : private Http2Stream {
   ClientConnection* connection() const { return connection_; }
 
   // Sends a request. `frame` must include the gRPC length prefix. The call ends with OnDone() or
-  // OnUnprocessed(). Requires that the connection is ready and the previous call has ended.
+  // OnUnprocessed(). The connection must be ready, and the previous call must have ended.
   void Start(const HeaderList& headers, std::string frame);
   // Cancels the call. OnDone() is then called with `error`.
   void Cancel(absl::string_view error);
 
  protected:
-  // Called when the call ends. `bytes` is the size of the response message, including its prefix.
-  // `error` is empty on success. Otherwise it holds the gRPC status ("14 no leader") or a transport
-  // error. The callback may start the next call.
+  // Called when the call ends. `bytes` is the size of the response message, including its length
+  // prefix. `error` is empty on success. Otherwise it holds the gRPC status ("14 no leader") or a
+  // transport error. The callback may start the next call.
   virtual void OnDone(size_t bytes, const std::string& error) = 0;
   // Called instead of OnDone() if the connection was closing and the server did not process the
   // call. The call is safe to retry.

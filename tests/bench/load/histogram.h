@@ -1,6 +1,6 @@
 // A log-linear latency histogram with 128 buckets per power of two. It covers 1 ns to one hour in
-// 40 KiB, and percentiles are accurate to within 0.8%. The layout follows HdrHistogram, which
-// Debian packages for Go and Java but not for C++.
+// 40 KiB, and percentiles are accurate to within 0.8%. The layout follows HdrHistogram. That
+// library is not used because Debian has no C++ package for it.
 //
 // Not thread-safe. Use one histogram per thread and merge them at the end.
 #ifndef SYNOD_TESTS_BENCH_LOAD_HISTOGRAM_H_

@@ -30,7 +30,7 @@ absl::StatusOr<std::vector<Endpoint>> ResolveAll(const std::vector<std::string>&
   return endpoints;
 }
 
-// Preloads all keys, in transactions small enough to stay within any server's limits.
+// Preloads all keys. The transactions are small enough to stay within any server's limits.
 absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, TlsContext* tls) {
   constexpr int64_t kMaxTxnBytes = 512 << 10;
   Dataset dataset = options.dataset;
@@ -62,7 +62,7 @@ absl::Status PutAllKeys(const LoadOptions& options, const Endpoint& endpoint, Tl
 Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& endpoints,
                     const std::vector<RequestTemplate>& requests, TlsContext* tls,
                     absl::Duration begin) {
-  const absl::Duration measure_from = begin + options.warmup;
+  const absl::Duration measurement_start_time = begin + options.warmup;
   const absl::Duration interval =
       options.rate > 0 ? absl::Seconds(options.threads / options.rate) : absl::ZeroDuration();
   Workers workers;
@@ -71,13 +71,13 @@ Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& end
                                  .tls = tls,
                                  .in_flight_per_connection = options.in_flight_per_connection,
                                  .call_timeout = options.call_timeout,
-                                 .measurement_start = measure_from};
+                                 .measurement_start = measurement_start_time};
     for (int c = i; c < options.connections; c += options.threads) {
       worker_options.connections.push_back(endpoints[static_cast<size_t>(c) % endpoints.size()]);
     }
     // Stagger the schedules so that the calls of all threads are evenly spaced.
-    const Schedule schedule(begin + interval * i / options.threads, measure_from + options.duration,
-                            interval);
+    const Schedule schedule(begin + interval * i / options.threads,
+                            measurement_start_time + options.duration, interval);
     const auto workload = std::make_shared<Workload>(
         &requests, options.mix, options.dataset, options.seed * 1000 + static_cast<uint64_t>(i));
     workers.push_back(std::make_unique<Worker>(std::move(worker_options), schedule,
@@ -86,7 +86,7 @@ Workers MakeWorkers(const LoadOptions& options, const std::vector<Endpoint>& end
   return workers;
 }
 
-// Call count and CPU times at one point in time.
+// The number of completed calls and each process's CPU time, taken at the same moment.
 struct Sample {
   uint64_t calls = 0;
   std::map<int, absl::Duration> cpu_time;
@@ -95,9 +95,9 @@ struct Sample {
 Sample TakeSample(const LoadOptions& options, const Workers& workers) {
   Sample sample;
   for (const auto& worker : workers) sample.calls += worker->completed_calls();
-  std::vector<int> processes = options.pids;
-  processes.push_back(getpid());
-  for (const int pid : processes) {
+  std::vector<int> pids_to_sample = options.pids;
+  pids_to_sample.push_back(getpid());
+  for (const int pid : pids_to_sample) {
     // Skip processes that have exited.
     if (const auto time = ProcessCpuTime(pid); time.ok()) sample.cpu_time[pid] = *time;
   }
@@ -151,33 +151,33 @@ absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
     requests.emplace_back(entry.operation, options.dataset);
 
   const absl::Duration begin = SystemClock().Monotonic();
-  const absl::Duration measure_from = begin + options.warmup;
+  const absl::Duration measurement_start_time = begin + options.warmup;
   const Workers workers = MakeWorkers(options, *endpoints, requests, tls.get(), begin);
   std::vector<std::thread> threads;
   for (const auto& worker : workers) threads.emplace_back([&worker] { worker->Run(); });
-  ReportProgressUntil(workers, begin, measure_from, progress);
+  ReportProgressUntil(workers, begin, measurement_start_time, progress);
   const Sample before = TakeSample(options, workers);
-  ReportProgressUntil(workers, begin, measure_from + options.duration, progress);
+  ReportProgressUntil(workers, begin, measurement_start_time + options.duration, progress);
   const Sample after = TakeSample(options, workers);
   for (std::thread& thread : threads) thread.join();
 
-  LoadResult total;
-  total.measured_duration = options.duration;
+  LoadResult result;
+  result.measured_duration = options.duration;
   for (const auto& worker : workers) {
     for (size_t i = 0; i < kOperationCount; ++i) {
-      total.latency_by_operation[i].Merge(worker->latency()[i]);
-      total.latency.Merge(worker->latency()[i]);
+      result.latency_by_operation[i].Merge(worker->latency()[i]);
+      result.latency.Merge(worker->latency()[i]);
     }
-    total.skipped_calls += worker->skipped_calls();
-    for (const auto& [text, count] : worker->failures()) total.failures[text] += count;
+    result.skipped_calls += worker->skipped_calls();
+    for (const auto& [text, count] : worker->failures()) result.failures[text] += count;
   }
   const auto calls = static_cast<int64_t>(std::max<uint64_t>(after.calls - before.calls, 1));
   for (const auto& [pid, time] : after.cpu_time) {
     const auto earlier_sample = before.cpu_time.find(pid);
     if (earlier_sample == before.cpu_time.end()) continue;
-    total.cpu_time_per_call[pid] = (time - earlier_sample->second) / calls;
+    result.cpu_time_per_call[pid] = (time - earlier_sample->second) / calls;
   }
-  return total;
+  return result;
 }
 
 }  // namespace synod::bench

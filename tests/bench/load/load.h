@@ -1,5 +1,5 @@
-// Load generator for etcd's KV service. Keeps calls in flight on several connections. Latency is
-// measured from the scheduled start of a call (see schedule.h) until its response has been read.
+// Load generator for etcd's KV service. It sends concurrent calls over several connections. Latency
+// is measured from the scheduled start of a call (see schedule.h) until its response has been read.
 #ifndef SYNOD_TESTS_BENCH_LOAD_LOAD_H_
 #define SYNOD_TESTS_BENCH_LOAD_LOAD_H_
 
@@ -22,12 +22,12 @@ struct LoadOptions {
   std::string trusted_ca_file;         // Path of the CA file. Empty disables TLS.
   std::vector<WeightedOperation> mix = {{Operation::kPut, 1}};
   Dataset dataset;
-  bool preload_keys = true;  // Writes all keys before measuring. Required for reads.
+  bool preload_keys = true;  // Write all keys first. Read workloads need the keys to exist.
   int connections = 8;       // Total across all threads.
   int in_flight_per_connection = 32;
   int threads = 1;  // Must not exceed `connections`.
 
-  double rate = 0;  // Total calls per second, or 0 for a closed loop.
+  double rate = 0;  // Total calls per second, or 0 for a closed loop (see schedule.h).
 
   absl::Duration warmup = absl::Seconds(2);
   absl::Duration duration = absl::Seconds(10);
@@ -36,7 +36,6 @@ struct LoadOptions {
   uint64_t seed = 1;
 };
 
-// Progress of a run.
 struct Progress {
   absl::Duration elapsed;  // Time since the start of the warm-up.
   uint64_t calls = 0;      // Completed calls, including failed ones.
@@ -49,7 +48,8 @@ struct LoadResult {
   std::array<Histogram, kOperationCount> latency_by_operation;
   std::map<std::string, uint64_t> failures;  // Counts by error text.
   uint64_t skipped_calls = 0;  // Scheduled calls that never started because of the in-flight limit.
-  // Keyed by PID, including this process. The total CPU time has a resolution of 10 ms.
+  // Mean CPU time per call, keyed by PID. Includes this process. It is derived from each process's
+  // total CPU time, which has a resolution of 10 ms.
   std::map<int, absl::Duration> cpu_time_per_call;
 
   double CallsPerSecond() const {
@@ -57,9 +57,10 @@ struct LoadResult {
   }
 };
 
-// Runs the load and blocks until the last call has ended. Calls `progress`, if set, once per
-// second. Returns InvalidArgument for a malformed endpoint or CA file, NotFound if a process does
-// not exist, and Unavailable if a name cannot be resolved or the keys cannot be preloaded.
+// Runs the benchmark and blocks until the last call has ended. Calls `progress`, if set, once per
+// second. Returns InvalidArgument for a malformed endpoint or CA file, NotFound if a process in
+// `options.pids` does not exist, and Unavailable if a host name cannot be resolved or the keys
+// cannot be preloaded.
 absl::StatusOr<LoadResult> RunLoad(const LoadOptions& options,
                                    const std::function<void(const Progress&)>& progress = nullptr);
 

@@ -30,10 +30,10 @@ constexpr int64_t kValueBytes = 16;
 
 // Controls how the server handles reads. Reads are numbered from 1.
 struct ServerBehavior {
-  std::atomic<int> reads{0};
-  int close_connection_on_read = 0;  // Number of the read that closes its connection.
-  int send_goaway_on_read = 0;       // Number of the read that triggers a GOAWAY.
-  int delay_response_on_read = 0;    // Number of the read that is delayed by `delay`.
+  std::atomic<int> read_count{0};
+  int close_connection_on_read = 0;  // The server closes the connection on this read.
+  int send_goaway_on_read = 0;       // The server sends a GOAWAY on this read.
+  int delay_response_on_read = 0;    // The server answers this read after `delay`.
   absl::Duration delay;
   absl::Status status = absl::OkStatus();
   bool omit_keys = false;  // Respond without any keys.
@@ -50,7 +50,7 @@ class FakeRangeCall final : public GrpcCall {
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
   void OnHalfClose() override {
-    const int read_number = ++behavior_.reads;
+    const int read_number = ++behavior_.read_count;
     if (read_number == behavior_.close_connection_on_read) {
       connection_->loop().Post([this] { connection_->Close("lost"); });
       return;
@@ -82,14 +82,14 @@ class FakeRangeCall final : public GrpcCall {
 // Counts the puts in Txn requests.
 class FakeTxnCall final : public GrpcCall {
  public:
-  FakeTxnCall(const GrpcCallArgs& call_args, std::atomic<int>* puts)
-      : GrpcCall(call_args), puts_(*puts) {}
+  FakeTxnCall(const GrpcCallArgs& call_args, std::atomic<int>* put_count)
+      : GrpcCall(call_args), put_count_(*put_count) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
     etcdserverpb::TxnRequest request;
     request.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()));
-    puts_ += request.success_size();
+    put_count_ += request.success_size();
   }
   void OnCancel() override { Finish(absl::CancelledError()); }
   void OnHalfClose() override {
@@ -98,19 +98,19 @@ class FakeTxnCall final : public GrpcCall {
     Finish(absl::OkStatus(), {}, GrpcFrame(response));
   }
 
-  std::atomic<int>& puts_;
+  std::atomic<int>& put_count_;
 };
 
 class LoadTest : public ::testing::Test {
  protected:
   LoadTest() {
-    limits_.request_budget = &memory_;
-    limits_.response_budget = &memory_;
+    limits_.request_budget = &memory_budget_;
+    limits_.response_budget = &memory_budget_;
     methods_["/etcdserverpb.KV/Range"] = [this](const GrpcCallArgs& call_args) {
       return std::make_unique<FakeRangeCall>(call_args, &behavior_);
     };
     methods_["/etcdserverpb.KV/Txn"] = [this](const GrpcCallArgs& call_args) {
-      return std::make_unique<FakeTxnCall>(call_args, &puts_);
+      return std::make_unique<FakeTxnCall>(call_args, &put_count_);
     };
     auto server = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}}, &clock_,
@@ -132,8 +132,8 @@ class LoadTest : public ::testing::Test {
     return result.ok() ? *std::move(result) : LoadResult();
   }
 
-  // Runs `calls` gets on one connection, with no limit on the total duration.
-  std::unique_ptr<Worker> RunGets(int calls) {
+  // Runs `call_count` gets on one connection, with no limit on the total duration.
+  std::unique_ptr<Worker> RunGets(int call_count) {
     WorkerOptions options{
         .connections = {{"test", Resolve(options_.endpoints[0], /*numeric_only=*/true)->front()}},
         .in_flight_per_connection = 4,
@@ -143,7 +143,7 @@ class LoadTest : public ::testing::Test {
     const Schedule unlimited_schedule(absl::ZeroDuration(), absl::InfiniteDuration(),
                                       absl::ZeroDuration());
     auto worker = std::make_unique<Worker>(std::move(options), unlimited_schedule, [&] {
-      return calls-- > 0 ? std::optional(CallSpec{&get, 7}) : std::nullopt;
+      return call_count-- > 0 ? std::optional(CallSpec{&get, 7}) : std::nullopt;
     });
     worker->Run();
     return worker;
@@ -154,10 +154,10 @@ class LoadTest : public ::testing::Test {
   }
 
   const SystemClock clock_;
-  MemoryBudget memory_{1 << 20};
+  MemoryBudget memory_budget_{1 << 20};
   GrpcServerLimits limits_;
   ServerBehavior behavior_;
-  std::atomic<int> puts_{0};
+  std::atomic<int> put_count_{0};
   GrpcMethods methods_;
   std::unique_ptr<HttpServer> server_;
   LoadOptions options_;
@@ -166,13 +166,13 @@ class LoadTest : public ::testing::Test {
 TEST_F(LoadTest, PreloadsKeysAndCountsEveryRead) {
   options_.threads = 2;
   const LoadResult result = Run();
-  EXPECT_GE(puts_, 250);
+  EXPECT_GE(put_count_, 250);
   EXPECT_GT(result.latency.count(), 0u);
-  EXPECT_EQ(result.latency.count(), static_cast<uint64_t>(behavior_.reads));
+  EXPECT_EQ(result.latency.count(), static_cast<uint64_t>(behavior_.read_count));
   EXPECT_TRUE(result.failures.empty());
 }
 
-TEST_F(LoadTest, OpenLoopMeasuresFromScheduledTime) {
+TEST_F(LoadTest, OpenLoopMeasuresLatencyFromScheduledTime) {
   options_.rate = 500;
   options_.connections = 1;
   options_.in_flight_per_connection = 1;
@@ -180,8 +180,8 @@ TEST_F(LoadTest, OpenLoopMeasuresFromScheduledTime) {
   behavior_.delay = absl::Milliseconds(100);
   const LoadResult result = Run();
   EXPECT_EQ(result.latency.count() + result.skipped_calls, 100u);
-  // The delayed 11th call blocks all other calls for 100 ms. Half of the calls that are scheduled
-  // during that time wait at least 50 ms.
+  // The delayed 11th call blocks all other calls for 100 ms. Of the 50 calls that are scheduled
+  // during that time, half wait at least 50 ms.
   EXPECT_GE(result.latency.Percentile(0.85), absl::Milliseconds(50));
 }
 
@@ -209,7 +209,7 @@ TEST_F(LoadTest, LosesNoCallsOnGoaway) {
   behavior_.send_goaway_on_read = 20;
   const auto worker = RunGets(100);
   EXPECT_EQ(CountSuccesses(*worker), 100u);
-  EXPECT_EQ(behavior_.reads, 100);
+  EXPECT_EQ(behavior_.read_count, 100);
 }
 
 TEST_F(LoadTest, ReportsConnectionError) {

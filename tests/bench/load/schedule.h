@@ -2,8 +2,8 @@
 //
 // In a closed loop, a call is due whenever the in-flight limit allows one. In an open loop, calls
 // are due at a fixed rate regardless of whether the server keeps up, and latency is measured from
-// the due time. This avoids coordinated omission, where a stall hides the latency of the calls that
-// it delays.
+// the due time. This avoids coordinated omission, the measurement error that occurs when a server
+// stall keeps the client from sending calls and their waiting time is never recorded.
 //
 // All times are monotonic. Not thread-safe.
 #ifndef SYNOD_TESTS_BENCH_LOAD_SCHEDULE_H_
@@ -25,8 +25,8 @@ class Schedule {
 
   bool is_open_loop() const { return interval_ > absl::ZeroDuration(); }
 
-  // Consumes the next call if it is due at `now`. Returns the time from which its latency is
-  // measured.
+  // If a call is due at `now`, removes it from the schedule and returns the time from which its
+  // latency is measured. Otherwise, returns nullopt.
   std::optional<absl::Duration> Take(absl::Duration now) {
     if (!is_open_loop()) return now < end_ ? std::optional(now) : std::nullopt;
     if (next_due_time_ > now || next_due_time_ >= end_ || now >= end_) return std::nullopt;
@@ -35,7 +35,8 @@ class Schedule {
     return due;
   }
 
-  // Returns the due time of the next call, or nullopt if there is none or in closed-loop mode.
+  // Returns the due time of the next call. Returns nullopt if no calls remain or if the schedule is
+  // a closed loop.
   std::optional<absl::Duration> next_due_time() const {
     return is_open_loop() && next_due_time_ < end_ ? std::optional(next_due_time_) : std::nullopt;
   }
@@ -45,7 +46,8 @@ class Schedule {
     return now >= end_ || (is_open_loop() && next_due_time_ >= end_);
   }
 
-  // Returns the number of scheduled calls that have not been taken. Always 0 for a closed loop.
+  // Returns the number of scheduled calls that Take() has not returned yet. The result is always 0
+  // for a closed loop.
   uint64_t remaining_calls() const {
     if (!next_due_time()) return 0;
     return static_cast<uint64_t>(absl::Ceil(end_ - next_due_time_, interval_) / interval_);

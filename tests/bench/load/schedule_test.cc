@@ -9,7 +9,7 @@ namespace {
 
 using absl::Milliseconds;
 
-TEST(ScheduleTest, ClosedLoopMeasuresFromNow) {
+TEST(ScheduleTest, ClosedLoopMeasuresLatencyFromActualStart) {
   Schedule schedule(Milliseconds(100), Milliseconds(200), absl::ZeroDuration());
   EXPECT_EQ(schedule.Take(Milliseconds(150)), Milliseconds(150));
   EXPECT_EQ(schedule.Take(Milliseconds(150)), Milliseconds(150));
@@ -19,7 +19,7 @@ TEST(ScheduleTest, ClosedLoopMeasuresFromNow) {
   EXPECT_EQ(schedule.remaining_calls(), 0u);
 }
 
-TEST(ScheduleTest, OpenLoopMeasuresFromScheduledTime) {
+TEST(ScheduleTest, OpenLoopMeasuresLatencyFromScheduledTime) {
   Schedule schedule(Milliseconds(100), Milliseconds(200), Milliseconds(10));
   EXPECT_EQ(schedule.Take(Milliseconds(99)), std::nullopt);
   EXPECT_EQ(schedule.Take(Milliseconds(100)), Milliseconds(100));

@@ -43,18 +43,19 @@ class Worker::DueTimer final : public EventLoop::Handler {
   absl::Duration due_time_;  // Zero if the timer is not armed.
 };
 
-// Holds one in-flight call at a time.
-class Worker::Slot final : public UnaryCall {
+// A reusable object that runs one call at a time. The number of slots limits the number of calls in
+// flight.
+class Worker::CallSlot final : public UnaryCall {
  public:
   using Headers = std::array<HeaderList, kOperationCount>;
 
-  Slot(Worker* worker, ClientConnection* connection, const Headers* headers)
+  CallSlot(Worker* worker, ClientConnection* connection, const Headers* headers)
       : UnaryCall(connection), worker_(worker), headers_(*headers) {}
 
   void Begin(const DueCall& next) {
     call = next;
     start_time = worker_->loop_.now();
-    active = true;
+    is_active = true;
     const RequestTemplate& request = *call.spec.request;
     Start(headers_[static_cast<size_t>(request.operation())],
           request.BuildFrame(call.spec.first_key));
@@ -62,15 +63,15 @@ class Worker::Slot final : public UnaryCall {
 
   DueCall call;
   absl::Duration start_time;  // Later than `call.due_time` if no slot was free.
-  bool active = false;
+  bool is_active = false;
 
  private:
-  void OnDone(size_t bytes, const std::string& error) override {
-    active = false;
-    worker_->Finish(*this, bytes, error);
+  void OnDone(size_t response_bytes, const std::string& error) override {
+    is_active = false;
+    worker_->Finish(*this, response_bytes, error);
   }
   void OnUnprocessed() override {
-    active = false;
+    is_active = false;
     worker_->Requeue(*this);
   }
 
@@ -87,16 +88,17 @@ Worker::Worker(WorkerOptions options, Schedule schedule, CallSource source)
   for (const Endpoint& endpoint : options_.connections) {
     connections_.push_back(
         std::make_unique<ClientConnection>(&loop_, endpoint, options_.tls, this));
-    headers_.push_back(std::make_unique<Slot::Headers>());
+    headers_.push_back(std::make_unique<CallSlot::Headers>());
     for (size_t i = 0; i < kOperationCount; ++i) {
       (*headers_.back())[i] =
           RequestHeaders(endpoint.name, PathOf(static_cast<Operation>(i)), options_.call_timeout);
     }
   }
-  // Interleave the slots of different connections.
+  // Interleave the slots of different connections, so that consecutive calls use different
+  // connections.
   for (int i = 0; i < options_.in_flight_per_connection; ++i) {
     for (size_t c = 0; c < connections_.size(); ++c) {
-      slots_.push_back(std::make_unique<Slot>(this, connections_[c].get(), headers_[c].get()));
+      slots_.push_back(std::make_unique<CallSlot>(this, connections_[c].get(), headers_[c].get()));
       disconnected_slots_.push_back(slots_.back().get());
     }
   }
@@ -114,15 +116,15 @@ void Worker::Run() {
 void Worker::OnReady(ClientConnection* connection) {
   const auto first_ready_slot = std::stable_partition(
       disconnected_slots_.begin(), disconnected_slots_.end(),
-      [connection](const Slot* slot) { return slot->connection() != connection; });
+      [connection](const CallSlot* slot) { return slot->connection() != connection; });
   idle_slots_.insert(idle_slots_.end(), first_ready_slot, disconnected_slots_.end());
   disconnected_slots_.erase(first_ready_slot, disconnected_slots_.end());
   StartDueCalls();
 }
 
-Worker::Slot* Worker::TakeIdleSlot() {
+Worker::CallSlot* Worker::TakeIdleSlot() {
   while (!idle_slots_.empty()) {
-    Slot* slot = idle_slots_.front();
+    CallSlot* slot = idle_slots_.front();
     idle_slots_.pop_front();
     if (slot->connection()->is_ready()) return slot;
     disconnected_slots_.push_back(slot);
@@ -145,43 +147,43 @@ std::optional<Worker::DueCall> Worker::TakeDueCall(absl::Duration now) {
 
 void Worker::StartDueCalls() {
   const absl::Duration now = clock_.Monotonic();
-  while (Slot* slot = TakeIdleSlot()) {
+  while (CallSlot* slot = TakeIdleSlot()) {
     const std::optional<DueCall> call = TakeDueCall(now);
     if (!call) {
       idle_slots_.push_front(slot);
       if (schedule_.next_due_time()) due_timer_->Set(*schedule_.next_due_time());
       break;
     }
-    ++active_calls_;
+    ++active_call_count_;
     slot->Begin(*call);
   }
-  const bool finished = source_exhausted_ || schedule_.is_finished(now);
-  if (finished && active_calls_ == 0 && retry_queue_.empty()) loop_.Stop();
+  const bool is_run_over = source_exhausted_ || schedule_.is_finished(now);
+  if (is_run_over && active_call_count_ == 0 && retry_queue_.empty()) loop_.Stop();
 }
 
-void Worker::Requeue(Slot& slot) {
-  --active_calls_;
+void Worker::Requeue(CallSlot& slot) {
+  --active_call_count_;
   retry_queue_.push_back(slot.call);
   idle_slots_.push_back(&slot);
   StartDueCalls();
 }
 
-void Worker::Finish(Slot& slot, size_t bytes, const std::string& error) {
+void Worker::Finish(CallSlot& slot, size_t response_bytes, const std::string& error) {
   const absl::Duration now = clock_.Monotonic();
   const RequestTemplate& request = *slot.call.spec.request;
-  const bool is_short_response = error.empty() && bytes < request.min_response_bytes();
-  const bool failed = is_short_response || !error.empty();
-  // Count every call that was due in the measurement window, no matter when it ended.
+  const bool is_short_response = error.empty() && response_bytes < request.min_response_bytes();
+  const bool has_failed = is_short_response || !error.empty();
+  // Count every call that was due during the measurement period, no matter when it ended.
   if (slot.call.due_time >= options_.measurement_start) {
-    if (failed) {
+    if (has_failed) {
       ++failures_[is_short_response ? "response is missing keys" : error];
     } else {
       latency_[static_cast<size_t>(request.operation())].Add(now - slot.call.due_time);
     }
   }
-  --active_calls_;
+  --active_call_count_;
   completed_calls_.store(completed_calls() + 1, std::memory_order_relaxed);
-  if (failed) failed_calls_.store(this->failed_calls() + 1, std::memory_order_relaxed);
+  if (has_failed) failed_calls_.store(this->failed_calls() + 1, std::memory_order_relaxed);
   idle_slots_.push_back(&slot);
   StartDueCalls();
 }
@@ -193,16 +195,17 @@ void Worker::CheckTimeouts() {
                              connections_[0]->last_error())];
     return loop_.Stop();
   }
-  // The server received the same timeout. Allow it one more second to return a more specific error.
+  // The server was sent the same timeout. Wait one extra second before canceling, so that the
+  // server can return a more specific error.
   for (const auto& slot : slots_) {
-    if (slot->active && now - slot->start_time > options_.call_timeout + absl::Seconds(1)) {
+    if (slot->is_active && now - slot->start_time > options_.call_timeout + absl::Seconds(1)) {
       slot->Cancel("timed out waiting for a response");
     }
   }
-  const size_t timed_out_calls = std::erase_if(retry_queue_, [&](const DueCall& call) {
+  const size_t timed_out_count = std::erase_if(retry_queue_, [&](const DueCall& call) {
     return now - call.due_time > options_.call_timeout;
   });
-  if (timed_out_calls > 0) failures_["timed out waiting for a connection"] += timed_out_calls;
+  if (timed_out_count > 0) failures_["timed out waiting for a connection"] += timed_out_count;
   StartDueCalls();
   loop_.AddTimer(absl::Seconds(1), [this] { CheckTimeouts(); });
 }

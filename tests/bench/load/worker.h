@@ -1,5 +1,5 @@
-// A Worker generates one thread's share of the load. It owns an event loop, its connections and the
-// calls in flight on them.
+// A Worker generates load on a single thread. It owns an event loop, a set of connections and the
+// calls in flight on those connections.
 #ifndef SYNOD_TESTS_BENCH_LOAD_WORKER_H_
 #define SYNOD_TESTS_BENCH_LOAD_WORKER_H_
 
@@ -43,21 +43,22 @@ class Worker final : public ClientConnection::Observer {
   ~Worker() override;
 
   // Runs the schedule and returns when the last call has ended. Records a failure and returns early
-  // if no call at all completes within `call_timeout`.
+  // if not a single call completes within `call_timeout` of the start.
   void Run();
 
-  // Numbers of completed and failed calls, including the warm-up. Thread-safe.
+  // These methods return the number of completed and failed calls, including calls made during the
+  // warm-up. They are thread-safe.
   uint64_t completed_calls() const { return completed_calls_.load(std::memory_order_relaxed); }
   uint64_t failed_calls() const { return failed_calls_.load(std::memory_order_relaxed); }
 
-  // Results, valid after Run() returns. latency() covers successful calls and is indexed by
-  // operation.
+  // These results are valid after Run() returns. latency() covers successful calls and is indexed
+  // by operation.
   const std::array<Histogram, kOperationCount>& latency() const { return latency_; }
   const std::map<std::string, uint64_t>& failures() const { return failures_; }
   uint64_t skipped_calls() const { return schedule_.remaining_calls(); }
 
  private:
-  class Slot;
+  class CallSlot;
   class DueTimer;
   struct DueCall {
     CallSpec spec = {};
@@ -68,10 +69,10 @@ class Worker final : public ClientConnection::Observer {
   void StartDueCalls();
   // Returns the next call if it is due at `now`.
   std::optional<DueCall> TakeDueCall(absl::Duration now);
-  Slot* TakeIdleSlot();
-  void Finish(Slot& slot, size_t bytes, const std::string& error);
+  CallSlot* TakeIdleSlot();
+  void Finish(CallSlot& slot, size_t response_bytes, const std::string& error);
   // Schedules a retry of a call that the server did not process.
-  void Requeue(Slot& slot);
+  void Requeue(CallSlot& slot);
   // Runs once per second. Cancels calls that have timed out and stops the loop when the run is
   // over.
   void CheckTimeouts();
@@ -86,11 +87,11 @@ class Worker final : public ClientConnection::Observer {
   std::vector<std::unique_ptr<ClientConnection>> connections_;
   // Request headers, indexed by connection and then by operation.
   std::vector<std::unique_ptr<std::array<HeaderList, kOperationCount>>> headers_;
-  std::vector<std::unique_ptr<Slot>> slots_;
-  std::deque<Slot*> idle_slots_;           // Free slots whose connection was ready when added.
-  std::vector<Slot*> disconnected_slots_;  // Free slots waiting for their connection.
-  std::vector<DueCall> retry_queue_;       // Calls that the server did not process.
-  size_t active_calls_ = 0;
+  std::vector<std::unique_ptr<CallSlot>> slots_;
+  std::deque<CallSlot*> idle_slots_;           // Free slots whose connection was ready when added.
+  std::vector<CallSlot*> disconnected_slots_;  // Free slots waiting for their connection.
+  std::vector<DueCall> retry_queue_;           // Calls that the server did not process.
+  size_t active_call_count_ = 0;
   absl::Duration start_time_;
   std::array<Histogram, kOperationCount> latency_;
   std::map<std::string, uint64_t> failures_;

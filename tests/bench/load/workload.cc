@@ -17,8 +17,8 @@ constexpr std::array<absl::string_view, kOperationCount> kOperationNames = {
 constexpr absl::string_view kKeyPrefix = "bench/";
 constexpr size_t kKeyDigits = 10;
 
-// In a template, `number` is relative to the call's first key. BuildFrame() replaces it with the
-// absolute key number.
+// Returns the key with the given number. In a request template, `number` is relative to the call's
+// first key. BuildFrame() replaces it with the absolute key number.
 std::string KeyOf(int64_t number) {
   return absl::StrCat(kKeyPrefix, absl::Dec(number, absl::kZeroPad10));
 }
@@ -115,7 +115,7 @@ std::string RequestTemplate::BuildFrame(int64_t first) const {
 
 Workload::Workload(const std::vector<RequestTemplate>* requests,
                    const std::vector<WeightedOperation>& mix, const Dataset& dataset, uint64_t seed)
-    : requests_(requests), first_key_(dataset.first_key), keys_(dataset.keys), random_(seed) {
+    : requests_(requests), first_key_(dataset.first_key), key_count_(dataset.keys), random_(seed) {
   double sum = 0;
   for (const WeightedOperation& entry : mix) cumulative_weights_.push_back(sum += entry.weight);
 }
@@ -127,7 +127,7 @@ CallSpec Workload::Next() {
     while (i + 1 < cumulative_weights_.size() && sample >= cumulative_weights_[i]) ++i;
   }
   const RequestTemplate& request = (*requests_)[i];
-  const int64_t first_key_choices = keys_ - request.keys_per_call() + 1;
+  const int64_t first_key_choices = key_count_ - request.keys_per_call() + 1;
   return {&request, first_key_ + static_cast<int64_t>(
                                      random_.Below(static_cast<uint64_t>(first_key_choices)))};
 }

@@ -27,11 +27,12 @@ struct WeightedOperation {
   double weight;  // Relative to the other weights.
 };
 
-// Parses a single operation or a weighted list such as "get=9,put=1". Returns InvalidArgument,
-// listing the valid operations, if `text` is malformed.
+// Parses a single operation or a weighted list such as "get=9,put=1". If `text` is malformed,
+// returns an InvalidArgument error that lists the valid operations.
 absl::StatusOr<std::vector<WeightedOperation>> ParseMix(absl::string_view text);
 
-// Keys are numbered consecutively and have the form bench/0000000000.
+// The data that a benchmark reads and writes. Keys are numbered consecutively and have the form
+// bench/0000000000.
 struct Dataset {
   int64_t first_key = 0;
   int64_t keys = 10'000;
@@ -43,7 +44,7 @@ struct Dataset {
 // The encoded request for one operation. Immutable and therefore thread-safe.
 class RequestTemplate {
  public:
-  // Requires that a single call uses no more keys than the dataset has.
+  // A single call must not use more keys than the dataset has.
   RequestTemplate(Operation operation, const Dataset& dataset);
 
   Operation operation() const { return operation_; }
@@ -74,8 +75,8 @@ struct CallSpec {
   int64_t first_key = 0;
 };
 
-// Picks operations at random according to their weights, and keys uniformly at random. Not
-// thread-safe.
+// Generates random calls. Operations are picked according to their weights, and keys are picked
+// uniformly. Not thread-safe.
 class Workload {
  public:
   // `requests` must have one template per entry of `mix` and must outlive the workload.
@@ -88,7 +89,7 @@ class Workload {
   const std::vector<RequestTemplate>* requests_;
   std::vector<double> cumulative_weights_;  // Prefix sums of the weights.
   int64_t first_key_;
-  int64_t keys_;
+  int64_t key_count_;
   Random random_;
 };
 

@@ -19,7 +19,7 @@ Message Decode(const std::string& frame) {
   return message;
 }
 
-TEST(WorkloadTest, ParsesMixes) {
+TEST(WorkloadTest, ParsesOperationMixes) {
   const auto single_operation = ParseMix("range");
   ASSERT_TRUE(single_operation.ok());
   ASSERT_EQ(single_operation->size(), 1u);
@@ -61,26 +61,26 @@ TEST(WorkloadTest, FramesContainRequestedKeys) {
   EXPECT_EQ(txn.success(2).request_put().key(), "bench/0000000101");
 }
 
-TEST(WorkloadTest, SamplesByWeightWithinKeyRange) {
+TEST(WorkloadTest, PicksOperationsByWeightAndKeysUniformly) {
   const Dataset dataset{.first_key = 70, .keys = 10, .value_bytes = 1, .range_keys = 8};
   const auto mix = *ParseMix("get=3,range=1");
   std::vector<RequestTemplate> requests;
   for (const WeightedOperation& entry : mix) requests.emplace_back(entry.operation, dataset);
   Workload workload(&requests, mix, dataset, /*seed=*/1);
-  int ranges = 0;
-  std::array<int, 10> gets{};
+  int range_count = 0;
+  std::array<int, 10> get_count_by_key{};
   for (int i = 0; i < 10'000; ++i) {
     const CallSpec spec = workload.Next();
     ASSERT_GE(spec.first_key, 70);
     ASSERT_LE(spec.first_key + spec.request->keys_per_call(), 80);
     if (spec.request->operation() == Operation::kRange) {
-      ++ranges;
+      ++range_count;
     } else {
-      ++gets[static_cast<size_t>(spec.first_key - 70)];
+      ++get_count_by_key[static_cast<size_t>(spec.first_key - 70)];
     }
   }
-  EXPECT_NEAR(ranges, 2500, 200);
-  for (const int count : gets) EXPECT_NEAR(count, 750, 150);
+  EXPECT_NEAR(range_count, 2500, 200);
+  for (const int count : get_count_by_key) EXPECT_NEAR(count, 750, 150);
 }
 
 }  // namespace

@@ -3,7 +3,7 @@
 //
 //   kv-apply-bench DIR [KEYS]
 //
-// DIR must not exist and is removed on exit. KEYS defaults to 200000.
+// DIR must not exist yet. The program creates it and removes it on exit. KEYS defaults to 200000.
 //
 // Prints the mean CPU time per put for each workload, in microseconds, excluding command encoding.
 // Then prints the cost of reads and of deleting all keys.
@@ -65,7 +65,7 @@ class Bench {
   // Applies `count` puts to the keys chosen by `next_key` and prints the mean cost.
   void MeasurePuts(const char* name, uint64_t count, const std::function<uint64_t()>& next_key) {
     double total_us = 0;
-    for (uint64_t done = 0; done < count; done += kCommandsPerBatch) {
+    for (uint64_t applied_count = 0; applied_count < count; applied_count += kCommandsPerBatch) {
       std::vector<std::string> commands;
       for (size_t i = 0; i < kCommandsPerBatch; ++i) {
         const std::string value(kValueBytes, static_cast<char>('a' + random_.Below(26)));
@@ -93,7 +93,7 @@ class Bench {
     const double total_us = MeasureCpuMicros([&] {
       SYNOD_CHECK(machine_->Apply({&slot, 1}).ok());
     });
-    std::printf("%-44s %7.2f us\n", "delete of all keys", total_us);
+    std::printf("%-44s %7.2f us\n", "deletion of all keys", total_us);
   }
 
   Random& random() { return random_; }
@@ -105,21 +105,21 @@ class Bench {
   Random random_{1};
 };
 
-void Run(const std::string& dir, uint64_t keys) {
+void Run(const std::string& dir, uint64_t key_count) {
   Bench bench(dir);
-  const auto random_key = [&] { return bench.random().Below(keys); };
+  const auto random_key = [&] { return bench.random().Below(key_count); };
   uint64_t next_sequential_key = 0;
-  bench.MeasurePuts("new keys, sequential", keys, [&] { return next_sequential_key++; });
-  bench.MeasurePuts("overwrites of 10000 keys, cached", keys,
+  bench.MeasurePuts("new keys, sequential", key_count, [&] { return next_sequential_key++; });
+  bench.MeasurePuts("overwrites of 10000 keys, cached", key_count,
                     [&] { return bench.random().Below(10000); });
-  bench.MeasurePuts("overwrites of all keys, cached", keys, random_key);
-  bench.MeasurePuts("overwrites of all keys, cached again", keys, random_key);
+  bench.MeasurePuts("overwrites of all keys, cached", key_count, random_key);
+  bench.MeasurePuts("overwrites of all keys, cached, second pass", key_count, random_key);
   bench.Reopen(0);
-  bench.MeasurePuts("overwrites of all keys, no cache", keys, random_key);
+  bench.MeasurePuts("overwrites of all keys, no cache", key_count, random_key);
   bench.Reopen(StateMachine::Options().cache_bytes);
 
   const Revision revision_before_hot_key = bench.revision();
-  bench.MeasurePuts("overwrites of one key", keys, [] { return 7; });
+  bench.MeasurePuts("overwrites of one key", key_count, [] { return 7; });
   const Revision latest_revision = bench.revision();
   bench.MeasureReads("latest version of a random key", 20000,
                      [&] { return RangeRequest{.key = KeyOf(random_key())}; });
@@ -147,12 +147,12 @@ int main(int argc, char** argv) {
     std::fprintf(stderr, "usage: kv-apply-bench DIR [KEYS], where DIR must not exist\n");
     return 1;
   }
-  const uint64_t keys = argc == 3 ? std::strtoull(argv[2], nullptr, 10) : 200000;
-  if (keys < 10000) {
+  const uint64_t key_count = argc == 3 ? std::strtoull(argv[2], nullptr, 10) : 200000;
+  if (key_count < 10000) {
     std::fprintf(stderr, "kv-apply-bench: KEYS must be at least 10000\n");
     return 1;
   }
-  synod::kv::Run(argv[1], keys);
+  synod::kv::Run(argv[1], key_count);
   std::filesystem::remove_all(argv[1]);
   return 0;
 }

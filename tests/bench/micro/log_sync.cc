@@ -1,9 +1,10 @@
-// Compares the latency of a durable 4 KiB write to a growing file and to the acceptor log.
+// Compares the latency of a durable 4 KiB write to the acceptor log with that of a durable append
+// to an ordinary file.
 //
 //   log-sync-bench [DIRECTORY] [WRITES] [ROUNDS]     default: . 2000 5
 //
-// The two methods alternate, so that background load affects both equally. The median round is
-// reported for each method. All temporary files are removed.
+// The two methods alternate, so that background load affects both equally. For each method, the
+// program reports the round with the median p50 latency. All temporary files are removed.
 #include <algorithm>
 #include <chrono>
 #include <cstdio>
@@ -29,9 +30,9 @@ struct Latencies {
   double p99_us = 0;
 };
 
-Latencies Measure(int writes, const std::function<absl::Status(uint64_t)>& write) {
+Latencies Measure(int write_count, const std::function<absl::Status(uint64_t)>& write) {
   std::vector<double> latencies_us;
-  for (int i = 0; i < writes; ++i) {
+  for (int i = 0; i < write_count; ++i) {
     const auto start = std::chrono::steady_clock::now();
     const absl::Status status = write(static_cast<uint64_t>(i));
     SYNOD_CHECK(status.ok()) << status;
@@ -43,16 +44,16 @@ Latencies Measure(int writes, const std::function<absl::Status(uint64_t)>& write
   return {latencies_us[latencies_us.size() / 2], latencies_us[latencies_us.size() * 99 / 100]};
 }
 
-Latencies MeasureGrowingFile(const std::string& dir, int writes) {
+Latencies MeasureGrowingFile(const std::string& dir, int write_count) {
   const auto file = Env::Posix()->CreateZeroed(absl::StrCat(dir, "/growing"), 0).value();
   const std::string block(kWriteBytes, 'x');
-  return Measure(writes, [&](uint64_t i) {
+  return Measure(write_count, [&](uint64_t i) {
     const absl::Status status = file->WriteAt(i * kWriteBytes, block);
     return status.ok() ? file->Sync() : status;
   });
 }
 
-Latencies MeasureAcceptorLog(const std::string& dir, int writes) {
+Latencies MeasureAcceptorLog(const std::string& dir, int write_count) {
   AcceptorLogOptions options;
   options.dir = absl::StrCat(dir, "/log");
   options.cluster = ClusterId(1);
@@ -60,7 +61,7 @@ Latencies MeasureAcceptorLog(const std::string& dir, int writes) {
   const auto log = AcceptorLog::Open(Env::Posix(), options).value();
   const paxos::Value value =
       paxos::Value::FromCommands({{{}, std::string(kWriteBytes - kRecordOverheadBytes, 'x')}});
-  return Measure(writes, [&](uint64_t i) {
+  return Measure(write_count, [&](uint64_t i) {
     const paxos::Record record = paxos::AcceptedRecord{Slot(i + 1), {1, NodeId(1)}, value, Slot(i)};
     const absl::Status status = log->Append({record});
     return status.ok() ? log->Sync() : status;
@@ -73,14 +74,14 @@ Latencies MedianRound(std::vector<Latencies> rounds) {
   return rounds[rounds.size() / 2];
 }
 
-void Run(const std::string& parent, int writes, int rounds) {
+void Run(const std::string& parent, int write_count, int rounds) {
   const std::string dir = absl::StrCat(parent, "/log-sync-bench.tmp");
   std::vector<Latencies> growing_file_rounds;
   std::vector<Latencies> acceptor_log_rounds;
   for (int i = 0; i < rounds; ++i) {
     std::filesystem::create_directories(dir);
-    growing_file_rounds.push_back(MeasureGrowingFile(dir, writes));
-    acceptor_log_rounds.push_back(MeasureAcceptorLog(dir, writes));
+    growing_file_rounds.push_back(MeasureGrowingFile(dir, write_count));
+    acceptor_log_rounds.push_back(MeasureAcceptorLog(dir, write_count));
     std::filesystem::remove_all(dir);
   }
   std::printf("%-16s %8s %8s\n", "4 KiB, durable", "p50 us", "p99 us");
@@ -96,12 +97,12 @@ void Run(const std::string& parent, int writes, int rounds) {
 
 int main(int argc, char** argv) {
   const std::string dir = argc > 1 ? argv[1] : ".";
-  const int writes = argc > 2 ? std::atoi(argv[2]) : 2000;
+  const int write_count = argc > 2 ? std::atoi(argv[2]) : 2000;
   const int rounds = argc > 3 ? std::atoi(argv[3]) : 5;
-  if (argc > 4 || writes < 1 || rounds < 1) {
+  if (argc > 4 || write_count < 1 || rounds < 1) {
     std::fprintf(stderr, "usage: log-sync-bench [DIRECTORY] [WRITES] [ROUNDS]\n");
     return 2;
   }
-  synod::storage::Run(dir, writes, rounds);
+  synod::storage::Run(dir, write_count, rounds);
   return 0;
 }

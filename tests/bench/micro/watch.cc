@@ -6,7 +6,7 @@
 // PID is the server's process ID. EVENTS is the number of events to replay (default: 1,000,000).
 //
 // Creates 10,000 watchers, one per key, spread across 1,000 streams. Prints one line per metric,
-// with the label and the value separated by a tab. Lower is better.
+// with the label and the value separated by a tab. For every metric, lower values are better.
 #include <grpcpp/grpcpp.h>
 
 #include <algorithm>
@@ -34,8 +34,8 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-constexpr int kWatchers = 10'000;
-constexpr int kStreams = 1'000;
+constexpr int kWatcherCount = 10'000;
+constexpr int kStreamCount = 1'000;
 constexpr int kKeysPerTxn = 100;
 constexpr int kStreamsPerConnection = 500;
 
@@ -43,7 +43,7 @@ std::string KeyOf(uint64_t number) {
   return absl::StrCat("/watched/", absl::Dec(number, absl::kZeroPad8));
 }
 
-void Print(const std::string& label, double value) {
+void PrintMetric(const std::string& label, double value) {
   std::printf("%s\t%f\n", label.c_str(), value);
 }
 
@@ -125,57 +125,58 @@ class Bench {
 
   void CreateWatchers() {
     const double rss_before_mib = ResidentMib(pid_);
-    for (int i = 0; i < kStreams; ++i) {
+    for (int i = 0; i < kStreamCount; ++i) {
       if (i % kStreamsPerConnection == 0) stubs_.push_back(pb::Watch::NewStub(Connect()));
       std::vector<pb::WatchRequest> requests;
-      for (int key = i; key < kWatchers; key += kStreams) {
+      for (int key = i; key < kWatcherCount; key += kStreamCount) {
         requests.emplace_back().mutable_create_request()->set_key(KeyOf(key));
       }
       streams_.push_back(std::make_unique<Stream>(stubs_.back().get(), requests, &counter_));
     }
-    counter_.AwaitMore(kWatchers);
-    Print("memory for 10,000 watchers on 1,000 streams, MiB", ResidentMib(pid_) - rss_before_mib);
+    counter_.AwaitMore(kWatcherCount);
+    PrintMetric("memory for 10,000 watchers on 1,000 streams, MiB",
+                ResidentMib(pid_) - rss_before_mib);
   }
 
-  // In each iteration, writes `keys` watched keys in one transaction and waits until all events
-  // have been delivered.
-  void MeasureDelivery(const std::string& label, int keys, int iterations) {
+  // In each iteration, writes `key_count` watched keys in one transaction and waits until all
+  // events have been delivered.
+  void MeasureDelivery(const std::string& label, int key_count, int iterations) {
     Histogram latencies;
     const absl::Duration cpu_time_before = *ProcessCpuTime(pid_);
     for (int i = 0; i < iterations; ++i) {
       const absl::Duration start = clock_.Monotonic();
-      Put(random_.Below(kWatchers - keys), keys);
-      counter_.AwaitMore(keys);
+      Put(random_.Below(kWatcherCount - key_count), key_count);
+      counter_.AwaitMore(key_count);
       latencies.Add(clock_.Monotonic() - start);
     }
-    Print(label + ": delivery latency, p99 in ms",
-          absl::ToDoubleMilliseconds(latencies.Percentile(0.99)));
-    Print(label + ": CPU time in µs",
-          absl::ToDoubleMicroseconds(*ProcessCpuTime(pid_) - cpu_time_before) / iterations);
+    PrintMetric(label + ": delivery latency, p99 in ms",
+                absl::ToDoubleMilliseconds(latencies.Percentile(0.99)));
+    PrintMetric(label + ": CPU time in µs",
+                absl::ToDoubleMicroseconds(*ProcessCpuTime(pid_) - cpu_time_before) / iterations);
   }
 
-  void MeasureReplay(int events) {
+  void MeasureReplay(int event_count) {
     streams_.clear();
     pb::WatchRequest request;
     pb::WatchCreateRequest& create_request = *request.mutable_create_request();
     create_request.set_key(KeyOf(0));
-    create_request.set_range_end(KeyOf(kWatchers));
+    create_request.set_range_end(KeyOf(kWatcherCount));
     create_request.set_start_revision(Put(0, 1) + 1);
-    for (int i = 0; i < events; i += kKeysPerTxn) Put(i % kWatchers, kKeysPerTxn);
+    for (int i = 0; i < event_count; i += kKeysPerTxn) Put(i % kWatcherCount, kKeysPerTxn);
     const absl::Duration start = clock_.Monotonic();
     const Stream stream(stubs_.back().get(), {request}, &counter_);
-    counter_.AwaitMore(1 + events);
-    Print(absl::StrCat(events, " events replayed from history, s"),
-          absl::ToDoubleSeconds(clock_.Monotonic() - start));
+    counter_.AwaitMore(1 + event_count);
+    PrintMetric(absl::StrCat(event_count, " events replayed from history, s"),
+                absl::ToDoubleSeconds(clock_.Monotonic() - start));
   }
 
  private:
-  // Puts `keys` consecutive keys in one transaction and returns its revision.
-  int64_t Put(uint64_t first, int keys) {
+  // Puts `key_count` consecutive keys in one transaction and returns its revision.
+  int64_t Put(uint64_t first_key, int key_count) {
     pb::TxnRequest txn;
-    for (int i = 0; i < keys; ++i) {
+    for (int i = 0; i < key_count; ++i) {
       pb::PutRequest& put = *txn.add_success()->mutable_request_put();
-      put.set_key(KeyOf(first + i));
+      put.set_key(KeyOf(first_key + i));
       put.set_value(std::string(128, 'v'));
     }
     grpc::ClientContext context;

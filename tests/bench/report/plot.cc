@@ -12,12 +12,12 @@
 namespace synod::bench {
 namespace {
 
-constexpr double kWidth = 760;
-constexpr double kHeight = 420;
-constexpr double kLeft = 72;
-constexpr double kRight = kWidth - 24;
-constexpr double kTop = 78;  // Leaves room for the title and the legend.
-constexpr double kBottom = kHeight - 56;
+constexpr double kWidthPx = 760;
+constexpr double kHeightPx = 420;
+constexpr double kPlotLeft = 72;
+constexpr double kPlotRight = kWidthPx - 24;
+constexpr double kPlotTop = 78;  // Leaves room for the title and the legend.
+constexpr double kPlotBottom = kHeightPx - 56;
 constexpr size_t kColorCount = 6;
 
 // Each series also has its own dash pattern, for color-blind readers.
@@ -44,7 +44,7 @@ std::string Escape(const std::string& text) {
   return absl::StrReplaceAll(text, {{"&", "&amp;"}, {"<", "&lt;"}, {">", "&gt;"}});
 }
 
-// Maps `value` to a coordinate that is linear in screen distance.
+// Transforms `value` so that equal differences correspond to equal distances on the screen.
 double Linearize(Scale scale, double value) {
   if (scale == Scale::kLogarithmic) return std::log10(value);
   if (scale == Scale::kPercentile) return -std::log10(1 - value);
@@ -73,7 +73,8 @@ class AxisMapper {
     low_ = std::min(low_, value);
     high_ = std::max(high_, value);
   }
-  // Fixes the range and returns the grid line positions. Call after the last Include().
+  // Determines the final range of the axis and returns the grid line positions. Call this after the
+  // last Include().
   std::vector<double> Finalize() {
     if (low_ > high_) low_ = high_ = scale_ == Scale::kPercentile ? 0 : 1;
     if (scale_ == Scale::kLinear) low_ = std::min(low_, 0.0);
@@ -98,17 +99,17 @@ class AxisMapper {
 void DrawGrid(const Plot& plot, AxisMapper& x, AxisMapper& y, std::string* svg) {
   for (const double tick : x.Finalize()) {
     const double position = x.ToPixel(tick);
-    absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fV%.1f'/>\n", position, kTop,
-                          kBottom);
+    absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fV%.1f'/>\n", position, kPlotTop,
+                          kPlotBottom);
     absl::StrAppendFormat(svg, "<text x='%.1f' y='%.1f' text-anchor='middle'>%s</text>\n", position,
-                          kBottom + 18, FormatTickLabel(plot.x.scale, tick));
+                          kPlotBottom + 18, FormatTickLabel(plot.x.scale, tick));
   }
   for (const double tick : y.Finalize()) {
     const double position = y.ToPixel(tick);
-    absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fH%.1f'/>\n", kLeft, position,
-                          kRight);
-    absl::StrAppendFormat(svg, "<text x='%.1f' y='%.1f' text-anchor='end'>%s</text>\n", kLeft - 8,
-                          position + 4, FormatTickLabel(plot.y.scale, tick));
+    absl::StrAppendFormat(svg, "<path class='grid' d='M%.1f %.1fH%.1f'/>\n", kPlotLeft, position,
+                          kPlotRight);
+    absl::StrAppendFormat(svg, "<text x='%.1f' y='%.1f' text-anchor='end'>%s</text>\n",
+                          kPlotLeft - 8, position + 4, FormatTickLabel(plot.y.scale, tick));
   }
 }
 
@@ -139,8 +140,8 @@ std::vector<double> Ticks(Scale scale, double low, double high) {
 }
 
 std::string ToSvg(const Plot& plot) {
-  AxisMapper x(plot.x, kLeft, kRight);
-  AxisMapper y(plot.y, kBottom, kTop);
+  AxisMapper x(plot.x, kPlotLeft, kPlotRight);
+  AxisMapper y(plot.y, kPlotBottom, kPlotTop);
   std::vector<Series> series = plot.series;
   for (Series& line : series) {
     std::erase_if(line.points, [&plot](const std::pair<double, double>& point) {
@@ -154,16 +155,16 @@ std::string ToSvg(const Plot& plot) {
   std::string svg = absl::StrFormat(
       "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 %g %g' width='%g' height='%g' "
       "role='img'>\n<title>%s</title>\n%s<rect class='paper' width='%g' height='%g'/>\n",
-      kWidth, kHeight, kWidth, kHeight, Escape(plot.title), kStyle, kWidth, kHeight);
-  absl::StrAppendFormat(&svg, "<text class='title' x='%g' y='26'>%s</text>\n", kLeft,
+      kWidthPx, kHeightPx, kWidthPx, kHeightPx, Escape(plot.title), kStyle, kWidthPx, kHeightPx);
+  absl::StrAppendFormat(&svg, "<text class='title' x='%g' y='26'>%s</text>\n", kPlotLeft,
                         Escape(plot.title));
   DrawGrid(plot, x, y, &svg);
   absl::StrAppendFormat(&svg, "<text x='%g' y='%g' text-anchor='middle'>%s</text>\n",
-                        (kLeft + kRight) / 2, kHeight - 14, Escape(plot.x.title));
+                        (kPlotLeft + kPlotRight) / 2, kHeightPx - 14, Escape(plot.x.title));
   absl::StrAppendFormat(
       &svg, "<text transform='translate(18 %g) rotate(-90)' text-anchor='middle'>%s</text>\n",
-      (kTop + kBottom) / 2, Escape(plot.y.title));
-  double legend_x = kLeft;
+      (kPlotTop + kPlotBottom) / 2, Escape(plot.y.title));
+  double legend_x = kPlotLeft;
   for (size_t i = 0; i < series.size(); ++i) {
     std::string path;
     for (const auto& [px, py] : series[i].points) {

@@ -11,7 +11,7 @@ namespace synod::bench {
 enum class Scale {
   kLinear,       // Starts at zero.
   kLogarithmic,  // Omits values that are not positive.
-  kPercentile,   // Quantiles below 1. The values 0.9, 0.99, 0.999, ... are evenly spaced.
+  kPercentile,   // For quantiles in [0, 1). Spaces 0.9, 0.99, 0.999, ... evenly.
 };
 
 struct Axis {
@@ -34,8 +34,8 @@ struct Plot {
 
 std::string ToSvg(const Plot& plot);
 
-// Returns up to about eight round values between `low` and `high` for use as grid lines. Exposed
-// for testing.
+// Returns a few round values between `low` and `high`, at which grid lines are drawn. Exposed for
+// testing.
 std::vector<double> Ticks(Scale scale, double low, double high);
 
 }  // namespace synod::bench

@@ -20,8 +20,9 @@ std::string ToJson(const LoadResult& result);
 // Returns a plot of latency in milliseconds by percentile, with one series per operation.
 Plot LatencyPlot(const LoadResult& result);
 
-// Returns (quantile, milliseconds) points, with eight points for each additional nine (0.9, 0.99,
-// ...). The curve ends at the highest quantile that the sample count can resolve.
+// Returns (quantile, latency in milliseconds) points. There are eight points from quantile 0 to
+// 0.9, eight more up to 0.99, and so on. The curve ends at the highest quantile for which there are
+// enough samples.
 std::vector<std::pair<double, double>> LatencyCurve(const Histogram& latency);
 
 }  // namespace synod::bench

@@ -24,7 +24,7 @@ TEST(PlotTest, TicksAreRoundValues) {
 
 TEST(PlotTest, OmitsPointsOutsideScale) {
   const Plot plot{.title = "a < b",
-                  .x = {"share", Scale::kPercentile},
+                  .x = {"percentile", Scale::kPercentile},
                   .y = {"ms", Scale::kLogarithmic},
                   .series = {{"one", {{0, 0}, {0.5, 1}, {0.9, 10}, {1, 100}}}, {"none", {}}}};
   const std::string svg = ToSvg(plot);
@@ -33,7 +33,7 @@ TEST(PlotTest, OmitsPointsOutsideScale) {
   EXPECT_THAT(svg, Not(HasSubstr("inf")));
 }
 
-TEST(ReportTest, CurveEndsAtHighestResolvableQuantile) {
+TEST(ReportTest, CurveEndsAtHighestQuantileWithEnoughSamples) {
   Histogram latency;
   for (int i = 1; i <= 1000; ++i) latency.Add(absl::Milliseconds(i));
   const auto curve = LatencyCurve(latency);

@@ -17,7 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-func keysAndValues(ctx context.Context, client *clientv3.Client) {
+func checkKeysAndValues(ctx context.Context, client *clientv3.Client) {
 	Must(client.Put(ctx, "go/a", "1"))
 	put := Must(client.Put(ctx, "go/a", "2", clientv3.WithPrevKV()))
 	Expect(string(put.PrevKv.Value), "1")
@@ -27,7 +27,7 @@ func keysAndValues(ctx context.Context, client *clientv3.Client) {
 	Expect(Must(client.Get(ctx, "go/a")).Count, int64(0))
 }
 
-func transactions(ctx context.Context, client *clientv3.Client) {
+func checkTransactions(ctx context.Context, client *clientv3.Client) {
 	for _, absent := range []bool{true, false} {
 		response := Must(client.Txn(ctx).
 			If(clientv3.Compare(clientv3.CreateRevision("go/a"), "=", 0)).
@@ -41,7 +41,7 @@ func transactions(ctx context.Context, client *clientv3.Client) {
 	}
 }
 
-func rangeInPages(ctx context.Context, client *clientv3.Client) {
+func checkPagination(ctx context.Context, client *clientv3.Client) {
 	var written, read []string
 	for i := 10; i < 35; i++ {
 		key := fmt.Sprintf("go/page/%d", i)
@@ -59,7 +59,7 @@ func rangeInPages(ctx context.Context, client *clientv3.Client) {
 	Expect(read, written)
 }
 
-func compaction(ctx context.Context, client *clientv3.Client) {
+func checkCompaction(ctx context.Context, client *clientv3.Client) {
 	old := Must(client.Put(ctx, "go/a", "old")).Header.Revision
 	revision := Must(client.Put(ctx, "go/a", "newer")).Header.Revision
 	Expect(string(Must(client.Get(ctx, "go/a", clientv3.WithRev(old))).Kvs[0].Value), "old")
@@ -70,7 +70,7 @@ func compaction(ctx context.Context, client *clientv3.Client) {
 	Expect(err, rpctypes.ErrFutureRev)
 }
 
-func membersAndStatus(ctx context.Context, client *clientv3.Client) {
+func checkMembersAndStatus(ctx context.Context, client *clientv3.Client) {
 	status := Must(client.Status(ctx, client.Endpoints()[0]))
 	leaders := 0
 	members := Must(client.MemberList(ctx)).Members
@@ -99,11 +99,11 @@ func main() {
 	client := connect(Endpoint(), CAFile())
 	defer client.Close()
 	if !FaultsEnabled() {
-		keysAndValues(ctx, client)
-		transactions(ctx, client)
-		rangeInPages(ctx, client)
-		compaction(ctx, client)
-		membersAndStatus(ctx, client)
+		checkKeysAndValues(ctx, client)
+		checkTransactions(ctx, client)
+		checkPagination(ctx, client)
+		checkCompaction(ctx, client)
+		checkMembersAndStatus(ctx, client)
 	}
-	Rounds(func() { recipes(ctx, client, 3, 2) })
+	Rounds(func() { runRecipes(ctx, client, 3, 2) })
 }

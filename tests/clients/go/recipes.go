@@ -68,9 +68,9 @@ func getInt(ctx context.Context, client *clientv3.Client, key string) (value int
 	return
 }
 
-// mutex increments a counter under a lock. An increment is lost if two sessions hold the lock at
-// the same time.
-func mutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
+// checkMutex increments a counter under a lock. An increment is lost if two sessions hold the lock
+// at the same time.
+func checkMutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	before := getInt(ctx, client, keyPrefix+"count")
 	withSessions(ctx, client, sessions, func(session *concurrency.Session) {
 		for range rounds {
@@ -91,8 +91,9 @@ func mutex(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	Expect(getInt(ctx, client, keyPrefix+"count"), before+sessions*rounds)
 }
 
-// election checks that every candidate becomes the only leader and that Leader returns its value.
-func election(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
+// checkElection checks that each candidate is elected in turn, that there is never more than one
+// leader, and that Leader returns the elected candidate's value.
+func checkElection(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	var leading sync.Mutex
 	withSessions(ctx, client, sessions, func(session *concurrency.Session) {
 		for round := range rounds {
@@ -109,7 +110,7 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 			})
 			leading.Unlock()
 			key := candidate.Key()
-			Retry(ctx, func() error { // Resign clears its key on failure and cannot be retried.
+			Retry(ctx, func() error { // Delete the key, because a failed Resign cannot be retried.
 				_, err := client.Delete(ctx, key)
 				return err
 			})
@@ -117,8 +118,8 @@ func election(ctx context.Context, client *clientv3.Client, sessions, rounds int
 	})
 }
 
-// transfers checks that STM transactions preserve the total balance of two accounts.
-func transfers(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
+// checkTransfers checks that STM transactions preserve the total balance of two accounts.
+func checkTransfers(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
 	const total = 1000
 	Retry(ctx, func() error {
 		_, err := client.Txn(ctx).Then(clientv3.OpPut(keyPrefix+"account/0", strconv.Itoa(total)),
@@ -143,8 +144,8 @@ func transfers(ctx context.Context, client *clientv3.Client, sessions, rounds in
 	Expect(getInt(ctx, client, keyPrefix+"account/0")+getInt(ctx, client, keyPrefix+"account/1"), total)
 }
 
-// configuration checks that a watcher receives each version exactly once and in order.
-func configuration(ctx context.Context, client *clientv3.Client) {
+// checkConfigWatch checks that a watcher receives each version of a key exactly once and in order.
+func checkConfigWatch(ctx context.Context, client *clientv3.Client) {
 	const last = 5
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -166,8 +167,9 @@ func configuration(ctx context.Context, client *clientv3.Client) {
 	log.Panic("watch channel closed unexpectedly")
 }
 
-// registration checks that a service key exists only for the lifetime of its session.
-func registration(ctx context.Context, client *clientv3.Client) {
+// checkRegistration checks that a service's registration key exists only for the lifetime of its
+// session.
+func checkRegistration(ctx context.Context, client *clientv3.Client) {
 	withSessions(ctx, client, 1, func(session *concurrency.Session) {
 		put(ctx, client, keyPrefix+"service", 8080, clientv3.WithLease(session.Lease()))
 		Expect(getInt(ctx, client, keyPrefix+"service"), 8080)
@@ -175,10 +177,10 @@ func registration(ctx context.Context, client *clientv3.Client) {
 	Expect(getInt(ctx, client, keyPrefix+"service"), 0)
 }
 
-func recipes(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
-	configuration(ctx, client)
-	registration(ctx, client)
-	mutex(ctx, client, sessions, rounds)
-	election(ctx, client, sessions, rounds)
-	transfers(ctx, client, sessions, rounds)
+func runRecipes(ctx context.Context, client *clientv3.Client, sessions, rounds int) {
+	checkConfigWatch(ctx, client)
+	checkRegistration(ctx, client)
+	checkMutex(ctx, client, sessions, rounds)
+	checkElection(ctx, client, sessions, rounds)
+	checkTransfers(ctx, client, sessions, rounds)
 }

@@ -43,7 +43,7 @@ public final class EtcdClient {
     if (!expected.equals(got)) throw new AssertionError("expected " + expected + ", got " + got);
   }
 
-  private static void keysAndValues(KV kv) throws Exception {
+  private static void checkKeysAndValues(KV kv) throws Exception {
     await(kv.put(A, bytes("1")));
     var put = await(kv.put(A, bytes("2"), PutOption.builder().withPrevKV().build()));
     expect(bytes("1"), put.getPrevKv().getValue());
@@ -52,7 +52,7 @@ public final class EtcdClient {
     expect(0L, await(kv.get(A)).getCount());
   }
 
-  private static void transactions(KV kv) throws Exception {
+  private static void checkTransactions(KV kv) throws Exception {
     for (boolean absent : new boolean[] {true, false}) {
       TxnResponse response =
           await(
@@ -68,7 +68,7 @@ public final class EtcdClient {
     }
   }
 
-  private static void rangeInPages(KV kv) throws Exception {
+  private static void checkPagination(KV kv) throws Exception {
     List<String> written = new ArrayList<>();
     for (int i = 10; i < 35; i++) {
       written.add("java/page/" + i);
@@ -86,42 +86,42 @@ public final class EtcdClient {
     expect(written, read);
   }
 
-  private static void compaction(KV kv) throws Exception {
+  private static void checkCompaction(KV kv) throws Exception {
     long old = await(kv.put(A, bytes("old"))).getHeader().getRevision();
     long revision = await(kv.put(A, bytes("newer"))).getHeader().getRevision();
-    GetOption before = GetOption.builder().withRevision(old).build();
-    expect(bytes("old"), await(kv.get(A, before)).getKvs().get(0).getValue());
+    GetOption atOldRevision = GetOption.builder().withRevision(old).build();
+    expect(bytes("old"), await(kv.get(A, atOldRevision)).getKvs().get(0).getValue());
     await(kv.compact(revision));
     try {
-      await(kv.get(A, before));
+      await(kv.get(A, atOldRevision));
       throw new AssertionError("read at a compacted revision succeeded");
     } catch (ExecutionException e) {
       expect(Status.Code.OUT_OF_RANGE, Status.fromThrowable(e).getCode());
     }
   }
 
-  private static void membersAndStatus(Client client, String endpoint) throws Exception {
+  private static void checkMembersAndStatus(Client client, String endpoint) throws Exception {
     List<Member> members = await(client.getClusterClient().listMember()).getMembers();
     expect(3, members.size());
     long leader = await(client.getMaintenanceClient().statusMember(endpoint)).getLeader();
     expect(true, members.stream().anyMatch(member -> member.getId() == leader));
   }
 
-  // jetcd uses the Lock and Election services, which etcd's Go client implements on the client
-  // side.
-  private static void locksAndElections(Client client) throws Exception {
+  // jetcd calls the server's Lock and Election services. etcd's Go client does not, because it
+  // implements locks and elections on the client side.
+  private static void checkLocksAndElections(Client client) throws Exception {
     long lease = await(client.getLeaseClient().grant(60)).getID();
-    long other = await(client.getLeaseClient().grant(60)).getID();
+    long otherLease = await(client.getLeaseClient().grant(60)).getID();
     Lock lock = client.getLockClient();
-    ByteSequence held = await(lock.lock(bytes("java/lock"), lease)).getKey();
-    CompletableFuture<LockResponse> waiting = lock.lock(bytes("java/lock"), other);
-    await(lock.unlock(held));
-    expect("java/lock/" + Long.toHexString(other), await(waiting).getKey().toString(UTF_8));
+    ByteSequence lockKey = await(lock.lock(bytes("java/lock"), lease)).getKey();
+    CompletableFuture<LockResponse> waiting = lock.lock(bytes("java/lock"), otherLease);
+    await(lock.unlock(lockKey));
+    expect("java/lock/" + Long.toHexString(otherLease), await(waiting).getKey().toString(UTF_8));
 
     Election election = client.getElectionClient();
     ByteSequence name = bytes("java/election");
     LeaderKey leader = await(election.campaign(name, lease, bytes("first"))).getLeader();
-    CompletableFuture<CampaignResponse> next = election.campaign(name, other, bytes("next"));
+    CompletableFuture<CampaignResponse> next = election.campaign(name, otherLease, bytes("next"));
     await(election.proclaim(leader, bytes("second")));
     expect(bytes("second"), await(election.leader(name)).getKv().getValue());
     await(election.resign(leader));
@@ -133,7 +133,7 @@ public final class EtcdClient {
       expect(NoLeaderException.class, e.getCause().getClass());
     }
     await(client.getLeaseClient().revoke(lease));
-    await(client.getLeaseClient().revoke(other));
+    await(client.getLeaseClient().revoke(otherLease));
   }
 
   public static void main(String[] args) throws Exception {
@@ -142,12 +142,12 @@ public final class EtcdClient {
     try (Client client = builder.build()) {
       boolean faultsEnabled = args.length > 2;
       if (!faultsEnabled) {
-        keysAndValues(client.getKVClient());
-        transactions(client.getKVClient());
-        rangeInPages(client.getKVClient());
-        compaction(client.getKVClient());
-        membersAndStatus(client, args[0]);
-        locksAndElections(client);
+        checkKeysAndValues(client.getKVClient());
+        checkTransactions(client.getKVClient());
+        checkPagination(client.getKVClient());
+        checkCompaction(client.getKVClient());
+        checkMembersAndStatus(client, args[0]);
+        checkLocksAndElections(client);
       }
       do {
         new Recipes(client, "java-" + UUID.randomUUID() + "/").run();

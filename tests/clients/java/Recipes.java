@@ -19,23 +19,23 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.LongConsumer;
 
-/** One round of common etcd recipes on the keys under {@code prefix}. Tolerates node failures. */
+/** Runs common etcd recipes once on the keys under {@code prefix}, tolerating node failures. */
 record Recipes(Client client, String prefix) {
   void run() throws InterruptedException {
-    configuration();
-    registration();
+    checkConfigWatch();
+    checkRegistration();
     checkMutualExclusion("locked", lease -> retry(() -> client.getLockClient().lock(key("lock"), lease)));
     checkMutualExclusion(
         "led",
         lease ->
             retry(() -> client.getElectionClient().campaign(key("election"), lease, key("me"))));
-    transfers();
+    checkTransfers();
   }
 
-  /** Checks that a watcher receives each version exactly once and in order. */
-  private void configuration() throws InterruptedException {
+  /** Checks that a watcher receives each version of a key exactly once and in order. */
+  private void checkConfigWatch() throws InterruptedException {
     long next = get("configuration").getHeader().getRevision() + 1;
-    for (long version = 1; version <= 3; version++) step("configuration");
+    for (long version = 1; version <= 3; version++) incrementVersion("configuration");
     // If no event arrives, assume that the node has failed and resume with a new watcher.
     for (long version = 1; version <= 3; ) {
       var received = new LinkedBlockingQueue<WatchEvent>();
@@ -52,8 +52,8 @@ record Recipes(Client client, String prefix) {
     }
   }
 
-  /** Checks that a service key exists only for the lifetime of its lease. */
-  private void registration() {
+  /** Checks that a service's registration key exists only for the lifetime of its lease. */
+  private void checkRegistration() {
     withLease(
         lease -> {
           var leased = PutOption.builder().withLeaseId(lease).build();
@@ -65,18 +65,18 @@ record Recipes(Client client, String prefix) {
     EtcdClient.expect(0L, get("service").getCount());
   }
 
-  /** Increments a version from two workers. An increment is lost if both hold the lock at once. */
+  /** Two workers increment a key's version. An increment is lost if both hold the lock at once. */
   private void checkMutualExclusion(String name, LongConsumer acquire) {
-    runTwoWorkers(worker -> withLease(acquire.andThen(lease -> step(name))));
+    runTwoWorkers(worker -> withLease(acquire.andThen(lease -> incrementVersion(name))));
     EtcdClient.expect(2L, version(name));
   }
 
   /** Checks that each transfer is applied exactly once. A receipt key makes retries idempotent. */
-  private void transfers() {
+  private void checkTransfers() {
     runTwoWorkers(
         worker -> {
           while (version("receipt" + worker) == 0) {
-            writeAt(
+            putIfVersion(
                 "from",
                 version("from"),
                 put("from", balance("from") - 10),
@@ -109,7 +109,7 @@ record Recipes(Client client, String prefix) {
     long lease = retry(() -> leases.grant(60)).getID();
     work.accept(lease);
     while (retry(() -> leases.timeToLive(lease, LeaseOption.DEFAULT)).getTTL() >= 0) {
-      retry(() -> leases.revoke(lease).exceptionally(unknown -> null));
+      retry(() -> leases.revoke(lease).exceptionally(ignored -> null));
     }
   }
 
@@ -136,12 +136,12 @@ record Recipes(Client client, String prefix) {
   }
 
   /** Applies the puts if the key is at {@code version}. The comparison makes retries idempotent. */
-  private void writeAt(String name, long version, Op... puts) {
+  private void putIfVersion(String name, long version, Op... puts) {
     var unchanged = new Cmp(key(name), Cmp.Op.EQUAL, CmpTarget.version(version));
     retry(() -> client.getKVClient().txn().If(unchanged).Then(puts).commit());
   }
 
-  private void step(String name) {
-    writeAt(name, version(name), put(name, 0));
+  private void incrementVersion(String name) {
+    putIfVersion(name, version(name), put(name, 0));
   }
 }

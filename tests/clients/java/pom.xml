@@ -1,4 +1,4 @@
-<!-- Java clients used by tests/clients. Only used for dependency:copy-dependencies. -->
+<!-- Lists the Java client libraries. install.sh uses this file only to download them. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>synod</groupId>

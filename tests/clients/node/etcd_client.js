@@ -34,14 +34,15 @@ async function versionOf(store, key) {
   return Number(kvs[0]?.version ?? 0);
 }
 
-// Writes the key if it is at `version`. The comparison makes retries idempotent.
-function advance(store, key, version) {
+// Increments the key's version if it currently equals `version`. The comparison makes retries
+// idempotent.
+function incrementVersion(store, key, version) {
   return retry(() => store.if(key, 'Version', '==', version).then(store.put(key)).commit());
 }
 
-// Checks that a watcher receives each version exactly once and in order. The client can skip events
-// when it reconnects twice in a row, so each connection uses a new watcher.
-async function configuration(store) {
+// Checks that a watcher receives each version of a key exactly once and in order. The client can
+// skip events when it reconnects twice in a row, so each connection uses a new watcher.
+async function checkWatch(store) {
   let next = Number((await retry(() => store.get('configuration').exec())).header.revision) + 1;
   const received = [];
   const listening = retry(() => {
@@ -53,13 +54,13 @@ async function configuration(store) {
       });
     }).finally(() => void watcher.removeAllListeners('put').cancel());
   });
-  for (const version of [0, 1, 2]) await advance(store, 'configuration', version);
+  for (const version of [0, 1, 2]) await incrementVersion(store, 'configuration', version);
   await listening;
   assert.deepEqual(received, [1, 2, 3]);
 }
 
-// Checks that a service key exists only for the lifetime of its lease.
-async function registration(store) {
+// Checks that a service's registration key exists only for the lifetime of its lease.
+async function checkRegistration(store) {
   const { ID } = await retry(() => client.leaseClient.leaseGrant({ TTL }));
   await retry(() => store.put('service').lease(ID).exec());
   assert.notEqual(await versionOf(store, 'service'), 0);
@@ -75,13 +76,13 @@ async function registration(store) {
 async function checkMutualExclusion(store, key, acquire) {
   await runTwoWorkers(async name => {
     const release = await retry(() => acquire(name));
-    await advance(store, key, await versionOf(store, key));
+    await incrementVersion(store, key, await versionOf(store, key));
     await release().catch(() => {});
   });
   assert.equal(await versionOf(store, key), 2);
 }
 
-function lock(store) {
+function checkLock(store) {
   return checkMutualExclusion(store, 'locked', async () => {
     const mutex = store.lock('lock').ttl(TTL);
     await mutex.acquire().catch(error => mutex.release().then(() => Promise.reject(error)));
@@ -89,7 +90,7 @@ function lock(store) {
   });
 }
 
-function election(store) {
+function checkElection(store) {
   return checkMutualExclusion(store, 'led', async name => {
     const campaign = store.election('leader', TTL).campaign(name);
     const timeout = pause(5000).then(() => Promise.reject(new Error('campaign timed out; its watch may have missed an event')));
@@ -100,7 +101,7 @@ function election(store) {
 }
 
 // Checks that each transfer is applied exactly once. A receipt key makes retries idempotent.
-async function transfers(store) {
+async function checkTransfers(store) {
   const account = name => `${store.prefix}${name}`;
   await runTwoWorkers(name => retry(() => client.stm().transact(async tx => {
     if (await tx.get(account(name)).string()) return;
@@ -115,7 +116,7 @@ async function transfers(store) {
 async function main() {
   for (let round = 0; round === 0 || (stopFile && !existsSync(stopFile)); ++round) {
     const store = client.namespace(`node/${process.pid}/${round}/`);
-    for (const recipe of [configuration, registration, lock, election, transfers]) {
+    for (const recipe of [checkWatch, checkRegistration, checkLock, checkElection, checkTransfers]) {
       await recipe(store);
     }
     console.log('round done');

@@ -12,7 +12,7 @@ from recipes import Recipes
 from rounds import rounds
 
 
-def keys_and_values(client):
+def check_put_and_get(client):
     client.put("python/a", "1")
     client.put("python/b", "2")
     value, metadata = client.get("python/a")
@@ -24,7 +24,7 @@ def keys_and_values(client):
     assert client.get("python/b") == (None, None)
 
 
-def transactions(client):
+def check_transactions(client):
     tx = client.transactions
     for expected in [True, False]:
         succeeded, responses = client.transaction(
@@ -37,7 +37,7 @@ def transactions(client):
     assert client.replace("python/a", "4", "5") and not client.replace("python/a", "4", "6")
 
 
-def compaction(client):
+def check_compaction(client):
     revision = client.get_response("python/a").header.revision
     client.compact(revision)
     try:
@@ -49,7 +49,7 @@ def compaction(client):
         raise AssertionError("compacting the same revision twice succeeded")
 
 
-def members_and_status(client):
+def check_status(client):
     assert sorted(member.name for member in client.members) == ["n1", "n2", "n3"]
     status = client.status()
     assert status.version.startswith("3.") and status.leader.name in ["n1", "n2", "n3"]
@@ -60,7 +60,7 @@ def main(endpoint, ca_file, stop_file=None):
     url = urlparse(endpoint)
     with etcd3.client(url.hostname, url.port, ca_cert=ca_file or None, timeout=10) as client:
         if stop_file is None:
-            for check in [keys_and_values, transactions, compaction, members_and_status]:
+            for check in [check_put_and_get, check_transactions, check_compaction, check_status]:
                 check(client)
         for name in rounds(stop_file):
             Recipes(client, f"python-{name}/").run()

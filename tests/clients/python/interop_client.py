@@ -16,7 +16,7 @@ RESPONSE_BYTES = [31415, 9, 2653, 58979]
 
 
 class Stub:
-    """A stub for grpc.testing.TestService, plus two methods that are not implemented."""
+    """A stub for grpc.testing.TestService, plus two methods that the server does not implement."""
 
     def __init__(self, channel):
         def method(kind, path, response):
@@ -41,13 +41,13 @@ def payload(size):
     return pb.Payload(body=bytes(size))
 
 
-def output_request(response_bytes, request_bytes=0):
+def make_output_request(response_bytes, request_bytes=0):
     return pb.StreamingOutputCallRequest(
         response_parameters=[pb.ResponseParameters(size=size) for size in response_bytes],
         payload=payload(request_bytes))
 
 
-def error_of(call, *arguments, **options):
+def expect_error(call, *arguments, **options):
     """Returns the status code and message of a unary or streaming call that must fail."""
     try:
         result = call(*arguments, **options)
@@ -72,7 +72,7 @@ def client_streaming(stub):
 
 
 def server_streaming(stub):
-    responses = stub.output(output_request(RESPONSE_BYTES))
+    responses = stub.output(make_output_request(RESPONSE_BYTES))
     assert [response.payload for response in responses] == [payload(n) for n in RESPONSE_BYTES]
 
 
@@ -80,7 +80,7 @@ def ping_pong(stub):
     requests = queue.SimpleQueue()
     call = stub.duplex(iter(requests.get, None))
     for requested, sent in zip(RESPONSE_BYTES, REQUEST_BYTES):
-        requests.put(output_request([requested], sent))
+        requests.put(make_output_request([requested], sent))
         assert next(call).payload == payload(requested)
     requests.put(None)
     assert list(call) == []
@@ -99,7 +99,7 @@ def cancel_after_begin(stub):
 def cancel_after_first_response(stub):
     requests = queue.SimpleQueue()
     call = stub.duplex(iter(requests.get, None))
-    requests.put(output_request([31415], 27182))
+    requests.put(make_output_request([31415], 27182))
     assert next(call).payload == payload(31415)
     call.cancel()
     assert call.code() == grpc.StatusCode.CANCELLED
@@ -107,8 +107,8 @@ def cancel_after_first_response(stub):
 
 def timeout_on_sleeping_server(stub):
     requests = queue.SimpleQueue()
-    requests.put(output_request([], 27182))
-    code, _ = error_of(stub.duplex, iter(requests.get, None), timeout=0.001)
+    requests.put(make_output_request([], 27182))
+    code, _ = expect_error(stub.duplex, iter(requests.get, None), timeout=0.001)
     assert code == grpc.StatusCode.DEADLINE_EXCEEDED, code
 
 
@@ -123,16 +123,16 @@ def special_status_message(stub):
 def expect_status(stub, text):
     status = pb.EchoStatus(code=2, message=text)
     expected = (grpc.StatusCode.UNKNOWN, text)
-    assert error_of(stub.unary, pb.SimpleRequest(response_status=status)) == expected
+    assert expect_error(stub.unary, pb.SimpleRequest(response_status=status)) == expected
     request = pb.StreamingOutputCallRequest(response_status=status)
-    assert error_of(stub.duplex, iter([request])) == expected
+    assert expect_error(stub.duplex, iter([request])) == expected
 
 
 def custom_metadata(stub):
     initial = ("x-grpc-test-echo-initial", "test_initial_metadata_value")
     trailing = ("x-grpc-test-echo-trailing-bin", b"\xab\xab\xab")
     _, unary = stub.unary.with_call(pb.SimpleRequest(), metadata=[initial, trailing])
-    stream = stub.duplex(iter([output_request([314159])]), metadata=[initial, trailing])
+    stream = stub.duplex(iter([make_output_request([314159])]), metadata=[initial, trailing])
     assert len(list(stream)) == 1
     for call in [unary, stream]:
         assert initial in call.initial_metadata(), call.initial_metadata()
@@ -140,11 +140,11 @@ def custom_metadata(stub):
 
 
 def unimplemented_method(stub):
-    assert error_of(stub.unimplemented, pb.Empty())[0] == grpc.StatusCode.UNIMPLEMENTED
+    assert expect_error(stub.unimplemented, pb.Empty())[0] == grpc.StatusCode.UNIMPLEMENTED
 
 
 def unimplemented_service(stub):
-    assert error_of(stub.unknown_service, pb.Empty())[0] == grpc.StatusCode.UNIMPLEMENTED
+    assert expect_error(stub.unknown_service, pb.Empty())[0] == grpc.StatusCode.UNIMPLEMENTED
 
 
 def main(address, ca_file, *cases):

@@ -11,8 +11,9 @@ from patroni.exceptions import DCSError
 from rounds import retry, rounds
 
 
-def patroni(name, scope, endpoint, ca_file):
-    # pg2 discovers the member addresses and connects to them directly, even if a member is down.
+def connect(name, scope, endpoint, ca_file):
+    # pg1 uses only the given endpoint. pg2 discovers the addresses of all members and connects to
+    # them directly, so it may pick a member that is down.
     endpoint_key = "proxy" if name == "pg1" else "url"
     return get_dcs({"etcd3": {endpoint_key: endpoint, "cacert": ca_file}, "name": name, "scope": scope,
                     "ttl": 30, "loop_wait": 10, "retry_timeout": 10})
@@ -23,8 +24,8 @@ def leader_of(dcs):
     return leader and leader.name
 
 
-def await_change(dcs, leader):
-    """Waits on the watch, as Patroni's HA loop does, until `leader` holds the leader key."""
+def await_leader(dcs, leader):
+    """Watches the leader key until `leader` holds it, in the same way as Patroni's HA loop."""
     while leader_of(dcs) != leader:
         assert dcs.watch(None, 10), f"timed out waiting for the leader to become {leader}"
 
@@ -36,17 +37,17 @@ def retry_until_true(step):
     retry(attempt, AssertionError, DCSError)
 
 
-def switch_over(leader, other):
-    """Checks that `other` cannot acquire the leader key from `leader` and sees its release."""
+def acquire_and_release_leader_key(leader, other):
+    """Checks that `other` cannot take the key from `leader` and sees when the key is released."""
     retry_until_true(lambda: leader.attempt_to_acquire_leader() or leader_of(leader) == leader._name)
     retry_until_true(lambda: leader_of(other) == leader_of(leader) == leader._name)
     assert not retry(other.attempt_to_acquire_leader, DCSError)
-    held = retry(leader.get_cluster, DCSError).leader
-    retry_until_true(lambda: leader.delete_leader(held) or leader_of(leader) is None)
+    leader_record = retry(leader.get_cluster, DCSError).leader
+    retry_until_true(lambda: leader.delete_leader(leader_record) or leader_of(leader) is None)
     retry_until_true(lambda: leader_of(other) is None and leader_of(leader) is None)
 
 
-def cluster_lifecycle(first, second):
+def check_cluster_lifecycle(first, second):
     assert first.initialize(create_new=True, sysid="7")
     assert not second.initialize(create_new=True, sysid="8")
     assert first.attempt_to_acquire_leader()
@@ -54,7 +55,7 @@ def cluster_lifecycle(first, second):
     for dcs, role in [(first, "primary"), (second, "replica")]:
         assert dcs.touch_member({"role": role, "conn_url": "postgres://a/b"})
     assert first.set_config_value('{"ttl":30}')
-    await_change(second, "pg1")
+    await_leader(second, "pg1")
 
     cluster = first.get_cluster()
     assert cluster.initialize == "7" and cluster.config.data == {"ttl": 30}
@@ -65,25 +66,25 @@ def cluster_lifecycle(first, second):
 
     # The leader steps down gracefully, and the other instance takes over.
     assert first.delete_leader(first.get_cluster().leader)
-    await_change(second, None)
+    await_leader(second, None)
     assert second.attempt_to_acquire_leader()
-    await_change(first, "pg2")
+    await_leader(first, "pg2")
     # Revoking the new leader's lease deletes its leader key.
     second._client.call_rpc("/lease/revoke", {"ID": second._lease})
-    await_change(first, None)
+    await_leader(first, None)
     assert first.attempt_to_acquire_leader()
-    await_change(second, "pg1")
+    await_leader(second, "pg1")
     assert first.delete_cluster()
 
 
 def main(endpoint, ca_file, stop_file=None):
     scope = f"patroni-{os.getpid()}"
-    first, second = (patroni(name, scope, endpoint, ca_file) for name in ["pg1", "pg2"])
+    first, second = (connect(name, scope, endpoint, ca_file) for name in ["pg1", "pg2"])
     if stop_file is None:
-        return cluster_lifecycle(first, second)
+        return check_cluster_lifecycle(first, second)
     for _ in rounds(stop_file):
-        switch_over(first, second)
-        switch_over(second, first)
+        acquire_and_release_leader_key(first, second)
+        acquire_and_release_leader_key(second, first)
 
 
 if __name__ == "__main__":

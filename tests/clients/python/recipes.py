@@ -1,4 +1,4 @@
-"""Common etcd recipes, implemented with etcd3. They tolerate node failures."""
+"""Common etcd recipes, implemented with the etcd3 package. The recipes tolerate node failures."""
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
@@ -18,52 +18,52 @@ def run_two_workers(work):
 
 
 class Recipes:
-    """One round of recipes on the keys under `prefix`."""
+    """Runs each recipe once on the keys under `prefix`."""
 
     def __init__(self, client, prefix):
         self.client, self.prefix = client, prefix
 
     def run(self):
-        self.configuration()
-        self.registration()
-        self.leadership()
-        self.transfers()
+        self.check_config_watch()
+        self.check_registration()
+        self.check_leadership()
+        self.check_transfers()
 
-    def configuration(self):
-        """Checks that a watcher receives each version exactly once and in order."""
+    def check_config_watch(self):
+        """Checks that a watcher receives each version of a key exactly once and in order."""
         key = self.prefix + "configuration"
         revision = retry(lambda: self.client.get_response(key)).header.revision
         for version in range(3):
-            self.write_at(version, configuration=version)
+            self.put_if_version(version, configuration=version)
             event = retry(lambda: self.client.watch_once(key, timeout=2, start_revision=revision + 1))
             assert event.version == version + 1
             revision = event.mod_revision
 
-    def registration(self):
-        """Checks that a service key exists only for the lifetime of its lease."""
+    def check_registration(self):
+        """Checks that a service's registration key exists only for the lifetime of its lease."""
         with self.lease() as lease:
-            self.write_at(0, lease, service=8080)
+            self.put_if_version(0, lease, service=8080)
             assert retry(lease.refresh)[0].TTL == 60
             assert retry(lambda: lease.keys) == [f"{self.prefix}service".encode()]
         assert self.read("service") == (0, 0)
 
-    def leadership(self):
-        """Uses a leased key as a lock. An increment is lost if both workers hold it at once."""
+    def check_leadership(self):
+        """Checks that two workers that use a leased key as a lock never lose an increment."""
         def lead(_):
             with self.lease() as lease:
                 while self.read("leader")[0] != lease.id:
-                    self.write_at(0, lease, leader=lease.id)
+                    self.put_if_version(0, lease, leader=lease.id)
                 steps, version = self.read("steps")
-                self.write_at(version, steps=steps + 1)
+                self.put_if_version(version, steps=steps + 1)
         run_two_workers(lead)
         assert self.read("steps") == (2, 2)
 
-    def transfers(self):
+    def check_transfers(self):
         """Checks that each transfer is applied exactly once, using a receipt key per transfer."""
         def transfer(receipt):
             while self.read(receipt) == (0, 0):
                 (payer, version), (payee, _) = self.read("payer"), self.read("payee")
-                self.write_at(version, payer=payer - 10, payee=payee + 10, **{receipt: 10})
+                self.put_if_version(version, payer=payer - 10, payee=payee + 10, **{receipt: 10})
         run_two_workers(transfer)
         assert (self.read("payer"), self.read("payee")) == ((-20, 2), (20, 2))
 
@@ -78,8 +78,8 @@ class Recipes:
         value, metadata = retry(lambda: self.client.get(self.prefix + name))
         return (int(value), metadata.version) if metadata else (0, 0)
 
-    def write_at(self, version, lease=None, **numbers):
-        """Writes the keys if the first is at `version`, which makes retries idempotent."""
+    def put_if_version(self, version, lease=None, **numbers):
+        """Writes the keys only if the first key has `version`, so that retries are idempotent."""
         tx = self.client.transactions
         puts = [tx.put(self.prefix + name, str(number), lease) for name, number in numbers.items()]
         retry(lambda: self.client.transaction([tx.version(puts[0].key) == version], puts, []))

@@ -17,7 +17,7 @@ def retry(work, *failures):
 
 
 def rounds(stop_file):
-    """Yields a unique name per round until `stop_file` exists, or only once if it is None."""
+    """Yields a unique name per round until `stop_file` exists. Without a file, runs one round."""
     for number in itertools.count():
         yield f"{os.getpid()}-{number}"
         print("round done", flush=True)

@@ -1,9 +1,10 @@
-// Runs third-party clients and the test programs in tests/clients that are built on them.
+// Helpers for running third-party clients and the test programs in tests/clients that use them.
 //
-// The programs for the etcd API take the arguments ENDPOINT CA_FILE [STOP_FILE]. ENDPOINT is a URL.
-// CA_FILE contains the trusted certificates and is an empty string for http://. If STOP_FILE is
-// given, nodes may fail during the run. The program then repeats its recipes until that file
-// exists, and prints "round done" after each round.
+// The programs that test the etcd API take the arguments ENDPOINT CA_FILE [STOP_FILE]. ENDPOINT is
+// a URL. CA_FILE is the path of the trusted CA certificates, or an empty string for an http://
+// endpoint. If STOP_FILE is given, nodes may fail during the run. The program then repeats its
+// workload (locks, elections, watches and so on) until that file exists, and prints "round done"
+// after each round.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_CLIENTS_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_CLIENTS_H_
 
@@ -27,8 +28,8 @@ Argv JavaProgram(const std::string& name);
 Argv NodeProgram(const std::string& name);
 Argv PythonProgram(const std::string& name);
 
-// Runs a client to completion and returns its standard output. If the client fails, fails the test
-// and prints the client's output.
+// Runs a client to completion and returns its standard output. If the client exits with an error,
+// the test fails and prints the client's output.
 std::string ExpectSuccess(const Argv& argv);
 
 }  // namespace synod::clients

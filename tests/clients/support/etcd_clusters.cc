@@ -47,8 +47,8 @@ class RunningClient {
 
 enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
 
-// Injects the fault, and reverts it once the balancer has marked the node as not ready and the
-// other nodes are serving.
+// Kills or pauses a node, and waits until the balancer has marked it as not ready and the other
+// nodes are serving. Then restarts or resumes the node.
 void InjectFault(Fault fault, e2e::Cluster& cluster) {
   int node = 0;
   ASSERT_TRUE(testing::Await(kRunTimeout, [&] { return (node = cluster.Leader()) != 0; }));

@@ -9,7 +9,7 @@ namespace synod::clients {
 
 class EtcdClusters {
  public:
-  // Runs the client against each node and the balancer of both clusters.
+  // Runs the client against every node and against the balancer, both with and without TLS.
   void ExpectClientPasses(const Argv& client) const;
 
  private:
@@ -17,9 +17,9 @@ class EtcdClusters {
   const e2e::LocalCluster tls_cluster_{/*tls=*/true};
 };
 
-// Starts a new cluster and runs one instance of the client against each node and the balancer
-// concurrently. Meanwhile, kills the leader, pauses the next leader and then pauses a follower.
-// Every instance must make progress after each fault and exit successfully.
+// Starts a new cluster and runs several instances of the client concurrently: one per node and one
+// for the balancer. While they run, this function kills the leader, pauses the next leader and then
+// pauses a follower. Every instance must make progress after each fault and exit successfully.
 void ExpectToSurviveFaults(const Argv& client);
 
 }  // namespace synod::clients

@@ -1,5 +1,6 @@
-// Servers for gRPC's interoperability tests: Synod's gRPC server with grpc.testing.TestService, and
-// a balancer in front of it, each with and without TLS.
+// Starts the servers for gRPC's interoperability tests. Synod's gRPC server provides
+// grpc.testing.TestService on a plaintext port and on a TLS port. Each port also has a balancer in
+// front of it.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVERS_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_INTEROP_SERVERS_H_
 

@@ -35,7 +35,7 @@ class TestCall : public GrpcCall {
   virtual void OnRequest(const Request& request) = 0;
   virtual void OnLastRequest() = 0;
 
-  bool ended() const { return ended_; }
+  bool has_ended() const { return ended_; }
   void End(const absl::Status& status, std::string message = {}) {
     HeaderList trailers;
     const absl::string_view echo_value = Metadata(kEchoTrailingKey);
@@ -139,7 +139,7 @@ class OutputCall final : public TestCall<StreamingOutputCallRequest> {
       const absl::Duration interval = absl::Microseconds(responses_.front().interval_us());
       timer_ = loop_.AddTimer(interval, [this] {
         timer_.reset();
-        if (ended()) return;
+        if (has_ended()) return;
         StreamingOutputCallResponse response;
         response.mutable_payload()->set_body(std::string(responses_.front().size(), '\0'));
         responses_.pop_front();

@@ -88,7 +88,7 @@ class CommandGenerator {
   std::string AuthCommand() {
     const std::string user = OneOf({" ann", " bob"});
     const std::string role = OneOf({" cook", " guard"});
-    // Each start key is always used with the same range end.
+    // Always use the same range end for a given start key.
     const std::string keys = OneOf({"a", "b --prefix", "c d"});
     return OneOf(
         {"user add --no-password" + user, "user delete" + user, "user get" + user, "user list",

@@ -1,5 +1,5 @@
 // Generates random etcdctl commands, both valid and invalid. The key space is small so that
-// commands overlap.
+// commands often touch the same keys.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_RANDOM_COMMANDS_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_RANDOM_COMMANDS_H_
 

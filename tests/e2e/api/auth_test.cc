@@ -1,5 +1,5 @@
-// Tests users, roles and permissions by running the same commands against etcd and Synod. The
-// commands sent to Synod rotate among the nodes and the balancer.
+// Tests users, roles and permissions by running the same commands against etcd and Synod. Commands
+// for Synod are sent to each node and to the balancer in turn.
 #include <filesystem>
 #include <future>
 #include <nlohmann/json.hpp>
@@ -159,12 +159,13 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
   }
 
   // Runs every step against etcd and, through `run_synod`, against Synod, and expects the same
-  // output. Matches of `ignored_pattern` are removed from etcd's output first.
+  // output. Text that matches `ignored_pattern` is removed from etcd's output before the
+  // comparison.
   template <class RunSynod>
   void ExpectSameOutputAsEtcd(RunSynod run_synod, const std::string& ignored_pattern = "$^") {
     for (const auto& steps : {StepsWithAuthDisabled(), StepsWithAuthEnabled()}) {
       for (const auto& [arguments, input, requires_etcd_36] : steps) {
-        if (requires_etcd_36 && GetParam().is_older_than_36) continue;
+        if (requires_etcd_36 && GetParam().is_older_than_v3_6) continue;
         const Step step{arguments, input};
         auto expected = std::async(std::launch::async, [this, &step] {
           return RunStepAsText(GetParam().etcdctl, etcd_->address(), step);

@@ -63,7 +63,7 @@ TEST_P(LeaseTest, SurvivesLeaderCrashAndExpiresWithoutKeepAlive) {
 
   cluster_.KillNode(leader);
   const int renewals_before = CountRenewals(path);
-  // Five renewals take longer than the TTL.
+  // Five renewals take longer than the TTL, so the lease would have expired without them.
   ASSERT_TRUE(testing::Await(kTimeout, [&] { return CountRenewals(path) >= renewals_before + 5; }));
   EXPECT_EQ(Run({"get", "session", "--print-value-only"}), "mine\n");
 

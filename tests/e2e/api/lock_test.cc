@@ -1,6 +1,6 @@
 // Tests the `lock` and `elect` commands. etcdctl implements them on the client side with etcd's
-// concurrency package, whereas synodctl calls the Lock and Election services. The two must exclude
-// each other, even across a leader failure.
+// concurrency package, whereas synodctl calls the Lock and Election services. A lock or leadership
+// held through one tool must block the other tool, even if the cluster's leader fails.
 #include <csignal>
 #include <fstream>
 #include <iterator>
@@ -39,7 +39,8 @@ class Candidate {
             const std::vector<std::string>& arguments)
       : process_(MakeCommand(program, endpoint, arguments), path_) {}
 
-  // Returns the output so far, which is empty until the lock or the leadership is acquired.
+  // Returns the output so far. The process prints nothing until it has acquired the lock or won the
+  // election.
   std::string output() const {
     std::ifstream file(path_);
     return {std::istreambuf_iterator<char>(file), {}};
@@ -59,7 +60,7 @@ class Candidate {
   testing::Process process_;
 };
 
-// Masks lease IDs, which are random.
+// Replaces the random lease IDs in `text` with a placeholder.
 std::string MaskLeaseIds(const std::string& text) {
   static const std::regex lease_id_pattern("/[0-9a-f]+");
   return std::regex_replace(text, lease_id_pattern, "/LEASE");
@@ -88,7 +89,8 @@ TEST(LockTest, SynodctlMatchesEtcdctl) {
     EXPECT_EQ(MaskLeaseIds(synodctl_result.output), MaskLeaseIds(etcdctl_result.output));
     EXPECT_EQ(synodctl_result.error, etcdctl_result.error);
   }
-  // Debian's etcdctl exits with 1. Newer versions propagate the exit code of the command.
+  // If the command fails, synodctl propagates its exit code, as recent versions of etcdctl do. This
+  // case is not compared with Debian's older etcdctl, because that version always exits with 1.
   const testing::ProcessResult failed_result =
       testing::RunToCompletion(MakeCommand(Program("synodctl"), cluster.balancer_address(),
                                            {"lock", "l", "--", "sh", "-c", "exit 3"}),

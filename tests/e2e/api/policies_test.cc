@@ -60,24 +60,24 @@ class AdminClient {
   std::unique_ptr<Admin::Stub> stub_;
 };
 
-std::vector<double> MeasureReadShares(const std::vector<std::string>& balancer_flags) {
+std::vector<double> MeasureReadDistribution(const std::vector<std::string>& balancer_flags) {
   Cluster cluster({.balancer_flags = balancer_flags});
-  const std::vector<int64_t> before = ReadsServed(cluster);
+  const std::vector<int64_t> before = ReadCountsByNode(cluster);
   ReadLoad load(cluster.balancer_address(), kReaders, kReads);
   load.Join();
-  EXPECT_EQ(load.failures(), 0);
-  const std::vector<int64_t> after = ReadsServed(cluster);
+  EXPECT_EQ(load.failure_count(), 0);
+  const std::vector<int64_t> after = ReadCountsByNode(cluster);
   // There are no other readers, so the counters must add up to exactly the generated load.
   int64_t total = 0;
   for (size_t i = 0; i < after.size(); ++i) total += after[i] - before[i];
   EXPECT_EQ(total, kReads);
-  return Shares(before, after);
+  return ReadFractions(before, after);
 }
 
 TEST(PoliciesTest, RoundRobinIsUniformWithinOnePercent) {
   const double third = 1.0 / 3;
   const double tolerance = 0.01 * third;
-  EXPECT_THAT(MeasureReadShares({"--policy=round_robin"}),
+  EXPECT_THAT(MeasureReadDistribution({"--policy=round_robin"}),
               ElementsAre(DoubleNear(third, tolerance), DoubleNear(third, tolerance),
                           DoubleNear(third, tolerance)));
 }
@@ -85,13 +85,13 @@ TEST(PoliciesTest, RoundRobinIsUniformWithinOnePercent) {
 TEST(PoliciesTest, RandomIsUniformWithinFourSigma) {
   const double third = 1.0 / 3;
   const double four_sigma = 4 * std::sqrt(third * (1 - third) / kReads);
-  EXPECT_THAT(MeasureReadShares({"--policy=random"}),
+  EXPECT_THAT(MeasureReadDistribution({"--policy=random"}),
               ElementsAre(DoubleNear(third, four_sigma), DoubleNear(third, four_sigma),
                           DoubleNear(third, four_sigma)));
 }
 
 TEST(PoliciesTest, WeightedPolicyMatchesWeightsWithinTwoPercent) {
-  EXPECT_THAT(MeasureReadShares({"--policy=weighted", "--weights=n1=5,n2=3,n3=1"}),
+  EXPECT_THAT(MeasureReadDistribution({"--policy=weighted", "--weights=n1=5,n2=3,n3=1"}),
               ElementsAre(DoubleNear(5.0 / 9, 0.02 * 5 / 9), DoubleNear(3.0 / 9, 0.02 * 3 / 9),
                           DoubleNear(1.0 / 9, 0.02 * 1 / 9)));
 }
@@ -103,21 +103,23 @@ TEST(PoliciesTest, PerformancePolicyAvoidsSlowNodeUntilItRecovers) {
   Cluster cluster({.balancer_flags = {"--policy=performance"}, .delayed_node = kSlowNode});
   ReadLoad load(cluster.balancer_address(), kReaders);
   const auto slow_node_share = [&] {
-    return SharesOfNextReads(cluster, kReadsPerSample)[kSlowNode - 1];
+    return MeasureReadFractions(cluster, kReadsPerSample)[kSlowNode - 1];
   };
   ASSERT_TRUE(testing::Await(kRecoveryTimeout, [&] { return slow_node_share() > 0.15; }));
 
   cluster.delay_proxy().SetDelay(absl::Milliseconds(20));
   const absl::Time slowdown_time = absl::Now();
   EXPECT_TRUE(testing::Await(absl::Seconds(2), [&] { return slow_node_share() < 0.05; }));
-  RecordProperty("left_after_ms", absl::ToInt64Milliseconds(absl::Now() - slowdown_time));
+  RecordProperty("ms_until_slow_node_avoided",
+                 absl::ToInt64Milliseconds(absl::Now() - slowdown_time));
 
   cluster.delay_proxy().SetDelay(absl::ZeroDuration());
   const absl::Time recovery_time = absl::Now();
   EXPECT_TRUE(testing::Await(kRecoveryTimeout, [&] { return slow_node_share() > 0.15; }));
-  RecordProperty("returned_after_ms", absl::ToInt64Milliseconds(absl::Now() - recovery_time));
+  RecordProperty("ms_until_slow_node_used_again",
+                 absl::ToInt64Milliseconds(absl::Now() - recovery_time));
   load.Stop();
-  EXPECT_EQ(load.failures(), 0);
+  EXPECT_EQ(load.failure_count(), 0);
 }
 
 TEST(PoliciesTest, SwitchingPoliciesUnderLoadLosesNoRequest) {
@@ -128,14 +130,14 @@ TEST(PoliciesTest, SwitchingPoliciesUnderLoadLosesNoRequest) {
     const grpc::Status status = admin.SetPolicy(policy);
     ASSERT_TRUE(status.ok()) << policy << ": " << status.error_message();
     EXPECT_EQ(admin.Policy(), policy);
-    SharesOfNextReads(cluster, 500);
+    MeasureReadFractions(cluster, 500);
   }
   testing::WriteFile(cluster.balancer_config_path(), "{\"policy\": \"random\"}  // edited\n");
   cluster.balancer().Signal(SIGHUP);
   EXPECT_TRUE(testing::Await(absl::Seconds(5), [&] { return admin.Policy() == "random"; }));
-  SharesOfNextReads(cluster, 500);
+  MeasureReadFractions(cluster, 500);
   load.Stop();
-  EXPECT_EQ(load.failures(), 0);
+  EXPECT_EQ(load.failure_count(), 0);
 }
 
 TEST(PoliciesTest, AdminRejectsUnknownPolicyAndBackend) {

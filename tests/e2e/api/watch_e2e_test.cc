@@ -51,7 +51,7 @@ class WatchProcess {
   std::unique_ptr<testing::Process> process_;
 };
 
-// Masks the header fields that differ between clusters.
+// Removes the values of the response header fields that differ between clusters.
 std::string MaskClusterIds(const std::string& text) {
   static const std::regex identity_pattern(R"re("(cluster_id|member_id|raft_term)":\d+)re");
   return std::regex_replace(text, identity_pattern, "$1");
@@ -148,8 +148,8 @@ std::string ExpectedWatchOutput(const std::string& key, const std::string& endpo
   return puts;
 }
 
-// The watch must resume on another node without gaps or duplicates. One of the nodes is paused
-// instead of killed.
+// Takes down each node in turn: node 2 is paused, and the others are killed. Each time, the watch
+// must continue on another node without missing or repeating events.
 TEST(WatchTest, MissesNoEventsAcrossNodeFailures) {
   Cluster cluster({});
   const std::string endpoint = cluster.balancer_address();
@@ -169,7 +169,7 @@ TEST(WatchTest, MissesNoEventsAcrossNodeFailures) {
     should_pause ? cluster.process(node).Signal(SIGSTOP) : cluster.KillNode(node);
     ASSERT_NO_FATAL_FAILURE(write());
     const std::string expected = ExpectedWatchOutput("k", endpoint);
-    EXPECT_EQ(watch.AwaitOutputEndingWith(expected), expected) << "without node " << node;
+    EXPECT_EQ(watch.AwaitOutputEndingWith(expected), expected) << "node " << node << " is down";
     should_pause ? cluster.process(node).Signal(SIGCONT) : cluster.StartNode(node);
     ASSERT_TRUE(cluster.AwaitAllReady(kTimeout));
   }

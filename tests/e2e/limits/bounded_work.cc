@@ -15,7 +15,7 @@ namespace synod::e2e {
 namespace {
 
 // If SYNOD_E2E_KEYS is set, the test assumes an idle machine and enforces the documented latency
-// limit. Otherwise, it allows for a slow or busy machine.
+// limit. Otherwise, it uses a longer timeout in case the machine is slow or busy.
 absl::Duration PutTimeout() {
   return absl::Seconds(getenv("SYNOD_E2E_KEYS") != nullptr ? 1 : 4);
 }
@@ -70,7 +70,7 @@ void BackgroundPutLoad::Run(const std::string& address, int client_index) {
   absl::Time next_send_time = absl::Now();
   for (int i = 0; !stop_; ++i) {
     absl::SleepFor(next_send_time - absl::Now());
-    next_send_time = std::max(next_send_time + kInterval, absl::Now() - kInterval);
+    next_send_time = std::max(next_send_time + kPutInterval, absl::Now() - kPutInterval);
     const absl::Time begin = absl::Now();
     const grpc::Status status =
         client.Put(absl::StrCat("steady/", client_index, "/", i % 100), "v", PutTimeout());
@@ -84,10 +84,10 @@ void BackgroundPutLoad::Run(const std::string& address, int client_index) {
   }
 }
 
-etcdserverpb::RequestOp RangeOp(const std::string& prefix, const std::string& end) {
+etcdserverpb::RequestOp RangeOp(const std::string& key, const std::string& range_end) {
   etcdserverpb::RequestOp op;
-  op.mutable_request_range()->set_key(prefix);
-  op.mutable_request_range()->set_range_end(end);
+  op.mutable_request_range()->set_key(key);
+  op.mutable_request_range()->set_range_end(range_end);
   return op;
 }
 
@@ -99,9 +99,9 @@ void PutBigValues(Client& client) {
   }
 }
 
-void RunConcurrently(int clients, const std::function<void(int)>& call) {
+void RunConcurrently(int thread_count, const std::function<void(int)>& call) {
   std::vector<std::thread> threads;
-  for (int i = 0; i < clients; ++i) threads.emplace_back(call, i);
+  for (int i = 0; i < thread_count; ++i) threads.emplace_back(call, i);
   for (std::thread& thread : threads) thread.join();
 }
 

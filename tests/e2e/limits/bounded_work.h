@@ -1,5 +1,5 @@
-// Measurements and requests shared by the files of bounded_work_test. The test measures the latency
-// of concurrent puts and the peak memory usage of each node.
+// Helpers shared by the bounded_work_*test.cc files. Those tests send expensive requests while they
+// measure the latency of other clients' puts and the peak memory usage of each node.
 //
 // The functions report errors as test failures. BackgroundPutLoad must be used from one thread.
 #ifndef SYNOD_TESTS_E2E_LIMITS_BOUNDED_WORK_H_
@@ -27,7 +27,8 @@ inline constexpr uint64_t kMiB = 1 << 20;
 // Limit on the peak resident set size of a node.
 inline constexpr uint64_t kMaxNodeRssBytes = 1024 * kMiB;
 
-// Returns the numeric code and the message, separated by a space. The text of an OK status is "0 ".
+// Returns the numeric status code and the error message, separated by a space. For an OK status,
+// the result is "0 ".
 std::string StatusText(const grpc::Status& status);
 
 // Returns a field of /proc/<pid>/status ("VmHWM", "VmRSS" or "RssAnon"), in bytes.
@@ -35,7 +36,7 @@ uint64_t ProcessMemoryBytes(pid_t pid, absl::string_view name);
 
 void ExpectNodesRunningWithPeakRssBelow(Cluster& cluster, uint64_t max_rss_bytes);
 
-// Four clients that send 200 puts per second in total.
+// Runs four background clients that together send 200 puts per second.
 class BackgroundPutLoad {
  public:
   explicit BackgroundPutLoad(const std::string& address);
@@ -46,7 +47,7 @@ class BackgroundPutLoad {
 
  private:
   static constexpr int kClients = 4;
-  static constexpr absl::Duration kInterval = absl::Milliseconds(20);
+  static constexpr absl::Duration kPutInterval = absl::Milliseconds(20);
 
   void Run(const std::string& address, int client_index);
 
@@ -58,14 +59,14 @@ class BackgroundPutLoad {
   std::vector<std::thread> threads_;
 };
 
-// Returns a transaction operation that reads the keys in [prefix, end).
-etcdserverpb::RequestOp RangeOp(const std::string& prefix, const std::string& end);
+// Returns a transaction operation that reads the keys in [key, range_end).
+etcdserverpb::RequestOp RangeOp(const std::string& key, const std::string& range_end);
 
-// Writes 18 MB under big/.
+// Writes 13 values of 1.4 MB each (18 MB in total) under the prefix "big/".
 void PutBigValues(Client& client);
 
-// Runs `call` on `clients` threads concurrently, passing the index of each thread.
-void RunConcurrently(int clients, const std::function<void(int)>& call);
+// Runs `call` on `thread_count` threads concurrently, passing the index of each thread.
+void RunConcurrently(int thread_count, const std::function<void(int)>& call);
 
 }  // namespace synod::e2e
 

@@ -1,5 +1,5 @@
-// Tests that a client that stops reading responses or sending requests does not block other
-// clients.
+// Tests that a stalled client does not block other clients. A client stalls by not reading its
+// responses or by sending only part of a request.
 #include <algorithm>
 #include <cstdint>
 #include <memory>
@@ -18,7 +18,8 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// Connects a client that never sends WINDOW_UPDATE, so responses stall after the initial window.
+// Connects a client that never sends WINDOW_UPDATE. Its responses stall once they have filled the
+// initial HTTP/2 flow-control window.
 std::unique_ptr<test::RawPeer> ConnectStalledClient(const std::string& address) {
   return test::RawPeer::Connect(std::stoi(address.substr(address.rfind(':') + 1)),
                                 {.auto_window_update = false});
@@ -33,7 +34,7 @@ test::Headers KvCallHeaders(const std::string& method) {
 }
 
 TEST(BoundedWorkTest, UnreadResponsesBlockOnlyTheirClient) {
-  // All clients share the backend connections of the single worker.
+  // With only one balancer thread, all clients share the same backend connections.
   Cluster cluster({.balancer_flags = {"--threads=1"}});
   Client client(cluster.balancer_address());
   PutBigValues(client);
@@ -48,7 +49,7 @@ TEST(BoundedWorkTest, UnreadResponsesBlockOnlyTheirClient) {
       return stalled_client->stream(id).Header(":status") == "200";
     });
   }));
-  // Round robin sends one read to each node.
+  // The balancer uses round robin, so each node receives one of these reads.
   for (int i = 0; i < cluster.size(); ++i) {
     pb::RangeResponse response;
     ASSERT_EQ(StatusText(client.List("big/", Read::kLinearizable, absl::Seconds(15), &response)),
@@ -62,7 +63,7 @@ TEST(BoundedWorkTest, UnreadWriteResponsesDoNotBlockOtherClients) {
   PutBigValues(client);
   pb::TxnRequest txn;
   txn.add_success()->mutable_request_put()->set_key("k");
-  *txn.add_success() = RangeOp("big/", "big/8");  // 15 MB
+  *txn.add_success() = RangeOp("big/", "big/8");  // Returns 15 MB.
   const auto stalled_client = ConnectStalledClient(cluster.balancer_address());
   for (int i = 0; i < 14; ++i) {
     const int32_t id = stalled_client->Request(KvCallHeaders("Txn"), GrpcFrame(txn));

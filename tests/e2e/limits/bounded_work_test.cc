@@ -20,7 +20,7 @@ namespace {
 
 namespace pb = etcdserverpb;
 
-// The 2 KB transaction would produce a 2.3 GB response.
+// The transaction in this test is only 2 KB in size, but it would produce a 2.3 GB response.
 TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
   Cluster cluster({});
   Client client(cluster.balancer_address());
@@ -55,7 +55,8 @@ TEST(BoundedWorkTest, RejectsHugeResponsesAndThrottlesLargeOnes) {
   }
 }
 
-// The 1 KB transaction would read 2.3 GB of values and block all other writes in the meantime.
+// The transaction in this test is only a few KB in size, but its comparisons would read 2.3 GB of
+// values and block all other writes in the meantime.
 TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
   Cluster cluster({});
   Client client(cluster.balancer_address());
@@ -79,46 +80,48 @@ TEST(BoundedWorkTest, RejectsExpensiveComparesEarly) {
   EXPECT_EQ(puts.Stop(), "");
 }
 
-// Sends `clients` concurrent transactions that each put a key under written/ and execute `read_op`.
-// A node that is low on memory may drop a response, which does not undo the write. Requests may
-// also time out or be rejected due to overload.
-void RunConcurrentWriteReadTxns(Client& client, int clients, const pb::RequestOp& read_op) {
-  std::atomic<int> succeeded{0};
-  std::atomic<int> dropped_responses{0};
-  RunConcurrently(clients, [&](int i) {
+// Sends `client_count` concurrent transactions that each put a key under written/ and execute
+// `read_op`. A node that is low on memory may drop a response, but the write must still take
+// effect. Requests may also time out or be rejected due to overload.
+void RunConcurrentPutAndReadTxns(Client& client, int client_count, const pb::RequestOp& read_op) {
+  std::atomic<int> success_count{0};
+  std::atomic<int> dropped_response_count{0};
+  RunConcurrently(client_count, [&](int i) {
     pb::TxnRequest txn;
     txn.add_success()->mutable_request_put()->set_key(absl::StrCat("written/", i));
     *txn.add_success() = read_op;
     pb::TxnResponse response;
     const grpc::Status status = client.Txn(txn, kTimeout, &response);
     if (status.ok()) {
-      ++succeeded;
+      ++success_count;
     } else if (absl::StrContains(status.error_message(), "applied, but its response was dropped")) {
-      ++dropped_responses;
+      ++dropped_response_count;
     } else if (!absl::StrContains(status.error_message(), "too many requests")) {
       EXPECT_EQ(StatusText(status), "14 etcdserver: request timed out");
     }
   });
-  std::cout << succeeded << " of " << clients << " writes succeeded, " << dropped_responses
-            << " responses were dropped" << std::endl;
-  EXPECT_GT(succeeded, 0);
+  std::cout << success_count << " of " << client_count << " writes succeeded, "
+            << dropped_response_count << " responses were dropped" << std::endl;
+  EXPECT_GT(success_count, 0);
   pb::RangeResponse written_keys;
   ASSERT_EQ(StatusText(client.List("written/", Read::kLinearizable, kTimeout, &written_keys)),
             "0 ");
-  EXPECT_GE(written_keys.count(), succeeded + dropped_responses);
+  EXPECT_GE(written_keys.count(), success_count + dropped_response_count);
 }
 
-// Each response is below the 16 MiB limit, but together they exceed the node's memory limit.
-TEST(BoundedWorkTest, BoundsTotalMemoryOfLargeWriteResponses) {
+// Each response is below the 16 MiB limit, but all responses together exceed the node's memory
+// limit.
+TEST(BoundedWorkTest, LimitsTotalMemoryUsedByLargeWriteResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
   PutBigValues(client);
   pb::RequestOp read_ten_keys = RangeOp("big/", "big0");
   read_ten_keys.mutable_request_range()->set_limit(10);
-  RunConcurrentWriteReadTxns(client, 100, read_ten_keys);
+  RunConcurrentPutAndReadTxns(client, 100, read_ten_keys);
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 
-  // Recovery replays all unflushed writes, with no clients waiting for the responses.
+  // After a restart, the node replays all unflushed writes. Its memory usage must stay bounded
+  // although no client is waiting for their responses.
   cluster.KillNode(1);
   cluster.StartNode(1);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
@@ -126,7 +129,7 @@ TEST(BoundedWorkTest, BoundsTotalMemoryOfLargeWriteResponses) {
 }
 
 // Each response is of moderate size, but there are many of them.
-TEST(BoundedWorkTest, BoundsTotalMemoryOfSingleValueResponses) {
+TEST(BoundedWorkTest, LimitsTotalMemoryUsedByManyMediumSizedResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
   ASSERT_EQ(StatusText(client.Put("big", std::string(1'400'000, 'x'), kTimeout)), "0 ");
@@ -136,12 +139,12 @@ TEST(BoundedWorkTest, BoundsTotalMemoryOfSingleValueResponses) {
   });
   pb::RequestOp read_big_value;
   read_big_value.mutable_request_range()->set_key("big");
-  RunConcurrentWriteReadTxns(client, 400, read_big_value);
+  RunConcurrentPutAndReadTxns(client, 400, read_big_value);
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 }
 
-// A 20-byte put with ignore_value rewrites a large value. Many such puts must not keep all of the
-// copies in memory at once.
+// A 20-byte put with ignore_value rewrites a large value. When many such puts arrive together, the
+// node must not keep all copies of the value in memory at once.
 TEST(BoundedWorkTest, IgnoreValuePutsOnLargeValueUseLittleMemory) {
   Cluster cluster({});
   Client client(cluster.node_address(1));

@@ -1,5 +1,5 @@
-// Tests a node and a balancer with a low file descriptor limit while every listener is flooded with
-// idle connections.
+// Tests that a node and a balancer with a low file descriptor limit keep serving while all of their
+// ports are flooded with idle connections.
 #include <netinet/in.h>
 #include <sys/socket.h>
 #include <unistd.h>

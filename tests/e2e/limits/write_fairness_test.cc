@@ -1,6 +1,6 @@
-// Tests that one client's expensive writes and leases with many keys do not delay the puts of other
-// clients for long. Every limit is relative to a time measured in the same run, so it holds on slow
-// machines too.
+// Tests that a client cannot delay other clients' puts for long by sending expensive writes or by
+// using leases with many keys. Each latency limit is relative to a baseline measured in the same
+// run, so the tests also pass on slow machines.
 #include <algorithm>
 #include <atomic>
 #include <functional>
@@ -23,15 +23,15 @@ namespace pb = etcdserverpb;
 constexpr absl::Duration kTimeout = absl::Seconds(60);
 constexpr int kKeysPerLease = 50'000;
 
-absl::Duration Measure(const std::function<void()>& work) {
+absl::Duration MeasureDuration(const std::function<void()>& work) {
   const absl::Time start = absl::Now();
   work();
   return absl::Now() - start;
 }
 
-absl::Duration MeasureMedian(const std::function<void()>& work) {
+absl::Duration MeasureMedianDuration(const std::function<void()>& work) {
   std::vector<absl::Duration> times(15);
-  for (absl::Duration& time : times) time = Measure(work);
+  for (absl::Duration& time : times) time = MeasureDuration(work);
   std::sort(times.begin(), times.end());
   return times[times.size() / 2];
 }
@@ -44,15 +44,16 @@ void Put(Client& client, const std::string& key, int64_t lease = 0) {
   EXPECT_TRUE(status.ok()) << status.error_message();
 }
 
-// Grants the leases 1 to `leases` and interleaves their keys under "k/".
-void FillLeases(Client& client, int leases) {
-  for (int id = 1; id <= leases; ++id) ASSERT_TRUE(client.LeaseGrant(id, 3600, kTimeout).ok());
-  for (int key = 0; key < leases * kKeysPerLease;) {
+// Grants leases with the IDs 1 to `lease_count` and attaches kKeysPerLease keys under "k/" to each.
+// The keys of different leases are interleaved.
+void CreateLeasesWithKeys(Client& client, int lease_count) {
+  for (int id = 1; id <= lease_count; ++id) ASSERT_TRUE(client.LeaseGrant(id, 3600, kTimeout).ok());
+  for (int key = 0; key < lease_count * kKeysPerLease;) {
     pb::TxnRequest txn;
     for (; txn.success_size() < 125; ++key) {
       pb::PutRequest& put = *txn.add_success()->mutable_request_put();
       put.set_key(absl::StrFormat("k/%08d", key));
-      put.set_lease(1 + key % leases);
+      put.set_lease(1 + key % lease_count);
     }
     ASSERT_TRUE(client.Call(&pb::KV::Stub::Txn, txn, {kTimeout}).ok());
   }
@@ -84,14 +85,14 @@ TEST(WriteFairnessTest, PutAndKeepAliveCostIsIndependentOfLeaseSize) {
   Cluster cluster({.nodes = 1, .security = kTlsAndAuth});
   Client root(cluster.endpoint(1));
   ASSERT_NO_FATAL_FAILURE(AddUser(root));
-  ASSERT_NO_FATAL_FAILURE(FillLeases(root, 1));
+  ASSERT_NO_FATAL_FAILURE(CreateLeasesWithKeys(root, 1));
   Endpoint endpoint = cluster.endpoint(1);
   endpoint.credentials.user = "u";
   endpoint.credentials.password = "secret";
   Client user(endpoint);
   ASSERT_TRUE(user.LeaseGrant(2, 3600, kTimeout).ok());
   const auto measure_put_and_keep_alive = [&](int64_t lease) {
-    return MeasureMedian([&] {
+    return MeasureMedianDuration([&] {
       Put(user, "k/mine", lease);
       int64_t ttl = 0;
       EXPECT_TRUE(user.LeaseKeepAlive(lease, kTimeout, &ttl).ok());
@@ -109,7 +110,8 @@ TEST(WriteFairnessTest, RevokingLeasesWithInterleavedKeysBarelyDelaysPuts) {
   Cluster cluster({.nodes = 1});
   Client owner(cluster.endpoint(1));
   Client other_client(cluster.endpoint(1));
-  const absl::Duration fill_duration = Measure([&] { FillLeases(owner, kLeases); });
+  const absl::Duration fill_duration =
+      MeasureDuration([&] { CreateLeasesWithKeys(owner, kLeases); });
   std::atomic<int> revoked_count{0};
   std::vector<std::jthread> threads;
   for (int id = 1; id <= kLeases; ++id) {
@@ -120,7 +122,8 @@ TEST(WriteFairnessTest, RevokingLeasesWithInterleavedKeysBarelyDelaysPuts) {
   }
   absl::Duration max_put_latency;
   while (revoked_count < kLeases)
-    max_put_latency = std::max(max_put_latency, Measure([&] { Put(other_client, "other"); }));
+    max_put_latency =
+        std::max(max_put_latency, MeasureDuration([&] { Put(other_client, "other"); }));
   std::cout << "writing the keys: " << fill_duration << ", longest put: " << max_put_latency
             << std::endl;
   EXPECT_LT(max_put_latency, fill_duration / 10);
@@ -133,7 +136,7 @@ TEST(WriteFairnessTest, ExpensiveTransactionsDoNotStarveOtherClients) {
   Cluster cluster({.nodes = 1});
   Client scan_client(cluster.endpoint(1));
   Client other_client(cluster.endpoint(1));
-  ASSERT_NO_FATAL_FAILURE(FillLeases(scan_client, 1));
+  ASSERT_NO_FATAL_FAILURE(CreateLeasesWithKeys(scan_client, 1));
   pb::TxnRequest scan;
   pb::Compare& compare = *scan.add_compare();
   compare.set_key("k/");
@@ -142,16 +145,17 @@ TEST(WriteFairnessTest, ExpensiveTransactionsDoNotStarveOtherClients) {
   compare.set_version(1);
   scan.add_success()->mutable_request_put()->set_key("scanned");
   const auto run_scan = [&] { return scan_client.Call(&pb::KV::Stub::Txn, scan, {kTimeout}); };
-  const absl::Duration scan_duration = Measure([&] { EXPECT_TRUE(run_scan().ok()); });
+  const absl::Duration scan_duration = MeasureDuration([&] { EXPECT_TRUE(run_scan().ok()); });
 
   std::atomic<bool> stop{false};
   std::vector<std::jthread> threads;
   for (int i = 0; i < 32; ++i) {
     threads.emplace_back([&] {
-      while (!stop) run_scan();  // May time out in the queue.
+      while (!stop) run_scan();  // Ignore errors: a queued scan may time out.
     });
   }
-  const absl::Duration median_put_latency = MeasureMedian([&] { Put(other_client, "other"); });
+  const absl::Duration median_put_latency =
+      MeasureMedianDuration([&] { Put(other_client, "other"); });
   stop = true;
   std::cout << "one scan: " << scan_duration << ", median put: " << median_put_latency << std::endl;
   EXPECT_LT(median_put_latency, 4 * scan_duration);

@@ -1,5 +1,7 @@
-// The member that bootstrapped a cluster loses its data directory and restarts with its original
-// flags. It then bootstraps a second cluster with the same cluster and member IDs.
+// Tests that two clusters with the same cluster and member IDs are never confused with each other.
+// This situation arises, for example, when the member that bootstrapped a cluster (the founder)
+// loses its data directory and restarts with its original flags. It then bootstraps a second
+// cluster.
 #include <filesystem>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -30,7 +32,8 @@ int64_t CountKeys(Client& client, const std::string& prefix) {
   return response.count();
 }
 
-// Starts n1 alone, adds n2 and n3, writes a key, and then kills and wipes n1.
+// Bootstraps a cluster with n1 as its only member, adds n2 and n3, and writes a key. Then kills n1
+// and deletes its data directory.
 class WipedFounderTest : public ::testing::Test {
  protected:
   void SetUp() override {
@@ -90,8 +93,8 @@ TEST_F(WipedFounderTest, ExitsWhenOriginalMembersReturn) {
   ExpectBalancerUsesOriginalCluster();
 }
 
-// The second cluster listens for peers on a different port, so it never detects the original
-// cluster.
+// The restarted n1 listens for peers on a different port, so it never hears from the original
+// cluster and keeps running as a second cluster.
 TEST_F(WipedFounderTest, BalancerAndDoctorDetectDuplicateCluster) {
   const testing::TempDir directory;
   const std::string client_url = "http://" + cluster_.node_address(1);
@@ -131,7 +134,8 @@ TEST_F(WipedFounderTest, BalancerAndDoctorDetectDuplicateCluster) {
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(balancer_, "duplicate") == 1; }));
 }
 
-// Two restores of one backup with the same flags have the same cluster and member IDs.
+// Restoring a backup twice with the same flags produces two clusters with the same cluster and
+// member IDs.
 TEST(ClusterAdoptionTest, RestoredClusterRejectsMemberOfPreviousRestore) {
   namespace fs = std::filesystem;
   Cluster cluster({});

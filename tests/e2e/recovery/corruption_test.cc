@@ -43,7 +43,7 @@ class CorruptionTest : public ::testing::Test {
   }
 
   // Returns the IDs of the members that have an active alarm.
-  std::vector<uint64_t> AlarmedMembers() {
+  std::vector<uint64_t> MembersWithAlarms() {
     etcdserverpb::AlarmResponse response;
     EXPECT_TRUE(
         client.Alarm(etcdserverpb::AlarmRequest::GET, 0, etcdserverpb::CORRUPT, kTimeout, &response)
@@ -80,8 +80,8 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
       testing::CorruptStoredValue(cluster.data_dir(kCorruptNode) + "/state", "k"));
   cluster.StartNode(kCorruptNode);
 
-  ASSERT_TRUE(testing::Await(kTimeout, [&] { return !AlarmedMembers().empty(); }));
-  EXPECT_THAT(AlarmedMembers(), ElementsAre(corrupt_id));
+  ASSERT_TRUE(testing::Await(kTimeout, [&] { return !MembersWithAlarms().empty(); }));
+  EXPECT_THAT(MembersWithAlarms(), ElementsAre(corrupt_id));
   EXPECT_EQ(ReadValueFromNode(kCorruptNode), "wrong");
   const grpc::Status put_status = client.Put("k", "new", kTimeout);
   EXPECT_EQ(put_status.error_code(), grpc::StatusCode::DATA_LOSS);
@@ -101,7 +101,7 @@ TEST_F(CorruptionTest, DetectsAndRepairsCorruptMember) {
   EXPECT_TRUE(client.Put("k", "new", kTimeout).ok());
   const size_t passed_checks_before = PassedCheckCount();
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return PassedCheckCount() > passed_checks_before; }));
-  EXPECT_THAT(AlarmedMembers(), IsEmpty());
+  EXPECT_THAT(MembersWithAlarms(), IsEmpty());
 }
 
 }  // namespace

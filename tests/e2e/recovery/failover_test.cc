@@ -1,5 +1,6 @@
-// Tests that clients of the balancer see only a short pause, and no lost or duplicated writes, when
-// processes are killed. SYNOD_E2E_SECONDS scales the load before and after each fault (default 2).
+// Tests that killing processes causes only a short pause for clients of the balancer, and that no
+// write is lost or duplicated. The tests wait for 200 * SYNOD_E2E_SECONDS writes before and after
+// each fault. The variable defaults to 2.
 #include <stdlib.h>
 
 #include <atomic>
@@ -56,8 +57,8 @@ TEST(FailoverTest, LeaderCrashUnderLoadLosesNoWrites) {
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kRecoveryTimeout)) << "the killed node did not catch up";
 }
 
-// The leader transfers leadership before it exits. An election would take at least two thirds of a
-// second.
+// The leader transfers leadership before it exits. Without the transfer, an election would pause
+// writes for at least two thirds of a second.
 TEST(FailoverTest, GracefulLeaderShutdownAvoidsElectionPause) {
   Cluster cluster({});
   WriteLoad load(cluster.balancer_address(), kWriters);
@@ -105,9 +106,9 @@ TEST(FailoverTest, ClientsRecoverAfterBalancerRestart) {
   EXPECT_THAT(load.Verify(cluster.balancer_address()), IsEmpty());
 }
 
-// Each client retries a write after any error until it succeeds. The write must be applied exactly
-// once.
-TEST(FailoverTest, RetriesWithRequestIdApplyOnceAcrossLeaderCrashes) {
+// Each client retries a failed write with the same request ID until the write succeeds. The write
+// must be applied exactly once.
+TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes) {
   Cluster cluster({});
   std::atomic<int> total_writes{0};
   std::atomic<bool> stop{false};
@@ -192,8 +193,8 @@ INSTANTIATE_TEST_SUITE_P(Endpoints, NoQuorumTest, ::testing::Bool(), [](const au
   return parameter.param ? "Balancer" : "Node";
 });
 
-// The restarted members have not connected to the dead member since their restart, so they know of
-// it only from the cluster configuration.
+// `synodctl doctor` must report the dead member even though the other members have not connected to
+// it since their restart and know about it only from the cluster configuration.
 TEST(DoctorTest, ReportsDeadMemberAfterOthersRestart) {
   Cluster cluster({});
   const auto run_doctor = [&] {

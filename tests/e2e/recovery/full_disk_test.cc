@@ -27,15 +27,16 @@ namespace fs = std::filesystem;
 namespace pb = etcdserverpb;
 
 constexpr uint64_t kMiB = 1 << 20;
-// The reserve must be large enough for a log segment, a storage engine flush and a compaction.
+// The node rejects writes when less than this much disk space is free. The reserve must be large
+// enough for a log segment, a storage engine flush and a compaction.
 constexpr uint64_t kReserveBytes = 256 * kMiB;
 constexpr uint64_t kDiskBytes = 768 * kMiB;
 constexpr uint64_t kWritableBytes = 64 * kMiB;
 constexpr absl::Duration kTimeout = absl::Seconds(20);
 constexpr char kSpaceExceeded[] = "etcdserver: mvcc: database space exceeded";
 
-// Returns false if the user is not permitted to mount. Subsequent mounts are visible only to this
-// thread and the processes that it starts.
+// Enters a private mount namespace, so that later mounts are visible only to this thread and the
+// processes that it starts. Returns false if the user lacks the required privileges.
 bool EnterMountNamespace() {
   return unshare(CLONE_NEWNS) == 0 &&
          mount(nullptr, "/", nullptr, MS_REC | MS_PRIVATE, nullptr) == 0;
@@ -59,15 +60,15 @@ class SmallDisk {
 
   // Fills the disk until only `bytes` are free.
   void FillUntilFreeBytes(uint64_t bytes) {
-    const int file = open(BallastPath().c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
+    const int file = open(FillerFilePath().c_str(), O_CREAT | O_WRONLY | O_CLOEXEC, 0600);
     const auto size = static_cast<off_t>(free_bytes() - bytes);
     SYNOD_CHECK(file >= 0 && posix_fallocate(file, 0, size) == 0) << path_;
     close(file);
   }
-  void RemoveBallast() { fs::remove(BallastPath()); }
+  void RemoveFillerFile() { fs::remove(FillerFilePath()); }
 
  private:
-  std::string BallastPath() const { return path_ + "/ballast"; }
+  std::string FillerFilePath() const { return path_ + "/filler"; }
 
   const std::string path_;
 };
@@ -121,7 +122,7 @@ std::vector<std::string> StatusErrors(const std::string& address) {
   return {status.errors().begin(), status.errors().end()};
 }
 
-TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
+TEST(FullDiskTest, RejectsWritesButServesReadsAndLosesNoData) {
   if (!EnterMountNamespace()) GTEST_SKIP() << "mounting a tmpfs requires root";
   Cluster cluster({.node_flags = {absl::StrCat("--disk-reserve-bytes=", kReserveBytes)}});
   const std::string small_disk_address = cluster.node_address(1);
@@ -171,7 +172,7 @@ TEST(FullDiskTest, RejectsWritesServesReadsAndLosesNoData) {
   EXPECT_EQ(StatusText(writer.PutNext()), absl::StrCat("8 ", kSpaceExceeded));
 
   // The operator frees space and disarms the alarm.
-  disk.RemoveBallast();
+  disk.RemoveFillerFile();
   ASSERT_GT(disk.free_bytes(), kReserveBytes);
   pb::AlarmResponse disarm_response;
   ASSERT_EQ(StatusText(Client(cluster.balancer_address())

@@ -1,6 +1,6 @@
-// Tests the disk usage of the acceptor log under sustained writes, and the recovery of a member
-// that was down while the others truncated their logs. SYNOD_E2E_LOG_ROUNDS sets the amount of data
-// to write, as a multiple of the log size limit (default 3).
+// Tests the disk usage of the Paxos log under sustained writes, and the recovery of a member that
+// was down while the others truncated their logs. SYNOD_E2E_LOG_ROUNDS sets the amount of data to
+// write, as a multiple of the log size limit (default 3).
 #include <stdlib.h>
 #include <sys/stat.h>
 
@@ -35,19 +35,20 @@ using ::testing::IsEmpty;
 
 constexpr uint64_t kMiB = 1 << 20;
 constexpr uint64_t kMaxLogBytes = 128 * kMiB;  // The minimum that a node accepts.
-// Amount by which docs/operations.md allows the log to exceed --max-log-bytes.
+// The log may exceed --max-log-bytes by this amount, as documented in docs/operations.md.
 constexpr uint64_t kSlackBytes = 288 * kMiB;
 constexpr size_t kValueBytes = 256 << 10;
 constexpr int kWriters = 4;
 constexpr size_t kWritesPerPhase = 200;
 constexpr absl::Duration kTimeout = absl::Seconds(60);
-// Limit on write pauses when no election is needed.
+// Longest acceptable pause in writes when no election is needed.
 constexpr absl::Duration kMaxPause = absl::Seconds(1);
-// A member that is catching up does not vote on new entries. If one of the other two members
-// crashes, writes pause until that member has restarted and a leader is elected.
+// Longest acceptable pause in writes after a crash. A member that is catching up does not vote on
+// new entries. If one of the other two members crashes, writes therefore pause until the crashed
+// member has restarted and a leader is elected.
 constexpr absl::Duration kMaxFailoverPause = absl::Seconds(5);
 
-uint64_t LogFillCount() {
+uint64_t TimesToFillLog() {
   const char* text = getenv("SYNOD_E2E_LOG_ROUNDS");
   uint64_t rounds = 3;
   SYNOD_CHECK(text == nullptr || absl::SimpleAtoi(text, &rounds));
@@ -58,8 +59,8 @@ ClusterOptions SmallLogOptions(Security security) {
   return {.node_flags = {absl::StrCat("--max-log-bytes=", kMaxLogBytes)}, .security = security};
 }
 
-// Returns the total size of the files in `dir`. Counts by inode, so a file that is renamed during
-// the scan counts only once.
+// Returns the total size of the files in `dir`. Files are identified by inode, so that a file that
+// is renamed during the scan is counted only once.
 uint64_t DirectorySizeBytes(const std::string& dir) {
   std::map<ino_t, uint64_t> bytes;
   std::error_code error;
@@ -138,7 +139,7 @@ TEST(LogBoundTest, LogSizeStaysBoundedUnderSustainedWrites) {
   ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   const absl::Time begin = absl::Now();
   LogSizeMonitor monitor(cluster);
-  WriteBytes(cluster.endpoint(), LogFillCount() * kMaxLogBytes);
+  WriteBytes(cluster.endpoint(), TimesToFillLog() * kMaxLogBytes);
   ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
@@ -162,7 +163,8 @@ bool AwaitPartialSnapshot(const Cluster& cluster, int node, uint64_t bytes) {
          !absl::StrContains(cluster.LogOf(node), kSnapshotInstalledMessage);
 }
 
-// Returns the sender of the latest snapshot transfer in the log of `node`, or 0 if there is none.
+// Returns the node that most recently started sending a snapshot to `node`, according to the log
+// messages of `node`. Returns 0 if there is no such node.
 int SnapshotSenderOf(const Cluster& cluster, int node) {
   const std::string log = cluster.LogOf(node);
   const size_t begin = log.rfind(kFetchingSnapshotMessage);
@@ -207,7 +209,7 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   cluster.KillNode(lagging_node);
   const absl::Time begin = absl::Now();
   LogSizeMonitor monitor(cluster);
-  WriteBytes(cluster.endpoint(), LogFillCount() * kMaxLogBytes);
+  WriteBytes(cluster.endpoint(), TimesToFillLog() * kMaxLogBytes);
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
 
@@ -216,13 +218,14 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   for (int crash = 1; crash <= kCrashes; ++crash) {
     cluster.StartNode(lagging_node);
     ASSERT_TRUE(AwaitPartialSnapshot(cluster, lagging_node,
-                                     crash * LogFillCount() * kMaxLogBytes / (kCrashes + 3)));
+                                     crash * TimesToFillLog() * kMaxLogBytes / (kCrashes + 3)));
     cluster.KillNode(lagging_node);
   }
   cluster.StartNode(lagging_node);
   ASSERT_TRUE(AwaitPartialSnapshot(
-      cluster, lagging_node, (kCrashes + 1) * LogFillCount() * kMaxLogBytes / (kCrashes + 3)));
-  // Kill the snapshot sender, which forces the member to switch to another sender.
+      cluster, lagging_node, (kCrashes + 1) * TimesToFillLog() * kMaxLogBytes / (kCrashes + 3)));
+  // Kill the node that is sending the snapshot, to force the lagging member to switch to another
+  // sender.
   const int sender = SnapshotSenderOf(cluster, lagging_node);
   ASSERT_NE(sender, 0) << cluster.LogOf(lagging_node);
   const absl::Time kill_time = absl::Now();

@@ -1,4 +1,5 @@
-// Tests the links between real members when addresses, certificates and URL schemes change.
+// Tests the peer connections between node processes when addresses, certificates and URL schemes
+// change.
 #include <csignal>
 #include <filesystem>
 #include <memory>
@@ -26,7 +27,8 @@ using ::testing::Not;
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 constexpr int kMemberCount = 3;
 
-// Three members whose peer flags can change from one start to the next. Clients use plaintext.
+// Runs three members. A test can change the peer port and the TLS setting of a member before
+// restarting it. Client connections always use plaintext.
 class PeerLinksTest : public ::testing::Test {
  protected:
   struct Member {
@@ -133,8 +135,8 @@ class PeerLinksTest : public ::testing::Test {
   std::vector<Member> members_;
 };
 
-// An untrusted certificate prevents new connections, just as an expired certificate or a DNS outage
-// would.
+// The test installs an untrusted certificate, so that members cannot open new peer connections. An
+// expired certificate or a DNS outage would have the same effect.
 TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/true));
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
@@ -156,19 +158,21 @@ TEST_F(PeerLinksTest, KeepAlivesAndMemberChangesReuseExistingConnections) {
     }));
   }
 
-  const int follower = Leader();
-  const int leader = (follower + 1) % kMemberCount;
-  ASSERT_EQ(Etcdctl(follower, {"move-leader", MemberIdOf(leader)}).exit_code, 0);
+  const int old_leader = Leader();
+  const int new_leader = (old_leader + 1) % kMemberCount;
+  ASSERT_EQ(Etcdctl(old_leader, {"move-leader", MemberIdOf(new_leader)}).exit_code, 0);
   ExpectKeepAlivesToWork();
-  EXPECT_EQ(Etcdctl(follower, {"member", "update", MemberIdOf(follower), "--peer-urls=https://a:1"})
-                .error,
-            "");
+  EXPECT_EQ(
+      Etcdctl(old_leader, {"member", "update", MemberIdOf(old_leader), "--peer-urls=https://a:1"})
+          .error,
+      "");
 
-  // The log reports the current reason for connection failures, not just the first one.
-  Stop(follower);
-  Start(follower);
+  // When the reason for a connection failure changes, the node must log the new reason (here, the
+  // TLS error).
+  Stop(old_leader);
+  Start(old_leader);
   EXPECT_TRUE(
-      testing::Await(kTimeout, [&] { return absl::StrContains(LogOf(follower), "TLS: "); }));
+      testing::Await(kTimeout, [&] { return absl::StrContains(LogOf(old_leader), "TLS: "); }));
 }
 
 // The other members keep dialing the old address, as they would with a stale DNS cache.
@@ -187,7 +191,7 @@ TEST_F(PeerLinksTest, MemberWithNewAddressRejoinsViaOutboundConnections) {
 TEST_F(PeerLinksTest, SupportsRollingMigrationToHttps) {
   ASSERT_NO_FATAL_FAILURE(StartCluster(/*tls=*/false));
   for (int member_index = 0; member_index < kMemberCount; ++member_index) {
-    SCOPED_TRACE(absl::StrCat("moving n", member_index));
+    SCOPED_TRACE(absl::StrCat("migrating n", member_index));
     members_[member_index].tls = true;
     const std::string urls = "--peer-urls=" + PeerUrl(member_index);
     ASSERT_EQ(Etcdctl(member_index, {"member", "update", MemberIdOf(member_index), urls}).error,

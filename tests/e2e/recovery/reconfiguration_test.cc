@@ -31,7 +31,7 @@ constexpr int kWriters = 4;
 constexpr size_t kWritesPerPhase = 200;
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 
-// Limit on the write pause caused by an election, as documented in README.md.
+// The longest time for which an election may pause writes, as documented in README.md.
 constexpr absl::Duration kMaxElectionPause = absl::Seconds(2);
 
 class MembershipTest : public ::testing::TestWithParam<Security> {};
@@ -43,7 +43,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   Cluster cluster({.nodes = 1, .security = GetParam()});
   WriteLoad load(cluster.endpoint(), kWriters);
   ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
-  const absl::Time begin = absl::Now();
+  const absl::Time start_time = absl::Now();
   for (int size = 2; size <= 5; ++size) {
     ASSERT_EQ(cluster.AddVoter(kTimeout), size);
     ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout)) << "with " << size << " members";
@@ -57,7 +57,7 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   ASSERT_TRUE(load.AwaitMoreWrites(kWritesPerPhase, kTimeout));
   load.Stop();
 
-  const absl::Duration longest_pause = load.LongestPause(begin);
+  const absl::Duration longest_pause = load.LongestPause(start_time);
   std::cout << "longest write pause: "
             << absl::FormatDuration(absl::Trunc(longest_pause, absl::Milliseconds(1))) << std::endl;
   EXPECT_LT(longest_pause, kMaxElectionPause);
@@ -65,7 +65,8 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }
 
-// The node ignores SIGHUP. After SIGTERM, it is removed while it is still draining in-flight calls.
+// Removes a node from the cluster after it has received SIGTERM, while an open stream keeps it
+// draining. Also checks that the node ignores SIGHUP.
 TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   Cluster cluster({});
   Client client(cluster.endpoint());
@@ -73,8 +74,8 @@ TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   etcdserverpb::StatusResponse status;
   ASSERT_TRUE(Client(cluster.endpoint(node)).MemberStatus(kTimeout, &status).ok());
   const uint64_t id = status.header().member_id();
-  // MemberAdd succeeds only after all members have been connected for long enough. MemberRemove has
-  // the same precondition.
+  // Membership changes are rejected until all members have been connected for a minimum time. Retry
+  // a MemberAdd until it succeeds, so that the MemberRemove below succeeds on the first attempt.
   etcdserverpb::MemberAddResponse add_response;
   ASSERT_TRUE(testing::Await(kTimeout, [&] {
     return client.MemberAdd("http://127.0.0.1:1", kTimeout, &add_response).ok();
@@ -102,7 +103,7 @@ TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   EXPECT_THAT(cluster.LogOf(node), HasSubstr("stopped"));
 }
 
-TEST(ReconfigurationTest, JoiningNodeWithoutPeersExitsOnSigterm) {
+TEST(ReconfigurationTest, JoiningNodeExitsOnSigtermWhilePeersAreUnreachable) {
   const testing::TempDir directory;
   const std::vector<int> ports = testing::FreePorts(3);
   const auto url = [&](int i) { return "http://" + testing::Loopback(ports[i]); };
@@ -116,7 +117,7 @@ TEST(ReconfigurationTest, JoiningNodeWithoutPeersExitsOnSigterm) {
   ASSERT_TRUE(testing::Await(
       kTimeout, [&] { return absl::StrContains(testing::ReadFile(log), "starting"); }));
   node.Signal(SIGTERM);
-  EXPECT_EQ(node.WaitForExit(absl::Seconds(5)), 0);  // The join would retry for 20 s.
+  EXPECT_EQ(node.WaitForExit(absl::Seconds(5)), 0);  // Joining times out after 20 s.
   EXPECT_FALSE(fs::exists(directory.path() + "/n2"));
 }
 
@@ -168,8 +169,8 @@ std::streamoff OffsetOf(const std::string& text, const fs::path& file) {
 struct DamageCase {
   const char* name;
   void (*apply_damage)(const std::string& data_dir);
-  const char* expected_log;  // Text that the node must log.
-  bool is_fatal = false;     // Whether the node exits instead of repairing the damage.
+  const char* expected_log_text;  // Text that the node's log output must contain.
+  bool is_fatal = false;          // Whether the node exits instead of repairing the damage.
 };
 
 class DamageTest : public ::testing::TestWithParam<DamageCase> {};
@@ -194,7 +195,7 @@ TEST_P(DamageTest, MemberRecoversOrExitsWithoutDataLoss) {
   if (!GetParam().is_fatal) {
     EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout)) << cluster.LogOf(2);
   }
-  EXPECT_THAT(cluster.LogOf(2), HasSubstr(GetParam().expected_log));
+  EXPECT_THAT(cluster.LogOf(2), HasSubstr(GetParam().expected_log_text));
 }
 
 INSTANTIATE_TEST_SUITE_P(

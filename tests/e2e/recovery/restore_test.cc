@@ -27,7 +27,8 @@ TEST_P(RestoreTest, RestoredClusterServesBackupDataAndAcceptsNewMembers) {
 
   cluster.RestoreFrom(backup);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
-  // After a restore, the log does not contain the restored data, so a new member needs a snapshot.
+  // The Paxos log of a restored cluster does not contain the restored data, so a new member must
+  // catch up from a snapshot.
   ASSERT_EQ(cluster.AddVoter(kTimeout), 4);
   ASSERT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
   for (int node = 0; node <= cluster.size(); ++node) {

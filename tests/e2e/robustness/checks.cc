@@ -13,7 +13,7 @@ namespace {
 using Outcome = KeyOperation::Outcome;
 using Violations = std::vector<std::string>;
 
-constexpr size_t kMaxViolations = 10;
+constexpr size_t kMaxReportedViolations = 10;
 constexpr sim::SearchLimits kSearchLimits = {.max_operations = 512, .max_steps = 1'000'000};
 
 bool HasResponse(const KeyOperation& operation) {
@@ -25,9 +25,9 @@ std::string Describe(const KeyOperation& operation) {
                       operation.key, " at revision ", operation.revision);
 }
 
-// Converts the operation to its equivalent on a store that contains only its key. That store starts
-// at revision 1 and every put increments the revision, so the revision is the key's version plus
-// one.
+// Converts `operation` for the simulator's linearizability checker, as if it had run on a store
+// that contains only that one key. Such a store starts at revision 1, and every put increments the
+// revision. Its revision is therefore always the key's version plus one.
 sim::Operation ToSingleKeyOperation(const KeyOperation& operation) {
   const KeyState& before = operation.state_before;
   std::optional<kv::KeyValue> key_value;
@@ -60,15 +60,15 @@ sim::Operation ToSingleKeyOperation(const KeyOperation& operation) {
 
 void CheckLinearizable(const History& history, Violations& violations) {
   std::set<std::string> applied_values;
-  for (const WatchEvent& event : history.log) applied_values.insert(event.state_after.value);
-  std::map<std::string, sim::History> by_key;
+  for (const WatchEvent& event : history.event_log) applied_values.insert(event.state_after.value);
+  std::map<std::string, sim::History> operations_by_key;
   for (const KeyOperation& operation : history.operations) {
-    // Omitting failed writes that are not in the log keeps the search short. This cannot hide a
-    // violation, because a failed write never has to be linearized.
+    // To keep the search short, skip failed writes that are not in the event log. Skipping them
+    // cannot hide a violation, because a failed write is always allowed to have had no effect.
     if (!HasResponse(operation) && !applied_values.contains(operation.value)) continue;
-    by_key[operation.key].push_back(ToSingleKeyOperation(operation));
+    operations_by_key[operation.key].push_back(ToSingleKeyOperation(operation));
   }
-  for (const auto& [key, operations] : by_key) {
+  for (const auto& [key, operations] : operations_by_key) {
     const sim::SearchOutcome outcome = sim::SearchLinearization(operations, kSearchLimits);
     if (outcome == sim::SearchOutcome::kLinearizable) continue;
     const bool is_violation = outcome == sim::SearchOutcome::kNotLinearizable;
@@ -101,29 +101,31 @@ void CheckRevisionsFollowRealTime(const History& history, Violations& violations
   }
 }
 
-void CheckOperationsMatchLog(const History& history, Violations& violations) {
-  std::map<std::string, std::map<int64_t, KeyState>> versions;
+void CheckOperationsMatchEventLog(const History& history, Violations& violations) {
+  std::map<std::string, std::map<int64_t, KeyState>> states_by_key;
   std::map<std::string, int> times_applied;
-  for (const WatchEvent& event : history.log) {
-    versions[event.key][event.revision] = event.state_after;
+  for (const WatchEvent& event : history.event_log) {
+    states_by_key[event.key][event.revision] = event.state_after;
     ++times_applied[event.state_after.value];
   }
   const auto state_at = [&](const std::string& key, int64_t revision) {
-    const auto next = versions[key].upper_bound(revision);
-    return next == versions[key].begin() ? KeyState() : std::prev(next)->second;
+    const auto next = states_by_key[key].upper_bound(revision);
+    return next == states_by_key[key].begin() ? KeyState() : std::prev(next)->second;
   };
   for (const KeyOperation& operation : history.operations) {
-    const bool is_written = operation.outcome == Outcome::kWritten;
-    const int max_applications = is_written || operation.outcome == Outcome::kUnknown ? 1 : 0;
-    if (!operation.value.empty() && times_applied[operation.value] > max_applications) {
+    const bool is_acknowledged_put = operation.outcome == Outcome::kWritten;
+    const int max_times_applied =
+        is_acknowledged_put || operation.outcome == Outcome::kUnknown ? 1 : 0;
+    if (!operation.value.empty() && times_applied[operation.value] > max_times_applied) {
       violations.push_back(absl::StrCat(Describe(operation), " was applied ",
                                         times_applied[operation.value], " times; at most ",
-                                        max_applications, " allowed"));
+                                        max_times_applied, " allowed"));
     }
     if (!HasResponse(operation)) continue;
-    if (is_written && state_at(operation.key, operation.revision).value != operation.value) {
-      violations.push_back(absl::StrCat(Describe(operation), " is missing from the log"));
-    } else if (state_at(operation.key, operation.revision - (is_written ? 1 : 0)) !=
+    if (is_acknowledged_put &&
+        state_at(operation.key, operation.revision).value != operation.value) {
+      violations.push_back(absl::StrCat(Describe(operation), " is missing from the event log"));
+    } else if (state_at(operation.key, operation.revision - (is_acknowledged_put ? 1 : 0)) !=
                operation.state_before) {
       violations.push_back(
           absl::StrCat(Describe(operation), " returned a value that the key did not have"));
@@ -133,22 +135,22 @@ void CheckOperationsMatchLog(const History& history, Violations& violations) {
 
 void CheckWatches(const History& history, Violations& violations) {
   int64_t revision = history.start_revision;
-  for (const WatchEvent& event : history.log) {
-    // No write of the test changes more than one key.
+  for (const WatchEvent& event : history.event_log) {
+    // Every write in this test changes a single key, so each revision has exactly one event.
     if (event.revision != revision + 1) {
       violations.push_back(
-          absl::StrCat("the log goes from revision ", revision, " to ", event.revision));
+          absl::StrCat("the event log jumps from revision ", revision, " to ", event.revision));
     }
     revision = event.revision;
   }
   for (const std::vector<WatchEvent>& events : history.watcher_events) {
-    const auto [expected, received] =
-        std::ranges::mismatch(history.log, events, [](const WatchEvent& a, const WatchEvent& b) {
+    const auto [expected, received] = std::ranges::mismatch(
+        history.event_log, events, [](const WatchEvent& a, const WatchEvent& b) {
           return a.revision == b.revision && a.key == b.key && a.state_after == b.state_after;
         });
-    if (expected == history.log.end()) continue;
-    violations.push_back(
-        absl::StrCat("a watcher differs from the log at revision ", expected->revision));
+    if (expected == history.event_log.end()) continue;
+    violations.push_back(absl::StrCat("a watcher's events differ from the event log at revision ",
+                                      expected->revision));
   }
 }
 
@@ -180,10 +182,10 @@ std::vector<std::string> FindViolations(const History& history) {
   Violations violations = history.violations;
   CheckLinearizable(history, violations);
   CheckRevisionsFollowRealTime(history, violations);
-  CheckOperationsMatchLog(history, violations);
+  CheckOperationsMatchEventLog(history, violations);
   CheckWatches(history, violations);
   CheckLeases(history, violations);
-  if (violations.size() > kMaxViolations) violations.resize(kMaxViolations);
+  if (violations.size() > kMaxReportedViolations) violations.resize(kMaxReportedViolations);
   return violations;
 }
 

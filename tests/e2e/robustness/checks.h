@@ -1,4 +1,5 @@
-// Checks a history against Synod's guarantees. The checks have no side effects.
+// Checks the history recorded by a robustness test against Synod's guarantees. The event log is the
+// complete list of watch events, read after the clients have stopped (see history.h).
 #ifndef SYNOD_TESTS_E2E_ROBUSTNESS_CHECKS_H_
 #define SYNOD_TESTS_E2E_ROBUSTNESS_CHECKS_H_
 
@@ -9,12 +10,12 @@
 
 namespace synod::e2e {
 
-// Returns a line for each violation, up to ten. The rules are:
+// Returns a one-line description of each violation, up to a maximum of ten. The guarantees are:
 //   - The operations on each key are linearizable, according to the simulator's checker.
-//     Linearizability is compositional (Herlihy and Wing, 1990), so this covers all keys together.
-//   - Revisions follow real time across keys, and every response matches the log at its revision.
+//     Linearizability is compositional (Herlihy and Wing, 1990), so checking per key is sufficient.
+//   - Revisions respect real-time order across keys, and every response agrees with the event log.
 //   - A write is applied at most once, and never if the server reported it as not executed.
-//   - The log has no gaps, and every watcher received exactly the log.
+//   - The event log has no gaps, and every watcher received the same events in the same order.
 //   - No lease ended before its TTL had passed since the last acknowledged renewal.
 std::vector<std::string> FindViolations(const History& history);
 

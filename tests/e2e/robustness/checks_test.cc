@@ -12,17 +12,17 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 using Outcome = KeyOperation::Outcome;
 
-// A correct history, which each test breaks in one way.
+// Provides a correct history. Each test modifies it to introduce one kind of violation.
 class RobustnessChecksTest : public ::testing::Test {
  protected:
   void ExpectViolation(const std::string& text) {
     EXPECT_THAT(FindViolations(history_), Contains(HasSubstr(text)));
   }
 
-  const std::vector<WatchEvent> log_ = {{11, "k", {"a", 1}, Seconds(2)},
-                                        {12, "k", {"b", 2}, Seconds(4)},
-                                        {13, "leased", {"c", 1}, Seconds(7)},
-                                        {14, "leased", {}, Seconds(10)}};
+  const std::vector<WatchEvent> event_log_ = {{11, "k", {"a", 1}, Seconds(2)},
+                                              {12, "k", {"b", 2}, Seconds(4)},
+                                              {13, "leased", {"c", 1}, Seconds(7)},
+                                              {14, "leased", {}, Seconds(10)}};
   History history_ = {
       .start_revision = 10,
       .operations = {{Outcome::kWritten, "k", "a", Seconds(1), Seconds(2), {}, 11},
@@ -30,8 +30,8 @@ class RobustnessChecksTest : public ::testing::Test {
                      {Outcome::kRead, "k", "", Seconds(4), Seconds(5), {"b", 2}, 12},
                      {Outcome::kRead, "k", "", Seconds(6), Seconds(7), {"b", 2}, 12},
                      {Outcome::kUnknown, "k", "lost", Seconds(6)}},
-      .log = log_,
-      .watcher_events = {log_},
+      .event_log = event_log_,
+      .watcher_events = {event_log_},
       .leases = {{.key = "leased", .valid_until = Seconds(9)}}};
 };
 
@@ -46,18 +46,18 @@ TEST_F(RobustnessChecksTest, DetectsStaleRead) {
   ExpectViolation("was sent after revision 12");
 }
 
-TEST_F(RobustnessChecksTest, DetectsReadInconsistentWithLog) {
+TEST_F(RobustnessChecksTest, DetectsReadInconsistentWithEventLog) {
   history_.operations[2].revision = 11;
   ExpectViolation("a value that the key did not have");
 }
 
 TEST_F(RobustnessChecksTest, DetectsLostWrite) {
-  history_.log[0].state_after.value = "other";
-  ExpectViolation("missing from the log");
+  history_.event_log[0].state_after.value = "other";
+  ExpectViolation("missing from the event log");
 }
 
 TEST_F(RobustnessChecksTest, DetectsWriteAppliedTwice) {
-  history_.log.push_back({15, "k", {"b", 3}});
+  history_.event_log.push_back({15, "k", {"b", 3}});
   ExpectViolation("applied 2 times");
 }
 
@@ -66,16 +66,16 @@ TEST_F(RobustnessChecksTest, DetectsAppliedWriteReportedAsNotExecuted) {
   ExpectViolation("at most 0 allowed");
 }
 
-TEST_F(RobustnessChecksTest, DetectsGapInLog) {
-  history_.log.erase(history_.log.begin() + 2);
+TEST_F(RobustnessChecksTest, DetectsGapInEventLog) {
+  history_.event_log.erase(history_.event_log.begin() + 2);
   ExpectViolation("from revision 12 to 14");
 }
 
 TEST_F(RobustnessChecksTest, DetectsReorderedAndMissingEvents) {
   std::swap(history_.watcher_events[0][0], history_.watcher_events[0][1]);
-  history_.watcher_events.push_back({log_.begin(), log_.end() - 1});
-  ExpectViolation("differs from the log at revision 11");
-  ExpectViolation("differs from the log at revision 14");
+  history_.watcher_events.push_back({event_log_.begin(), event_log_.end() - 1});
+  ExpectViolation("differ from the event log at revision 11");
+  ExpectViolation("differ from the event log at revision 14");
 }
 
 TEST_F(RobustnessChecksTest, DetectsEarlyLeaseExpiry) {

@@ -19,14 +19,14 @@ struct KeyState {
   friend bool operator==(const KeyState&, const KeyState&) = default;
 };
 
-// A linearizable get, a put, or a put that is conditional on the version. The keys of these
-// operations are never deleted, and every put has a different value.
+// A linearizable get, a put, or a put that is conditional on the key's version. The keys that these
+// operations use are never deleted, and every put writes a unique value.
 struct KeyOperation {
   enum class Outcome {
     kRead,         // A get, or a conditional put whose condition was false.
     kWritten,      // A put that was acknowledged.
-    kNotExecuted,  // A put that failed, and the server reported that it had no effect.
-    kUnknown,      // A put that failed and may still have taken effect.
+    kNotExecuted,  // A failed put that, according to the server, had no effect.
+    kUnknown,      // A failed put that may nevertheless have taken effect.
   };
 
   Outcome outcome = Outcome::kUnknown;
@@ -46,10 +46,11 @@ struct WatchEvent {
   absl::Duration receive_time = {};
 };
 
-// A lease with one key.
+// The client's record of a lease that has a single key attached.
 struct LeaseRecord {
   std::string key = {};
-  // Send time of the last acknowledged grant or renewal, plus the TTL.
+  // The earliest time at which the lease may expire. It is the send time of the last acknowledged
+  // grant or renewal, plus the TTL.
   absl::Duration valid_until = {};
   // Time at which a renewal first reported that the lease does not exist.
   absl::Duration expiry_report_time = absl::InfiniteDuration();
@@ -59,9 +60,10 @@ struct History {
   // The revision of the store before the first operation.
   int64_t start_revision = 0;
   std::vector<KeyOperation> operations = {};
-  // All events after start_revision, read by a single watch after the clients had stopped.
-  std::vector<WatchEvent> log = {};
-  // The events that each watcher received, across reconnections to different endpoints.
+  // All events after start_revision, read by a single watch once the clients have stopped.
+  // Responses and watchers are checked against these events.
+  std::vector<WatchEvent> event_log = {};
+  // The events that each watcher received, concatenated across all of its connections.
   std::vector<std::vector<WatchEvent>> watcher_events = {};
   std::vector<LeaseRecord> leases = {};
   // Violations that a client saw directly, such as an anonymous call that succeeded.

@@ -1,10 +1,11 @@
-// A randomized test on real processes. A seed determines the cluster configuration and the order
-// and targets of operator actions, which run while clients record a history. After each action,
+// A randomized test of real processes. It performs operator actions, such as killing or replacing a
+// member, while clients record a history of their operations. A seed determines the cluster
+// configuration, the order of the actions and the members that they affect. After each action,
 // every endpoint must serve writes, reads and lease renewals. The history is checked at the end.
 //
-//   robustness_test                            runs one fixed seed (the short form)
+//   robustness_test                            runs one fixed seed
 //   SYNOD_E2E_SEED=7 robustness_test           runs the given seed
-//   SYNOD_E2E_SECONDS=1800 robustness_test     runs seeds from a random start for this long
+//   SYNOD_E2E_SECONDS=1800 robustness_test     runs random seeds for this many seconds
 //
 // The seed does not determine the timing, so a failure may take several runs to reproduce.
 #include <csignal>
@@ -36,8 +37,8 @@ namespace {
 
 using ::testing::IsEmpty;
 
-// This seed enables TLS, authentication and request IDs. It bootstraps the cluster with one member,
-// adds more members, and later wipes the first one.
+// This seed enables TLS, authentication and request IDs. The run bootstraps the cluster with one
+// member, adds more members, and later erases the first member's data directory.
 constexpr uint64_t kDefaultSeed = 23;
 constexpr size_t kMaxMembers = 5;
 constexpr int64_t kProbeLeaseId = 1;
@@ -48,17 +49,17 @@ constexpr absl::Duration kProbeTimeout = absl::Seconds(1);
 struct Configuration {
   Security security;
   bool use_request_ids = false;
-  int members = 0;
+  int member_count = 0;
   // Number of members that bootstrap the cluster. The others are added later.
-  int bootstrap_members = 0;
+  int bootstrap_member_count = 0;
 };
 
 Configuration RandomConfiguration(Random& random) {
   Configuration configuration = {
       .security = {.tls = random.Chance(0.6), .auth = random.Chance(0.6)},
       .use_request_ids = random.Chance(0.5),
-      .members = static_cast<int>(random.Between(1, kMaxMembers))};
-  configuration.bootstrap_members = random.Chance(0.5) ? 1 : configuration.members;
+      .member_count = static_cast<int>(random.Between(1, kMaxMembers))};
+  configuration.bootstrap_member_count = random.Chance(0.5) ? 1 : configuration.member_count;
   return configuration;
 }
 
@@ -67,7 +68,7 @@ class Scenario {
   Scenario(const Configuration& configuration, Random random)
       : configuration_(configuration),
         random_(random),
-        cluster_({.nodes = configuration.bootstrap_members,
+        cluster_({.nodes = configuration.bootstrap_member_count,
                   .node_flags = {"--heartbeat-interval=50", "--election-timeout=500"},
                   .security = configuration.security,
                   .use_peer_hostnames = true}) {}
@@ -75,10 +76,10 @@ class Scenario {
   // Performs every action once, in random order.
   void Run() {
     std::vector<std::pair<const char*, void (Scenario::*)()>> actions = {
-        {"kill one", &Scenario::KillOneMember},
-        {"kill all", &Scenario::KillAllMembers},
+        {"kill one", &Scenario::KillAndRestartOneMember},
+        {"kill all", &Scenario::KillAndRestartAllMembers},
         {"pause", &Scenario::PauseMember},
-        {"lose state", &Scenario::DeleteMemberState},
+        {"delete state", &Scenario::DeleteMemberState},
         {"wipe", &Scenario::WipeMember},
         {"add", &Scenario::AddMember},
         {"remove", &Scenario::RemoveMember},
@@ -89,7 +90,8 @@ class Scenario {
         {"kill balancer", &Scenario::KillBalancer}};
     for (size_t i = actions.size(); i > 1; --i)
       std::swap(actions[i - 1], actions[random_.Below(i)]);
-    actions.insert(actions.begin(), configuration_.members - configuration_.bootstrap_members,
+    actions.insert(actions.begin(),
+                   configuration_.member_count - configuration_.bootstrap_member_count,
                    {"add", &Scenario::AddMember});
     ASSERT_TRUE(Client(cluster_.endpoint()).LeaseGrant(kProbeLeaseId, 3600, kTimeout).ok());
     StartWorkload();
@@ -106,14 +108,14 @@ class Scenario {
   }
 
  private:
-  void KillOneMember() {
+  void KillAndRestartOneMember() {
     const int node = PickMember();
     cluster_.KillNode(node);
     if (CanTolerateOneFailure()) AwaitWorkloadProgress();
-    Start(node);
+    StartAndCheckAuth(node);
   }
 
-  void KillAllMembers() {
+  void KillAndRestartAllMembers() {
     for (const int node : cluster_.members()) cluster_.KillNode(node);
     for (const int node : cluster_.members()) cluster_.StartNode(node);
     ExpectNoAnonymousAccess(PickMember());
@@ -131,21 +133,22 @@ class Scenario {
     process.Signal(SIGCONT);
   }
 
-  // The member keeps its log and rebuilds its state from the log or from a snapshot.
+  // Deletes a member's key-value state but keeps its Paxos log. The member must rebuild the state
+  // from that log or from a peer's snapshot.
   void DeleteMemberState() {
-    if (cluster_.members().size() == 1) return;  // After a restore, the state is the only copy.
+    if (cluster_.members().size() == 1) return;  // No peer could supply a snapshot.
     const int node = PickMember();
     cluster_.KillNode(node);
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state");
     std::filesystem::remove_all(cluster_.data_dir(node) + "/state-2");
     cluster_.UpdateInitialClusterIfStale(node);
-    Start(node);
+    StartAndCheckAuth(node);
   }
 
-  // Restarts the oldest member with its original flags and an empty data directory. If it
-  // bootstrapped the cluster alone, it now bootstraps a second cluster. The node must exit, and the
-  // balancer must not use it in the meantime. Direct connections to the node have no such
-  // protection, so the workload avoids it.
+  // Restarts the oldest member with its original flags and an empty data directory. If that member
+  // originally bootstrapped the cluster on its own, it now bootstraps a second cluster. The node
+  // must exit, and the balancer must not route to it in the meantime. Nothing protects clients that
+  // connect to the node directly, so the workload stops doing so first.
   void WipeMember() {
     if (!CanTolerateOneFailure()) return;
     const int node = cluster_.members().front();
@@ -154,14 +157,14 @@ class Scenario {
     std::filesystem::remove_all(cluster_.data_dir(node));
     cluster_.StartNode(node);
     if (node <= last_restored_node_) {
-      // The IDs of a restored cluster differ from the IDs derived from the flags, so the node does
-      // not recognize the cluster. The node and the other members reject each other, and the
-      // balancer must not use the node.
+      // A restore assigns IDs that differ from the IDs that the node derives from its flags. The
+      // node therefore does not recognize the cluster and keeps running. It and the other members
+      // reject each other's connections, and the balancer must not route to it.
       for (int i = 0; i < 5; ++i) AwaitWorkloadProgress();
       cluster_.KillNode(node);
     } else {
       const std::optional<int> exit_code = cluster_.process(node).WaitForExit(kTimeout);
-      ASSERT_TRUE(exit_code.has_value()) << "the wiped member n" << node << " keeps running";
+      ASSERT_TRUE(exit_code.has_value()) << "the wiped member n" << node << " did not exit";
       EXPECT_EQ(*exit_code, 1);
     }
     ASSERT_TRUE(cluster_.RemoveMember(node, kTimeout));
@@ -172,7 +175,7 @@ class Scenario {
     if (cluster_.members().size() == kMaxMembers) return;
     const int node = cluster_.AddMember(kTimeout);
     ASSERT_NE(node, 0);
-    Start(node);
+    StartAndCheckAuth(node);
     UseEndpointsExcept(0);
     ASSERT_TRUE(cluster_.AwaitVoter(node, kTimeout));
   }
@@ -206,30 +209,32 @@ class Scenario {
     etcdserverpb::RangeResponse response;
     ASSERT_TRUE(
         Client(cluster_.endpoint()).List(prefix, Read::kLinearizable, kTimeout, &response).ok());
-    std::map<std::string, std::string> restored;
+    std::map<std::string, std::string> restored_values;
     int64_t revision = 0;
-    for (const mvccpb::KeyValue& pair : response.kvs()) {
-      restored[pair.key()] = pair.value();
-      revision = std::max(revision, pair.mod_revision());
+    for (const mvccpb::KeyValue& key_value : response.kvs()) {
+      restored_values[key_value.key()] = key_value.value();
+      revision = std::max(revision, key_value.mod_revision());
     }
-    std::map<std::string, std::string> expected;
-    for (const WatchEvent& event : history.log) {
+    std::map<std::string, std::string> expected_values;
+    for (const WatchEvent& event : history.event_log) {
       if (event.revision > revision || !absl::StartsWith(event.key, prefix)) continue;
-      expected[event.key] = event.state_after.value;
+      expected_values[event.key] = event.state_after.value;
     }
-    EXPECT_GE(revision, acknowledged_revision) << "the backup lacks an acknowledged write";
-    EXPECT_EQ(restored, expected);
+    EXPECT_GE(revision, acknowledged_revision) << "the backup is missing an acknowledged write";
+    EXPECT_EQ(restored_values, expected_values);
     StartWorkload();
   }
 
-  // Restarts one member so that all of its peer connections use the new certificates.
+  // Replaces the certificates, and then restarts one member so that all of that member's peer
+  // connections use the new certificates.
   void RotateCertificates() {
     if (!configuration_.security.tls) return;
     cluster_.RotateCertificates();
-    KillOneMember();
+    KillAndRestartOneMember();
   }
 
-  // Established peer connections do not need DNS, even when the leader changes.
+  // Checks that the cluster stays healthy through leader changes while DNS lookups fail.
+  // Established peer connections do not need DNS.
   void FailDns() {
     ASSERT_TRUE(cluster_.MoveLeader(PickMember(), kTimeout));
     cluster_.SetDnsFailing(true);
@@ -250,38 +255,40 @@ class Scenario {
     return leader != 0 ? leader : random_member;
   }
 
-  void Start(int node) {
+  void StartAndCheckAuth(int node) {
     cluster_.StartNode(node);
     ExpectNoAnonymousAccess(node);
   }
 
-  // Sends requests to a starting node as soon as it listens, when it may not yet know that
-  // authentication is enabled.
+  // Sends anonymous requests to a node as soon as it starts listening, and expects them to be
+  // rejected. At that point, the node may not yet know that authentication is enabled.
   void ExpectNoAnonymousAccess(int node) {
     if (!configuration_.security.auth) return;
     ASSERT_TRUE(testing::Await(kTimeout,
                                [&] { return testing::IsListening(cluster_.node_address(node)); }));
     Client anonymous_client(WithoutUser(cluster_.endpoint(node)));
     EXPECT_THAT(FindAnonymousAccess(anonymous_client), IsEmpty())
-        << "at the starting member n" << node;
+        << "during the startup of member n" << node;
   }
 
-  std::vector<Endpoint> EndpointsExcept(int excluded) const {
+  std::vector<Endpoint> EndpointsExcept(int excluded_node) const {
     std::vector<Endpoint> endpoints = {cluster_.endpoint()};
     for (const int node : cluster_.members()) {
-      if (node != excluded) endpoints.push_back(cluster_.endpoint(node));
+      if (node != excluded_node) endpoints.push_back(cluster_.endpoint(node));
     }
     return endpoints;
   }
 
-  void UseEndpointsExcept(int excluded) { workload_->SetEndpoints(EndpointsExcept(excluded)); }
+  void UseEndpointsExcept(int excluded_node) {
+    workload_->SetEndpoints(EndpointsExcept(excluded_node));
+  }
 
   void AwaitHealthy() {
     for (const Endpoint& endpoint : EndpointsExcept(0)) {
       Client client(endpoint);
       grpc::Status status;
       int64_t ttl = 0;
-      const bool healthy = testing::Await(kTimeout, [&] {
+      const bool is_healthy = testing::Await(kTimeout, [&] {
         const std::string key = absl::StrCat(kKeyPrefix, "probe");
         etcdserverpb::RangeResponse response;
         status = client.Put(key, "probe", kProbeTimeout);
@@ -289,7 +296,7 @@ class Scenario {
         if (status.ok()) status = client.LeaseKeepAlive(kProbeLeaseId, kProbeTimeout, &ttl);
         return status.ok();
       });
-      ASSERT_TRUE(healthy) << endpoint.address << ": " << status.error_message();
+      ASSERT_TRUE(is_healthy) << endpoint.address << ": " << status.error_message();
       EXPECT_GT(ttl, 0) << endpoint.address << " has lost a lease";
     }
   }
@@ -312,8 +319,9 @@ class Scenario {
 
   History FinishWorkload() {
     const History history = std::exchange(workload_, nullptr)->Finish();
-    std::cout << "  checking " << history.operations.size() << " operations, " << history.log.size()
-              << " events and " << history.leases.size() << " leases" << std::endl;
+    std::cout << "  checking " << history.operations.size() << " operations, "
+              << history.event_log.size() << " events and " << history.leases.size() << " leases"
+              << std::endl;
     EXPECT_THAT(FindViolations(history), IsEmpty());
     return history;
   }
@@ -329,9 +337,9 @@ void RunSeed(uint64_t seed) {
   Random random(seed);
   const Configuration configuration = RandomConfiguration(random);
   std::cout << "seed " << seed << ": " << ::testing::PrintToString(configuration.security) << ", "
-            << (configuration.use_request_ids ? "request IDs, " : "") << configuration.members
-            << " members, " << configuration.bootstrap_members << " founding" << std::endl;
-  SCOPED_TRACE(absl::StrCat("to repeat: SYNOD_E2E_SEED=", seed, " robustness_test"));
+            << (configuration.use_request_ids ? "request IDs, " : "") << configuration.member_count
+            << " members, " << configuration.bootstrap_member_count << " at bootstrap" << std::endl;
+  SCOPED_TRACE(absl::StrCat("to reproduce: SYNOD_E2E_SEED=", seed, " robustness_test"));
   Scenario(configuration, random.Fork()).Run();
 }
 

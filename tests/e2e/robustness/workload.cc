@@ -15,11 +15,11 @@ namespace {
 
 using Outcome = KeyOperation::Outcome;
 
-constexpr int kKvClients = 5;
-constexpr size_t kWatchers = 2;
-constexpr int kLeaseHolders = 3;
-// Clients share two keys at a time, and switch to a new pair before a key has too many operations
-// for the linearizability checker.
+constexpr int kKvClientCount = 5;
+constexpr size_t kWatcherCount = 2;
+constexpr int kLeaseHolderCount = 3;
+// All clients operate on the same two keys. They switch to a new pair of keys after this many
+// operations, because the linearizability checker can handle only a limited number per key.
 constexpr int64_t kOperationsPerKeyPair = 200;
 constexpr int kMaxAttempts = 8;
 constexpr int64_t kLeaseTtlSeconds = 2;
@@ -34,8 +34,8 @@ void SleepUpTo(int milliseconds, Random& random) {
   absl::SleepFor(absl::Milliseconds(milliseconds) * random.NextDouble());
 }
 
-KeyState StateOf(const mvccpb::KeyValue& pair) {
-  return {pair.value(), pair.version()};
+KeyState StateOf(const mvccpb::KeyValue& key_value) {
+  return {key_value.value(), key_value.version()};
 }
 
 KeyState StateOf(const etcdserverpb::RangeResponse& response) {
@@ -115,19 +115,19 @@ Workload::Workload(const WorkloadOptions& options)
       operation_key_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/key/")),
       lease_key_prefix_(absl::StrCat(kKeyPrefix, options.start_revision, "/lease/")),
       history_{.start_revision = options.start_revision,
-               .watcher_events = std::vector<std::vector<WatchEvent>>(kWatchers)} {
+               .watcher_events = std::vector<std::vector<WatchEvent>>(kWatcherCount)} {
   SetEndpoints(options.endpoints);
   Random random(options.seed);
-  for (int i = 0; i < kKvClients; ++i) {
+  for (int i = 0; i < kKvClientCount; ++i) {
     client_threads_.emplace_back(&Workload::ReadAndWrite, this, random.Fork());
   }
-  for (int i = 0; i < kLeaseHolders; ++i) {
+  for (int i = 0; i < kLeaseHolderCount; ++i) {
     client_threads_.emplace_back(&Workload::HoldLeases, this, random.Fork());
   }
   if (!options.endpoints.front().credentials.user.empty()) {
     client_threads_.emplace_back(&Workload::CallAnonymously, this, random.Fork());
   }
-  for (size_t i = 0; i < kWatchers; ++i) {
+  for (size_t i = 0; i < kWatcherCount; ++i) {
     watcher_threads_.emplace_back(&Workload::Watch, this, i, random.Fork());
   }
 }
@@ -139,7 +139,7 @@ Workload::~Workload() {
 }
 
 void Workload::JoinClients() {
-  stop_ = true;
+  is_stopping_ = true;
   for (std::thread& client : std::exchange(client_threads_, {})) client.join();
 }
 
@@ -149,12 +149,12 @@ void Workload::SetEndpoints(const std::vector<Endpoint>& endpoints) {
     connections->push_back(
         {std::make_shared<Client>(endpoint), std::make_shared<Client>(WithoutUser(endpoint))});
   }
-  std::weak_ptr<const std::vector<Connection>> previous;
+  std::weak_ptr<const std::vector<Connection>> previous_connections;
   {
     absl::MutexLock lock(&mutex_);
-    previous = std::exchange(connections_, std::move(connections));
+    previous_connections = std::exchange(connections_, std::move(connections));
   }
-  SYNOD_CHECK(testing::Await(kFinishTimeout, [&] { return previous.expired(); }));
+  SYNOD_CHECK(testing::Await(kFinishTimeout, [&] { return previous_connections.expired(); }));
 }
 
 std::shared_ptr<const Workload::Connection> Workload::PickConnection(Random& random) const {
@@ -179,7 +179,7 @@ void Workload::ReportViolation(std::string violation) {
 
 void Workload::ReadAndWrite(Random random) {
   int64_t last_version = 0;
-  for (; !stop_; SleepUpTo(20, random)) {
+  for (; !is_stopping_; SleepUpTo(20, random)) {
     const int64_t number = next_operation_number_++;
     KeyOperation operation = {
         .key = absl::StrCat(operation_key_prefix_, number / kOperationsPerKeyPair, "-",
@@ -237,9 +237,9 @@ void Workload::Watch(size_t watcher, Random random) {
     return events.empty() ? options_.start_revision : events.back().revision;
   };
   for (; last_seen_revision() < final_revision_; SleepUpTo(50, random)) {
-    const absl::Duration lifetime = absl::Milliseconds(random.Between(200, 1500));
+    const absl::Duration watch_duration = absl::Milliseconds(random.Between(200, 1500));
     PickConnection(random)->root_client->Watch(
-        kKeyPrefix, last_seen_revision() + 1, lifetime, [&](const auto& response) {
+        kKeyPrefix, last_seen_revision() + 1, watch_duration, [&](const auto& response) {
           AppendEvents(response, events);
           return !response.canceled() && last_seen_revision() < final_revision_;
         });
@@ -249,7 +249,7 @@ void Workload::Watch(size_t watcher, Random random) {
 }
 
 void Workload::HoldLeases(Random random) {
-  for (; !stop_; SleepUpTo(50, random)) {
+  for (; !is_stopping_; SleepUpTo(50, random)) {
     const auto id = static_cast<int64_t>(random.Between(1, INT64_MAX));
     LeaseRecord lease = {.key = absl::StrCat(lease_key_prefix_, id),
                          .valid_until = Now() + absl::Seconds(kLeaseTtlSeconds)};
@@ -260,8 +260,9 @@ void Workload::HoldLeases(Random random) {
     put.set_value("held");
     put.set_lease(id);
     PickConnection(random)->root_client->Call(&etcdserverpb::KV::Stub::Put, put, {kCallTimeout});
-    for (uint64_t renewals = random.Below(12); renewals > 0 && !stop_; --renewals) {
-      // Some renewals are sent close to the expiry time.
+    for (uint64_t remaining_renewals = random.Below(12); remaining_renewals > 0 && !is_stopping_;
+         --remaining_renewals) {
+      // Occasionally wait until the lease is about to expire or has just expired.
       SleepUpTo(random.Chance(0.1) ? 2200 : 400, random);
       const absl::Duration send_time = Now();
       int64_t ttl = 0;
@@ -279,7 +280,7 @@ void Workload::HoldLeases(Random random) {
 }
 
 void Workload::CallAnonymously(Random random) {
-  for (; !stop_; SleepUpTo(50, random)) {
+  for (; !is_stopping_; SleepUpTo(50, random)) {
     std::string violation = FindAnonymousAccess(*PickConnection(random)->anonymous_client);
     if (!violation.empty()) ReportViolation(std::move(violation));
   }
@@ -299,16 +300,19 @@ History Workload::Finish() {
   }
   const int64_t final_revision = std::max(leased_keys.header().revision(), options_.start_revision);
   final_revision_ = final_revision;
-  std::vector<WatchEvent> log;
+  std::vector<WatchEvent> event_log;
   client.Watch(kKeyPrefix, options_.start_revision + 1, kFinishTimeout, [&](const auto& response) {
-    AppendEvents(response, log);
-    return !response.canceled() && (log.empty() || log.back().revision < final_revision);
+    AppendEvents(response, event_log);
+    return !response.canceled() &&
+           (event_log.empty() || event_log.back().revision < final_revision);
   });
-  std::erase_if(log, [&](const WatchEvent& event) { return event.revision > final_revision; });
-  if (log.empty() || log.back().revision < final_revision)
-    ReportViolation("the log could not be read to its end");
+  std::erase_if(event_log,
+                [&](const WatchEvent& event) { return event.revision > final_revision; });
+  if (event_log.empty() || event_log.back().revision < final_revision)
+    ReportViolation("the event log could not be read up to the final revision");
 
-  // FindViolations() reports a watcher that does not catch up.
+  // Wait for the watchers to catch up. A timeout is ignored here, because FindViolations() reports
+  // any watcher that is missing events.
   testing::Await(kFinishTimeout, [&] {
     absl::MutexLock lock(&mutex_);
     return std::ranges::all_of(history_.watcher_events, [&](const std::vector<WatchEvent>& events) {
@@ -316,7 +320,7 @@ History Workload::Finish() {
     });
   });
   absl::MutexLock lock(&mutex_);
-  history_.log = std::move(log);
+  history_.event_log = std::move(event_log);
   return history_;
 }
 

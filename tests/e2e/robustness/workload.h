@@ -1,5 +1,6 @@
 // The clients of a robustness test: readers, writers, watchers, lease holders and, if
-// authentication is enabled, an anonymous client. Each client picks a random endpoint per call.
+// authentication is enabled, an anonymous client. Each client picks a random endpoint for every
+// call.
 //
 // The clients run on their own threads. Only the thread that owns the Workload may call its
 // methods.
@@ -21,11 +22,12 @@
 
 namespace synod::e2e {
 
-// Prefix of every key that a robustness test writes, so that watchers see every revision.
+// Every key that a robustness test writes has this prefix, so a watch on the prefix sees every
+// revision.
 inline constexpr char kKeyPrefix[] = "robustness/";
 
 struct WorkloadOptions {
-  // The balancer first, then the nodes.
+  // The balancer's endpoint, followed by the endpoints of the nodes.
   std::vector<Endpoint> endpoints;
   // The current revision of the store.
   int64_t start_revision = 0;
@@ -34,8 +36,8 @@ struct WorkloadOptions {
   uint64_t seed = 0;
 };
 
-// Tries a read, a write, a membership change and a watch without a token. Returns a description of
-// the first one that passed authorization, or an empty string.
+// Tries a read, a write, a membership change and a watch without an auth token. Returns a
+// description of the first request that passed authorization, or an empty string if none did.
 std::string FindAnonymousAccess(Client& anonymous);
 
 // Returns `endpoint` without its user and password.
@@ -50,15 +52,15 @@ class Workload {
   // Replaces the endpoints and waits for in-flight calls to the previous endpoints to finish.
   void SetEndpoints(const std::vector<Endpoint>& endpoints);
 
-  // The prefix of the keys that KeyOperations use.
+  // The prefix of the keys that the readers and writers use.
   const std::string& operation_key_prefix() const { return operation_key_prefix_; }
-  // The number of KeyOperations that have succeeded.
+  // The number of gets and puts that have succeeded.
   int64_t success_count() const { return success_count_; }
   // The revision of the latest acknowledged put.
   int64_t last_written_revision() const;
 
   // Stops the clients, waits until their leases have expired and the watchers have caught up, and
-  // reads the log. The cluster must be healthy. Call once.
+  // returns the recorded history. The cluster must be healthy. Must be called only once.
   History Finish();
 
  private:
@@ -66,7 +68,8 @@ class Workload {
     std::shared_ptr<Client> root_client;
     std::shared_ptr<Client> anonymous_client;
   };
-  // Returns a random connection. The returned pointer keeps the connection list alive.
+  // Returns a random connection. The returned pointer keeps the whole connection list alive, and
+  // SetEndpoints() relies on that to wait for in-flight calls.
   std::shared_ptr<const Connection> PickConnection(Random& random) const;
 
   void ReadAndWrite(Random random);
@@ -82,7 +85,7 @@ class Workload {
   const std::string lease_key_prefix_;
   std::atomic<int64_t> next_operation_number_ = 1;
   std::atomic<int64_t> success_count_ = 0;
-  std::atomic<bool> stop_ = false;
+  std::atomic<bool> is_stopping_ = false;
   // Watchers stop when they have received this revision.
   std::atomic<int64_t> final_revision_ = INT64_MAX;
   mutable absl::Mutex mutex_;

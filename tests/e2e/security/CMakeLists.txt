@@ -1,4 +1,4 @@
-# End-to-end tests of security and invalid input.
+# End-to-end tests of security features and of the handling of invalid input.
 synod_e2e_test(bad_input_test)
 synod_e2e_test(certificates_test)
 synod_e2e_test(exposure_test)

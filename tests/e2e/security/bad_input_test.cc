@@ -1,5 +1,5 @@
-// Tests that an invalid setting makes a program exit without side effects and print a one-line
-// error that names the setting.
+// Tests that a program that is given an invalid setting prints a one-line error naming the setting,
+// and exits without side effects.
 #include <filesystem>
 #include <string>
 #include <vector>
@@ -36,8 +36,8 @@ std::vector<std::string> Lines(const std::string& text) {
   return absl::StrSplit(text, '\n', absl::SkipEmpty());
 }
 
-// Returns the fatal error line of `program`. Another thread writes the log, so the error is not
-// necessarily the last line.
+// Returns the fatal error that `program` printed to stderr. The error is not necessarily the last
+// line, because a background thread also writes log messages to stderr.
 std::string FatalErrorLine(const std::string& program, const testing::ProcessResult& result) {
   for (const std::string& line : Lines(result.error)) {
     if (absl::StartsWith(line, program + ": ")) return line;
@@ -46,7 +46,7 @@ std::string FatalErrorLine(const std::string& program, const testing::ProcessRes
 }
 
 // Runs the command, expects it to fail with a one-line error, and returns that line.
-std::string ExpectOneLineFailure(const testing::Command& command) {
+std::string RunAndExpectOneLineError(const testing::Command& command) {
   const testing::ProcessResult result = testing::RunToCompletion(command, kTimeout);
   const std::string command_line = absl::StrJoin(command.argv, " ");
   EXPECT_FALSE(result.timed_out) << command_line << " did not exit\n" << result.error;
@@ -98,7 +98,7 @@ std::vector<BadInput> BadInputs() {
   };
 }
 
-TEST(BadInputTest, BadFlagFailsWithOneLineAndNoSideEffects) {
+TEST(BadInputTest, BadFlagCausesOneLineErrorAndNoSideEffects) {
   for (const BadInput& bad_input : BadInputs()) {
     const testing::TempDir directory;
     const std::string data_dir = directory.path() + "/data";
@@ -107,7 +107,7 @@ TEST(BadInputTest, BadFlagFailsWithOneLineAndNoSideEffects) {
     if (bad_input.program == "synod-node") command.argv.push_back("--data-dir=" + data_dir);
     command.argv.insert(command.argv.end(), bad_input.flags.begin(), bad_input.flags.end());
     SCOPED_TRACE(absl::StrJoin(command.argv, " "));
-    const std::string error = ExpectOneLineFailure(command);
+    const std::string error = RunAndExpectOneLineError(command);
     EXPECT_THAT(error, StartsWith(bad_input.program + ": "));
     EXPECT_THAT(error, HasSubstr(bad_input.expected_error));
     EXPECT_FALSE(std::filesystem::exists(data_dir));
@@ -119,14 +119,15 @@ TEST(BadInputTest, ReportsUnknownConfigFileKey) {
   const std::string path = directory.path() + "/node.json";
   testing::WriteFile(path, "{\n  // comments are fine\n  \"nmae\": \"n1\"\n}\n");
   const std::string data_dir = directory.path() + "/data";
-  const std::string error = ExpectOneLineFailure(
+  const std::string error = RunAndExpectOneLineError(
       {.argv = {Program("synod-node"), "--config-file=" + path, "--data-dir=" + data_dir}});
   EXPECT_THAT(error, HasSubstr("nmae"));
   EXPECT_FALSE(std::filesystem::exists(data_dir));
 }
 
-// The balancer learns node names from the nodes, so it detects an unknown name only after startup.
-TEST(BadInputTest, BalancerExitsOnWeightForUnknownNode) {
+// The balancer learns each node's name by asking the node, so it can detect an unknown name in
+// --weights only after startup.
+TEST(BadInputTest, BalancerExitsIfWeightsNameUnknownNode) {
   Cluster cluster({});
   const testing::ProcessResult result = testing::RunToCompletion(
       {.argv = {Program("synod-balancer"), "--listen=127.0.0.1:0", "--admin-listen=127.0.0.1:0",
@@ -163,14 +164,14 @@ class OneNodeTest : public ::testing::Test {
 };
 
 TEST_F(OneNodeTest, ReportsPortInUseWithoutCreatingDataDir) {
-  const std::string used_address = cluster_.node_address(1);
+  const std::string occupied_address = cluster_.node_address(1);
   for (const char* flag : {"--listen-client-urls", "--listen-peer-urls", "--listen-metrics-urls"}) {
     SCOPED_TRACE(flag);
-    const testing::ProcessResult result =
-        testing::RunToCompletion(SecondNodeCommand({{flag, "http://" + used_address}}), kTimeout);
+    const testing::ProcessResult result = testing::RunToCompletion(
+        SecondNodeCommand({{flag, "http://" + occupied_address}}), kTimeout);
     EXPECT_FALSE(result.timed_out);
     EXPECT_NE(result.exit_code, 0);
-    EXPECT_THAT(FatalErrorLine("synod-node", result), HasSubstr(used_address));
+    EXPECT_THAT(FatalErrorLine("synod-node", result), HasSubstr(occupied_address));
     EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/data"));
   }
 }

@@ -18,7 +18,8 @@ using ::testing::HasSubstr;
 
 constexpr absl::Duration kTimeout = absl::Seconds(30);
 
-// Shell functions. `issue CA NAME EXTENSION [FLAGS]` creates NAME.crt and NAME.key.
+// Shell functions for managing test certificates. `issue CA NAME EXTENSION [FLAGS]` creates
+// NAME.key and NAME.crt, signed by CA and carrying the given X.509 extension.
 constexpr char kPkiShellFunctions[] = R"sh(
   new_key() { openssl ecparam -name prime256v1 -genkey -noout -out $1.key; }
   ca() { openssl ca -batch -config ca.cnf -cert $1.crt -keyfile $1.key "${@:2}"; }
@@ -57,30 +58,31 @@ class CertificatesTest : public ::testing::Test {
         issue root node $local_names && issue root alice subjectAltName=DNS:alice.example)");
   }
 
-  testing::Command ShellCommand(const std::string& line) const {
+  testing::Command ShellCommand(const std::string& command_line) const {
     return {{"/bin/bash", "-c",
              absl::StrCat(kPkiShellFunctions, "cd ", directory_.path(), " && PATH=$(dirname ",
-                          Program("synod-node"), "):$PATH && ", line)}};
+                          Program("synod-node"), "):$PATH && ", command_line)}};
   }
-  testing::ProcessResult Run(const std::string& line) const {
-    return testing::RunToCompletion(ShellCommand(line), kTimeout);
+  testing::ProcessResult Run(const std::string& command_line) const {
+    return testing::RunToCompletion(ShellCommand(command_line), kTimeout);
   }
-  void MustRun(const std::string& line) const {
-    const testing::ProcessResult result = Run(line);
-    ASSERT_EQ(result.exit_code, 0) << line << "\n" << result.error;
+  void MustRun(const std::string& command_line) const {
+    const testing::ProcessResult result = Run(command_line);
+    ASSERT_EQ(result.exit_code, 0) << command_line << "\n" << result.error;
   }
 
   std::string Address(Port port) const { return testing::Loopback(ports_[port]); }
-  static std::string CertFlags(const std::string& prefix, const std::string& name) {
-    return absl::StrCat(" --", prefix, "cert-file=", name, ".crt --", prefix, "key-file=", name,
-                        ".key ");
+  static std::string CertFlags(const std::string& flag_prefix, const std::string& cert_name) {
+    return absl::StrCat(" --", flag_prefix, "cert-file=", cert_name, ".crt --", flag_prefix,
+                        "key-file=", cert_name, ".key ");
   }
 
-  std::string NodeCommand(const std::string& flags, const std::string& name = "node",
-                          const std::string& peer_name = "node") const {
+  std::string NodeCommand(const std::string& flags, const std::string& cert_name = "node",
+                          const std::string& peer_cert_name = "node") const {
     return absl::StrCat("synod-node --listen-client-urls=https://", Address(kClient),
-                        " --listen-peer-urls=https://", Address(kPeer), CertFlags("", name),
-                        CertFlags("peer-", peer_name), "--peer-trusted-ca-file=root.crt ", flags);
+                        " --listen-peer-urls=https://", Address(kPeer), CertFlags("", cert_name),
+                        CertFlags("peer-", peer_cert_name), "--peer-trusted-ca-file=root.crt ",
+                        flags);
   }
   std::string BalancerCommand(const std::string& flags) const {
     return absl::StrCat("synod-balancer --listen=", Address(kBalancer),
@@ -89,21 +91,23 @@ class CertificatesTest : public ::testing::Test {
   }
 
   // Starts a process and waits until it is serving.
-  void Start(const std::string& log, const std::string& line) {
-    processes_.push_back(
-        std::make_unique<testing::Process>(ShellCommand("exec " + line), directory_ / log));
-    ASSERT_TRUE(AwaitLog(log, "serving")) << testing::ReadFile(directory_ / log);
+  void Start(const std::string& log_name, const std::string& command_line) {
+    processes_.push_back(std::make_unique<testing::Process>(ShellCommand("exec " + command_line),
+                                                            directory_ / log_name));
+    ASSERT_TRUE(AwaitLog(log_name, "serving")) << testing::ReadFile(directory_ / log_name);
   }
-  bool AwaitLog(const std::string& log, const std::string& text) const {
-    return testing::Await(
-        kTimeout, [&] { return absl::StrContains(testing::ReadFile(directory_ / log), text); });
+  bool AwaitLog(const std::string& log_name, const std::string& text) const {
+    return testing::Await(kTimeout, [&] {
+      return absl::StrContains(testing::ReadFile(directory_ / log_name), text);
+    });
   }
 
-  // Returns whether the server on `port` accepts the client certificate `name`. Uses TLS 1.2, whose
-  // handshake does not complete until the server has verified the client.
-  bool AcceptsCertificate(Port port, const std::string& name, const std::string& flags = "") const {
-    return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 -cert ", name, ".crt -key ", name,
-                            ".key -connect ", Address(port), " ", flags, " < /dev/null"))
+  // Returns whether the server on `port` accepts the client certificate `cert_name`. The check uses
+  // TLS 1.2, because its handshake does not complete until the server has verified the client.
+  bool AcceptsCertificate(Port port, const std::string& cert_name,
+                          const std::string& flags = "") const {
+    return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 -cert ", cert_name, ".crt -key ",
+                            cert_name, ".key -connect ", Address(port), " ", flags, " < /dev/null"))
                .exit_code == 0;
   }
 
@@ -112,7 +116,7 @@ class CertificatesTest : public ::testing::Test {
   std::vector<std::unique_ptr<testing::Process>> processes_;
 };
 
-TEST_F(CertificatesTest, NameAllowlistRejectsClientCertOnPeerPort) {
+TEST_F(CertificatesTest, AllowedNameFlagsKeepClientCertsOffPeerPort) {
   const std::string shared_ca_flag = "--trusted-ca-file=root.crt ";
   EXPECT_THAT(Run(NodeCommand(shared_ca_flag + "--check-config")).error,
               HasSubstr("warning: client certificates are also accepted on the peer port"));
@@ -146,7 +150,7 @@ TEST_F(CertificatesTest, RejectsRevokedCertificateWithoutRestart) {
   const Port ports[] = {kClient, kPeer, kBalancer, kAdmin, kAdminGrpc};
   for (const Port port : ports)
     EXPECT_TRUE(AcceptsCertificate(port, "alice", "-sess_out session")) << port;
-  EXPECT_NE(Run("test -s session").exit_code, 0) << "a session could be resumed";
+  EXPECT_NE(Run("test -s session").exit_code, 0) << "the server issued a resumable session";
   MustRun(R"(ca root -revoke alice.crt && ca root -gencrl | openssl crl -outform DER -out new &&
       mv new crl)");
   for (const Port port : ports) {
@@ -157,7 +161,7 @@ TEST_F(CertificatesTest, RejectsRevokedCertificateWithoutRestart) {
   EXPECT_TRUE(AwaitLog("node.log", "certificate revoked"));
 }
 
-TEST_F(CertificatesTest, TrustsIntermediateCaWithoutRoot) {
+TEST_F(CertificatesTest, TrustsIntermediateCaWithoutRootCertificate) {
   MustRun("issue root middle basicConstraints=critical,CA:TRUE && issue middle leaf $local_names");
   ASSERT_NO_FATAL_FAILURE(Start("node.log", NodeCommand("--trusted-ca-file=middle.crt", "leaf")));
   EXPECT_FALSE(AcceptsCertificate(kClient, "alice"));
@@ -194,17 +198,17 @@ TEST_F(CertificatesTest, VerifiesDnsBackendsByHostname) {
 TEST_F(CertificatesTest, ReportsExpiredAndExpiringCertificates) {
   MustRun(R"sh(issue root old $local_names -startdate $(at '-1 year') -enddate $(at '-1 day') &&
       issue root soon $local_names -startdate $(at '-1 year') -enddate $(at '+1 day'))sh");
-  const std::string node = NodeCommand("", "soon", "old");
-  const std::string balancer =
+  const std::string node_command = NodeCommand("", "soon", "old");
+  const std::string balancer_command =
       BalancerCommand(CertFlags("", "old") + "--backends=" + Address(kClient));
-  const testing::ProcessResult check_result = Run(node + " --check-config");
+  const testing::ProcessResult check_result = Run(node_command + " --check-config");
   EXPECT_EQ(check_result.exit_code, 1);
   EXPECT_THAT(check_result.error, HasSubstr("warning: the certificate in --cert-file expires at"));
   EXPECT_THAT(check_result.error, HasSubstr("the certificate in --peer-cert-file expired at"));
-  EXPECT_THAT(Run(balancer + " --check-config").error, HasSubstr("--cert-file expired at"));
+  EXPECT_THAT(Run(balancer_command + " --check-config").error, HasSubstr("--cert-file expired at"));
 
-  ASSERT_NO_FATAL_FAILURE(Start("node.log", node));
-  ASSERT_NO_FATAL_FAILURE(Start("balancer.log", balancer));
+  ASSERT_NO_FATAL_FAILURE(Start("node.log", node_command));
+  ASSERT_NO_FATAL_FAILURE(Start("balancer.log", balancer_command));
   EXPECT_TRUE(AwaitLog("node.log", "certificate expires soon flag=cert-file"));
   EXPECT_TRUE(AwaitLog("balancer.log", "certificate expired flag=cert-file"));
   for (const Port port : {kClient, kBalancer}) {

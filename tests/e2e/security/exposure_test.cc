@@ -26,7 +26,7 @@ using ::testing::HasSubstr;
 using ::testing::Not;
 
 constexpr absl::Duration kTimeout = absl::Seconds(30);
-constexpr char kRoot[] = "--user=root:pw";
+constexpr char kRootUserFlag[] = "--user=root:pw";
 constexpr char kRequestBody[] = R"({"key":"aw==","serializable":true})";
 
 testing::ProcessResult RunSynodctl(const std::string& endpoint,
@@ -51,8 +51,8 @@ void EnableAuth(const std::string& endpoint) {
 
 TEST(ExposureTest, MemberThatMissedAuthEnableRejectsRequestsAfterRestart) {
   Cluster cluster({});
-  const std::string member = cluster.node_address(3);
-  ASSERT_EQ(RunSynodctl(member, {"put", "k", "secret"}).exit_code, 0);
+  const std::string member_address = cluster.node_address(3);
+  ASSERT_EQ(RunSynodctl(member_address, {"put", "k", "secret"}).exit_code, 0);
   cluster.process(3).Signal(SIGTERM);
   ASSERT_EQ(cluster.process(3).WaitForExit(kTimeout), 0);
   ASSERT_TRUE(cluster.AwaitServing(kTimeout));
@@ -61,38 +61,41 @@ TEST(ExposureTest, MemberThatMissedAuthEnableRejectsRequestsAfterRestart) {
   cluster.KillNode(2);
 
   cluster.StartNode(3);
-  ASSERT_TRUE(
-      testing::Await(kTimeout, [&] { return testing::HttpGet(member, "/livez").status == 200; }));
-  EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kRequestBody}), EndsWith("503"));
-  EXPECT_THAT(Curl(member, "/v3/cluster/member/list", {"-d", "{}"}), EndsWith("503"));
-  EXPECT_THAT(Curl(member, "/v3/maintenance/status", {"-d", "{}"}), HasSubstr("has not caught up"));
-  EXPECT_THAT(Curl(member, "/readyz", {}), EndsWith("503"));
-  EXPECT_THAT(RunSynodctl(member, {"doctor"}).output, HasSubstr("has not caught up"));
+  ASSERT_TRUE(testing::Await(
+      kTimeout, [&] { return testing::HttpGet(member_address, "/livez").status == 200; }));
+  EXPECT_THAT(Curl(member_address, "/v3/kv/range", {"-d", kRequestBody}), EndsWith("503"));
+  EXPECT_THAT(Curl(member_address, "/v3/cluster/member/list", {"-d", "{}"}), EndsWith("503"));
+  EXPECT_THAT(Curl(member_address, "/v3/maintenance/status", {"-d", "{}"}),
+              HasSubstr("has not caught up"));
+  EXPECT_THAT(Curl(member_address, "/readyz", {}), EndsWith("503"));
+  EXPECT_THAT(RunSynodctl(member_address, {"doctor"}).output, HasSubstr("has not caught up"));
 
   cluster.StartNode(1);
   EXPECT_TRUE(testing::Await(kTimeout, [&] {
-    return RunSynodctl(member, {kRoot, "get", "k"}).exit_code == 0;
+    return RunSynodctl(member_address, {kRootUserFlag, "get", "k"}).exit_code == 0;
   }));
-  EXPECT_THAT(Curl(member, "/v3/kv/range", {"-d", kRequestBody}), HasSubstr("user name is empty"));
+  EXPECT_THAT(Curl(member_address, "/v3/kv/range", {"-d", kRequestBody}),
+              HasSubstr("user name is empty"));
 }
 
-TEST(ExposureTest, BalancerWorksWhenMemberAddressesRequireAuth) {
+TEST(ExposureTest, BalancerWorksWhenAuthHidesMemberAddresses) {
   Cluster cluster({});
   ASSERT_NO_FATAL_FAILURE(EnableAuth(cluster.node_address(1)));
   const std::vector<std::string> status_arguments = {"paxos", "status", "-w", "json"};
   EXPECT_THAT(RunSynodctl(cluster.node_address(1), status_arguments).output,
               Not(HasSubstr("127.0.0.1")));
-  EXPECT_THAT(RunSynodctl(cluster.node_address(1), {kRoot, "paxos", "status", "-w", "json"}).output,
-              HasSubstr(cluster.peer_address(2)));
+  EXPECT_THAT(
+      RunSynodctl(cluster.node_address(1), {kRootUserFlag, "paxos", "status", "-w", "json"}).output,
+      HasSubstr(cluster.peer_address(2)));
 
   cluster.KillBalancer();
   cluster.StartBalancer();
   EXPECT_TRUE(cluster.AwaitAllReady(kTimeout));
-  EXPECT_EQ(RunSynodctl(cluster.balancer_address(), {kRoot, "put", "k", "v"}).exit_code, 0);
+  EXPECT_EQ(RunSynodctl(cluster.balancer_address(), {kRootUserFlag, "put", "k", "v"}).exit_code, 0);
   EXPECT_THAT(RunSynodctl(cluster.balancer_address(), status_arguments).output,
               Not(HasSubstr("127.0.0.1")));
 
-  // With credentials, a single seed is enough to discover the other members.
+  // A balancer that has credentials can discover all members from the address of a single backend.
   const std::vector<int> ports = testing::FreePorts(3);
   const testing::TempDir directory;
   const testing::Process second_balancer(
@@ -114,9 +117,9 @@ TEST(ExposureTest, GatewayRejectsCrossOriginRequests) {
                      {"-d", kRequestBody, "-H", "Content-Type: text/plain", "-H",
                       "Origin: http://evil.test"}),
                 EndsWith("403"));
-    const std::string range = Curl(address, "/v3/kv/range", {"-d", kRequestBody});
-    EXPECT_THAT(range, EndsWith("200"));
-    EXPECT_THAT(range, Not(HasSubstr("kvs")));
+    const std::string range_response = Curl(address, "/v3/kv/range", {"-d", kRequestBody});
+    EXPECT_THAT(range_response, EndsWith("200"));
+    EXPECT_THAT(range_response, Not(HasSubstr("kvs")));
   }
 }
 
@@ -139,7 +142,7 @@ TEST(ExposureTest, HostAndOriginAllowlistsApplyThroughBalancer) {
 }
 
 void ExpectOwnerOnlyPermissions(const fs::path& path) {
-  std::error_code error;  // A running node removes files.
+  std::error_code error;  // The running node may delete a file at any time.
   const fs::file_status status = fs::status(path, error);
   if (error) return;
   EXPECT_EQ(static_cast<int>(status.permissions()), fs::is_directory(status) ? 0700 : 0600) << path;
@@ -148,7 +151,7 @@ void ExpectOwnerOnlyPermissions(const fs::path& path) {
     ExpectOwnerOnlyPermissions(entry.path());
 }
 
-TEST(ExposureTest, DataAndBackupsAreOwnerOnly) {
+TEST(ExposureTest, DataAndBackupsHaveOwnerOnlyPermissions) {
   const Cluster cluster({.nodes = 1});
   const testing::TempDir directory;
   testing::WriteFile(directory / "backup.part", "left by an earlier attempt");

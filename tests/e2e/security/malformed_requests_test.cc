@@ -13,7 +13,7 @@ namespace {
 
 class MalformedRequestsTest : public ::testing::Test {
  protected:
-  // Returns the HTTP status of a put.
+  // Sends a put with the additional `curl_flags` and returns the HTTP status code.
   std::string Put(const std::vector<std::string>& curl_flags) const {
     testing::Command curl{{"curl", "-s", "-o", "/dev/null", "-w", "%{http_code}", "-d",
                            R"({"key":"YQ=="})",
@@ -26,7 +26,8 @@ class MalformedRequestsTest : public ::testing::Test {
 };
 
 TEST_F(MalformedRequestsTest, BalancerOrNodeRejectsOversizedHeadersWith431) {
-  // The balancer adds a header, so there are sizes that only the node rejects.
+  // The balancer adds a header of its own, so some sizes pass the balancer's limit but exceed the
+  // node's limit.
   int successful_puts = 0;
   for (size_t size = 15'600; size <= 16'100; size += 25) {
     const std::string status = Put({"-H", "cookie: " + std::string(size, 'c')});
@@ -34,11 +35,11 @@ TEST_F(MalformedRequestsTest, BalancerOrNodeRejectsOversizedHeadersWith431) {
     successful_puts += status == "200";
   }
   EXPECT_GT(successful_puts, 0);
-  const testing::ProcessResult range =
+  const testing::ProcessResult range_result =
       testing::RunToCompletion({{"curl", "-s", "-d", R"({"key":"YQ=="})",
                                  "http://" + cluster_.balancer_address() + "/v3/kv/range"}},
                                absl::Seconds(20));
-  EXPECT_THAT(range.output,
+  EXPECT_THAT(range_result.output,
               ::testing::HasSubstr("\"version\":\"" + std::to_string(successful_puts) + "\""));
 }
 

@@ -30,7 +30,9 @@ class TlsTest : public ::testing::Test {
         .output;
   }
 
-  testing::ProcessResult Run(const std::string& line) const { return cluster_.Run(line); }
+  testing::ProcessResult Run(const std::string& command_line) const {
+    return cluster_.Run(command_line);
+  }
 
   const LocalCluster cluster_{/*tls=*/true};
 };
@@ -38,7 +40,7 @@ class TlsTest : public ::testing::Test {
 TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   const std::string ca_flag = "--cacert=build/local/tls/ca.crt ";
   EXPECT_EQ(RunSynodctl(ca_flag + "put a b").output, "OK\n");
-  // A client that does not trust the CA gets a hint, not just a connection error.
+  // If the client does not trust the CA, the error message suggests --cacert.
   const auto no_ca_result = RunSynodctl("get a");
   EXPECT_EQ(no_ca_result.exit_code, 2);
   EXPECT_THAT(no_ca_result.error, HasSubstr("--cacert"));
@@ -56,8 +58,9 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   for (int node = 0; node < 2; ++node)
     old_serials[node] = CertificateSerialOnPort(cluster_.port(node));
   EXPECT_THAT(old_serials[0], HasSubstr("serial="));
-  // Each put opens a new connection, possibly at a moment when the private key has been replaced
-  // but the certificate has not. The background load keeps its connections open.
+  // Rotate the certificates under load. Each synodctl put opens a new connection, possibly after
+  // the private key has been replaced but before the certificate has. Meanwhile, synod-bench keeps
+  // its existing connections open.
   const auto puts_result = Run(absl::StrCat(
       "{ build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt",
       " --endpoints=127.0.0.1:", cluster_.port(),
@@ -76,7 +79,7 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   EXPECT_EQ(RunSynodctl(ca_flag + "put a c").output, "OK\n");
 }
 
-TEST_F(TlsTest, KeepsOldCertificateOnKeyMismatch) {
+TEST_F(TlsTest, KeepsOldCertificateIfNewKeyDoesNotMatch) {
   const std::vector<int> ports = {cluster_.port(), cluster_.port() + 2, cluster_.port() + 3};
   const std::string old_serial = CertificateSerialOnPort(ports[0]);
   Run("cp build/local/tls/node.key build/local/tls/balancer.key");
@@ -114,8 +117,8 @@ TEST_F(TlsTest, PeerPortRequiresCertificateFromPeerCa) {
   EXPECT_NE(connect_to_peer_port(""), 0);
 }
 
-// up.sh writes a key through the balancer, which verifies that the balancer presents its client
-// certificate to the nodes.
+// up.sh writes a key through the balancer. A successful restart therefore also shows that the
+// balancer presents its client certificate to the nodes.
 TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
   const auto restart_result = Run(absl::StrCat("export SYNOD_PORT=", cluster_.port(), R"(
       tls=$PWD/build/local/tls
@@ -126,7 +129,7 @@ TEST_F(TlsTest, EveryPortSupportsClientCertAuth) {
       export SYNOD_BALANCER_BACKEND_{CERT_FILE=$tls/balancer.crt,KEY_FILE=$tls/balancer.key}
       deploy/local/down.sh && deploy/local/up.sh --tls)"));
   ASSERT_EQ(restart_result.exit_code, 0) << restart_result.error;
-  // Uses TLS 1.2, whose handshake does not complete until the server has verified the client.
+  // Use TLS 1.2, because its handshake does not complete until the server has verified the client.
   const auto can_connect = [&](int port, const std::string& cert_flags) {
     return Run(absl::StrCat("openssl s_client -tls1_2 -alpn h2 ", cert_flags,
                             " -connect 127.0.0.1:", port, " < /dev/null"))
@@ -185,7 +188,7 @@ TEST_F(TlsTest, CheckConfigReportsBadFilesAndCipherSuites) {
   }
 }
 
-// Both addresses reach this machine, but the certificate lists only the first.
+// Both 127.0.0.1 and 0.0.0.0 reach this machine, but the certificate lists only 127.0.0.1.
 TEST_F(TlsTest, RejectsServerHostnameMismatch) {
   const auto run_bench = [&](const std::string& host) {
     return Run(absl::StrCat(

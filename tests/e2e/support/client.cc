@@ -23,8 +23,9 @@ std::shared_ptr<grpc::Channel> Connect(const Endpoint& endpoint) {
   return grpc::CreateCustomChannel(endpoint.address, credentials, arguments);
 }
 
-// wait_for_ready is required because gRPC's synchronous client makes progress on a broken
-// connection only while a call is waiting. Otherwise, it polls the connection every five seconds.
+// wait_for_ready is required for fast reconnection. gRPC's synchronous client actively reconnects
+// only while a call is waiting. If no call is waiting, it polls the connection only every five
+// seconds.
 void ConfigureContext(grpc::ClientContext& context, absl::Time deadline) {
   context.set_wait_for_ready(true);
   context.set_deadline(absl::ToChronoTime(deadline));
@@ -67,8 +68,8 @@ void Client::ClearToken() {
   token_.clear();
 }
 
-grpc::Status Client::Run(const CallOptions& options,
-                         absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call) {
+grpc::Status Client::RunWithContext(const CallOptions& options,
+                                    absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call) {
   const absl::Time deadline = absl::Now() + options.timeout;
   grpc::ClientContext context;
   ConfigureContext(context, deadline);
@@ -97,20 +98,20 @@ grpc::Status Client::Put(const std::string& key, const std::string& value, absl:
   return Call(&etcdserverpb::KV::Stub::Put, request, {timeout, request_id});
 }
 
-grpc::Status Client::Get(const std::string& key, Read read, absl::Duration timeout,
+grpc::Status Client::Get(const std::string& key, Read read_mode, absl::Duration timeout,
                          etcdserverpb::RangeResponse* response) {
   etcdserverpb::RangeRequest request;
   request.set_key(key);
-  request.set_serializable(read == Read::kSerializable);
+  request.set_serializable(read_mode == Read::kSerializable);
   return Call(&etcdserverpb::KV::Stub::Range, request, {timeout}, response);
 }
 
-grpc::Status Client::List(const std::string& prefix, Read read, absl::Duration timeout,
+grpc::Status Client::List(const std::string& prefix, Read read_mode, absl::Duration timeout,
                           etcdserverpb::RangeResponse* response) {
   etcdserverpb::RangeRequest request;
   request.set_key(prefix);
   request.set_range_end(PrefixRangeEnd(prefix));
-  request.set_serializable(read == Read::kSerializable);
+  request.set_serializable(read_mode == Read::kSerializable);
   return Call(&etcdserverpb::KV::Stub::Range, request, {timeout}, response);
 }
 
@@ -126,12 +127,13 @@ grpc::Status Client::Watch(
   request.mutable_create_request()->set_key(prefix);
   request.mutable_create_request()->set_range_end(PrefixRangeEnd(prefix));
   request.mutable_create_request()->set_start_revision(revision);
-  return Run({timeout}, [&](grpc::ClientContext& context) {
+  return RunWithContext({timeout}, [&](grpc::ClientContext& context) {
     const auto stream = std::get<etcdserverpb::Watch::Stub>(stubs_).Watch(&context);
     stream->Write(request);
     bool keep_watching = true;
     for (etcdserverpb::WatchResponse response; stream->Read(&response);) {
-      // A watch reports a rejected token in a response, not in the status of the stream.
+      // The server reports a rejected auth token by canceling the watch rather than by failing the
+      // stream.
       if (response.canceled()) ClearToken();
       keep_watching = keep_watching && on_response(response);
       if (!keep_watching) context.TryCancel();
@@ -143,7 +145,7 @@ grpc::Status Client::Watch(
 grpc::Status Client::LeaseKeepAlive(int64_t id, absl::Duration timeout, int64_t* ttl) {
   etcdserverpb::LeaseKeepAliveRequest request;
   request.set_id(id);
-  return Run({timeout}, [&](grpc::ClientContext& context) {
+  return RunWithContext({timeout}, [&](grpc::ClientContext& context) {
     const auto stream = std::get<etcdserverpb::Lease::Stub>(stubs_).LeaseKeepAlive(&context);
     stream->Write(request);
     etcdserverpb::LeaseKeepAliveResponse response;

@@ -1,7 +1,9 @@
-// A client of the etcd v3 API for tests, with its own connection and a timeout on every call.
+// An etcd v3 API client for tests. Each client has its own connection, and every call has a
+// timeout.
 //
-// Thread-safe. The client never retries: the test decides what a failed call means. If it has a
-// password, it authenticates before the first call and again after a token was rejected.
+// Thread-safe. The client never retries, so that the test can decide how to handle a failed call. A
+// client that has a user name and password authenticates before its first call, and again whenever
+// the server rejects its auth token.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_
 #define SYNOD_TESTS_E2E_SUPPORT_CLIENT_H_
 
@@ -29,7 +31,7 @@ namespace synod::e2e {
 enum class Read { kLinearizable, kSerializable };
 
 struct Credentials {
-  // All three are set for mutual TLS, or none for plaintext.
+  // Set all three files for mutual TLS, or leave them all empty for plaintext.
   std::string ca_file = {};
   std::string cert_file = {};
   std::string key_file = {};
@@ -39,7 +41,8 @@ struct Credentials {
 };
 
 struct Endpoint {
-  // Implicit, so that a plain address converts to an endpoint without TLS or authentication.
+  // The constructor is implicit, so that a plain address converts to an endpoint without TLS or
+  // authentication.
   Endpoint(std::string host_port, Credentials creds = {})  // NOLINT(google-explicit-constructor)
       : address(std::move(host_port)), credentials(std::move(creds)) {}
 
@@ -49,9 +52,9 @@ struct Endpoint {
 
 struct CallOptions {
   absl::Duration timeout;
-  // Sent as synod-request-id unless it is empty.
+  // If not empty, sent in the synod-request-id header.
   std::string request_id = {};
-  // If not null, receives the synod-outcome trailer if the response has one.
+  // Optional output. Set to the value of the synod-outcome trailer if the response has one.
   std::string* outcome = nullptr;
 };
 
@@ -65,25 +68,26 @@ class Client {
                     const Request& request, const CallOptions& options,
                     std::type_identity_t<Response>* response = nullptr) {
     Response ignored_response;
-    return Run(options, [&](grpc::ClientContext& context) {
+    return RunWithContext(options, [&](grpc::ClientContext& context) {
       return (std::get<Stub>(stubs_).*method)(&context, request,
                                               response ? response : &ignored_response);
     });
   }
 
-  // `request_id` is sent as synod-request-id unless it is empty.
+  // A non-empty `request_id` is sent in the synod-request-id header.
   grpc::Status Put(const std::string& key, const std::string& value, absl::Duration timeout,
                    const std::string& request_id = "");
   // Reads a single key.
-  grpc::Status Get(const std::string& key, Read read, absl::Duration timeout,
+  grpc::Status Get(const std::string& key, Read read_mode, absl::Duration timeout,
                    etcdserverpb::RangeResponse* response);
   // Reads all keys that start with `prefix`.
-  grpc::Status List(const std::string& prefix, Read read, absl::Duration timeout,
+  grpc::Status List(const std::string& prefix, Read read_mode, absl::Duration timeout,
                     etcdserverpb::RangeResponse* response);
   grpc::Status Txn(const etcdserverpb::TxnRequest& request, absl::Duration timeout,
                    etcdserverpb::TxnResponse* response);
-  // Watches `prefix` from `revision` and passes each response to `on_response`. Returns when the
-  // callback returns false (CANCELLED), the stream fails or `timeout` expires.
+  // Watches `prefix` from `revision` and passes each response to `on_response`. Runs until the
+  // stream fails, `timeout` expires or the callback returns false. In the last case, the status is
+  // CANCELLED.
   grpc::Status Watch(const std::string& prefix, int64_t revision, absl::Duration timeout,
                      absl::FunctionRef<bool(const etcdserverpb::WatchResponse&)> on_response);
   grpc::Status LeaseGrant(int64_t id, int64_t ttl, absl::Duration timeout);
@@ -103,9 +107,9 @@ class Client {
                      etcdserverpb::AlarmResponse* response);
 
  private:
-  // Runs `call` with a context that has the deadline and the metadata.
-  grpc::Status Run(const CallOptions& options,
-                   absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call);
+  // Runs `call` with a context that carries the deadline, the request ID and the auth token.
+  grpc::Status RunWithContext(const CallOptions& options,
+                              absl::FunctionRef<grpc::Status(grpc::ClientContext&)> call);
   grpc::Status GetToken(absl::Time deadline, std::string* token);
   void ClearToken();
 

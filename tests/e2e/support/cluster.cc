@@ -20,7 +20,7 @@ namespace {
 constexpr absl::Duration kStartTimeout = absl::Seconds(30);
 constexpr absl::Duration kStopTimeout = absl::Seconds(30);
 
-std::string NameOf(int node) {
+std::string NodeName(int node) {
   return absl::StrCat("n", node);
 }
 
@@ -42,7 +42,7 @@ void SaveLogsOnFailure(const std::string& source_dir) {
     fs::copy_file(entry.path(), target_dir / entry.path().filename(),
                   fs::copy_options::overwrite_existing, error);
   }
-  std::cerr << "logs kept in " << target_dir.string() << "\n";
+  std::cerr << "logs saved in " << target_dir.string() << "\n";
 }
 
 }  // namespace
@@ -54,7 +54,7 @@ std::string Program(const std::string& name) {
 
 Cluster::Cluster(ClusterOptions options)
     : options_(std::move(options)),
-      certificates_(options_.security.tls ? PathOf("tls") : ""),
+      certificates_(options_.security.tls ? TempPath("tls") : ""),
       root_credentials_(certificates_.ClientCredentials()) {
   SYNOD_CHECK(options_.nodes > 0 && options_.delayed_node <= options_.nodes);
   for (int node = 1; node <= options_.nodes; ++node) {
@@ -69,8 +69,8 @@ Cluster::Cluster(ClusterOptions options)
   admin_grpc_port_ = ports[2];
   testing::WriteFile(balancer_config_path(), "{}\n");
   for (int node = 1; node <= options_.nodes; ++node) {
-    nodes_[node - 1].initial_cluster = InitialCluster();
-    if (!options_.backup.empty()) Restore(node, options_.backup);
+    nodes_[node - 1].initial_cluster = InitialClusterFlagValue();
+    if (!options_.backup.empty()) RestoreNode(node, options_.backup);
   }
   for (int node = 1; node <= options_.nodes; ++node) StartNode(node);
   StartBalancer();
@@ -90,7 +90,8 @@ void Cluster::EnableAuth() {
   }
   root_credentials_.user = "root";
   root_credentials_.password = "secret";
-  // Until a follower has applied the change, its serializable reads do not need a token.
+  // A follower serves serializable reads without a token until it has applied `auth enable`. A
+  // linearizable read on each member waits until that has happened.
   for (const int node : members()) {
     etcdserverpb::RangeResponse response;
     EXPECT_TRUE(
@@ -104,7 +105,7 @@ Cluster::~Cluster() {
   SaveLogsOnFailure(directory_.path());
 }
 
-std::string Cluster::PathOf(const std::string& name) const {
+std::string Cluster::TempPath(const std::string& name) const {
   return absl::StrCat(directory_.path(), "/", name);
 }
 
@@ -118,11 +119,11 @@ std::string Cluster::admin_grpc_address() const {
   return testing::Loopback(admin_grpc_port_);
 }
 std::string Cluster::balancer_config_path() const {
-  return PathOf("balancer.json");
+  return TempPath("balancer.json");
 }
 
 std::string Cluster::data_dir(int node) const {
-  return PathOf(NameOf(node));
+  return TempPath(NodeName(node));
 }
 
 std::string Cluster::node_address(int node) const {
@@ -142,7 +143,7 @@ Endpoint Cluster::endpoint(int node) const {
 std::vector<int> Cluster::members() const {
   std::vector<int> members;
   for (int node = 1; node <= size(); ++node) {
-    if (!nodes_[node - 1].removed) members.push_back(node);
+    if (!nodes_[node - 1].is_removed) members.push_back(node);
   }
   return members;
 }
@@ -173,10 +174,10 @@ std::string Cluster::metrics_address(int node) const {
   return testing::Loopback(nodes_.at(node - 1).metrics_port);
 }
 
-std::string Cluster::InitialCluster() const {
+std::string Cluster::InitialClusterFlagValue() const {
   std::vector<std::string> entries;
   for (const int node : members())
-    entries.push_back(absl::StrCat(NameOf(node), "=", peer_url(node)));
+    entries.push_back(absl::StrCat(NodeName(node), "=", peer_url(node)));
   return absl::StrJoin(entries, ",");
 }
 
@@ -188,22 +189,22 @@ std::string Cluster::BackendsFlagValue() const {
   return absl::StrJoin(backends, ",");
 }
 
-std::vector<std::string> Cluster::IdentityFlags(int number) const {
-  return {"--name=" + NameOf(number), "--data-dir=" + data_dir(number),
-          "--initial-advertise-peer-urls=" + peer_url(number),
-          "--initial-cluster=" + nodes_.at(number - 1).initial_cluster,
+std::vector<std::string> Cluster::IdentityFlags(int node_number) const {
+  return {"--name=" + NodeName(node_number), "--data-dir=" + data_dir(node_number),
+          "--initial-advertise-peer-urls=" + peer_url(node_number),
+          "--initial-cluster=" + nodes_.at(node_number - 1).initial_cluster,
           "--initial-cluster-token=e2e"};
 }
 
-void Cluster::Restore(int number, const std::string& backup) const {
+void Cluster::RestoreNode(int node_number, const std::string& backup) const {
   std::vector<std::string> argv = {Program("synodctl"), "snapshot", "restore", backup};
-  Append(argv, IdentityFlags(number));
+  Append(argv, IdentityFlags(node_number));
   const testing::ProcessResult result = testing::RunToCompletion({.argv = argv}, kStartTimeout);
   EXPECT_EQ(result.exit_code, 0) << result.error;
 }
 
 std::string Cluster::SaveBackup() {
-  const std::string path = PathOf(absl::StrCat("backup-", ++backup_count_));
+  const std::string path = TempPath(absl::StrCat("backup-", ++backup_count_));
   const auto result = testing::RunToCompletion(
       CtlCommand(Program("synodctl"), 0, {"snapshot", "save", path}), kStartTimeout);
   EXPECT_EQ(result.exit_code, 0) << result.error;
@@ -215,53 +216,55 @@ void Cluster::RestoreFrom(const std::string& backup) {
   for (const int node : members()) {
     std::filesystem::remove_all(data_dir(node));
     nodes_[node - 1].join_existing = false;
-    nodes_[node - 1].initial_cluster = InitialCluster();
-    Restore(node, backup);
+    nodes_[node - 1].initial_cluster = InitialClusterFlagValue();
+    RestoreNode(node, backup);
   }
   for (const int node : members()) StartNode(node);
 }
 
-void Cluster::SetDnsFailing(bool failing) const {
-  if (failing) {
-    testing::WriteFile(PathOf("dns-fails"), "");
+void Cluster::SetDnsFailing(bool is_failing) const {
+  if (is_failing) {
+    testing::WriteFile(TempPath("dns-fails"), "");
   } else {
-    std::filesystem::remove(PathOf("dns-fails"));
+    std::filesystem::remove(TempPath("dns-fails"));
   }
 }
 
-void Cluster::UpdateInitialClusterIfStale(int number) {
-  Node& node = nodes_.at(number - 1);
-  for (const int other : members()) {
-    if (other != number && absl::StrContains(node.initial_cluster, peer_url(other))) return;
+void Cluster::UpdateInitialClusterIfStale(int node_number) {
+  Node& node = nodes_.at(node_number - 1);
+  for (const int other_node : members()) {
+    if (other_node != node_number && absl::StrContains(node.initial_cluster, peer_url(other_node)))
+      return;
   }
-  node.initial_cluster = InitialCluster();
+  node.initial_cluster = InitialClusterFlagValue();
   node.join_existing = true;
 }
 
-void Cluster::StartNode(int number) {
-  Node& node = nodes_.at(number - 1);
+void Cluster::StartNode(int node_number) {
+  Node& node = nodes_.at(node_number - 1);
   testing::Command command{
       .argv = {
           Program("synod-node"),
           "--listen-client-urls=" + Url(node.client_port),
           "--advertise-client-urls=" + Url(node.advertised_port),
           "--listen-peer-urls=" + Url(node.peer_port),
-          "--listen-metrics-urls=http://" + metrics_address(number),
+          "--listen-metrics-urls=http://" + metrics_address(node_number),
           node.join_existing ? "--initial-cluster-state=existing" : "--initial-cluster-state=new",
       }};
-  Append(command.argv, IdentityFlags(number));
+  Append(command.argv, IdentityFlags(node_number));
   Append(command.argv, certificates_.NodeFlags());
   if (options_.security.auth) command.argv.push_back("--bcrypt-cost=4");
   Append(command.argv, options_.node_flags);
   if (options_.use_peer_hostnames) {
     command.environment = {{"LD_PRELOAD", SYNOD_FAULTY_RESOLVER},
-                           {"FAULTY_RESOLVER_FILE", PathOf("dns-fails")}};
+                           {"FAULTY_RESOLVER_FILE", TempPath("dns-fails")}};
   }
-  node.process = std::make_unique<testing::Process>(command, PathOf(NameOf(number) + ".log"));
+  node.process =
+      std::make_unique<testing::Process>(command, TempPath(NodeName(node_number) + ".log"));
 }
 
 std::string Cluster::LogOf(int node) const {
-  return testing::ReadFile(PathOf(NameOf(node) + ".log"));
+  return testing::ReadFile(TempPath(NodeName(node) + ".log"));
 }
 
 void Cluster::KillNode(int node) {
@@ -269,14 +272,15 @@ void Cluster::KillNode(int node) {
 }
 
 void Cluster::StopNodes() {
-  std::vector<int> running;
+  std::vector<int> running_nodes;
   for (int node = 1; node <= size(); ++node) {
-    if (nodes_[node - 1].process != nullptr && process(node).IsRunning()) running.push_back(node);
+    if (nodes_[node - 1].process != nullptr && process(node).IsRunning())
+      running_nodes.push_back(node);
   }
-  for (const int node : running) process(node).Signal(SIGTERM);
-  for (const int node : running) {
+  for (const int node : running_nodes) process(node).Signal(SIGTERM);
+  for (const int node : running_nodes) {
     EXPECT_EQ(process(node).WaitForExit(kStopTimeout), 0)
-        << NameOf(node) << " did not exit cleanly on SIGTERM";
+        << NodeName(node) << " did not exit cleanly on SIGTERM";
   }
 }
 
@@ -291,10 +295,10 @@ void Cluster::StartBalancer() {
                            }};
   Append(command.argv, certificates_.BalancerFlags());
   if (options_.security.auth && !options_.security.tls) {
-    command.argv.push_back("--backend-user=root:secret");  // To discover members that are added.
+    command.argv.push_back("--backend-user=root:secret");  // Needed to discover new members.
   }
   Append(command.argv, options_.balancer_flags);
-  balancer_ = std::make_unique<testing::Process>(command, PathOf("balancer.log"));
+  balancer_ = std::make_unique<testing::Process>(command, TempPath("balancer.log"));
 }
 
 void Cluster::KillBalancer() {

@@ -2,8 +2,8 @@
 // loopback ports and store their data in a temporary directory.
 //
 // Not thread-safe, except for the address accessors. The destructor kills the balancer and shuts
-// the nodes down gracefully. The logs of a failed test are saved in build/<preset>/e2e-logs/<test
-// name>.
+// the nodes down gracefully. If the test has failed, the logs are saved in
+// build/<preset>/e2e-logs/<test-name>.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_CLUSTER_H_
 #define SYNOD_TESTS_E2E_SUPPORT_CLUSTER_H_
 
@@ -28,7 +28,8 @@ struct ClusterOptions {
   std::vector<std::string> balancer_flags = {};
   // Path of a backup to restore every node from. If empty, the nodes start with no data.
   std::string backup = {};
-  // The node (1, 2, ...) that advertises a DelayProxy as its client address, or 0 for none.
+  // The number of the node whose client traffic can be delayed, or 0 for none. That node advertises
+  // the address of a DelayProxy as its client address.
   int delayed_node = 0;
   Security security = {};
   // If true, peer URLs use a host name instead of an IP address. Required for SetDnsFailing().
@@ -42,7 +43,7 @@ class Cluster {
   explicit Cluster(ClusterOptions options);
   ~Cluster();
 
-  // Nodes are numbered from 1.
+  // Returns the number of nodes, including removed ones. Nodes are numbered from 1.
   int size() const { return static_cast<int>(nodes_.size()); }
   std::string balancer_address() const;
   std::string admin_address() const;
@@ -50,9 +51,10 @@ class Cluster {
   std::string node_address(int node) const;
   // Returns the address of the balancer, followed by the client address of each node.
   std::vector<std::string> endpoints() const;
-  // Returns the endpoint of a node, or of the balancer if `node` is 0, with root's credentials.
+  // Returns the endpoint of a node, or of the balancer if `node` is 0. The endpoint includes the
+  // root user's credentials.
   Endpoint endpoint(int node = 0) const;
-  // Returns the nodes that have not been removed.
+  // Returns the numbers of the nodes that have not been removed.
   std::vector<int> members() const;
   // Returns a command that runs etcdctl or synodctl as root against endpoint(node).
   testing::Command CtlCommand(const std::string& program, int node,
@@ -66,8 +68,8 @@ class Cluster {
   // Adds a member, starts it and waits until it is a voter. Returns its node number, or 0 on
   // timeout.
   int AddVoter(absl::Duration timeout);
-  // The two steps of AddVoter(). AddMember() returns the new node's number, or 0 on timeout. It
-  // does not start the node.
+  // These two methods let a test perform the steps of AddVoter() separately. AddMember() adds the
+  // member without starting it, and returns the new node's number, or 0 on timeout.
   int AddMember(absl::Duration timeout);
   bool AwaitVoter(int node, absl::Duration timeout) const;
   // Removes a member. If its process is running, also waits for it to exit with status 0.
@@ -80,15 +82,16 @@ class Cluster {
   // addresses. The balancer keeps running.
   void RestoreFrom(const std::string& backup);
   // Replaces the certificates and keys of all nodes and of the balancer.
-  void RotateCertificates() const { certificates_.IssueForServers(); }
-  // Makes every DNS lookup in the nodes fail while `failing` is true.
-  void SetDnsFailing(bool failing) const;
+  void RotateCertificates() const { certificates_.IssueServerCertificates(); }
+  // Starts or ends a simulated DNS outage, during which every DNS lookup by a node fails.
+  void SetDnsFailing(bool is_failing) const;
   // Returns the log output of the node.
   std::string LogOf(int node) const;
   testing::Process& process(int node) { return *nodes_.at(node - 1).process; }
 
   // Updates the node's --initial-cluster flag if it no longer lists any other current member. A
-  // node that has lost its state needs at least one current member to find its cluster.
+  // node that has lost its state needs the address of at least one current member to find its
+  // cluster.
   void UpdateInitialClusterIfStale(int node);
   void StartNode(int node);
   void KillNode(int node);
@@ -103,11 +106,12 @@ class Cluster {
   int Leader() const;
   // Waits until a linearizable read through the balancer succeeds. Returns false on timeout.
   bool AwaitServing(absl::Duration timeout) const;
-  // Waits until the balancer reports every member as ready. If a node starts after the balancer's
-  // first connection attempt, the balancer retries a second later.
+  // Waits until the balancer reports every member as ready. This can take a second longer than
+  // AwaitServing(), because the balancer waits that long before it redials a node that was not yet
+  // listening.
   bool AwaitAllReady(absl::Duration timeout) const;
-  // Waits until all members have the same revision, and that revision is at least the one returned
-  // by a linearizable read through the balancer.
+  // Waits until all members are at the same revision. That revision must be no older than the
+  // revision of a linearizable read through the balancer.
   bool AwaitEqualRevisions(absl::Duration timeout) const;
 
  private:
@@ -118,21 +122,21 @@ class Cluster {
     // Advertised client port. For the delayed node, this is the port of the DelayProxy.
     int advertised_port = 0;
     bool join_existing = false;  // Whether to pass --initial-cluster-state=existing.
-    bool removed = false;
+    bool is_removed = false;
     std::string initial_cluster = {};
     std::unique_ptr<testing::Process> process = nullptr;
   };
 
-  std::string PathOf(const std::string& name) const;
+  std::string TempPath(const std::string& name) const;
   std::string Url(int port) const;
-  // Returns the value of --initial-cluster that lists the current members.
-  std::string InitialCluster() const;
+  // Returns an --initial-cluster value that lists the current members.
+  std::string InitialClusterFlagValue() const;
   // Returns nullopt if the member list cannot be read or does not contain the node.
   std::optional<etcdserverpb::Member> FindMember(int node) const;
   void EnableAuth();
   // Returns the flags that set the node's identity and data directory.
-  std::vector<std::string> IdentityFlags(int number) const;
-  void Restore(int number, const std::string& backup) const;
+  std::vector<std::string> IdentityFlags(int node_number) const;
+  void RestoreNode(int node_number, const std::string& backup) const;
   std::string BackendsFlagValue() const;
 
   const ClusterOptions options_;

@@ -19,9 +19,9 @@ constexpr absl::Duration kProbeTimeout = absl::Seconds(1);
 }  // namespace
 
 std::optional<etcdserverpb::Member> Cluster::FindMember(int node) const {
-  etcdserverpb::MemberListResponse list;
-  if (!Client(endpoint()).MemberList(kProbeTimeout, &list).ok()) return std::nullopt;
-  for (const etcdserverpb::Member& member : list.members()) {
+  etcdserverpb::MemberListResponse member_list;
+  if (!Client(endpoint()).MemberList(kProbeTimeout, &member_list).ok()) return std::nullopt;
+  for (const etcdserverpb::Member& member : member_list.members()) {
     if (member.peerurls(0) == peer_url(node)) return member;
   }
   return std::nullopt;
@@ -30,14 +30,14 @@ std::optional<etcdserverpb::Member> Cluster::FindMember(int node) const {
 int Cluster::AddMember(absl::Duration timeout) {
   const std::vector<int> ports = testing::FreePorts(3);
   nodes_.push_back({ports[0], ports[1], ports[2], ports[0], /*join_existing=*/true});
-  nodes_.back().initial_cluster = InitialCluster();
+  nodes_.back().initial_cluster = InitialClusterFlagValue();
   Client client(endpoint());
-  // The cluster rejects changes for a while after an election. A call that returns an error may
-  // still have taken effect.
-  const bool added = testing::Await(timeout, [&] {
+  // Retry, because the cluster rejects membership changes for a while after an election. Also check
+  // the member list, because a call that returned an error may still have taken effect.
+  const bool is_added = testing::Await(timeout, [&] {
     return client.MemberAdd(peer_url(size()), kProbeTimeout, nullptr).ok() || FindMember(size());
   });
-  if (added) return size();
+  if (is_added) return size();
   nodes_.pop_back();
   return 0;
 }
@@ -60,14 +60,14 @@ bool Cluster::RemoveMember(int node, absl::Duration timeout) {
   std::optional<etcdserverpb::Member> member;
   if (!testing::Await(timeout, [&] { return (member = FindMember(node)).has_value(); }))
     return false;
-  nodes_.at(node - 1).removed = true;
-  const bool running = process(node).IsRunning();
+  nodes_.at(node - 1).is_removed = true;
+  const bool was_running = process(node).IsRunning();
   Client client(endpoint());
-  const bool removed = testing::Await(timeout, [&] {
+  const bool is_removed = testing::Await(timeout, [&] {
     const grpc::Status status = client.MemberRemove(member->id(), timeout);
     return status.ok() || status.error_code() == grpc::StatusCode::NOT_FOUND;
   });
-  return removed && (!running || process(node).WaitForExit(timeout) == 0);
+  return is_removed && (!was_running || process(node).WaitForExit(timeout) == 0);
 }
 
 bool Cluster::MoveLeader(int node, absl::Duration timeout) const {
@@ -94,8 +94,8 @@ int Cluster::Leader() const {
 
 bool Cluster::AwaitServing(absl::Duration timeout) const {
   Client client(endpoint());
-  // The balancer routes a transaction like a write, so it needs a node that has reported itself
-  // healthy. A get would succeed a few milliseconds earlier.
+  // Probe with a transaction. The balancer routes it like a write, so it succeeds only after a node
+  // has reported itself healthy. A plain get could succeed a few milliseconds before writes do.
   etcdserverpb::TxnRequest read_txn;
   read_txn.add_success()->mutable_request_range()->set_key("a key");
   return testing::Await(timeout, [&] { return client.Txn(read_txn, kProbeTimeout, nullptr).ok(); });

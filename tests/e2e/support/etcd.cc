@@ -28,20 +28,20 @@ Etcd::Etcd(const EtcdOptions& options) {
   const std::vector<std::string> identity_flags = {
       "--name=e", "--data-dir=" + directory_.path() + "/data",
       "--initial-advertise-peer-urls=" + peer_url, "--initial-cluster=e=" + peer_url};
-  const auto command_with_identity = [&](std::vector<std::string> argv) {
+  const auto with_identity_flags = [&](std::vector<std::string> argv) {
     argv.insert(argv.end(), identity_flags.begin(), identity_flags.end());
     return testing::Command{.argv = std::move(argv), .environment = {{"ETCDCTL_API", "3"}}};
   };
   if (!options.restore_command.empty()) {
     const auto result =
-        testing::RunToCompletion(command_with_identity(options.restore_command), absl::Seconds(30));
+        testing::RunToCompletion(with_identity_flags(options.restore_command), absl::Seconds(30));
     EXPECT_EQ(result.exit_code, 0) << result.output << result.error;
   }
   const std::string program =
       options.program.empty() ? testing::FindProgram("etcd") : options.program;
-  testing::Command command = command_with_identity({program, "--listen-client-urls=" + client_url,
-                                                    "--advertise-client-urls=" + client_url,
-                                                    "--listen-peer-urls=" + peer_url});
+  testing::Command command = with_identity_flags({program, "--listen-client-urls=" + client_url,
+                                                  "--advertise-client-urls=" + client_url,
+                                                  "--listen-peer-urls=" + peer_url});
   command.argv.insert(command.argv.end(), options.flags.begin(), options.flags.end());
   process_ = std::make_unique<testing::Process>(command, directory_.path() + "/log");
 }

@@ -1,4 +1,4 @@
-// A single-member etcd server that tests use as a reference.
+// A single-member etcd server that tests use as a reference implementation.
 //
 // Not thread-safe. The destructor kills the process.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_ETCD_H_
@@ -19,7 +19,7 @@ struct EtcdRelease {
   std::string name;
   std::string etcd;
   std::string etcdctl;
-  bool is_older_than_36 = false;
+  bool is_older_than_v3_6 = false;
 };
 EtcdRelease DebianEtcd();
 EtcdRelease NewestEtcd();  // Built by tests/clients/install.sh if Go is installed.

@@ -19,7 +19,8 @@ struct Step {
 testing::ProcessResult RunStep(const std::string& program, const std::string& endpoint,
                                const Step& step);
 
-// Like RunStep(), but returns a single string with "exit CODE", stdout and stderr.
+// Like RunStep(), but returns a single string that consists of the line "exit CODE", followed by
+// stdout and stderr.
 std::string RunStepAsText(const std::string& program, const std::string& endpoint,
                           const Step& step);
 

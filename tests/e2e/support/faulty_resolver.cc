@@ -1,4 +1,4 @@
-// A library for LD_PRELOAD that simulates a DNS outage. While the file named by the environment
+// An LD_PRELOAD library that simulates a DNS outage. While the file named by the environment
 // variable FAULTY_RESOLVER_FILE exists, getaddrinfo() resolves only numeric addresses.
 #include <dlfcn.h>
 #include <netdb.h>

@@ -13,11 +13,11 @@ namespace {
 
 constexpr absl::Duration kCommandTimeout = absl::Seconds(60);
 
-constexpr int kNodes = 3;
+constexpr int kNodeCount = 3;
 constexpr int kPortsPerProcess = 4;
 
 bool ClaimPorts(int base_port) {
-  for (int node = 0; node <= kNodes; ++node) {
+  for (int node = 0; node <= kNodeCount; ++node) {
     for (int i = 0; i < kPortsPerProcess; ++i) {
       if (!testing::ClaimPort(node * 10'000 + base_port + i)) return false;
     }
@@ -25,7 +25,8 @@ bool ClaimPorts(int base_port) {
   return true;
 }
 
-// The ports of the third node must stay below 32768, where the ephemeral port range begins.
+// Node N listens at the base port plus N * 10,000. The base port is limited so that the third
+// node's ports stay below 32768, where the ephemeral port range begins.
 int FindFreeBasePort() {
   int port = 2400;
   for (; !ClaimPorts(port); port += kPortsPerProcess) SYNOD_CHECK(port < 2760) << "no free ports";
@@ -34,17 +35,17 @@ int FindFreeBasePort() {
 
 }  // namespace
 
-LocalCluster::LocalCluster(bool tls) : tls_(tls), base_port_(FindFreeBasePort()) {
+LocalCluster::LocalCluster(bool tls) : use_tls_(tls), base_port_(FindFreeBasePort()) {
   std::filesystem::copy(SYNOD_SOURCE_DIR "/deploy", directory_ / "deploy",
                         std::filesystem::copy_options::recursive);
-  for (const char* step : {"deploy/packages.sh", "deploy/build.sh"}) {
-    testing::WriteFile(directory_ / step, "#!/bin/bash\n");
+  for (const char* script : {"deploy/packages.sh", "deploy/build.sh"}) {
+    testing::WriteFile(directory_ / script, "#!/bin/bash\n");
   }
   std::filesystem::create_directories(directory_ / "build/release");
   std::filesystem::create_symlink(std::filesystem::path(Program("synod-node")).parent_path(),
                                   directory_ / "build/release/bin");
   const auto result =
-      Run(absl::StrCat("SYNOD_PORT=", base_port_, " deploy/local/up.sh", tls_ ? " --tls" : ""));
+      Run(absl::StrCat("SYNOD_PORT=", base_port_, " deploy/local/up.sh", use_tls_ ? " --tls" : ""));
   EXPECT_EQ(result.exit_code, 0) << result.output << result.error
                                  << Run("tail -n 30 build/local/*.log").output;
 }
@@ -54,16 +55,16 @@ LocalCluster::~LocalCluster() {
 }
 
 std::string LocalCluster::endpoint(int node) const {
-  return absl::StrCat(tls_ ? "https" : "http", "://127.0.0.1:", port(node));
+  return absl::StrCat(use_tls_ ? "https" : "http", "://127.0.0.1:", port(node));
 }
 
 std::string LocalCluster::ca_file() const {
-  return tls_ ? directory_ / "build/local/tls/ca.crt" : "";
+  return use_tls_ ? directory_ / "build/local/tls/ca.crt" : "";
 }
 
-testing::ProcessResult LocalCluster::Run(const std::string& line) const {
+testing::ProcessResult LocalCluster::Run(const std::string& command_line) const {
   return testing::RunToCompletion(
-      {.argv = {"/bin/bash", "-c", absl::StrCat("cd ", directory_.path(), " && ", line)}},
+      {.argv = {"/bin/bash", "-c", absl::StrCat("cd ", directory_.path(), " && ", command_line)}},
       kCommandTimeout);
 }
 

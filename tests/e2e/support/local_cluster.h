@@ -15,21 +15,22 @@ namespace synod::e2e {
 
 class LocalCluster {
  public:
-  // Starts the cluster, with TLS on all ports or on none. Fails the test if it does not start.
+  // Starts the cluster. If `tls` is true, all ports use TLS. Fails the test if the cluster does not
+  // start.
   explicit LocalCluster(bool tls);
   ~LocalCluster();
 
   // Returns the client port of a node, or of the balancer if `node` is 0.
   int port(int node = 0) const { return node * 10'000 + base_port_; }
   std::string endpoint(int node = 0) const;
-  // Returns the path of the temporary CA certificate, or an empty string without TLS.
+  // Returns the path of the temporary CA certificate, or an empty string if TLS is disabled.
   std::string ca_file() const;
 
   // Runs a bash command in the cluster's directory, which contains deploy/local and build/local.
-  testing::ProcessResult Run(const std::string& line) const;
+  testing::ProcessResult Run(const std::string& command_line) const;
 
  private:
-  const bool tls_;
+  const bool use_tls_;
   const testing::TempDir directory_;
   const int base_port_;
 };

@@ -19,7 +19,7 @@ constexpr absl::Duration kSampleTimeout = absl::Seconds(20);
 
 // Returns the number of successful Range calls in the /metrics output, or 0 if the series is
 // absent.
-int64_t RangesServed(const std::string& metrics) {
+int64_t CountSuccessfulRanges(const std::string& metrics) {
   for (const absl::string_view line : absl::StrSplit(metrics, '\n')) {
     double value = 0;
     if (absl::StartsWith(line, "synod_calls_total{") && absl::StrContains(line, "Range\"") &&
@@ -37,9 +37,9 @@ int64_t Sum(const std::vector<int64_t>& values) {
 
 }  // namespace
 
-ReadLoad::ReadLoad(std::string address, int readers, int64_t limit)
-    : address_(std::move(address)), remaining_reads_(limit) {
-  for (int reader = 0; reader < readers; ++reader) {
+ReadLoad::ReadLoad(std::string address, int reader_count, int64_t max_reads)
+    : address_(std::move(address)), remaining_reads_(max_reads) {
+  for (int reader = 0; reader < reader_count; ++reader) {
     threads_.emplace_back([this] { Read(); });
   }
 }
@@ -52,7 +52,8 @@ void ReadLoad::Read() {
   Client client(address_);
   while (remaining_reads_.fetch_sub(1) > 0) {
     etcdserverpb::RangeResponse response;
-    if (!client.Get("a key", e2e::Read::kSerializable, kReadTimeout, &response).ok()) ++failures_;
+    if (!client.Get("a key", e2e::Read::kSerializable, kReadTimeout, &response).ok())
+      ++failure_count_;
   }
 }
 
@@ -66,37 +67,38 @@ void ReadLoad::Stop() {
   Join();
 }
 
-std::vector<int64_t> ReadsServed(const Cluster& cluster) {
+std::vector<int64_t> ReadCountsByNode(const Cluster& cluster) {
   std::vector<int64_t> read_counts;
   for (int node = 1; node <= cluster.size(); ++node) {
     const testing::HttpGetResult metrics =
         testing::HttpGet(cluster.metrics_address(node), "/metrics");
     SYNOD_CHECK(metrics.status == 200)
         << "node " << node << " failed to serve /metrics: HTTP " << metrics.status;
-    read_counts.push_back(RangesServed(metrics.body));
+    read_counts.push_back(CountSuccessfulRanges(metrics.body));
   }
   return read_counts;
 }
 
-std::vector<double> Shares(const std::vector<int64_t>& before, const std::vector<int64_t>& after) {
-  std::vector<double> shares;
+std::vector<double> ReadFractions(const std::vector<int64_t>& before,
+                                  const std::vector<int64_t>& after) {
+  std::vector<double> fractions;
   const double total = static_cast<double>(Sum(after) - Sum(before));
   for (size_t i = 0; i < after.size(); ++i) {
-    shares.push_back(static_cast<double>(after[i] - before[i]) / total);
+    fractions.push_back(static_cast<double>(after[i] - before[i]) / total);
   }
-  return shares;
+  return fractions;
 }
 
-std::vector<double> SharesOfNextReads(const Cluster& cluster, int64_t count) {
-  const std::vector<int64_t> before = ReadsServed(cluster);
+std::vector<double> MeasureReadFractions(const Cluster& cluster, int64_t count) {
+  const std::vector<int64_t> before = ReadCountsByNode(cluster);
   std::vector<int64_t> after = before;
   EXPECT_TRUE(testing::Await(kSampleTimeout,
                              [&] {
-                               after = ReadsServed(cluster);
+                               after = ReadCountsByNode(cluster);
                                return Sum(after) - Sum(before) >= count;
                              }))
-      << "only " << Sum(after) - Sum(before) << " reads in " << kSampleTimeout;
-  return Shares(before, after);
+      << "only " << Sum(after) - Sum(before) << " reads were served in " << kSampleTimeout;
+  return ReadFractions(before, after);
 }
 
 }  // namespace synod::e2e

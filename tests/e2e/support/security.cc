@@ -25,11 +25,11 @@ void PrintTo(const Security& security, std::ostream* out) {
 
 Certificates::Certificates(std::string directory) : directory_(std::move(directory)) {
   if (directory_.empty()) return;
-  IssueForServers();
+  IssueServerCertificates();
   IssueCertificate(directory_ + "/client", "client");
 }
 
-void Certificates::IssueForServers() const {
+void Certificates::IssueServerCertificates() const {
   IssueCertificate(directory_ + "/peer", "node");
   IssueCertificate(directory_ + "/client", "node");
   IssueCertificate(directory_ + "/client", "balancer");

@@ -1,4 +1,4 @@
-// TLS and authentication for the clusters of end-to-end tests.
+// TLS and authentication settings for end-to-end test clusters.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_SECURITY_H_
 #define SYNOD_TESTS_E2E_SUPPORT_SECURITY_H_
 
@@ -11,9 +11,9 @@
 namespace synod::e2e {
 
 struct Security {
-  // Mutual TLS between members, between the balancer and the nodes, and for clients.
+  // Enables mutual TLS between members, between the balancer and the nodes, and for clients.
   bool tls = false;
-  // Authentication is enabled, with the single user root.
+  // Enables authentication. The only user is root.
   bool auth = false;
 };
 
@@ -23,18 +23,22 @@ inline constexpr Security kTlsAndAuth = {.tls = true, .auth = true};
 // Prints a name for a test parameter: Plain, Tls, Auth or TlsAuth.
 void PrintTo(const Security& security, std::ostream* out);
 
-// One CA for peers, another for clients, and the certificates that they sign. Thread-safe.
+// The certificate files of a test cluster. One CA signs the certificates for peer connections, and
+// another signs those for client connections. Thread-safe.
 class Certificates {
  public:
-  // Creates the files in `directory`. If that is empty, TLS is off: there are no files or flags.
+  // Creates the files in `directory`. An empty `directory` disables TLS, in which case no files are
+  // created and the flag lists are empty.
   explicit Certificates(std::string directory);
 
-  // Issues new keys and certificates for the nodes and the balancer, in the same files.
-  void IssueForServers() const;
+  // Issues new keys and certificates for the nodes and the balancer, overwriting the existing
+  // files.
+  void IssueServerCertificates() const;
 
   std::vector<std::string> NodeFlags() const;
   std::vector<std::string> BalancerFlags() const;
-  // The certificate's common name is not a user, so these credentials are anonymous.
+  // Returns the TLS files for a client. The certificate's common name does not match any user, so
+  // the client is anonymous.
   Credentials ClientCredentials() const;
 
  private:

@@ -35,7 +35,7 @@ WriteLoad::~WriteLoad() {
 }
 
 void WriteLoad::Stop() {
-  stop_ = true;
+  is_stopping_ = true;
   for (std::thread& thread : threads_) {
     if (thread.joinable()) thread.join();
   }
@@ -43,7 +43,7 @@ void WriteLoad::Stop() {
 
 void WriteLoad::RunWriter(int writer) {
   Client client(endpoint_);
-  for (int sequence = 0; !stop_; ++sequence) {
+  for (int sequence = 0; !is_stopping_; ++sequence) {
     PutNewKey(client, writer, absl::StrFormat("written/%d/%08d", writer, sequence));
     if (sequence % 8 == 0) IncrementCounter(client, CounterKey(writer), counters_[writer]);
   }
@@ -66,9 +66,9 @@ std::set<std::string> WriteLoad::Errors() const {
   return errors_;
 }
 
-// The transaction compares the key's version with `counter.known_value`, so sending the same
-// increment again fails. An increment can count twice only if the store applied one transaction
-// twice.
+// The transaction succeeds only if the key's version equals `counter.known_value`, so resending an
+// increment has no effect. An increment can therefore be counted twice only if the store applies a
+// single transaction twice.
 void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter& counter) {
   etcdserverpb::TxnRequest request;
   etcdserverpb::Compare* compare = request.add_compare();
@@ -85,7 +85,8 @@ void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter
     counter.acknowledged_value = ++counter.known_value;
     return;
   }
-  // An earlier increment with an unknown outcome was applied. Continue from the stored version.
+  // The comparison failed, so an earlier increment that returned an error must have been applied.
+  // Continue from the stored version.
   const auto& range = response.responses(0).response_range();
   counter.known_value = range.kvs_size() == 0 ? 0 : range.kvs(0).version();
 }
@@ -126,37 +127,40 @@ std::vector<std::string> WriteLoad::Verify(const Endpoint& endpoint) const {
       client.List("written/", Read::kLinearizable, kReadBackTimeout, &written_keys);
   if (status.ok())
     status = client.List("counter/", Read::kLinearizable, kReadBackTimeout, &counters);
-  if (!status.ok()) return {absl::StrCat("cannot read back: ", status.error_message())};
+  if (!status.ok()) return {absl::StrCat("cannot read the keys back: ", status.error_message())};
 
-  std::map<std::string, const mvccpb::KeyValue*> by_key;
+  std::map<std::string, const mvccpb::KeyValue*> kv_by_key;
   for (const auto& kv : written_keys.kvs()) {
-    by_key[kv.key()] = &kv;
+    kv_by_key[kv.key()] = &kv;
     if (kv.version() != 1) violations.push_back(absl::StrCat(kv.key(), " was written twice"));
   }
   for (const auto& kv : counters.kvs()) {
-    by_key[kv.key()] = &kv;
+    kv_by_key[kv.key()] = &kv;
     if (kv.value() != absl::StrCat(kv.version())) {
       violations.push_back(
-          absl::StrCat(kv.key(), " is ", kv.value(), " at version ", kv.version()));
+          absl::StrCat(kv.key(), " has the value ", kv.value(), " at version ", kv.version()));
     }
   }
   {
     absl::MutexLock lock(&mutex_);
     for (const AckedWrite& write : acknowledged_writes_) {
-      const auto kv = by_key.find(write.key);
-      if (kv == by_key.end()) {
-        violations.push_back(absl::StrCat(write.key, " was acknowledged and is missing"));
+      const auto kv = kv_by_key.find(write.key);
+      if (kv == kv_by_key.end()) {
+        violations.push_back(
+            absl::StrCat(write.key, " is missing although its write was acknowledged"));
       } else if (kv->second->value() != "value of " + write.key) {
-        violations.push_back(absl::StrCat(write.key, " holds ", kv->second->value()));
+        violations.push_back(
+            absl::StrCat(write.key, " has the wrong value: ", kv->second->value()));
       }
     }
   }
   for (size_t writer = 0; writer < counters_.size(); ++writer) {
     const std::string key = CounterKey(static_cast<int>(writer));
-    const auto kv = by_key.find(key);
-    const int64_t version = kv == by_key.end() ? 0 : kv->second->version();
+    const auto kv = kv_by_key.find(key);
+    const int64_t version = kv == kv_by_key.end() ? 0 : kv->second->version();
     if (version < counters_[writer].acknowledged_value) {
-      violations.push_back(absl::StrCat(key, " lost acknowledged increments: ", version, " of ",
+      violations.push_back(absl::StrCat(key, " lost increments: its version is ", version,
+                                        ", expected at least ",
                                         counters_[writer].acknowledged_value));
     }
   }

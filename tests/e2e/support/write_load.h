@@ -1,9 +1,9 @@
 // A continuous write load that records acknowledged writes so that they can be verified later.
 //
 // Each writer has its own connection and its own keys. It writes each key once and never retries,
-// so a version above 1 means that the write was applied twice. Each writer also increments its own
-// counter with compare-and-swap. A lost or duplicated increment leaves the counter inconsistent
-// with its version or with the acknowledged value.
+// so a key with a version above 1 means that a write was applied twice. Each writer also increments
+// its own counter with compare-and-swap. If an increment is applied twice, the counter's value
+// differs from its version. If one is lost, the counter is below the last acknowledged value.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_WRITE_LOAD_H_
 #define SYNOD_TESTS_E2E_SUPPORT_WRITE_LOAD_H_
 
@@ -38,8 +38,9 @@ class WriteLoad {
   // writer, so progress by other writers does not hide a stalled one.
   absl::Duration LongestPause(absl::Time since, absl::Time until = absl::InfiniteFuture()) const;
 
-  // Reads all keys back through `endpoint` and returns one line for each write that was lost, has
-  // the wrong value or was applied twice, up to ten lines. Call after Stop().
+  // Reads all keys back through `endpoint` and returns a one-line description of each write that
+  // was lost, has the wrong value or was applied twice. Returns at most ten descriptions. Must be
+  // called after Stop().
   std::vector<std::string> Verify(const Endpoint& endpoint) const;
 
  private:
@@ -59,8 +60,8 @@ class WriteLoad {
   void IncrementCounter(Client& client, const std::string& key, Counter& counter);
 
   const Endpoint endpoint_;
-  std::atomic<bool> stop_{false};
-  std::vector<Counter> counters_;  // One per writer. Read only after Stop().
+  std::atomic<bool> is_stopping_{false};
+  std::vector<Counter> counters_;  // One per writer. Other threads read it only after Stop().
   mutable absl::Mutex mutex_;
   std::vector<AckedWrite> acknowledged_writes_ ABSL_GUARDED_BY(mutex_);
   std::set<std::string> errors_ ABSL_GUARDED_BY(mutex_);

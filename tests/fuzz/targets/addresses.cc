@@ -1,5 +1,5 @@
-// Fuzzes the parsers for addresses from operators and peers. Every accepted address must round-trip
-// through its string form.
+// Fuzzes the parsers for the addresses that operators and peers supply. Every accepted address must
+// round-trip through its string form.
 #include "absl/strings/str_cat.h"
 #include "balancer/control/core/settings.h"
 #include "common/base/check.h"

@@ -4,13 +4,14 @@
 // Invariants:
 // - Every call gets a well-formed response.
 // - A rejected call changes nothing.
-// - With authentication on, a call without a valid token fails and changes nothing.
+// - With authentication enabled, a call without a valid token fails and changes nothing.
 // - A user without permission for a key can neither read nor change it.
 // - An acknowledged put is executed, unless it is a retry (same user, request and request ID).
 // - A retried write changes nothing.
 //
-// The first byte of the input selects whether authentication starts enabled. Each call then takes
-// four bytes (method, caller, metadata, length) and `length` bytes for the fields of its requests.
+// The first byte of the input selects whether authentication is initially enabled. Each call then
+// consumes four bytes (method, caller, metadata, length), followed by `length` bytes that determine
+// the fields of its requests.
 #include <google/protobuf/text_format.h>
 
 #include <array>
@@ -41,20 +42,20 @@ constexpr int kMaxCallsPerInput = 40;
 // The initial value of the key "secret", which only root and bob may read.
 constexpr absl::string_view kSecretValue = "the secret value";
 
-// alice may read and write the keys from "a" to "b". bob may read everything. The caller "" sends
-// no token, and "invalid" sends an invalid token.
+// The user alice may read and write the key range ["a", "b"), and bob may read all keys. The caller
+// "" sends no token, and "invalid" sends an invalid token.
 constexpr std::array<absl::string_view, 8> kCallers = {"root",  "root", "root", "alice",
                                                        "alice", "bob",  "",     "invalid"};
 
 // Bits of a call's metadata byte.
-constexpr uint8_t kRequestIdBits = 0x03;  // 0: none
+constexpr uint8_t kRequestIdBits = 0x03;  // if zero, no request ID is sent
 constexpr uint8_t kJsonBit = 0x04;
 constexpr uint8_t kMinRevisionBit = 0x08;
 constexpr uint8_t kRequireLeaderBit = 0x10;
-constexpr uint8_t kNewTokenBit = 0x20;
-constexpr uint8_t kRepeatBits = 0xc0;  // both set: the previous call's requests are sent again
+constexpr uint8_t kRenewTokenBit = 0x20;
+constexpr uint8_t kRepeatBits = 0xc0;  // if both are set, resend the previous call's requests
 
-// Everything that a call can change.
+// Summarizes all state that a call can change, for comparison before and after the call.
 struct StateSummary {
   explicit StateSummary(const kv::ReadView& view)
       : revision(view.revision()),
@@ -66,8 +67,8 @@ struct StateSummary {
     for (const kv::Lease& lease : view.Leases(0, 1000).response) {
       absl::StrAppend(&other_state, " ", lease.id, ":", lease.ttl);
     }
-    const auto pairs = view.Range({.key = "secret"}).response.kvs;
-    if (!pairs.empty()) secret_revision = pairs.front().mod_revision;
+    const auto secret_kvs = view.Range({.key = "secret"}).response.kvs;
+    if (!secret_kvs.empty()) secret_revision = secret_kvs.front().mod_revision;
   }
   friend bool operator==(const StateSummary&, const StateSummary&) = default;
 
@@ -78,13 +79,14 @@ struct StateSummary {
   std::string other_state;
 };
 
-bool IsOneOf(const ApiCall& call, const std::set<std::string>& names) {
+bool IsMethodOneOf(const ApiCall& call, const std::set<std::string>& names) {
   return names.contains(call.method->descriptor->name());
 }
 
-// Returns true if the node executed the request. Watch reports a denial in a response message.
+// Returns true if the node executed the request. Watch is a special case, because it reports a
+// permission error in a response message.
 bool WasServed(const ApiCall& call, const ApiResult& result) {
-  if (!IsOneOf(call, {"Watch"})) return !result.responses.empty();
+  if (!IsMethodOneOf(call, {"Watch"})) return !result.responses.empty();
   for (const std::string& bytes : result.responses) {
     etcdserverpb::WatchResponse response;
     SYNOD_CHECK(response.ParseFromString(bytes));
@@ -111,27 +113,28 @@ class ApiSequence {
   }
 
   // Makes the next call that `input` describes, and checks the invariants.
-  void Step(ByteReader& input) {
+  void RunNextCall(ByteReader& input) {
     const ApiMethod& method = ApiMethods()[input.ReadFixed<uint8_t>() % ApiMethods().size()];
-    SentCall sent{.caller = std::string(kCallers[input.ReadFixed<uint8_t>() % kCallers.size()])};
+    SentCall sent_call{.caller =
+                           std::string(kCallers[input.ReadFixed<uint8_t>() % kCallers.size()])};
     const auto flags = input.ReadFixed<uint8_t>();
     std::string fields(input.ReadFixed<uint8_t>(), '\0');
     for (char& byte : fields) byte = static_cast<char>(input.ReadFixed<uint8_t>());
     if ((flags & kRepeatBits) == kRepeatBits && !sent_calls_.empty()) {
-      sent.call = {sent_calls_.back().call.method, sent_calls_.back().call.requests};
+      sent_call.call = {sent_calls_.back().call.method, sent_calls_.back().call.requests};
     } else {
-      sent.call = GenerateCall(method, fields);
+      sent_call.call = GenerateCall(method, fields);
     }
     const StateSummary before(*client_.state());
-    AddMetadata(flags, before, sent);
-    sent.stream_id = client_.Send(sent.call);
-    const ApiResult result = client_.GetResult(sent.call, sent.stream_id);
+    AddMetadata(flags, before, sent_call);
+    sent_call.stream_id = client_.Send(sent_call.call);
+    const ApiResult result = client_.GetResult(sent_call.call, sent_call.stream_id);
     const StateSummary after(*client_.state());
 
     if (before.encoded_auth != after.encoded_auth) has_initial_permissions_ = false;
-    CheckAuthorization(sent, result, before, after);
-    CheckEffect(sent, result, before, after);
-    sent_calls_.push_back(std::move(sent));
+    CheckAuthorization(sent_call, result, before, after);
+    CheckEffect(sent_call, result, before, after);
+    sent_calls_.push_back(std::move(sent_call));
     if (has_initial_permissions_) CheckSecretNotLeaked();
   }
 
@@ -149,7 +152,7 @@ class ApiSequence {
     }
   };
 
-  ApiResult CallWithText(absl::string_view name, const std::string& text) {
+  ApiResult CallWithTextProto(absl::string_view name, const std::string& text) {
     const ApiMethod& method = FindApiMethod(name);
     auto request = NewMessage(*method.descriptor->input_type());
     SYNOD_CHECK(google::protobuf::TextFormat::ParseFromString(text, request.get())) << text;
@@ -158,7 +161,7 @@ class ApiSequence {
   }
 
   void RunSetupCall(absl::string_view name, const std::string& text) {
-    const ApiResult result = CallWithText(name, text);
+    const ApiResult result = CallWithTextProto(name, text);
     SYNOD_CHECK(result.outcome == ApiResult::Outcome::kOk) << name << ": " << result.error;
   }
 
@@ -167,7 +170,8 @@ class ApiSequence {
     ApiCall call{&method};
     do {
       auto request = GenerateRequest(*method.descriptor->input_type(), input);
-      // Only a create request is guaranteed to get a response.
+      // Start every watch stream with a create request, because no other watch request is
+      // guaranteed to get a response.
       auto* watch = dynamic_cast<etcdserverpb::WatchRequest*>(request.get());
       if (watch != nullptr && call.requests.empty()) watch->mutable_create_request();
       call.requests.push_back(std::move(request));
@@ -175,13 +179,14 @@ class ApiSequence {
     return call;
   }
 
-  // Tokens are cached until `renew` is set, so the returned token may be stale.
-  std::string TokenOf(const std::string& caller, bool renew) {
+  // Returns the caller's cached auth token, which may be stale. Authenticates first if there is no
+  // cached token or if `renew` is true.
+  std::string GetToken(const std::string& caller, bool renew) {
     if (caller.empty() || caller == "invalid") return caller;
     std::string& token = tokens_[caller];
     if (!token.empty() && !renew) return token;
-    const ApiResult result =
-        CallWithText("Authenticate", absl::StrCat("name: '", caller, "' password: 'password'"));
+    const ApiResult result = CallWithTextProto(
+        "Authenticate", absl::StrCat("name: '", caller, "' password: 'password'"));
     etcdserverpb::AuthenticateResponse response;
     if (!result.responses.empty() && response.ParseFromString(result.responses.front())) {
       token = response.token();
@@ -189,13 +194,13 @@ class ApiSequence {
     return token;
   }
 
-  void AddMetadata(uint8_t flags, const StateSummary& state, SentCall& sent) {
-    ApiCall& call = sent.call;
+  void AddMetadata(uint8_t flags, const StateSummary& state, SentCall& sent_call) {
+    ApiCall& call = sent_call.call;
     call.use_json = (flags & kJsonBit) != 0 && !call.method->json_path.empty();
-    call.token = TokenOf(sent.caller, (flags & kNewTokenBit) != 0);
+    call.token = GetToken(sent_call.caller, (flags & kRenewTokenBit) != 0);
     if ((flags & kRequestIdBits) != 0) {
-      sent.request_id = absl::StrCat("1/", flags & kRequestIdBits);
-      call.metadata.emplace_back("synod-request-id", sent.request_id);
+      sent_call.request_id = absl::StrCat("1/", flags & kRequestIdBits);
+      call.metadata.emplace_back("synod-request-id", sent_call.request_id);
     }
     if ((flags & kMinRevisionBit) != 0) {
       const int revision_offset = (flags & kRequireLeaderBit) != 0 ? 1 : 0;
@@ -205,55 +210,63 @@ class ApiSequence {
     if ((flags & kRequireLeaderBit) != 0) call.metadata.emplace_back("hasleader", "true");
   }
 
-  void CheckAuthorization(const SentCall& sent, const ApiResult& result, const StateSummary& before,
-                          const StateSummary& after) const {
-    if (before.auth_enabled && sent.is_anonymous()) {
-      SYNOD_CHECK(!WasServed(sent.call, result) ||
-                  IsOneOf(sent.call, {"Authenticate", "AuthStatus"}))
-          << "an anonymous call succeeded: " << sent.Describe();
+  void CheckAuthorization(const SentCall& sent_call, const ApiResult& result,
+                          const StateSummary& before, const StateSummary& after) const {
+    if (before.auth_enabled && sent_call.is_anonymous()) {
+      SYNOD_CHECK(!WasServed(sent_call.call, result) ||
+                  IsMethodOneOf(sent_call.call, {"Authenticate", "AuthStatus"}))
+          << "an anonymous call succeeded: " << sent_call.Describe();
       SYNOD_CHECK(may_write_in_background_ || before == after)
-          << "an anonymous call changed the state: " << sent.Describe();
+          << "an anonymous call changed the state: " << sent_call.Describe();
     }
-    if (has_initial_permissions_ && sent.caller != "root") {
+    if (has_initial_permissions_ && sent_call.caller != "root") {
       SYNOD_CHECK(before.secret_revision == after.secret_revision)
-          << "a key was changed without permission: " << sent.Describe();
+          << "a key was changed without permission: " << sent_call.Describe();
     }
   }
 
-  void CheckEffect(const SentCall& sent, const ApiResult& result, const StateSummary& before,
+  void CheckEffect(const SentCall& sent_call, const ApiResult& result, const StateSummary& before,
                    const StateSummary& after) {
     const bool ok = result.outcome == ApiResult::Outcome::kOk;
-    // Lock and Campaign write while they wait, and delete their key after they have failed.
-    if ((!ok || !result.ended) && IsOneOf(sent.call, {"Lock", "Campaign"})) {
+    // A Lock or Campaign call can write at any time while it waits, and it deletes its key after a
+    // failure. Once such a call is pending or has failed, state changes can no longer be attributed
+    // to the current call.
+    if ((!ok || !result.ended) && IsMethodOneOf(sent_call.call, {"Lock", "Campaign"})) {
       may_write_in_background_ = true;
     }
     if (may_write_in_background_) return;
     SYNOD_CHECK(result.outcome != ApiResult::Outcome::kRejected || before == after)
-        << "a rejected call changed the state: " << sent.Describe() << ": " << result.error;
-    if (!ok || !IsOneOf(sent.call, {"Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke"})) {
+        << "a rejected call changed the state: " << sent_call.Describe() << ": " << result.error;
+    if (!ok || !IsMethodOneOf(sent_call.call,
+                              {"Put", "DeleteRange", "Txn", "LeaseGrant", "LeaseRevoke"})) {
       return;
     }
     const auto [entry, is_first_execution] = executed_writes_.try_emplace(
-        {before.auth_enabled ? sent.caller : "", sent.request_id, sent.call.method,
-         sent.call.requests.front()->SerializeAsString()},
+        {before.auth_enabled ? sent_call.caller : "", sent_call.request_id, sent_call.call.method,
+         sent_call.call.requests.front()->SerializeAsString()},
         before.encoded_auth);
-    if (is_first_execution || sent.request_id.empty()) {
-      SYNOD_CHECK(!IsOneOf(sent.call, {"Put"}) || after.revision == before.revision + 1)
-          << "an acknowledged put was not executed: " << sent.Describe();
-      // After an auth change, the user may be a new one.
+    if (is_first_execution || sent_call.request_id.empty()) {
+      SYNOD_CHECK(!IsMethodOneOf(sent_call.call, {"Put"}) || after.revision == before.revision + 1)
+          << "an acknowledged put was not executed: " << sent_call.Describe();
+      // Check a retry only if the auth state is unchanged, because the user may have been
+      // recreated.
     } else if (entry->second == before.encoded_auth) {
-      SYNOD_CHECK(before == after) << "a repeated write ran again: " << sent.Describe();
+      SYNOD_CHECK(before == after)
+          << "a retried write was executed again: " << sent_call.Describe();
     }
   }
 
-  // Also checks the watches left open by earlier calls.
+  // Checks that the secret value was not sent to alice or to an anonymous caller, either in
+  // response to the latest call or on a stream that an earlier call left open.
   void CheckSecretNotLeaked() {
-    for (const SentCall& sent : sent_calls_) {
-      if (&sent != &sent_calls_.back() && !IsOneOf(sent.call, {"Watch", "Observe"})) continue;
-      if (sent.caller != "alice" && !sent.is_anonymous()) continue;
-      for (const std::string& response : client_.GetResult(sent.call, sent.stream_id).responses) {
+    for (const SentCall& sent_call : sent_calls_) {
+      if (&sent_call != &sent_calls_.back() && !IsMethodOneOf(sent_call.call, {"Watch", "Observe"}))
+        continue;
+      if (sent_call.caller != "alice" && !sent_call.is_anonymous()) continue;
+      for (const std::string& response :
+           client_.GetResult(sent_call.call, sent_call.stream_id).responses) {
         SYNOD_CHECK(!absl::StrContains(response, kSecretValue))
-            << "a key was read without permission: " << sent.Describe();
+            << "a key was read without permission: " << sent_call.Describe();
       }
     }
   }
@@ -261,17 +274,19 @@ class ApiSequence {
   ApiClient client_;
   std::vector<SentCall> sent_calls_;
   std::map<std::string, std::string> tokens_;  // by user
-  // Maps each successful write (user, request ID, method, request) to the auth state at that time.
+  // Maps each successful write (user, request ID, method, request) to the encoded auth state at the
+  // time of its first execution.
   std::map<std::tuple<std::string, std::string, const ApiMethod*, std::string>, std::string>
       executed_writes_;
-  bool has_initial_permissions_ = false;  // authentication is on, with the initial users and roles
+  bool has_initial_permissions_ = false;  // auth is enabled and is as set up initially
   bool may_write_in_background_ = false;
 };
 
 void RunApiSequence(absl::string_view bytes) {
   ByteReader input(bytes);
   ApiSequence sequence(/*enable_auth=*/input.ReadFixed<uint8_t>() % 4 != 0);
-  for (int i = 0; i < kMaxCallsPerInput && !input.remaining().empty(); ++i) sequence.Step(input);
+  for (int i = 0; i < kMaxCallsPerInput && !input.remaining().empty(); ++i)
+    sequence.RunNextCall(input);
 }
 
 // Returns one seed per method. Each seed alternates between that method and common writes.
@@ -298,7 +313,8 @@ std::vector<std::string> ApiSequenceSeeds() {
 
 }  // namespace
 
-// Each input starts a server, so the replay test runs fewer mutations than for a parser.
-const Target kApiSequences{"api_sequences", RunApiSequence, ApiSequenceSeeds, /*mutations=*/50};
+// This target starts a server for every input, so the replay test runs fewer mutations than usual.
+const Target kApiSequences{"api_sequences", RunApiSequence, ApiSequenceSeeds,
+                           /*mutation_count=*/50};
 
 }  // namespace synod::fuzz

@@ -1,5 +1,5 @@
-// Fuzzes the balancer's HTTP/2 client and its pending calls with responses from a malicious
-// backend. For any input, every call must finish and release its resources.
+// Fuzzes the balancer's HTTP/2 client. A malicious backend answers the proxied calls with arbitrary
+// bytes. For any input, every call must finish and release its resources.
 #include <fcntl.h>
 #include <netinet/in.h>
 #include <nghttp2/nghttp2.h>
@@ -36,7 +36,7 @@ using balancer::ProxyOptions;
 using balancer::View;
 using balancer::Worker;
 
-// A backend that sends the fuzzer input on every accepted connection.
+// A backend that writes the fuzz input to every connection that it accepts.
 class MaliciousBackend final : public EventLoop::Handler {
  public:
   MaliciousBackend(EventLoop* loop, absl::string_view input) : loop_(loop), input_(input) {
@@ -60,7 +60,7 @@ class MaliciousBackend final : public EventLoop::Handler {
   void Accept() {
     int fd;
     while ((fd = accept4(ListenerFd(), nullptr, nullptr, SOCK_NONBLOCK | SOCK_CLOEXEC)) >= 0) {
-      // Reset on close so that the port does not stay in TIME_WAIT.
+      // Close with a TCP reset so that the socket does not stay in TIME_WAIT.
       const linger reset_on_close{1, 0};
       setsockopt(fd, SOL_SOCKET, SO_LINGER, &reset_on_close, sizeof reset_on_close);
       connections_.push_back(std::make_unique<RemoteEnd>(loop_, fd, RemoteBehavior(input_),
@@ -75,11 +75,11 @@ class MaliciousBackend final : public EventLoop::Handler {
 
 struct CloseObserver final : public ServerConnection::Owner {
   void OnClosedForAbuse() override {}
-  void OnConnectionClosed(ServerConnection*) override { closed = true; }
-  bool closed = false;
+  void OnConnectionClosed(ServerConnection*) override { is_closed = true; }
+  bool is_closed = false;
 };
 
-std::shared_ptr<const View> ViewOf(const std::shared_ptr<BackendStats>& stats) {
+std::shared_ptr<const View> MakeSingleBackendView(const std::shared_ptr<BackendStats>& stats) {
   auto view = std::make_shared<View>();
   view->policy = "round_robin";
   Backend& backend = view->backends.emplace_back();
@@ -91,8 +91,8 @@ std::shared_ptr<const View> ViewOf(const std::shared_ptr<BackendStats>& stats) {
   return view;
 }
 
-// Returns the client input: a read, a write and a stream that stays open. The client stays
-// connected after sending them.
+// Returns the bytes for the client's end of the connection. The client sends a read, a write and a
+// watch that stays open, and then remains connected. The first byte selects that RemoteBehavior.
 std::string MakeClientInput() {
   const std::string stay_connected_byte(1, '\x18');
   return absl::StrCat(stay_connected_byte, ClientPreface(),
@@ -110,14 +110,14 @@ void Run(absl::string_view input) {
   const SocketPair sockets;
   SteppedLoop stepped_loop(RemoteBehavior(client_input).step_duration);
   MaliciousBackend backend(&stepped_loop.loop(), input);
-  Worker worker(&stepped_loop.loop(), options, &resolver, ViewOf(stats), /*seed=*/1);
+  Worker worker(&stepped_loop.loop(), options, &resolver, MakeSingleBackendView(stats), /*seed=*/1);
   CloseObserver owner;
   ServerConnection connection(&stepped_loop.loop(), std::make_unique<Transport>(sockets.local_fd),
                               "host", server_options, &worker, &owner);
   connection.Start();
   RemoteEnd client(&stepped_loop.loop(), sockets.remote_fd, RemoteBehavior(client_input),
                    absl::string_view(client_input).substr(1));
-  stepped_loop.RunUntil([&owner] { return owner.closed; });
+  stepped_loop.RunUntil([&owner] { return owner.is_closed; });
   SYNOD_CHECK(worker.counters.open == 0) << worker.counters.open << " calls never ended";
   SYNOD_CHECK(worker.unread_bytes == 0)
       << worker.unread_bytes << " bytes are still counted as unread";
@@ -140,16 +140,16 @@ std::vector<std::string> Seeds() {
   const std::string settings = Frame(NGHTTP2_SETTINGS, 0, 0, "");
   const std::string goaway = Frame(NGHTTP2_GOAWAY, 0, 0, absl::string_view("\0\0\0\1\0\0\0\0", 8));
   const std::string reset = Frame(NGHTTP2_RST_STREAM, 0, 3, absl::string_view("\0\0\0\x07", 4));
-  const std::string unavailable =
+  const std::string unavailable_response =
       Frame(NGHTTP2_HEADERS, kEndHeaders | kEndStream, 1,
             HeaderBlock({{":status", "200"}, {"grpc-status", "14"}, {"grpc-message", "no"}}));
-  const std::string interim =
+  const std::string interim_response =
       Frame(NGHTTP2_HEADERS, kEndHeaders, 1, HeaderBlock({{":status", "103"}}));
   return {
       absl::StrCat(stay_connected_byte, settings, ResponseFrames(1, "0"), ResponseFrames(3, "0"),
                    ResponseFrames(5, "0")),
-      absl::StrCat(disconnect_byte, settings, interim, ResponseFrames(1, "5"), goaway),
-      absl::StrCat(stay_connected_byte, settings, unavailable, reset),
+      absl::StrCat(disconnect_byte, settings, interim_response, ResponseFrames(1, "5"), goaway),
+      absl::StrCat(stay_connected_byte, settings, unavailable_response, reset),
       absl::StrCat(disconnect_byte, "HTTP/1.1 400 Bad Request\r\n\r\n"),
   };
 }

@@ -1,5 +1,6 @@
-// Fuzzes backup import. The input is used twice: as a whole file, and as the pages that follow a
-// valid header. A backup must either be rejected or produce a fully readable store.
+// Fuzzes the import of backups. Each input is tried twice, first as a complete bbolt file and then
+// as the pages that follow a valid file header. A backup must either be rejected or produce a fully
+// readable store.
 #include <memory>
 
 #include "common/base/check.h"
@@ -28,7 +29,8 @@ void TryImport(const std::string& file) {
   if (!import_status.ok()) return;
   const auto machine = kv::StateMachine::Open(engine.get());
   SYNOD_CHECK(machine.ok()) << machine.status();
-  // GetBackupStatus() may fail on corruption in buckets that are not imported.
+  // GetBackupStatus() can fail even though the import succeeded, because it also reads the buckets
+  // that are not imported.
   SYNOD_CHECK(!backup_info.ok() || (*machine)->View()->revision() == backup_info->revision + 1);
   SYNOD_CHECK((*machine)->Hash().ok());
 }

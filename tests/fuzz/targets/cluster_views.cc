@@ -1,5 +1,6 @@
-// Fuzzes the cluster view that a malicious node sends to the balancer while two other nodes send
-// valid views. The merged view must remain serializable and usable for routing.
+// Fuzzes the balancer's handling of cluster views, in which nodes report the members, the leader
+// and their load. One malicious node sends the fuzz input, and two other nodes send valid views.
+// The balancer must still be able to serialize the merged view and to route calls with it.
 #include <grpcpp/support/status.h>
 
 #include <array>
@@ -66,14 +67,15 @@ void Render(const View& view, absl::Duration now) {
   balancer::v1::State state;
   balancer::FillState(view, now, &state);
   SYNOD_CHECK(balancer::v1::State().ParseFromString(state.SerializeAsString()))
-      << "serialized state is not parsable";
+      << "the serialized state cannot be parsed";
   balancer::StateJson(view, {}, now);
   balancer::CollectMetrics(view, {}, now);
 }
 
 void Run(absl::string_view input) {
   cluster::v1::View malicious_view;
-  const bool parsed = malicious_view.ParseFromArray(input.data(), static_cast<int>(input.size()));
+  const bool is_parsed =
+      malicious_view.ParseFromArray(input.data(), static_cast<int>(input.size()));
   balancer::DesiredState desired;
   desired.settings.policy = "weighted";
   desired.seeds = {kAddresses.begin(), kAddresses.end()};
@@ -81,9 +83,9 @@ void Run(absl::string_view input) {
   for (uint64_t node = 1; node <= kAddresses.size(); ++node) {
     ObservedBackend& backend = observed[kAddresses[node - 1]];
     backend.connected = true;
-    backend.view = balancer::FromProto(node == 2 && parsed ? malicious_view : ValidView(node));
+    backend.view = balancer::FromProto(node == 2 && is_parsed ? malicious_view : ValidView(node));
   }
-  if (!parsed) {
+  if (!is_parsed) {
     ObservedBackend& failed_backend = observed[kAddresses[1]];
     failed_backend.connected = false;
     failed_backend.error =
@@ -93,7 +95,7 @@ void Run(absl::string_view input) {
   std::shared_ptr<const View> view;
   absl::Duration now = absl::Hours(1);
   for (int round = 0; round < 3; ++round) {
-    now += absl::Seconds(6);  // weights need ten seconds of reports
+    now += absl::Seconds(6);  // computing weights requires ten seconds of load reports
     for (auto& [address, backend] : observed) backend.view_receive_time = now;
     view = updater.Update(desired, observed, now);
     CheckRoutable(view, now);

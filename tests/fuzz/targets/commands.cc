@@ -1,5 +1,6 @@
-// Fuzzes the decoder for commands from the log and from peers. All nodes must decode a command
-// identically, so every accepted command must round-trip through the encoder.
+// Fuzzes the decoder for state machine commands, which are read from the Paxos log or received from
+// peers. All nodes must decode a command identically, so every accepted command must round-trip
+// through the encoder.
 #include "common/base/check.h"
 #include "services/kv/command/command.h"
 #include "tests/fuzz/target.h"
@@ -11,7 +12,8 @@ void Run(absl::string_view input) {
   const auto command = kv::DecodeCommand(input);
   SYNOD_CHECK(kv::IsDecodable(input) == command.ok());
   if (!command.ok()) return;
-  // The encoding may differ from the input, because unknown header fields are skipped.
+  // The re-encoded command may differ from the input, because the decoder skips unknown header
+  // fields.
   const std::string bytes = kv::EncodeCommand(command->request, command->header);
   SYNOD_CHECK(bytes.size() <= input.size());
   const auto decoded = kv::DecodeCommand(bytes);

@@ -24,7 +24,7 @@ struct Options {
 };
 
 template <class T>
-void CheckValue(absl::string_view text) {
+void CheckRoundTrip(absl::string_view text) {
   T value{};
   if (!SetFlagValue(text, {}, &value).ok()) return;
   T reparsed{};
@@ -50,11 +50,11 @@ void ReadConfigFile(absl::string_view text) {
 }
 
 void Run(absl::string_view input) {
-  CheckValue<std::string>(input);
-  CheckValue<bool>(input);
-  CheckValue<int>(input);
-  CheckValue<int64_t>(input);
-  CheckValue<absl::Duration>(input);
+  CheckRoundTrip<std::string>(input);
+  CheckRoundTrip<bool>(input);
+  CheckRoundTrip<int>(input);
+  CheckRoundTrip<int64_t>(input);
+  CheckRoundTrip<absl::Duration>(input);
   ReadConfigFile(input);
 }
 

@@ -1,4 +1,4 @@
-// Fuzzes the path of etcd requests from the client to the state machine. Every request that passes
+// Fuzzes the parsing, validation and execution of etcd requests. Every request that passes
 // validation must produce a command that all nodes can decode and apply.
 #include <variant>
 
@@ -26,7 +26,7 @@ kv::Store NewStore() {
   return store;
 }
 
-void Write(const kv::Request& request) {
+void CheckEncodesAndApplies(const kv::Request& request) {
   const std::string bytes = kv::EncodeCommand(request);
   const auto decoded = kv::DecodeCommand(bytes);
   SYNOD_CHECK(decoded.ok()) << "a valid request encodes to an undecodable command";
@@ -56,7 +56,7 @@ void RunTxn(const pb::TxnRequest& message) {
   if (!api::FromProto(message, kMaxTxnOps, txn).ok()) return;
   if (kv::Validate(txn, kMaxTxnOps) != kv::Error::kNone) return;
   kv::EstimateApplyCost(txn);
-  if (!kv::IsReadOnly(txn)) return Write(std::move(txn));
+  if (!kv::IsReadOnly(txn)) return CheckEncodesAndApplies(std::move(txn));
   kv::Store store = NewStore();
   SYNOD_CHECK(store.machine().View()->Txn(txn).error != kv::Error::kCorrupt);
 }
@@ -64,12 +64,12 @@ void RunTxn(const pb::TxnRequest& message) {
 template <class Message>
 void ApplyIfValid(const Message& message) {
   const auto write = api::FromProto(message);
-  if (kv::Validate(write) == kv::Error::kNone) Write(write);
+  if (kv::Validate(write) == kv::Error::kNone) CheckEncodesAndApplies(write);
 }
 
 // Parses `bytes` as a Message and, on success, passes it to `handler`.
-template <class Message, class Serve>
-void ParseAndHandle(absl::string_view bytes, Serve handler) {
+template <class Message, class Handler>
+void ParseAndHandle(absl::string_view bytes, Handler handler) {
   Message message;
   if (message.ParseFromArray(bytes.data(), static_cast<int>(bytes.size()))) handler(message);
 }
@@ -89,7 +89,7 @@ void Run(absl::string_view input) {
       return ParseAndHandle<pb::TxnRequest>(bytes, RunTxn);
     case 'c':
       return ParseAndHandle<pb::CompactionRequest>(bytes, [](const pb::CompactionRequest& message) {
-        Write(kv::CompactRequest{message.revision(), message.physical()});
+        CheckEncodesAndApplies(kv::CompactRequest{message.revision(), message.physical()});
       });
     default:
       return;

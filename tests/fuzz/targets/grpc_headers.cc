@@ -26,11 +26,12 @@ std::string PercentDecode(absl::string_view text) {
 
 void Run(absl::string_view input) {
   if (const auto timeout = ParseGrpcTimeout(input)) {
-    // A forwarded timeout may be rounded down but never up, or the callee would run past the
-    // deadline.
-    const auto forwarded = ParseGrpcTimeout(FormatGrpcTimeout(*timeout));
-    SYNOD_CHECK(forwarded && *forwarded <= std::max(*timeout, absl::Nanoseconds(1)));
-    SYNOD_CHECK(*forwarded >= *timeout * 0.99) << input;
+    // A forwarded timeout may be rounded down but never up, because the callee must not run past
+    // the caller's deadline.
+    const auto forwarded_timeout = ParseGrpcTimeout(FormatGrpcTimeout(*timeout));
+    SYNOD_CHECK(forwarded_timeout &&
+                *forwarded_timeout <= std::max(*timeout, absl::Nanoseconds(1)));
+    SYNOD_CHECK(*forwarded_timeout >= *timeout * 0.99) << input;
   }
   const std::string encoded = PercentEncode(input);
   SYNOD_CHECK(

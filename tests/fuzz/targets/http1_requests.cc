@@ -16,7 +16,7 @@ namespace {
 void Run(absl::string_view input) {
   const std::string received = ServeConnection(input);
   if (received.empty() || absl::StartsWith(input.substr(1), "PRI")) return;  // The HTTP/2 preface.
-  if (absl::StrContains(input, "HEAD")) return;  // The response has a length but no body.
+  if (absl::StrContains(input, "HEAD")) return;  // HEAD responses omit the body.
   namespace http = boost::beast::http;
   for (boost::asio::const_buffer rest(received.data(), received.size()); rest.size() > 0;) {
     http::response_parser<http::string_body> parser;
@@ -30,7 +30,7 @@ void Run(absl::string_view input) {
 
 std::vector<std::string> Seeds() {
   const std::string fast_client(1, '\0');
-  const std::string slow_client(1, '\x19');  // One byte per second, without closing.
+  const std::string slow_client(1, '\x19');  // Sends one byte per second and stays connected.
   const std::string get_request =
       "GET /health?serializable=true&a=%41+b HTTP/1.1\r\nhost: a\r\n\r\n";
   return {

@@ -1,5 +1,6 @@
-// Fuzzes the metadata files in a node's data directory: the log identity, the manifest with the
-// promises, and the state control file. Any file that parses must round-trip.
+// Fuzzes the metadata files in a node's data directory: the log's identity file, the manifest that
+// stores the Paxos promises, and the state-control file that names the active state directory. Any
+// file that parses must round-trip.
 #include "services/storage/log/format/log_files.h"
 
 #include <xxhash.h>
@@ -37,7 +38,8 @@ void ReadIdentity(absl::string_view bytes) {
   SYNOD_CHECK(storage::CheckIdentity(&env, kDir, *identity).ok());
 }
 
-// Uses `body` as the first manifest copy, with a valid checksum (see docs/storage.md).
+// Writes `body` with a valid checksum as the first of the two manifest copies, and then opens the
+// manifest. See docs/storage.md for the format.
 void ReadManifest(absl::string_view body) {
   const std::array<uint64_t, 3> checksum_seed_input = {kIdentity.cluster.value(),
                                                        kIdentity.node.value(), 0};
@@ -67,7 +69,7 @@ void Run(absl::string_view input) {
   ReadStateControl(input);
 }
 
-// Returns the body of `file` without the envelope added by Seal().
+// Returns the body of `file`, without the magic string, length and checksum that Seal() adds.
 std::string UnsealBody(const std::string& file, absl::string_view magic, uint64_t seed) {
   return std::string(storage::Unseal("seed", magic, file, seed).value());
 }

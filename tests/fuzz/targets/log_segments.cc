@@ -1,6 +1,7 @@
-// Fuzzes the scan of a log segment's records file and identifiers file. The reported records must
-// be in order and within the segment. Rescanning an undamaged segment with the identifiers rebuilt
-// by the first scan must give the same result.
+// Fuzzes ScanSegment(), which reads the two files of a log segment: the records file and the
+// identifiers file (a second copy of each record's metadata). The records that it reports must be
+// in order and lie within the segment. A scan also rebuilds the identifiers. If the segment is
+// undamaged, a second scan with the rebuilt identifiers must give the same result.
 #include <algorithm>
 #include <optional>
 
@@ -36,7 +37,7 @@ void CheckScan(const SegmentScan& scan, absl::string_view records) {
 }
 
 // Input format: one byte that selects whether the segment is closed, the 16-bit size of the
-// identifiers, the identifiers, and the batches.
+// identifiers file, the contents of that file, and the batches of the records file.
 void Run(absl::string_view input) {
   ByteReader reader(input);
   const bool closed = reader.ReadFixed<uint8_t>() % 2 == 1;

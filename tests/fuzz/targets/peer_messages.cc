@@ -1,5 +1,5 @@
-// Fuzzes the decoder for Paxos messages from peers. Every accepted message must round-trip through
-// the encoder.
+// Fuzzes the decoder for Paxos messages from peers. Every message that the decoder accepts must
+// survive an encode/decode round trip.
 #include "common/base/check.h"
 #include "services/peers/codec/member_codec.h"
 #include "services/peers/codec/peer_codec.h"
@@ -25,7 +25,7 @@ absl::StatusOr<paxos::Message> Decode(absl::string_view bytes) {
   return peers::DecodeMessage(proto, kSender, kReceiver);
 }
 
-void ReadMemberChange(absl::string_view input) {
+void DecodeAsMemberChange(absl::string_view input) {
   paxos::v1::ChangeMembersRequest request;
   if (request.ParseFromArray(input.data(), static_cast<int>(input.size()))) {
     peers::DecodeMemberChange(request).IgnoreError();
@@ -37,7 +37,7 @@ void ReadMemberChange(absl::string_view input) {
 }
 
 void Run(absl::string_view input) {
-  ReadMemberChange(input);
+  DecodeAsMemberChange(input);
   const auto message = Decode(input);
   if (!message.ok()) return;
   paxos::SizeOf(*message);

@@ -1,5 +1,6 @@
-// Fuzzes snapshot reception with a descriptor and file chunks from a peer. Nothing may be written
-// outside the incoming directory, and a download completes only if every checksum matches.
+// Fuzzes the code that downloads a snapshot. The input simulates the snapshot descriptor and the
+// file chunks that a peer sends. The download must not write outside its own directory, and it may
+// complete only if every checksum matches.
 #include <xxhash.h>
 
 #include "absl/strings/match.h"
@@ -42,8 +43,8 @@ void Download(const SnapshotDescriptor& snapshot, ByteReader& chunks) {
   SYNOD_CHECK(directories->Install().ok());
 }
 
-// Input format: the descriptor body, which is given a valid checksum, followed by chunks. Each
-// chunk has a one-byte file index, a one-byte offset and its data.
+// Input format: the body of the descriptor, followed by chunks. The target adds a valid checksum to
+// the descriptor. Each chunk consists of a one-byte file index, a one-byte offset and the data.
 void Run(absl::string_view input) {
   SnapshotDescriptor::Parse(input).IgnoreError();
   ByteReader reader(input);

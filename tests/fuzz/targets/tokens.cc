@@ -1,8 +1,10 @@
-// Fuzzes simple tokens and JWTs of each algorithm family. Only a byte-for-byte copy of an issued
-// token may pass verification, and only with the key that signed it.
+// Fuzzes the verification of simple tokens and JWTs, with one algorithm from each JWT family. Only
+// a byte-for-byte copy of an issued token may pass verification, and only with the key that signed
+// it.
 //
-// The first byte of the input selects the algorithm. The rest is a token. If it consists of a
-// header line and a claims line, the target also builds JWTs from them with forged signatures.
+// The first byte of the input selects the algorithm. The rest is a token. If the token consists of
+// a header line and a claims line, the target also uses these two lines to build JWTs with forged
+// signatures.
 #include "services/api/auth/tokens.h"
 
 #include <openssl/evp.h>
@@ -49,11 +51,11 @@ void WriteSigningKey(const std::string& algorithm, const std::string& path) {
   EVP_PKEY_free(key);
 }
 
-// One issuer per algorithm. All inputs share them, because generating keys is slow.
+// One issuer per algorithm. The issuers are reused for all inputs, because generating keys is slow.
 struct TokenIssuers {
   struct Issuer {
     std::shared_ptr<const api::TokenProvider> provider;
-    std::map<std::string, std::string> issued_tokens = {};  // token to user name
+    std::map<std::string, std::string> issued_tokens = {};  // maps a token to its user name
   };
 
   TokenIssuers() {
@@ -103,14 +105,14 @@ void RunToken(absl::string_view input) {
 
   const std::vector<std::string> parts = absl::StrSplit(token, '\n');
   if (parts.size() != 2) return;
-  const std::string text =
+  const std::string signing_input =
       absl::StrCat(absl::WebSafeBase64Escape(parts[0]), ".", absl::WebSafeBase64Escape(parts[1]));
-  CheckToken(issuer, text + ".");
-  CheckToken(issuer,
-             absl::StrCat(text, ".",
-                          absl::WebSafeBase64Escape(api::SigningKey::FromSecret("")->Sign(text))));
+  CheckToken(issuer, signing_input + ".");
+  CheckToken(issuer, absl::StrCat(signing_input, ".",
+                                  absl::WebSafeBase64Escape(
+                                      api::SigningKey::FromSecret("")->Sign(signing_input))));
   for (const auto& [issued_token, user] : issuer.issued_tokens) {
-    CheckToken(issuer, text + issued_token.substr(issued_token.rfind('.')));
+    CheckToken(issuer, signing_input + issued_token.substr(issued_token.rfind('.')));
   }
 }
 

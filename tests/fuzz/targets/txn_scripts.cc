@@ -1,5 +1,5 @@
 // Fuzzes the synodctl transaction parser. A parsed transaction must not have more entries than the
-// input has lines, and quoted words must round-trip.
+// input has lines, and SplitWords() must restore any string that has been quoted and escaped.
 #include <algorithm>
 #include <sstream>
 

@@ -12,8 +12,8 @@ using paxos::ConfigurationChange;
 using paxos::ConfigurationHistory;
 using paxos::Value;
 
-// Members are parsed in any order but encoded in sorted order, so only the re-encoded form must be
-// stable.
+// The parser accepts cluster members in any order, but the encoder sorts them. The first round trip
+// may therefore change the bytes. A second round trip must leave them unchanged.
 template <class T>
 void CheckEncodingIsStable(absl::string_view bytes) {
   const auto parsed = T::Parse(bytes);

@@ -61,7 +61,7 @@ bool Cluster::Campaign(NodeId id) {
 }
 
 void Cluster::Deliver(const MessageFilter& filter) {
-  for (size_t remaining = CountMatching(filter); remaining > 0; --remaining) {
+  for (size_t num_remaining = CountMatching(filter); num_remaining > 0; --num_remaining) {
     auto message = network_.TakeFirst([&](const paxos::Message& candidate) {
       return filter.Matches(candidate) && !IsReceiverPaused(candidate);
     });

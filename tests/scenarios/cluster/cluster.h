@@ -1,5 +1,5 @@
-// The nodes of a scenario and the network between them. Clocks advance and messages are delivered
-// only on explicit calls.
+// The nodes of a scenario and the network between them. Nothing happens automatically: the caller
+// advances the clocks and delivers the messages.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_CLUSTER_H_
@@ -20,33 +20,34 @@ namespace synod::scenarios {
 class Cluster {
  public:
   struct Options {
-    int num_voters = 0;    // n1, n2, ...
-    bool may_vote = true;  // start as if the initial handshake had completed
-    size_t window = 0;     // the reconfiguration window α, in slots
+    int num_voters = 0;    // the voters are named n1, n2, ...
+    bool may_vote = true;  // if true, the voters skip the bootstrap handshake
+    size_t window = 0;     // the pipelining window α, in slots (see docs/protocol.md)
   };
 
   // Starts the voters. Precondition: the cluster has no nodes.
   void Bootstrap(const Options& options);
   // Adds a node without starting it. Precondition: the node ID is unused.
   Node& Add(Node::Options options);
-  // Starts a node with an empty log whose only known peer is `contact`. Precondition: the node ID
-  // is unused.
+  // Starts a new node with an empty log. The only peer that the node knows is `contact`.
+  // Precondition: the node ID is unused.
   void Join(NodeId node, NodeId contact);
 
   bool HasNode(NodeId node) const { return nodes_.contains(node); }
   Node& at(NodeId node) { return *nodes_.at(node); }
   const Node& at(NodeId node) const { return *nodes_.at(node); }
-  std::vector<NodeId> nodes() const;  // ascending
+  std::vector<NodeId> nodes() const;  // in ascending order
 
-  // Ticks only `node` until it starts an election. Returns false if it never does.
+  // Advances the clock of `node`, and of no other node, until `node` starts an election. Returns
+  // false if no election starts.
   bool Campaign(NodeId node);
 
   // Delivers the matching in-flight messages. Their responses stay in flight.
   void Deliver(const MessageFilter& filter);
   // Drops the matching in-flight messages.
   void Drop(const MessageFilter& filter);
-  // Delivers messages until only those addressed to paused nodes remain. Returns false if the
-  // cluster does not quiesce.
+  // Delivers messages until none are in flight, except for messages to paused nodes. Returns false
+  // if the nodes never stop sending messages.
   bool Stabilize();
 
   // Cuts the links between `node` and all other nodes in both directions.

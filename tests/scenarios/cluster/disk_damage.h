@@ -18,16 +18,17 @@ struct LogLocation {
   NodeId node;
 };
 
-// Flips a bit in the value of the newest record for `slot`. The record remains identifiable but
-// becomes unreadable. Returns false if the log has no such record.
+// Flips a bit in the value of the newest record for `slot`. Recovery can then still determine the
+// record's slot and ballot, but cannot read its value. Returns false if the log has no such record.
 bool CorruptValue(const LogLocation& log, Slot slot);
 
 // Zeroes the batch that contains the newest record for `slot`. Unless `keep_identifiers` is set,
-// also zeroes the batch's identifiers, so that recovery cannot determine which slots it covered.
-// Returns false if the log has no such record.
+// also zeroes the backup copies of the batch's metadata (see storage::RecordIdentifier), so that
+// recovery cannot determine which slots the batch covered. Returns false if the log has no such
+// record.
 bool EraseRecord(const LogLocation& log, Slot slot, bool keep_identifiers = false);
 
-// Flips a bit in both copies of the manifest, which stores the promises.
+// Flips a bit in both copies of the log's manifest, the file that stores the node's Paxos promises.
 void CorruptPromises(const LogLocation& log);
 
 }  // namespace synod::scenarios

@@ -13,40 +13,42 @@ namespace {
 
 using paxos::MessageBody;
 
-// Message type names, in the order of MessageBody.
+// Message type names, in the same order as the alternatives of the MessageBody variant.
 constexpr std::array<const char*, std::variant_size_v<MessageBody>> kMessageKindNames = {
     "PreVote",   "PreVoteReply", "Prepare",        "Promise",       "Reject",    "Accept",
     "Accepted",  "Heartbeat",    "HeartbeatReply", "ReadRequest",   "ReadReply", "Forward",
     "Rejection", "LearnRequest", "Learned",        "SnapshotOffer", "TakeOver",  "Greeting"};
 
-std::string BallotField(const paxos::Ballot& ballot) {
+std::string FormatBallotField(const paxos::Ballot& ballot) {
   return absl::StrCat("ballot ", FormatBallot(ballot));
 }
-std::string ChosenThroughField(Slot slot) {
+std::string FormatChosenThroughField(Slot slot) {
   return absl::StrCat(", chosen through ", slot.value());
 }
-std::string SlotField(Slot slot) {
+std::string FormatSlotField(Slot slot) {
   return absl::StrCat("slot ", slot.value());
 }
 
 // Formats the fields that follow the message type name.
 struct MessageFormatter {
   std::string operator()(const paxos::PreVote& pre_vote) const {
-    return absl::StrCat(BallotField(pre_vote.ballot), ChosenThroughField(pre_vote.chosen_through));
+    return absl::StrCat(FormatBallotField(pre_vote.ballot),
+                        FormatChosenThroughField(pre_vote.chosen_through));
   }
   std::string operator()(const paxos::PreVoteReply& reply) const {
-    return absl::StrCat(BallotField(reply.ballot), reply.granted ? ", granted" : ", denied",
+    return absl::StrCat(FormatBallotField(reply.ballot), reply.granted ? ", granted" : ", denied",
                         ", promised ", FormatBallot(reply.promised),
-                        ChosenThroughField(reply.chosen_through));
+                        FormatChosenThroughField(reply.chosen_through));
   }
   std::string operator()(const paxos::Prepare& prepare) const {
-    return absl::StrCat(BallotField(prepare.ballot), ChosenThroughField(prepare.chosen_through));
+    return absl::StrCat(FormatBallotField(prepare.ballot),
+                        FormatChosenThroughField(prepare.chosen_through));
   }
   std::string operator()(const paxos::Promise& promise) const {
-    std::string text =
-        absl::StrCat(BallotField(promise.ballot), ChosenThroughField(promise.chosen_through));
+    std::string text = absl::StrCat(FormatBallotField(promise.ballot),
+                                    FormatChosenThroughField(promise.chosen_through));
     for (const paxos::AcceptedValue& value : promise.accepted) {
-      absl::StrAppend(&text, "; accepted ", SlotField(value.slot), " at ",
+      absl::StrAppend(&text, "; accepted ", FormatSlotField(value.slot), " at ",
                       FormatBallot(value.ballot), ": ", FormatValue(value.value));
     }
     for (const paxos::WithheldVotes& votes : promise.withheld) {
@@ -59,26 +61,27 @@ struct MessageFormatter {
     return text;
   }
   std::string operator()(const paxos::Reject& reject) const {
-    return absl::StrCat(BallotField(reject.ballot), ", promised ", FormatBallot(reject.promised));
+    return absl::StrCat(FormatBallotField(reject.ballot), ", promised ",
+                        FormatBallot(reject.promised));
   }
   std::string operator()(const paxos::Accept& accept) const {
-    return absl::StrCat(BallotField(accept.ballot), ", ", SlotField(accept.slot), ": ",
-                        FormatValue(accept.value), ChosenThroughField(accept.chosen_through));
+    return absl::StrCat(FormatBallotField(accept.ballot), ", ", FormatSlotField(accept.slot), ": ",
+                        FormatValue(accept.value), FormatChosenThroughField(accept.chosen_through));
   }
   std::string operator()(const paxos::Accepted& accepted) const {
-    return absl::StrCat(BallotField(accepted.ballot), ", ", SlotField(accepted.slot));
+    return absl::StrCat(FormatBallotField(accepted.ballot), ", ", FormatSlotField(accepted.slot));
   }
   std::string operator()(const paxos::Heartbeat& heartbeat) const {
-    std::string text =
-        absl::StrCat(BallotField(heartbeat.ballot), ChosenThroughField(heartbeat.chosen_through));
+    std::string text = absl::StrCat(FormatBallotField(heartbeat.ballot),
+                                    FormatChosenThroughField(heartbeat.chosen_through));
     if (heartbeat.read_round != 0) absl::StrAppend(&text, ", round ", heartbeat.read_round);
-    if (heartbeat.sealed) absl::StrAppend(&text, ", sealed ", SlotField(heartbeat.sealed));
+    if (heartbeat.sealed) absl::StrAppend(&text, ", sealed ", FormatSlotField(heartbeat.sealed));
     if (heartbeat.transferring) absl::StrAppend(&text, ", transferring");
     return text;
   }
   std::string operator()(const paxos::HeartbeatReply& reply) const {
-    std::string text =
-        absl::StrCat(BallotField(reply.ballot), ChosenThroughField(reply.chosen_through));
+    std::string text = absl::StrCat(FormatBallotField(reply.ballot),
+                                    FormatChosenThroughField(reply.chosen_through));
     if (reply.durable_chosen != reply.chosen_through) {
       absl::StrAppend(&text, ", durable through ", reply.durable_chosen.value());
     }
@@ -89,33 +92,36 @@ struct MessageFormatter {
                         reply.holds_commands ? ", forwarding paused" : "");
   }
   std::string operator()(const paxos::ReadRequest& request) const {
-    return absl::StrCat(BallotField(request.ballot),
+    return absl::StrCat(FormatBallotField(request.ballot),
                         request.confirms_leader ? "" : ", does not confirm the leader");
   }
-  std::string operator()(const paxos::ReadReply& reply) const { return SlotField(reply.slot); }
+  std::string operator()(const paxos::ReadReply& reply) const {
+    return FormatSlotField(reply.slot);
+  }
   std::string operator()(const paxos::Forward& forward) const {
-    return absl::StrCat(BallotField(forward.ballot), ": ",
+    return absl::StrCat(FormatBallotField(forward.ballot), ": ",
                         FormatValue(paxos::Value::FromCommands(forward.commands)));
   }
   std::string operator()(const paxos::Rejection& rejection) const {
     return absl::StrCat("of commands ", absl::StrJoin(rejection.sequences, ", "));
   }
   std::string operator()(const paxos::LearnRequest& request) const {
-    return request.first_slot ? absl::StrCat("from ", SlotField(request.first_slot))
+    return request.first_slot ? absl::StrCat("from ", FormatSlotField(request.first_slot))
                               : "for a snapshot";
   }
   std::string operator()(const paxos::Learned& learned) const {
     std::vector<std::string> values;
     for (const paxos::ChosenValue& value : learned.values) {
-      values.push_back(absl::StrCat(SlotField(value.slot), ": ", FormatValue(value.value)));
+      values.push_back(absl::StrCat(FormatSlotField(value.slot), ": ", FormatValue(value.value)));
     }
-    return absl::StrCat(absl::StrJoin(values, "; "), ChosenThroughField(learned.chosen_through));
+    return absl::StrCat(absl::StrJoin(values, "; "),
+                        FormatChosenThroughField(learned.chosen_through));
   }
   std::string operator()(const paxos::SnapshotOffer& offer) const {
-    return absl::StrCat("through ", SlotField(offer.slot));
+    return absl::StrCat("through ", FormatSlotField(offer.slot));
   }
   std::string operator()(const paxos::TakeOver& take_over) const {
-    return BallotField(take_over.ballot);
+    return FormatBallotField(take_over.ballot);
   }
   std::string operator()(const paxos::Greeting& greeting) const {
     std::string text = absl::StrCat("incarnation ", greeting.incarnation,
@@ -129,14 +135,15 @@ struct MessageFormatter {
 
 struct RecordFormatter {
   std::string operator()(const paxos::PromiseRecord& promise) const {
-    return absl::StrCat("promise of ", BallotField(promise.ballot));
+    return absl::StrCat("promise of ", FormatBallotField(promise.ballot));
   }
   std::string operator()(const paxos::AcceptedRecord& accepted) const {
-    return absl::StrCat("accepted ", SlotField(accepted.slot), " at ", BallotField(accepted.ballot),
-                        ": ", FormatValue(accepted.value));
+    return absl::StrCat("accepted ", FormatSlotField(accepted.slot), " at ",
+                        FormatBallotField(accepted.ballot), ": ", FormatValue(accepted.value));
   }
   std::string operator()(const paxos::LearnedRecord& learned) const {
-    return absl::StrCat("learned ", SlotField(learned.slot), ": ", FormatValue(learned.value));
+    return absl::StrCat("learned ", FormatSlotField(learned.slot), ": ",
+                        FormatValue(learned.value));
   }
   std::string operator()(const paxos::PeerIncarnationsRecord& record) const {
     std::string names;
@@ -179,7 +186,7 @@ std::string FormatValue(const paxos::Value& value) {
     const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
     if (!change.ok()) return "unparsable configuration";
     return absl::StrCat("configuration of ", FormatConfiguration(change->next), ", based on ",
-                        SlotField(change->base_slot));
+                        FormatSlotField(change->base_slot));
   }
   return absl::StrJoin(value.Commands(), ", ", [](std::string* out, const auto& command) {
     const auto& payload = command.payload;
@@ -193,15 +200,16 @@ std::string FormatValue(const paxos::Value& value) {
 
 std::string FormatUnknownVote(const paxos::UnknownVote& vote) {
   if (vote.bound == paxos::Ballot::Max()) {
-    return absl::StrCat("unknown value in ", SlotField(vote.slot), ", chosen");
+    return absl::StrCat("unknown value in ", FormatSlotField(vote.slot), ", chosen");
   }
-  if (!vote.bound) return absl::StrCat("unknown value in ", SlotField(vote.slot), ", no vote");
-  return absl::StrCat("unknown vote in ", SlotField(vote.slot), ", up to ballot ",
+  if (!vote.bound)
+    return absl::StrCat("unknown value in ", FormatSlotField(vote.slot), ", no vote");
+  return absl::StrCat("unknown vote in ", FormatSlotField(vote.slot), ", up to ballot ",
                       FormatBallot(vote.bound));
 }
 
 std::string FormatWithheldVotes(const paxos::WithheldVotes& votes) {
-  const std::string slots = votes.first == votes.last ? SlotField(votes.first)
+  const std::string slots = votes.first == votes.last ? FormatSlotField(votes.first)
                                                       : absl::StrCat("slots ", votes.first.value(),
                                                                      " to ", votes.last.value());
   return absl::StrCat("withholds ", slots,
@@ -211,9 +219,9 @@ std::string FormatWithheldVotes(const paxos::WithheldVotes& votes) {
 }
 
 std::string FormatConfiguration(const paxos::Configuration& configuration) {
-  const std::string non_voting = MemberNames(configuration, /*voters=*/false);
+  const std::string non_voter_names = MemberNames(configuration, /*voters=*/false);
   return absl::StrCat("voters", MemberNames(configuration, /*voters=*/true),
-                      non_voting.empty() ? "" : ", non-voting", non_voting);
+                      non_voter_names.empty() ? "" : ", non-voting", non_voter_names);
 }
 
 const char* KindOf(const MessageBody& body) {
@@ -250,9 +258,10 @@ std::string FormatRecoveredState(const paxos::RecoveredState& recovered) {
     if (value.slot == chosen_through.next()) ++chosen_through;
   }
   std::string text = absl::StrCat("recovers: promised ", FormatBallot(recovered.promised),
-                                  ChosenThroughField(chosen_through));
-  if (recovered.vote_floor > recovered.applied) {
-    absl::StrAppend(&text, "; the log is truncated through slot ", recovered.vote_floor.value());
+                                  FormatChosenThroughField(chosen_through));
+  if (recovered.votes_discarded_through > recovered.applied) {
+    absl::StrAppend(&text, "; the log is truncated through slot ",
+                    recovered.votes_discarded_through.value());
   }
   for (const paxos::AcceptedValue& value : recovered.accepted) {
     absl::StrAppend(&text, "; accepted slot ", value.slot.value(), " at ",

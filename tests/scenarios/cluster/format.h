@@ -1,6 +1,6 @@
-// One-line formatting of Paxos messages, records, values and configurations for scenarios and
-// simulator traces. Random numbers (boot IDs, read IDs and incarnations not assigned by a script)
-// are omitted so that the output is deterministic.
+// Functions that format Paxos messages, log records, values and configurations as single lines for
+// scenarios and simulator traces. To keep the output deterministic, they omit randomly generated
+// numbers: boot IDs, read IDs and any log incarnations that the script did not assign.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 #define SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 
@@ -17,13 +17,13 @@
 
 namespace synod::scenarios {
 
-std::string NodeName(NodeId node);  // "n2"
+std::string NodeName(NodeId node);  // for example, "n2"
 
 // Returns the round and node, such as "2.1", or "none" for Ballot().
 std::string FormatBallot(const paxos::Ballot& ballot);
 
-// Returns "x, y" for commands, "no-op", or a configuration. Commands with non-printable payloads
-// are shown by ID.
+// Returns a list of command payloads such as "x, y", the text "no-op", or a description of a
+// configuration change. If a payload is not printable, the command's ID is shown instead.
 std::string FormatValue(const paxos::Value& value);
 
 // Example: "unknown vote in slot 3, up to ballot 1.1" or "unknown value in slot 3, chosen".
@@ -35,7 +35,8 @@ std::string FormatConfiguration(const paxos::Configuration& configuration);
 
 // Returns the name of the message type, such as "Accept" (see message.h).
 const char* KindOf(const paxos::MessageBody& body);
-// Returns the names of all message types, in the order of MessageBody.
+// Returns the names of all message types, in the same order as the alternatives of the MessageBody
+// variant.
 std::vector<absl::string_view> MessageKinds();
 // Returns the slot of a message, or Slot() if the message type has no slot.
 Slot SlotOf(const paxos::MessageBody& body);

@@ -1,5 +1,5 @@
-// The in-flight messages between the nodes of a scenario. Messages stay queued until a command
-// delivers or drops them.
+// The in-flight messages between the nodes of a scenario. Messages stay queued until a scenario
+// command delivers or drops them.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_NETWORK_H_
@@ -18,7 +18,7 @@
 
 namespace synod::scenarios {
 
-// Selects the messages that a command applies to. Unset fields match every message.
+// Selects the messages that a scenario command applies to. Unset fields match every message.
 struct MessageFilter {
   NodeId from;
   NodeId to;

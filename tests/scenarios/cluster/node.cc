@@ -8,7 +8,8 @@
 namespace synod::scenarios {
 namespace {
 
-// Maximum number of values per Learned message. Small, so that catch-up takes several messages.
+// Maximum number of values per Learned message. The limit is low, so that a lagging node needs
+// several messages to catch up.
 constexpr size_t kMaxValuesPerLearnedMessage = 2;
 
 std::string FormatFailure(group::Failure failure) {
@@ -90,8 +91,8 @@ void Node::Restore(std::unique_ptr<storage::FaultEnv> disk, State state) {
   durable_state_ = std::move(state);
 }
 
-void Node::HoldLog(bool held) {
-  if (held) {
+void Node::SetLogBlocked(bool blocked) {
+  if (blocked) {
     workers_.Hold(group::WorkerKind::kLog);
   } else {
     workers_.Release(group::WorkerKind::kLog);
@@ -114,7 +115,7 @@ void Node::Propose(const std::string& payload, paxos::CommandKind kind) {
                         Report(Level::kChange, absl::StrCat("reports failure of ", description,
                                                             ": ", FormatFailure(outcome.failure)));
                       });
-  if (id) last_sequence_ = id->sequence;
+  if (id) last_command_sequence_ = id->sequence;
   workers_.Run();
 }
 
@@ -157,8 +158,8 @@ void Node::Send(std::vector<paxos::Message> messages) {
   }
 }
 
-// Simulates a whole snapshot transfer at once. Flushes the source's state, truncates the local log,
-// replaces the local state and notifies the group.
+// Simulates an entire snapshot transfer in one step. Flushes the state of the sending node,
+// truncates the local log, replaces the local state and notifies the group.
 void Node::FetchSnapshot(const paxos::SnapshotFetch& fetch) {
   const auto source = deps_.nodes.find(fetch.from);
   group::Applier& applier = group_->applier();

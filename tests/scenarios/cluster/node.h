@@ -1,6 +1,7 @@
-// A cluster member for tests, consisting of a real group (services/group) and a log on an in-memory
-// disk. The workers run on the test thread until they are idle. A test can block the log worker.
-// The clock advances in ticks. The state machine records the applied values.
+// A cluster member for tests, consisting of a real replication group (services/group) and a log on
+// an in-memory disk. The group's background workers run on the test thread: each operation runs
+// them until they are idle. A test can block the worker that writes the log. The clock advances
+// only on request. The state machine merely records the values that are applied to it.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_NODE_H_
@@ -31,8 +32,9 @@ namespace synod::scenarios {
 inline constexpr ClusterId kCluster{1};
 inline constexpr char kLogDir[] = "log";
 
-// Returns the log incarnation of `node`. `disk_generation` starts at 1 and increases with each
-// wipe. For example, n2 has incarnation 102 initially and 202 after its disk is wiped.
+// Returns the incarnation (the unique ID) of the log of `node`. `disk_generation` starts at 1 and
+// increases with each wipe. For example, n2 has incarnation 102 initially and 202 after its disk is
+// wiped.
 constexpr uint64_t IncarnationOf(NodeId node, uint64_t disk_generation = 1) {
   return 100 * disk_generation + node.value();
 }
@@ -44,14 +46,15 @@ class Node final : private group::Host {
     NodeId id;
     paxos::ConfigurationHistory initial_configuration{};  // empty for a joining node
     std::vector<NodeId> contacts{};                       // peers to contact when joining
-    bool may_vote = false;  // start as if the initial handshake had completed
-    size_t window = 0;
+    bool may_vote = false;  // if true, the node skips the bootstrap handshake
+    size_t window = 0;      // the pipelining window α, in slots (see docs/protocol.md)
     // Injects a bug: recovery treats unreadable records as never written.
     bool ignore_lost_votes = false;
-    // See group::Driver::Options.
+    // Overload thresholds (see group::Driver::Options).
     size_t reject_commands_backlog_bytes = 32 << 20;
     size_t drop_messages_backlog_bytes = 128 << 20;
-    // If set, replaces the recording state machine. Must outlive the node.
+    // If set, the node uses this state instead of the state machine that only records values. Must
+    // outlive the node.
     group::AppliedState* state = nullptr;
   };
   // All dependencies must outlive the node.
@@ -60,7 +63,8 @@ class Node final : private group::Host {
     Network& network;
     const std::map<NodeId, std::unique_ptr<Node>>& nodes;
   };
-  // State machine contents. Only the durable copy survives a crash.
+  // The contents of the state machine. The node keeps an in-memory copy and a durable copy. Only
+  // the durable copy survives a crash.
   struct State {
     Slot slot;
     paxos::ConfigurationHistory configurations;
@@ -70,11 +74,12 @@ class Node final : private group::Host {
   Node(Options options, Deps deps);
   ~Node() override;
 
-  // Recovers from the disk. On error, the node stays down.
+  // Starts the node and recovers its state from the disk. On error, the node stays down.
   absl::Status Start();
   // Simulates kill -9. Unsynced data is lost.
   void Crash();
-  // Wipe() gives a crashed node an empty disk. LoseState() deletes only its durable state.
+  // Wipe() gives a crashed node an empty disk. LoseState() deletes only the durable copy of the
+  // state machine and keeps the log.
   void Wipe();
   void LoseState() { durable_state_ = {Slot(), options_.initial_configuration, {}}; }
   // Sets the disk and durable state of a node that has never been started.
@@ -86,9 +91,8 @@ class Node final : private group::Host {
   void SetPaused(bool paused) { paused_ = paused; }
   bool paused() const { return paused_; }
 
-  // Blocks (`held` is true) or unblocks log writes. While they are blocked, nothing becomes
-  // durable.
-  void HoldLog(bool held);
+  // Blocks or unblocks log writes. While writes are blocked, no log record becomes durable.
+  void SetLogBlocked(bool blocked);
 
   // The methods below require the node to be running.
 
@@ -97,7 +101,7 @@ class Node final : private group::Host {
   void Propose(const std::string& payload, paxos::CommandKind kind = paxos::CommandKind::kRequest);
   void Read(uint64_t read_id);
   void TransferLeadership(NodeId to);
-  // Makes the state durable. The group detects this on the next tick.
+  // Makes the state durable. The group notices the new durable state on the next tick.
   void Flush() { durable_state_ = state_; }
   // Calls Flush() and truncates the log through the applied slot.
   void TruncateLog();
@@ -155,7 +159,7 @@ class Node final : private group::Host {
   State durable_state_;
   uint64_t boot_count_ = 0;
   uint64_t disk_generation_ = 1;
-  uint64_t last_sequence_ = 0;
+  uint64_t last_command_sequence_ = 0;
   bool paused_ = false;
   testing::ManualClock clock_;
   testing::ManualWorkers workers_{&clock_};

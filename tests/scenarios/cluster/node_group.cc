@@ -1,4 +1,5 @@
-// The part of Node that creates the group and reports its activity to the transcript.
+// The part of Node that creates the replication group and reports the group's activity to the
+// transcript.
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "tests/scenarios/cluster/format.h"
@@ -73,7 +74,7 @@ class Node::ReportingReplica final : public testing::ForwardingReplica {
   std::deque<std::pair<paxos::PersistToken, paxos::Record>> unsynced_records_;
 };
 
-// State machine that stores its state in the Node.
+// A state machine that only records the applied values. It stores them in the Node.
 class Node::RecordingStateMachine final : public kv::StateMachine {
  public:
   explicit RecordingStateMachine(Node& node)
@@ -125,10 +126,11 @@ void Node::MakeGroup(paxos::RecoveredState recovered) {
                   .window = options_.window,
                   .max_batch_slots = 1,
                   .durable_check_interval = kTicks.tick()},
-      .first_sequence = last_sequence_ + 1};
+      .first_sequence = last_command_sequence_ + 1};
   // The scenario state machine accepts any text as a command.
   if (options_.state == nullptr) options.is_decodable = [](absl::string_view) { return true; };
-  const group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
+  const group::Group::Recovered group_state{recovered.votes_discarded_through,
+                                            recovered.configurations};
 
   paxos::ReplicaOptions replica_options;
   replica_options.self = id();

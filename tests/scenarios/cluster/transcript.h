@@ -1,4 +1,5 @@
-// Collects the output lines of a scenario command, which are recorded in the script.
+// Collects the lines that a scenario command prints. The runner compares these lines with the
+// output recorded in the scenario file.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_TRANSCRIPT_H_
@@ -26,18 +27,19 @@ class Transcript {
   void Add(Level level, std::string line) {
     if (!IsEnabled(level)) return;
     const bool is_effect = level == Level::kChange || level == Level::kRecord;
-    lines_.push_back((is_effect && indent_ ? "  " : "") + std::move(line));
+    lines_.push_back((is_effect && is_indenting_ ? "  " : "") + std::move(line));
   }
 
-  // Lines added until EndIndent() are effects of the last message and are indented under it.
-  void BeginIndent() { indent_ = level_ == Level::kMessage; }
-  void EndIndent() { indent_ = false; }
+  // Lines added between BeginIndent() and EndIndent() describe the effects of the most recently
+  // delivered message and are indented under that message.
+  void BeginIndent() { is_indenting_ = level_ == Level::kMessage; }
+  void EndIndent() { is_indenting_ = false; }
 
   std::vector<std::string> TakeLines() { return std::exchange(lines_, {}); }
 
  private:
   Level level_ = Level::kMessage;
-  bool indent_ = false;
+  bool is_indenting_ = false;
   std::vector<std::string> lines_;
 };
 

@@ -88,7 +88,7 @@ MessageFilter Arguments::TakeFilter() {
       filter.slot = Slot(TakeNumber());
       continue;
     }
-    filter.kind = Take("a kind");
+    filter.kind = Take("a message type");
     if (std::find(kinds.begin(), kinds.end(), filter.kind) == kinds.end()) {
       Fail(absl::StrCat("unknown message type '", filter.kind,
                         "'; valid types: ", absl::StrJoin(kinds, ", ")));

@@ -1,6 +1,6 @@
-// Parser for the arguments of a scenario command. The first error is recorded, and later calls
-// return empty values. A command therefore reads all its arguments and then checks the result of
-// Finish().
+// Parser for the arguments of a scenario command. The parser remembers the first error and returns
+// empty values from then on. A command can therefore read all its arguments and check for errors
+// once, by calling Finish().
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_COMMANDS_ARGUMENTS_H_
@@ -30,16 +30,16 @@ class Arguments {
   NodeId TakeDownNode();      // a node that is down
   NodeId TakeExistingNode();  // a node that is up or down
   NodeId TakeAnyNode();       // a node that need not exist yet
-  uint64_t TakeNumber();      // at least 1
+  uint64_t TakeNumber();      // a positive integer
   std::string TakeWord();     // any single word
   void ExpectLiteral(absl::string_view word);
 
-  // Consumes the next word and returns true if it equals `word`.
+  // If the next word equals `word`, consumes it and returns true.
   bool TakeIf(absl::string_view word);
   bool empty() const { return next_index_ == words_.size(); }
 
-  // TakeLink() parses "n1->n2", where either side may be omitted. TakeFilter() parses all remaining
-  // words, such as "n1->n2 Accept slot 3", where every part is optional.
+  // TakeLink() parses a link such as "n1->n2". Either node may be omitted. TakeFilter() parses all
+  // remaining words as a filter such as "n1->n2 Accept slot 3". Each part of a filter is optional.
   MessageFilter TakeLink();
   MessageFilter TakeFilter();
   bool IsNextWordLink() const;

@@ -8,7 +8,8 @@
 namespace synod::scenarios {
 namespace {
 
-// The default window is small so that a new configuration takes effect quickly.
+// A configuration chosen in slot i takes effect in slot i + α, where α is the size of the
+// pipelining window. The default is small so that configuration changes take effect quickly.
 constexpr size_t kDefaultWindowSlots = 4;
 
 void Bootstrap(Cluster& cluster, Arguments& arguments) {
@@ -110,15 +111,13 @@ void Read(Cluster& cluster, Arguments& arguments) {
 std::vector<Command> BasicCommands() {
   return {
       {"nodes COUNT [window SLOTS] [unbootstrapped]",
-       "create voters n1, n2, ... with α = SLOTS (default 4); with unbootstrapped, the nodes have "
-       "not completed the "
-       "initial "
-       "handshake",
+       "create voters n1, n2, ... with a pipelining window of SLOTS (default 4); unbootstrapped "
+       "nodes must complete the bootstrap handshake before they may vote",
        Bootstrap},
       {"tick NODE|all [TIMES]", "advance the clock without delivering messages", Tick},
       {"run TICKS", "tick all nodes, delivering all messages after each tick", RunTicks},
-      {"campaign NODE", "tick the node until it starts a pre-vote", Campaign},
-      {"elect NODE", "campaign and stabilize, showing only the result", Elect},
+      {"campaign NODE", "advance the node's clock until it starts a pre-vote", Campaign},
+      {"elect NODE", "run 'campaign' and 'stabilize', and print only the result", Elect},
       {"deliver [FROM->TO] [KIND] [slot SLOT]",
        "deliver matching in-flight messages; their responses stay in flight", Deliver},
       {"drop [FROM->TO] [KIND] [slot SLOT]", "drop matching in-flight messages", Drop},

@@ -19,7 +19,7 @@ struct Command {
   absl::string_view name() const { return usage.substr(0, usage.find(' ')); }
 };
 
-// Returns the commands for ticks, message delivery and client requests.
+// Returns the commands that advance clocks, deliver messages and submit client requests.
 std::vector<Command> BasicCommands();
 // Returns the commands that change membership or leadership.
 std::vector<Command> MembershipCommands();

@@ -45,12 +45,12 @@ void Resume(Cluster& cluster, Arguments& arguments) {
 
 void HoldLog(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.TakeRunningNode();
-  if (arguments.Finish()) cluster.at(node).HoldLog(true);
+  if (arguments.Finish()) cluster.at(node).SetLogBlocked(true);
 }
 
 void ReleaseLog(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.TakeRunningNode();
-  if (arguments.Finish()) cluster.at(node).HoldLog(false);
+  if (arguments.Finish()) cluster.at(node).SetLogBlocked(false);
 }
 
 LogLocation LogLocationOf(Cluster& cluster, NodeId node) {
@@ -96,21 +96,21 @@ void Wipe(Cluster& cluster, Arguments& arguments) {
 
 std::vector<Command> FaultCommands() {
   return {
-      {"cut NODE|FROM->TO", "drop all messages on every link of a node, or on one link", Cut},
+      {"cut NODE|FROM->TO", "drop all messages to and from NODE, or from FROM to TO", Cut},
       {"heal [FROM->TO]", "restore all links, or one link", Heal},
-      {"crash NODE", "kill the node, losing unsynced log records", Crash},
+      {"crash NODE", "kill the node; its unsynced log records are lost", Crash},
       {"restart NODE", "restart a crashed node from its log", Restart},
       {"pause NODE", "suspend the node; messages to it are queued", Pause},
       {"resume NODE", "resume a paused node without advancing its clock", Resume},
       {"hold-log NODE", "block the node's log writes", HoldLog},
       {"release-log NODE", "unblock the node's log writes", ReleaseLog},
       {"damage NODE slot SLOT|promises",
-       "flip a bit in a crashed node's log: in the slot's newest record, or in both copies of the "
-       "promises",
+       "flip a bit in a crashed node's log, either in the slot's newest record or in both copies "
+       "of the promises",
        Damage},
       {"erase NODE slot SLOT",
-       "erase the slot's newest record and its identifier from a crashed node's log", Erase},
-      {"lose-state NODE", "delete a crashed node's state but keep its log", LoseState},
+       "erase the slot's newest record and all its metadata from a crashed node's log", Erase},
+      {"lose-state NODE", "delete a crashed node's applied state but keep its log", LoseState},
       {"wipe NODE", "erase a crashed node's disk", Wipe},
   };
 }

@@ -102,12 +102,13 @@ void SetOutputLevel(Cluster& cluster, Arguments& arguments) {
 std::vector<Command> InspectionCommands() {
   return {
       {"show messages|records|changes|nothing",
-       "set the output level; each level includes those listed after it", SetOutputLevel},
+       "set the output level; each level includes the levels listed after it", SetOutputLevel},
       {"status [NODE]", "print the status of one node or all nodes", PrintStatus},
       {"log NODE", "print the contents of the node's log", PrintLog},
       {"in-flight", "print the in-flight messages", PrintInFlight},
-      {"flush NODE", "make the node's state durable", Flush},
-      {"truncate-log NODE", "flush, then truncate the log through the applied slot", TruncateLog},
+      {"flush NODE", "make the node's applied state durable", Flush},
+      {"truncate-log NODE", "run 'flush', then truncate the log through the last applied slot",
+       TruncateLog},
   };
 }
 

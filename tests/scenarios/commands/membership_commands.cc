@@ -1,5 +1,5 @@
-// Membership commands. As with a client request, each change is computed from the latest
-// configuration known to the node.
+// Commands that change membership or leadership. Each membership change is based on the latest
+// configuration that the proposing node knows, just as it would be for a client request.
 #include <functional>
 #include <set>
 #include <utility>
@@ -23,8 +23,8 @@ void ProposeChange(Node& node, const std::function<void(Members&)>& edit) {
   node.Propose(change.Encode(), paxos::CommandKind::kConfiguration);
 }
 
-// Returns the log incarnation of member `id` as known to `node`. Returns 0 if `node` is not the
-// leader or has had no contact with the member.
+// Returns the incarnation (the unique ID) of the log of member `id`, as known to `node`. Returns 0
+// if `node` is not the leader or has had no contact with the member.
 uint64_t KnownIncarnation(const Node& node, NodeId id) {
   for (const paxos::MemberProgress& member : node.progress()) {
     if (member.id == id) return member.incarnation;
@@ -32,17 +32,18 @@ uint64_t KnownIncarnation(const Node& node, NodeId id) {
   return 0;
 }
 
-// Finishes argument parsing and returns true if it succeeded. Records an error unless `node` has a
-// configuration that includes `member` (if `contained` is true) or excludes it (if false).
+// Checks that `member` is in the configuration of `node` or, if `expect_member` is false, that it
+// is not. Records an error if the check fails. Then calls arguments.Finish() and returns its
+// result.
 bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member,
-                     bool contained) {
+                     bool expect_member) {
   if (!node || !member) return arguments.Finish();
   const auto configuration = cluster.at(node).status().configuration;
   if (configuration == nullptr) {
     arguments.Fail(absl::StrCat(NodeName(node), " has no configuration yet"));
-  } else if (configuration->Contains(member) != contained) {
-    arguments.Fail(
-        absl::StrCat(NodeName(member), contained ? " is not a member" : " is already a member"));
+  } else if (configuration->Contains(member) != expect_member) {
+    arguments.Fail(absl::StrCat(NodeName(member),
+                                expect_member ? " is not a member" : " is already a member"));
   }
   return arguments.Finish();
 }
@@ -59,7 +60,7 @@ void Join(Cluster& cluster, Arguments& arguments) {
 void AddNonVoting(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.TakeRunningNode();
   const NodeId new_member = arguments.TakeAnyNode();
-  if (!CheckMembership(cluster, arguments, node, new_member, /*contained=*/false)) return;
+  if (!CheckMembership(cluster, arguments, node, new_member, /*expect_member=*/false)) return;
   ProposeChange(cluster.at(node), [&](Members& members) {
     members.push_back({new_member, false, 0, ""});
   });
@@ -68,7 +69,7 @@ void AddNonVoting(Cluster& cluster, Arguments& arguments) {
 void Promote(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.TakeRunningNode();
   const NodeId promoted_member = arguments.TakeAnyNode();
-  if (!CheckMembership(cluster, arguments, node, promoted_member, /*contained=*/true)) return;
+  if (!CheckMembership(cluster, arguments, node, promoted_member, /*expect_member=*/true)) return;
   const uint64_t incarnation = KnownIncarnation(cluster.at(node), promoted_member);
   if (incarnation == 0) {
     cluster.transcript().Add(Level::kResult,
@@ -86,7 +87,7 @@ void Promote(Cluster& cluster, Arguments& arguments) {
 void Remove(Cluster& cluster, Arguments& arguments) {
   const NodeId node = arguments.TakeRunningNode();
   const NodeId member = arguments.TakeAnyNode();
-  if (!CheckMembership(cluster, arguments, node, member, /*contained=*/true)) return;
+  if (!CheckMembership(cluster, arguments, node, member, /*expect_member=*/true)) return;
   ProposeChange(cluster.at(node), [&](Members& members) {
     std::erase_if(members, [&](const paxos::ConfigMember& entry) { return entry.id == member; });
   });
@@ -117,9 +118,10 @@ void TransferLeadership(Cluster& cluster, Arguments& arguments) {
 
 std::vector<Command> MembershipCommands() {
   return {
-      {"join NODE via CONTACT", "start a new node with an empty log that knows only CONTACT", Join},
-      {"add-non-voting NODE MEMBER", "propose adding a non-voting member, which may start later",
-       AddNonVoting},
+      {"join NODE via CONTACT", "start a new node that has an empty log and knows only CONTACT",
+       Join},
+      {"add-non-voting NODE MEMBER",
+       "propose adding a non-voting member; it need not be running yet", AddNonVoting},
       {"promote NODE MEMBER", "propose promoting a member to voter; NODE must be the leader",
        Promote},
       {"remove NODE MEMBER", "propose removing a member", Remove},

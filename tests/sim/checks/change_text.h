@@ -1,4 +1,5 @@
-// Formats key changes as text, for comparing watch events with the model.
+// Formats puts and deletes as text, so that watch events can be compared with the changes in the
+// reference model.
 #ifndef SYNOD_TESTS_SIM_CHECKS_CHANGE_TEXT_H_
 #define SYNOD_TESTS_SIM_CHECKS_CHANGE_TEXT_H_
 

@@ -1,5 +1,6 @@
-// Tests the simulator's checkers with small handwritten histories and records that violate their
-// rules.
+// Tests the simulator's checkers with small handwritten client histories and log records. Most of
+// these inputs violate one rule. Labels such as W1 and A1 refer to the rules listed in witness.h
+// and shadow_acceptor.h.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -168,27 +169,27 @@ class CompactionTest : public WitnessTest {
   }
 };
 
-TEST_F(CompactionTest, ReadMustFailAfterCompaction) {
+TEST_F(CompactionTest, ReadOfOldRevisionMustFailAfterCompaction) {
   EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), IsEmpty());
   EXPECT_THAT(CheckRead(30, kv::Error::kNone), StartsWith("W3"));
 }
 
-TEST_F(CompactionTest, ReadMustSucceedBeforeCompaction) {
+TEST_F(CompactionTest, ReadOfOldRevisionMustSucceedBeforeCompaction) {
   EXPECT_THAT(CheckRead(23, kv::Error::kNone), IsEmpty());
   EXPECT_THAT(CheckRead(23, kv::Error::kCompacted), StartsWith("W3"));
 }
 
-TEST_F(CompactionTest, ReadMustSucceedWithoutCompaction) {
+TEST_F(CompactionTest, ReadOfOldRevisionMustSucceedWithoutCompaction) {
   log_.pop_back();
   history_.pop_back();
   EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), StartsWith("W2"));
 }
 
-paxos::Ballot BallotOfRound(uint64_t round) {
+paxos::Ballot BallotForRound(uint64_t round) {
   return {round, NodeId(1)};
 }
 
-// Returns a shadow acceptor whose log is allowed to vote.
+// Returns a shadow acceptor that is allowed to vote.
 ShadowAcceptor NewVotingAcceptor() {
   ShadowAcceptor acceptor;
   acceptor.OnDurable(paxos::MayVoteRecord{});
@@ -197,67 +198,69 @@ ShadowAcceptor NewVotingAcceptor() {
 
 TEST(ShadowAcceptorTest, DetectsPromiseRegression) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  EXPECT_THAT(acceptor.OnLogged(paxos::PromiseRecord{BallotOfRound(2)}), IsEmpty());
-  EXPECT_THAT(acceptor.OnLogged(paxos::PromiseRecord{BallotOfRound(1)}), StartsWith("A1"));
-  const paxos::AcceptedRecord stale_vote{Slot(1), BallotOfRound(1), {}, Slot()};
+  EXPECT_THAT(acceptor.OnLogged(paxos::PromiseRecord{BallotForRound(2)}), IsEmpty());
+  EXPECT_THAT(acceptor.OnLogged(paxos::PromiseRecord{BallotForRound(1)}), StartsWith("A1"));
+  const paxos::AcceptedRecord stale_vote{Slot(1), BallotForRound(1), {}, Slot()};
   EXPECT_THAT(acceptor.OnLogged(stale_vote), StartsWith("A1"));
 }
 
-// The log contains a vote when the process is killed, and later also a higher promise. Because of
-// corruption, the next recovery no longer knows that the vote's slot is chosen.
+// The node logs a vote and is killed. The first recovery reports the slot as chosen, and the node
+// then promises a higher ballot. Because of corruption, the second recovery reports the old vote
+// instead of the chosen value. The checker must accept that vote but reject a vote that was never
+// logged.
 TEST(ShadowAcceptorTest, AcceptsOnlyRecoveredVotesThatWereLogged) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  acceptor.OnLogged(paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()});
+  acceptor.OnLogged(paxos::AcceptedRecord{Slot(1), BallotForRound(1), {}, Slot()});
   paxos::RecoveredState recovered;
   recovered.may_vote = true;
-  recovered.promised = BallotOfRound(1);
+  recovered.promised = BallotForRound(1);
   recovered.chosen = {{Slot(1), {}}};
   EXPECT_THAT(acceptor.OnRecovered(recovered, false), IsEmpty());
-  acceptor.OnLogged(paxos::PromiseRecord{BallotOfRound(2)});
-  acceptor.OnDurable(paxos::PromiseRecord{BallotOfRound(2)});
-  recovered.promised = recovered.lost_through = BallotOfRound(2);
+  acceptor.OnLogged(paxos::PromiseRecord{BallotForRound(2)});
+  acceptor.OnDurable(paxos::PromiseRecord{BallotForRound(2)});
+  recovered.promised = recovered.lost_through = BallotForRound(2);
   recovered.chosen.clear();
-  recovered.accepted = {{Slot(1), BallotOfRound(1), {}}};
+  recovered.accepted = {{Slot(1), BallotForRound(1), {}}};
   EXPECT_THAT(acceptor.OnRecovered(recovered, true), IsEmpty());
-  recovered.accepted = {{Slot(2), BallotOfRound(1), {}}};
+  recovered.accepted = {{Slot(2), BallotForRound(1), {}}};
   EXPECT_THAT(acceptor.OnRecovered(recovered, true), StartsWith("A4"));
 }
 
-TEST(ShadowAcceptorTest, AllowsCorruptLogWithoutPromiseToLoseLearnedValues) {
+TEST(ShadowAcceptorTest, AllowsLosingLearnedValuesToCorruptionIfNothingWasPromised) {
   paxos::RecoveredState recovered;
   recovered.may_vote = true;
-  for (const bool damaged : {false, true}) {
+  for (const bool log_damaged : {false, true}) {
     ShadowAcceptor acceptor = NewVotingAcceptor();
     acceptor.OnDurable(paxos::LearnedRecord{Slot(1), {}});
-    EXPECT_EQ(acceptor.OnRecovered(recovered, damaged).empty(), damaged);
+    EXPECT_EQ(acceptor.OnRecovered(recovered, log_damaged).empty(), log_damaged);
   }
 }
 
 TEST(ShadowAcceptorTest, DetectsResponseBeforeSync) {
   const ShadowAcceptor acceptor = NewVotingAcceptor();
-  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotOfRound(1), Slot(), {}}), StartsWith("A2"));
-  EXPECT_THAT(acceptor.OnSend(paxos::Prepare{BallotOfRound(1), Slot()}), StartsWith("A2"));
-  EXPECT_THAT(acceptor.OnSend(paxos::Accepted{BallotOfRound(1), Slot(1)}), StartsWith("A2"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotForRound(1), Slot(), {}}), StartsWith("A2"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Prepare{BallotForRound(1), Slot()}), StartsWith("A2"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Accepted{BallotForRound(1), Slot(1)}), StartsWith("A2"));
 }
 
 TEST(ShadowAcceptorTest, DetectsOmittedAndLostVotes) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
-  acceptor.OnDurable(paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()});
-  acceptor.OnDurable(paxos::PromiseRecord{BallotOfRound(2)});
-  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotOfRound(2), Slot(), {}}), StartsWith("A3"));
+  acceptor.OnDurable(paxos::AcceptedRecord{Slot(1), BallotForRound(1), {}, Slot()});
+  acceptor.OnDurable(paxos::PromiseRecord{BallotForRound(2)});
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotForRound(2), Slot(), {}}), StartsWith("A3"));
   paxos::RecoveredState recovered;
-  recovered.promised = BallotOfRound(2);
+  recovered.promised = BallotForRound(2);
   EXPECT_THAT(acceptor.OnRecovered(recovered, false), StartsWith("A4"));
 }
 
-// Sets up a vote in slot 1 at ballot 1 and a promise for ballot 2. The tests then recover from a
-// corrupt log.
+// Sets up a vote in slot 1 at ballot 1 and a promise for ballot 2. Each test then simulates
+// recovery from a corrupt log.
 class LostVoteTest : public ::testing::Test {
  protected:
   LostVoteTest() {
-    acceptor_.OnDurable(paxos::AcceptedRecord{Slot(1), BallotOfRound(1), {}, Slot()});
-    acceptor_.OnDurable(paxos::PromiseRecord{BallotOfRound(2)});
-    recovered_.promised = BallotOfRound(2);
+    acceptor_.OnDurable(paxos::AcceptedRecord{Slot(1), BallotForRound(1), {}, Slot()});
+    acceptor_.OnDurable(paxos::PromiseRecord{BallotForRound(2)});
+    recovered_.promised = BallotForRound(2);
     recovered_.may_vote = true;
   }
 
@@ -266,47 +269,49 @@ class LostVoteTest : public ::testing::Test {
 };
 
 TEST_F(LostVoteTest, AcceptsLostVoteReportedWithBallotBound) {
-  recovered_.lost_votes = {{Slot(1), BallotOfRound(1)}};
+  recovered_.lost_votes = {{Slot(1), BallotForRound(1)}};
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
-  const auto promise_withholding = [](Slot first, Slot last) {
-    return paxos::Promise{BallotOfRound(2), Slot(), {}, Slot(), {{first, last, BallotOfRound(1)}}};
+  const auto promise_with_withheld_votes = [](Slot first, Slot last) {
+    return paxos::Promise{
+        BallotForRound(2), Slot(), {}, Slot(), {{first, last, BallotForRound(1)}}};
   };
-  EXPECT_THAT(acceptor_.OnSend(promise_withholding(Slot(1), Slot(1))), IsEmpty());
-  EXPECT_THAT(acceptor_.OnSend(promise_withholding(Slot(2), Slot(3))), StartsWith("A3"));
-  EXPECT_THAT(acceptor_.OnSend(paxos::Promise{BallotOfRound(2), Slot(), {}}), StartsWith("A3"));
+  EXPECT_THAT(acceptor_.OnSend(promise_with_withheld_votes(Slot(1), Slot(1))), IsEmpty());
+  EXPECT_THAT(acceptor_.OnSend(promise_with_withheld_votes(Slot(2), Slot(3))), StartsWith("A3"));
+  EXPECT_THAT(acceptor_.OnSend(paxos::Promise{BallotForRound(2), Slot(), {}}), StartsWith("A3"));
 }
 
-TEST_F(LostVoteTest, RejectsLowerBoundOrWrongSlot) {
-  recovered_.lost_votes = {{Slot(1), paxos::Ballot()}, {Slot(2), BallotOfRound(1)}};
+TEST_F(LostVoteTest, RejectsReportWithTooLowBallotOrWrongSlot) {
+  recovered_.lost_votes = {{Slot(1), paxos::Ballot()}, {Slot(2), BallotForRound(1)}};
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), StartsWith("A4"));
 }
 
 TEST_F(LostVoteTest, RequiresReportingLostVotesUntilRepaired) {
-  recovered_.lost_through = BallotOfRound(1);
+  recovered_.lost_through = BallotForRound(1);
   EXPECT_THAT(acceptor_.OnRecovered(recovered_, true), IsEmpty());
-  const paxos::Promise empty_promise{BallotOfRound(2), Slot(), {}};
+  const paxos::Promise empty_promise{BallotForRound(2), Slot(), {}};
   EXPECT_THAT(acceptor_.OnSend(empty_promise), StartsWith("A3"));
   acceptor_.OnDurable(paxos::RepairedRecord{});
   EXPECT_THAT(acceptor_.OnSend(empty_promise), IsEmpty());
 }
 
-TEST(ShadowAcceptorTest, DetectsVoteFromNonVotingLog) {
+TEST(ShadowAcceptorTest, DetectsVoteWithoutPermissionToVote) {
   ShadowAcceptor acceptor;
-  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotOfRound(1), Slot(), {}}), StartsWith("A5"));
+  EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotForRound(1), Slot(), {}}), StartsWith("A5"));
   acceptor = NewVotingAcceptor();
   acceptor.OnWiped();
   EXPECT_THAT(acceptor.OnDurable(paxos::MayVoteRecord{}), StartsWith("A5"));
 }
 
-TEST(ObserverTest, QueuedChangeIsPending) {
+TEST(ObserverTest, TreatsQueuedConfigurationChangeAsPending) {
   World world(nullptr);
   Observer observer(world, 2, 2, /*window=*/4);
   observer.OnChangeRequested({NodeId(1), 1});
   EXPECT_FALSE(observer.IsMembershipSettled());
 }
 
-// The next configuration is unknown until the gap is filled.
-TEST(ObserverTest, ChangeChosenAboveGapIsPending) {
+// A change that is chosen in slot 2 stays pending until slot 1 is chosen as well, because the
+// resulting configuration depends on all earlier slots.
+TEST(ObserverTest, TreatsConfigurationChangeAsPendingUntilEarlierSlotsAreChosen) {
   World world(nullptr);
   Observer observer(world, 2, 2, /*window=*/4);
   EXPECT_TRUE(observer.IsMembershipSettled());
@@ -314,7 +319,7 @@ TEST(ObserverTest, ChangeChosenAboveGapIsPending) {
   const paxos::Command command{{NodeId(1), 1}, change.Encode(), paxos::CommandKind::kConfiguration};
   observer.OnProposed(command);
   const auto vote = [&](uint64_t slot, const paxos::Value& value) {
-    const paxos::AcceptedRecord record{Slot(slot), BallotOfRound(1), value, Slot()};
+    const paxos::AcceptedRecord record{Slot(slot), BallotForRound(1), value, Slot()};
     for (const uint64_t node : {1, 2}) observer.OnDurable(NodeId(node), {record});
   };
   vote(2, paxos::Value::FromCommands({command}));
@@ -324,14 +329,15 @@ TEST(ObserverTest, ChangeChosenAboveGapIsPending) {
   EXPECT_THAT(world.verdict.failure(), IsEmpty());
 }
 
-// A wiped node logs accepted values only in order to learn them. Its acceptance at an old ballot
-// plus one real vote must not count as a majority, which would conflict with the value that the
-// other nodes choose later.
-TEST(ObserverTest, IgnoresVotesFromWipedLog) {
+// A node whose disk was wiped still logs accepted values so that it can learn them, but these
+// records are not votes. If the observer counted such a record toward a majority, it would consider
+// the first value chosen and report a false conflict when the other nodes later choose a different
+// value.
+TEST(ObserverTest, IgnoresVotesFromWipedNode) {
   World world(nullptr);
   Observer observer(world, 3, 3, /*window=*/4);
   const auto accept = [&](uint64_t node, uint64_t round, const paxos::Value& value) {
-    const paxos::AcceptedRecord record{Slot(1), BallotOfRound(round), value, Slot()};
+    const paxos::AcceptedRecord record{Slot(1), BallotForRound(round), value, Slot()};
     observer.OnDurable(NodeId(node), {record});
   };
   const paxos::Command command{{NodeId(1), 1}, "payload"};

@@ -7,7 +7,7 @@ namespace synod::sim {
 
 int CoverageTracker::CountNodesWithRole(paxos::Role role) const {
   return static_cast<int>(std::count_if(nodes_.begin(), nodes_.end(), [role](const auto& node) {
-    return node.second.joined && node.second.role == role;
+    return node.second.has_joined && node.second.role == role;
   }));
 }
 
@@ -16,7 +16,8 @@ void CoverageTracker::OnStatus(NodeId node, const paxos::ReplicaStatus& status,
   NodeState& state = nodes_[node];
   const paxos::Role previous_role = std::exchange(state.role, status.role);
   if (previous_role == paxos::Role::kLeader && status.role != paxos::Role::kLeader) {
-    // A leader that steps down voluntarily has no known leader at first.
+    // If the node knows of no other leader and has promised no higher ballot, it stepped down
+    // voluntarily.
     if (!status.leader_ballot && status.promised == state.leader_ballot) {
       Hit(state.ticks_without_quorum >= election_ticks ? CoveragePoint::kMinorityLeaderSteppedDown
                                                        : CoveragePoint::kStalledLeaderSteppedDown);
@@ -35,20 +36,20 @@ void CoverageTracker::OnStatus(NodeId node, const paxos::ReplicaStatus& status,
 
 void CoverageTracker::OnStarted(NodeId node) {
   nodes_[node] = NodeState();
-  nodes_[node].running = true;
+  nodes_[node].is_running = true;
 }
 
 void CoverageTracker::OnJoined(NodeId node) {
-  nodes_[node].joined = true;
+  nodes_[node].has_joined = true;
 }
 
 void CoverageTracker::OnDied(NodeId node) {
   const NodeState& state = nodes_[node];
-  if (!state.joined) Hit(CoveragePoint::kCrashInRecovery);
+  if (!state.has_joined) Hit(CoveragePoint::kCrashInRecovery);
   if (state.role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderCrashed);
   nodes_[node] = NodeState();
   const bool any_running = std::any_of(nodes_.begin(), nodes_.end(),
-                                       [](const auto& other) { return other.second.running; });
+                                       [](const auto& other) { return other.second.is_running; });
   if (!any_running) Hit(CoveragePoint::kAllNodesDown);
 }
 
@@ -56,12 +57,13 @@ void CoverageTracker::OnPaused(NodeId node) {
   if (nodes_[node].role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderPaused);
 }
 
-// Counts each value of chosen_through only once, regardless of the sender and of retransmissions,
-// so that every hit implies progress.
+// Detects a Prepare that requests the remainder of a truncated promise. The coverage point is hit
+// only when chosen_through has increased, so retransmissions and requests from other senders are
+// not counted again.
 void CoverageTracker::OnPrepare(NodeId to, const paxos::Prepare& prepare) {
   if (!truncated_promises_.contains({prepare.ballot, to})) return;
-  if (prepare.chosen_through <= remainder_requested_above_) return;
-  remainder_requested_above_ = prepare.chosen_through;
+  if (prepare.chosen_through <= last_counted_chosen_through_) return;
+  last_counted_chosen_through_ = prepare.chosen_through;
   Hit(CoveragePoint::kPromiseRemainderRequested);
 }
 
@@ -103,7 +105,7 @@ void CoverageTracker::OnSend(const paxos::Message& message) {
 void CoverageTracker::OnReceive(const paxos::Message& message) {
   if (const auto* forward = std::get_if<paxos::Forward>(&message.body)) {
     if (!received_forwards_.insert({forward->boot_id, forward->number}).second) {
-      Hit(CoveragePoint::kForwardedTwice);
+      Hit(CoveragePoint::kForwardReceivedTwice);
     }
   }
 }

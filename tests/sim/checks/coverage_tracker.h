@@ -1,4 +1,5 @@
-// Detects the coverage points of coverage.h during a run. Does not check correctness.
+// Observes a run and records which of the situations listed in coverage.h occur. It does not check
+// correctness.
 #ifndef SYNOD_TESTS_SIM_CHECKS_COVERAGE_TRACKER_H_
 #define SYNOD_TESTS_SIM_CHECKS_COVERAGE_TRACKER_H_
 
@@ -20,7 +21,7 @@ class CoverageTracker {
   CoverageTracker(World& world, size_t max_promise_bytes)
       : world_(world), max_promise_bytes_(max_promise_bytes) {}
 
-  // Called whenever a node's Paxos core produces a Ready.
+  // Called whenever a node's Paxos core produces a batch of output (paxos::Ready).
   void OnStatus(NodeId node, const paxos::ReplicaStatus& status, int election_ticks);
   void OnStarted(NodeId node);
   void OnJoined(NodeId node);
@@ -32,8 +33,8 @@ class CoverageTracker {
 
  private:
   struct NodeState {
-    bool running = false;
-    bool joined = false;
+    bool is_running = false;
+    bool has_joined = false;  // True once the node has finished recovery and started its replica.
     paxos::Role role = paxos::Role::kFollower;
     paxos::Ballot leader_ballot;
     int ticks_without_quorum = 0;
@@ -52,7 +53,7 @@ class CoverageTracker {
       reported_slots_;  // Slots reported in promises, per ballot.
   std::map<paxos::Ballot, Slot> highest_reported_slot_;
   std::set<std::pair<paxos::Ballot, NodeId>> truncated_promises_;
-  Slot remainder_requested_above_;
+  Slot last_counted_chosen_through_;
   std::set<std::pair<NodeId, std::pair<paxos::Ballot, Slot>>> sent_accepts_;
   std::set<std::pair<uint64_t, uint64_t>> received_forwards_;
 };

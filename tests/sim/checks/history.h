@@ -31,12 +31,12 @@ struct ReadReply {
   Outcome outcome = Outcome::kAmbiguous;
   kv::RangeResponse response;          // Set only for kOk without an error.
   kv::Revision revision = 0;           // Revision of the store that served the read.
-  kv::Error error = kv::Error::kNone;  // Set if the requested revision is unreadable.
+  kv::Error error = kv::Error::kNone;  // Set for a compacted or future revision.
 };
 
 struct WriteOperation {
   kv::Request request;
-  paxos::CommandId command;                 // Unset if rejected before an ID was assigned.
+  paxos::CommandId command;                 // Unset if the write was rejected before it got an ID.
   std::vector<paxos::CommandId> retries{};  // Command IDs of later attempts.
   WriteReply reply;
   std::string request_id{};  // Set if the client may retry the write.
@@ -45,7 +45,7 @@ struct WriteOperation {
 struct ReadOperation {
   kv::RangeRequest request;
   ReadReply reply;
-  kv::Revision min_revision = 0;  // Minimum revision of the response, or zero for any.
+  kv::Revision min_revision = 0;  // Lowest acceptable revision, or zero for no minimum.
 };
 
 struct Operation {

@@ -30,7 +30,8 @@ bool IsIncludedInSearch(const Operation& operation) {
   return std::get<WriteOperation>(operation.body).reply.outcome != Outcome::kRejected;
 }
 
-// Returns true if the operation must be linearized. A write without a response may be omitted.
+// Returns true if the operation received a response and must therefore appear in the linearization.
+// A write without a response may be left out.
 bool HasKnownOutcome(const Operation& operation) {
   const auto* write = std::get_if<WriteOperation>(&operation.body);
   return write == nullptr || write->reply.outcome == Outcome::kOk;
@@ -42,9 +43,9 @@ kv::Revision RevisionOf(const Operation& operation) {
   return std::get<WriteOperation>(operation.body).reply.result.revision;
 }
 
-// Returns the state after the operation, or null if the model's result differs from the response.
-// Also returns null if a write without a response changes nothing, since that is equivalent to
-// omitting the write.
+// Returns the state after applying the operation to `state`, or null if the model's result differs
+// from the recorded response. Also returns null if a write without a response changes nothing,
+// since that is equivalent to omitting the write.
 State TryApply(const State& state, const Operation& operation) {
   if (const auto* read = std::get_if<ReadOperation>(&operation.body)) {
     if (state->revision() != read->reply.revision) return nullptr;
@@ -84,17 +85,17 @@ class Search {
     events_.sort([](const Event& a, const Event& b) {
       return a.time != b.time ? a.time < b.time : a.is_call > b.is_call;
     });
-    return_events_.resize(operations_.size(), events_.end());
+    response_events_.resize(operations_.size(), events_.end());
     for (auto event = events_.begin(); event != events_.end(); ++event) {
-      if (!event->is_call) return_events_[event->operation] = event;
+      if (!event->is_call) response_events_[event->operation] = event;
     }
   }
 
-  // Tries operations with a known outcome first. A write without a response fits in many positions,
-  // so it is tried only when the search cannot proceed otherwise.
+  // Tries operations with a known outcome first. A write without a response could take effect at
+  // many points in the order, so it is tried only when no other operation can be linearized next.
   SearchOutcome Run() {
     auto event = events_.begin();
-    bool trying_known_outcomes = true;  // Operations of unknown outcome get a second pass.
+    bool trying_known_outcomes = true;  // False in the second pass, for unknown outcomes.
     while (!pending_revisions_.empty()) {
       if (event != events_.end() && event->is_call) {
         if (HasKnownOutcome(*operations_[event->operation]) != trying_known_outcomes) {
@@ -107,7 +108,8 @@ class Search {
         trying_known_outcomes = trying_known_outcomes || was_linearized;
         continue;
       }
-      // Reached the end of the list, or the response of an operation that is not linearized yet.
+      // The scan has reached either the end of the list or the response of an operation that is not
+      // linearized yet. No later call can be linearized next.
       if (std::exchange(trying_known_outcomes, false)) {
         event = events_.begin();
         continue;
@@ -131,13 +133,14 @@ class Search {
   // One step of the candidate order, with the data needed to undo it.
   struct Step {
     EventIterator call;
-    EventIterator call_position;  // Backtrack() reinserts the events before these positions.
-    EventIterator return_position;
-    State state;  // State before the step.
+    EventIterator call_position;      // Backtrack() reinserts the call event before this element.
+    EventIterator response_position;  // Likewise for the response event.
+    State state;                      // State before the step.
   };
 
-  // Returns true if a pending response has a revision below `revision`. Revisions never decrease,
-  // so that response could no longer be linearized.
+  // Returns true if an operation other than `candidate` is not linearized yet and returned a
+  // revision below `revision`. Revisions never decrease, so such an operation could not be
+  // linearized after `candidate`.
   bool SkipsPendingRevision(kv::Revision revision, const Operation& candidate) const {
     auto lowest = pending_revisions_.begin();
     if (lowest != pending_revisions_.end() && HasKnownOutcome(candidate) &&
@@ -158,10 +161,10 @@ class Search {
     }
     Step step{call, std::next(call), events_.end(), std::exchange(state_, std::move(next))};
     linearized_events_.splice(linearized_events_.end(), events_, call);
-    if (const EventIterator return_event = return_events_[index];
+    if (const EventIterator response_event = response_events_[index];
         HasKnownOutcome(*operations_[index])) {
-      step.return_position = std::next(return_event);
-      linearized_events_.splice(linearized_events_.end(), events_, return_event);
+      step.response_position = std::next(response_event);
+      linearized_events_.splice(linearized_events_.end(), events_, response_event);
       pending_revisions_.erase(pending_revisions_.find(RevisionOf(*operations_[index])));
     }
     path_.push_back(std::move(step));
@@ -174,7 +177,7 @@ class Search {
     path_.pop_back();
     const size_t index = step.call->operation;
     if (HasKnownOutcome(*operations_[index])) {
-      events_.splice(step.return_position, linearized_events_, return_events_[index]);
+      events_.splice(step.response_position, linearized_events_, response_events_[index]);
       pending_revisions_.insert(RevisionOf(*operations_[index]));
     }
     events_.splice(step.call_position, linearized_events_, step.call);
@@ -187,12 +190,12 @@ class Search {
   uint64_t steps_left_;
   std::list<Event> events_;  // Events that are not linearized yet, in time order.
   std::list<Event> linearized_events_;
-  std::vector<EventIterator> return_events_;
+  std::vector<EventIterator> response_events_;
   std::multiset<kv::Revision> pending_revisions_;  // Revisions of the responses in events_.
   State state_ = std::make_shared<kv::ReferenceModel>();
   OperationSet linearized_operations_{};
   std::set<std::pair<OperationSet, uint64_t>>
-      visited_;  // Pairs of linearized operations and the resulting state digest.
+      visited_;  // Explored (set of linearized operations, state digest) pairs.
   std::vector<Step> path_;
 };
 

@@ -1,7 +1,7 @@
 // Checks linearizability by searching for an order of the operations that is consistent with the
-// key-value model and with real time. The search does not use the log. Its cost is exponential in
-// the number of concurrent operations, so it is only suitable for short histories. It cross-checks
-// witness.h, which needs no search.
+// key-value model and with real time. The search does not use the Paxos log. Its cost is
+// exponential in the number of concurrent operations, so it is only suitable for short histories.
+// It serves as an independent cross-check of the faster, log-based checker in witness.h.
 //
 // The algorithm is from Wing and Gong ("Testing and Verifying Concurrent Objects", 1993), with
 // Lowe's memoization of (linearized operations, state) pairs ("Testing for Linearizability", 2017).
@@ -22,12 +22,12 @@ enum class SearchOutcome {
   kLinearizable,
   kNotLinearizable,
   kStepLimitReached,  // The search was inconclusive.
-  kHistoryTooLong,    // The history was not searched.
+  kHistoryTooLong,    // The history exceeds max_operations and was not searched.
 };
 
 struct SearchLimits {
   size_t max_operations = 300;
-  uint64_t max_steps = 10'000;  // Maximum linearization attempts (a few microseconds each).
+  uint64_t max_steps = 10'000;  // A step tries one operation and takes a few microseconds.
 };
 
 SearchOutcome SearchLinearization(const History& history, const SearchLimits& limits);

@@ -116,14 +116,14 @@ TEST(LinearizerTest, RejectsNonMonotonicReads) {
 }
 
 TEST(LinearizerTest, AllowsUnacknowledgedWriteToApplyLateOrNever) {
-  // Seen long after it was sent.
+  // A read observes the write long after the write was sent.
   EXPECT_EQ(HistoryBuilder().Put(1, 2, "a").UnacknowledgedPut(3, "lost?").Read(50, 51).Search(),
             SearchOutcome::kLinearizable);
-  // Never seen.
+  // No read observes the write.
   EXPECT_EQ(
       HistoryBuilder().Put(1, 2, "a").UnacknowledgedPut(3, "lost?").ReadAt(50, 51, 2).Search(),
       SearchOutcome::kLinearizable);
-  // Seen before it was sent.
+  // A read observes the write before the write was sent.
   EXPECT_EQ(HistoryBuilder().Put(1, 2, "a").UnacknowledgedPut(9, "lost?").Read(5, 6).Search(),
             SearchOutcome::kNotLinearizable);
 }
@@ -135,14 +135,14 @@ TEST(LinearizerTest, RejectsRollbackOfObservedWrite) {
 }
 
 TEST(LinearizerTest, IgnoresSerializableAndRejectedOperations) {
-  HistoryBuilder stale;
-  stale.Put(1, 2, "a").Put(3, 4, "b").ReadAt(5, 6, 2);
-  std::get<ReadOperation>(stale.last().body).request.serializable = true;
-  EXPECT_EQ(stale.Search(), SearchOutcome::kLinearizable);
-  HistoryBuilder rejected;
-  rejected.Put(1, 2, "a").Put(3, 4, "b");
-  std::get<WriteOperation>(rejected.last().body).reply = {Outcome::kRejected, {}};
-  EXPECT_EQ(rejected.Search(), SearchOutcome::kLinearizable);
+  HistoryBuilder with_stale_read;
+  with_stale_read.Put(1, 2, "a").Put(3, 4, "b").ReadAt(5, 6, 2);
+  std::get<ReadOperation>(with_stale_read.last().body).request.serializable = true;
+  EXPECT_EQ(with_stale_read.Search(), SearchOutcome::kLinearizable);
+  HistoryBuilder with_rejected_write;
+  with_rejected_write.Put(1, 2, "a").Put(3, 4, "b");
+  std::get<WriteOperation>(with_rejected_write.last().body).reply = {Outcome::kRejected, {}};
+  EXPECT_EQ(with_rejected_write.Search(), SearchOutcome::kLinearizable);
 }
 
 // Without memoization, 12 concurrent writes could require searching 12! orders.

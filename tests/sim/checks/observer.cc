@@ -21,7 +21,8 @@ void Observer::FailIfError(NodeId node, std::string error) {
 }
 
 void Observer::OnProposed(const paxos::Command& command) {
-  const auto [it, is_new] = proposed_commands_.emplace(command.id, HashBytes(command.payload));
+  const auto [it, is_new] =
+      proposed_payload_hashes_.emplace(command.id, HashBytes(command.payload));
   if (!is_new && it->second != HashBytes(command.payload)) {
     FailIfError(command.id.origin, "O3: two different commands have the same ID");
   }
@@ -63,7 +64,7 @@ void Observer::OnDurable(NodeId node, const std::vector<paxos::Record>& records)
 void Observer::RecordVote(NodeId node, Slot slot, const paxos::Ballot& ballot,
                           const paxos::Value& value) {
   if (!ballot) return;                   // The value was learned, not voted for.
-  if (AcceptorOf(node).wiped()) return;  // A wiped node only learns (incarnations.h).
+  if (AcceptorOf(node).wiped()) return;  // A wiped node never votes (incarnations.h).
   VoteTally& tally = votes_[{slot, ballot}];
   const uint64_t hash = HashOf(value);
   if (tally.voters == 0) tally.value_hash = hash;
@@ -71,18 +72,19 @@ void Observer::RecordVote(NodeId node, Slot slot, const paxos::Ballot& ballot,
     FailIfError(node, Concat("O6: two values accepted in slot ", slot, " at ballot ", ballot));
   }
   tally.voters |= uint64_t{1} << node.value();
-  if (slot > chosen_prefix_ + window_) {
+  if (slot > chosen_through_ + window_) {
     FailIfError(node,
                 Concat("O8: slot ", slot, " received a vote, but slots are chosen only through ",
-                       chosen_prefix_));
+                       chosen_through_));
     return;
   }
   const std::vector<NodeId>& voters = EpochAt(slot).voters;
   const auto has_voted = [&tally](NodeId voter) {
     return (tally.voters >> voter.value() & 1) != 0;
   };
-  const auto votes = static_cast<size_t>(std::count_if(voters.begin(), voters.end(), has_voted));
-  if (votes >= voters.size() / 2 + 1) MarkChosen(node, slot, value);
+  const auto num_votes =
+      static_cast<size_t>(std::count_if(voters.begin(), voters.end(), has_voted));
+  if (num_votes >= voters.size() / 2 + 1) MarkChosen(node, slot, value);
 }
 
 bool Observer::WasMember(NodeId node) const {
@@ -107,50 +109,52 @@ void Observer::RecordChangeCoverage(const Epoch& previous, const paxos::Configur
     if (!contains(previous.members, member.id)) world_.coverage.Hit(CoveragePoint::kNonVoterAdded);
     if (member.voter && !contains(previous.voters, member.id)) {
       world_.coverage.Hit(CoveragePoint::kMemberPromoted);
-      if (contains(previous.auto_promoted, member.id)) {
+      if (contains(previous.members_to_promote, member.id)) {
         world_.coverage.Hit(CoveragePoint::kMemberPromotedAutomatically);
       }
     }
   }
 }
 
-// Advances the gap-free prefix of chosen slots and applies its configuration changes.
+// Extends the contiguous prefix of chosen slots and applies any configuration changes in the added
+// slots.
 void Observer::AdvanceChosenPrefix() {
-  for (auto it = chosen_values_.find(chosen_prefix_.next()); it != chosen_values_.end();
-       it = chosen_values_.find(chosen_prefix_.next())) {
+  for (auto it = chosen_values_.find(chosen_through_.next()); it != chosen_values_.end();
+       it = chosen_values_.find(chosen_through_.next())) {
     const auto& [slot, value] = *it;
-    chosen_prefix_ = slot;
+    chosen_through_ = slot;
     if (value.kind() != paxos::Value::Kind::kConfiguration) continue;
-    // A change that is chosen above a gap stays pending until the prefix reaches it.
+    // A chosen change stays pending until this point, when all earlier slots are chosen too.
     pending_changes_.erase(value.configuration().id);
     const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
-    const Epoch& newest = epochs_.back();
-    if (!change.ok() || change->base_slot != newest.chosen_at || slot < newest.effective_from) {
+    const Epoch& latest = epochs_.back();
+    if (!change.ok() || change->base_slot != latest.chosen_at || slot < latest.effective_from) {
       world_.coverage.Hit(CoveragePoint::kChangeSuperseded);
       continue;
     }
-    RecordChangeCoverage(newest, change->next);
-    if (change->next.voters() != newest.voters) voters_since_ = slot + window_;
+    RecordChangeCoverage(latest, change->next);
+    if (change->next.voters() != latest.voters) voters_effective_from_ = slot + window_;
     Epoch next{slot, slot + window_, change->next.voters(), {}};
     for (const paxos::ConfigMember& member : change->next.members()) {
       next.members.push_back(member.id);
-      if (cluster::AttributesOf(member).auto_promote) next.auto_promoted.push_back(member.id);
+      if (cluster::AttributesOf(member).auto_promote) next.members_to_promote.push_back(member.id);
     }
     epochs_.push_back(std::move(next));
   }
 }
 
 bool Observer::IsMembershipSettled() const {
-  const Epoch& newest = epochs_.back();
-  if (client_changes_ > 0 || !newest.auto_promoted.empty()) return false;
-  if (!pending_changes_.empty() || newest.effective_from > chosen_prefix_.next()) return false;
+  const Epoch& latest = epochs_.back();
+  if (num_pending_client_changes_ > 0 || !latest.members_to_promote.empty()) return false;
+  if (!pending_changes_.empty() || latest.effective_from > chosen_through_.next()) return false;
   const auto is_caught_up = [this](NodeId voter) {
     const auto durable = durable_slots_.find(voter);
-    return durable != durable_slots_.end() && durable->second.next() >= voters_since_;
+    return durable != durable_slots_.end() && durable->second.next() >= voters_effective_from_;
   };
-  const auto caught_up_voters =
-      std::count_if(newest.voters.begin(), newest.voters.end(), is_caught_up);
-  return !voters_since_ || static_cast<size_t>(caught_up_voters) >= newest.voters.size() / 2 + 1;
+  const auto num_caught_up_voters =
+      std::count_if(latest.voters.begin(), latest.voters.end(), is_caught_up);
+  return !voters_effective_from_ ||
+         static_cast<size_t>(num_caught_up_voters) >= latest.voters.size() / 2 + 1;
 }
 
 void Observer::OnWiped(NodeId node) {
@@ -168,22 +172,23 @@ void Observer::MarkChosen(NodeId node, Slot slot, const paxos::Value& value) {
   world_.Record(node, "chosen", {{"slot", slot.value()}, {"value", HashOf(value)}});
   AdvanceChosenPrefix();
   for (const paxos::CommandView& command : CommandsOf(value)) {
-    const auto proposal = proposed_commands_.find(command.id);
-    if (proposal == proposed_commands_.end() && IsInitialIncarnationChange(value)) continue;
-    if (proposal == proposed_commands_.end() || proposal->second != HashBytes(command.payload)) {
-      FailIfError(node, Concat("O2: slot ", slot, " chose a command that was never proposed"));
+    const auto proposal = proposed_payload_hashes_.find(command.id);
+    if (proposal == proposed_payload_hashes_.end() && IsInitialIncarnationChange(value)) continue;
+    if (proposal == proposed_payload_hashes_.end() ||
+        proposal->second != HashBytes(command.payload)) {
+      FailIfError(node, Concat("O2: slot ", slot, " holds a command that was never proposed"));
     }
     const auto [existing, is_new] = chosen_slot_by_command_.emplace(command.id, slot);
     if (!is_new) {
       FailIfError(node, Concat("O3: command ", command.id.origin, "/", command.id.sequence,
-                               " chosen in slots ", existing->second, " and ", slot));
+                               " was chosen in slots ", existing->second, " and ", slot));
     }
   }
 }
 
-// Returns true for the only command that replicas generate themselves, which adds every member's
-// incarnation to the initial configuration (incarnations.h). It does not add, remove, or promote
-// members.
+// Returns true if `value` is the change that records every member's incarnation (the identity of
+// its log; see incarnations.h) in the initial configuration. This is the only command that replicas
+// generate themselves. It does not add, remove, or promote members.
 bool Observer::IsInitialIncarnationChange(const paxos::Value& value) const {
   if (value.kind() != paxos::Value::Kind::kConfiguration) return false;
   const auto change = paxos::ConfigurationChange::Parse(value.configuration().payload);
@@ -195,17 +200,18 @@ void Observer::CheckChosen(NodeId node, Slot slot, const paxos::Value& value,
                            absl::string_view context) {
   const auto found = chosen_values_.find(slot);
   if (found == chosen_values_.end()) {
-    FailIfError(node, Concat("O4: slot ", slot, " ", context, " before any value is chosen in it"));
+    FailIfError(node,
+                Concat("O4: slot ", slot, " was ", context, " before a value was chosen in it"));
   } else if (!(found->second == value)) {
-    FailIfError(node, Concat("O1: slot ", slot, " ", context,
+    FailIfError(node, Concat("O1: slot ", slot, " was ", context,
                              " with a value that differs from the chosen value"));
   }
 }
 
 void Observer::CheckChosenThrough(NodeId node, Slot slot, absl::string_view context) {
-  if (slot > chosen_prefix_) {
-    FailIfError(node, Concat("O4: watermark ", slot, " in ", context, ", but chosen only through ",
-                             chosen_prefix_));
+  if (slot > chosen_through_) {
+    FailIfError(node, Concat("O4: ", context, " claims that slots are chosen through ", slot,
+                             ", but they are chosen only through ", chosen_through_));
   }
 }
 
@@ -231,10 +237,10 @@ void Observer::OnSend(const paxos::Message& message, uint64_t boot_id) {
     CheckChosenThrough(node, accept->chosen_through, "Accept");
     const uint64_t hash = HashOf(accept->value);
     const auto [it, is_new] =
-        proposed_values_.emplace(std::pair(accept->slot, accept->ballot), hash);
+        proposed_value_hashes_.emplace(std::pair(accept->slot, accept->ballot), hash);
     if (it->second != hash) {
-      FailIfError(node,
-                  Concat("O6: two values proposed in slot ", accept->slot, " at ", accept->ballot));
+      FailIfError(node, Concat("O6: two values proposed in slot ", accept->slot, " at ballot ",
+                               accept->ballot));
     }
   } else if (const auto* heartbeat = std::get_if<paxos::Heartbeat>(&message.body)) {
     CheckBallotOwner(node, boot_id, heartbeat->ballot);
@@ -249,11 +255,11 @@ void Observer::OnSend(const paxos::Message& message, uint64_t boot_id) {
 void Observer::OnDelivered(NodeId node, const paxos::ChosenValue& chosen) {
   // After a snapshot is installed, delivery resumes at the slot following the snapshot.
   const Slot snapshot_slot = snapshot_slots_[node];
-  const bool skips_to_snapshot =
+  const bool directly_follows_snapshot =
       delivered_slots_[node] < snapshot_slot && chosen.slot == snapshot_slot.next();
-  if (chosen.slot != delivered_slots_[node].next() && !skips_to_snapshot) {
-    FailIfError(node,
-                Concat("O5: slot ", chosen.slot, " delivered after ", delivered_slots_[node]));
+  if (chosen.slot != delivered_slots_[node].next() && !directly_follows_snapshot) {
+    FailIfError(node, Concat("O5: slot ", chosen.slot, " was delivered directly after slot ",
+                             delivered_slots_[node]));
   }
   delivered_slots_[node] = chosen.slot;
   CheckChosen(node, chosen.slot, chosen.value, "delivered");
@@ -280,7 +286,8 @@ void Observer::OnInstalled(NodeId node, Slot slot) {
 
 void Observer::OnApplied(NodeId node, Slot slot, uint64_t results_hash) {
   if (slot != applied_slots_[node].next() || slot > delivered_slots_[node]) {
-    FailIfError(node, Concat("O5: slot ", slot, " applied after ", applied_slots_[node]));
+    FailIfError(
+        node, Concat("O5: slot ", slot, " was applied directly after slot ", applied_slots_[node]));
   }
   applied_slots_[node] = slot;
   const auto [it, is_first] = result_hashes_.emplace(slot, results_hash);
@@ -293,19 +300,19 @@ void Observer::OnApplied(NodeId node, Slot slot, uint64_t results_hash) {
 void Observer::OnAcknowledged(NodeId node, const paxos::CommandId& command) {
   if (!chosen_slot_by_command_.contains(command)) {
     FailIfError(node, Concat("O4: command ", command.origin, "/", command.sequence,
-                             " acknowledged before it is chosen"));
+                             " was acknowledged before it was chosen"));
   }
 }
 
 void Observer::OnLeader(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot) {
   CheckBallotOwner(node, boot_id, ballot);
-  ++elections_;
+  ++num_elections_;
   world_.Record(node, "leader", {{"round", ballot.round}});
 }
 
 std::vector<paxos::Value> Observer::ChosenLog() const {
   std::vector<paxos::Value> log;
-  for (Slot slot(1); slot <= chosen_prefix_; ++slot) log.push_back(chosen_values_.at(slot));
+  for (Slot slot(1); slot <= chosen_through_; ++slot) log.push_back(chosen_values_.at(slot));
   return log;
 }
 

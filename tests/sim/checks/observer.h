@@ -7,11 +7,11 @@
 //   O1. Agreement: no slot has two chosen values.
 //   O2. Validity: a chosen value is a no-op or consists of unmodified proposed commands.
 //   O3. Exactly once: a command is chosen in at most one slot.
-//   O4. A value is not delivered, sent for catch-up, covered by a watermark, or acknowledged to a
+//   O4. A value is not delivered, sent for catch-up, announced as chosen, or acknowledged to a
 //       client before it is chosen.
 //   O5. After each restart, a replica delivers and applies every slot exactly once and in order,
 //       starting from its recovered state.
-//   O6. A ballot is used by a single boot of a single node, with one value per slot.
+//   O6. A ballot is used by one node, is not reused after a restart, and has one value per slot.
 //   O7. Every replica computes the same results for the same slot.
 //   O8. No node votes in a slot whose configuration is not determined yet.
 //
@@ -38,64 +38,68 @@ namespace synod::sim {
 
 class Observer {
  public:
-  struct Epoch {
+  struct Epoch {  // A configuration and the slots at which it was chosen and takes effect.
     Slot chosen_at;
     Slot effective_from;
     std::vector<NodeId> voters;
-    std::vector<NodeId> members;             // Includes non-voting members.
-    std::vector<NodeId> auto_promoted = {};  // Non-voting members that the leader will promote.
+    std::vector<NodeId> members;  // Includes non-voting members.
+    std::vector<NodeId> members_to_promote =
+        {};  // Non-voting members that the leader will promote.
   };
 
   // Node IDs range from 1 to `num_nodes`. The first `num_voters` nodes form the initial
-  // configuration. `window` is α, the number of slots after which a configuration change takes
-  // effect.
+  // configuration. A configuration change takes effect `window` slots (α in the Paxos paper) after
+  // the slot in which it is chosen.
   Observer(World& world, int num_nodes, int num_voters, uint64_t window);
 
-  // Called when a node queues a configuration change, which may have to wait for a leader before it
-  // is proposed.
+  // Called when a node queues a configuration change. The node proposes the change once there is a
+  // leader.
   void OnChangeRequested(const paxos::CommandId& command) { pending_changes_.insert(command); }
-  // Called when a client requests a membership change, and when the client learns for certain
-  // whether the change took effect.
-  void OnClientChangeStarted() { ++client_changes_; }
-  void OnClientChangeResolved() { --client_changes_; }
+  // OnClientChangeStarted() is called when a client requests a membership change.
+  // OnClientChangeResolved() is called when the client learns for certain whether the change took
+  // effect.
+  void OnClientChangeStarted() { ++num_pending_client_changes_; }
+  void OnClientChangeResolved() { --num_pending_client_changes_; }
   void OnProposed(const paxos::Command& command);
   // See ShadowAcceptor::OnRecovered() for `log_damaged`.
   void OnRecovered(NodeId node, const paxos::RecoveredState& state, bool log_damaged);
-  // Called when records are submitted to the log and when they become durable, respectively.
+  // OnLogged() is called when records are submitted to the log, and OnDurable() when they become
+  // durable.
   void OnLogged(NodeId node, const std::vector<paxos::Record>& records);
   void OnDurable(NodeId node, const std::vector<paxos::Record>& records);
-  // `boot_id` is the sender's boot ID.
+  // `boot_id` identifies the sender's process and changes on every restart.
   void OnSend(const paxos::Message& message, uint64_t boot_id);
-  // OnInstalled() is called when a snapshot replaces the visible state. OnSkipToSnapshot() is
-  // called when the replica is notified of the snapshot.
+  // OnInstalled() is called when a snapshot replaces the node's key-value state. OnSkipToSnapshot()
+  // is called when the node's Paxos core is notified of the snapshot.
   void OnInstalled(NodeId node, Slot slot);
   void OnSkipToSnapshot(NodeId node, Slot slot) { snapshot_slots_[node] = slot; }
   void OnWiped(NodeId node);
-  // Called when the node's state is durable through `slot`.
+  // Called when the node's applied state is durable through `slot`.
   void OnDurableState(NodeId node, Slot slot) { durable_slots_[node] = slot; }
   void OnDelivered(NodeId node, const paxos::ChosenValue& chosen);
   void OnApplied(NodeId node, Slot slot, uint64_t results_hash);
   void OnAcknowledged(NodeId node, const paxos::CommandId& command);
   void OnLeader(NodeId node, uint64_t boot_id, const paxos::Ballot& ballot);
 
-  // Returns the values of the gap-free prefix of chosen slots, starting at slot 1.
+  // Returns the values of the contiguous prefix of chosen slots, starting at slot 1.
   std::vector<paxos::Value> ChosenLog() const;
 
   bool IsChosen(const paxos::CommandId& command) const {
     return chosen_slot_by_command_.contains(command);
   }
-  // Returns the slot whose configuration first includes the node, or nullopt if the node has never
-  // been a member.
+  // Returns the slot in which the first configuration that includes the node was chosen, or nullopt
+  // if the node has never been a member.
   std::optional<Slot> MemberSince(NodeId node) const;
   const Epoch& latest_epoch() const { return epochs_.back(); }
   // Returns true if any configuration includes the node as a voting or non-voting member.
   bool WasMember(NodeId node) const;
-  // Returns true if every requested configuration change is decided, no promotion is pending, the
-  // latest configuration is in effect, and a majority of its voters durably stores everything that
-  // earlier configurations decided. Removed members must keep running until then.
+  // Returns true if no membership change is in progress. This requires that no requested change or
+  // automatic promotion is pending and that the latest configuration is in effect. A majority of
+  // its voters must also have durably stored all slots chosen by earlier sets of voters. Removed
+  // members must keep running until this method returns true.
   bool IsMembershipSettled() const;
 
-  uint64_t elections() const { return elections_; }
+  uint64_t elections() const { return num_elections_; }
   uint64_t chosen_slots() const { return chosen_values_.size(); }
 
  private:
@@ -125,23 +129,23 @@ class Observer {
   std::vector<ShadowAcceptor> acceptors_;
   std::vector<Epoch> epochs_;
   const uint64_t window_;
-  Slot voters_since_;  // First slot governed by the latest set of voters.
+  Slot voters_effective_from_;  // Slot in which the latest voter set took effect.
   std::map<NodeId, Slot> durable_slots_;
   std::set<paxos::CommandId> pending_changes_;
-  int client_changes_ = 0;  // Number of requested membership changes that may still take effect.
-  std::map<paxos::CommandId, uint64_t> proposed_commands_;  // Payload hashes.
+  int num_pending_client_changes_ = 0;  // Client requests that may still change the membership.
+  std::map<paxos::CommandId, uint64_t> proposed_payload_hashes_;
   std::map<paxos::CommandId, Slot> chosen_slot_by_command_;
   std::map<std::pair<Slot, paxos::Ballot>, VoteTally> votes_;
-  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> proposed_values_;  // Phase 2a values.
+  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> proposed_value_hashes_;
   std::map<Slot, paxos::Value> chosen_values_;
-  Slot chosen_prefix_;
+  Slot chosen_through_;  // All slots up to and including this one are chosen.
   std::map<NodeId, Slot> delivered_slots_;
   std::map<NodeId, Slot> applied_slots_;
-  // Snapshot slot reported by the driver since the last restart.
+  // For each node, the slot of the latest OnSkipToSnapshot() call since the node restarted.
   std::map<NodeId, Slot> snapshot_slots_;
   std::map<Slot, uint64_t> result_hashes_;
   std::map<paxos::Ballot, BallotOwner> ballot_owners_;
-  uint64_t elections_ = 0;
+  uint64_t num_elections_ = 0;
 };
 
 }  // namespace synod::sim

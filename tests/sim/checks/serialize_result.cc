@@ -53,13 +53,13 @@ void AppendResponse(std::string& out, const kv::AlarmResponse& response) {
 void AppendResponse(std::string& out, const kv::LeaseGrantResponse& response) {
   AppendNumber(out, response.id);
   AppendNumber(out, response.ttl);
-  AppendNumber(out, response.grant);
+  AppendNumber(out, response.grant_id);
 }
 
 void AppendResponse(std::string& out, const kv::LeaseRevokeResponse& response) {
   AppendNumber(out, response.id);
   AppendNumber(out, response.keys);
-  AppendNumber(out, response.grant);
+  AppendNumber(out, response.grant_id);
 }
 
 void AppendResponse(std::string&, const kv::LeaseCheckpointResponse&) {}

@@ -1,5 +1,6 @@
 // Serializes the client-visible fields of results, so that equal results yield equal bytes. The
-// checks use the bytes to compare replicas with each other and with the reference model.
+// simulator's checkers use these bytes to compare replicas with each other and with the reference
+// model.
 //
 // All functions are stateless.
 #ifndef SYNOD_TESTS_SIM_CHECKS_SERIALIZE_RESULT_H_

@@ -8,9 +8,9 @@
 namespace synod::sim {
 namespace {
 
-// Returns the last slot of the prefix that the recovered state knows to be chosen.
-Slot ChosenPrefix(const paxos::RecoveredState& state) {
-  Slot prefix = std::max(state.applied, state.vote_floor);
+// Returns the highest slot through which all slots are chosen, according to the recovered state.
+Slot ChosenThrough(const paxos::RecoveredState& state) {
+  Slot prefix = std::max(state.applied, state.votes_discarded_through);
   for (const paxos::ChosenValue& chosen : state.chosen) {
     if (chosen.slot == prefix.next()) prefix = chosen.slot;
   }
@@ -44,24 +44,24 @@ std::string ShadowAcceptor::OnLogged(const paxos::Record& record) {
                     " below its promise ", logged_promise_);
     }
     logged_promise_ = accepted->ballot;
-    logged_votes_[{accepted->slot, accepted->ballot}] = HashOf(accepted->value);
+    logged_vote_hashes_[{accepted->slot, accepted->ballot}] = HashOf(accepted->value);
   }
   return "";
 }
 
 std::string ShadowAcceptor::OnDurable(const paxos::Record& record) {
   if (const auto* promise = std::get_if<paxos::PromiseRecord>(&record)) {
-    promised_ = std::max(promised_, promise->ballot);
+    durable_promise_ = std::max(durable_promise_, promise->ballot);
   } else if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
-    promised_ = std::max(promised_, accepted->ballot);
+    durable_promise_ = std::max(durable_promise_, accepted->ballot);
     votes_[accepted->slot] = {accepted->ballot, HashOf(accepted->value), false};
     lost_slots_.erase(accepted->slot);
-    ever_accepted_.emplace(accepted->slot, accepted->ballot);
+    all_durable_votes_.emplace(accepted->slot, accepted->ballot);
   } else if (const auto* learned = std::get_if<paxos::LearnedRecord>(&record)) {
     votes_[learned->slot] = {paxos::Ballot(), HashOf(learned->value), true};
     lost_slots_.erase(learned->slot);
   } else if (std::holds_alternative<paxos::MayVoteRecord>(record)) {
-    if (wiped_) return "A5: a wiped log is marked as allowed to vote";
+    if (wiped_) return "A5: was allowed to vote after its disk was wiped";
     may_vote_ = true;
   } else if (std::holds_alternative<paxos::RepairedRecord>(record)) {
     // After a repair, lost votes no longer matter.
@@ -76,22 +76,24 @@ std::string ShadowAcceptor::OnSend(const paxos::MessageBody& body) const {
   const auto* promise = std::get_if<paxos::Promise>(&body);
   const auto* accepted = std::get_if<paxos::Accepted>(&body);
   if (!may_vote_ && (prepare != nullptr || promise != nullptr || accepted != nullptr)) {
-    return "A5: a log that is not allowed to vote took part in voting";
+    return "A5: voted or started an election without being allowed to vote";
   }
-  if (prepare != nullptr && promised_ < prepare->ballot) {
-    return Concat("A2: Prepare ", prepare->ballot, " sent before its own promise is durable (",
-                  promised_, ")");
+  if (prepare != nullptr && durable_promise_ < prepare->ballot) {
+    return Concat("A2: Prepare ", prepare->ballot,
+                  " sent before the sender's own promise was durable (durable promise: ",
+                  durable_promise_, ")");
   }
-  if (accepted != nullptr && !ever_accepted_.contains({accepted->slot, accepted->ballot})) {
+  if (accepted != nullptr && !all_durable_votes_.contains({accepted->slot, accepted->ballot})) {
     return Concat("A2: Accepted for slot ", accepted->slot, " at ballot ", accepted->ballot,
-                  " sent before the vote is durable");
+                  " sent before the vote was durable");
   }
   return promise != nullptr ? CheckPromise(*promise) : "";
 }
 
 std::string ShadowAcceptor::CheckPromise(const paxos::Promise& promise) const {
-  if (promised_ < promise.ballot) {
-    return Concat("A2: Promise ", promise.ballot, " sent before it is durable (", promised_, ")");
+  if (durable_promise_ < promise.ballot) {
+    return Concat("A2: Promise ", promise.ballot,
+                  " sent before it was durable (durable promise: ", durable_promise_, ")");
   }
   for (auto it = votes_.upper_bound(promise.reported_above); it != votes_.end(); ++it) {
     const auto& [slot, vote] = *it;
@@ -101,8 +103,8 @@ std::string ShadowAcceptor::CheckPromise(const paxos::Promise& promise) const {
     if (IsWithheld(promise, slot, vote.ballot)) continue;
     if (reported == promise.accepted.end() || reported->ballot != vote.ballot ||
         HashOf(reported->value) != vote.value_hash) {
-      return Concat("A3: Promise ", promise.ballot, " omits the vote at ", vote.ballot, " in slot ",
-                    slot);
+      return Concat("A3: Promise ", promise.ballot, " omits the vote at ballot ", vote.ballot,
+                    " in slot ", slot);
     }
   }
   return "";
@@ -116,36 +118,38 @@ std::string ShadowAcceptor::CheckRecoveredVote(Slot slot,
   const auto found = std::find_if(state.accepted.begin(), state.accepted.end(), has_slot);
   const paxos::Ballot ballot = found == state.accepted.end() ? paxos::Ballot() : found->ballot;
   if (ballot >= vote.ballot && found != state.accepted.end()) return "";
-  return Concat("A4: restarted without its vote at ", vote.ballot, " in slot ", slot,
-                "; recovered ballot ", ballot, ", chosen through ", ChosenPrefix(state));
+  return Concat("A4: restarted without its vote at ballot ", vote.ballot, " in slot ", slot,
+                "; recovered ballot ", ballot, ", chosen through ", ChosenThrough(state));
 }
 
-// The vote may predate the previous boot and may be below a later promise. This happens if its
-// record was never synced, or if corruption hid it from the restarts in between.
+// Checks that the node really cast the recovered vote, and treats the vote as durable from now on.
+// The vote may have been cast several restarts ago, and its ballot may be lower than a later
+// promise. This happens if the vote's record was never synced, or if corruption hid the record
+// during earlier recoveries.
 std::string ShadowAcceptor::AdoptRecoveredVote(const paxos::AcceptedValue& accepted) {
-  const auto logged = logged_votes_.find({accepted.slot, accepted.ballot});
-  if (logged == logged_votes_.end() || logged->second != HashOf(accepted.value)) {
-    return Concat("A4: restarted with a vote at ", accepted.ballot, " in slot ", accepted.slot,
-                  " that it never cast");
+  const auto logged = logged_vote_hashes_.find({accepted.slot, accepted.ballot});
+  if (logged == logged_vote_hashes_.end() || logged->second != HashOf(accepted.value)) {
+    return Concat("A4: restarted with a vote at ballot ", accepted.ballot, " in slot ",
+                  accepted.slot, " that it never cast");
   }
   const auto vote = votes_.find(accepted.slot);
   if (vote != votes_.end() && vote->second.ballot >= accepted.ballot) return "";
   votes_[accepted.slot] = {accepted.ballot, logged->second, false};
-  ever_accepted_.emplace(accepted.slot, accepted.ballot);
+  all_durable_votes_.emplace(accepted.slot, accepted.ballot);
   return "";
 }
 
 std::string ShadowAcceptor::OnRecovered(const paxos::RecoveredState& state, bool log_damaged) {
-  if (state.promised < promised_) {
-    return Concat("A4: restarted with promise ", state.promised, " after ", promised_,
+  if (state.promised < durable_promise_) {
+    return Concat("A4: restarted with promise ", state.promised, " after ", durable_promise_,
                   " was durable");
   }
   if (may_vote_ && !state.may_vote) return "A4: restarted without its permission to vote";
-  if (wiped_ && state.may_vote) return "A5: a wiped log is marked as allowed to vote";
+  if (wiped_ && state.may_vote) return "A5: was allowed to vote after its disk was wiped";
   may_vote_ = state.may_vote;
-  votes_.erase(votes_.begin(), votes_.upper_bound(ChosenPrefix(state)));
-  // A log that never promised cannot have voted, so it reports no lost votes even if it is corrupt.
-  // It only held learned values, which can be learned again.
+  votes_.erase(votes_.begin(), votes_.upper_bound(ChosenThrough(state)));
+  // A node that never made a promise cannot have voted, so it reports no lost votes even if its log
+  // is corrupt. The log held only values learned from peers, and the node can fetch them again.
   if (log_damaged && !state.promised) votes_.clear();
   for (const auto& [slot, vote] : votes_) {
     if (IsReportedLost(state, slot, vote.ballot)) {
@@ -157,7 +161,7 @@ std::string ShadowAcceptor::OnRecovered(const paxos::RecoveredState& state, bool
   for (const paxos::AcceptedValue& accepted : state.accepted) {
     if (std::string error = AdoptRecoveredVote(accepted); !error.empty()) return error;
   }
-  promised_ = logged_promise_ = state.promised;
+  durable_promise_ = logged_promise_ = state.promised;
   return "";
 }
 

@@ -5,13 +5,13 @@
 // Rules (failure messages cite these labels):
 //   A1. The promised ballot never decreases, and no value is accepted below it.
 //   A2. Prepare, Promise, and Accepted are sent only after their record is durable.
-//   A3. A Promise reports every vote below its ballot and above both watermarks, either with its
-//       value or as withheld.
+//   A3. A Promise reports every vote with a lower ballot in the slots above `reported_above`.
+//       It either includes the vote or declares that it was omitted (see paxos::Promise).
 //   A4. Recovery restores all durable state or reports it as lost, and never yields a vote that
 //       was not cast. A crash may preserve any subset of the unsynced records, and corruption may
 //       hide a vote from one restart but not from the next.
-//   A5. A log that is not allowed to vote never sends Prepare, Promise, or Accepted. A wiped log
-//       is never allowed to vote again.
+//   A5. A node that is not allowed to vote never sends Prepare, Promise, or Accepted. A node
+//       whose disk was wiped is never allowed to vote again.
 #ifndef SYNOD_TESTS_SIM_CHECKS_SHADOW_ACCEPTOR_H_
 #define SYNOD_TESTS_SIM_CHECKS_SHADOW_ACCEPTOR_H_
 
@@ -28,20 +28,23 @@ namespace synod::sim {
 
 class ShadowAcceptor {
  public:
-  // The following methods return a description of the violation, or an empty string.
+  // The following methods return a description of the violation, or an empty string if there is
+  // none.
   //
-  // Called when a record is submitted to the log and when it becomes durable, respectively.
+  // OnLogged() is called when a record is submitted to the log, and OnDurable() when it becomes
+  // durable.
   std::string OnLogged(const paxos::Record& record);
   std::string OnDurable(const paxos::Record& record);
   std::string OnSend(const paxos::MessageBody& body) const;
 
-  // Checks the recovered state and adopts any unsynced records that survived the crash.
-  // `log_damaged` is true if the log reports corruption.
+  // Checks the recovered state and from then on treats any unsynced records that survived the crash
+  // as durable. `log_damaged` is true if the log reports corruption.
   std::string OnRecovered(const paxos::RecoveredState& state, bool log_damaged);
 
   // Called when a snapshot covering all slots through `slot` is installed.
   void OnInstalled(Slot slot);
-  // Called when the disk is wiped. Subsequent records belong to a new log that must not vote.
+  // Called when the disk is wiped. Subsequent records belong to a new log, and the node must never
+  // vote again.
   void OnWiped();
   bool wiped() const { return wiped_; }
 
@@ -58,14 +61,14 @@ class ShadowAcceptor {
 
   bool may_vote_ = false;
   bool wiped_ = false;
-  paxos::Ballot promised_;
-  std::map<Slot, Vote> votes_;  // Latest vote in each slot that is still relevant.
+  paxos::Ballot durable_promise_;
+  std::map<Slot, Vote> votes_;  // Latest durable vote in each slot; chosen slots get pruned.
   std::set<Slot> lost_slots_;   // Slots in votes_ whose records the log has lost.
-  std::set<std::pair<Slot, paxos::Ballot>> ever_accepted_;
+  std::set<std::pair<Slot, paxos::Ballot>> all_durable_votes_;
 
   // State submitted to the log, which may not be durable yet.
   paxos::Ballot logged_promise_;
-  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> logged_votes_;  // Value hashes.
+  std::map<std::pair<Slot, paxos::Ballot>, uint64_t> logged_vote_hashes_;
 };
 
 }  // namespace synod::sim

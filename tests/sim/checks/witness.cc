@@ -24,7 +24,7 @@ constexpr Position kNoPosition = 0;
 
 struct Compaction {
   Position position = kNoPosition;
-  kv::Revision compact_revision = 0;  // Revisions below this are unreadable from `position` on.
+  kv::Revision compact_revision = 0;  // Lower revisions are unreadable from `position` on.
 };
 
 struct PlacedOperation {
@@ -40,8 +40,8 @@ bool IsRejectedAsTooOld(const WriteOperation& write) {
 
 class WitnessChecker {
  public:
-  WitnessChecker(const History& history, const kv::DedupLimits& dedup)
-      : history_(history), model_(dedup) {}
+  WitnessChecker(const History& history, const kv::DedupLimits& dedup_limits)
+      : history_(history), model_(dedup_limits) {}
 
   std::string Check(const std::vector<paxos::Value>& log) {
     IndexWrites();
@@ -75,8 +75,9 @@ class WitnessChecker {
     }
   }
 
-  // Every command must be a write from the history or a lease command. The Observer separately
-  // checks that commands were not modified.
+  // Applies the log to the model. Every command must be either a client write from the history or a
+  // lease command proposed by a leader. The Observer separately checks that commands were not
+  // modified.
   void Replay(const std::vector<paxos::Value>& log) {
     first_position_by_revision_[model_.revision()] = 1;
     Position position = 0;
@@ -154,9 +155,9 @@ class WitnessChecker {
     }
     const kv::Revision read_revision =
         read.request.revision > 0 ? read.request.revision : read.reply.revision;
-    const bool rejected = read.reply.error != kv::Error::kNone;
-    if (!rejected && SerializeForComparison(model_.RangeAt(read.request, read_revision)) !=
-                         SerializeForComparison(read.reply.response)) {
+    const bool was_rejected = read.reply.error != kv::Error::kNone;
+    if (!was_rejected && SerializeForComparison(model_.RangeAt(read.request, read_revision)) !=
+                             SerializeForComparison(read.reply.response)) {
       ReportViolation(operation, Concat("W2: a read's result differs from the model's at revision ",
                                         read_revision));
     }
@@ -166,15 +167,16 @@ class WitnessChecker {
         next == first_position_by_revision_.end() ? last_position_ : next->second - 2};
     if (!NarrowByCompactions(read.reply, read_revision, placement)) {
       ReportViolation(operation,
-                      Concat("W2: a read of revision ", read_revision, " at revision ",
-                             read.reply.revision, rejected ? " was rejected" : " succeeded",
-                             ", which is inconsistent with the compactions"));
+                      Concat("W2: a read of revision ", read_revision, " at store revision ",
+                             read.reply.revision, was_rejected ? " was rejected" : " succeeded",
+                             ", which is inconsistent with the compactions in the log"));
     }
     if (!read.request.serializable) placements_.push_back(placement);
   }
 
-  // Narrows `placement` to the positions before (for a successful read) or after (for a rejected
-  // read) the compaction that removed `read_revision`. Returns false if no position remains.
+  // A successful read must precede the compaction that removed `read_revision`, and a rejected read
+  // must follow that compaction. Narrows `placement` accordingly, and returns false if no valid
+  // position remains.
   bool NarrowByCompactions(const ReadReply& reply, kv::Revision read_revision,
                            PlacedOperation& placement) const {
     if (reply.error == kv::Error::kFutureRevision) return read_revision > reply.revision;
@@ -193,7 +195,8 @@ class WitnessChecker {
     return placement.earliest <= placement.latest;
   }
 
-  // A client has at most one outstanding operation, so its operations appear in order.
+  // A client has at most one outstanding operation, so the history lists each client's operations
+  // in the order in which the client performed them.
   void CheckMinRevisions() {
     std::map<int, kv::Revision> max_revision_by_client;
     for (const Operation& operation : history_) {
@@ -214,20 +217,23 @@ class WitnessChecker {
     }
   }
 
-  // Assigns positions greedily in send order. Each operation takes its earliest valid position that
-  // does not precede any operation completed before it was sent. If the greedy assignment fails, no
-  // valid assignment exists.
+  // Assigns positions greedily, in the order in which the operations were sent. An operation must
+  // not be placed before any operation that had already completed when it was sent. Subject to that
+  // rule, each operation gets its earliest valid position. If the greedy assignment fails, no valid
+  // assignment exists.
   void CheckRealTimeOrder() {
     std::stable_sort(placements_.begin(), placements_.end(),
                      [](const PlacedOperation& a, const PlacedOperation& b) {
                        return a.operation->send_time < b.operation->send_time;
                      });
-    std::multimap<absl::Duration, Position> responses;  // Not yet included in `min_position`.
+    std::multimap<absl::Duration, Position>
+        positions_by_completion_time;  // Not yet reflected in `min_position`.
     Position min_position = 0;
     for (const PlacedOperation& placement : placements_) {
-      while (!responses.empty() && responses.begin()->first < placement.operation->send_time) {
-        min_position = std::max(min_position, responses.begin()->second);
-        responses.erase(responses.begin());
+      while (!positions_by_completion_time.empty() &&
+             positions_by_completion_time.begin()->first < placement.operation->send_time) {
+        min_position = std::max(min_position, positions_by_completion_time.begin()->second);
+        positions_by_completion_time.erase(positions_by_completion_time.begin());
       }
       const Position position = std::max(placement.earliest, min_position);
       // A write needs its own position, strictly after `min_position`.
@@ -239,7 +245,7 @@ class WitnessChecker {
                    " is ordered before an operation that completed before it was sent"));
         return;
       }
-      responses.emplace(placement.operation->completion_time, position);
+      positions_by_completion_time.emplace(placement.operation->completion_time, position);
     }
   }
 
@@ -248,7 +254,7 @@ class WitnessChecker {
   std::string violation_;
   std::map<paxos::CommandId, const Operation*> writes_;
   std::map<paxos::CommandId, Position> applied_writes_;
-  std::set<const Operation*> too_old_writes_;  // Writes with an attempt that the model rejected.
+  std::set<const Operation*> too_old_writes_;  // An attempt failed with kRequestIdTooOld.
   // First position at which each revision is visible.
   std::map<kv::Revision, Position> first_position_by_revision_;
   std::vector<Compaction> compactions_;  // Sorted by both position and revision.
@@ -259,8 +265,8 @@ class WitnessChecker {
 }  // namespace
 
 std::string CheckHistory(const std::vector<paxos::Value>& chosen_log, const History& history,
-                         const kv::DedupLimits& dedup) {
-  return WitnessChecker(history, dedup).Check(chosen_log);
+                         const kv::DedupLimits& dedup_limits) {
+  return WitnessChecker(history, dedup_limits).Check(chosen_log);
 }
 
 }  // namespace synod::sim

@@ -25,13 +25,14 @@ std::string AddressOf(NodeId node) {
 balancer::DesiredState DesiredStateOf(const BalancerOptions& options) {
   balancer::DesiredState desired;
   desired.settings = options.settings;
-  for (int i = 1; i <= options.num_seeds; ++i) {
+  for (int i = 1; i <= options.num_seed_nodes; ++i) {
     desired.seeds.push_back(AddressOf(NodeId(static_cast<uint64_t>(i))));
   }
   return desired;
 }
 
-// Builds the node's view in the same way as view_service.cc and status_cache.cc.
+// Builds the cluster view that `node` reports to balancers. Mirrors the production code in
+// view_service.cc and status_cache.cc.
 balancer::NodeView ViewOf(const Node& node) {
   const paxos::ReplicaStatus status = *node.Status();
   balancer::NodeView view;
@@ -76,8 +77,8 @@ void Balancer::Start() {
   process_.Start();
   world_.Record(NodeId(), "balancer-start", {{"boot", process_.boot_id()}});
   boot_ = std::make_unique<BootState>(random_.Next(), desired_);
-  boot_->last_alive.assign(nodes_.size(), world_.loop.now());
-  RunOnce();
+  boot_->last_alive_times.assign(nodes_.size(), world_.loop.now());
+  Tick();
 }
 
 void Balancer::Crash() {
@@ -85,8 +86,8 @@ void Balancer::Crash() {
   if (!boot_->calls.empty()) world_.coverage.Hit(CoveragePoint::kBalancerCrashedWithCalls);
   process_.Kill();
   const std::unique_ptr<BootState> crashed_state = std::move(boot_);
-  for (const auto& [operation, call] : crashed_state->calls) {
-    call.done(EmptyReply(history_[operation], Outcome::kAmbiguous));
+  for (const auto& [operation_index, call] : crashed_state->calls) {
+    call.done(EmptyReply(history_[operation_index], Outcome::kAmbiguous));
   }
 }
 
@@ -128,24 +129,24 @@ absl::Duration Balancer::DrawDeliveryDelay(absl::Duration stalled_until,
   return last_arrival - now;
 }
 
-void Balancer::RunOnce() {
-  process_.After(kTickInterval, [this] { RunOnce(); });
+void Balancer::Tick() {
+  process_.After(kTickInterval, [this] { Tick(); });
   BootState& boot = *boot_;
   const absl::Duration now = world_.loop.now();
   for (size_t i = 0; i < nodes_.size(); ++i) {
-    if (nodes_[i]->running()) boot.last_alive[i] = now;
+    if (nodes_[i]->running()) boot.last_alive_times[i] = now;
   }
   UpdateMonitors();
-  FailLostAttempts();
+  FailDisconnectedAttempts();
   const bool has_bug = options_.bug != Bug::kNone;
   const balancer::ObservedBackends buggy_observations =
       has_bug ? ObservationsWithBug() : balancer::ObservedBackends();
   auto view = boot.view_updater.Update(desired_, has_bug ? buggy_observations : boot.observed, now);
-  const bool changed = view->version != boot.view->version;
-  if (changed) boot.router.SetView(view);
+  const bool view_changed = view->version != boot.view->version;
+  if (view_changed) boot.router.SetView(view);
   boot.view = std::move(view);
   CheckLeader();
-  if (!changed) return;
+  if (!view_changed) return;
   world_.Record(NodeId(), "balancer-view",
                 {{"version", boot.view->version},
                  {"leader", boot.view_updater.cluster().leader_id()},
@@ -158,7 +159,7 @@ void Balancer::RunOnce() {
   TrackLeaderDisagreement();
 }
 
-// Returns the backend observations as modified by the injected bug.
+// Returns a copy of the observed backend state, altered to simulate the injected bug.
 balancer::ObservedBackends Balancer::ObservationsWithBug() const {
   balancer::ObservedBackends observed = boot_->observed;
   for (auto& [address, backend] : observed) {
@@ -179,7 +180,7 @@ balancer::ObservedBackends Balancer::ObservationsWithBug() const {
 void Balancer::CheckLeader() {
   BootState& boot = *boot_;
   if (!boot.view_updater.cluster().uuid())
-    return;  // Views are not used until a cluster is selected.
+    return;  // Views are ignored until the balancer has identified its cluster.
   for (const auto& [address, monitor] : boot.monitors) {
     if (!boot.observed[address].connected || monitor.leader == 0) continue;
     if (monitor.ballot > boot.highest_ballot) {
@@ -211,15 +212,15 @@ void Balancer::UpdateMonitors() {
   const absl::Duration now = world_.loop.now();
   const std::set<std::string> addresses =
       balancer::AddressesToMonitor(boot.view_updater.cluster(), boot.observed, desired_.seeds);
-  const auto is_wanted = [&addresses](const auto& entry) {
+  const auto should_monitor = [&addresses](const auto& entry) {
     return addresses.contains(entry.first);
   };
-  std::erase_if(boot.monitors, [&](const auto& entry) { return !is_wanted(entry); });
-  std::erase_if(boot.observed, [&](const auto& entry) { return !is_wanted(entry); });
+  std::erase_if(boot.monitors, [&](const auto& entry) { return !should_monitor(entry); });
+  std::erase_if(boot.observed, [&](const auto& entry) { return !should_monitor(entry); });
   for (const std::string& address : addresses) {
     const auto [entry, is_new] = boot.monitors.try_emplace(address);
     BackendMonitor& monitor = entry->second;
-    if (is_new) monitor.last_seen = now;
+    if (is_new) monitor.last_activity_time = now;
     boot.observed.try_emplace(address);
     const size_t node = NodeIndexOf(address);
     const bool has_restarted =
@@ -227,7 +228,7 @@ void Balancer::UpdateMonitors() {
     const bool is_connection_dead = has_restarted || !nodes_[node]->running();
     if (monitor.stream_id != 0 && is_connection_dead && links_[node].stalled_until <= now) {
       Disconnect(address, "connection closed");
-    } else if (now - monitor.last_seen > kMonitorOptions.idle_timeout) {
+    } else if (now - monitor.last_activity_time > kMonitorOptions.idle_timeout) {
       Disconnect(address, "not responding; reconnecting");
     }
     if (monitor.stream_id == 0 && now >= monitor.retry_at) OpenViewStream(address, monitor);
@@ -237,7 +238,7 @@ void Balancer::UpdateMonitors() {
 void Balancer::Disconnect(const std::string& address, const std::string& error) {
   BackendMonitor& monitor = boot_->monitors[address];
   monitor.stream_id = 0;
-  monitor.last_seen = world_.loop.now();
+  monitor.last_activity_time = world_.loop.now();
   balancer::ObservedBackend& observed = boot_->observed[address];
   observed.connected = false;
   observed.error = error;
@@ -259,7 +260,8 @@ void Balancer::OpenViewStream(const std::string& address, BackendMonitor& monito
       });
 }
 
-// Runs on the node. Sends a view periodically while the stream is open.
+// Simulates the node's side of the stream, which sends a view periodically while the stream is
+// open.
 void Balancer::PublishView(const std::string& address, uint64_t stream_id) {
   if (!running()) return;
   const auto monitor = boot_->monitors.find(address);
@@ -278,9 +280,9 @@ void Balancer::PublishView(const std::string& address, uint64_t stream_id) {
 void Balancer::OnView(const std::string& address, uint64_t stream_id, balancer::NodeView view) {
   const auto found = boot_->monitors.find(address);
   if (found == boot_->monitors.end() || found->second.stream_id != stream_id) return;
-  boot_->last_alive[NodeIndexOf(address)] = world_.loop.now();
+  boot_->last_alive_times[NodeIndexOf(address)] = world_.loop.now();
   BackendMonitor& monitor = found->second;
-  monitor.last_seen = world_.loop.now();
+  monitor.last_activity_time = world_.loop.now();
   monitor.ballot = view.leader_ballot;
   monitor.leader = view.leader_id;
   balancer::ObservedBackend& observed = boot_->observed[address];

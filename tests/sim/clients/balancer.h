@@ -1,10 +1,11 @@
-// A simulated balancer. It runs the production control plane update, router, and retry policy, and
-// replaces streams and sockets with messages in virtual time.
+// A simulated balancer. It runs the production code of the control plane, the router, and the retry
+// policy. Streams and sockets are replaced by messages in virtual time. Each node periodically
+// sends the balancer its "view" of the cluster, which includes the members and the leader.
 //
 // Messages between the balancer and a node stay in order, as over TCP. Messages delayed by a stall
 // arrive when the stall ends. The balancer has no persistent state and restarts with only its seed
-// addresses. Rules:
-//   B1. The balancer routes to the leader with the highest ballot in the views it has received.
+// addresses. The simulator checks these rules:
+//   B1. The balancer takes the leader from the view with the highest ballot it has received.
 //   B2. The balancer sends no calls to a node that has been down for longer than the idle timeout.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
@@ -30,7 +31,7 @@ namespace synod::sim {
 
 struct BalancerOptions {
   balancer::Settings settings;
-  int num_seeds = 3;                                 // --backends lists nodes 1..num_seeds.
+  int num_seed_nodes = 3;                            // --backends lists nodes 1 to this ID.
   absl::Duration latency = absl::Microseconds(200);  // One-way latency to a node.
   Bug bug = Bug::kNone;
 };
@@ -61,24 +62,25 @@ class Balancer {
   void DelayViews(NodeId node, absl::Duration duration);
   void Heal();
 
-  // IsMonitoring() returns true if the node has a backend monitor, and requires running().
-  // AddSeeds() adds nodes to the --backends list.
+  // IsMonitoring() returns true if the balancer has a backend monitor for the node. It requires
+  // running(). AddSeeds() adds nodes to the --backends list.
   bool IsMonitoring(NodeId node) const;
   void AddSeeds(const std::vector<NodeId>& nodes);
 
-  // Starts a call. `done` runs once unless the call is canceled. Requires running().
-  void StartCall(size_t operation, ReplyCallback done);
+  // Starts a call for the operation at `operation_index` in the history. `done` runs exactly once
+  // unless the call is canceled. Requires running().
+  void StartCall(size_t operation_index, ReplyCallback done);
   // Cancels a call whose client has timed out.
-  void Cancel(size_t operation);
+  void Cancel(size_t operation_index);
 
  private:
-  static constexpr absl::Duration kTickInterval = absl::Milliseconds(50);  // ControlOptions::tick
+  static constexpr absl::Duration kTickInterval = absl::Milliseconds(50);  // As in ControlOptions.
 
   // One connection to a node.
   struct Link {
     absl::Duration stalled_until;
     absl::Duration views_delayed_until;
-    absl::Duration last_request_arrival;  // Latest scheduled arrival time.
+    absl::Duration last_request_arrival;  // Arrival times of the latest message of each kind.
     absl::Duration last_response_arrival;
     absl::Duration last_view_arrival;
   };
@@ -86,7 +88,7 @@ class Balancer {
   struct BackendMonitor {
     uint64_t stream_id = 0;  // Zero if no stream is open.
     uint64_t node_boot_id = 0;
-    absl::Duration last_seen;
+    absl::Duration last_activity_time;
     absl::Duration retry_at;
     balancer::LeaderBallot ballot;  // Ballot and leader from the last view received.
     uint64_t leader = 0;
@@ -99,9 +101,9 @@ class Balancer {
     absl::Duration start_time;
     balancer::Route route;
     balancer::ActiveCall active_call;
-    size_t node_index = 0;      // Index into nodes_.
-    uint64_t node_boot_id = 0;  // Zero if the node was not accepting connections.
-    bool to_stale_leader = false;
+    size_t node_index = 0;                   // Index into nodes_.
+    uint64_t node_boot_id = 0;               // Zero if the node was not accepting connections.
+    bool is_routed_to_stale_leader = false;  // Set only for writes.
   };
   // State that is lost when the process dies.
   struct BootState {
@@ -112,10 +114,10 @@ class Balancer {
     std::map<std::string, BackendMonitor> monitors;  // Keyed by address.
     std::shared_ptr<const balancer::View> view;
     balancer::Router router;
-    balancer::RetryBudget budget;
-    std::map<size_t, PendingCall> calls;  // Keyed by operation index.
-    // Last time each node was running or a view arrived from it.
-    std::vector<absl::Duration> last_alive;
+    balancer::RetryBudget retry_budget;
+    std::map<size_t, PendingCall> calls;  // Keyed by index into the history.
+    // For each node, the last time at which it was running or the balancer received a view from it.
+    std::vector<absl::Duration> last_alive_times;
     balancer::LeaderBallot highest_ballot;
     uint64_t leader = 0;
   };
@@ -123,7 +125,7 @@ class Balancer {
   bool IsInjected(Bug bug) const { return options_.bug == bug; }
 
   // Control plane (balancer.cc).
-  void RunOnce();
+  void Tick();
   void UpdateMonitors();
   void OpenViewStream(const std::string& address, BackendMonitor& monitor);
   void PublishView(const std::string& address, uint64_t stream_id);
@@ -136,16 +138,16 @@ class Balancer {
   size_t NodeIndexOf(const std::string& address) const;
 
   // Data plane (balancer_calls.cc).
-  void StartAttempt(size_t operation);
-  void OnRequestArrived(size_t operation, uint64_t attempt_id, size_t node_index,
+  void StartAttempt(size_t operation_index);
+  void OnRequestArrived(size_t operation_index, uint64_t attempt_id, size_t node_index,
                         uint64_t node_boot_id);
-  void OnReply(size_t operation, uint64_t attempt_id, Reply&& reply);
-  void OnAttemptFailed(size_t operation, uint64_t attempt_id, bool unprocessed);
-  void FailCall(size_t operation);
-  void FailLostAttempts();
+  void OnReply(size_t operation_index, uint64_t attempt_id, Reply&& reply);
+  void OnAttemptFailed(size_t operation_index, uint64_t attempt_id, bool unprocessed);
+  void FailCall(size_t operation_index);
+  void FailDisconnectedAttempts();
   void CheckBackendRecentlyAlive(const PendingCall& call);
-  PendingCall* FindCall(size_t operation, uint64_t attempt_id);
-  void CompleteCall(size_t operation, Reply&& reply);
+  PendingCall* FindCall(size_t operation_index, uint64_t attempt_id);
+  void CompleteCall(size_t operation_index, Reply&& reply);
 
   World& world_;
   const std::vector<std::unique_ptr<Node>>& nodes_;

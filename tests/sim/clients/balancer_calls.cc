@@ -1,4 +1,4 @@
-// The data plane of the simulated balancer. Corresponds to balancer/proxy/call.cc.
+// The data plane of the simulated balancer. Its production counterpart is balancer/proxy/call.cc.
 #include <algorithm>
 #include <utility>
 
@@ -29,81 +29,84 @@ bool HasRequestId(const Operation& operation) {
 
 }  // namespace
 
-void Balancer::StartCall(size_t operation, ReplyCallback done) {
-  PendingCall& call = boot_->calls[operation];
+void Balancer::StartCall(size_t operation_index, ReplyCallback done) {
+  PendingCall& call = boot_->calls[operation_index];
   call.done = std::move(done);
   call.retry =
-      balancer::RetryState(etcd::IsIdempotent(etcd::FindMethod(PathOf(history_[operation])),
-                                              HasRequestId(history_[operation])) ||
+      balancer::RetryState(etcd::IsIdempotent(etcd::FindMethod(PathOf(history_[operation_index])),
+                                              HasRequestId(history_[operation_index])) ||
                            IsInjected(Bug::kReplayUnknownWrites));
-  StartAttempt(operation);
+  StartAttempt(operation_index);
 }
 
-void Balancer::Cancel(size_t operation) {
-  if (running()) boot_->calls.erase(operation);
+void Balancer::Cancel(size_t operation_index) {
+  if (running()) boot_->calls.erase(operation_index);
 }
 
-Balancer::PendingCall* Balancer::FindCall(size_t operation, uint64_t attempt_id) {
-  const auto found = boot_->calls.find(operation);
+Balancer::PendingCall* Balancer::FindCall(size_t operation_index, uint64_t attempt_id) {
+  const auto found = boot_->calls.find(operation_index);
   if (found == boot_->calls.end() || found->second.attempt_id != attempt_id) return nullptr;
   return &found->second;
 }
 
-void Balancer::CompleteCall(size_t operation, Reply&& reply) {
-  auto call = boot_->calls.extract(operation);
+void Balancer::CompleteCall(size_t operation_index, Reply&& reply) {
+  auto call = boot_->calls.extract(operation_index);
   call.mapped().done(std::move(reply));
 }
 
-void Balancer::FailCall(size_t operation) {
+void Balancer::FailCall(size_t operation_index) {
   const bool is_outcome_unknown =
-      boot_->calls.at(operation).retry.maybe_executed() && !IsInjected(Bug::kDenyLostWrites);
-  CompleteCall(operation, EmptyReply(history_[operation], is_outcome_unknown ? Outcome::kAmbiguous
-                                                                             : Outcome::kRejected));
+      boot_->calls.at(operation_index).retry.maybe_executed() && !IsInjected(Bug::kDenyLostWrites);
+  CompleteCall(operation_index,
+               EmptyReply(history_[operation_index],
+                          is_outcome_unknown ? Outcome::kAmbiguous : Outcome::kRejected));
 }
 
-void Balancer::StartAttempt(size_t operation) {
+void Balancer::StartAttempt(size_t operation_index) {
   BootState& boot = *boot_;
-  PendingCall& call = boot.calls.at(operation);
+  PendingCall& call = boot.calls.at(operation_index);
   const absl::Duration now = world_.loop.now();
   call.attempt_id = next_attempt_id_++;
   call.start_time = now;
-  call.route = call.retry.Pick(boot.router, PathOf(history_[operation]), now);
+  call.route = call.retry.Pick(boot.router, PathOf(history_[operation_index]), now);
   if (call.route.backend == nullptr) {
     world_.coverage.Hit(CoveragePoint::kNoBackendAvailable);
-    return FailCall(operation);
+    return FailCall(operation_index);
   }
   call.active_call = balancer::ActiveCall(call.route.backend->stats, call.route.method_class, now);
   call.node_index = NodeIndexOf(call.route.backend->address);
   CheckBackendRecentlyAlive(call);
   Node& node = *nodes_[call.node_index];
   const balancer::View& view = *call.route.view;
-  const bool to_leader =
+  const bool is_routed_to_leader =
       view.leader_index && call.route.backend == &view.backends[*view.leader_index];
-  call.to_stale_leader = call.route.method_class == balancer::MethodClass::kWrite && to_leader &&
-                         node.HasJoined() && node.Status()->role != paxos::Role::kLeader;
-  if (call.to_stale_leader) world_.coverage.Hit(CoveragePoint::kWriteRoutedToStaleLeader);
+  call.is_routed_to_stale_leader = call.route.method_class == balancer::MethodClass::kWrite &&
+                                   is_routed_to_leader && node.HasJoined() &&
+                                   node.Status()->role != paxos::Role::kLeader;
+  if (call.is_routed_to_stale_leader) world_.coverage.Hit(CoveragePoint::kWriteRoutedToStaleLeader);
   call.node_boot_id = node.HasJoined() ? node.boot_id() : 0;
   Link& link = links_[call.node_index];
-  world_.loop.After(
-      DrawDeliveryDelay(link.stalled_until, link.last_request_arrival),
-      [this, operation, id = call.attempt_id, at = call.node_index, boot_id = call.node_boot_id] {
-        OnRequestArrived(operation, id, at, boot_id);
-      });
+  world_.loop.After(DrawDeliveryDelay(link.stalled_until, link.last_request_arrival),
+                    [this, operation_index, id = call.attempt_id, target_index = call.node_index,
+                     boot_id = call.node_boot_id] {
+                      OnRequestArrived(operation_index, id, target_index, boot_id);
+                    });
 }
 
-// A delayed view can arrive after its node has died and is indistinguishable from a fresh view
-// (docs/protocol.md, "How long a dead node gets calls").
+// Checks rule B2. A delayed view can arrive after its sender has died, and the balancer cannot tell
+// it from a fresh view. Downtime is therefore measured from the arrival of the last view if that is
+// later than the node's death (docs/protocol.md, "Failure detection in the balancer").
 void Balancer::CheckBackendRecentlyAlive(const PendingCall& call) {
-  const absl::Duration downtime = world_.loop.now() - boot_->last_alive[call.node_index];
+  const absl::Duration downtime = world_.loop.now() - boot_->last_alive_times[call.node_index];
   if (downtime > balancer::BackendMonitorOptions().idle_timeout + kTickInterval) {
-    world_.verdict.Fail(Concat("B2: a balancer sends a call to node ", call.node_index + 1,
+    world_.verdict.Fail(Concat("B2: a balancer sent a call to node ", call.node_index + 1,
                                ", which has been down for ", absl::FormatDuration(downtime)));
   }
 }
 
-// Runs on the node. A request sent before the node restarted is dropped, which the balancer detects
-// in FailLostAttempts().
-void Balancer::OnRequestArrived(size_t operation, uint64_t attempt_id, size_t node_index,
+// Simulates the node's side of a call. The request is dropped if the node has restarted since the
+// request was sent. The balancer detects the loss in FailDisconnectedAttempts().
+void Balancer::OnRequestArrived(size_t operation_index, uint64_t attempt_id, size_t node_index,
                                 uint64_t node_boot_id) {
   Node& node = *nodes_[node_index];
   const auto respond = [this, node_index](EventLoop::Action action) {
@@ -112,46 +115,48 @@ void Balancer::OnRequestArrived(size_t operation, uint64_t attempt_id, size_t no
                                      links_[node_index].last_response_arrival),
                    std::move(action));
   };
-  if (node_boot_id == 0) {  // ECONNREFUSED
-    respond([this, operation, attempt_id] {
-      OnAttemptFailed(operation, attempt_id, /*unprocessed=*/true);
+  if (node_boot_id == 0) {  // The node refuses the connection.
+    respond([this, operation_index, attempt_id] {
+      OnAttemptFailed(operation_index, attempt_id, /*unprocessed=*/true);
     });
     return;
   }
   if (!node.HasJoined() || node.boot_id() != node_boot_id) return;
-  node.After(absl::ZeroDuration(), [this, operation, attempt_id, node_index, respond] {
-    Deliver(*nodes_[node_index], history_, operation,
-            [this, operation, attempt_id, respond](Reply&& reply) {
-              respond([this, operation, attempt_id, reply = std::move(reply)]() mutable {
-                OnReply(operation, attempt_id, std::move(reply));
+  node.After(absl::ZeroDuration(), [this, operation_index, attempt_id, node_index, respond] {
+    Deliver(*nodes_[node_index], history_, operation_index,
+            [this, operation_index, attempt_id, respond](Reply&& reply) {
+              respond([this, operation_index, attempt_id, reply = std::move(reply)]() mutable {
+                OnReply(operation_index, attempt_id, std::move(reply));
               });
             });
   });
 }
 
-void Balancer::OnReply(size_t operation, uint64_t attempt_id, Reply&& reply) {
-  PendingCall* const call = FindCall(operation, attempt_id);
+void Balancer::OnReply(size_t operation_index, uint64_t attempt_id, Reply&& reply) {
+  PendingCall* const call = FindCall(operation_index, attempt_id);
   if (call == nullptr) return;
   const bool succeeded = OutcomeOf(reply) == Outcome::kOk;
-  if (succeeded) boot_->budget.OnSuccess();
-  if (succeeded && call->to_stale_leader)
+  if (succeeded) boot_->retry_budget.OnSuccess();
+  if (succeeded && call->is_routed_to_stale_leader)
     world_.coverage.Hit(CoveragePoint::kWriteForwardedByStaleLeader);
   call->active_call.Finish(
       succeeded ? balancer::CallResult::kCompleted : balancer::CallResult::kFailed,
       world_.loop.now());
-  if (succeeded) return CompleteCall(operation, std::move(reply));
-  // Attributes every failure to the node, so the simulation retries more often than the real proxy.
+  if (succeeded) return CompleteCall(operation_index, std::move(reply));
+  // Treat every failure as the node's fault. The simulated balancer therefore retries more often
+  // than the real one.
   const balancer::FailedAttempt failed_attempt{.kind = OutcomeOf(reply) == Outcome::kRejected
                                                            ? FailureKind::kNotExecuted
                                                            : FailureKind::kUnknown};
-  if (call->retry.OnFailure(failed_attempt, call->route, boot_->budget) != RetryVerdict::kRetry) {
-    return FailCall(operation);
+  if (call->retry.OnFailure(failed_attempt, call->route, boot_->retry_budget) !=
+      RetryVerdict::kRetry) {
+    return FailCall(operation_index);
   }
-  StartAttempt(operation);
+  StartAttempt(operation_index);
 }
 
-void Balancer::OnAttemptFailed(size_t operation, uint64_t attempt_id, bool unprocessed) {
-  PendingCall* const call = FindCall(operation, attempt_id);
+void Balancer::OnAttemptFailed(size_t operation_index, uint64_t attempt_id, bool unprocessed) {
+  PendingCall* const call = FindCall(operation_index, attempt_id);
   if (call == nullptr) return;
   const bool counts_as_failure = !IsInjected(Bug::kKeepDeadBackends);
   call->active_call.Finish(
@@ -161,29 +166,30 @@ void Balancer::OnAttemptFailed(size_t operation, uint64_t attempt_id, bool unpro
       .kind = unprocessed ? FailureKind::kUnprocessed : FailureKind::kConnectionLost,
       .time_until_close =
           unprocessed ? absl::ZeroDuration() : world_.loop.now() - call->start_time};
-  if (call->retry.OnFailure(failed_attempt, call->route, boot_->budget) != RetryVerdict::kRetry) {
+  if (call->retry.OnFailure(failed_attempt, call->route, boot_->retry_budget) !=
+      RetryVerdict::kRetry) {
     if (!unprocessed && !call->retry.idempotent()) {
       world_.coverage.Hit(CoveragePoint::kLostWriteNotRetried);
     }
-    return FailCall(operation);
+    return FailCall(operation_index);
   }
   world_.coverage.Hit(unprocessed ? CoveragePoint::kUnprocessedCallRetried
                                   : CoveragePoint::kLostReadRetried);
-  StartAttempt(operation);
+  StartAttempt(operation_index);
 }
 
 // Fails the attempts whose connection broke because the node died.
-void Balancer::FailLostAttempts() {
-  std::vector<std::pair<size_t, uint64_t>> lost_attempts;
-  for (const auto& [operation, call] : boot_->calls) {
+void Balancer::FailDisconnectedAttempts() {
+  std::vector<std::pair<size_t, uint64_t>> disconnected_attempts;
+  for (const auto& [operation_index, call] : boot_->calls) {
     const Node& node = *nodes_[call.node_index];
     const bool connected = node.running() && node.boot_id() == call.node_boot_id;
     const bool stalled = links_[call.node_index].stalled_until > world_.loop.now();
     if (call.node_boot_id != 0 && !connected && !stalled)
-      lost_attempts.emplace_back(operation, call.attempt_id);
+      disconnected_attempts.emplace_back(operation_index, call.attempt_id);
   }
-  for (const auto& [operation, attempt_id] : lost_attempts) {
-    OnAttemptFailed(operation, attempt_id, /*unprocessed=*/false);
+  for (const auto& [operation_index, attempt_id] : disconnected_attempts) {
+    OnAttemptFailed(operation_index, attempt_id, /*unprocessed=*/false);
   }
 }
 

@@ -7,12 +7,13 @@
 namespace synod::sim {
 namespace {
 
-// Without backoff, a slow cluster would only ever commit attempts that have already timed out.
-constexpr double kTimeoutBackoff = 1.5;
+// The timeout grows by this factor on each retry. With a fixed timeout, every attempt on a slow
+// cluster could time out before it commits.
+constexpr double kTimeoutMultiplier = 1.5;
 
 }  // namespace
 
-size_t Barriers::NewWrite(const std::string& key) {
+size_t Barriers::AddWriteToHistory(const std::string& key) {
   const size_t index = history_.size();
   Operation& operation = history_.emplace_back();
   operation.client = -1;
@@ -25,31 +26,31 @@ size_t Barriers::NewWrite(const std::string& key) {
 }
 
 bool Barriers::RecordReply(size_t operation, Reply&& reply) {
-  const bool ok = OutcomeOf(reply) == Outcome::kOk;
-  if (ok) history_[operation].completion_time = world_.loop.now();
+  const bool succeeded = OutcomeOf(reply) == Outcome::kOk;
+  if (succeeded) history_[operation].completion_time = world_.loop.now();
   std::get<WriteOperation>(history_[operation].body).reply = std::get<WriteReply>(std::move(reply));
-  return ok;
+  return succeeded;
 }
 
 void Barriers::Begin(Node& node, absl::Duration timeout) {
-  const size_t operation = NewWrite(Concat("barrier", node.id()));
+  const size_t operation = AddWriteToHistory(Concat("barrier", node.id()));
   Deliver(node, history_, operation, [this, operation, &node](Reply&& reply) {
     if (RecordReply(operation, std::move(reply))) passed_nodes_.insert(node.id());
   });
   world_.loop.After(timeout, [this, &node, timeout] {
-    if (!HasPassed(node) && !node.retired()) Begin(node, kTimeoutBackoff * timeout);
+    if (!HasPassed(node) && !node.retired()) Begin(node, kTimeoutMultiplier * timeout);
   });
 }
 
 void Barriers::Begin(Balancer& balancer, absl::Duration timeout) {
-  const size_t operation = NewWrite("balancer");
+  const size_t operation = AddWriteToHistory("balancer");
   balancer.StartCall(operation, [this, operation, &balancer](Reply&& reply) {
     if (RecordReply(operation, std::move(reply))) passed_balancers_.insert(&balancer);
   });
   world_.loop.After(timeout, [this, operation, &balancer, timeout] {
     if (HasPassed(balancer)) return;
     balancer.Cancel(operation);
-    Begin(balancer, kTimeoutBackoff * timeout);
+    Begin(balancer, kTimeoutMultiplier * timeout);
   });
 }
 

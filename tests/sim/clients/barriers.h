@@ -1,5 +1,6 @@
-// Barriers are writes that a healed cluster must complete. Each barrier is sent to a node or a
-// balancer and is retried until an attempt succeeds.
+// A barrier is a probe write that checks whether the cluster makes progress after all faults have
+// been healed. Each barrier is sent to a node or a balancer and is retried until an attempt
+// succeeds. The node or balancer has then "passed" its barrier.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BARRIERS_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BARRIERS_H_
 
@@ -19,7 +20,7 @@ class Barriers {
   Barriers(World& world, History& history) : world_(world), history_(history) {}
 
   // Starts a barrier. `timeout` applies to the first attempt and grows with each retry. Retries
-  // stop if the node retires.
+  // stop if the node is shut down permanently (Node::Retire()).
   void Begin(Node& node, absl::Duration timeout);
   void Begin(Balancer& balancer, absl::Duration timeout);
 
@@ -27,7 +28,7 @@ class Barriers {
   bool HasPassed(const Balancer& balancer) const { return passed_balancers_.contains(&balancer); }
 
  private:
-  size_t NewWrite(const std::string& key);
+  size_t AddWriteToHistory(const std::string& key);
   bool RecordReply(size_t operation, Reply&& reply);
 
   World& world_;

@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr absl::Duration kRejectionBackoff = absl::Milliseconds(50);
+constexpr absl::Duration kMeanRetryDelay = absl::Milliseconds(50);
 constexpr int kMaxRetries = 20;
 
 }  // namespace
@@ -36,7 +36,7 @@ void Client::ScheduleNextOperation(absl::Duration mean_delay) {
   });
 }
 
-void Client::PickTarget() {
+void Client::MaybeSwitchEndpoint() {
   if (!random_.Chance(options_.switch_probability)) return;
   node_index_ = random_.Below(nodes_.size());
   if (!balancers_.empty()) balancer_index_ = random_.Below(balancers_.size());
@@ -49,7 +49,7 @@ void Client::StartOperation() {
   current_index_ = history_.size();
   Operation& operation = history_.emplace_back();
   operation.client = client_id_;
-  PickTarget();
+  MaybeSwitchEndpoint();
   if (balancers_.empty()) operation.node = nodes_[node_index_]->id();
   operation.send_time = world_.loop.now();
   if (random_.Chance(options_.read_fraction)) {
@@ -57,18 +57,19 @@ void Client::StartOperation() {
         ReadOperation{DrawRead(), {}, options_.monotonic_reads ? max_seen_revision_ : 0};
   } else {
     WriteOperation write{DrawWrite(), {}, {}, {}};
-    // Compactions get no request ID because they can fail, and failures are not deduplicated.
+    // Do not attach a request ID to a compaction. A compaction can fail, and the store does not
+    // deduplicate failed requests.
     if (options_.retry_writes && !std::holds_alternative<kv::CompactRequest>(write.request)) {
       write.request_id = absl::StrCat(std::max<kv::Revision>(max_seen_revision_, 1), "/",
                                       client_id_, "-", num_started_);
     }
     operation.body = std::move(write);
   }
-  retries_ = 0;
+  num_retries_ = 0;
   world_.loop.After(DrawDuration(random_, options_.latency),
                     [this, index = current_index_] { Send(index); });
   deadline_ = world_.loop.now() + options_.request_timeout;
-  if (!deadline_armed_) CheckDeadline();
+  if (!is_timer_pending_) CheckDeadline();
 }
 
 void Client::Send(size_t index) {
@@ -93,13 +94,13 @@ void Client::SendToBalancer(size_t index, ReplyCallback done) {
 }
 
 void Client::CheckDeadline() {
-  deadline_armed_ = awaiting_reply_;
+  is_timer_pending_ = awaiting_reply_;
   if (!awaiting_reply_) return;
   const absl::Duration remaining = deadline_ - world_.loop.now();
   if (remaining > absl::ZeroDuration())
     return world_.loop.After(remaining, [this] { CheckDeadline(); });
   const size_t timed_out_index = current_index_;
-  deadline_armed_ = false;
+  is_timer_pending_ = false;
   world_.coverage.Hit(CoveragePoint::kClientTimedOut);
   TryComplete(timed_out_index, Outcome::kAmbiguous);
   for (const auto& balancer : balancers_) balancer->Cancel(timed_out_index);
@@ -109,36 +110,37 @@ void Client::OnReply(size_t index, Reply reply) {
   if (!awaiting_reply_ || index != current_index_)
     world_.coverage.Hit(CoveragePoint::kLateResponse);
   if (!TryComplete(index, OutcomeOf(reply))) return;
-  const bool ok = OutcomeOf(reply) == Outcome::kOk;
+  const bool succeeded = OutcomeOf(reply) == Outcome::kOk;
   if (auto* const write = std::get_if<WriteReply>(&reply)) {
-    // An earlier attempt may have executed.
-    if (retries_ > 0 && write->outcome == Outcome::kRejected) write->outcome = Outcome::kAmbiguous;
-    if (ok) max_write_revision_ = std::max(max_write_revision_, write->result.revision);
-    if (ok) max_seen_revision_ = std::max(max_seen_revision_, write->result.revision);
+    // Even if the last attempt was rejected, an earlier attempt may have executed.
+    if (num_retries_ > 0 && write->outcome == Outcome::kRejected)
+      write->outcome = Outcome::kAmbiguous;
+    if (succeeded) max_write_revision_ = std::max(max_write_revision_, write->result.revision);
+    if (succeeded) max_seen_revision_ = std::max(max_seen_revision_, write->result.revision);
     std::get<WriteOperation>(history_[index].body).reply = std::move(*write);
   } else {
     auto& read = std::get<ReadReply>(reply);
-    if (ok && read.revision < max_write_revision_)
+    if (succeeded && read.revision < max_write_revision_)
       world_.coverage.Hit(CoveragePoint::kStaleReadServed);
-    if (ok) max_seen_revision_ = std::max(max_seen_revision_, read.revision);
+    if (succeeded) max_seen_revision_ = std::max(max_seen_revision_, read.revision);
     std::get<ReadOperation>(history_[index].body).reply = std::move(read);
   }
 }
 
 bool Client::TryRetry() {
   const auto* const write = std::get_if<WriteOperation>(&history_[current_index_].body);
-  if (!active_ || write == nullptr || write->request_id.empty() || retries_ == kMaxRetries) {
+  if (!active_ || write == nullptr || write->request_id.empty() || num_retries_ == kMaxRetries) {
     return false;
   }
-  ++retries_;
+  ++num_retries_;
   node_index_ = random_.Below(nodes_.size());
   history_[current_index_].node = nodes_[node_index_]->id();
   if (!balancers_.empty()) balancer_index_ = random_.Below(balancers_.size());
-  world_.loop.After(DrawDuration(random_, kRejectionBackoff), [this, index = current_index_] {
+  world_.loop.After(DrawDuration(random_, kMeanRetryDelay), [this, index = current_index_] {
     if (awaiting_reply_ && index == current_index_) Send(index);
   });
   deadline_ = world_.loop.now() + options_.request_timeout;
-  if (!deadline_armed_) CheckDeadline();
+  if (!is_timer_pending_) CheckDeadline();
   return true;
 }
 
@@ -158,7 +160,7 @@ bool Client::TryComplete(size_t index, Outcome outcome) {
     if (!balancers_.empty()) balancer_index_ = random_.Below(balancers_.size());
   }
   if (active_)
-    ScheduleNextOperation(outcome == Outcome::kRejected ? kRejectionBackoff : options_.think_time);
+    ScheduleNextOperation(outcome == Outcome::kRejected ? kMeanRetryDelay : options_.think_time);
   return true;
 }
 
@@ -167,7 +169,7 @@ std::string Client::DrawKey() {
 }
 
 std::string Client::NextValue() {
-  std::string value = absl::StrCat(client_id_, "-", ++num_values_, "-");
+  std::string value = absl::StrCat(client_id_, "-", ++num_generated_values_, "-");
   value.append(random_.Between(0, options_.max_value_bytes), 'x');
   return value;
 }

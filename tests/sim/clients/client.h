@@ -28,7 +28,7 @@ struct ClientOptions {
   double compaction_fraction = 0;      // Fraction of writes that are compactions.
   size_t max_value_bytes = 64;
   uint64_t max_operations = 0;   // Zero means unlimited.
-  bool monotonic_reads = false;  // Sets each read's minimum revision to the latest one observed.
+  bool monotonic_reads = false;  // Reads must not return a revision older than any seen.
   bool retry_writes = false;     // Attaches request IDs to writes and retries them.
 };
 
@@ -62,9 +62,10 @@ class Client {
   // Resends the current operation. Returns false if it cannot be retried, for example because it
   // has no request ID.
   bool TryRetry();
-  // Completes operation `index`. Returns false if it has already completed or is being retried.
+  // Completes the operation at `index` in the history. Returns false if it has already completed or
+  // is being retried.
   bool TryComplete(size_t index, Outcome outcome);
-  void PickTarget();
+  void MaybeSwitchEndpoint();
   kv::Request DrawWrite();
   kv::TxnRequest DrawTxn();
   kv::RangeRequest DrawRead();
@@ -80,13 +81,13 @@ class Client {
   Random random_;
   bool active_ = false;
   bool awaiting_reply_ = false;
-  size_t current_index_ = 0;     // History index of the current operation.
-  int retries_ = 0;              // Retries of the current operation.
-  absl::Duration deadline_;      // Deadline of the current operation.
-  bool deadline_armed_ = false;  // True if a timer is pending. Operations share one timer.
-  size_t node_index_ = 0;        // Target node if there is no balancer.
-  size_t balancer_index_ = 0;    // Target balancer.
-  uint64_t num_values_ = 0;
+  size_t current_index_ = 0;       // History index of the current operation.
+  int num_retries_ = 0;            // Number of retries of the current operation.
+  absl::Duration deadline_;        // Deadline of the current operation.
+  bool is_timer_pending_ = false;  // All operations share one deadline timer.
+  size_t node_index_ = 0;          // Node to send to if there are no balancers.
+  size_t balancer_index_ = 0;      // Balancer to send to.
+  uint64_t num_generated_values_ = 0;
   uint64_t num_started_ = 0;
   uint64_t num_succeeded_ = 0;
   kv::Revision max_write_revision_ = 0;  // Highest revision returned by a write.

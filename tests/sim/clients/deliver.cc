@@ -9,16 +9,16 @@ Reply EmptyReply(const Operation& operation, Outcome outcome) {
   return ReadReply{outcome, {}, 0};
 }
 
-void Deliver(Node& node, History& history, size_t operation, ReplyCallback done) {
-  history[operation].node = node.id();
-  if (const auto* read = std::get_if<ReadOperation>(&history[operation].body)) {
+void Deliver(Node& node, History& history, size_t operation_index, ReplyCallback done) {
+  history[operation_index].node = node.id();
+  if (const auto* read = std::get_if<ReadOperation>(&history[operation_index].body)) {
     node.Read(read->request, read->min_revision, std::move(done));
     return;
   }
-  const auto& pending = std::get<WriteOperation>(history[operation].body);
+  const auto& unsent_write = std::get<WriteOperation>(history[operation_index].body);
   const paxos::CommandId command =
-      node.Write({pending.request, {.request_id = pending.request_id}}, std::move(done));
-  auto& write = std::get<WriteOperation>(history[operation].body);
+      node.Write({unsent_write.request, {.request_id = unsent_write.request_id}}, std::move(done));
+  auto& write = std::get<WriteOperation>(history[operation_index].body);
   if (!write.command.origin) {
     write.command = command;
   } else if (command.origin) {

@@ -1,4 +1,5 @@
-// Delivers an operation from the history to a node, in place of the node's gRPC threads.
+// Delivers an operation from the history to a node. In the simulator, this code replaces the node's
+// gRPC server.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_DELIVER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_DELIVER_H_
 
@@ -21,9 +22,9 @@ inline Outcome OutcomeOf(const Reply& reply) {
 // Returns an empty reply of the operation's type with the given outcome.
 Reply EmptyReply(const Operation& operation, Outcome outcome);
 
-// Sends the operation to the node and records the command ID of a write in the history. See
-// Node::Write() and Node::Read() for `done`.
-void Deliver(Node& node, History& history, size_t operation, ReplyCallback done);
+// Sends the operation at `operation_index` in `history` to the node. For a write, also records the
+// command ID in the history. See Node::Write() and Node::Read() for when `done` is called.
+void Deliver(Node& node, History& history, size_t operation_index, ReplyCallback done);
 
 }  // namespace synod::sim
 

@@ -1,7 +1,7 @@
-// A simulated client that uses leases. It obtains a lease, attaches a key to it or queues for a
-// lock, renews it several times (often just before it expires), and then abandons it. It often
-// revokes an expiring lease and grants the same ID again. Writes are recorded in the history, and
-// lease events are reported to the LeaseChecker.
+// A simulated client that uses leases. The client obtains a lease and uses it either for a key or
+// to wait for a lock. It renews the lease several times, often just before expiry. It then either
+// abandons the lease, or revokes it around the time of expiry and requests a new lease with the
+// same ID. Writes are recorded in the history, and lease events are reported to the LeaseChecker.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
 
@@ -30,17 +30,17 @@ class LeaseHolder {
   LeaseHolder(World& world, const Deps& deps, int client_id, Random random)
       : world_(world), deps_(deps), client_id_(client_id), random_(random) {}
 
-  void Start() { Grant(); }
+  void Start() { RequestNewLease(); }
   // Stops sending requests and lets the leases expire.
   void Stop() { active_ = false; }
 
  private:
-  void Grant();
-  void ReuseId();
+  void RequestNewLease();
+  void RevokeAndReuseLeaseId();
   void OnGranted(const WriteReply& reply);
-  void Put();
+  void AttachKey();
   void RequestLock();
-  void RenewLater();
+  void ScheduleRenewal();
   void Renew();
 
   using WriteReplyCallback = std::function<void(const WriteReply&)>;
@@ -49,7 +49,7 @@ class LeaseHolder {
   // Like Send(), but starts over with a new lease if the request times out.
   void SendWithTimeout(Node& node, kv::Request request, WriteReplyCallback on_reply);
   Node& RandomNode() { return *deps_.nodes[random_.Below(deps_.nodes.size())]; }
-  // Runs `action` after `delay`, unless another step has started by then.
+  // Runs `action` after `delay`. A later call to ScheduleStep() cancels the action.
   void ScheduleStep(absl::Duration delay, std::function<void()> action);
 
   World& world_;
@@ -57,12 +57,12 @@ class LeaseHolder {
   const int client_id_;
   Random random_;
   bool active_ = true;
-  uint64_t step_ = 0;  // Incremented at the start of each step.
+  uint64_t step_ = 0;  // Incremented by ScheduleStep() to cancel the previous action.
   int64_t lease_id_ = 0;
   int64_t grant_id_ = 0;
   int64_t ttl_seconds_ = 0;
   const api::CandidateRange lock_{"lock"};
-  kv::Revision lock_revision_ = 0;  // Revision at which the client queued, or zero if not queued.
+  kv::Revision lock_revision_ = 0;  // Revision of the client's lock key, or zero if it has none.
   absl::Duration last_renewal_time_;
   int renewals_left_ = 0;
 };

@@ -14,8 +14,8 @@ namespace {
 
 constexpr absl::Duration kMeanActionInterval = absl::Milliseconds(100);
 
-// Returns the sorted changes of the model's latest revision.
-std::vector<std::string> NewestChanges(const kv::ReferenceModel& model) {
+// Returns the changes made at the model's latest revision, formatted as text and sorted.
+std::vector<std::string> LatestChanges(const kv::ReferenceModel& model) {
   std::vector<std::string> texts;
   for (const kv::Change& change : model.ChangesAt(model.revision())) {
     texts.push_back(change.deleted ? FormatDelete(change.kv.key) : FormatPut(change.kv));
@@ -32,7 +32,7 @@ class Watcher::Connection final : public watch::Stream {
 
   bool Deliver(const watch::Watcher& watcher,
                absl::Span<const watch::Event* const> events) override {
-    if (!writable) {
+    if (!is_writable) {
       owner_.world_.coverage.Hit(CoveragePoint::kWatcherBlocked);
       return false;
     }
@@ -47,15 +47,15 @@ class Watcher::Connection final : public watch::Stream {
     owner_.OnProgress(revision);
   }
   void OnCompacted(const watch::Watcher&, kv::Revision compact_revision) override {
-    ended = true;
+    has_ended = true;
     owner_.OnCompacted(compact_revision);
   }
   void OnRevisionTooLarge(const watch::Watcher&, kv::Revision) override {
     owner_.world_.verdict.Fail("W7: a small event was reported as too large");
   }
 
-  bool writable = true;
-  bool ended = false;
+  bool is_writable = true;
+  bool has_ended = false;
 
  private:
   Watcher& owner_;
@@ -71,15 +71,15 @@ void Watcher::Start() {
 }
 
 void Watcher::Step() {
-  const bool is_disconnected = connection_ == nullptr || connection_->ended ||
+  const bool is_disconnected = connection_ == nullptr || connection_->has_ended ||
                                nodes_[node_index_]->boot_id() != node_boot_id_ ||
                                !nodes_[node_index_]->HasJoined();
   if (is_disconnected || random_.Chance(0.05)) {
     Disconnect();
     Connect();
   } else if (random_.Chance(0.2)) {
-    connection_->writable = !connection_->writable;
-    if (connection_->writable) nodes_[node_index_]->ResumeWatch(connection_.get());
+    connection_->is_writable = !connection_->is_writable;
+    if (connection_->is_writable) nodes_[node_index_]->ResumeWatch(connection_.get());
   } else if (random_.Chance(0.2)) {
     nodes_[node_index_]->RequestWatchProgress(connection_.get());
   }
@@ -116,7 +116,7 @@ void Watcher::OnEvents(kv::Revision revision, std::vector<std::string> changes) 
 
 void Watcher::OnProgress(kv::Revision revision) {
   if (revision + 1 < next_revision_)
-    world_.verdict.Fail("W7: a watcher's progress revision decreased");
+    world_.verdict.Fail("W7: a watcher received a progress notification for an old revision");
   next_revision_ = revision + 1;
 }
 
@@ -127,8 +127,8 @@ void Watcher::OnCompacted(kv::Revision compact_revision) {
 }
 
 std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
-                           const kv::DedupLimits& dedup) const {
-  kv::ReferenceModel model(dedup);
+                           const kv::DedupLimits& dedup_limits) const {
+  kv::ReferenceModel model(dedup_limits);
   const auto was_compacted = [this](kv::Revision revision) {
     const auto next_range = compacted_ranges_.upper_bound(revision);
     return next_range != compacted_ranges_.begin() && revision < std::prev(next_range)->second;
@@ -144,10 +144,10 @@ std::string Watcher::Check(const std::vector<paxos::Value>& chosen_log,
           current_revision >= next_revision_ || first_revision_ == 0 ||
           was_compacted(current_revision))
         continue;
-      const std::vector<std::string> expected = NewestChanges(model);
+      const std::vector<std::string> expected = LatestChanges(model);
       const auto received = received_changes_.find(current_revision);
       if (received == received_changes_.end() && expected.empty()) {
-        world_.coverage.Hit(CoveragePoint::kWatchedEmptyRevision);
+        world_.coverage.Hit(CoveragePoint::kWatcherSkippedEmptyRevision);
         continue;
       }
       if (received == received_changes_.end())

@@ -3,7 +3,7 @@
 //
 //   W7. Every change since the start of the watch is delivered exactly once and in revision order,
 //       except for revisions reported as compacted. The changes of one revision are delivered
-//       together. A progress notification follows all events up to its revision.
+//       together. A progress notification arrives only after all events up to its revision.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_WATCHER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_WATCHER_H_
 
@@ -30,9 +30,9 @@ class Watcher final {
 
   void Start();
 
-  // Returns a description of the first violation, or an empty string.
+  // Returns a description of the first violation, or an empty string if there is none.
   std::string Check(const std::vector<paxos::Value>& chosen_log,
-                    const kv::DedupLimits& dedup) const;
+                    const kv::DedupLimits& dedup_limits) const;
 
  private:
   class Connection;
@@ -55,9 +55,9 @@ class Watcher final {
   kv::Revision first_revision_ = 0;  // First watched revision, or zero until it is known.
   kv::Revision next_revision_ = 0;   // All earlier revisions have been received.
   std::map<kv::Revision, std::vector<std::string>>
-      received_changes_;  // Sorted changes by revision.
+      received_changes_;  // The changes of each revision, sorted.
   std::map<kv::Revision, kv::Revision>
-      compacted_ranges_;  // Half-open ranges of compacted revisions.
+      compacted_ranges_;  // Revisions in [key, value) were skipped because of compaction.
 };
 
 }  // namespace synod::sim

@@ -7,7 +7,7 @@
 namespace synod::sim {
 namespace {
 
-constexpr int kMajority = kMatrixNodes / 2 + 1;
+constexpr int kMajority = kNumMatrixNodes / 2 + 1;
 
 paxos::Value MakeValue(int ballot, int slot) {
   return paxos::Value::FromCommands({{{NodeId(9), static_cast<uint64_t>(slot)},
@@ -16,7 +16,7 @@ paxos::Value MakeValue(int ballot, int slot) {
 
 int CountNodes(const MatrixCase& test_case, int slot, bool (*predicate)(SlotContent)) {
   int count = 0;
-  for (int node = 1; node <= kMatrixNodes; ++node)
+  for (int node = 1; node <= kNumMatrixNodes; ++node)
     count += predicate(test_case.ContentAt(node, slot));
   return count;
 }
@@ -28,21 +28,21 @@ bool Contains(const std::vector<int>& nodes, int node) {
 Leadership LeadershipOf(const MatrixCase& test_case, uint64_t round,
                         bool (*predicate)(SlotContent)) {
   Leadership leadership;
-  std::vector<int> others;
-  for (int node = 1; node <= kMatrixNodes; ++node) {
+  std::vector<int> other_nodes;
+  for (int node = 1; node <= kNumMatrixNodes; ++node) {
     const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
     const bool has_voted = std::any_of(contents.begin(), contents.end(), predicate);
-    (has_voted ? leadership.promised_nodes : others).push_back(node);
+    (has_voted ? leadership.promised_nodes : other_nodes).push_back(node);
   }
   if (leadership.promised_nodes.empty()) return leadership;
   if (leadership.promised_nodes.size() < kMajority)
-    leadership.promised_nodes.push_back(others.front());
+    leadership.promised_nodes.push_back(other_nodes.front());
   leadership.ballot = {round, NodeId(static_cast<uint64_t>(leadership.promised_nodes.front()))};
   return leadership;
 }
 
-// Returns true if the node may have voted in any slot at the given ballot, because it promised that
-// ballot and lost records that cannot be identified.
+// Returns true if the node promised the ballot of `leadership` and has lost records together with
+// their identifiers. Such a node may have voted at that ballot in any slot.
 bool MayHaveVoted(const MatrixCase& test_case, int node, const Leadership& leadership) {
   const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
   return test_case.loss == LossKind::kRecordAndIdentifier &&
@@ -50,16 +50,17 @@ bool MayHaveVoted(const MatrixCase& test_case, int node, const Leadership& leade
          Contains(leadership.promised_nodes, node);
 }
 
-// Considers every execution that is consistent with the readable records. A node that is down may
-// have voted for any value. A node that voted at the new ballot may have voted at the old ballot
-// earlier.
+// Returns true if the running nodes can determine which value, if any, may have been chosen in
+// `slot`. The answer must hold in every execution that is consistent with the readable records. A
+// node that is down may have voted for any value. A node that voted at the new ballot may have
+// voted at the old ballot earlier.
 bool IsDecidable(const MatrixCase& test_case, int slot) {
   int possible_old_votes = 0;
   int possible_new_votes = 0;
   bool is_old_value_readable = false;
   const Leadership old_leadership = OldLeadership(test_case);
   const Leadership new_leadership = NewLeadership(test_case);
-  for (int node = 1; node <= kMatrixNodes; ++node) {
+  for (int node = 1; node <= kNumMatrixNodes; ++node) {
     if (!test_case.IsUp(node) || !test_case.CanStart(node)) {
       ++possible_old_votes;
       ++possible_new_votes;
@@ -67,9 +68,9 @@ bool IsDecidable(const MatrixCase& test_case, int slot) {
     }
     const SlotContent content =
         slot > test_case.num_slots() ? SlotContent::kNone : test_case.ContentAt(node, slot);
-    // A vote at a higher ballot carries any value chosen at a lower ballot (Paxos Made Simple,
-    // P2b).
-    if (content == SlotContent::kVote || content == SlotContent::kLearned) return true;
+    // If a value was chosen at a lower ballot, every vote at a higher ballot is for that value
+    // (Paxos Made Simple, P2b).
+    if (content == SlotContent::kVote || content == SlotContent::kLearnedValue) return true;
     const bool may_have_new_vote = MayHaveVoted(test_case, node, new_leadership);
     possible_new_votes += content == SlotContent::kLostVote || may_have_new_vote;
     possible_old_votes += IsNewVote(content) || IsOldVote(content) || may_have_new_vote ||
@@ -85,7 +86,7 @@ bool IsDecidable(const MatrixCase& test_case, int slot) {
 std::string Describe(const MatrixCase& test_case) {
   constexpr char kLetters[] = ".VvLlOo";
   std::string text;
-  for (int node = 1; node <= kMatrixNodes; ++node) {
+  for (int node = 1; node <= kNumMatrixNodes; ++node) {
     absl::StrAppend(&text, node, test_case.IsUp(node) ? ":" : " down:");
     for (int slot = 1; slot <= test_case.num_slots(); ++slot) {
       text += kLetters[static_cast<size_t>(test_case.ContentAt(node, slot))];
@@ -97,8 +98,8 @@ std::string Describe(const MatrixCase& test_case) {
     if (!test_case.HasState(node)) text += ", state lost";
     text += "; ";
   }
-  constexpr const char* kLosses[] = {"value", "sector", "sector and identifier"};
-  return absl::StrCat(text, "lost: ", kLosses[static_cast<size_t>(test_case.loss)],
+  constexpr const char* kLossNames[] = {"value", "sector", "sector and identifier"};
+  return absl::StrCat(text, "lost: ", kLossNames[static_cast<size_t>(test_case.loss)],
                       test_case.has_watermarks ? ", with watermarks" : "");
 }
 
@@ -128,29 +129,31 @@ std::optional<paxos::Value> ChosenValueAt(const MatrixCase& test_case, int slot)
   return std::nullopt;
 }
 
-// A value can be learned only if it is chosen and extends the node's prefix of chosen slots.
+// A node can learn the value of a slot only if that slot and all earlier slots are chosen and
+// present in the node's log.
 bool IsPossible(const MatrixCase& test_case) {
-  for (int node = 1; node <= kMatrixNodes; ++node) {
-    bool prefix = true;
+  for (int node = 1; node <= kNumMatrixNodes; ++node) {
+    bool is_in_chosen_prefix = true;
     for (int slot = 1; slot <= test_case.num_slots(); ++slot) {
-      prefix = prefix && test_case.ContentAt(node, slot) != SlotContent::kNone &&
-               ChosenValueAt(test_case, slot);
-      if (IsLearned(test_case.ContentAt(node, slot)) && !prefix) return false;
+      is_in_chosen_prefix = is_in_chosen_prefix &&
+                            test_case.ContentAt(node, slot) != SlotContent::kNone &&
+                            ChosenValueAt(test_case, slot);
+      if (IsLearned(test_case.ContentAt(node, slot)) && !is_in_chosen_prefix) return false;
     }
   }
   return true;
 }
 
 bool IsRecoverable(const MatrixCase& test_case) {
-  int started_nodes = 0;
-  bool has_state = test_case.state_slots == 0;
-  for (int node = 1; node <= kMatrixNodes; ++node) {
+  int num_started_nodes = 0;
+  bool any_node_has_state = test_case.num_applied_slots == 0;
+  for (int node = 1; node <= kNumMatrixNodes; ++node) {
     if (!test_case.IsUp(node) || !test_case.CanStart(node)) continue;
-    ++started_nodes;
-    has_state = has_state || test_case.HasState(node);
+    ++num_started_nodes;
+    any_node_has_state = any_node_has_state || test_case.HasState(node);
   }
-  if (started_nodes < kMajority || !has_state) return false;
-  // Include one extra slot, which the next write needs.
+  if (num_started_nodes < kMajority || !any_node_has_state) return false;
+  // Also check the slot after the last one, because the next write will use it.
   for (int slot = 1; slot <= test_case.num_slots() + 1; ++slot) {
     if (!IsDecidable(test_case, slot)) return false;
   }

@@ -1,7 +1,7 @@
-// Defines a case of the corruption matrix and the oracle for its expected outcome. A case specifies
-// the log entries, promises, and state of each of three nodes, and which nodes are up. The oracle
-// is independent of the log and the Paxos core. It only counts which nodes may have voted for which
-// values.
+// Defines a test case of the corruption matrix (corruption_matrix.h) and the oracle that computes
+// the expected outcome. A case specifies the log entries, promises, and applied state of each of
+// three nodes, and which nodes are up. The oracle shares no code with the log implementation or the
+// Paxos core. It only counts which nodes may have voted for which values.
 #ifndef SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_CASE_H_
 #define SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_CASE_H_
 
@@ -16,22 +16,24 @@
 
 namespace synod::sim {
 
-inline constexpr int kMatrixNodes = 3;
+inline constexpr int kNumMatrixNodes = 3;
 
-// The contents of one slot in a node's log. Old votes have a lower ballot than the other votes.
+// The contents of one slot in a node's log. A case has up to two ballots. "Old" votes were cast at
+// the lower ballot, and all other votes at the higher, "new" ballot.
 enum class SlotContent : uint8_t {
   kNone,  // The node never received the slot.
   kVote,
-  kLostVote,  // The vote was written but is unreadable.
-  kLearned,   // The value was learned from a peer, without a vote.
-  kLostLearned,
+  kLostVote,      // The vote was written but is unreadable.
+  kLearnedValue,  // The value was learned from a peer, without a vote.
+  kLostLearnedValue,
   kOldVote,
   kLostOldVote,
 };
 
 enum class PromiseState : uint8_t { kIntact, kOneCopyLost, kLost };
 
-// How records are lost.
+// How records are lost. An identifier is a small entry in a separate file that shows that a record
+// existed (docs/storage.md).
 enum class LossKind : uint8_t {
   kValue,   // A bit in the value is flipped. The batch header still identifies the record.
   kSector,  // The record's sector is zeroed. Only the identifier remains.
@@ -39,16 +41,16 @@ enum class LossKind : uint8_t {
 };
 
 struct MatrixCase {
-  std::array<std::vector<SlotContent>, kMatrixNodes>
-      slot_contents;  // Slots after `state_slots`, per node.
-  std::array<PromiseState, kMatrixNodes> promises{};
-  std::array<bool, kMatrixNodes> state_lost{};
-  int state_slots = 0;          // Slots applied by all nodes and truncated from their logs.
-  bool has_watermarks = false;  // Whether records carry the chosen watermark.
+  std::array<std::vector<SlotContent>, kNumMatrixNodes>
+      slot_contents;  // For each node, the slots that follow the applied slots.
+  std::array<PromiseState, kNumMatrixNodes> promises{};
+  std::array<bool, kNumMatrixNodes> state_lost{};
+  int num_applied_slots = 0;    // Slots applied by all nodes and no longer in their logs.
+  bool has_watermarks = false;  // Whether vote records store the node's chosen_through.
   LossKind loss = LossKind::kValue;
   unsigned up_mask = 7;  // Bit n - 1 is set if node n is up.
 
-  // Node and slot numbers start at 1. Slot numbers are relative to `state_slots`.
+  // Node and slot numbers start at 1. Slot 1 is the first slot after the applied slots.
   int num_slots() const { return static_cast<int>(slot_contents[0].size()); }
   SlotContent ContentAt(int node, int slot) const {
     return slot_contents[static_cast<size_t>(node - 1)][static_cast<size_t>(slot - 1)];
@@ -67,31 +69,34 @@ constexpr bool IsNewVote(SlotContent content) {
   return content == SlotContent::kVote || content == SlotContent::kLostVote;
 }
 constexpr bool IsLearned(SlotContent content) {
-  return content == SlotContent::kLearned || content == SlotContent::kLostLearned;
+  return content == SlotContent::kLearnedValue || content == SlotContent::kLostLearnedValue;
 }
 constexpr bool IsLost(SlotContent content) {
   return content == SlotContent::kLostVote || content == SlotContent::kLostOldVote ||
-         content == SlotContent::kLostLearned;
+         content == SlotContent::kLostLearnedValue;
 }
 
 // Returns a one-line description of the case.
 std::string Describe(const MatrixCase& test_case);
 
-// The old or new ballot and the nodes that promised it. These are the nodes that voted at the
-// ballot, plus enough others to form a quorum. Empty if no node voted at the ballot.
+// A ballot (old or new) and the nodes that promised it. `promised_nodes` holds the nodes that voted
+// at the ballot, plus enough other nodes to form a quorum. Both fields are empty if no node voted
+// at the ballot.
 struct Leadership {
   paxos::Ballot ballot;
-  std::vector<int> promised_nodes;  // The leader is first.
+  std::vector<int> promised_nodes;  // The first element is the leader.
 };
 Leadership OldLeadership(const MatrixCase& test_case);
 Leadership NewLeadership(const MatrixCase& test_case);
 
-// OldValue() and NewValue() return the value proposed in the slot at the old and the new ballot.
-// The values are equal if one of the first two promises reported the old vote to the new leader.
+// OldValue() and NewValue() return the value proposed in the slot at the old and the new ballot,
+// respectively. The two values are equal if the new leader's quorum (the first two of its
+// `promised_nodes`) includes a node with an old vote in the slot.
 paxos::Value OldValue(int slot);
 paxos::Value NewValue(const MatrixCase& test_case, int slot);
 
-// Returns the value that a majority voted for, if any. Unreadable votes count.
+// Returns the value that a majority voted for, if any. Votes that are now unreadable are counted
+// too.
 std::optional<paxos::Value> ChosenValueAt(const MatrixCase& test_case, int slot);
 
 // Returns false if no execution of the protocol can produce the case.

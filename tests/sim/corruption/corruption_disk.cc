@@ -13,11 +13,11 @@ namespace {
 
 using storage::FaultEnv;
 
-constexpr size_t kMaxImages = 512;
+constexpr size_t kMaxCachedImages = 512;
 
-// Returns the chosen watermark in the node's latest record for `slot`. The watermark covers the
-// preceding chosen slots that the node holds at that time. Old votes are written before all other
-// records.
+// Returns the chosen watermark (chosen_through) to store in the node's vote for `slot`. The
+// watermark covers the contiguous chosen slots that were already in the node's log when the vote
+// was written. Votes at the old ballot are written before all other records.
 Slot WatermarkFor(const MatrixCase& test_case, int node, int slot) {
   int chosen_through = 0;
   while (test_case.has_watermarks && chosen_through + 1 < slot) {
@@ -28,7 +28,7 @@ Slot WatermarkFor(const MatrixCase& test_case, int node, int slot) {
       break;
     ++chosen_through;
   }
-  return Slot(static_cast<uint64_t>(test_case.state_slots + chosen_through));
+  return Slot(static_cast<uint64_t>(test_case.num_applied_slots + chosen_through));
 }
 
 // Returns the node's records in write order.
@@ -40,7 +40,7 @@ std::vector<paxos::Record> RecordsOf(const MatrixCase& test_case, int node) {
     for (int i = 1; i <= test_case.num_slots(); ++i) {
       const SlotContent content = test_case.ContentAt(node, i);
       if (content == SlotContent::kNone || IsOldVote(content) != is_old) continue;
-      const Slot slot(static_cast<uint64_t>(test_case.state_slots + i));
+      const Slot slot(static_cast<uint64_t>(test_case.num_applied_slots + i));
       if (IsLearned(content)) {
         records.emplace_back(paxos::LearnedRecord{slot, *ChosenValueAt(test_case, i)});
       } else {
@@ -89,26 +89,29 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& test_case, int node_number
     }
     if (test_case.loss == LossKind::kRecordAndIdentifier) {
       // Append another batch so that an erased record is not mistaken for the end of the log.
-      // Slot() always counts as truncated, so this record does not affect the recovered state.
+      // Recovery always treats slot 0 as truncated, so this record does not affect the recovered
+      // state.
       AppendAndSync(*log, paxos::LearnedRecord{Slot(), paxos::Value()});
     }
-    if (test_case.state_slots > 0) {
-      const Slot truncation_slot(static_cast<uint64_t>(test_case.state_slots));
+    if (test_case.num_applied_slots > 0) {
+      const Slot truncation_slot(static_cast<uint64_t>(test_case.num_applied_slots));
       SYNOD_CHECK(log->TruncateThrough(truncation_slot, storage::TruncationKind::kDurable).ok());
     }
   }
   for (int i = 1; i <= test_case.num_slots(); ++i) {
-    const Slot slot(static_cast<uint64_t>(test_case.state_slots + i));
+    const Slot slot(static_cast<uint64_t>(test_case.num_applied_slots + i));
     if (!IsLost(test_case.ContentAt(node_number, i))) continue;
     SYNOD_CHECK(CorruptRecord({*disk, scenarios::kLogDir, scenarios::kCluster, node}, slot,
                               test_case.loss));
   }
-  // Either manifest copy must suffice, so vary the corrupt copy by node.
+  // The promise is stored in both copies of the manifest, and recovery must succeed with either
+  // copy. To test both cases, odd and even nodes lose different copies.
   const PromiseState promises = test_case.promises[static_cast<size_t>(node_number - 1)];
   for (const char copy : {'a', 'b'}) {
-    const bool lost = promises == PromiseState::kLost || (promises == PromiseState::kOneCopyLost &&
-                                                          (copy == 'a') == (node_number % 2 == 0));
-    if (lost) disk->Contents(absl::StrCat("log/manifest-", std::string(1, copy)))[30] ^= 1;
+    const bool is_lost =
+        promises == PromiseState::kLost ||
+        (promises == PromiseState::kOneCopyLost && (copy == 'a') == (node_number % 2 == 0));
+    if (is_lost) disk->Contents(absl::StrCat("log/manifest-", std::string(1, copy)))[30] ^= 1;
   }
   return disk;
 }
@@ -116,11 +119,11 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& test_case, int node_number
 }  // namespace
 
 std::unique_ptr<FaultEnv> CorruptionMatrix::DiskOf(const MatrixCase& test_case, int node) {
-  // The cache key covers all inputs of the image, including the values and watermarks that depend
-  // on other nodes.
+  // The cache key must include everything that affects the disk image. In particular, the values
+  // and watermarks in a node's log depend on the other nodes' votes.
   const auto node_index = static_cast<size_t>(node - 1);
   std::string key = absl::StrCat(
-      node, "/", test_case.state_slots, "/", static_cast<int>(test_case.loss), "/",
+      node, "/", test_case.num_applied_slots, "/", static_cast<int>(test_case.loss), "/",
       static_cast<int>(test_case.promises[node_index]), "/",
       OldLeadership(test_case).ballot.node.value(), "/", PromisedBallotOf(test_case, node).round,
       ".", PromisedBallotOf(test_case, node).node.value(), "/");
@@ -133,7 +136,7 @@ std::unique_ptr<FaultEnv> CorruptionMatrix::DiskOf(const MatrixCase& test_case, 
   }
   auto found = images_.find(key);
   if (found == images_.end()) {
-    if (images_.size() >= kMaxImages) images_.clear();
+    if (images_.size() >= kMaxCachedImages) images_.clear();
     found = images_.emplace(std::move(key), MakeImage(test_case, node)).first;
   }
   return found->second->Clone();

@@ -17,14 +17,14 @@ using synod::sim::CorruptionMatrix;
 using synod::sim::kExitSuccess;
 using synod::sim::kExitUsage;
 using synod::sim::kExitViolation;
-using synod::sim::kMatrixNodes;
+using synod::sim::kNumMatrixNodes;
 using synod::sim::LossKind;
 using synod::sim::MatrixCase;
 using synod::sim::Outcome;
 using synod::sim::PromiseState;
 using synod::sim::SlotContent;
 
-constexpr unsigned kAllUp = 7;
+constexpr unsigned kAllNodesUp = 7;
 
 // A family of cases, consisting of all combinations of these parameters.
 struct Family {
@@ -32,11 +32,11 @@ struct Family {
   int num_slots = 0;
   int num_slots_long = 0;  // Number of slots with --long.
   std::vector<SlotContent> slot_contents;
-  std::vector<LossKind> losses = {LossKind::kValue};
+  std::vector<LossKind> loss_kinds = {LossKind::kValue};
   std::vector<PromiseState> promises = {PromiseState::kIntact};
-  bool vary_state_loss = false;  // If true, any node may have lost its two-slot state.
-  bool vary_watermarks = true;   // If true, runs each case with and without watermarks.
-  bool only_all_up = false;      // If true, runs only the cases with all nodes up.
+  bool vary_state_loss = false;       // If true, any node may have lost its applied state.
+  bool vary_watermarks = true;        // If true, tries both values of MatrixCase::has_watermarks.
+  bool require_all_nodes_up = false;  // If true, runs only the cases with all nodes up.
 };
 
 std::vector<Family> Families() {
@@ -48,9 +48,9 @@ std::vector<Family> Families() {
                       .num_slots = 3,
                       .num_slots_long = 4,
                       .slot_contents = {kVote, kLostVote},
-                      .losses = {LossKind::kSector},
+                      .loss_kinds = {LossKind::kSector},
                       .vary_watermarks = false,
-                      .only_all_up = true});
+                      .require_all_nodes_up = true});
   families.push_back({.name = "log: intact, corrupt, missing",
                       .num_slots = 2,
                       .num_slots_long = 3,
@@ -59,20 +59,20 @@ std::vector<Family> Families() {
                       .num_slots = 2,
                       .num_slots_long = 3,
                       .slot_contents = {kNone, kVote, kLostVote},
-                      .losses = {LossKind::kRecordAndIdentifier}});
-  families.push_back(
-      {.name = "log: two ballots, learned values",
-       .num_slots = 1,
-       .num_slots_long = 2,
-       .slot_contents = {kNone, kVote, kLostVote, SlotContent::kLearned, SlotContent::kLostLearned,
-                         SlotContent::kOldVote, SlotContent::kLostOldVote},
-       .losses = {LossKind::kValue, LossKind::kSector}});
-  families.push_back(
-      {.name = "log: learned values, erased",
-       .num_slots = 1,
-       .num_slots_long = 2,
-       .slot_contents = {kNone, kVote, kLostVote, SlotContent::kLearned, SlotContent::kLostLearned},
-       .losses = {LossKind::kRecordAndIdentifier}});
+                      .loss_kinds = {LossKind::kRecordAndIdentifier}});
+  families.push_back({.name = "log: two ballots, learned values",
+                      .num_slots = 1,
+                      .num_slots_long = 2,
+                      .slot_contents = {kNone, kVote, kLostVote, SlotContent::kLearnedValue,
+                                        SlotContent::kLostLearnedValue, SlotContent::kOldVote,
+                                        SlotContent::kLostOldVote},
+                      .loss_kinds = {LossKind::kValue, LossKind::kSector}});
+  families.push_back({.name = "log: learned values, erased",
+                      .num_slots = 1,
+                      .num_slots_long = 2,
+                      .slot_contents = {kNone, kVote, kLostVote, SlotContent::kLearnedValue,
+                                        SlotContent::kLostLearnedValue},
+                      .loss_kinds = {LossKind::kRecordAndIdentifier}});
   families.push_back(
       {.name = "promises: intact, one copy, lost",
        .num_slots = 1,
@@ -89,7 +89,8 @@ std::vector<Family> Families() {
   return families;
 }
 
-// Increments `digits` as a number in `base`. Returns false when it wraps around.
+// Treats `digits` as a number in the given `base` and increments it. Returns false when the number
+// wraps around to zero.
 bool IncrementDigits(std::vector<size_t>& digits, size_t base) {
   for (size_t& digit : digits) {
     if (++digit < base) return true;
@@ -101,15 +102,16 @@ bool IncrementDigits(std::vector<size_t>& digits, size_t base) {
 // Calls `run` for each possible case of the family until `run` returns false.
 void ForEachCase(const Family& family, bool long_mode,
                  const std::function<bool(const MatrixCase&)>& run) {
-  const int slots = long_mode ? family.num_slots_long : family.num_slots;
+  const int slots_per_node = long_mode ? family.num_slots_long : family.num_slots;
   MatrixCase test_case;
-  test_case.state_slots = family.vary_state_loss ? 2 : 0;
+  test_case.num_applied_slots = family.vary_state_loss ? 2 : 0;
   bool keep_going = true;
   const auto run_variants = [&] {
     for (const bool has_watermarks : {false, true}) {
       if (has_watermarks && !family.vary_watermarks) continue;
-      for (const LossKind loss : family.losses) {
-        for (unsigned up_mask = family.only_all_up ? kAllUp : 1; up_mask <= kAllUp; ++up_mask) {
+      for (const LossKind loss : family.loss_kinds) {
+        for (unsigned up_mask = family.require_all_nodes_up ? kAllNodesUp : 1;
+             up_mask <= kAllNodesUp; ++up_mask) {
           test_case.has_watermarks = has_watermarks;
           test_case.loss = loss;
           test_case.up_mask = up_mask;
@@ -118,24 +120,25 @@ void ForEachCase(const Family& family, bool long_mode,
       }
     }
   };
-  std::vector<size_t> content_digits(static_cast<size_t>(kMatrixNodes * slots));
+  std::vector<size_t> content_digits(static_cast<size_t>(kNumMatrixNodes * slots_per_node));
   do {
-    for (size_t node = 0; node < kMatrixNodes; ++node) {
+    for (size_t node = 0; node < kNumMatrixNodes; ++node) {
       test_case.slot_contents[node].clear();
-      for (size_t slot = 0; slot < static_cast<size_t>(slots); ++slot) {
+      for (size_t slot = 0; slot < static_cast<size_t>(slots_per_node); ++slot) {
         test_case.slot_contents[node].push_back(
-            family.slot_contents[content_digits[node * static_cast<size_t>(slots) + slot]]);
+            family
+                .slot_contents[content_digits[node * static_cast<size_t>(slots_per_node) + slot]]);
       }
     }
     if (!IsPossible(test_case)) continue;
-    std::vector<size_t> promise_digits(kMatrixNodes);
+    std::vector<size_t> promise_digits(kNumMatrixNodes);
     do {
-      for (size_t node = 0; node < kMatrixNodes; ++node) {
+      for (size_t node = 0; node < kNumMatrixNodes; ++node) {
         test_case.promises[node] = family.promises[promise_digits[node]];
       }
-      std::vector<size_t> state_loss_digits(kMatrixNodes);
+      std::vector<size_t> state_loss_digits(kNumMatrixNodes);
       do {
-        for (size_t node = 0; node < kMatrixNodes; ++node)
+        for (size_t node = 0; node < kNumMatrixNodes; ++node)
           test_case.state_lost[node] = state_loss_digits[node] != 0;
         run_variants();
       } while (IncrementDigits(state_loss_digits, family.vary_state_loss ? 2 : 1));
@@ -143,13 +146,13 @@ void ForEachCase(const Family& family, bool long_mode,
   } while (keep_going && IncrementDigits(content_digits, family.slot_contents.size()));
 }
 
-using Counts = std::array<int, synod::sim::kNumOutcomes>;
+using OutcomeCounts = std::array<int, synod::sim::kNumOutcomes>;
 
-void PrintRow(const std::string& name, const Counts& counts) {
-  int cases = 0;
-  for (const int count : counts) cases += count;
+void PrintRow(const std::string& name, const OutcomeCounts& counts) {
+  int num_cases = 0;
+  for (const int count : counts) num_cases += count;
   const auto count_of = [&](Outcome outcome) { return counts[static_cast<size_t>(outcome)]; };
-  std::cout << absl::StrFormat("| %s | %d | %d | %d | %d | %d | %d |\n", name, cases,
+  std::cout << absl::StrFormat("| %s | %d | %d | %d | %d | %d | %d |\n", name, num_cases,
                                count_of(Outcome::kRecovered), count_of(Outcome::kUnavailable),
                                count_of(Outcome::kNotRecovered),
                                count_of(Outcome::kUnexpectedlyRecovered),
@@ -166,11 +169,11 @@ int main(int argc, char** argv) {
   int max_examples = 3;
   synod::Flags flags("synod-corruption-matrix", "SYNOD_CORRUPTION_MATRIX",
                      "Runs every case of the corruption matrix and prints the outcomes.");
-  flags.Add("long", &long_mode, "Add one slot to each family (much slower)");
+  flags.Add("long", &long_mode, "Use one more log slot in every test case (much slower)");
   flags.Add("forget", &ignore_lost_votes,
-            "Inject a bug: treat unreadable records as never written");
-  flags.Add("until-failure", &stop_at_failure, "Stop each family at its first failing case");
-  flags.Add("examples", &max_examples, "Number of failing cases to print per family");
+            "Inject a bug that treats unreadable log records as never written");
+  flags.Add("until-failure", &stop_at_failure, "Stop each family of cases at its first failure");
+  flags.Add("examples", &max_examples, "Maximum number of failures to print per family of cases");
   const auto outcome = flags.Parse(argc, argv, synod::ProcessEnvironment());
   if (!outcome.ok()) {
     std::cerr << "synod-corruption-matrix: " << outcome.status().message() << "\n";
@@ -181,19 +184,20 @@ int main(int argc, char** argv) {
   std::cout
       << "| family | cases | recovered | correctly unavailable | not recovered | unexpectedly "
          "recovered | unsafe |\n|---|---|---|---|---|---|---|\n";
-  Counts total{};
+  OutcomeCounts total{};
   for (const Family& family : Families()) {
     CorruptionMatrix matrix(ignore_lost_votes);
-    Counts counts{};
+    OutcomeCounts counts{};
     int num_printed = 0;
     ForEachCase(family, long_mode, [&](const MatrixCase& test_case) {
       const Outcome result = matrix.Run(test_case);
       ++counts[static_cast<size_t>(result)];
       ++total[static_cast<size_t>(result)];
       if (result > Outcome::kUnavailable && num_printed++ < max_examples) {
-        constexpr const char* kNames[] = {"", "", "unexpectedly recovered", "not recovered",
-                                          "unsafe"};
-        std::cerr << kNames[static_cast<size_t>(result)] << ": " << Describe(test_case) << "\n";
+        constexpr const char* kOutcomeNames[] = {"", "", "unexpectedly recovered", "not recovered",
+                                                 "unsafe"};
+        std::cerr << kOutcomeNames[static_cast<size_t>(result)] << ": " << Describe(test_case)
+                  << "\n";
       }
       return result <= Outcome::kUnavailable || !stop_at_failure;
     });

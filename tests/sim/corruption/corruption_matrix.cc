@@ -12,10 +12,11 @@
 namespace synod::sim {
 namespace {
 
-// Allows about a dozen elections, enough for every eligible node to be elected more than once.
+// Long enough for about a dozen elections, so that every eligible node can be elected more than
+// once.
 constexpr int kMaxRecoveryTicks = 150;
 
-constexpr size_t kWindow = 16;
+constexpr size_t kPipelineWindow = 16;
 constexpr char kNewPayloadPrefix[] = "fresh";
 
 NodeId IdOf(int node) {
@@ -29,7 +30,7 @@ paxos::ConfigurationHistory InitialConfiguration() {
 scenarios::Node::State StateOf(const MatrixCase& test_case, int node) {
   scenarios::Node::State state{Slot(), InitialConfiguration(), {}};
   if (!test_case.HasState(node)) return state;
-  state.slot = Slot(static_cast<uint64_t>(test_case.state_slots));
+  state.slot = Slot(static_cast<uint64_t>(test_case.num_applied_slots));
   for (Slot slot(1); slot <= state.slot; ++slot) {
     state.values[slot] = paxos::Value::FromCommands({{{NodeId(9), slot.value()}, "state"}});
   }
@@ -45,27 +46,29 @@ bool IsNewlyProposed(const paxos::Value& value) {
 }
 
 bool IsValidValue(const MatrixCase& test_case, Slot slot, const paxos::Value& value) {
-  const int index = static_cast<int>(slot.value()) - test_case.state_slots;
+  const int index = static_cast<int>(slot.value()) - test_case.num_applied_slots;
   if (index <= 0) {
     return value == paxos::Value::FromCommands({{{NodeId(9), slot.value()}, "state"}});
   }
   if (index > test_case.num_slots())
     return value.kind() != paxos::Value::Kind::kCommands || IsNewlyProposed(value);
   if (const auto chosen = ChosenValueAt(test_case, index)) return value == *chosen;
-  for (int node = 1; node <= kMatrixNodes; ++node) {
+  for (int node = 1; node <= kNumMatrixNodes; ++node) {
     if (IsNewVote(test_case.ContentAt(node, index)) && value == NewValue(test_case, index))
       return true;
     if (IsOldVote(test_case.ContentAt(node, index)) && value == OldValue(index)) return true;
   }
-  // The new leader may not have seen any of the unchosen votes, so any new value is also valid.
+  // No value was chosen in this slot, and the new leader might not have seen any of its votes. A
+  // no-op or a newly proposed value is therefore also valid.
   return value.kind() != paxos::Value::Kind::kCommands || IsNewlyProposed(value);
 }
 
-// Starts the nodes whose IsUp() equals `up`. Returns false if a node starts or fails to start
-// unexpectedly.
+// Starts the nodes that the case marks as up, or those that it marks as down if `up` is false.
+// Returns false if a node that should start fails, or if a node that lost its promises does not
+// fail with DataLoss.
 bool StartNodes(const MatrixCase& test_case, bool up, scenarios::Cluster& cluster) {
   bool as_expected = true;
-  for (int node = 1; node <= kMatrixNodes; ++node) {
+  for (int node = 1; node <= kNumMatrixNodes; ++node) {
     if (test_case.IsUp(node) != up) continue;
     const absl::Status status = cluster.at(IdOf(node)).Start();
     as_expected =
@@ -136,11 +139,11 @@ Outcome Classify(bool safe, bool recovered, bool is_recoverable) {
 Outcome CorruptionMatrix::Run(const MatrixCase& test_case) {
   scenarios::Cluster cluster;
   cluster.transcript().SetLevel(scenarios::Level::kResult);
-  for (int node = 1; node <= kMatrixNodes; ++node) {
+  for (int node = 1; node <= kNumMatrixNodes; ++node) {
     cluster
         .Add({.id = IdOf(node),
               .initial_configuration = InitialConfiguration(),
-              .window = kWindow,
+              .window = kPipelineWindow,
               .ignore_lost_votes = ignore_lost_votes_})
         .Restore(DiskOf(test_case, node), StateOf(test_case, node));
   }

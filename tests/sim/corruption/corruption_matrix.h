@@ -1,6 +1,7 @@
 // Runs the corruption matrix from Alagappan et al., "Protocol-Aware Recovery for Consensus-Based
-// Storage" (FAST 2018, section 5). Each case is written as real log files, recovered by the
-// production code, and passed to the Paxos core. The outcome is compared with the oracle.
+// Storage" (FAST 2018, section 5). For each case, real log files are written and corrupted. The
+// production code recovers them and passes the result to the Paxos core. The outcome is then
+// compared with the prediction of the oracle in corruption_case.h.
 //
 // Not thread-safe. Separate instances are independent.
 #ifndef SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_MATRIX_H_
@@ -17,8 +18,8 @@
 namespace synod::sim {
 
 enum class Outcome {
-  kRecovered,              // Expected. Chosen values are preserved and a new value is chosen.
-  kUnavailable,            // Expected. Recovery is impossible and no value is fabricated.
+  kRecovered,              // Pass: chosen values are preserved and a new value is chosen.
+  kUnavailable,            // Pass: recovery is impossible and no value is fabricated.
   kUnexpectedlyRecovered,  // Recovered, although the oracle considers recovery impossible.
   kNotRecovered,           // Did not recover, although recovery is possible.
   kUnsafe,                 // A chosen value was lost or fabricated, or replicas diverged.
@@ -27,12 +28,14 @@ inline constexpr int kNumOutcomes = 5;
 
 class CorruptionMatrix {
  public:
-  // See scenarios::Node for `ignore_lost_votes`.
+  // `ignore_lost_votes` injects a bug that makes recovery treat unreadable records as never
+  // written.
   explicit CorruptionMatrix(bool ignore_lost_votes = false)
       : ignore_lost_votes_(ignore_lost_votes) {}
 
-  // Runs the cluster with the nodes that are up, and then again with all nodes. Returns the outcome
-  // of the first phase, unless the second phase fails with a worse outcome.
+  // Runs the case in two phases, first with only the nodes that the case marks as up, and then with
+  // all nodes. Returns the outcome of the first phase, unless the second phase fails and its
+  // outcome is worse.
   Outcome Run(const MatrixCase& test_case);
 
  private:

@@ -37,20 +37,20 @@ NodeId PickFaultyDiskNode(uint64_t faulty_disks, uint64_t num_nodes, Random& ran
   return NodeId();
 }
 
-bool NeedsLinks(Fault fault) {
+bool IsNetworkFault(Fault fault) {
   return fault >= Fault::kPartition && fault <= Fault::kStorm;
 }
 
 std::vector<Fault> AllowedFaults(const ScheduleOptions& options) {
-  std::vector<Fault> choices;
+  std::vector<Fault> fault_kinds;
   for (int i = 0; i < kNumFaults; ++i) {
     const auto fault = static_cast<Fault>(i);
-    if (options.Allows(fault) && (!NeedsLinks(fault) || options.num_nodes > 1) &&
+    if (options.Allows(fault) && (!IsNetworkFault(fault) || options.num_nodes > 1) &&
         (!NeedsFaultyDisk(fault) || options.faulty_disks != 0)) {
-      choices.push_back(fault);
+      fault_kinds.push_back(fault);
     }
   }
-  return choices;
+  return fault_kinds;
 }
 
 bool ParseField(absl::string_view word, PlannedFault& fault) {
@@ -92,14 +92,14 @@ absl::string_view NameOf(Fault fault) {
 
 Schedule DrawSchedule(const ScheduleOptions& options, Random random) {
   Schedule schedule;
-  const std::vector<Fault> choices = AllowedFaults(options);
-  if (choices.empty()) return schedule;
+  const std::vector<Fault> fault_kinds = AllowedFaults(options);
+  if (fault_kinds.empty()) return schedule;
   const auto num_nodes = static_cast<uint64_t>(options.num_nodes);
   absl::Duration start_time = DrawDuration(random, options.mean_interval);
   while (start_time < options.length) {
     PlannedFault& fault = schedule.emplace_back();
     fault.start_time = start_time;
-    fault.fault = choices[random.Below(choices.size())];
+    fault.fault = fault_kinds[random.Below(fault_kinds.size())];
     fault.duration = DrawDuration(random, options.mean_duration);
     const uint64_t node = random.Below(num_nodes);
     fault.node = NodeId(node + 1);

@@ -1,5 +1,5 @@
 // Fault types and fault schedules. A schedule is plain data that can be generated from a seed,
-// written to a file, parsed, and shrunk.
+// written to a file, parsed, and minimized to the faults needed to reproduce a failure (shrink.h).
 //
 // Each planned fault is self-contained, so removing one fault does not change the others.
 #ifndef SYNOD_TESTS_SIM_FAULTS_FAULT_H_
@@ -28,9 +28,9 @@ enum class Fault {
   kSlowDisk,    // Syncs take 10 to 640 times as long.
   kDiskErrors,  // Writes or syncs fail.
   kDiskFull,    // Files cannot be created or extended.
-  kDamageLog,   // The log is corrupted (see Damage). The process may also be killed.
+  kDamageLog,   // The log is corrupted (see enum Damage). The process may also be killed.
   kWipe,        // The whole disk is erased.
-  kLoseEngine,  // The state is erased, but the log is kept.
+  kLoseEngine,  // The storage engine's files are erased, but the log is kept.
   // Administrative operations.
   kAddMember,
   kPromote,
@@ -41,21 +41,21 @@ enum class Fault {
   kOneWayCut,   // Cuts one direction of one link.
   kPartialCut,  // Cuts both directions of one link.
   kIsolate,     // Cuts all links of one node.
-  kBridge,      // Splits the cluster into two groups that share one node.
-  kChain,       // Connects each node only to its neighbors.
+  kBridge,      // Splits the cluster into two groups; only one node can reach both.
+  kChain,       // Connects each node only to the nodes with adjacent IDs.
   kClog,        // Delays all messages in one direction of one link.
-  kSwizzle,     // Clogs nodes one by one and unclogs them in a different order.
+  kSwizzle,     // Applies kClog to several nodes' links at staggered, random times.
   kStorm,       // Causes heavy loss, duplication, and delay on one link.
   // Balancers. The fault's `seed` selects the balancer.
   kBalancerCrash,  // The balancer restarts with no state.
   kBalancerStall,  // All traffic between the balancer and one node is delayed.
-  kStaleViews,     // The views from one node are delayed.
+  kStaleViews,     // The cluster views that one node sends to the balancer are delayed.
   // State and snapshot files.
   kDamageState,         // A state or snapshot file is corrupted.
-  kCrashDuringInstall,  // The node crashes during a step of its next snapshot installation.
+  kCrashDuringInstall,  // The node crashes partway through its next snapshot installation.
   kDamageSnapshot,  // The next snapshot that the node sends, downloads, or installs is corrupted.
   // Threads.
-  kStallApply,  // The applier stalls while the node keeps voting.
+  kStallApply,  // The thread that applies commands stalls while the node keeps voting.
 };
 inline constexpr int kNumFaults = static_cast<int>(Fault::kStallApply) + 1;
 inline constexpr int kFirstBalancerFault = static_cast<int>(Fault::kBalancerCrash);
@@ -73,7 +73,7 @@ struct PlannedFault {
   uint64_t seed = 0;  // Seeds the fault's remaining random choices.
 };
 
-using Schedule = std::vector<PlannedFault>;  // Sorted by time.
+using Schedule = std::vector<PlannedFault>;  // Sorted by start time.
 
 struct ScheduleOptions {
   uint64_t allowed_faults = 0;  // Bit set indexed by Fault.

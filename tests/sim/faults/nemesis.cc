@@ -19,8 +19,8 @@ Node* Nemesis::FindNode(NodeId id) {
 }
 
 void Nemesis::After(absl::Duration delay, std::function<void()> action) {
-  world_.loop.After(delay, [this, undo = std::move(action)] {
-    if (active_) undo();
+  world_.loop.After(delay, [this, callback = std::move(action)] {
+    if (active_) callback();
   });
 }
 
@@ -55,17 +55,17 @@ void Nemesis::CutLinks(absl::Duration duration, const std::function<bool(NodeId,
   });
 }
 
-void Nemesis::Swizzle(const PlannedFault& fault) {
+void Nemesis::ClogNodesInRandomOrder(const PlannedFault& fault) {
   Random random(fault.seed);
   for (const auto& node : nodes_) {
     if (random.Chance(0.3)) continue;
     const absl::Duration start_delay = fault.duration * random.NextDouble();
     const absl::Duration end_delay = fault.duration * (1 + random.NextDouble());
-    After(start_delay, [this, id = node->id(), time = end_delay - start_delay] {
+    After(start_delay, [this, id = node->id(), clog_duration = end_delay - start_delay] {
       for (const auto& other : nodes_) {
         if (other->id() == id) continue;
-        network_.Clog(id, other->id(), time);
-        network_.Clog(other->id(), id, time);
+        network_.Clog(id, other->id(), clog_duration);
+        network_.Clog(other->id(), id, clog_duration);
       }
     });
   }
@@ -116,15 +116,15 @@ void Nemesis::Inject(const PlannedFault& fault) {
     case Fault::kWipe:
     case Fault::kLoseEngine:
     case Fault::kDamageState:
-      InjectIntoDisk(*node, fault);
+      InjectDiskFault(*node, fault);
       break;
     case Fault::kBalancerCrash:
     case Fault::kBalancerStall:
     case Fault::kStaleViews:
-      if (!balancers_.empty()) InjectIntoBalancer(fault);
+      if (!balancers_.empty()) InjectBalancerFault(fault);
       break;
     default:
-      if (nodes_.size() > 1) InjectIntoLinks(fault);
+      if (nodes_.size() > 1) InjectLinkFault(fault);
   }
 }
 
@@ -132,10 +132,10 @@ void Nemesis::ArmSnapshotFault(Node& node, const PlannedFault& fault) {
   using Stage = Node::SnapshotStage;
   Random random(fault.seed);
   if (fault.fault == Fault::kCrashDuringInstall) {
-    constexpr std::array kSteps = {Stage::kDownloaded, Stage::kTruncated, Stage::kSwapped};
-    const Stage step = kSteps[random.Below(kSteps.size())];
-    node.SetSnapshotHook(step, [this, &node, &fault, power = random.Chance(0.5)] {
-      if (active_) Crash(node, fault.duration, power);
+    constexpr std::array kCrashStages = {Stage::kDownloaded, Stage::kTruncated, Stage::kSwapped};
+    const Stage crash_stage = kCrashStages[random.Below(kCrashStages.size())];
+    node.SetSnapshotHook(crash_stage, [this, &node, &fault, lose_power = random.Chance(0.5)] {
+      if (active_) Crash(node, fault.duration, lose_power);
       return true;
     });
     return;
@@ -152,9 +152,9 @@ void Nemesis::ArmSnapshotFault(Node& node, const PlannedFault& fault) {
   });
 }
 
-void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
+void Nemesis::InjectDiskFault(Node& node, const PlannedFault& fault) {
   Random random(fault.seed);
-  const auto restart = [this, &node, &fault] {
+  const auto schedule_restart = [this, &node, &fault] {
     After(fault.duration, [&node] { node.Restart(); });
   };
   switch (fault.fault) {
@@ -173,16 +173,16 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
     case Fault::kDamageLog: {
       // Most corruption is detected only when the log is opened.
       if (random.Chance(0.7)) Crash(node, fault.duration, random.Chance(0.3));
-      const int count = 1 << random.Below(4);
-      for (int i = 0; i < count; ++i) {
+      const int num_corruptions = 1 << random.Below(4);
+      for (int i = 0; i < num_corruptions; ++i) {
         node.CorruptLog(static_cast<Damage>(random.Below(kNumDamageKinds)), random.Fork());
       }
       break;
     }
     case Fault::kDamageState: {
       if (!node.may_vote()) break;
-      const int count = 1 << random.Below(4);
-      for (int i = 0; i < count; ++i) {
+      const int num_corruptions = 1 << random.Below(4);
+      for (int i = 0; i < num_corruptions; ++i) {
         node.CorruptState(static_cast<Damage>(random.Below(kNumDamageKinds)), random.Fork());
       }
       // Corruption is detected when the state is opened or sent to another member.
@@ -190,15 +190,16 @@ void Nemesis::InjectIntoDisk(Node& node, const PlannedFault& fault) {
       break;
     }
     case Fault::kWipe:
-      // Wiping a log that has never voted is equivalent to starting with a new log.
+      // Skip a node that cannot vote yet, because wiping it is equivalent to starting it for the
+      // first time. A node is also wiped at most once.
       if (!node.may_vote() || node.wiped()) break;
       node.Wipe();
-      restart();
+      schedule_restart();
       break;
     default:
       if (!node.may_vote()) break;
-      node.LoseEngine();
-      restart();
+      node.WipeStateEngine();
+      schedule_restart();
   }
 }
 
@@ -218,7 +219,7 @@ void Nemesis::InjectAdminOperation(const PlannedFault& fault) {
   }
 }
 
-void Nemesis::InjectIntoBalancer(const PlannedFault& fault) {
+void Nemesis::InjectBalancerFault(const PlannedFault& fault) {
   Balancer& balancer = *balancers_[fault.seed % balancers_.size()];
   switch (fault.fault) {
     case Fault::kBalancerCrash:
@@ -234,7 +235,7 @@ void Nemesis::InjectIntoBalancer(const PlannedFault& fault) {
   }
 }
 
-void Nemesis::InjectIntoLinks(const PlannedFault& fault) {
+void Nemesis::InjectLinkFault(const PlannedFault& fault) {
   const NodeId node = fault.node;
   const NodeId other = fault.other_node;
   const auto side_of = [&fault](NodeId id) { return (fault.seed >> id.value() & 1) != 0; };
@@ -267,11 +268,11 @@ void Nemesis::InjectIntoLinks(const PlannedFault& fault) {
       network_.Clog(node, other, fault.duration);
       break;
     case Fault::kSwizzle:
-      Swizzle(fault);
+      ClogNodesInRandomOrder(fault);
       break;
     case Fault::kStorm:
-      network_.Storm(node, other, fault.duration);
-      network_.Storm(other, node, fault.duration);
+      network_.StartStorm(node, other, fault.duration);
+      network_.StartStorm(other, node, fault.duration);
       break;
     default:
       break;

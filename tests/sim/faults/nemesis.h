@@ -1,5 +1,5 @@
-// Executes a fault schedule. Injects each fault at its scheduled time and reverts it after its
-// duration.
+// The nemesis (Jepsen's term for a fault injector) executes a fault schedule. It injects each fault
+// at the scheduled time and reverts the fault when its duration has elapsed.
 #ifndef SYNOD_TESTS_SIM_FAULTS_NEMESIS_H_
 #define SYNOD_TESTS_SIM_FAULTS_NEMESIS_H_
 
@@ -30,8 +30,8 @@ class Nemesis {
   // Stops injecting faults. Active faults are no longer reverted automatically.
   void Stop() { active_ = false; }
 
-  // Reverts all active faults. Restarts only the stopped nodes in `nodes_to_restart`, a bit set
-  // indexed by node ID.
+  // Reverts all active faults. A stopped node is restarted only if it is in `nodes_to_restart`,
+  // which is a bit set indexed by node ID.
   void Heal(uint64_t nodes_to_restart);
 
   uint64_t num_injected() const { return num_injected_; }
@@ -39,14 +39,14 @@ class Nemesis {
  private:
   void Inject(const PlannedFault& fault);
   void ArmSnapshotFault(Node& node, const PlannedFault& fault);
-  void InjectIntoDisk(Node& node, const PlannedFault& fault);
-  void InjectIntoLinks(const PlannedFault& fault);
+  void InjectDiskFault(Node& node, const PlannedFault& fault);
+  void InjectLinkFault(const PlannedFault& fault);
   void InjectAdminOperation(const PlannedFault& fault);
-  void InjectIntoBalancer(const PlannedFault& fault);
+  void InjectBalancerFault(const PlannedFault& fault);
   void Crash(Node& node, absl::Duration downtime, bool power_loss);
   void InjectDiskErrors(Node& node, Disk::ErrorMode mode, absl::Duration duration);
   void CutLinks(absl::Duration duration, const std::function<bool(NodeId, NodeId)>& is_cut);
-  void Swizzle(const PlannedFault& fault);
+  void ClogNodesInRandomOrder(const PlannedFault& fault);
   void After(absl::Duration delay, std::function<void()> action);
   Node* FindNode(NodeId id);
 

@@ -12,7 +12,7 @@ constexpr size_t kMaxVoters = 7;
 
 }  // namespace
 
-Node* Operator::Leader() const {
+Node* Operator::FindLeader() const {
   for (const auto& node : nodes_) {
     const auto status = node->Status();
     if (status && status->leader_serving && !node->paused()) return node.get();
@@ -20,18 +20,19 @@ Node* Operator::Leader() const {
   return nullptr;
 }
 
-// The healthy voters must form a majority by themselves, because they repair the other nodes.
+// The voters with healthy disks must form a majority by themselves, because a node that loses data
+// is repaired from their copies.
 bool Operator::IsSafe(const std::vector<NodeId>& voters) const {
-  size_t faulty = 0;
-  size_t healthy = 0;
+  size_t num_faulty = 0;
+  size_t num_healthy = 0;
   for (const NodeId voter : voters) {
     if (HasFaultyDisk(voter)) {
-      ++faulty;
+      ++num_faulty;
     } else if (!pending_removals_.contains(voter)) {
-      ++healthy;
+      ++num_healthy;
     }
   }
-  return healthy > faulty;
+  return num_healthy > num_faulty;
 }
 
 void Operator::ProposeIfSafe(Node& leader, std::vector<paxos::ConfigMember> members) const {
@@ -44,10 +45,10 @@ void Operator::ProposeIfSafe(Node& leader, std::vector<paxos::ConfigMember> memb
   }
 }
 
-void Operator::Request(cluster::MemberChange change, Random& random,
-                       std::function<void()> on_resolved) {
+void Operator::RequestChange(cluster::MemberChange change, Random& random,
+                             std::function<void()> on_resolved) {
   Node* node = nodes_[random.Below(nodes_.size())].get();
-  if (!node->HasJoined() || node->paused()) node = Leader();
+  if (!node->HasJoined() || node->paused()) node = FindLeader();
   observer_.OnClientChangeStarted();
   node->ChangeMembers(std::move(change),
                       [this, on_resolved](const cluster::MemberOutcome& outcome) {
@@ -61,34 +62,36 @@ void Operator::Request(cluster::MemberChange change, Random& random,
 }
 
 void Operator::AddMember(Random random) {
-  Node* const leader = Leader();
+  Node* const leader = FindLeader();
   if (leader == nullptr) return;
-  // The ID of a former member is never reused, and each pending request may use up one spare.
-  size_t first = 0;
-  while (first < nodes_.size() && observer_.WasMember(nodes_[first]->id())) ++first;
-  const size_t last = first + pending_additions_;
-  if (last >= nodes_.size()) return;
+  // Pick a spare node to add. Skip current and former members, because IDs are never reused. Also
+  // skip one spare node for each pending request, because that request may still add the node.
+  size_t first_spare = 0;
+  while (first_spare < nodes_.size() && observer_.WasMember(nodes_[first_spare]->id()))
+    ++first_spare;
+  const size_t last_spare = first_spare + num_pending_additions_;
+  if (last_spare >= nodes_.size()) return;
 
   std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
   std::vector<NodeId> contacts;
   for (const paxos::ConfigMember& member : members) contacts.push_back(member.id);
-  for (size_t i = first; i <= last; ++i) {
+  for (size_t i = first_spare; i <= last_spare; ++i) {
     if (nodes_[i]->running()) continue;
     nodes_[i]->SetContacts(contacts);
     nodes_[i]->Start();
   }
-  const Node& spare = *nodes_[last];
+  const Node& spare = *nodes_[last_spare];
   if (options_.propose_directly) {
     members.push_back({spare.id(), false, 0, {}});
     return leader->ProposeConfiguration(paxos::Configuration(std::move(members)));
   }
-  ++pending_additions_;
-  Request(cluster::AddMember{{Concat("http://n", spare.id(), ":1")}, random.Chance(0.3)}, random,
-          [this] { --pending_additions_; });
+  ++num_pending_additions_;
+  RequestChange(cluster::AddMember{{Concat("http://n", spare.id(), ":1")}, random.Chance(0.3)},
+                random, [this] { --num_pending_additions_; });
 }
 
 void Operator::PromoteMember(Random random) {
-  Node* const leader = Leader();
+  Node* const leader = FindLeader();
   if (leader == nullptr) return;
   std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
   for (const paxos::MemberProgress& progress : leader->Progress()) {
@@ -97,9 +100,9 @@ void Operator::PromoteMember(Random random) {
           return candidate.id == progress.id && !candidate.voter;
         });
     if (member == members.end() || progress.incarnation == 0) continue;
-    // A promotion is always safe, because spares have healthy disks.
+    // A promotion needs no IsSafe() check, because nodes that join later have healthy disks.
     if (!options_.propose_directly)
-      return Request(cluster::PromoteMember{member->id}, random, [] {});
+      return RequestChange(cluster::PromoteMember{member->id}, random, [] {});
     member->voter = true;
     member->incarnation = progress.incarnation;
     return ProposeIfSafe(*leader, std::move(members));
@@ -107,7 +110,7 @@ void Operator::PromoteMember(Random random) {
 }
 
 void Operator::RemoveMember(Random random) {
-  Node* const leader = Leader();
+  Node* const leader = FindLeader();
   if (leader == nullptr) return;
   std::vector<paxos::ConfigMember> members = leader->Status()->configuration->members();
   // Prefer removing a wiped node, as a real operator would.
@@ -126,12 +129,13 @@ void Operator::RemoveMember(Random random) {
   std::vector<NodeId> voters = observer_.latest_epoch().voters;
   std::erase(voters, id);
   if (!IsSafe(voters)) return;
-  Request(cluster::RemoveMember{id}, random,
-          [this, pending = pending_removals_.insert(id)] { pending_removals_.erase(pending); });
+  RequestChange(cluster::RemoveMember{id}, random, [this, pending = pending_removals_.insert(id)] {
+    pending_removals_.erase(pending);
+  });
 }
 
 void Operator::TransferLeadership(Random random) {
-  Node* const leader = Leader();
+  Node* const leader = FindLeader();
   if (leader == nullptr) return;
   const std::vector<NodeId> voters = leader->Status()->configuration->voters();
   if (leader->TransferLeadership(voters[random.Below(voters.size())])) {

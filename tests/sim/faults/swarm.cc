@@ -9,8 +9,9 @@
 namespace synod::sim {
 namespace {
 
-// Tests depend on seeds up to this value, so these seeds do not use applier stalls, leases, or
-// request IDs. A few higher seeds are also used in tests.
+// Tests rely on the exact runs that the seeds up to this value produce. To keep those runs
+// unchanged, these seeds never enable applier stalls, leases, or request IDs. Note that tests also
+// rely on a few higher seeds.
 constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>
@@ -18,7 +19,7 @@ T OneOf(Random& random, const std::array<T, N>& choices) {
   return choices[random.Below(N)];
 }
 
-NodeOptions DrawNode(Random& random) {
+NodeOptions DrawNodeOptions(Random& random) {
   NodeOptions node;
   node.tick_interval = absl::Milliseconds(OneOf<int>(random, std::array{10, 20, 50, 100}));
   node.replica.heartbeat_ticks = static_cast<int>(random.Between(1, 3));
@@ -37,10 +38,10 @@ NodeOptions DrawNode(Random& random) {
   node.applier.durable_check_interval = node.tick_interval * OneOf<int>(random, std::array{5, 50});
   node.apply_latency = DrawBetween(random, absl::Microseconds(50), absl::Milliseconds(20));
   node.sync_latency = DrawBetween(random, absl::Microseconds(100), node.tick_interval / 4);
-  if (random.Chance(0.5)) node.ready_delay = absl::Microseconds(random.Between(10, 2000));
-  node.reject_commands_above =
+  if (random.Chance(0.5)) node.driver_wake_up_delay = absl::Microseconds(random.Between(10, 2000));
+  node.reject_commands_backlog_bytes =
       OneOf<size_t>(random, std::array<size_t, 3>{2000, 64 << 10, 32 << 20});
-  node.drop_messages_above = 4 * node.reject_commands_above;
+  node.drop_messages_backlog_bytes = 4 * node.reject_commands_backlog_bytes;
   node.snapshot.stream_timeout =
       20 * node.tick_interval +
       DrawBetween(random, node.tick_interval / 4, 20 * node.tick_interval);
@@ -49,21 +50,21 @@ NodeOptions DrawNode(Random& random) {
   return node;
 }
 
-NetworkOptions DrawNetwork(Random& random, absl::Duration tick) {
+NetworkOptions DrawNetworkOptions(Random& random, absl::Duration tick_interval) {
   NetworkOptions network;
-  network.latency = DrawBetween(random, absl::Microseconds(100), tick / 2);
+  network.latency = DrawBetween(random, absl::Microseconds(100), tick_interval / 2);
   if (random.Chance(0.5))
     network.loss_probability = OneOf<double>(random, std::array{0.001, 0.02, 0.1});
   if (random.Chance(0.5))
     network.duplication_probability = OneOf<double>(random, std::array{0.01, 0.1, 0.5});
   if (random.Chance(0.5)) network.clog_probability = OneOf<double>(random, std::array{0.001, 0.02});
-  network.clog_time = tick * static_cast<int64_t>(random.Between(5, 100));
+  network.clog_time = tick_interval * static_cast<int64_t>(random.Between(5, 100));
   network.ordered = random.Chance(0.3);
   network.vary_link_latency = random.Chance(0.3);
   return network;
 }
 
-ClientOptions DrawClient(Random& random) {
+ClientOptions DrawClientOptions(Random& random) {
   ClientOptions client;
   client.think_time = absl::Milliseconds(OneOf<int>(random, std::array{5, 50, 200}));
   client.request_timeout = absl::Milliseconds(OneOf<int>(random, std::array{500, 2000, 5000}));
@@ -82,17 +83,17 @@ uint64_t DrawMinority(Random& random, int nodes) {
   return minority;
 }
 
-// Limits the number of operations so that the linearizer can search the history, and spreads them
-// over the fault phase.
+// Limits the number of client operations, so that the history is short enough for the exhaustive
+// linearizability search (checks/linearizer.h). Spreads the operations over the fault phase.
 void LimitHistoryLength(RunOptions& options) {
-  constexpr int kOperations = 240;
-  options.client.max_operations = static_cast<uint64_t>(kOperations / options.num_clients);
+  constexpr int kMaxOperations = 240;
+  options.client.max_operations = static_cast<uint64_t>(kMaxOperations / options.num_clients);
   options.client.think_time =
-      0.8 * options.num_clients * options.fault_phase_duration / kOperations;
+      0.8 * options.num_clients * options.fault_phase_duration / kMaxOperations;
 }
 
-// The parameters keep a snapshot transfer within a few seconds.
-SnapshotOptions DrawSnapshot(Random& random, SnapshotOptions snapshot) {
+// The ranges are chosen so that a snapshot transfer takes at most a few seconds.
+SnapshotOptions DrawSnapshotOptions(Random& random, SnapshotOptions snapshot) {
   snapshot.chunk_bytes = OneOf<size_t>(random, std::array<size_t, 3>{700, 4096, 1 << 20});
   snapshot.mean_chunk_interval = DrawBetween(
       random, absl::Microseconds(10), absl::Milliseconds(snapshot.chunk_bytes < 4096 ? 2 : 10));
@@ -108,20 +109,20 @@ void EnableAggressiveTruncation(NodeOptions& node) {
   node.applier.flush_threshold_slots = 4;
 }
 
-void Merge(const Schedule& extra_faults, Schedule& schedule) {
+void MergeIntoSchedule(const Schedule& extra_faults, Schedule& schedule) {
   schedule.insert(schedule.end(), extra_faults.begin(), extra_faults.end());
   std::stable_sort(
       schedule.begin(), schedule.end(),
       [](const PlannedFault& a, const PlannedFault& b) { return a.start_time < b.start_time; });
 }
 
-// Adds state and snapshot faults. They use a separate random stream, so that they do not change the
-// other faults of a seed.
+// Adds faults that affect the stored state and snapshots. `random` is a separate random stream, so
+// adding these faults does not change the other faults that a seed produces.
 void AddStateFaults(ScheduleOptions faults, Random& random, Schedule& schedule) {
   faults.allowed_faults = random.Below(uint64_t{1} << (kFirstThreadFault - kFirstStateFault))
                           << kFirstStateFault;
   faults.mean_interval = DrawBetween(random, absl::Milliseconds(300), absl::Seconds(2));
-  Merge(DrawSchedule(faults, random.Fork()), schedule);
+  MergeIntoSchedule(DrawSchedule(faults, random.Fork()), schedule);
 }
 
 }  // namespace
@@ -131,10 +132,10 @@ RunOptions DrawRunOptions(Random random) {
   Random state_random = Random(random).Fork();
   options.num_nodes = OneOf<int>(random, std::array{1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 5, 6, 7});
   options.num_clients = static_cast<int>(random.Between(1, 8));
-  options.node = DrawNode(random);
+  options.node = DrawNodeOptions(random);
   if (random.Chance(0.5)) options.clock_drift = 0.2;
-  options.network = DrawNetwork(random, options.node.tick_interval);
-  options.client = DrawClient(random);
+  options.network = DrawNetworkOptions(random, options.node.tick_interval);
+  options.client = DrawClientOptions(random);
   options.node.request_timeout = options.client.request_timeout;
   options.fault_phase_duration = absl::Seconds(random.Between(10, 30));
   if (random.Chance(0.25)) LimitHistoryLength(options);
@@ -151,15 +152,16 @@ RunOptions DrawRunOptions(Random random) {
   faults.faulty_disks = options.faulty_disks;
   options.schedule = DrawSchedule(faults, random.Fork());
   AddStateFaults(faults, state_random, options.schedule);
-  options.node.snapshot = DrawSnapshot(state_random, options.node.snapshot);
+  options.node.snapshot = DrawSnapshotOptions(state_random, options.node.snapshot);
   if (state_random.Chance(0.2)) EnableAggressiveTruncation(options.node);
   if (state_random.Chance(0.4))
     options.client.compaction_fraction = state_random.Chance(0.5) ? 0.1 : 0.01;
   return options;
 }
 
-void DrawBalancers(uint64_t seed, RunOptions& options) {
-  // Chosen so that the regression seeds in CMakeLists.txt get no balancers.
+void MaybeAddBalancers(uint64_t seed, RunOptions& options) {
+  // This salt is chosen so that the regression seeds in CMakeLists.txt produce runs without
+  // balancers.
   constexpr uint64_t kSalt = 0x4700000;
   Random random(seed ^ kSalt);
   if (!random.Chance(0.4)) return;
@@ -169,7 +171,7 @@ void DrawBalancers(uint64_t seed, RunOptions& options) {
   if (random.Chance(0.3)) {
     options.balancer.settings.write_routing = balancer::WriteRouting::kPolicy;
   }
-  options.balancer.num_seeds = options.num_nodes;
+  options.balancer.num_seed_nodes = options.num_nodes;
   options.balancer.latency = DrawBetween(random, absl::Microseconds(50), absl::Milliseconds(5));
   options.client.monotonic_reads = random.Chance(0.7);
   if (random.Chance(0.5)) options.client.serializable_fraction = 0.5;
@@ -180,10 +182,10 @@ void DrawBalancers(uint64_t seed, RunOptions& options) {
   faults.mean_interval = DrawBetween(random, absl::Seconds(1), absl::Seconds(5));
   faults.mean_duration = DrawBetween(random, absl::Milliseconds(100), absl::Seconds(4));
   faults.num_nodes = options.num_nodes + options.num_spares;
-  Merge(DrawSchedule(faults, random.Fork()), options.schedule);
+  MergeIntoSchedule(DrawSchedule(faults, random.Fork()), options.schedule);
 }
 
-void DrawStalls(uint64_t seed, RunOptions& options) {
+void MaybeAddApplierStalls(uint64_t seed, RunOptions& options) {
   constexpr uint64_t kSalt = 0x57a11;
   Random random(seed ^ kSalt);
   if (seed <= kMaxPinnedSeed || !random.Chance(0.3)) return;
@@ -196,20 +198,20 @@ void DrawStalls(uint64_t seed, RunOptions& options) {
   Schedule stalls = DrawSchedule(faults, random.Fork());
   for (PlannedFault& stall : stalls)
     stall.duration = std::min(stall.duration, faults.length - stall.start_time);
-  Merge(stalls, options.schedule);
+  MergeIntoSchedule(stalls, options.schedule);
 }
 
-bool DrawDirectReconfiguration(uint64_t seed) {
+bool ShouldProposeDirectly(uint64_t seed) {
   constexpr uint64_t kSalt = 0xd12ec7;
   return Random(seed ^ kSalt).Chance(0.5);
 }
 
-bool DrawLeases(uint64_t seed) {
+bool ShouldUseLeases(uint64_t seed) {
   constexpr uint64_t kSalt = 0x1ea5e;
   return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.2);
 }
 
-bool DrawRequestIds(uint64_t seed) {
+bool ShouldUseRequestIds(uint64_t seed) {
   constexpr uint64_t kSalt = 0x1d5;
   return seed > kMaxPinnedSeed && Random(seed ^ kSalt).Chance(0.3);
 }

@@ -1,6 +1,6 @@
 // Derives the parameters of a run from its seed: sizes, latencies, the workload, and the enabled
-// fault types. Disabling some fault types in each run exposes bugs that those faults would mask
-// (Groce et al., "Swarm Testing", 2012).
+// fault types. Each run disables a random subset of the fault types, because one type of fault can
+// mask the bugs that another type would expose (Groce et al., "Swarm Testing", 2012).
 #ifndef SYNOD_TESTS_SIM_FAULTS_SWARM_H_
 #define SYNOD_TESTS_SIM_FAULTS_SWARM_H_
 
@@ -20,44 +20,44 @@ namespace synod::sim {
 struct RunOptions {
   int num_nodes = 3;
   int num_spares = 0;         // Number of nodes that may join later.
-  uint64_t faulty_disks = 0;  // Bit set of the minority of nodes whose disks may lose data.
+  uint64_t faulty_disks = 0;  // Bit set of the nodes that may lose data. Always a minority.
   int num_clients = 4;
   int num_balancers = 0;  // If zero, clients connect directly to the nodes.
-  NodeOptions node;       // Shared settings. The ID, voters, and drift are set per node.
+  NodeOptions node;       // For all nodes. The ID, voters, and clock drift are set per node.
   BalancerOptions balancer;
   double clock_drift = 0;  // Maximum relative deviation of each node's tick interval.
   NetworkOptions network;
   ClientOptions client;
-  absl::Duration fault_phase_duration = absl::Seconds(20);  // The safety phase in run.h.
+  absl::Duration fault_phase_duration = absl::Seconds(20);  // Length of phase 1 (see run.h).
   Schedule schedule;  // Faults injected during the fault phase.
 };
 
 RunOptions DrawRunOptions(Random random);
 
-// Adds balancers for some seeds. Uses a separate random stream, so that the other random choices of
-// the run are unaffected.
-void DrawBalancers(uint64_t seed, RunOptions& options);
+// For some seeds, adds balancers and balancer faults to the run. This function and the ones below
+// that take a seed use their own random streams, so they do not affect the run's other random
+// choices.
+void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 
-// Adds applier stalls for some seeds. The stalls end with the fault phase. Uses a separate random
-// stream and skips the low seeds that tests depend on.
-void DrawStalls(uint64_t seed, RunOptions& options);
+// For some seeds, adds faults that stall the thread that applies commands. All stalls end by the
+// end of the fault phase. Does nothing for the low seeds, because tests rely on their exact runs.
+void MaybeAddApplierStalls(uint64_t seed, RunOptions& options);
 
-// Returns true if the operator proposes configurations directly (operator.h). Uses a separate
-// random stream.
-bool DrawDirectReconfiguration(uint64_t seed);
+// Returns true if the operator should propose configurations directly on the leader (operator.h).
+bool ShouldProposeDirectly(uint64_t seed);
 
-// Returns true if clients use leases. Uses a separate random stream, like DrawStalls().
-bool DrawLeases(uint64_t seed);
+// Returns true if clients should use leases. Always returns false for the low seeds.
+bool ShouldUseLeases(uint64_t seed);
 
-// Returns true if clients attach request IDs to writes and retry them. Uses a separate random
-// stream, like DrawStalls().
-bool DrawRequestIds(uint64_t seed);
+// Returns true if clients should attach request IDs to their writes and retry failed writes. Always
+// returns false for the low seeds.
+bool ShouldUseRequestIds(uint64_t seed);
 
-// For two out of three seeds, returns limits so small that the deduplication table evicts
-// constantly.
+// For two out of three seeds, returns limits so small that the deduplication table constantly
+// evicts request IDs. Returns nullopt for the other seeds.
 std::optional<kv::DedupLimits> DrawSmallDedupLimits(uint64_t seed);
 
-// Returns a one-line, human-readable summary.
+// Returns a one-line, human-readable summary of `options`.
 std::string DescribeRun(const RunOptions& options);
 
 }  // namespace synod::sim

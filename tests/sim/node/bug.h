@@ -1,6 +1,7 @@
-// Bugs that can be injected to verify that the checkers detect them. Each bug either violates a
-// rule that the driver of the core must follow (ready.h, acceptor_log.h), or emulates a broken core
-// by modifying its inputs and outputs. The production code is not modified.
+// Bugs that can be injected to verify that the checkers detect them. Some bugs violate a rule that
+// the code around the Paxos core must follow (see paxos/ready.h and acceptor_log.h). Others emulate
+// a broken core by modifying the core's inputs and outputs. The production code is never modified.
+// bug.cc describes each bug.
 #ifndef SYNOD_TESTS_SIM_NODE_BUG_H_
 #define SYNOD_TESTS_SIM_NODE_BUG_H_
 
@@ -58,7 +59,7 @@ enum class Bug {
   kLatestViewWins,
   kKeepDeadBackends,
   kIgnoreMinRevision,
-  // Emulated bugs inside the core.
+  // Emulated bugs in the Paxos core.
   kReuseBallot,
   kDropAcceptedRecords,
   kIgnoreReportedVotes,

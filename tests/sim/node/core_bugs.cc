@@ -20,18 +20,18 @@ void DropRecords(std::vector<paxos::Record>& records) {
 
 }  // namespace
 
-void ObservedCore::ForgetBallot(paxos::Command& command) {
+void ObservedCore::StripBallotFromRevocation(paxos::Command& command) {
   const auto decoded = kv::DecodeCommand(command.payload);
   if (decoded.ok() && std::holds_alternative<kv::LeaseRevokeRequest>(decoded->request)) {
     command.payload = kv::EncodeCommand(decoded->request);
   }
 }
 
-void ObservedCore::ForgetGrant(paxos::Command& command) {
+void ObservedCore::StripGrantIdFromRevocation(paxos::Command& command) {
   auto decoded = kv::DecodeCommand(command.payload);
   auto* revoke = decoded.ok() ? std::get_if<kv::LeaseRevokeRequest>(&decoded->request) : nullptr;
   if (revoke == nullptr) return;
-  revoke->grant = 0;
+  revoke->grant_id = 0;
   command.payload = kv::EncodeCommand(decoded->request, decoded->header);
 }
 
@@ -45,7 +45,8 @@ void ObservedCore::InjectReadyBugs(paxos::Ready& ready) {
     core_->OnPersisted(ready.token);
   }
   if (IsInjected(Bug::kCatchUpFromStaleLog)) {
-    for (const auto& reply : std::exchange(ready.learn_replies, {})) SendCatchUp(reply, ready);
+    for (const auto& reply : std::exchange(ready.learn_replies, {}))
+      SendCatchUpFromStaleLog(reply, ready);
   }
   if (IsInjected(Bug::kDropPromiseRecords)) DropRecords<paxos::PromiseRecord>(ready.records);
   if (IsInjected(Bug::kDropAcceptedRecords)) DropRecords<paxos::AcceptedRecord>(ready.records);
@@ -95,7 +96,7 @@ void ObservedCore::InjectReceiveBugs(paxos::Message& message) {
   }
 }
 
-// Emulates a core that does not validate incoming messages properly.
+// Modifies an incoming message to emulate a core that handles the message incorrectly.
 void ObservedCore::InjectResponseBugs(paxos::Message& message) {
   const paxos::ReplicaStatus status = core_->status();
   if (auto* promise = std::get_if<paxos::Promise>(&message.body)) {
@@ -118,8 +119,10 @@ void ObservedCore::InjectResponseBugs(paxos::Message& message) {
   }
 }
 
-// Reads the values from the log before the records of this Ready have been written.
-void ObservedCore::SendCatchUp(const paxos::LearnReply& reply, paxos::Ready& ready) const {
+// Sends chosen values to a lagging peer. The bug is that the values are read from the log before
+// the records in `ready` have been written to it.
+void ObservedCore::SendCatchUpFromStaleLog(const paxos::LearnReply& reply,
+                                           paxos::Ready& ready) const {
   auto values = deps_.log.ReadValues(reply.first_slot, reply.last_slot, kMaxCatchUpBytes);
   if (!values.ok() || values->empty()) return;
   paxos::Learned learned{{}, reply.last_slot};

@@ -31,8 +31,7 @@ Node::Node(World& world, const Deps& deps, NodeOptions options, Random random)
                     serialized_results += SerializeForComparison(result);
                     if (lease_checker_ != nullptr) lease_checker_->OnApplied(result);
                     if (std::holds_alternative<kv::AlarmResponse>(result.response)) {
-                      world_.verdict.Fail(
-                          "E2: the leader raised a corruption alarm for identical stores");
+                      world_.verdict.Fail("E2: the leader raised a false corruption alarm");
                     }
                   }
                   observer_.OnApplied(id(), slot, HashBytes(serialized_results));
@@ -68,8 +67,8 @@ void Node::Start() {
 }
 
 void Node::Recover() {
-  // Corruption injected from now on is detected at the next start. Earlier corruption stays
-  // recorded, because this process may die before it joins.
+  // Corruption that is injected from now on will be detected only at the next start. Keep the flag
+  // for earlier corruption set until Join(), because this process may die before it gets there.
   state_corrupted_before_open_ =
       std::exchange(state_corrupted_since_open_, false) || state_corrupted_before_open_;
   auto opened_storage = storage_.Recover();
@@ -80,31 +79,32 @@ void Node::Recover() {
   boot_ = std::make_unique<BootState>();
   BootState& boot = *boot_;
   boot.storage = *std::move(opened_storage);
-  process_.After(SyncLatency(), [this] { Join(); });
+  process_.After(DrawSyncLatency(), [this] { Join(); });
 }
 
 void Node::Join() {
-  // Complete the writes and syncs issued while opening the log. Until now, a crash could have
-  // undone them.
+  // Complete the writes and syncs issued while opening the log. A crash before this point could
+  // have undone them.
   storage_.disk().Settle();
-  // A new node keeps sending join requests until it has been added (services/node/bootstrap.h).
+  // Wait until this node has been added to the cluster. A real node keeps sending join requests in
+  // the meantime (services/node/bootstrap.h).
   const std::optional<Slot> member_since = observer_.MemberSince(id());
   if (!member_since) return process_.After(options_.tick_interval, [this] { Join(); });
   BootState& boot = *boot_;
   paxos::RecoveredState recovered = std::move(boot.storage.recovered);
   world_.Record(id(), "recover", {{"applied", recovered.applied.value()}},
                 world_.trace.is_printing() ? scenarios::FormatRecoveredState(recovered) : "");
-  const bool corrupted = std::exchange(state_corrupted_before_open_, false);
-  if (storage_.TakeStateLost() || corrupted) {
+  const bool was_state_corrupted = std::exchange(state_corrupted_before_open_, false);
+  if (storage_.ConsumeStateLostFlag() || was_state_corrupted) {
     observer_.OnDurableState(id(), recovered.applied);
   }
   observer_.OnRecovered(id(), recovered, !boot.storage.log->damage().empty());
-  CheckTruncation();
+  CheckLogTruncation();
   InjectRecoveryBugs(recovered);
-  if (!recovered.lost_votes.empty()) world_.coverage.Hit(CoveragePoint::kLostVoteReported);
-  if (recovered.lost_through) world_.coverage.Hit(CoveragePoint::kLostSlotsReported);
-  MakeMembership(recovered.configurations.empty() ? member_since->value() + 1 : 0);
-  MakeMember(std::move(recovered));
+  if (!recovered.lost_votes.empty()) world_.coverage.Hit(CoveragePoint::kLostVotesInKnownSlots);
+  if (recovered.lost_through) world_.coverage.Hit(CoveragePoint::kLostVotesInUnknownSlots);
+  CreateMembershipTracker(recovered.configurations.empty() ? member_since->value() + 1 : 0);
+  CreateLocalMember(std::move(recovered));
   coverage_tracker_.OnJoined(id());
   world_.Record(id(), "join", {{"applied", applied().value()}});
   boot.member->SetApplyCallback([this] { OnApplied(); });
@@ -113,7 +113,7 @@ void Node::Join() {
   ConnectToPeers();
 }
 
-void Node::MakeMembership(uint64_t join_version) {
+void Node::CreateMembershipTracker(uint64_t join_version) {
   cluster::NodeStatus status;
   status.cluster = kCluster;
   status.self = id();
@@ -133,14 +133,14 @@ void Node::MakeMembership(uint64_t join_version) {
           .on_duplicate_cluster = nullptr});
 }
 
-void Node::MakeMember(paxos::RecoveredState recovered) {
+void Node::CreateLocalMember(paxos::RecoveredState recovered) {
   testing::NullTelemetry& telemetry = testing::NullTelemetry::ForThisThread();
   BootState& boot = *boot_;
   boot.workers = std::make_unique<Workers>(
       world_.loop, process_,
-      Workers::Hooks{[this](group::WorkerKind task) { return WakeUpDelay(task); },
-                     [this](group::WorkerKind task) { return BusyTime(task); },
-                     [this](group::WorkerKind task) { BeforeRun(task); }});
+      Workers::Hooks{[this](group::WorkerKind worker_kind) { return WakeUpDelay(worker_kind); },
+                     [this](group::WorkerKind worker_kind) { return BusyTime(worker_kind); },
+                     [this](group::WorkerKind worker_kind) { BeforeWorkerRuns(worker_kind); }});
 
   paxos::ReplicaOptions replica = options_.replica;
   replica.seed = random_.Next();
@@ -150,8 +150,8 @@ void Node::MakeMember(paxos::RecoveredState recovered) {
                 .driver = {.ticks = {options_.tick_interval, options_.replica.election_ticks},
                            .no_leader_timeout = 4 * election_timeout(),
                            .max_log_bytes = options_.max_log_bytes,
-                           .reject_commands_backlog_bytes = options_.reject_commands_above,
-                           .drop_messages_backlog_bytes = options_.drop_messages_above},
+                           .reject_commands_backlog_bytes = options_.reject_commands_backlog_bytes,
+                           .drop_messages_backlog_bytes = options_.drop_messages_backlog_bytes},
                 .applier = options_.applier,
                 .first_sequence = IsInjected(Bug::kReuseCommandIds) ? 1 : random_.Next(),
                 .disk_full_retry_interval = options_.tick_interval},
@@ -159,7 +159,7 @@ void Node::MakeMember(paxos::RecoveredState recovered) {
       .corruption_check_interval = options_.corruption_check_interval};
   options.group.applier.self = id();
   options.group.applier.window = options_.replica.window;
-  group::Group::Recovered group_state{recovered.vote_floor, recovered.configurations};
+  group::Group::Recovered group_state{recovered.votes_discarded_through, recovered.configurations};
   auto core = std::make_unique<ObservedCore>(
       ObservedCore::Identity{id(), process_.boot_id(), options_.replica.election_ticks,
                              options_.bug},
@@ -178,7 +178,8 @@ void Node::MakeMember(paxos::RecoveredState recovered) {
       std::move(core), std::move(group_state));
 }
 
-// The simulator identifies nodes by small numbers, so a new member gets the ID of the next spare.
+// The simulator identifies nodes by small numbers, so a new member gets the lowest ID that no
+// member has ever had.
 uint64_t Node::NextUnusedMemberId() const {
   uint64_t next = 1;
   while (observer_.WasMember(NodeId(next))) ++next;
@@ -211,13 +212,13 @@ void Node::Wipe() {
   wiped_ = true;
 }
 
-void Node::LoseEngine() {
+void Node::WipeStateEngine() {
   if (process_.alive()) Kill();
   if (boot_) CleanUpProcess();
   world_.Record(id(), "lose-engine", {});
   world_.coverage.Hit(CoveragePoint::kEngineLost);
   observer_.OnDurableState(id(), Slot());
-  storage_.LoseState();
+  storage_.WipeState();
 }
 
 std::string Node::CorruptLog(Damage damage, Random random) {
@@ -227,13 +228,15 @@ std::string Node::CorruptLog(Damage damage, Random random) {
   return location;
 }
 
-// Disables the disk first, because a killed process cannot write during cleanup.
+// Disables the disk before destroying the process's objects, because their destructors must not be
+// able to write on behalf of a killed process.
 void Node::CleanUpProcess() {
   storage_.disk().KillProcess();
   boot_.reset();
 }
 
-// The state engine is in memory, so only the log and snapshots are exposed to disk errors.
+// The state engine is in memory, so disk errors can affect only the log and snapshots. Any other
+// fatal error fails the run.
 void Node::OnFatalError(absl::string_view operation, const absl::Status& error) {
   if (absl::StrContains(operation, "acceptor log") || absl::StrContains(operation, "snapshot")) {
     return OnStorageError(error);
@@ -241,8 +244,8 @@ void Node::OnFatalError(absl::string_view operation, const absl::Status& error) 
   world_.verdict.Fail(Concat("node ", id(), " failed while ", operation, ": ", error.ToString()));
 }
 
-// A replica that cannot write must stop instead of retrying (acceptor_log.h). An error that was not
-// injected fails the run.
+// Stops the process, because a replica must not retry a failed write (acceptor_log.h). Also fails
+// the run if the error was not injected by the simulator.
 void Node::OnStorageError(const absl::Status& status) {
   if (!storage_.disk().injects_errors()) {
     world_.verdict.Fail(Concat("node ", id(), " stopped: ", status.ToString()));
@@ -280,16 +283,17 @@ void Node::Resume() {
   process_.Resume();
 }
 
-absl::Duration Node::WakeUpDelay(group::WorkerKind task) {
-  // Exempt the driver, because its next tick would mask the lost wake-up.
-  if (IsInjected(Bug::kLoseWakeUps) && task != group::WorkerKind::kDriver && random_.Chance(0.1)) {
+absl::Duration Node::WakeUpDelay(group::WorkerKind worker_kind) {
+  // Never drop a wake-up of the driver, because its next tick would hide the bug.
+  if (IsInjected(Bug::kLoseWakeUps) && worker_kind != group::WorkerKind::kDriver &&
+      random_.Chance(0.1)) {
     return absl::InfiniteDuration();
   }
-  switch (task) {
+  switch (worker_kind) {
     case group::WorkerKind::kDriver:
-      return options_.ready_delay == absl::ZeroDuration()
+      return options_.driver_wake_up_delay == absl::ZeroDuration()
                  ? absl::ZeroDuration()
-                 : DrawDuration(random_, options_.ready_delay);
+                 : DrawDuration(random_, options_.driver_wake_up_delay);
     case group::WorkerKind::kApply:
       return DrawDuration(random_, options_.apply_latency);
     default:
@@ -299,32 +303,33 @@ absl::Duration Node::WakeUpDelay(group::WorkerKind task) {
 
 // Returns how long the worker stays blocked. The log and snapshot workers wait for the disk, and
 // the applier waits for a stall to end.
-absl::Duration Node::BusyTime(group::WorkerKind task) {
-  if (task == group::WorkerKind::kSnapshot) return AfterSnapshotStep();
-  if (task == group::WorkerKind::kApply && apply_stalled_until_ > world_.loop.now()) {
+absl::Duration Node::BusyTime(group::WorkerKind worker_kind) {
+  if (worker_kind == group::WorkerKind::kSnapshot) return AfterSnapshotStep();
+  if (worker_kind == group::WorkerKind::kApply && apply_stalled_until_ > world_.loop.now()) {
     world_.coverage.Hit(CoveragePoint::kApplyStalled);
     return apply_stalled_until_ - world_.loop.now();
   }
-  if (task != group::WorkerKind::kLog || !boot_->storage.log->device_busy())
+  if (worker_kind != group::WorkerKind::kLog || !boot_->storage.log->has_pending_sync())
     return absl::ZeroDuration();
-  const absl::Duration latency = SyncLatency();
+  const absl::Duration latency = DrawSyncLatency();
   if (snapshot_step() == SnapshotStep::kTruncateLog) {
     process_.After(latency / 2, [this] { RunSnapshotHook(SnapshotStage::kTruncated); });
   }
   if (IsInjected(Bug::kReleaseBeforeSync)) {
-    process_.After(latency, [this] { SettleLog(); });
+    process_.After(latency, [this] { CompleteLogSyncs(); });
     return absl::ZeroDuration();
   }
   return latency;
 }
 
-void Node::BeforeRun(group::WorkerKind task) {
-  if (task == group::WorkerKind::kLog && !IsInjected(Bug::kReleaseBeforeSync)) SettleLog();
-  if (task == group::WorkerKind::kSnapshot) BeforeSnapshotStep();
+void Node::BeforeWorkerRuns(group::WorkerKind worker_kind) {
+  if (worker_kind == group::WorkerKind::kLog && !IsInjected(Bug::kReleaseBeforeSync))
+    CompleteLogSyncs();
+  if (worker_kind == group::WorkerKind::kSnapshot) BeforeSnapshotStep();
 }
 
-void Node::SettleLog() {
-  if (!boot_->storage.log->device_busy()) return;
+void Node::CompleteLogSyncs() {
+  if (!boot_->storage.log->has_pending_sync()) return;
   storage_.disk().Settle();
   const std::vector<paxos::Record> durable_records = boot_->storage.log->Settle();
   observer_.OnDurable(id(), durable_records);
@@ -336,7 +341,7 @@ void Node::SettleLog() {
   }
 }
 
-absl::Duration Node::SyncLatency() {
+absl::Duration Node::DrawSyncLatency() {
   const absl::Duration latency = DrawDuration(disk_random_, options_.sync_latency * disk_slowdown_);
   disk_busy_until_ = std::max(disk_busy_until_, world_.loop.now() + latency);
   return latency;

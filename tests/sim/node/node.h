@@ -1,5 +1,5 @@
-// A simulated node. It runs the production cluster::LocalMember, log, and state machine on
-// simulated threads, clock, disk, and network links.
+// A simulated node. It runs the production cluster::LocalMember, log, and state machine. The
+// threads, the clock, the disk, and the network links are simulated.
 #ifndef SYNOD_TESTS_SIM_NODE_NODE_H_
 #define SYNOD_TESTS_SIM_NODE_NODE_H_
 
@@ -47,7 +47,7 @@ class NodeClock final : public Clock {
   const absl::Duration& offset_;
 };
 
-// Returns what a client can conclude from `failure`.
+// Returns the outcome of a request, as its client sees it, if the request ended with `failure`.
 Outcome OutcomeOf(group::Failure failure);
 
 class Node final : private cluster::PeerClient {
@@ -69,31 +69,34 @@ class Node final : private cluster::PeerClient {
 
   NodeId id() const { return options_.replica.self; }
 
-  // Starts the process. It joins the group after a simulated recovery delay.
+  // Starts the process. The node joins the Paxos group after a simulated recovery delay.
   void Start();
-  // Starts the process if it has run before, is currently down, and has not retired.
+  // Starts the process if it has run before, is currently down, and was not stopped by Retire().
   void Restart() {
     if (started() && !running() && !retired_) Start();
   }
   void Kill();       // Like kill -9. The page cache survives.
   void LosePower();  // Unsynced data may be lost.
-  // Stops the node permanently, because it was removed or must not participate.
+  // Stops the node permanently. Called when the node has been removed from the cluster, or when it
+  // must not take part anymore because its disk was wiped.
   void Retire();
-  // Both methods kill the node. Wipe() erases its disk, and LoseEngine() erases only its state
-  // engine. The node may be restarted.
+  // These two methods kill the node. Wipe() erases its disk, and WipeStateEngine() erases only its
+  // key-value state. The node may be restarted afterward.
   void Wipe();
-  void LoseEngine();
-  // CorruptLog() corrupts the log files, and CorruptState() the state and snapshot files. Both
-  // return the location of the corruption, or an empty string.
+  void WipeStateEngine();
+  // CorruptLog() corrupts the log files, and CorruptState() corrupts the state and snapshot files.
+  // They return the location of the corruption, or an empty string if nothing was corrupted.
   std::string CorruptLog(Damage damage, Random random);
   std::string CorruptState(Damage damage, Random random);
   // Points in a snapshot transfer at which faults can be injected. kSent is reached when a chunk is
-  // sent. The others are reached while the disk syncs the corresponding installation step.
+  // sent. The other stages are reached on the receiver, during the disk sync that follows the
+  // download, the log truncation, or the swap of the state directories.
   enum class SnapshotStage { kSent, kDownloaded, kTruncated, kSwapped };
   static constexpr int kNumSnapshotStages = static_cast<int>(SnapshotStage::kSwapped) + 1;
-  // Corrupts the files used in `stage`. Returns the location of the corruption, or an empty string.
+  // Corrupts the files used in `stage`. Returns the location of the corruption, or an empty string
+  // if nothing was corrupted.
   std::string CorruptSnapshot(SnapshotStage stage, Damage damage, Random random);
-  // Runs `hook` the next time `stage` is reached. The hook stays armed if it returns false.
+  // Runs `hook` the next time `stage` is reached, and again later if the hook returns false.
   void SetSnapshotHook(SnapshotStage stage, std::function<bool()> hook) {
     snapshot_hooks_[static_cast<size_t>(stage)] = std::move(hook);
   }
@@ -101,7 +104,8 @@ class Node final : private cluster::PeerClient {
   void Resume();
   // Advances the node's clock by `offset`.
   void JumpClock(absl::Duration offset) { clock_offset_ += offset; }
-  // Stalls the applier for `duration` from now, starting with its next iteration.
+  // Blocks the thread that applies commands until `duration` from now. The stall takes effect after
+  // the thread's next iteration.
   void StallApply(absl::Duration duration) {
     apply_stalled_until_ = std::max(apply_stalled_until_, world_.loop.now() + duration);
   }
@@ -118,8 +122,8 @@ class Node final : private cluster::PeerClient {
 
   // Sets the nodes from which a joining node requests a snapshot.
   void SetContacts(std::vector<NodeId> contacts) { storage_.SetContacts(std::move(contacts)); }
-  // Requests a membership change as a client would. `done` runs once unless the process dies.
-  // Requires HasJoined().
+  // Requests a membership change in the same way as a client. `done` runs exactly once, unless the
+  // process dies first. Requires HasJoined().
   void ChangeMembers(cluster::MemberChange change, cluster::MemberChangeCallback done);
   // Proposes `next` as the successor of the latest configuration known to this node. Bypasses the
   // safety checks of ChangeMembers().
@@ -127,27 +131,28 @@ class Node final : private cluster::PeerClient {
   bool TransferLeadership(NodeId to);
   std::vector<paxos::MemberProgress> Progress() const;
 
-  bool started() const { return process_.boot_id() > 0; }  // True if ever started.
+  bool started() const { return process_.boot_id() > 0; }  // True if it has ever started.
   bool retired() const { return retired_; }
   bool wiped() const { return wiped_; }
-  // Returns true if the log has ever been corrupted and may have lost votes.
+  // Returns true if the log has ever been corrupted, in which case the node may have lost votes.
   bool log_corrupted() const { return log_corrupted_; }
   bool running() const { return process_.alive(); }
   // Returns true if the process is running and has finished recovery.
   bool HasJoined() const { return process_.alive() && boot_ && boot_->member; }
-  // Returns true if the log has durably recorded that it may vote.
+  // Returns true if the node has durably logged its permission to vote (paxos/incarnations.h).
   bool may_vote() const { return may_vote_; }
   // Returns true while the node fetches or installs a snapshot.
-  bool fetching() const { return HasJoined() && snapshot_step() != SnapshotStep::kIdle; }
+  bool IsFetchingSnapshot() const { return HasJoined() && snapshot_step() != SnapshotStep::kIdle; }
   bool paused() const { return process_.paused(); }
 
-  // Proposes a write. `done` runs once unless the process dies. Returns the command ID, or an empty
-  // ID if the write is rejected immediately.
+  // Proposes a write. `done` runs exactly once, unless the process dies first. Returns the command
+  // ID, or an empty ID if the write is rejected immediately.
   paxos::CommandId Write(kv::Command command, WriteCallback done);
-  // Serves a read at `min_revision` or later (api/core/call/call.h).
+  // Serves a read from a state whose revision is at least `min_revision`. This corresponds to the
+  // synod-min-revision header (api/core/call/call.h).
   void Read(const kv::RangeRequest& request, kv::Revision min_revision, ReadCallback done);
   // Queries or renews a lease. The result is kRetry if no leader responds within `timeout`. `done`
-  // runs once unless the process dies.
+  // runs exactly once, unless the process dies first.
   void QueryLease(const cluster::LeaseQuery& query, absl::Duration timeout,
                   cluster::LeaseResultCallback done);
   // Runs `on_granted` if a linearizable read finds that `own_key` holds the lock.
@@ -155,8 +160,8 @@ class Node final : private cluster::PeerClient {
                    std::function<void()> on_granted);
 
   // Watch() delivers all changes since `start_revision` to `stream`, until Unwatch() is called or
-  // the process dies. Zero means the next revision. Returns the current revision. All of these
-  // methods except Unwatch() require HasJoined().
+  // the process dies. A `start_revision` of zero means the next revision. Watch() returns the
+  // current revision. All of these methods except Unwatch() require HasJoined().
   kv::Revision Watch(watch::Stream* stream, kv::Revision start_revision);
   void Unwatch(watch::Stream* stream);
   void ResumeWatch(watch::Stream* stream);
@@ -170,7 +175,8 @@ class Node final : private cluster::PeerClient {
 
   // Returns nullopt unless HasJoined().
   std::optional<paxos::ReplicaStatus> Status() const;
-  // Returns the time since the last quorum contact, by the node's own clock. Requires HasJoined().
+  // Returns the time since the node last heard from a quorum, measured by the node's own clock.
+  // Requires HasJoined().
   absl::Duration quorum_contact_age() const;
   Slot applied() const { return HasJoined() ? replica_group().applier().applied() : Slot(); }
   absl::StatusOr<uint32_t> StateHash() const;
@@ -180,17 +186,17 @@ class Node final : private cluster::PeerClient {
     kv::RangeRequest request;
     kv::Revision min_revision;
     ReadCallback done;
-    // Set by an injected bug. Null means the latest view.
+    // Set only by an injected bug. If null, the read uses the latest view.
     std::shared_ptr<const kv::ReadView> view;
   };
   using SnapshotStep = cluster::SnapshotReceiver::Step;
   struct InstallProgress {
-    SnapshotStep step = SnapshotStep::kIdle;  // Step at the start of the worker's last iteration.
+    SnapshotStep step = SnapshotStep::kIdle;  // As of the start of the worker's last iteration.
     bool is_syncing = false;                  // True while the worker waits for the disk.
-    int streams_opened = 0;                   // Number of streams of the current fetch.
-    std::shared_ptr<group::State> old_state;  // Held by a simulated reader.
+    int num_streams_opened = 0;               // Streams opened for the current download.
+    std::shared_ptr<group::State> old_state;  // Kept alive by a simulated slow read.
   };
-  // State that is lost when the process dies. The fields are in dependency order.
+  // State that is lost when the process dies. Each field may depend on the fields above it.
   struct BootState {
     OpenedStorage storage;
     std::unique_ptr<Workers> workers;
@@ -200,10 +206,10 @@ class Node final : private cluster::PeerClient {
     paxos::Replica* core = nullptr;  // Owned by `member`.
     std::unique_ptr<group::SnapshotStore> snapshots;
     InstallProgress install;
-    watch::Hub hub = MakeHub();
-    bool hub_scheduled = false;
+    watch::Hub watch_hub = MakeWatchHub();
+    bool is_watch_hub_scheduled = false;
   };
-  // A request to another node. `handler` runs on the callee, and `done` on the caller.
+  // A request to another node. `handler` runs on the callee, and `done` runs on the caller.
   template <class Result>
   struct PeerCall {
     NodeId callee;
@@ -227,28 +233,28 @@ class Node final : private cluster::PeerClient {
   bool ShouldSkipReadQuorum() const;
   void InjectOptionBugs(paxos::ReplicaOptions& options) const;
   void ForgetDedupHorizon();
-  absl::StatusOr<Slot> CheckpointWithBug(const std::string& dir);
+  absl::StatusOr<Slot> WriteFaultyCheckpoint(const std::string& dir);
   void InstallObsoleteSnapshot();
   void ForgeResponse(const paxos::Message& sent, paxos::MessageBody response);
 
-  // Life cycle (node.cc).
+  // Startup and shutdown (node.cc).
   void Recover();
   void Join();
-  void MakeMembership(uint64_t join_version);
-  void MakeMember(paxos::RecoveredState recovered);
+  void CreateMembershipTracker(uint64_t join_version);
+  void CreateLocalMember(paxos::RecoveredState recovered);
   uint64_t NextUnusedMemberId() const;
   void CleanUpProcess();
   void ScheduleCleanup();
   void OnFatalError(absl::string_view operation, const absl::Status& error);
   void OnStorageError(const absl::Status& status);
-  absl::Duration SyncLatency();
+  absl::Duration DrawSyncLatency();
 
   // Hooks for the simulated worker threads.
-  absl::Duration WakeUpDelay(group::WorkerKind task);
-  absl::Duration BusyTime(group::WorkerKind task);
-  void BeforeRun(group::WorkerKind task);
+  absl::Duration WakeUpDelay(group::WorkerKind worker_kind);
+  absl::Duration BusyTime(group::WorkerKind worker_kind);
+  void BeforeWorkerRuns(group::WorkerKind worker_kind);
   // Completes all outstanding disk operations of the log.
-  void SettleLog();
+  void CompleteLogSyncs();
 
   // Communication with other nodes (node_peers.cc).
   void ConnectToPeers();
@@ -272,20 +278,21 @@ class Node final : private cluster::PeerClient {
   void StartSnapshotStore();
   void RemoveIdleSnapshots();
   void BeforeSnapshotStep();
-  // Both methods return how long the snapshot worker waits for the disk.
+  // These two methods return how long the snapshot worker waits for the disk.
   absl::Duration AfterSnapshotStep();
   absl::Duration StartSnapshotSync(SnapshotStage stage);
   void RunSnapshotHook(SnapshotStage stage);
-  void CheckTruncation();
+  void CheckLogTruncation();
 
   // Client requests (node_requests.cc, node_watch.cc).
   void ServeRead(const PendingRead& read);
   void OnApplied();
-  // Reports a renewal to the lease checker. Returns `result` with a TTL of zero, so that reporting
-  // the result again later, after it has crossed the network, does not extend the guarantee.
+  // Reports a renewal to the lease checker, and returns `result` with its TTL set to zero. The
+  // result of a forwarded renewal passes through this method again on the forwarding node. The zero
+  // TTL keeps the checker from counting that as a second, later renewal.
   cluster::LeaseResult RecordRenewal(const cluster::LeaseQuery& query, cluster::LeaseResult result);
-  static watch::Hub MakeHub();
-  void WakeHub();
+  static watch::Hub MakeWatchHub();
+  void WakeWatchHub();
 
   World& world_;
   Network& network_;

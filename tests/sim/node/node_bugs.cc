@@ -31,7 +31,7 @@ void Node::InjectOptionBugs(paxos::ReplicaOptions& options) const {
   if (IsInjected(Bug::kWiderWindow) && id() == NodeId(1)) options.window *= 2;
 }
 
-void Node::ForgetDedupHorizon() {
+void Node::ForgetDedupHorizon() {  // services/kv/dedup/table.h defines the horizon.
   storage::Engine& engine = *boot_->storage.state->Get()->engine;
   const std::string key = kv::AccountKey("");
   std::string bytes;
@@ -40,25 +40,25 @@ void Node::ForgetDedupHorizon() {
   kv::DedupAccount account;
   kv::DedupAccount::Fields(reader, account);
   account.horizon = 0;
-  account.last_evicted.clear();
+  account.last_evicted_key.clear();
   const std::unique_ptr<storage::EngineBatch> batch = engine.NewBatch();
   batch->Put(storage::Column::kMeta, key, kv::EncodeRecord(account));
   engine.Write(*batch).IgnoreError();
 }
 
-absl::StatusOr<Slot> Node::CheckpointWithBug(const std::string& dir) {
+absl::StatusOr<Slot> Node::WriteFaultyCheckpoint(const std::string& dir) {
   const group::State& state = *boot_->storage.state->Get();
-  const std::string current = boot_->storage.directories->active_dir();
-  const storage::MemoryImage image_before_flush = storage_.engine_disk().Load(current);
+  const std::string active_dir_path = boot_->storage.directories->active_dir();
+  const storage::MemoryImage image_before_flush = storage_.engine_disk().Load(active_dir_path);
   if (absl::Status status = state.engine->Flush(); !status.ok()) return status;
-  storage::MemoryImage image = storage_.engine_disk().Load(current);
-  storage::MemoryTree& keys = image[static_cast<size_t>(storage::Column::kCurrent)];
+  storage::MemoryImage image = storage_.engine_disk().Load(active_dir_path);
+  storage::MemoryTree& current_keys = image[static_cast<size_t>(storage::Column::kCurrent)];
   if (IsInjected(Bug::kMixedSnapshot)) {
-    keys = image_before_flush[static_cast<size_t>(storage::Column::kCurrent)];
+    current_keys = image_before_flush[static_cast<size_t>(storage::Column::kCurrent)];
   } else {
-    storage::MemoryTree::Cursor cursor(keys);
+    storage::MemoryTree::Cursor cursor(current_keys);
     cursor.SeekFirst();
-    if (cursor.valid()) keys.Erase(std::string(cursor.key()));
+    if (cursor.valid()) current_keys.Erase(std::string(cursor.key()));
   }
   if (auto status = storage_.engine_disk().Checkpoint(dir, image); !status.ok()) return status;
   return state.machine->applied();

@@ -16,11 +16,11 @@
 namespace synod::sim {
 
 struct SnapshotOptions {
-  size_t chunk_bytes = 4096;                                     // Size of a stream chunk.
+  size_t chunk_bytes = 4096;                                     // Size of each chunk sent.
   absl::Duration mean_chunk_interval = absl::Microseconds(100);  // Mean time between chunks.
   absl::Duration idle_timeout = absl::Seconds(30);               // Lifetime of an unused snapshot.
   absl::Duration stream_timeout = absl::Milliseconds(500);       // Timeout for an idle stream.
-  absl::Duration read_drain_time = absl::Milliseconds(1);  // Mean time to drain the old state.
+  absl::Duration read_drain_time = absl::Milliseconds(1);  // How long reads use the old state.
 };
 
 struct NodeOptions {
@@ -30,15 +30,16 @@ struct NodeOptions {
   absl::Duration apply_latency = absl::Microseconds(100);  // Mean time to apply one batch.
   absl::Duration tick_interval = absl::Milliseconds(50);   // Includes this node's clock drift.
   absl::Duration sync_latency = absl::Milliseconds(1);
-  // Mean time that inputs accumulate before the driver runs. May be zero.
-  absl::Duration ready_delay;
+  // Mean delay between waking the driver and running it. Inputs accumulate during this delay, so
+  // they are processed as a batch. May be zero.
+  absl::Duration driver_wake_up_delay;
   absl::Duration request_timeout = absl::Seconds(5);
   absl::Duration corruption_check_interval = absl::Seconds(5);
   absl::Duration hash_latency = absl::Milliseconds(50);
-  // See group::Driver::Options.
+  // The next three fields are described in group::Driver::Options.
   uint64_t max_log_bytes = 1 << 30;
-  size_t reject_commands_above = 32 << 20;
-  size_t drop_messages_above = 128 << 20;
+  size_t reject_commands_backlog_bytes = 32 << 20;
+  size_t drop_messages_backlog_bytes = 128 << 20;
   SnapshotOptions snapshot;
   uint64_t segment_bytes = 64 << 10;
   kv::DedupLimits dedup;

@@ -7,8 +7,9 @@
 
 namespace synod::sim {
 
-// Simulates the handshake with every running node. A link stays up until one of its nodes restarts,
-// so the member detects an unreachable peer only by the missing responses.
+// Simulates the handshake with every running node. A simulated connection stays up until one of the
+// two nodes restarts. A node therefore notices an unreachable peer only because the peer stops
+// responding.
 void Node::ConnectToPeers() {
   for (const auto& peer : nodes_) {
     if (peer.get() == this || !peer->HasJoined()) continue;
@@ -41,9 +42,9 @@ void Node::Send(std::vector<paxos::Message> messages) {
 
 template <class Result>
 void Node::CallPeer(PeerCall<Result> call) {
-  const auto pending = std::make_shared<std::function<void(Result)>>(std::move(call.done));
-  const auto finish = [pending](Result result) {
-    if (*pending) std::exchange(*pending, nullptr)(std::move(result));
+  const auto pending_callback = std::make_shared<std::function<void(Result)>>(std::move(call.done));
+  const auto finish = [pending_callback](Result result) {
+    if (*pending_callback) std::exchange(*pending_callback, nullptr)(std::move(result));
   };
   After(call.timeout, [finish, result = call.timeout_result] { finish(result); });
 
@@ -109,12 +110,13 @@ absl::StatusOr<kv::HashResponse> Node::HashStore(kv::Revision revision) const {
 std::unique_ptr<cluster::SnapshotStream> Node::OpenSnapshot(NodeId sender,
                                                             const cluster::SnapshotRequest& request,
                                                             std::function<void()> on_ready) {
-  const bool is_first_stream = boot_->install.streams_opened++ == 0;
+  const bool is_first_stream = boot_->install.num_streams_opened++ == 0;
   if (request.start_position.file > 0) {
     world_.coverage.Hit(is_first_stream ? CoveragePoint::kDownloadResumedLater
                                         : CoveragePoint::kDownloadResumed);
   }
-  // The in-memory engine keeps its state outside the directory that is about to be overwritten.
+  // The download is about to overwrite the incoming directory. The in-memory engine stores its data
+  // outside that directory, so the old data has to be removed separately.
   storage_.engine_disk().Remove(boot_->storage.directories->incoming_dir());
 
   Node& peer = NodeOf(sender);

@@ -1,5 +1,6 @@
-// Follows the steps of the production snapshot receiver in order to simulate its disk latency,
-// inject faults between the steps, and report the installation to the observer.
+// Snapshot handling for the simulated node. This code tracks the steps of the production snapshot
+// receiver. It simulates the disk latency of each step, injects faults between the steps, and
+// reports each installed snapshot to the observer.
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -22,7 +23,7 @@ void Node::StartSnapshotStore() {
       &storage_.disk(),
       [this](const std::string& dir) {
         const bool has_bug = IsInjected(Bug::kMixedSnapshot) || IsInjected(Bug::kLossySnapshot);
-        return has_bug ? CheckpointWithBug(dir) : replica_group().applier().Checkpoint(dir);
+        return has_bug ? WriteFaultyCheckpoint(dir) : replica_group().applier().Checkpoint(dir);
       },
       &clock_);
   RemoveIdleSnapshots();
@@ -57,14 +58,14 @@ void Node::BeforeSnapshotStep() {
 }
 
 absl::Duration Node::AfterSnapshotStep() {
-  const SnapshotStep previous = boot_->install.step;
-  const SnapshotStep next = snapshot_step();
-  if (next == SnapshotStep::kIdle) boot_->install.streams_opened = 0;
-  if (previous == SnapshotStep::kDownload && next == SnapshotStep::kVerify) {
+  const SnapshotStep previous_step = boot_->install.step;
+  const SnapshotStep next_step = snapshot_step();
+  if (next_step == SnapshotStep::kIdle) boot_->install.num_streams_opened = 0;
+  if (previous_step == SnapshotStep::kDownload && next_step == SnapshotStep::kVerify) {
     return StartSnapshotSync(SnapshotStage::kDownloaded);
   }
   // The directories have been swapped, or a rejected snapshot has been discarded.
-  if (previous != SnapshotStep::kDownload && next == SnapshotStep::kFinish) {
+  if (previous_step != SnapshotStep::kDownload && next_step == SnapshotStep::kFinish) {
     return StartSnapshotSync(SnapshotStage::kSwapped);
   }
   return absl::ZeroDuration();
@@ -103,13 +104,13 @@ std::string Node::CorruptSnapshot(SnapshotStage stage, Damage damage, Random ran
 }
 
 // Checks that the log is truncated through the slot of the installed snapshot.
-void Node::CheckTruncation() {
+void Node::CheckLogTruncation() {
   const Slot truncated_through = boot_->storage.log->State().truncated_through;
   if (boot_->storage.state->Get()->machine->applied() >= installed_snapshot_slot_ &&
       truncated_through < installed_snapshot_slot_) {
-    world_.verdict.Fail(Concat("S1: node ", id(), " has a snapshot of slot ",
+    world_.verdict.Fail(Concat("S1: node ", id(), " has installed a snapshot at slot ",
                                installed_snapshot_slot_,
-                               " and a log that is truncated only through ", truncated_through));
+                               ", but its log is truncated only through slot ", truncated_through));
   }
 }
 

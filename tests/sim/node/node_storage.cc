@@ -55,13 +55,14 @@ absl::Status NodeStorage::LoadState(OpenedStorage& opened) {
                       ? CoveragePoint::kCrashBeforeSwap
                       : CoveragePoint::kCrashBeforeTruncation);
   }
-  const int corrupt_snapshots_before = corrupt_snapshots_;
+  const int num_corrupt_before = num_corrupt_snapshots_;
   std::vector<std::string> warnings;
   auto state = cluster::RecoverState(
       StateStorageOf(opened), *opened.log, [] { return false; }, warnings);
   if (!state.ok()) return state.status();
-  // A corrupt snapshot may have been the node's current state before the crash.
-  if (corrupt_snapshots_ > corrupt_snapshots_before) state_lost_ = true;
+  // If recovery rejected a snapshot as corrupt, report the state as lost, because the node may
+  // already have been using that snapshot as its state before the crash.
+  if (num_corrupt_snapshots_ > num_corrupt_before) state_lost_ = true;
   opened.state = std::make_unique<group::AppliedState>(*std::move(state));
   return absl::OkStatus();
 }
@@ -70,9 +71,9 @@ absl::Status NodeStorage::OpenDirectories(OpenedStorage& opened) {
   auto directories = storage::StateDirectories::Open(&disk_, kDataDir);
   if (absl::IsDataLoss(directories.status())) {
     // Simulate an operator who follows the instructions in the error message.
-    coverage_.Hit(CoveragePoint::kStateControlDamaged);
+    coverage_.Hit(CoveragePoint::kStateControlFileCorrupted);
     state_lost_ = true;
-    LoseState();
+    WipeState();
     directories = storage::StateDirectories::Open(&disk_, kDataDir);
   }
   if (directories.ok()) opened.directories = *std::move(directories);
@@ -101,14 +102,14 @@ absl::StatusOr<std::shared_ptr<group::State>> NodeStorage::OpenVerified(const st
   auto state = Open(dir);
   if (!state.ok()) {
     coverage_.Hit(CoveragePoint::kCorruptSnapshotRejected);
-    ++corrupt_snapshots_;
+    ++num_corrupt_snapshots_;
   }
   return state;
 }
 
-// Deletes the state, because nothing inspects a corrupt state in the simulator.
+// Deletes the corrupt state instead of keeping it, because nobody will inspect it in the simulator.
 absl::StatusOr<std::string> NodeStorage::Quarantine(const std::string& dir) {
-  coverage_.Hit(CoveragePoint::kStateDamaged);
+  coverage_.Hit(CoveragePoint::kStateCorrupted);
   state_lost_ = true;
   if (auto status = storage::RemoveDirectory(&disk_, dir); !status.ok()) return status;
   return "/dev/null";
@@ -128,7 +129,7 @@ void NodeStorage::Wipe() {
   engine_disk_ = std::make_shared<storage::MemoryDisk>(&disk_);
 }
 
-void NodeStorage::LoseState() {
+void NodeStorage::WipeState() {
   disk_.WipeUnder(kDataDir);
   engine_disk_ = std::make_shared<storage::MemoryDisk>(&disk_);
 }

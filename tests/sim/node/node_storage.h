@@ -1,6 +1,7 @@
-// The storage that survives a crash of a simulated node. It consists of the disk, which holds the
-// acceptor log, state directories, and snapshots, and the engine's durable state. It takes the
-// place of node::DataDir and uses the same recovery code.
+// The storage that survives a crash of a simulated node. It has two parts: the simulated disk and
+// the durable data of the in-memory storage engine. The disk holds the acceptor log, the state
+// directories, and the snapshots. NodeStorage replaces the production node::DataDir and uses the
+// same recovery code.
 #ifndef SYNOD_TESTS_SIM_NODE_NODE_STORAGE_H_
 #define SYNOD_TESTS_SIM_NODE_NODE_STORAGE_H_
 
@@ -32,7 +33,8 @@ inline constexpr char kLogDir[] = "log";
 
 inline constexpr char kDataDir[] = "data";  // Holds the state directories and snapshots.
 
-// The storage objects used during one boot. They are destroyed in reverse dependency order.
+// The storage objects that exist from a start of the process until its death. The order of the
+// fields matters, because they are destroyed in reverse order.
 struct OpenedStorage {
   std::unique_ptr<group::AppliedState> state;
   std::unique_ptr<ObservedLog> log;
@@ -68,15 +70,16 @@ class NodeStorage final : private cluster::StateStore {
   // Returns the first configuration of the cluster, or nullopt if this node joins later.
   std::optional<paxos::Configuration> InitialConfiguration() const;
 
-  // Wipe() erases the whole disk, and LoseState() erases the state. The storage must not be in use.
+  // Wipe() erases the whole disk, and WipeState() erases the state but keeps the log. The storage
+  // must not be in use.
   void Wipe();
-  void LoseState();  // Also erases all snapshots.
+  void WipeState();  // Also erases all snapshots.
 
   // Returns true if Recover() has replaced a corrupt state since the last call.
-  bool TakeStateLost() { return std::exchange(state_lost_, false); }
+  bool ConsumeStateLostFlag() { return std::exchange(state_lost_, false); }
 
   Disk& disk() { return disk_; }
-  // For injected bugs.
+  // Used to implement injected bugs.
   storage::MemoryDisk& engine_disk() { return *engine_disk_; }
 
  private:
@@ -88,7 +91,7 @@ class NodeStorage final : private cluster::StateStore {
   absl::StatusOr<std::shared_ptr<group::State>> Open(const std::string& dir) override;
   absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(const std::string& dir,
                                                              std::function<bool()>) override;
-  // The in-memory engine detects all corruption when it is opened.
+  // No marker is needed, because the in-memory engine detects all corruption when it is opened.
   absl::Status MarkCorrupt(const std::string&, absl::string_view) override {
     return absl::OkStatus();
   }
@@ -104,7 +107,7 @@ class NodeStorage final : private cluster::StateStore {
   Disk disk_;
   std::shared_ptr<storage::MemoryDisk> engine_disk_;
   bool state_lost_ = false;
-  int corrupt_snapshots_ = 0;  // Number of snapshots that have failed verification.
+  int num_corrupt_snapshots_ = 0;  // Number of snapshots that have failed verification.
 };
 
 }  // namespace synod::sim

@@ -24,8 +24,8 @@ void ObservedCore::Step(paxos::Message message) {
 }
 
 paxos::Admission ObservedCore::Propose(paxos::Command command) {
-  if (IsInjected(Bug::kRevokeWithoutBallot)) ForgetBallot(command);
-  if (IsInjected(Bug::kExpireAnyGrant)) ForgetGrant(command);
+  if (IsInjected(Bug::kRevokeWithoutBallot)) StripBallotFromRevocation(command);
+  if (IsInjected(Bug::kExpireAnyGrant)) StripGrantIdFromRevocation(command);
   deps_.observer.OnProposed(command);
   if (IsInjected(Bug::kProposeTwice)) core_->Propose(command);
   return core_->Propose(std::move(command));

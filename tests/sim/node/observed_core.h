@@ -51,19 +51,19 @@ class ObservedCore final : public testing::ForwardingReplica {
   void ReportStatus(const paxos::ReplicaStatus& status);
 
   // Bug injection (core_bugs.cc).
-  static void ForgetBallot(paxos::Command& command);
-  static void ForgetGrant(paxos::Command& command);
+  static void StripBallotFromRevocation(paxos::Command& command);
+  static void StripGrantIdFromRevocation(paxos::Command& command);
   void InjectReadyBugs(paxos::Ready& ready);
   void InjectChosenBugs(std::vector<paxos::ChosenValue>& chosen) const;
   void InjectReceiveBugs(paxos::Message& message);
   void InjectResponseBugs(paxos::Message& message);
-  void SendCatchUp(const paxos::LearnReply& reply, paxos::Ready& ready) const;
+  void SendCatchUpFromStaleLog(const paxos::LearnReply& reply, paxos::Ready& ready) const;
 
   const Identity identity_;
   const Deps deps_;
   Random random_;
-  paxos::Ballot last_leader_ballot_;  // Last ballot at which this core was leader.
-  paxos::Ready forged_output_;        // Output of an injected bug, merged into the next Ready.
+  paxos::Ballot last_leader_ballot_;  // Ballot of this node's most recent leadership.
+  paxos::Ready forged_output_;        // Forged by an injected bug. Added to the next Ready.
 };
 
 }  // namespace synod::sim

@@ -1,5 +1,6 @@
 // Wraps the production acceptor log of a simulated node and tracks outstanding syncs. Sync()
-// returns immediately, but the records become durable only when the disk settles.
+// returns immediately, but the records become durable only when the simulator completes the
+// outstanding disk operations and calls Settle().
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_LOG_H_
@@ -19,8 +20,9 @@ namespace synod::sim {
 
 class ObservedLog final : public storage::AcceptorLog {
  public:
-  // `coverage` must outlive this object. `map_truncation_slot` maps the requested truncation slot
-  // to the actual slot, which lets an injected bug truncate too far.
+  // `coverage` must outlive this object. `map_truncation_slot` receives the slot passed to
+  // TruncateThrough() and returns the slot through which the log is actually truncated. An injected
+  // bug uses this hook to truncate too far.
   ObservedLog(std::unique_ptr<storage::AcceptorLog> log, Coverage& coverage, Bug bug,
               std::function<Slot(Slot)> map_truncation_slot)
       : log_(std::move(log)),
@@ -29,10 +31,11 @@ class ObservedLog final : public storage::AcceptorLog {
         map_truncation_slot_(std::move(map_truncation_slot)) {}
 
   // Returns true if a sync has been issued since the last Settle().
-  bool device_busy() const { return device_busy_; }
-  // Called when the disk has settled. Returns the records that became durable.
+  bool has_pending_sync() const { return has_pending_sync_; }
+  // Called when the disk has completed all outstanding operations. Returns the records that became
+  // durable.
   std::vector<paxos::Record> Settle() {
-    device_busy_ = false;
+    has_pending_sync_ = false;
     return std::exchange(synced_records_, {});
   }
 
@@ -50,7 +53,7 @@ class ObservedLog final : public storage::AcceptorLog {
   absl::Status Sync() override {
     absl::Status status = log_->Sync();
     if (!status.ok()) return status;
-    device_busy_ = true;
+    has_pending_sync_ = true;
     for (paxos::Record& record : appended_records_) synced_records_.push_back(std::move(record));
     appended_records_.clear();
     return status;
@@ -59,10 +62,10 @@ class ObservedLog final : public storage::AcceptorLog {
   absl::Status TruncateThrough(Slot slot, storage::TruncationKind kind) override {
     if (bug_ == Bug::kTruncateAfterSwap) kind = storage::TruncationKind::kLazy;
     if (kind == storage::TruncationKind::kDurable && bug_ != Bug::kInstallEarly)
-      device_busy_ = true;
-    const uint64_t size = log_->SizeBytes();
+      has_pending_sync_ = true;
+    const uint64_t size_before = log_->SizeBytes();
     absl::Status status = log_->TruncateThrough(map_truncation_slot_(slot), kind);
-    if (log_->SizeBytes() < size) coverage_.Hit(CoveragePoint::kLogTruncated);
+    if (log_->SizeBytes() < size_before) coverage_.Hit(CoveragePoint::kLogTruncated);
     return status;
   }
 
@@ -81,7 +84,7 @@ class ObservedLog final : public storage::AcceptorLog {
   const std::function<Slot(Slot)> map_truncation_slot_;
   std::vector<paxos::Record> appended_records_;
   std::vector<paxos::Record> synced_records_;
-  bool device_busy_ = false;
+  bool has_pending_sync_ = false;
 };
 
 }  // namespace synod::sim

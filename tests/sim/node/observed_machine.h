@@ -35,7 +35,8 @@ class ObservedMachine final : public kv::StateMachine {
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
   absl::StatusOr<bool> Sweep() override { return machine_->Sweep(); }
 
-  // Keeps all responses, even unneeded ones, because the observer compares them across replicas.
+  // Ignores the response filter and builds all responses, because the observer compares them across
+  // replicas.
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
                                                 ResponseFilter) override {
     const Slot previously_applied = machine_->applied();

@@ -22,21 +22,22 @@ class SnapshotConnection : public std::enable_shared_from_this<SnapshotConnectio
           self->transfer_.sender_process.After(absl::ZeroDuration(),
                                                [self, request] { self->Serve(request); });
         });
-    ArmTimeout();
+    StartIdleTimer();
   }
 
   std::optional<cluster::SnapshotMessage> Poll() {
     last_poll_returned_chunk_ = false;
-    if (received_.empty()) return std::nullopt;
-    cluster::SnapshotMessage message = std::move(received_.front());
-    received_.pop_front();
+    if (received_messages_.empty()) return std::nullopt;
+    cluster::SnapshotMessage message = std::move(received_messages_.front());
+    received_messages_.pop_front();
     last_poll_returned_chunk_ = std::holds_alternative<cluster::SnapshotChunk>(message);
     return message;
   }
 
   void Close() {
     closed_ = true;
-    // A running receiver closes the stream right after a chunk only if it has rejected the chunk.
+    // If the receiver is still running and closes the stream right after reading a chunk, it must
+    // have rejected that chunk.
     if (last_poll_returned_chunk_ && transfer_.receiver_process.alive()) {
       transfer_.world.coverage.Hit(CoveragePoint::kCorruptFileRejected);
     }
@@ -68,7 +69,8 @@ class SnapshotConnection : public std::enable_shared_from_this<SnapshotConnectio
     Send(*std::move(chunk), source);
   }
 
-  // Sends `message`, and schedules the next chunk unless `source` is null or the connection breaks.
+  // Sends `message`. Then schedules the next chunk, unless `source` is null or the connection has
+  // broken.
   void Send(cluster::SnapshotMessage message, const Source& source) {
     const bool sent = transfer_.network.SendBulk(
         transfer_.sender, transfer_.receiver,
@@ -89,15 +91,16 @@ class SnapshotConnection : public std::enable_shared_from_this<SnapshotConnectio
   void Receive(cluster::SnapshotMessage message) {
     if (closed_) return;
     ++num_received_;
-    received_.push_back(std::move(message));
+    received_messages_.push_back(std::move(message));
     on_ready_();
   }
 
-  void ArmTimeout() {
+  void StartIdleTimer() {
     transfer_.receiver_process.After(
-        transfer_.options.stream_timeout, [self = shared_from_this(), before = num_received_] {
+        transfer_.options.stream_timeout,
+        [self = shared_from_this(), num_received_before = num_received_] {
           if (self->closed_) return;
-          if (self->num_received_ != before) return self->ArmTimeout();
+          if (self->num_received_ != num_received_before) return self->StartIdleTimer();
           self->transfer_.world.coverage.Hit(CoveragePoint::kSnapshotStreamBroken);
           self->Receive(cluster::SnapshotEnd{absl::UnavailableError("the connection was lost")});
         });
@@ -106,7 +109,7 @@ class SnapshotConnection : public std::enable_shared_from_this<SnapshotConnectio
   const SnapshotTransfer transfer_;
   const std::function<void()> on_ready_;  // Must not be called once the stream is closed.
   group::SnapshotPosition position_;      // Position of the next chunk to send.
-  std::deque<cluster::SnapshotMessage> received_;
+  std::deque<cluster::SnapshotMessage> received_messages_;
   uint64_t num_received_ = 0;
   bool last_poll_returned_chunk_ = false;
   bool closed_ = false;

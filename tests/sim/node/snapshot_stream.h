@@ -1,5 +1,6 @@
 // A snapshot transfer over the simulated network. Each transfer has its own connection, which
-// breaks if the network loses a message. The receiver detects a broken connection by timeout.
+// breaks if the network loses a message. The receiver detects a broken connection when it times out
+// waiting for the next message.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_STREAM_H_
@@ -29,7 +30,7 @@ struct SnapshotTransfer {
   Process& sender_process;
   NodeId receiver;
   Process& receiver_process;
-  // Returns the sender's snapshots, or null if the sender is still starting.
+  // Returns the sender's snapshot store, or null if the sender is still starting.
   std::function<group::SnapshotStore*()> sender_store;
   std::function<void()> before_chunk;  // Called on the sender. May kill the sender.
 };

@@ -1,6 +1,7 @@
-// Coverage points are situations that a sweep must reach. For example, a sweep that never
-// partitions a leader proves nothing about that case. Each run counts its hits. A sweep sums the
-// counts and can fail if a point was never reached.
+// Coverage points are situations that the simulation must reach at least once in a sweep (a series
+// of runs over a range of seeds). For example, a sweep that never partitions a leader proves
+// nothing about that case. Each run counts how often it reaches each point. With --coverage, the
+// sweep fails if no run has reached some point.
 #ifndef SYNOD_TESTS_SIM_WORLD_COVERAGE_H_
 #define SYNOD_TESTS_SIM_WORLD_COVERAGE_H_
 
@@ -15,14 +16,14 @@ namespace synod::sim {
 
 enum class CoveragePoint {
   // Elections.
-  kTwoLeadersAlive,            // Two processes both act as leader.
+  kTwoLeadersAlive,            // Two nodes act as leader at the same time.
   kMinorityLeaderSteppedDown,  // A leader without a quorum steps down.
   kStalledLeaderSteppedDown,   // A leader with a stalled log steps down.
   kLeaderPaused,               // A leader's process is paused.
   kDuelingProposers,           // Two nodes run phase 1 at the same time.
   kPrepareRejected,            // A candidate learns of a higher ballot.
   kLeaderCrashed,
-  // A candidate has made progress and requests the votes that did not fit in a promise.
+  // A promise was too large for one message, and the candidate requests the next part.
   kPromiseRemainderRequested,
   // Phase 2 and learning.
   kValueReproposed,  // A new leader proposes a value reported in a promise.
@@ -30,7 +31,7 @@ enum class CoveragePoint {
   kVoteReplaced,     // An acceptor votes again in a slot, at a higher ballot.
   kLearnedFromPeer,  // Chosen values are fetched from a peer.
   kAcceptRetransmitted,
-  kForwardedTwice,
+  kForwardReceivedTwice,
   // Crashes and disks.
   kWriteTorn,   // A crash leaves a sector partially written.
   kSectorLost,  // A crash loses an unsynced write.
@@ -46,11 +47,11 @@ enum class CoveragePoint {
   kMemberPromoted,
   kMemberRemoved,
   kLeaderRemovalRequested,  // A proposed configuration excludes the leader.
-  kChangeSuperseded,        // A configuration change is chosen too late to take effect.
+  kChangeSuperseded,        // A change is chosen, but another change came first.
   kChangeForwarded,         // A follower forwards a membership change to the leader.
   kChangeRejected,          // The leader's safety checks reject a membership change.
   kMemberPromotedAutomatically,
-  kLeadershipTransferred,  // A leader starts a transfer.
+  kLeadershipTransferred,  // A leader starts a leadership transfer.
   kSnapshotInstalled,
   kSnapshotWithNewConfiguration,  // The snapshot's configuration is new to the receiver.
   kSnapshotStreamBroken,
@@ -58,17 +59,17 @@ enum class CoveragePoint {
   kDownloadResumedLater,     // A later fetch resumes a download, possibly after a restart.
   kSnapshotExpired,          // The sender no longer has the snapshot.
   kCorruptFileRejected,      // A downloaded file does not match its checksum.
-  kCorruptSnapshotRejected,  // A complete download fails to open.
-  kSnapshotObsolete,         // The state caught up while the snapshot was being fetched.
-  kCrashBeforeTruncation,    // Restart with a complete download and an untruncated log.
-  kCrashBeforeSwap,          // Restart with a truncated log and the old state.
+  kCorruptSnapshotRejected,  // A fully downloaded snapshot cannot be opened.
+  kSnapshotObsolete,         // The node catches up while it is fetching a snapshot.
+  kCrashBeforeTruncation,    // Crash after a download, but before the log is truncated.
+  kCrashBeforeSwap,          // Crash after the truncation, but before the state is replaced.
   kFetchFailed,
-  kStateDamaged,         // The state is corrupt and is replaced with an empty state.
-  kStateControlDamaged,  // The current state is unknown, so the operator removes both states.
-  kLostVoteReported,     // Recovery reports the slots of lost votes.
-  kLostSlotsReported,    // Recovery reports lost votes in unknown slots.
-  kLogRepaired,          // A log is repaired and stops reporting lost votes.
-  kLostVotesInPromise,   // A promise reports lost votes.
+  kStateCorrupted,             // The state is corrupt and is replaced with an empty state.
+  kStateControlFileCorrupted,  // The file that names the active state directory is corrupt.
+  kLostVotesInKnownSlots,      // Recovery reports that votes in known slots were lost.
+  kLostVotesInUnknownSlots,    // Recovery reports that votes in unknown slots were lost.
+  kLogRepaired,                // A node repairs its log and stops reporting lost votes.
+  kLostVotesInPromise,         // A promise reports lost votes.
   kWipedNodeStopped,
   kEngineLost,
   kApplyStalled,
@@ -79,13 +80,13 @@ enum class CoveragePoint {
   kReadByFollower,         // A follower serves a linearizable read.
   kStaleReadServed,        // A serializable read returns an old revision.
   kCompactedReadRejected,
-  kOverloaded,   // A full queue rejects a request.
+  kOverloaded,   // A request is rejected because a queue is full.
   kStoreHashed,  // A store is hashed for the leader's corruption check.
   kLeaseQueryForwarded,
   // Request IDs.
   kRetryDeduplicated,
   kEvictedRequestIdRejected,
-  kWatchedEmptyRevision,  // A watcher skips a revision that has no changes.
+  kWatcherSkippedEmptyRevision,  // A watcher skips a revision that has no changes.
   // Balancers.
   kBalancersDisagree,            // Two balancers report different leaders.
   kWriteRoutedToStaleLeader,     // A write is routed to a former leader.
@@ -96,8 +97,7 @@ enum class CoveragePoint {
   kBackendEjected,
   kNoBackendAvailable,
   kBalancerCrashedWithCalls,
-  kReadWaitedForMinRevision,  // A serializable read waits for the node to reach its minimum
-                              // revision.
+  kReadWaitedForMinRevision,  // A serializable read waits for the node to catch up.
   // Watchers.
   kWatcherResumed,    // A watcher reconnects and resumes.
   kWatcherBlocked,    // A watcher temporarily stops reading.

@@ -1,4 +1,5 @@
-// The disk of a simulated node, which is a FaultEnv with the simulator's options.
+// The disk of a simulated node. It is a storage::FaultEnv (an in-memory file system with fault
+// injection) that is configured for the simulator.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_WORLD_DISK_H_

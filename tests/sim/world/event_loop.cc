@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-// Rounds up to whole nanoseconds, so that a timer never fires early and has to be rearmed.
+// Rounds up to whole nanoseconds, because a timer that fired early would have to be rearmed.
 int64_t CeilToNanoseconds(absl::Duration delay) {
   const int64_t nanos = absl::ToInt64Nanoseconds(delay);
   return absl::Nanoseconds(nanos) < delay ? nanos + 1 : nanos;
@@ -29,10 +29,10 @@ void EventLoop::Schedule(absl::Duration delay, Owner* owner, uint64_t boot_id, A
   task.owner = owner;
   task.boot_id = boot_id;
   if (delay == absl::ZeroDuration()) {
-    immediate_entries_.push_back({now_nanos_, sequence_++, index});
+    immediate_entries_.push_back({now_nanos_, next_sequence_++, index});
     return;
   }
-  heap_.push_back({now_nanos_ + CeilToNanoseconds(delay), sequence_++, index});
+  heap_.push_back({now_nanos_ + CeilToNanoseconds(delay), next_sequence_++, index});
   std::push_heap(heap_.begin(), heap_.end(), IsDueLater());
 }
 

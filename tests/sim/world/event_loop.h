@@ -1,5 +1,6 @@
-// A single-threaded event loop in virtual time. Actions run in order of due time, with ties broken
-// by scheduling order. The clock jumps directly to the next action.
+// A single-threaded event loop in virtual time. Actions run in order of due time, and actions that
+// are due at the same time run in the order in which they were scheduled. The clock jumps directly
+// to the due time of the next action.
 #ifndef SYNOD_TESTS_SIM_WORLD_EVENT_LOOP_H_
 #define SYNOD_TESTS_SIM_WORLD_EVENT_LOOP_H_
 
@@ -20,7 +21,7 @@ class EventLoop {
   // An owner decides whether to run, defer, or drop its actions when they become due.
   class Owner {
    public:
-    // May move from `action`.
+    // Called when `action` is due. The implementation may take ownership by moving from `action`.
     virtual void Run(uint64_t boot_id, Action& action) = 0;
 
    protected:
@@ -33,7 +34,8 @@ class EventLoop {
   // Runs `action` once after `delay`, which must not be negative. Actions scheduled earlier for the
   // same time run first.
   void After(absl::Duration delay, Action action) { Schedule(delay, nullptr, 0, action); }
-  // Like the above, but passes `action` and `boot_id` to `owner`, which must outlive the run.
+  // Like the overload above, but calls owner.Run(boot_id, action) instead of running `action`
+  // directly. `owner` must outlive the simulation run.
   void After(absl::Duration delay, Owner& owner, uint64_t boot_id, Action action) {
     Schedule(delay, &owner, boot_id, action);
   }
@@ -70,10 +72,10 @@ class EventLoop {
 
   std::vector<TimerEntry> heap_;
   std::deque<TimerEntry> immediate_entries_;  // Zero-delay entries, which need no sorting.
-  std::vector<Task> tasks_;                   // Indexed by TimerEntry::task.
+  std::vector<Task> tasks_;                   // Indexed by TimerEntry::task_index.
   std::vector<size_t> free_task_indexes_;     // Unused indexes in tasks_.
   int64_t now_nanos_ = 0;
-  uint64_t sequence_ = 0;
+  uint64_t next_sequence_ = 0;
   uint64_t num_executed_ = 0;
 };
 

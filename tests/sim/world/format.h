@@ -24,7 +24,7 @@ inline uint64_t HashOf(const paxos::Value& value) {
   return HashBytes(value.bytes());
 }
 
-// Returns the commands in a value, including a configuration command.
+// Returns the commands in `value`. A configuration change is returned as a single command.
 inline std::vector<paxos::CommandView> CommandsOf(const paxos::Value& value) {
   if (value.kind() == paxos::Value::Kind::kConfiguration) return {value.configuration()};
   return value.Commands();

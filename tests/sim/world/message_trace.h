@@ -8,8 +8,9 @@
 
 namespace synod::sim {
 
-// Records that `event` happened to the message at `node`. The entry includes the message's kind,
-// sender, recipient, and its ballot and slot, if any.
+// Adds a trace entry for an `event`, such as "send", that involves `message` on `node`. The entry
+// includes the message's kind, sender, and recipient, as well as its ballot and slot if it has
+// them.
 void TraceMessage(World& world, NodeId node, absl::string_view event,
                   const paxos::Message& message);
 

@@ -15,9 +15,9 @@
 namespace synod::sim {
 namespace {
 
-constexpr double kStormLoss = 0.5;
-constexpr double kStormDuplication = 0.3;
-constexpr int kStormSlowdown = 10;
+constexpr double kStormLossProbability = 0.5;
+constexpr double kStormDuplicationProbability = 0.3;
+constexpr int kStormDelayFactor = 10;
 
 // A protobuf message whose arena starts on the stack. This avoids heap allocations for the millions
 // of messages that the simulator sends.
@@ -61,27 +61,27 @@ void Network::Attach(NodeId node, Receiver receiver) {
 }
 
 void Network::Cut(NodeId from, NodeId to) {
-  ++LinkOf(from, to).cuts;
+  ++LinkOf(from, to).num_cuts;
 }
 
 void Network::Restore(NodeId from, NodeId to) {
-  int& cuts = LinkOf(from, to).cuts;
-  cuts = std::max(0, cuts - 1);
+  int& num_cuts = LinkOf(from, to).num_cuts;
+  num_cuts = std::max(0, num_cuts - 1);
 }
 
 void Network::Clog(NodeId from, NodeId to, absl::Duration duration) {
-  absl::Duration& until = LinkOf(from, to).clogged_until;
-  until = std::max(until, world_.loop.now() + duration);
+  absl::Duration& end_time = LinkOf(from, to).clogged_until;
+  end_time = std::max(end_time, world_.loop.now() + duration);
 }
 
-void Network::Storm(NodeId from, NodeId to, absl::Duration duration) {
-  absl::Duration& until = LinkOf(from, to).storm_until;
-  until = std::max(until, world_.loop.now() + duration);
+void Network::StartStorm(NodeId from, NodeId to, absl::Duration duration) {
+  absl::Duration& end_time = LinkOf(from, to).storm_until;
+  end_time = std::max(end_time, world_.loop.now() + duration);
 }
 
 void Network::HealLinks() {
   for (Link& link : links_) {
-    link.cuts = 0;
+    link.num_cuts = 0;
     link.clogged_until = absl::ZeroDuration();
     link.storm_until = absl::ZeroDuration();
   }
@@ -98,10 +98,10 @@ void Network::Send(const paxos::Message& message) {
   ++num_sent_;
   Link& link = LinkOf(message.from, message.to);
   const bool in_storm = link.storm_until > world_.loop.now();
-  const bool lost =
-      link.cuts > 0 || random_.Chance(in_storm ? kStormLoss : options_.loss_probability);
+  const bool lost = link.num_cuts > 0 ||
+                    random_.Chance(in_storm ? kStormLossProbability : options_.loss_probability);
   const bool duplicated =
-      random_.Chance(in_storm ? kStormDuplication : options_.duplication_probability);
+      random_.Chance(in_storm ? kStormDuplicationProbability : options_.duplication_probability);
   TraceMessage(world_, message.from, lost ? "lose" : "send", message);
   if (lost || duplicated) ++num_disturbed_;
   if (lost) return;
@@ -112,7 +112,7 @@ void Network::Send(const paxos::Message& message) {
 absl::Duration Network::DrawDelay(Link& link) {
   const absl::Duration now = world_.loop.now();
   absl::Duration delay = std::min(DrawDuration(random_, link.latency), max_delay_);
-  if (link.storm_until > now) delay *= kStormSlowdown;
+  if (link.storm_until > now) delay *= kStormDelayFactor;
   if (random_.Chance(options_.clog_probability)) {
     ++num_disturbed_;
     delay += DrawDuration(random_, options_.clog_time);
@@ -133,12 +133,13 @@ bool Network::SendBulk(NodeId from, NodeId to, EventLoop::Action on_arrival) {
   Link& link = LinkOf(from, to);
   const absl::Duration now = world_.loop.now();
   const bool in_storm = link.storm_until > now;
-  if (link.cuts > 0 || bulk_random_.Chance(in_storm ? kStormLoss : options_.loss_probability)) {
+  if (link.num_cuts > 0 ||
+      bulk_random_.Chance(in_storm ? kStormLossProbability : options_.loss_probability)) {
     ++num_disturbed_;
     return false;
   }
   absl::Duration delay = DrawDuration(bulk_random_, link.latency);
-  if (in_storm) delay *= kStormSlowdown;
+  if (in_storm) delay *= kStormDelayFactor;
   delay = std::max({delay, link.clogged_until - now, link.last_bulk_arrival - now});
   link.last_bulk_arrival = now + delay;
   world_.loop.After(delay, std::move(on_arrival));

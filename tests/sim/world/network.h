@@ -1,8 +1,9 @@
-// The simulated network between nodes. Each message passes through the peer codec, is delayed, and
-// may be lost, duplicated, or reordered. Each direction of a link has its own latency and can be
-// cut, clogged (all messages are held), or hit by a storm (heavy loss, duplication, and delay).
+// The simulated network between nodes. Each message is encoded and decoded as in production. It is
+// delayed, and it may be lost, duplicated, or reordered. Each direction of a link has its own
+// latency and can be cut, clogged (all messages are delayed until the clog ends), or hit by a storm
+// (heavy loss, duplication, and delay).
 //
-// A cut drops the messages sent while it is active. Messages already in flight still arrive.
+// While a link is cut, it drops all newly sent messages. Messages already in flight still arrive.
 #ifndef SYNOD_TESTS_SIM_WORLD_NETWORK_H_
 #define SYNOD_TESTS_SIM_WORLD_NETWORK_H_
 
@@ -35,42 +36,42 @@ class Network {
   // Node IDs range from 1 to `num_nodes`.
   Network(World& world, NetworkOptions options, Random random, int num_nodes);
 
-  // Registers the node's message handler, which is called even if the node is down.
+  // Registers the node's message handler. The handler is called even while the node is down.
   void Attach(NodeId node, Receiver receiver);
 
   void Send(const paxos::Message& message);
 
-  // Sends one piece of a bulk stream. A bulk stream has its own connection, and its pieces arrive
-  // in order. Returns false if the connection breaks and the piece is lost.
+  // Sends traffic other than Paxos messages, such as a snapshot chunk or a forwarded request, and
+  // runs `on_arrival` when it arrives. This traffic uses a separate connection and arrives in
+  // order. Returns false if the data is lost because the connection breaks.
   bool SendBulk(NodeId from, NodeId to, EventLoop::Action on_arrival);
 
-  // Cuts are counted. A link works again once every Cut() is matched by a Restore().
+  // Cuts may overlap. A link works again once every Cut() is matched by a Restore().
   void Cut(NodeId from, NodeId to);
   void Restore(NodeId from, NodeId to);
-  // Holds all messages sent on the link until `duration` has elapsed.
+  // Delays all messages sent on the link until `duration` has elapsed.
   void Clog(NodeId from, NodeId to, absl::Duration duration);
-  void Storm(NodeId from, NodeId to, absl::Duration duration);
+  void StartStorm(NodeId from, NodeId to, absl::Duration duration);
   // Reverts all cuts, clogs, and storms.
   void HealLinks();
 
-  // Stops random loss, duplication, and clogging, and caps latency at `max_delay`. Cuts remain.
+  // Stops random loss, duplication, and clogging, and caps latency at `max_delay`. Links that are
+  // cut stay cut.
   void StopFaults(absl::Duration max_delay);
   // Returns the arrival time of the last message in flight.
   absl::Duration busy_until() const { return busy_until_; }
 
   uint64_t num_sent() const { return num_sent_; }
-  uint64_t num_disturbed() const {
-    return num_disturbed_;
-  }  // Lost, duplicated, or delayed messages.
+  uint64_t num_disturbed() const { return num_disturbed_; }  // Lost, duplicated, or delayed.
 
  private:
   struct Link {
     absl::Duration latency;
-    int cuts = 0;
+    int num_cuts = 0;
     absl::Duration clogged_until;
     absl::Duration storm_until;
     absl::Duration last_arrival;
-    absl::Duration last_bulk_arrival;  // Arrival time of the last bulk stream piece.
+    absl::Duration last_bulk_arrival;  // Arrival time of the last SendBulk() data.
   };
 
   Link& LinkOf(NodeId from, NodeId to);

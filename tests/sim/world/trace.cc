@@ -18,7 +18,7 @@ void Trace::Mix(uint64_t word) {
 
 void Trace::Record(absl::Duration now, NodeId node, absl::string_view event,
                    std::initializer_list<Field> fields, absl::string_view text) {
-  ++events_;
+  ++num_events_;
   Mix(static_cast<uint64_t>(absl::ToInt64Nanoseconds(now)));
   Mix(node.value());
   Mix(HashBytes(event));

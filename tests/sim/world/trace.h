@@ -33,18 +33,18 @@ class Trace {
   void Record(absl::Duration now, NodeId node, absl::string_view event,
               std::initializer_list<Field> fields, absl::string_view text = "");
 
-  // Returns true if events are printed. Callers can skip formatting otherwise.
+  // Returns true if events are printed. If they are not, callers can skip formatting `text`.
   bool is_printing() const { return out_ != nullptr; }
 
   uint64_t hash() const { return hash_; }
-  uint64_t events() const { return events_; }
+  uint64_t events() const { return num_events_; }
 
  private:
   void Mix(uint64_t word);
 
   std::ostream* const out_;
   uint64_t hash_ = 0x9e3779b97f4a7c15;
-  uint64_t events_ = 0;
+  uint64_t num_events_ = 0;
 };
 
 }  // namespace synod::sim

@@ -7,7 +7,8 @@ namespace synod::sim {
 
 class Workers::Worker final : public group::Worker {
  public:
-  Worker(Workers& workers, group::WorkerKind task) : workers_(workers), task_(task) {}
+  Worker(Workers& workers, group::WorkerKind worker_kind)
+      : workers_(workers), worker_kind_(worker_kind) {}
 
   void Start(group::RunOnceFn callback) override {
     callback_ = std::move(callback);
@@ -15,70 +16,73 @@ class Workers::Worker final : public group::Worker {
   }
 
   void Wake() override {
-    if (callback_ != nullptr) Schedule(workers_.hooks_.wake_up_delay(task_));
+    if (callback_ != nullptr) Schedule(workers_.hooks_.wake_up_delay(worker_kind_));
   }
 
   void Stop() override { callback_ = nullptr; }
 
  private:
-  // Schedules an iteration unless an earlier one is pending. The event of a superseded iteration
-  // stays in the loop as a no-op. That event is reused if another iteration is scheduled for the
-  // same time, which is common when waiting for a tick.
+  // Schedules an iteration, unless one is already scheduled for the same time or earlier. If the
+  // new iteration replaces a later one, the event for the later iteration stays in the event loop
+  // and does nothing when it fires. Such an event is reused if another iteration is scheduled for
+  // exactly its time. This is common, because a worker often goes back to waiting for the same
+  // tick.
   void Schedule(absl::Duration delay) {
     const absl::Duration now = workers_.loop_.now();
     const absl::Duration run_time = std::max(now + delay, busy_until_);
     if (run_time >= next_run_time_) return;
     next_run_time_ = run_time;
     if (run_time == latest_event_time_) {
-      next_event_ = latest_event_;
+      next_event_id_ = latest_event_id_;
       return;
     }
-    const uint32_t event = ++num_events_;
-    next_event_ = event;
+    const uint32_t event_id = ++num_events_;
+    next_event_id_ = event_id;
     if (run_time > latest_event_time_) {
       latest_event_time_ = run_time;
-      latest_event_ = event;
+      latest_event_id_ = event_id;
     }
     // The closure is small enough to avoid a heap allocation.
-    workers_.process_.After(run_time - now, [this, event] {
-      if (event == latest_event_) latest_event_time_ = -absl::InfiniteDuration();
-      if (event == next_event_) RunCallback();
+    workers_.process_.After(run_time - now, [this, event_id] {
+      if (event_id == latest_event_id_) latest_event_time_ = -absl::InfiniteDuration();
+      if (event_id == next_event_id_) RunCallback();
     });
   }
 
   void RunCallback() {
     if (callback_ == nullptr) return;
     next_run_time_ = absl::InfiniteDuration();
-    next_event_ = 0;
-    workers_.hooks_.before_run(task_);
+    next_event_id_ = 0;
+    workers_.hooks_.before_run(worker_kind_);
 
     const absl::Duration wait_time = callback_();
-    busy_until_ = workers_.loop_.now() + workers_.hooks_.busy_time(task_);
-    // The iteration may have woken its own worker for a time at which the worker is still busy.
+    busy_until_ = workers_.loop_.now() + workers_.hooks_.busy_time(worker_kind_);
+    // The callback may have called Wake() and scheduled an iteration for a time at which this
+    // worker is still busy. In that case, cancel the iteration and schedule it again.
     const bool woken_too_early = next_run_time_ < busy_until_;
     if (woken_too_early) {
       next_run_time_ = absl::InfiniteDuration();
-      next_event_ = 0;
+      next_event_id_ = 0;
     }
     if (wait_time <= absl::ZeroDuration() || woken_too_early)
-      Schedule(workers_.hooks_.wake_up_delay(task_));
+      Schedule(workers_.hooks_.wake_up_delay(worker_kind_));
     if (wait_time < absl::InfiniteDuration()) Schedule(wait_time);
   }
 
   Workers& workers_;
-  const group::WorkerKind task_;
+  const group::WorkerKind worker_kind_;
   group::RunOnceFn callback_;
   absl::Duration next_run_time_ = absl::InfiniteDuration();  // Start time of the next iteration.
-  // Time of the latest scheduled event, even if superseded.
+  // Due time of the scheduled event that fires last, even if its iteration has been replaced.
   absl::Duration latest_event_time_ = -absl::InfiniteDuration();
-  uint32_t num_events_ = 0;  // Number of events scheduled so far.
-  uint32_t next_event_ = 0;  // Event that starts the next iteration.
-  uint32_t latest_event_ = 0;
+  uint32_t num_events_ = 0;     // Number of events scheduled so far.
+  uint32_t next_event_id_ = 0;  // ID of the event that starts the next iteration.
+  uint32_t latest_event_id_ = 0;
   absl::Duration busy_until_ = -absl::InfiniteDuration();
 };
 
-std::unique_ptr<group::Worker> Workers::New(group::WorkerKind task) {
-  return std::make_unique<Worker>(*this, task);
+std::unique_ptr<group::Worker> Workers::New(group::WorkerKind worker_kind) {
+  return std::make_unique<Worker>(*this, worker_kind);
 }
 
 }  // namespace synod::sim

@@ -22,7 +22,7 @@ class Workers final : public group::WorkerFactory {
     // wake-up.
     std::function<absl::Duration(group::WorkerKind)> wake_up_delay;
     // Returns how long the worker stays busy after an iteration. The next iteration cannot start
-    // earlier.
+    // until that time has passed.
     std::function<absl::Duration(group::WorkerKind)> busy_time;
     // Called before each iteration.
     std::function<void(group::WorkerKind)> before_run;
@@ -32,7 +32,7 @@ class Workers final : public group::WorkerFactory {
   Workers(EventLoop& loop, Process& process, Hooks hooks)
       : loop_(loop), process_(process), hooks_(std::move(hooks)) {}
 
-  std::unique_ptr<group::Worker> New(group::WorkerKind task) override;
+  std::unique_ptr<group::Worker> New(group::WorkerKind worker_kind) override;
 
  private:
   class Worker;

@@ -7,9 +7,9 @@ namespace synod::sim {
 
 absl::Duration DrawDuration(Random& random, absl::Duration mean) {
   // Uses only integer arithmetic, because the C library's log() can differ in the last bit between
-  // machines. Picks a span of 1, 2, 4, or 8 units with probability 1/2, 1/4, 1/8, and 1/8, then a
-  // uniform value in the upper half of the span. The resulting mean is 15/8 units, or 5/6 of
-  // `mean`.
+  // machines. Picks a span of 1, 2, 4, or 8 units with probability 1/2, 1/4, 1/8, and 1/8,
+  // respectively. Then picks a uniformly distributed value in the upper half of the span. The
+  // resulting mean is 15/8 units, or 5/6 of `mean`.
   const auto unit =
       static_cast<uint64_t>(std::max<int64_t>(absl::ToInt64Nanoseconds(mean), 0)) * 4 / 9;
   const int exponent = std::min(std::countr_zero(random.Next() | 8u), 3);

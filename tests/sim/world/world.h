@@ -1,4 +1,5 @@
-// The state shared by all components of a run: the event loop, trace, verdict, and coverage.
+// The state shared by all components of a run: the event loop, the trace, the pass/fail verdict,
+// and the coverage counts.
 #ifndef SYNOD_TESTS_SIM_WORLD_WORLD_H_
 #define SYNOD_TESTS_SIM_WORLD_WORLD_H_
 
@@ -16,8 +17,8 @@
 
 namespace synod::sim {
 
-// Records the first violation in a run. The run stops there, because later failures would only be
-// consequences of the first.
+// Records the first violation in a run. The run stops at that point, because later violations would
+// only be consequences of the first one.
 class Verdict {
  public:
   void Fail(std::string message) {
@@ -44,9 +45,9 @@ struct World {
   Coverage coverage;
 };
 
-// Returns a random duration with approximately the given mean, skewed like an exponential
-// distribution and capped at about four times the mean. The result is at least one nanosecond, so
-// that causes precede their effects.
+// Returns a random duration with approximately the given mean. The distribution resembles an
+// exponential one, but is capped at about four times the mean. The result is at least one
+// nanosecond, so that an effect always occurs later than its cause.
 absl::Duration DrawDuration(Random& random, absl::Duration mean);
 
 // Returns a uniformly distributed duration in [low, high].

@@ -10,14 +10,14 @@
 namespace synod::storage {
 namespace {
 
-constexpr int kDamageAttempts = 32;
+constexpr int kMaxCorruptionAttempts = 32;
 
 bool AffectsWholeFile(Damage damage) {
   return damage == Damage::kTruncated || damage == Damage::kMissing;
 }
 
-// Picks a random file to corrupt, usually a segment and occasionally a manifest copy. Returns an
-// empty string if there is no suitable file.
+// Picks a random file to corrupt, usually a log segment and occasionally one of the two copies of
+// the log's manifest. Returns an empty string if there is no suitable file.
 std::string PickLogFile(const DiskImage& image, Damage damage, const std::string& dir,
                         Random& random) {
   std::vector<std::string> segments;
@@ -42,10 +42,11 @@ std::string PickLogFile(const DiskImage& image, Damage damage, const std::string
 
 // Returns true if the other copy of the manifest is intact and would stay intact in a crash.
 bool MayCorruptManifestCopy(const DiskState& disk, const std::string& path) {
-  const auto other = disk.visible().names.find(OtherManifestCopy(path));
-  return other != disk.visible().names.end() &&
-         IsIntactManifestCopy(disk.durable(), other->first) &&
-         !disk.durable().torn_files.contains(other->second) && !disk.HasPendingWrite(other->second);
+  const auto other_copy = disk.visible().names.find(OtherManifestCopy(path));
+  return other_copy != disk.visible().names.end() &&
+         IsIntactManifestCopy(disk.durable(), other_copy->first) &&
+         !disk.durable().torn_files.contains(other_copy->second) &&
+         !disk.HasPendingWrite(other_copy->second);
 }
 
 // Returns false if the sector is not a suitable target.
@@ -71,9 +72,10 @@ bool CorruptSector(DiskState& disk, Damage damage, const FileSector& sector, Ran
       bytes.replace(0, bytes.size(), contents.substr(other_sector * kDiskSectorSize, bytes.size()));
       break;
     case Damage::kMisread:
-      // A misread could return the original bytes by chance and hide earlier corruption from the
-      // scan. The node would then stop at its second read, which is the correct response to data
-      // that changes during startup.
+      // Skip a sector that already has a fault. The misread could happen to return the sector's
+      // original bytes, which would hide the earlier corruption from the recovery scan. The next
+      // read would return different data, and the node would stop. Stopping would be correct
+      // behavior, but the test would count it as a failure.
       if (disk.visible().faults.contains(sector)) return false;
       fault = {SectorFault::Kind::kMisread, other_sector};
       break;
@@ -109,7 +111,7 @@ void CorruptWholeFile(DiskState& disk, Damage damage, const std::string& path, R
 std::string CorruptRandomFile(DiskState& disk, Damage damage, const std::string& root,
                               Random& random) {
   const std::vector<std::string> paths = disk.visible().PathsUnder(root);
-  for (int i = 0; i < kDamageAttempts && !paths.empty(); ++i) {
+  for (int i = 0; i < kMaxCorruptionAttempts && !paths.empty(); ++i) {
     const std::string& path = paths[random.Below(paths.size())];
     const FileNumber file = disk.visible().names.at(path);
     const uint64_t size = disk.visible().contents[file]->size();
@@ -128,7 +130,7 @@ std::string CorruptRandomFile(DiskState& disk, Damage damage, const std::string&
 
 std::string CorruptRandomLogFile(DiskState& disk, Damage damage, const std::string& dir,
                                  Random& random) {
-  for (int i = 0; i < kDamageAttempts; ++i) {
+  for (int i = 0; i < kMaxCorruptionAttempts; ++i) {
     const std::string path = PickLogFile(disk.visible(), damage, dir, random);
     if (path.empty()) continue;
     const FileNumber file = disk.visible().names.at(path);

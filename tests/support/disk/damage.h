@@ -27,9 +27,10 @@ inline constexpr int kNumDamageKinds = static_cast<int>(Damage::kMissing) + 1;
 std::string CorruptRandomFile(DiskState& disk, Damage damage, const std::string& root,
                               Random& random);
 
-// Like CorruptRandomFile(), for the acceptor log in `dir`. Never corrupts the latest writes to a
-// segment, because corruption there is indistinguishable from a torn tail. Also leaves one copy of
-// the manifest intact, because the log needs it to recover.
+// Like CorruptRandomFile(), but corrupts a file of the acceptor log in `dir`. Never corrupts the
+// latest writes to a segment, because corruption there is indistinguishable from a write that was
+// interrupted by a crash. Also leaves one copy of the manifest intact, because the log cannot
+// recover without a manifest.
 std::string CorruptRandomLogFile(DiskState& disk, Damage damage, const std::string& dir,
                                  Random& random);
 

@@ -1,4 +1,5 @@
-// The files of a FaultEnv at one point in time, and the operations that change them.
+// A disk image holds the files of a FaultEnv (fault_env.h) at one point in time. This header also
+// defines the operations that change an image.
 //
 // All types are thread-compatible values. Copies of an image share the contents of a file until one
 // of the copies modifies that file.
@@ -34,16 +35,16 @@ struct DiskOperation {
   enum class Kind { kWrite, kSync, kLink, kUnlink, kRename, kSyncDir };
 
   Kind kind = Kind::kWrite;
-  FileNumber file = 0;       // kWrite, kSync, kLink and kRename.
-  std::string path{};        // kLink, kUnlink, kRename (the new path) and kSyncDir.
-  std::string old_path{};    // kRename.
-  uint64_t offset = 0;       // kWrite.
-  std::string data{};        // kWrite.
-  bool sync_failed = false;  // kWrite: a sync failed, and later syncs do not cover this write.
-  bool torn = false;         // kWrite: a crash interrupted this write.
+  FileNumber file = 0;       // Used by kWrite, kSync, kLink and kRename.
+  std::string path{};        // Used by kLink, kUnlink, kRename (the new path) and kSyncDir.
+  std::string old_path{};    // Used by kRename.
+  uint64_t offset = 0;       // Used by kWrite.
+  std::string data{};        // Used by kWrite.
+  bool sync_failed = false;  // True if a sync of this write failed. Later syncs skip it.
+  bool torn = false;         // True if a crash interrupted this write.
 };
 
-// The bytes of a file, with copy-on-write.
+// The bytes of a file. Copies share the bytes until Mutable() is called.
 class FileContents {
  public:
   const std::string& operator*() const { return *bytes_; }
@@ -58,15 +59,17 @@ struct SectorFault {
   enum class Kind { kWrongBytes, kUnreadable, kMisread };
 
   Kind kind = Kind::kWrongBytes;
-  uint64_t misread_sector = 0;  // kMisread: the sector that the next read returns.
+  uint64_t misread_sector = 0;  // For kMisread, the sector that the next read returns instead.
 };
 
-// Sector faults are part of the image, so a write that a crash undoes does not repair its sector.
+// Sector faults are part of the image. Rewriting a sector clears its fault, but the fault returns
+// if a crash undoes that write.
 struct DiskImage {
   // Applies a write or a directory change. A sync has no effect on an image.
   void Apply(const DiskOperation& operation);
 
-  // Returns a copy that shares no contents with this image and omits the files without a path.
+  // Returns a copy that shares no contents with this image and omits the files that have been
+  // unlinked.
   DiskImage DeepCopy() const;
 
   bool HasFaults(FileNumber file) const;
@@ -76,8 +79,8 @@ struct DiskImage {
 
   std::map<std::string, FileNumber> names;
   std::map<FileNumber, FileContents> contents;
-  std::map<FileSector, SectorFault> faults;  // Rewriting a sector clears its fault.
-  std::set<FileNumber> torn_files;           // Files whose last write was torn.
+  std::map<FileSector, SectorFault> faults;
+  std::set<FileNumber> torn_files;  // Files whose last write was torn.
 };
 
 }  // namespace synod::storage

@@ -8,7 +8,8 @@
 namespace synod::storage {
 namespace {
 
-// Probability that a sector which survives a power loss is written completely.
+// If a write to a sector survives a power loss, this is the probability that the write is complete.
+// Otherwise, the write is torn.
 constexpr double kWholeSectorProbability = 0.8;
 
 bool IsWrite(const DiskOperation& operation) {
@@ -116,17 +117,19 @@ void DiskState::KillProcess(Random& random) {
   for (const DiskOperation& operation : settled_) visible_.Apply(operation);
 }
 
-void DiskState::LosePower(Random& random, const SurvivalOdds& odds) {
+void DiskState::LosePower(Random& random, const SurvivalProbabilities& probabilities) {
   SettleRandomPrefix(random);
-  // A journaling file system loses only a suffix of the directory changes, but it can lose any file
-  // data.
+  // A journaling file system persists directory changes in order, so it loses only the most recent
+  // ones. In contrast, it can lose any part of the unsynced file data.
   bool keep_directory_changes = true;
   for (const DiskOperation& operation : settled_) {
     if (IsWrite(operation)) {
-      if (!IsProtected(operation.file)) PersistRandomSectors(operation, odds.sector, random);
+      if (!IsProtectedFromTearing(operation.file))
+        PersistRandomSectors(operation, probabilities.sector, random);
       continue;
     }
-    keep_directory_changes = keep_directory_changes && random.Chance(odds.directory_change);
+    keep_directory_changes =
+        keep_directory_changes && random.Chance(probabilities.directory_change);
     if (keep_directory_changes) {
       durable_.Apply(operation);
     } else {
@@ -142,14 +145,15 @@ void DiskState::LosePower(Random& random, const SurvivalOdds& odds) {
   visible_ = durable_;
 }
 
-// Discards the other operations in flight. If the prefix ends with a write, that write is torn.
+// Settles a random number of the oldest operations in flight and discards the rest. If the last
+// settled operation is a write, that write is torn.
 void DiskState::SettleRandomPrefix(Random& random) {
   in_flight_.resize(random.Between(0, in_flight_.size()));
   if (in_flight_.empty()) return;
   DiskOperation last = std::move(in_flight_.back());
   in_flight_.pop_back();
   Settle();
-  if (IsWrite(last) && !IsProtected(last.file)) {
+  if (IsWrite(last) && !IsProtectedFromTearing(last.file)) {
     last.data.resize(random.Between(0, last.data.size()));
     last.torn = true;
   }
@@ -175,8 +179,8 @@ void DiskState::PersistRandomSectors(const DiskOperation& write, double probabil
   }
 }
 
-bool DiskState::IsProtected(FileNumber file) const {
-  return options_.protect_last_manifest_copy && IsLastManifestCopy(durable_, file);
+bool DiskState::IsProtectedFromTearing(FileNumber file) const {
+  return options_.protect_last_manifest_copy && IsOnlyIntactManifestCopy(durable_, file);
 }
 
 void DiskState::Reset(DiskImage image) {

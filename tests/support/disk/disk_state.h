@@ -1,13 +1,14 @@
 // The durability model of FaultEnv. It tracks the files that a process sees, the files that are
-// certain to survive a power loss, and the operations that separate the two.
+// certain to survive a power loss, and the operations that are visible but not yet durable.
 //
-// A write or a directory change is visible as soon as it is issued. It then has three stages:
+// A write or a directory change is visible as soon as it is issued. It then goes through three
+// stages:
 //   1. In flight. Any crash discards a random suffix of the operations in flight, including syncs.
 //      Only an asynchronous disk has this stage.
 //   2. Settled. The operation survives the death of the process. A power loss discards a random
 //      suffix of the settled directory changes, and it keeps, loses or tears each sector of each
 //      settled write independently.
-//   3. Durable, once a sync that covers the operation has settled.
+//   3. Durable. The operation reaches this stage when a sync that covers it has settled.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_DISK_DISK_STATE_H_
@@ -27,7 +28,7 @@
 
 namespace synod::storage {
 
-// The effects of injected faults, for callers that measure which cases a test has reached.
+// The effects of injected faults. Callers can count these events to measure test coverage.
 enum class DiskEvent {
   kWriteTorn,
   kSectorLost,
@@ -49,8 +50,9 @@ struct DiskOptions {
 
 class DiskState {
  public:
-  // The probabilities with which the parts of settled operations survive a power loss.
-  struct SurvivalOdds {
+  // The probabilities that a settled directory change, or one sector of a settled write, survives a
+  // power loss.
+  struct SurvivalProbabilities {
     double directory_change = 0.5;  // Applies only if all earlier changes have survived.
     double sector = 0.5;            // A surviving sector may still be torn.
   };
@@ -78,12 +80,13 @@ class DiskState {
   // except in sectors that are written again.
   void FailSync(FileNumber file);
 
-  // Makes all later operations of `kind`, which must be kSync or kSyncDir, ineffective.
+  // Turns all later operations of `kind` into no-ops. `kind` must be kSync or kSyncDir.
   void IgnoreSyncs(DiskOperation::Kind kind) { ignored_syncs_.insert(kind); }
 
-  // These methods simulate the two kinds of crash, as described at the top of this file.
+  // These methods simulate the death of the process and a power loss. The comment at the top of
+  // this file describes what survives each kind of crash.
   void KillProcess(Random& random);
-  void LosePower(Random& random, const SurvivalOdds& odds);
+  void LosePower(Random& random, const SurvivalProbabilities& probabilities);
 
   // Discards all operations and makes `image` both visible and durable.
   void Reset(DiskImage image);
@@ -104,12 +107,13 @@ class DiskState {
     uint64_t end = 0;
   };
 
-  // Lets the next sync cover the sectors of `write` again after a failed sync.
+  // Undoes the effect of FailSync() for the sectors that `write` modifies, so that the next sync
+  // makes those sectors durable.
   void MarkDirty(const DiskOperation& write);
   void SettleOperation(DiskOperation operation);
   void SettleRandomPrefix(Random& random);
   void PersistRandomSectors(const DiskOperation& write, double probability, Random& random);
-  bool IsProtected(FileNumber file) const;
+  bool IsProtectedFromTearing(FileNumber file) const;
 
   const DiskOptions options_;
   std::set<DiskOperation::Kind> ignored_syncs_;

@@ -20,12 +20,12 @@ class FaultEnv::OpenFile final : public File {
 
   absl::Status WriteAt(uint64_t offset, absl::string_view data) override {
     // A write that fails because of FailFrom() still reaches the page cache.
-    const absl::Status count_status = env_.CountOperation();
+    const absl::Status fail_from_status = env_.CountOperation();
     const absl::Status status = env_.Issue({.kind = DiskOperation::Kind::kWrite,
                                             .file = file_,
                                             .offset = offset,
                                             .data = std::string(data)});
-    return status.ok() ? count_status : status;
+    return status.ok() ? fail_from_status : status;
   }
 
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
@@ -36,7 +36,7 @@ class FaultEnv::OpenFile final : public File {
   absl::Status Sync() override {
     absl::Status status = env_.CountOperation();
     if (status.ok()) status = env_.Issue({.kind = DiskOperation::Kind::kSync, .file = file_});
-    if (status.ok()) ++env_.file_syncs_;
+    if (status.ok()) ++env_.file_sync_count_;
     return status;
   }
 
@@ -51,10 +51,11 @@ class FaultEnv::OpenFile final : public File {
 
 std::unique_ptr<FaultEnv> FaultEnv::Clone() const {
   auto clone = std::make_unique<FaultEnv>();
-  // The copy must be deep, because a caller may hold a reference from Contents().
+  // The copy must be deep, because a caller may still modify a file through a reference that
+  // Contents() returned.
   clone->disk_.Reset(disk_.visible().DeepCopy());
   clone->directories_ = directories_;
-  clone->next_file_ = next_file_;
+  clone->next_file_number_ = next_file_number_;
   return clone;
 }
 
@@ -65,12 +66,12 @@ void FaultEnv::KillProcess() {
 
 void FaultEnv::LosePower() {
   process_alive_ = false;
-  disk_.LosePower(random_, DiskState::SurvivalOdds());
+  disk_.LosePower(random_, DiskState::SurvivalProbabilities());
 }
 
 void FaultEnv::StartProcess() {
   process_alive_ = true;
-  fail_from_.reset();
+  first_failing_operation_.reset();
 }
 
 void FaultEnv::RestartProcess() {
@@ -79,19 +80,20 @@ void FaultEnv::RestartProcess() {
 }
 
 void FaultEnv::PowerCycle(Random& random) {
-  DiskState::SurvivalOdds odds;
-  odds.directory_change = random.NextDouble();
-  // Favor the extremes, which independent draws for each sector would rarely produce.
-  odds.sector = random.Chance(0.3) ? 1 : random.Chance(0.3) ? 0 : random.NextDouble();
-  disk_.LosePower(random, odds);
-  // If the power loss undid the removal of a file, the file's directory must exist again too.
+  DiskState::SurvivalProbabilities probabilities;
+  probabilities.directory_change = random.NextDouble();
+  // Often keep all sectors or none. These two cases would be rare if the fate of each sector were
+  // always chosen independently.
+  probabilities.sector = random.Chance(0.3) ? 1 : random.Chance(0.3) ? 0 : random.NextDouble();
+  disk_.LosePower(random, probabilities);
+  // The power loss may have restored a removed file. Recreate the directory of any such file.
   for (const std::string& path : Paths()) CreateDirs(DirectoryOf(path)).IgnoreError();
   StartProcess();
 }
 
 void FaultEnv::FailFrom(uint64_t operation) {
-  operations_ = 0;
-  fail_from_ = operation;
+  operation_count_ = 0;
+  first_failing_operation_ = operation;
 }
 
 void FaultEnv::MakeUnreadable(const std::string& path, uint64_t offset, uint64_t size) {
@@ -137,7 +139,7 @@ absl::StatusOr<std::unique_ptr<File>> FaultEnv::CreateZeroed(const std::string& 
   if (disk_.visible().names.contains(path)) {
     return absl::AlreadyExistsError(absl::StrCat(path, ": already exists"));
   }
-  const FileNumber file = next_file_++;
+  const FileNumber file = next_file_number_++;
   absl::Status status = Issue({.kind = DiskOperation::Kind::kLink, .file = file, .path = path});
   if (!status.ok()) return status;
   status =
@@ -192,8 +194,9 @@ absl::StatusOr<std::vector<std::string>> FaultEnv::List(const std::string& dir) 
 }
 
 absl::Status FaultEnv::CountOperation() {
-  ++operations_;
-  if (fail_from_ && operations_ >= *fail_from_) return absl::InternalError("injected failure");
+  ++operation_count_;
+  if (first_failing_operation_ && operation_count_ >= *first_failing_operation_)
+    return absl::InternalError("injected failure");
   return absl::OkStatus();
 }
 
@@ -241,9 +244,9 @@ absl::StatusOr<std::string> FaultEnv::Read(FileNumber file, uint64_t offset, siz
     const std::string misread_bytes = contents.substr(
         std::min<size_t>(fault.misread_sector * kDiskSectorSize, contents.size()), kDiskSectorSize);
     for (size_t i = 0; i < misread_bytes.size(); ++i) {
-      const uint64_t position = sector * kDiskSectorSize + i;
-      if (position >= offset && position - offset < bytes.size()) {
-        bytes[position - offset] = misread_bytes[i];
+      const uint64_t file_offset = sector * kDiskSectorSize + i;
+      if (file_offset >= offset && file_offset - offset < bytes.size()) {
+        bytes[file_offset - offset] = misread_bytes[i];
       }
     }
     // The fault is transient, so the next read returns the actual contents.

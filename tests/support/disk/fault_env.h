@@ -1,8 +1,8 @@
 // An in-memory file system that injects crashes, I/O errors and corruption. The simulator, the
-// scenarios, the fuzz targets and the unit tests all use it. See disk_state.h for the data that
-// survives each kind of crash. Creating or removing a directory is durable immediately.
+// scenarios, the fuzz targets and the unit tests all use it. disk_state.h describes which data
+// survives each kind of crash. The creation or removal of a directory is immediately durable.
 //
-// A unit test typically crashes the code under test at each of its operations in turn:
+// A typical unit test simulates a crash at each file system operation in turn:
 //
 //   FaultEnv env;
 //   env.FailFrom(crash_point);
@@ -37,44 +37,46 @@ class FaultEnv : public Env {
   enum class ErrorMode {
     kNone,
     kWritesFail,  // Writes and directory changes fail.
-    kSyncsFail,   // Later syncs do not cover the writes of a failed sync.
+    kSyncsFail,   // Syncs fail, and a later sync does not persist the affected writes.
     kFull,        // Files cannot be created or extended.
   };
 
   FaultEnv() : FaultEnv(DiskOptions(), Random(0)) {}
-  // `random` determines the effects of KillProcess() and LosePower().
+  // `random` determines which data survives KillProcess() and LosePower().
   FaultEnv(DiskOptions options, Random random) : random_(random), disk_(std::move(options)) {}
 
   FaultEnv(const FaultEnv&) = delete;
   FaultEnv& operator=(const FaultEnv&) = delete;
 
-  // Returns an Env with default options in which the visible files of this Env are durable.
+  // Returns a new Env with default options and a copy of the files that are currently visible in
+  // this Env. All copied data is durable, whether or not it was synced.
   std::unique_ptr<FaultEnv> Clone() const;
 
   // Crashes.
 
-  // Completes the operations in flight on an asynchronous disk.
+  // Completes all in-flight operations. Needed only if DiskOptions::asynchronous is set.
   void Settle() { disk_.Settle(); }
 
   // After either of these crashes, all modifications fail until StartProcess() is called.
   void KillProcess();
   void LosePower();
 
-  // Allows modifications again after a crash, and cancels FailFrom().
+  // Allows modifications again after a crash. Also cancels the effect of FailFrom().
   void StartProcess();
 
   // Equivalent to KillProcess() followed by StartProcess().
   void RestartProcess();
 
-  // Like LosePower() followed by StartProcess(), except that `random` determines the effects. The
-  // share of the unsynced data that survives varies between calls, from none to almost all.
+  // Like LosePower() followed by StartProcess(), except that the `random` argument determines which
+  // data survives. Anywhere from none to almost all of the unsynced data may survive.
   void PowerCycle(Random& random);
 
   // Errors.
 
-  // Makes the given operation and all later ones fail with Internal, as if the process had stopped
-  // there. The data of a failed write still reaches the page cache. Operations are counted from 1,
-  // starting at this call. Every call that modifies or syncs counts, except for CreateDirs().
+  // Makes operation number `operation` and all later operations fail with an Internal error, as if
+  // the process had stopped at that point. The data of a failed write still reaches the page cache.
+  // The first operation after this call has number 1. Every modification and every sync counts as
+  // an operation, except for CreateDirs().
   void FailFrom(uint64_t operation);
 
   void SetErrorMode(ErrorMode mode) { error_mode_ = mode; }
@@ -99,8 +101,8 @@ class FaultEnv : public Env {
   // file must exist.
   void MakeUnreadable(const std::string& path, uint64_t offset, uint64_t size);
 
-  // These methods erase all files and directories, or those at or below `root`. The erased files
-  // must not be in use.
+  // Wipe() erases all files and directories. WipeUnder() erases only `root` and its contents. The
+  // erased files must not be in use.
   void Wipe();
   void WipeUnder(const std::string& root);
 
@@ -109,17 +111,17 @@ class FaultEnv : public Env {
   // Returns the sorted paths of all files.
   std::vector<std::string> Paths() const;
 
-  // Returns the visible bytes of a file, which must exist. The caller may modify them. A crash that
-  // can lose data undoes the modifications and invalidates the reference. Such a crash is a power
-  // loss, or any crash of an asynchronous disk. Use Clone() to make the modifications durable.
+  // Returns the current contents of a file, which must exist. The caller may modify the contents,
+  // but a power loss undoes the modifications and invalidates the reference. On an asynchronous
+  // disk, KillProcess() has the same effect. Use Clone() to make the modifications durable.
   std::string& Contents(const std::string& path);
 
   // Returns the number of operations since the last call to FailFrom().
-  uint64_t operations() const { return operations_; }
+  uint64_t operation_count() const { return operation_count_; }
   // Returns the number of successful file syncs.
-  uint64_t file_syncs() const { return file_syncs_; }
+  uint64_t file_sync_count() const { return file_sync_count_; }
 
-  // If set, runs once at the start of the next read. The hook may use the Env.
+  // If set, this hook runs once at the start of the next read. It may use the Env.
   std::function<void()> on_next_read;
 
   absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path) override;
@@ -134,9 +136,10 @@ class FaultEnv : public Env {
  private:
   class OpenFile;
 
-  // Returns an error if FailFrom() applies to the operation.
+  // Counts one operation. Returns an error if the operation set by FailFrom() has been reached.
   absl::Status CountOperation();
-  // Passes the operation to the disk, unless the process is dead or the error mode applies.
+  // Passes the operation to the disk. Returns an error instead if the process is dead or the
+  // current ErrorMode makes the operation fail.
   absl::Status Issue(DiskOperation operation);
   absl::Status InjectError(const DiskOperation& operation);
   absl::StatusOr<std::string> Read(FileNumber file, uint64_t offset, size_t size);
@@ -144,12 +147,12 @@ class FaultEnv : public Env {
   Random random_;
   DiskState disk_;
   std::set<std::string> directories_;
-  FileNumber next_file_ = 1;
+  FileNumber next_file_number_ = 1;
   bool process_alive_ = true;
   ErrorMode error_mode_ = ErrorMode::kNone;
-  std::optional<uint64_t> fail_from_;
-  uint64_t operations_ = 0;
-  uint64_t file_syncs_ = 0;
+  std::optional<uint64_t> first_failing_operation_;
+  uint64_t operation_count_ = 0;
+  uint64_t file_sync_count_ = 0;
 };
 
 }  // namespace synod::storage

@@ -19,7 +19,7 @@ bool IsIntactManifestCopy(const DiskImage& image, const std::string& path) {
   return found != image.contents.end() && !found->second->empty() && found->second->front() != '\0';
 }
 
-bool IsLastManifestCopy(const DiskImage& image, FileNumber file) {
+bool IsOnlyIntactManifestCopy(const DiskImage& image, FileNumber file) {
   for (const auto& [path, number] : image.names) {
     if (number == file && IsManifestCopy(path)) {
       return IsIntactManifestCopy(image, path) &&

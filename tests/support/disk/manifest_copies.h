@@ -1,5 +1,5 @@
-// Finds the two copies of an acceptor log's manifest in a disk image. A log cannot recover without
-// an intact copy, so random faults must spare the last one.
+// Helpers that find the two copies of an acceptor log's manifest in a disk image. The log needs at
+// least one intact copy to recover, so fault injection must never damage the last intact copy.
 //
 // All functions are stateless.
 #ifndef SYNOD_TESTS_SUPPORT_DISK_MANIFEST_COPIES_H_
@@ -20,7 +20,7 @@ std::string OtherManifestCopy(std::string path);
 bool IsIntactManifestCopy(const DiskImage& image, const std::string& path);
 
 // Returns true if `file` is the only intact copy of a manifest.
-bool IsLastManifestCopy(const DiskImage& image, FileNumber file);
+bool IsOnlyIntactManifestCopy(const DiskImage& image, FileNumber file);
 
 }  // namespace synod::storage
 

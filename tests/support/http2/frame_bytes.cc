@@ -7,18 +7,18 @@
 namespace synod::test {
 namespace {
 
-void AppendBigEndian(std::string& out, uint32_t value, int bytes) {
-  for (int i = bytes - 1; i >= 0; --i) out += static_cast<char>(value >> (8 * i));
+void AppendBigEndian(std::string& out, uint32_t value, int num_bytes) {
+  for (int i = num_bytes - 1; i >= 0; --i) out += static_cast<char>(value >> (8 * i));
 }
 
 }  // namespace
 
-std::string Frame(uint8_t type, uint8_t flags, uint32_t stream, absl::string_view payload) {
+std::string Frame(uint8_t type, uint8_t flags, uint32_t stream_id, absl::string_view payload) {
   std::string frame;
   AppendBigEndian(frame, static_cast<uint32_t>(payload.size()), 3);
   frame += static_cast<char>(type);
   frame += static_cast<char>(flags);
-  AppendBigEndian(frame, stream, 4);
+  AppendBigEndian(frame, stream_id, 4);
   return absl::StrCat(frame, payload);
 }
 
@@ -38,8 +38,8 @@ std::string ClientPreface() {
   return absl::StrCat(NGHTTP2_CLIENT_MAGIC, Frame(NGHTTP2_SETTINGS, 0, 0, ""));
 }
 
-std::string GrpcRequest(uint32_t stream, const std::string& path) {
-  return Frame(NGHTTP2_HEADERS, kEndHeaders, stream,
+std::string GrpcRequest(uint32_t stream_id, const std::string& path) {
+  return Frame(NGHTTP2_HEADERS, kEndHeaders, stream_id,
                HeaderBlock({{":method", "POST"},
                             {":scheme", "http"},
                             {":path", path},
@@ -48,10 +48,10 @@ std::string GrpcRequest(uint32_t stream, const std::string& path) {
                             {"te", "trailers"}}));
 }
 
-std::string GrpcData(uint32_t stream, uint8_t flags, const std::string& message) {
+std::string GrpcData(uint32_t stream_id, uint8_t flags, const std::string& message) {
   std::string body(1, '\0');
   AppendBigEndian(body, static_cast<uint32_t>(message.size()), 4);
-  return Frame(NGHTTP2_DATA, flags, stream, body + message);
+  return Frame(NGHTTP2_DATA, flags, stream_id, body + message);
 }
 
 }  // namespace synod::test

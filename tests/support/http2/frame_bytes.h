@@ -14,7 +14,7 @@ namespace synod::test {
 inline constexpr uint8_t kEndStream = 1;
 inline constexpr uint8_t kEndHeaders = 4;
 
-std::string Frame(uint8_t type, uint8_t flags, uint32_t stream, absl::string_view payload);
+std::string Frame(uint8_t type, uint8_t flags, uint32_t stream_id, absl::string_view payload);
 
 // Returns an uncompressed header block. Names and values must be shorter than 127 bytes.
 std::string HeaderBlock(const std::vector<std::pair<std::string, std::string>>& headers);
@@ -23,10 +23,10 @@ std::string HeaderBlock(const std::vector<std::pair<std::string, std::string>>& 
 std::string ClientPreface();
 
 // Returns the HEADERS frame of a gRPC request.
-std::string GrpcRequest(uint32_t stream, const std::string& path);
+std::string GrpcRequest(uint32_t stream_id, const std::string& path);
 
 // Returns a DATA frame that contains one gRPC message.
-std::string GrpcData(uint32_t stream, uint8_t flags, const std::string& message);
+std::string GrpcData(uint32_t stream_id, uint8_t flags, const std::string& message);
 
 }  // namespace synod::test
 

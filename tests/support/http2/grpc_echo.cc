@@ -43,11 +43,11 @@ void EchoMetadata(grpc::GenericCallbackServerContext* context) {
   }
 }
 
-// Handles one call of any echo method. Responses are queued and written one at a time.
+// Handles one call of any echo method. Responses are queued and then written one at a time.
 class EchoReactor final : public grpc::ServerGenericBidiReactor {
  public:
-  EchoReactor(grpc::GenericCallbackServerContext* context, testing::EventCount* cancelled)
-      : cancelled_(cancelled), method_(context->method()) {
+  EchoReactor(grpc::GenericCallbackServerContext* context, testing::EventCount* canceled_calls)
+      : canceled_calls_(canceled_calls), method_(context->method()) {
     if (IsMethod("Fail")) {
       finished_ = true;
       Finish(grpc::Status(grpc::StatusCode::FAILED_PRECONDITION, "the message"));
@@ -78,7 +78,7 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
 
   void OnCancel() override {
     absl::MutexLock lock(&mutex_);
-    cancelled_->Add();
+    canceled_calls_->Add();
     if (!std::exchange(finished_, true)) Finish(grpc::Status::CANCELLED);
   }
 
@@ -113,7 +113,7 @@ class EchoReactor final : public grpc::ServerGenericBidiReactor {
     }
   }
 
-  testing::EventCount* cancelled_;
+  testing::EventCount* canceled_calls_;
   const std::string method_;
   grpc::ByteBuffer incoming_;
   grpc::ByteBuffer outgoing_;
@@ -134,7 +134,7 @@ class EchoServer::Service final : public grpc::CallbackGenericService {
   grpc::ServerGenericBidiReactor* CreateReactor(
       grpc::GenericCallbackServerContext* context) override {
     server_->calls_.Add();
-    return new EchoReactor(context, &server_->cancelled_calls_);
+    return new EchoReactor(context, &server_->canceled_calls_);
   }
 
  private:

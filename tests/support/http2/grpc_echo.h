@@ -1,7 +1,7 @@
 // An echo server and client built on the gRPC library. Messages are plain strings, so no .proto
 // file is needed.
 //
-// The server counts all calls. The last path component selects the method:
+// The server counts all calls. The last component of the request path selects the method:
 //   Unary   Echoes the first message.
 //   Count   Reads a number n and responds with n messages, "0" to "n-1".
 //   Sum     Reads all messages and responds with the sum of their sizes.
@@ -9,8 +9,8 @@
 //   Fail    Returns a trailers-only FAILED_PRECONDITION error with the text "the message".
 //   Hang    Reads one message and does not respond until the client cancels.
 //
-// All methods except Fail echo client metadata that starts with "x-" as both initial and trailing
-// metadata, with "echo-" prepended to the name.
+// Every method except Fail also echoes the client's metadata entries whose names start with "x-".
+// It returns them as both initial and trailing metadata, with "echo-" prepended to the name.
 #ifndef SYNOD_TESTS_SUPPORT_HTTP2_GRPC_ECHO_H_
 #define SYNOD_TESTS_SUPPORT_HTTP2_GRPC_ECHO_H_
 
@@ -38,7 +38,7 @@ class EchoServer {
   std::string address() const;
   uint16_t port() const { return static_cast<uint16_t>(port_); }
   const testing::EventCount& calls() const { return calls_; }
-  const testing::EventCount& cancelled_calls() const { return cancelled_calls_; }
+  const testing::EventCount& canceled_calls() const { return canceled_calls_; }
 
   // Sends GOAWAY and waits for in-flight calls to finish. The destructor cancels them instead.
   void ShutdownGracefully();
@@ -47,7 +47,7 @@ class EchoServer {
   class Service;
 
   testing::EventCount calls_;
-  testing::EventCount cancelled_calls_;
+  testing::EventCount canceled_calls_;
   std::unique_ptr<Service> service_;
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;

@@ -20,14 +20,14 @@
 namespace synod::test {
 namespace {
 
-std::string Find(const Headers& headers, absl::string_view name) {
+std::string FindHeader(const Headers& headers, absl::string_view name) {
   for (const auto& [key, value] : headers) {
     if (key == name) return value;
   }
   return "";
 }
 
-std::vector<nghttp2_nv> ToNv(const Headers& headers) {
+std::vector<nghttp2_nv> ToNameValuePairs(const Headers& headers) {
   std::vector<nghttp2_nv> nv;
   for (const auto& [name, value] : headers) {
     nv.push_back({reinterpret_cast<uint8_t*>(const_cast<char*>(name.data())),
@@ -48,10 +48,10 @@ sockaddr_in Loopback(uint16_t port) {
 }  // namespace
 
 std::string RawStream::Header(absl::string_view name) const {
-  return Find(headers, name);
+  return FindHeader(headers, name);
 }
 std::string RawStream::Trailer(absl::string_view name) const {
-  return Find(trailers, name);
+  return FindHeader(trailers, name);
 }
 
 struct RawPeer::Callbacks {
@@ -69,7 +69,7 @@ struct RawPeer::Callbacks {
 
   static int OnFrame(nghttp2_session*, const nghttp2_frame* frame, void* user_data) {
     RawPeer* self = Self(user_data);
-    const bool ack = (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0;
+    const bool is_ack = (frame->hd.flags & NGHTTP2_FLAG_ACK) != 0;
     const bool end = (frame->hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
     switch (frame->hd.type) {
       case NGHTTP2_HEADERS:
@@ -83,22 +83,22 @@ struct RawPeer::Callbacks {
         self->streams_[frame->hd.stream_id].reset_code = frame->rst_stream.error_code;
         break;
       case NGHTTP2_GOAWAY:
-        ++self->goaways_;
+        ++self->goaway_count_;
         self->goaway_code_ = frame->goaway.error_code;
-        self->goaway_last_id_ = frame->goaway.last_stream_id;
+        self->goaway_last_stream_id_ = frame->goaway.last_stream_id;
         if (self->goaway_debug_data_.empty()) {
           self->goaway_debug_data_.assign(reinterpret_cast<const char*>(frame->goaway.opaque_data),
                                           frame->goaway.opaque_data_len);
         }
         break;
       case NGHTTP2_PING:
-        ++(ack ? self->ping_acks_ : self->pings_);
-        if (!ack && self->ack_pings) {
+        ++(is_ack ? self->ping_ack_count_ : self->ping_count_);
+        if (!is_ack && self->ack_pings) {
           nghttp2_submit_ping(self->session_, NGHTTP2_FLAG_ACK, frame->ping.opaque_data);
         }
         break;
       case NGHTTP2_SETTINGS:
-        if (!ack) self->settings_seen_ = true;
+        if (!is_ack) self->settings_received_ = true;
         break;
       default:
         break;
@@ -119,8 +119,9 @@ struct RawPeer::Callbacks {
     return 0;
   }
 
-  static ssize_t Read(nghttp2_session* session, int32_t id, uint8_t* buffer, size_t length,
-                      uint32_t* flags, nghttp2_data_source*, void* user_data) {
+  static ssize_t ReadOutgoingData(nghttp2_session* session, int32_t id, uint8_t* buffer,
+                                  size_t length, uint32_t* flags, nghttp2_data_source*,
+                                  void* user_data) {
     OutgoingData& out = Self(user_data)->outgoing_[id];
     const size_t n = std::min(length, out.bytes.size());
     if (n == 0 && !out.end) {
@@ -133,7 +134,7 @@ struct RawPeer::Callbacks {
       *flags |= NGHTTP2_DATA_FLAG_EOF;
       if (!out.trailers.empty()) {
         *flags |= NGHTTP2_DATA_FLAG_NO_END_STREAM;
-        const auto nv = ToNv(out.trailers);
+        const auto nv = ToNameValuePairs(out.trailers);
         nghttp2_submit_trailer(session, id, nv.data(), nv.size());
       }
     }
@@ -215,9 +216,9 @@ void RawPeer::Step(int timeout_ms) {
 }
 
 int32_t RawPeer::Request(const Headers& headers, std::optional<std::string> body, bool end) {
-  const auto nv = ToNv(headers);
+  const auto nv = ToNameValuePairs(headers);
   nghttp2_data_provider provider{};
-  provider.read_callback = Callbacks::Read;
+  provider.read_callback = Callbacks::ReadOutgoingData;
   const int32_t id = nghttp2_submit_request(session_, nullptr, nv.data(), nv.size(),
                                             body ? &provider : nullptr, nullptr);
   SYNOD_CHECK(id > 0) << nghttp2_strerror(id);
@@ -226,9 +227,9 @@ int32_t RawPeer::Request(const Headers& headers, std::optional<std::string> body
 }
 
 void RawPeer::Respond(int32_t id, const Headers& headers, bool end) {
-  const auto nv = ToNv(headers);
+  const auto nv = ToNameValuePairs(headers);
   nghttp2_data_provider provider{};
-  provider.read_callback = Callbacks::Read;
+  provider.read_callback = Callbacks::ReadOutgoingData;
   outgoing_[id] = {};
   nghttp2_submit_response(session_, id, nv.data(), nv.size(), end ? nullptr : &provider);
 }
@@ -246,7 +247,7 @@ void RawPeer::SendTrailers(int32_t id, Headers trailers) {
 }
 
 void RawPeer::SendInterimResponse(int32_t id, const Headers& headers) {
-  const auto nv = ToNv(headers);
+  const auto nv = ToNameValuePairs(headers);
   nghttp2_submit_headers(session_, NGHTTP2_FLAG_NONE, id, nullptr, nv.data(), nv.size(), nullptr);
 }
 
@@ -305,11 +306,12 @@ bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& d
 }
 
 bool SyncWithServer(RawPeer& client) {
-  const int target_acks = client.ping_acks() + 2;
-  while (client.ping_acks() < target_acks) {
-    const int next_ack_count = client.ping_acks() + 1;
+  const int target_ack_count = client.ping_ack_count() + 2;
+  while (client.ping_ack_count() < target_ack_count) {
+    const int next_ack_count = client.ping_ack_count() + 1;
     client.SendPing();
-    if (!RunUntil({&client}, [&] { return client.ping_acks() == next_ack_count; })) return false;
+    if (!RunUntil({&client}, [&] { return client.ping_ack_count() == next_ack_count; }))
+      return false;
   }
   return true;
 }

@@ -1,6 +1,6 @@
-// A scripted HTTP/2 client or server. It can do things that real gRPC libraries never do, such as
-// sending unusual resets, sending GOAWAY with a chosen stream ID, withholding window updates,
-// flooding, or not responding.
+// A scripted HTTP/2 client or server. It can do things that real gRPC libraries never do. For
+// example, it can reset streams with unusual error codes, send GOAWAY with an arbitrary stream ID,
+// withhold flow control window updates, flood the other side with frames, or stop responding.
 //
 // The peer has no background thread. Queued frames are sent and incoming frames are read only in
 // Step() and RunUntil(), so the test controls what the other side sees and when.
@@ -44,7 +44,8 @@ struct RawStream {
 
 struct RawOptions {
   bool is_server = false;
-  // If true, sends window updates as data arrives. If false, only Consume() sends them.
+  // If true, the peer sends WINDOW_UPDATE frames as data arrives. If false, the test must call
+  // Consume() to send them.
   bool auto_window_update = true;
   std::vector<nghttp2_settings_entry> settings = {};
   uint8_t source_host_octet = 1;  // A client connects from 127.0.0.<source_host_octet>.
@@ -69,7 +70,7 @@ class RawPeer {
   void Respond(int32_t id, const Headers& headers, bool end);
   // Sends more body data. The stream must have been opened with a body.
   void Send(int32_t id, absl::string_view bytes, bool end);
-  // Sends trailers after the pending body data, ending the stream.
+  // Sends trailers after the pending body data and ends the stream.
   void SendTrailers(int32_t id, Headers trailers);
   void SendInterimResponse(int32_t id, const Headers& headers);  // Sends a 1xx header section.
   void Reset(int32_t id, uint32_t code);
@@ -77,7 +78,8 @@ class RawPeer {
   void SendSettings(std::vector<nghttp2_settings_entry> settings);
   void SendPing();
   void Consume(int32_t id, size_t n);
-  // Increases the connection-level window by `n`, regardless of how much data was consumed.
+  // Increases the connection's flow control window by `n` bytes, regardless of how much data was
+  // consumed.
   void IncreaseConnectionWindow(size_t n);
   // Writes directly to the socket, bypassing nghttp2.
   void WriteRaw(absl::string_view bytes);
@@ -89,15 +91,13 @@ class RawPeer {
   size_t bytes_unsent(int32_t id) { return outgoing_[id].bytes.size(); }
 
   bool closed() const { return closed_; }  // True if either side closed the connection.
-  int goaways() const { return goaways_; }
+  int goaway_count() const { return goaway_count_; }
   uint32_t goaway_code() const { return goaway_code_; }
-  int32_t goaway_last_id() const { return goaway_last_id_; }
-  const std::string& goaway_debug_data() const {
-    return goaway_debug_data_;
-  }  // First nonempty debug data.
-  int pings() const { return pings_; }
-  int ping_acks() const { return ping_acks_; }
-  bool settings_seen() const { return settings_seen_; }
+  int32_t goaway_last_stream_id() const { return goaway_last_stream_id_; }
+  const std::string& goaway_debug_data() const { return goaway_debug_data_; }
+  int ping_count() const { return ping_count_; }
+  int ping_ack_count() const { return ping_ack_count_; }
+  bool has_received_settings() const { return settings_received_; }
   bool ack_pings = true;
   std::set<int32_t> responded_streams;  // Streams that the test has responded to.
   // Returns the bytes received while `parse_frames` was false.
@@ -121,22 +121,22 @@ class RawPeer {
   std::map<int32_t, OutgoingData> outgoing_;
   std::string raw_input_;
   bool closed_ = false;
-  bool settings_seen_ = false;
-  int goaways_ = 0;
+  bool settings_received_ = false;
+  int goaway_count_ = 0;
   uint32_t goaway_code_ = 0;
-  int32_t goaway_last_id_ = 0;
-  std::string goaway_debug_data_;
-  int pings_ = 0;
-  int ping_acks_ = 0;
+  int32_t goaway_last_stream_id_ = 0;
+  std::string goaway_debug_data_;  // From the first GOAWAY frame that had debug data.
+  int ping_count_ = 0;
+  int ping_ack_count_ = 0;
 };
 
 // Calls Step() on all peers until `done()` returns true. Returns false if `timeout` elapses first.
 bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& done,
               absl::Duration timeout = absl::Seconds(10));
 
-// Waits for two PING round trips, which guarantees that the server has processed all events that
-// were pending before the call. This works because each event loop iteration handles all ready
-// events and writes its output at the end. Requires a single-threaded server.
+// Waits until the server has processed all events that were pending before this call. Two PING
+// round trips are enough, because each iteration of the server's event loop handles all ready
+// events before it writes any output. The server must be single-threaded.
 bool SyncWithServer(RawPeer& client);
 
 // A listening socket on a free loopback port.

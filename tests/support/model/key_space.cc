@@ -15,7 +15,7 @@ bool IsInRange(const std::string& candidate, const std::string& key, const std::
   return range_end == std::string(1, '\0') || candidate < range_end;
 }
 
-uint64_t HashOfPair(const KeyValue& kv) {
+uint64_t HashKeyValue(const KeyValue& kv) {
   const int64_t numbers[] = {kv.create_revision, kv.mod_revision, kv.version, kv.lease};
   uint64_t hash = XXH3_64bits(numbers, sizeof numbers);
   hash = XXH3_64bits_withSeed(kv.key.data(), kv.key.size(), hash);
@@ -27,7 +27,7 @@ uint64_t HashOfPair(const KeyValue& kv) {
 const KeyValue* KeySpace::Find(const std::string& key, Revision revision) const {
   const auto found = Seek(key);
   if (found == newest_entries_.end() || (*found)->kv.key != key) return nullptr;
-  return PairAt(found->get(), revision);
+  return KeyValueAt(found->get(), revision);
 }
 
 std::vector<const KeyValue*> KeySpace::Select(const std::string& key, const std::string& range_end,
@@ -35,7 +35,7 @@ std::vector<const KeyValue*> KeySpace::Select(const std::string& key, const std:
   std::vector<const KeyValue*> pairs;
   for (auto newest = Seek(key); newest != newest_entries_.end(); ++newest) {
     if (!IsInRange((*newest)->kv.key, key, range_end)) break;
-    if (const KeyValue* kv = PairAt(newest->get(), revision)) pairs.push_back(kv);
+    if (const KeyValue* kv = KeyValueAt(newest->get(), revision)) pairs.push_back(kv);
   }
   return pairs;
 }
@@ -53,15 +53,15 @@ std::vector<Change> KeySpace::ChangesAt(Revision revision) const {
     Change& change = changes.emplace_back();
     change.deleted = entry->kv.version == 0;
     change.kv = entry->kv;
-    // A put that creates a key has no previous pair, even if the same revision deleted the key.
-    const KeyValue* previous = PairAt(entry, revision - 1);
+    // A put that creates a key has no prev_kv, even if the key was deleted in the same revision.
+    const KeyValue* previous = KeyValueAt(entry, revision - 1);
     if (previous != nullptr && entry->kv.create_revision != revision) change.prev_kv = *previous;
   }
   return changes;
 }
 
 void KeySpace::Put(KeyValue kv) {
-  digest_ += HashOfPair(kv);
+  digest_ += HashKeyValue(kv);
   auto position = newest_entries_.begin() + (Seek(kv.key) - newest_entries_.cbegin());
   if (position == newest_entries_.end() || (*position)->kv.key != kv.key) {
     position = newest_entries_.insert(position, nullptr);
@@ -80,7 +80,7 @@ KeySpace::Entries::const_iterator KeySpace::Seek(const std::string& key) const {
                           });
 }
 
-const KeyValue* KeySpace::PairAt(const Entry* newest, Revision revision) {
+const KeyValue* KeySpace::KeyValueAt(const Entry* newest, Revision revision) {
   const Entry* entry = newest;
   while (entry != nullptr && entry->kv.mod_revision > revision) entry = entry->previous.get();
   return entry != nullptr && entry->kv.version > 0 ? &entry->kv : nullptr;

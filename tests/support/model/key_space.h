@@ -1,4 +1,5 @@
-// Every version of every key in a ReferenceModel, including the versions that were compacted.
+// Stores every version of every key in a ReferenceModel, including the versions that were
+// compacted.
 //
 // This class is a thread-compatible value type. Copies share the existing versions, so a copy costs
 // one pointer per key.
@@ -18,18 +19,18 @@ namespace synod::kv {
 // Returned pointers stay valid until the KeySpace is destroyed or assigned to.
 class KeySpace {
  public:
-  // Returns the pair as of `revision`, or null if the key did not exist at that revision.
+  // Returns the key-value pair as of `revision`, or null if the key did not exist at that revision.
   const KeyValue* Find(const std::string& key, Revision revision) const;
 
-  // Returns the pairs in a range as of `revision`, in key order. As in etcd, an empty `range_end`
-  // selects a single key, and "\0" selects all keys from `key` on.
+  // Returns the key-value pairs in a range as of `revision`, in key order. As in etcd, an empty
+  // `range_end` selects a single key, and "\0" selects all keys greater than or equal to `key`.
   std::vector<const KeyValue*> Select(const std::string& key, const std::string& range_end,
                                       Revision revision) const;
 
-  // Returns the changes at `revision` in order, with previous key-value pairs as etcd reports them.
+  // Returns the changes made at `revision`, in order. Sets prev_kv as etcd does.
   std::vector<Change> ChangesAt(Revision revision) const;
 
-  // These methods record a change. Its revision must not be below that of any earlier change.
+  // These methods record a change. Changes must be recorded in revision order.
   void Put(KeyValue kv);
   void Delete(const std::string& key, Revision revision);
 
@@ -46,11 +47,11 @@ class KeySpace {
   };
   using Entries = std::vector<std::shared_ptr<const Entry>>;
 
-  // Returns the position of `key`, or its insertion point.
+  // Returns an iterator to the entry for `key`, or to where that entry would be inserted.
   Entries::const_iterator Seek(const std::string& key) const;
-  static const KeyValue* PairAt(const Entry* newest, Revision revision);
+  static const KeyValue* KeyValueAt(const Entry* newest, Revision revision);
 
-  Entries newest_entries_;  // One for every key that was ever written, sorted by key.
+  Entries newest_entries_;  // The newest entry of every key ever written, sorted by key.
   uint64_t num_changes_ = 0;
   uint64_t digest_ = 0;
 };

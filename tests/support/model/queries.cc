@@ -78,8 +78,8 @@ RangeResponse QueryRange(const KeySpace& keys, const RangeRequest& request, Revi
   if (request.count_only) return response;
 
   const size_t limit = request.limit > 0 ? static_cast<size_t>(request.limit) : pairs.size();
-  // Without a sort order or filters, etcd reads only one pair beyond the limit. It then sorts those
-  // pairs by the sort target anyway.
+  // If the request has no sort order and no filters, etcd reads only the first `limit` + 1 keys. It
+  // still sorts those keys by the sort target afterward.
   if (request.sort_order == SortOrder::kNone && !HasFilters(request) && pairs.size() > limit) {
     pairs.resize(limit + 1);
   }

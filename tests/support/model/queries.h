@@ -1,4 +1,4 @@
-// The parts of ReferenceModel that only read keys, which are ranges and comparisons.
+// The read-only operations of ReferenceModel: range queries and transaction comparisons.
 //
 // All functions are stateless.
 #ifndef SYNOD_TESTS_SUPPORT_MODEL_QUERIES_H_
@@ -9,7 +9,7 @@
 
 namespace synod::kv {
 
-// Returns the range as of `revision`. Ignores `request.revision`.
+// Evaluates `request` as of `revision`. Ignores `request.revision`.
 RangeResponse QueryRange(const KeySpace& keys, const RangeRequest& request, Revision revision);
 
 // Returns true if the comparison holds for every key in its range as of `revision`.

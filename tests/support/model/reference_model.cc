@@ -30,7 +30,8 @@ bool NeedsSpace(const Request& request) {
 
 Result ReferenceModel::Apply(const Request& request, const CommandHeader& header) {
   if (!header.request_id.empty()) {
-    if (auto stored = request_ids_.Find(header.request_id, revision_)) return *std::move(stored);
+    if (auto stored_result = request_ids_.Find(header.request_id, revision_))
+      return *std::move(stored_result);
   }
   const uint64_t num_changes_before = keys_.num_changes();
   Result result;
@@ -121,25 +122,26 @@ Error ReferenceModel::Execute(const Request& request, const CommandHeader& heade
 Error ReferenceModel::Put(const PutRequest& request, PutResponse& response) {
   if (request.lease != 0 && !leases_.contains(request.lease)) return Error::kLeaseNotFound;
   const KeyValue* previous = keys_.Find(request.key, write_revision());
-  // To keep its value or lease, the key must also have existed before the transaction.
+  // With ignore_value or ignore_lease, the key must exist now and must also have existed before the
+  // transaction started.
   if ((request.ignore_value || request.ignore_lease) &&
       (previous == nullptr || keys_.Find(request.key, revision_) == nullptr)) {
     return Error::kKeyNotFound;
   }
-  KeyValue next{.key = request.key,
-                .value = request.value,
-                .create_revision = write_revision(),
-                .mod_revision = write_revision(),
-                .version = 1,
-                .lease = request.lease};
+  KeyValue new_kv{.key = request.key,
+                  .value = request.value,
+                  .create_revision = write_revision(),
+                  .mod_revision = write_revision(),
+                  .version = 1,
+                  .lease = request.lease};
   if (previous != nullptr) {
-    next.create_revision = previous->create_revision;
-    next.version = previous->version + 1;
-    if (request.ignore_value) next.value = previous->value;
-    if (request.ignore_lease) next.lease = previous->lease;
+    new_kv.create_revision = previous->create_revision;
+    new_kv.version = previous->version + 1;
+    if (request.ignore_value) new_kv.value = previous->value;
+    if (request.ignore_lease) new_kv.lease = previous->lease;
     if (request.prev_kv) response.prev_kv = *previous;
   }
-  keys_.Put(std::move(next));
+  keys_.Put(std::move(new_kv));
   return Error::kNone;
 }
 
@@ -154,7 +156,7 @@ Error ReferenceModel::DeleteRange(const DeleteRangeRequest& request,
 }
 
 Error ReferenceModel::Txn(const TxnRequest& request, TxnResponse& response) {
-  // Even in a nested transaction, comparisons see the state before the command.
+  // Even in a nested transaction, comparisons see the state from before the outermost transaction.
   response.succeeded = std::all_of(
       request.compare.begin(), request.compare.end(),
       [this](const Compare& compare) { return QueryCompare(keys_, compare, revision_); });
@@ -182,7 +184,7 @@ Error ReferenceModel::ExecuteInTxn(const Operation& operation, OperationResponse
   return Txn(std::get<TxnRequest>(operation), response.emplace<TxnResponse>());
 }
 
-// Unlike Range(), also rejects a negative revision that is below the compaction revision.
+// Unlike Range(), this method also checks a negative revision against the compaction revision.
 Error ReferenceModel::RangeInTxn(const RangeRequest& request, RangeResponse& response) const {
   if (request.revision > revision_) return Error::kFutureRevision;
   if (request.revision != 0 && request.revision < compact_revision_) return Error::kCompacted;
@@ -210,9 +212,9 @@ Error ReferenceModel::ChangeAlarm(const AlarmRequest& request, AlarmResponse& re
 
 Error ReferenceModel::GrantLease(const LeaseGrantRequest& request, LeaseGrantResponse& response) {
   if (leases_.contains(request.id)) return Error::kLeaseExists;
-  ++last_grant_number_;
-  leases_[request.id] = {.id = request.id, .ttl = request.ttl, .grant = last_grant_number_};
-  response = {.id = request.id, .ttl = request.ttl, .grant = last_grant_number_};
+  ++last_grant_id_;
+  leases_[request.id] = {.id = request.id, .ttl = request.ttl, .grant_id = last_grant_id_};
+  response = {.id = request.id, .ttl = request.ttl, .grant_id = last_grant_id_};
   return Error::kNone;
 }
 
@@ -220,11 +222,12 @@ Error ReferenceModel::RevokeLease(const LeaseRevokeRequest& request, const Comma
                                   LeaseRevokeResponse& response) {
   const std::pair ballot(header.ballot_round, header.ballot_node);
   if (header.ballot_round != 0 && ballot != lease_ballot_) return Error::kLeaderChanged;
-  const int64_t current_grant = leases_.contains(request.id) ? leases_.at(request.id).grant : 0;
-  const int64_t target_grant = request.grant != 0 ? request.grant : current_grant;
-  if (target_grant == 0) return Error::kLeaseNotFound;
-  response = {.id = request.id, .grant = target_grant};
-  if (target_grant != current_grant) return Error::kNone;
+  const int64_t current_grant_id =
+      leases_.contains(request.id) ? leases_.at(request.id).grant_id : 0;
+  const int64_t target_grant_id = request.grant_id != 0 ? request.grant_id : current_grant_id;
+  if (target_grant_id == 0) return Error::kLeaseNotFound;
+  response = {.id = request.id, .grant_id = target_grant_id};
+  if (target_grant_id != current_grant_id) return Error::kNone;
   leases_.erase(request.id);
   for (const std::string& key : KeysOfLease(request.id)) {
     keys_.Delete(key, write_revision());
@@ -233,7 +236,8 @@ Error ReferenceModel::RevokeLease(const LeaseRevokeRequest& request, const Comma
   return Error::kNone;
 }
 
-// The leader that proposes a checkpoint takes over the leases.
+// A leader becomes the owner of the leases by proposing a checkpoint. From then on, checkpoints and
+// revocations from earlier leaders are rejected.
 Error ReferenceModel::CheckpointLeases(const CommandHeader& header) {
   const std::pair ballot(header.ballot_round, header.ballot_node);
   if (ballot < lease_ballot_) return Error::kLeaderChanged;

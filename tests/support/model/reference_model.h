@@ -1,13 +1,13 @@
-// A simple model of etcd's key-value semantics, against which the unit tests, the simulator and the
-// linearizer check the state machine. It shares only value types with the state machine and uses no
-// storage engine or encoding.
+// A simple model of etcd's key-value semantics. The unit tests, the simulator and the
+// linearizability checker compare the real state machine with this model. The model shares no code
+// with the state machine except for value types, and it uses no storage engine or encoding.
 //
 // The model covers ranges, puts, deletes, transactions, compactions, alarms, leases and request
 // IDs. It does not cover authentication, sessions, size limits or the remaining TTLs of leases.
 // Requests must be valid (services/kv/command/validate.h).
 //
 // This class is a thread-compatible value type. Copying it and calling digest() must stay cheap,
-// because the linearizer does both at every step of its search.
+// because the linearizability checker does both at every step of its search.
 #ifndef SYNOD_TESTS_SUPPORT_MODEL_REFERENCE_MODEL_H_
 #define SYNOD_TESTS_SUPPORT_MODEL_REFERENCE_MODEL_H_
 
@@ -36,18 +36,18 @@ class ReferenceModel {
   // Applies a command. `request` must not be an AuthRequest or an OpenSessionRequest.
   Result Apply(const Request& request, const CommandHeader& header = {});
 
-  // These methods return what the methods of ReadView return.
+  // These methods model the corresponding methods of ReadView.
   ReadResult<RangeResponse> Range(const RangeRequest& request) const;
   ReadResult<TxnResponse> ReadOnlyTxn(const TxnRequest& request) const;
   AlarmResponse AllAlarms() const;
   std::vector<Lease> Leases() const;
   std::vector<std::string> KeysOfLease(int64_t id) const;
 
-  // Returns the range as of `read_revision`, even if that revision has been compacted. Ignores
+  // Evaluates `request` as of `read_revision`, even if that revision has been compacted. Ignores
   // `request.revision`.
   RangeResponse RangeAt(const RangeRequest& request, Revision read_revision) const;
 
-  // Returns the changes at a revision in order, even if that revision has been compacted.
+  // Returns the changes made at a revision, in order, even if that revision has been compacted.
   std::vector<Change> ChangesAt(Revision change_revision) const {
     return keys_.ChangesAt(change_revision);
   }
@@ -55,8 +55,8 @@ class ReferenceModel {
   Revision revision() const { return revision_; }
   Revision compact_revision() const { return compact_revision_; }
 
-  // Returns a hash of the history of all keys and of the compaction revision. The hash does not
-  // cover leases, alarms or request IDs.
+  // Returns a hash that covers the compaction revision and the history of all keys. The hash does
+  // not cover leases, alarms or request IDs.
   uint64_t digest() const { return keys_.digest() + static_cast<uint64_t>(compact_revision_); }
 
  private:
@@ -83,8 +83,8 @@ class ReferenceModel {
   Revision revision_ = 1;
   Revision compact_revision_ = -1;
   std::set<Alarm> alarms_;
-  std::map<int64_t, Lease> leases_;  // By ID.
-  int64_t last_grant_number_ = 0;
+  std::map<int64_t, Lease> leases_;           // Keyed by lease ID.
+  int64_t last_grant_id_ = 0;                 // Grant IDs distinguish leases that reuse a lease ID.
   std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that owns the leases.
   RequestIdModel request_ids_;
 };

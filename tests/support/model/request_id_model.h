@@ -1,6 +1,6 @@
 // A reference model of the deduplication table (services/kv/dedup/table.h). It covers only what the
-// simulator's clients use: one anonymous principal, no sessions, and no responses that are too
-// large to store.
+// simulator's clients use. All clients are anonymous, there are no sessions, and every response is
+// small enough to be stored.
 //
 // This class is a thread-compatible value type.
 #ifndef SYNOD_TESTS_SUPPORT_MODEL_REQUEST_ID_MODEL_H_
@@ -19,12 +19,14 @@ class RequestIdModel {
  public:
   explicit RequestIdModel(const DedupLimits& limits) : limits_(limits) {}
 
-  // Returns the stored result or a rejection if the write must not execute at `revision`, and
-  // nullopt otherwise.
+  // Returns the stored result if the write has already executed, or a kRequestIdTooOld error if its
+  // entry may have been evicted. Returns nullopt if the write should be executed. `revision` is the
+  // current revision of the store.
   std::optional<Result> Find(const std::string& request_id, Revision revision) const;
 
-  // Records a successful write and evicts old entries. Returns the revision of the write, which is
-  // `result.revision` + 1 if the store must advance by an empty revision.
+  // Records a successful write and evicts old entries. Returns the revision of the write, normally
+  // `result.revision`. If too many request IDs start with that revision, the store must advance
+  // without changing a key, and this method returns `result.revision` + 1.
   Revision Record(const std::string& request_id, Result result);
 
  private:

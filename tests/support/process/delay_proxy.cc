@@ -20,9 +20,9 @@
 namespace synod::testing {
 namespace {
 
-constexpr size_t kReadBytes = 64 * 1024;
-// Maximum bytes buffered per direction. At the limit, the relay stops reading, which applies
-// backpressure to the sender.
+constexpr size_t kReadBufferBytes = 64 * 1024;
+// Maximum number of bytes buffered in each direction. When the buffer is full, the relay stops
+// reading to apply backpressure to the sender.
 constexpr size_t kMaxBufferedBytes = 8 * 1024 * 1024;
 
 struct Chunk {
@@ -40,8 +40,8 @@ struct RelayBuffer {
 };
 
 struct Relay {
-  int client = -1;
-  int server = -1;
+  int client_fd = -1;
+  int server_fd = -1;
   RelayBuffer to_server;
   RelayBuffer to_client;
   bool frozen = false;
@@ -49,7 +49,7 @@ struct Relay {
 
 // Reads available data into `buffer`. Returns false if the connection is closed or broken.
 bool Receive(int source_fd, absl::Time due_time, RelayBuffer& buffer) {
-  std::string bytes(kReadBytes, '\0');
+  std::string bytes(kReadBufferBytes, '\0');
   const ssize_t count = recv(source_fd, bytes.data(), bytes.size(), MSG_DONTWAIT);
   if (count == 0) return false;
   if (count < 0) return errno == EAGAIN || errno == EINTR;
@@ -89,25 +89,26 @@ void SetNoDelay(int fd) {
   setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof(on));
 }
 
-void Accept(int listener, int target_port, std::list<Relay>& relays) {
-  const int client = accept4(listener, nullptr, nullptr, SOCK_CLOEXEC);
-  if (client < 0) return;
-  const int server = Connect(target_port);
-  if (server < 0) {
-    close(client);
+void Accept(int listener_fd, int target_port, std::list<Relay>& relays) {
+  const int client_fd = accept4(listener_fd, nullptr, nullptr, SOCK_CLOEXEC);
+  if (client_fd < 0) return;
+  const int server_fd = Connect(target_port);
+  if (server_fd < 0) {
+    close(client_fd);
     return;
   }
-  SetNoDelay(client);
-  SetNoDelay(server);
-  relays.push_back({client, server, {}, {}});
+  SetNoDelay(client_fd);
+  SetNoDelay(server_fd);
+  relays.push_back({client_fd, server_fd, {}, {}});
 }
 
 void Close(const Relay& relay) {
-  close(relay.client);
-  close(relay.server);
+  close(relay.client_fd);
+  close(relay.server_fd);
 }
 
-// Returns the milliseconds until the next chunk is due, rounded up, or -1 if no chunk is waiting.
+// Returns the number of milliseconds until the next chunk is due, rounded up, or -1 if no chunk is
+// waiting.
 int PollTimeoutMs(const std::list<Relay>& relays, absl::Time now) {
   absl::Duration wait = absl::InfiniteDuration();
   for (const Relay& relay : relays) {
@@ -126,21 +127,22 @@ int PollTimeoutMs(const std::list<Relay>& relays, absl::Time now) {
 }  // namespace
 
 DelayProxy::DelayProxy(int port, int target_port) : target_port_(target_port) {
-  listener_ = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  stop_event_ = eventfd(0, EFD_CLOEXEC);
+  listener_fd_ = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  stop_event_fd_ = eventfd(0, EFD_CLOEXEC);
   const int on = 1;
-  setsockopt(listener_, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+  setsockopt(listener_fd_, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
   const sockaddr_in address = LoopbackAddress(port);
-  SYNOD_CHECK(bind(listener_, reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0);
-  SYNOD_CHECK(listen(listener_, 64) == 0);
+  SYNOD_CHECK(bind(listener_fd_, reinterpret_cast<const sockaddr*>(&address), sizeof(address)) ==
+              0);
+  SYNOD_CHECK(listen(listener_fd_, 64) == 0);
   thread_ = std::thread([this] { Run(); });
 }
 
 DelayProxy::~DelayProxy() {
-  eventfd_write(stop_event_, 1);
+  eventfd_write(stop_event_fd_, 1);
   thread_.join();
-  close(listener_);
-  close(stop_event_);
+  close(listener_fd_);
+  close(stop_event_fd_);
 }
 
 void DelayProxy::SetDelay(absl::Duration delay) {
@@ -151,11 +153,11 @@ void DelayProxy::Run() {
   std::list<Relay> relays;
   while (true) {
     absl::Time now = absl::Now();
-    std::vector<pollfd> fds = {{stop_event_, POLLIN, 0}, {listener_, POLLIN, 0}};
+    std::vector<pollfd> fds = {{stop_event_fd_, POLLIN, 0}, {listener_fd_, POLLIN, 0}};
     for (const Relay& relay : relays) {
       if (relay.frozen) continue;
-      fds.push_back({relay.client, PollEvents(relay.to_server, relay.to_client, now), 0});
-      fds.push_back({relay.server, PollEvents(relay.to_client, relay.to_server, now), 0});
+      fds.push_back({relay.client_fd, PollEvents(relay.to_server, relay.to_client, now), 0});
+      fds.push_back({relay.server_fd, PollEvents(relay.to_client, relay.to_server, now), 0});
     }
     poll(fds.data(), fds.size(), PollTimeoutMs(relays, now));
     if (fds[0].revents != 0) break;
@@ -172,18 +174,18 @@ void DelayProxy::Run() {
         continue;
       }
       constexpr short kReadable = POLLIN | POLLHUP | POLLERR;
-      bool alive = true;
+      bool is_alive = true;
       if (fds[fd_index].revents & kReadable)
-        alive &= Receive(relay->client, due_time, relay->to_server);
+        is_alive &= Receive(relay->client_fd, due_time, relay->to_server);
       if (fds[fd_index + 1].revents & kReadable)
-        alive &= Receive(relay->server, now, relay->to_client);
-      alive = alive && SendDueChunks(relay->server, now, relay->to_server) &&
-              SendDueChunks(relay->client, now, relay->to_client);
+        is_alive &= Receive(relay->server_fd, now, relay->to_client);
+      is_alive = is_alive && SendDueChunks(relay->server_fd, now, relay->to_server) &&
+                 SendDueChunks(relay->client_fd, now, relay->to_client);
       fd_index += 2;
-      if (!alive) Close(*relay);
-      relay = alive ? std::next(relay) : relays.erase(relay);
+      if (!is_alive) Close(*relay);
+      relay = is_alive ? std::next(relay) : relays.erase(relay);
     }
-    if (fds[1].revents != 0) Accept(listener_, target_port_, relays);
+    if (fds[1].revents != 0) Accept(listener_fd_, target_port_, relays);
   }
   for (const Relay& relay : relays) Close(relay);
 }

@@ -33,8 +33,8 @@ class DelayProxy {
   void Run();
 
   const int target_port_;
-  int listener_ = -1;
-  int stop_event_ = -1;
+  int listener_fd_ = -1;
+  int stop_event_fd_ = -1;
   std::atomic<int64_t> delay_us_{0};
   std::atomic<bool> freeze_requested_{false};
   std::thread thread_;

@@ -22,7 +22,7 @@ struct StdioPaths {
   std::string error;
 };
 
-// All allocation happens before fork(), because the child may make only async-signal-safe calls.
+// All memory is allocated before fork(), because the child may make only async-signal-safe calls.
 pid_t Start(const Command& command, const StdioPaths& stdio_paths) {
   SYNOD_CHECK(!command.argv.empty());
   std::vector<char*> argv;
@@ -39,12 +39,12 @@ pid_t Start(const Command& command, const StdioPaths& stdio_paths) {
   for (std::string& assignment : assignments) environment.push_back(assignment.data());
   environment.push_back(nullptr);
 
-  const pid_t parent = getpid();
+  const pid_t parent_pid = getpid();
   const pid_t pid = fork();
   SYNOD_CHECK(pid >= 0);
   if (pid > 0) return pid;
   prctl(PR_SET_PDEATHSIG, SIGKILL);
-  if (getppid() != parent) _exit(127);
+  if (getppid() != parent_pid) _exit(127);
   const int in = open(stdio_paths.input.c_str(), O_RDONLY);
   const int out = open(stdio_paths.output.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0644);
   const int err = open(stdio_paths.error.c_str(), O_CREAT | O_WRONLY | O_APPEND, 0644);

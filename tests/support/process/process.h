@@ -17,7 +17,7 @@
 namespace synod::testing {
 
 struct Command {
-  // The program, as a path or a name to look up in PATH, followed by its arguments.
+  // The program followed by its arguments. The program is a path, or a name to look up in PATH.
   std::vector<std::string> argv;
   // Variables that extend or override the test's own environment.
   std::map<std::string, std::string> environment = {};

@@ -23,9 +23,9 @@ bool CanBind(int port) {
   const int on = 1;
   setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
   const sockaddr_in address = LoopbackAddress(port);
-  const bool bound = bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0;
+  const bool is_bound = bind(fd, reinterpret_cast<const sockaddr*>(&address), sizeof(address)) == 0;
   close(fd);
-  return bound;
+  return is_bound;
 }
 
 }  // namespace
@@ -69,10 +69,10 @@ bool IsListening(const std::string& address) {
   const int fd = socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
   SYNOD_CHECK(fd >= 0);
   const sockaddr_in target = LoopbackAddress(port);
-  const bool accepted =
+  const bool is_connected =
       connect(fd, reinterpret_cast<const sockaddr*>(&target), sizeof(target)) == 0;
   close(fd);
-  return accepted;
+  return is_connected;
 }
 
 }  // namespace synod::testing

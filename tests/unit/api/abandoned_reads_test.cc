@@ -1,5 +1,6 @@
-// Tests for canceled, expired and queued reads. A few long range scans must not waste CPU time or
-// delay point reads.
+// Tests for canceled, expired and queued reads. HoldRanges(true) makes range reads block, which
+// simulates long scans. The server must not waste CPU time on scans that the client has abandoned,
+// and long scans must not delay point reads.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -21,9 +22,9 @@ using grpc::StatusCode;
 
 class CountingObserver final : public CallObserver {
  public:
-  void OnCallStarted(Method) override { ++started_calls; }
+  void OnCallStarted(Method) override { ++num_started_calls; }
   void OnCallFinished(Method, const absl::Status&, absl::Duration) override {}
-  std::atomic<int> started_calls = 0;
+  std::atomic<int> num_started_calls = 0;
 };
 
 class AbandonedReadsTest : public ::testing::Test {
@@ -33,12 +34,12 @@ class AbandonedReadsTest : public ::testing::Test {
     explicit Call(absl::Duration timeout) : context(timeout) {}
 
     Context context;
-    pb::RangeResponse range;
-    pb::TxnResponse txn;
+    pb::RangeResponse range_response;
+    pb::TxnResponse txn_response;
     std::promise<grpc::Status> done;
   };
 
-  ClientServerOptions Options() {
+  ClientServerOptions ServerOptions() {
     ClientServerOptions options;
     options.read_threads = 1;
     options.max_small_read_duration = absl::Seconds(30);
@@ -57,16 +58,16 @@ class AbandonedReadsTest : public ::testing::Test {
 
   Call& StartRange(bool serializable, absl::Duration timeout = absl::Seconds(60)) {
     Call& call = calls.emplace_back(timeout);
-    ranges.push_back(FullRangeRequest(serializable));
-    kv->async()->Range(&call.context, &ranges.back(), &call.range,
+    range_requests.push_back(FullRangeRequest(serializable));
+    kv->async()->Range(&call.context, &range_requests.back(), &call.range_response,
                        [&](grpc::Status status) { call.done.set_value(std::move(status)); });
     return call;
   }
 
   Call& StartTxn() {
     Call& call = calls.emplace_back(absl::Seconds(60));
-    *txns.emplace_back().add_success()->mutable_request_range() = FullRangeRequest(false);
-    kv->async()->Txn(&call.context, &txns.back(), &call.txn,
+    *txn_requests.emplace_back().add_success()->mutable_request_range() = FullRangeRequest(false);
+    kv->async()->Txn(&call.context, &txn_requests.back(), &call.txn_response,
                      [&](grpc::Status status) { call.done.set_value(std::move(status)); });
     return call;
   }
@@ -81,27 +82,27 @@ class AbandonedReadsTest : public ::testing::Test {
   }
 
   CountingObserver observer;
-  ServedNode harness{Options()};
+  ServedNode harness{ServerOptions()};
   std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(harness.channel);
   std::deque<Call> calls;
-  std::deque<pb::RangeRequest> ranges;
-  std::deque<pb::TxnRequest> txns;
+  std::deque<pb::RangeRequest> range_requests;
+  std::deque<pb::TxnRequest> txn_requests;
 };
 
 TEST_F(AbandonedReadsTest, CancellationStopsScan) {
   harness.node.HoldRanges(true);
   for (const bool use_txn : {false, true}) {
-    Call& first = use_txn ? StartTxn() : StartRange(/*serializable=*/false);
+    Call& first_call = use_txn ? StartTxn() : StartRange(/*serializable=*/false);
     ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
     const size_t initial_ranges_started = harness.node.ranges_started();
-    Call& second = StartRange(/*serializable=*/false);  // Queued behind the first call.
-    first.context.TryCancel();
-    EXPECT_EQ(first.done.get_future().get().error_code(), StatusCode::CANCELLED);
+    Call& second_call = StartRange(/*serializable=*/false);  // Queued behind the first call.
+    first_call.context.TryCancel();
+    EXPECT_EQ(first_call.done.get_future().get().error_code(), StatusCode::CANCELLED);
     EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] {
       return harness.node.ranges_started() == initial_ranges_started + 1;
     }));
-    second.context.TryCancel();
-    second.done.get_future().wait();
+    second_call.context.TryCancel();
+    second_call.done.get_future().wait();
     // The client observes the cancellation before the server does.
     EXPECT_TRUE(
         testing::Await(absl::Seconds(20), [&] { return harness.node.ranges_waiting() == 0; }));
@@ -114,29 +115,30 @@ TEST_F(AbandonedReadsTest, ScanStopsAtDeadline) {
             "14 etcdserver: request timed out");
 }
 
-// The server's request timeout does not cover the scan. Only the client can end it early.
+// The server's request timeout does not apply to the scan itself. Only the client can stop a scan
+// before it completes.
 TEST_F(AbandonedReadsTest, ScanOutlivesServerRequestTimeout) {
   harness.node.HoldRanges(true);
-  Call& held_call = StartRange(/*serializable=*/true, absl::Hours(1));
+  Call& running_call = StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
   Call& queued_call = StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 2; }));
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.num_started_calls == 2; }));
   harness.node.Advance(absl::Seconds(50));
   harness.node.HoldRanges(false);
-  EXPECT_EQ(Text(held_call.done.get_future().get()), "OK");
+  EXPECT_EQ(Text(running_call.done.get_future().get()), "OK");
   EXPECT_EQ(Text(queued_call.done.get_future().get()), "OK");
 }
 
 TEST_F(AbandonedReadsTest, QueuedReadExpiresAfterOneMinute) {
   harness.node.HoldRanges(true);
-  Call& held_call = StartRange(/*serializable=*/true, absl::Hours(1));
+  Call& running_call = StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
   Call& queued_call = StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 2; }));
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.num_started_calls == 2; }));
   harness.node.Advance(absl::Seconds(61));
   harness.node.HoldRanges(false);
   EXPECT_EQ(Text(queued_call.done.get_future().get()), "14 etcdserver: request timed out");
-  held_call.done.get_future().wait();
+  running_call.done.get_future().wait();
 }
 
 // Hashing runs on a dedicated thread and can take a long time on a large store.
@@ -152,7 +154,7 @@ TEST_F(AbandonedReadsTest, HashRunsUntilClientDeadline) {
     });
   }
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 2; }));
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.num_started_calls == 2; }));
   harness.node.Advance(absl::Minutes(30));
   harness.node.HoldRanges(false);
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
@@ -162,30 +164,30 @@ TEST_F(AbandonedReadsTest, SkipsQueuedReadsPastDeadline) {
   constexpr int kExpiringReads = 50;
   constexpr absl::Duration kShortTimeout = absl::Seconds(1);
   harness.node.HoldRanges(true);
-  Call& first = StartRange(/*serializable=*/false);
+  Call& first_call = StartRange(/*serializable=*/false);
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
-  const absl::Duration long_deadline = harness.node.last_deadline();
+  const absl::Duration first_call_deadline = harness.node.max_deadline();
   for (int i = 0; i < kExpiringReads; ++i) StartRange(/*serializable=*/i % 2 == 0, kShortTimeout);
   for (int i = 1; i <= kExpiringReads; ++i) {
     EXPECT_FALSE(calls[static_cast<size_t>(i)].done.get_future().get().ok());
   }
   ASSERT_TRUE(testing::Await(absl::Seconds(20),
-                             [&] { return observer.started_calls == 1 + kExpiringReads; }));
-  ASSERT_EQ(harness.node.last_deadline(), long_deadline);
+                             [&] { return observer.num_started_calls == 1 + kExpiringReads; }));
+  ASSERT_EQ(harness.node.max_deadline(), first_call_deadline);
   const absl::Duration expiry_time = harness.node.Now() + kShortTimeout;
   ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return harness.node.Now() > expiry_time; }));
   harness.node.HoldRanges(false);
-  EXPECT_EQ(Text(first.done.get_future().get()), "OK");
+  EXPECT_EQ(Text(first_call.done.get_future().get()), "OK");
   EXPECT_EQ(Text(StartRange(/*serializable=*/false).done.get_future().get()), "OK");
   EXPECT_EQ(harness.node.ranges_started(), 2u);
 }
 
-TEST_F(AbandonedReadsTest, SlowRangeIsPreempted) {
+TEST_F(AbandonedReadsTest, SlowRangeRestartsAndUnblocksQueuedReads) {
   harness.node.HoldRanges(true);
   StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
   StartRange(/*serializable=*/true, absl::Hours(1));
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 2; }));
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.num_started_calls == 2; }));
   EXPECT_EQ(harness.node.ranges_started(), 1u);
   harness.node.Advance(absl::Seconds(31));
   EXPECT_TRUE(testing::Await(absl::Seconds(20), [&] { return harness.node.ranges_started() == 3; }))
@@ -197,7 +199,7 @@ TEST_F(AbandonedReadsTest, SlowRangeIsPreempted) {
 TEST_F(AbandonedReadsTest, PointReadsBypassRangeConcurrencyLimit) {
   harness.node.HoldRanges(true);
   for (const bool serializable : {true, false, true, true, false}) StartRange(serializable);
-  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.started_calls == 5; }));
+  ASSERT_TRUE(testing::Await(absl::Seconds(20), [&] { return observer.num_started_calls == 5; }));
   EXPECT_EQ(PointRead(/*serializable=*/false), "OK");
   EXPECT_EQ(PointRead(/*serializable=*/true), "OK");
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));

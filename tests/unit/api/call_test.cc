@@ -29,10 +29,10 @@ TEST_F(CallTest, MapsNodeFailuresToEtcdErrors) {
       {group::Failure::kOverloaded, "8 etcdserver: too many requests"},
       {group::Failure::kStopped, "14 etcdserver: server stopped"},
   };
-  for (const auto& [failure, text] : cases) {
+  for (const auto& [failure, expected_error] : cases) {
     harness.node.FailWith(failure);
-    EXPECT_EQ(Text(Put("a", "1")), text);
-    EXPECT_EQ(Text(Range(PointReadRequest("a"))), text);
+    EXPECT_EQ(Text(Put("a", "1")), expected_error);
+    EXPECT_EQ(Text(Range(PointReadRequest("a"))), expected_error);
     EXPECT_EQ(Text(Range(PointReadRequest("a", /*serializable=*/true))), "OK");
   }
   harness.node.FailWith(group::Failure::kTimeout);
@@ -80,10 +80,10 @@ TEST_F(CallTest, HasLeaderMetadataFailsFastWithoutLeader) {
   EXPECT_EQ(put(true), "OK");
   harness.node.SetLeader(NodeId());
   EXPECT_EQ(put(true), "14 etcdserver: no leader");
-  EXPECT_EQ(put(false), "OK");  // Without the metadata, the call is proposed anyway.
+  EXPECT_EQ(put(false), "OK");  // Without "hasleader", the write is proposed anyway.
 }
 
-TEST_F(CallTest, WaitsForMinRevisionAndRejectsFutureRevision) {
+TEST_F(CallTest, WaitsForMinRevisionAndFailsIfItDoesNotExist) {
   const auto range = [&](const char* min_revision, bool serializable) {
     Context context;
     context.AddMetadata("synod-min-revision", min_revision);
@@ -92,8 +92,8 @@ TEST_F(CallTest, WaitsForMinRevisionAndRejectsFutureRevision) {
   };
   ASSERT_TRUE(Put("a", "1").ok());
   EXPECT_EQ(Text(range("2", true)), "OK");
-  // Revision 3 is not applied yet, so the call waits for a linearizable read. The write is applied
-  // in the meantime.
+  // The node has not reached revision 3 yet, so the call waits for a linearizable read. While it
+  // waits, the write that creates revision 3 is applied.
   harness.node.Stall(true);
   auto pending_range = std::async(std::launch::async, [&] { return Text(range("3", true)); });
   ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
@@ -101,10 +101,10 @@ TEST_F(CallTest, WaitsForMinRevisionAndRejectsFutureRevision) {
   harness.node.Stall(false);
   EXPECT_EQ(pending_range.get(), "OK");
   // Revision 4 does not exist even after a linearizable read.
-  const grpc::Status rejection = range("4", true);
-  EXPECT_EQ(rejection.error_code(), StatusCode::UNAVAILABLE);
-  EXPECT_NE(rejection.error_message().find("this member's revision 3"), std::string::npos)
-      << rejection.error_message();
+  const grpc::Status rejection_status = range("4", true);
+  EXPECT_EQ(rejection_status.error_code(), StatusCode::UNAVAILABLE);
+  EXPECT_NE(rejection_status.error_message().find("this member's revision 3"), std::string::npos)
+      << rejection_status.error_message();
   EXPECT_EQ(range("four", true).error_code(), StatusCode::INVALID_ARGUMENT);
 }
 
@@ -130,29 +130,32 @@ TEST_F(CallTest, WriteCarriesRequestId) {
             "3 synod: synod-request-id is too long (81 bytes, limit 80)");
 }
 
-TEST_F(CallTest, KeepsServingAfterCancelledCalls) {
+TEST_F(CallTest, KeepsServingAfterCanceledCalls) {
   harness.node.Stall(true);
   constexpr int kCalls = 50;
   {
     grpc::ClientContext contexts[kCalls];
     pb::PutResponse put_responses[kCalls];
     pb::RangeResponse range_responses[kCalls];
-    std::vector<std::promise<grpc::Status>> done(kCalls);
+    std::vector<std::promise<grpc::Status>> done_promises(kCalls);
     pb::PutRequest put;
     put.set_key("a");
     const pb::RangeRequest range = PointReadRequest("a");
     for (int i = 0; i < kCalls; ++i) {
-      const auto finish = [&promise = done[i]](grpc::Status status) { promise.set_value(status); };
+      const auto finish = [&promise = done_promises[i]](grpc::Status status) {
+        promise.set_value(status);
+      };
       if (i % 2 == 0) {
         kv->async()->Put(&contexts[i], &put, &put_responses[i], finish);
       } else {
         kv->async()->Range(&contexts[i], &range, &range_responses[i], finish);
       }
     }
-    // Each put is a separate request. Reads from the same event loop iteration are batched.
+    // Each put reaches the node as a separate request. Reads that arrive in the same event loop
+    // iteration are batched, so all reads together may produce only one request.
     ASSERT_TRUE(harness.node.AwaitStalledRequests(kCalls / 2 + 1));
     for (grpc::ClientContext& context : contexts) context.TryCancel();
-    for (auto& call_done : done) {
+    for (auto& call_done : done_promises) {
       EXPECT_EQ(call_done.get_future().get().error_code(), StatusCode::CANCELLED);
     }
   }
@@ -163,15 +166,15 @@ TEST_F(CallTest, KeepsServingAfterCancelledCalls) {
 
 class CallCounter final : public CallObserver {
  public:
-  void OnCallStarted(Method) override { ++started_calls; }
+  void OnCallStarted(Method) override { ++num_started_calls; }
   void OnCallFinished(Method method, const absl::Status& status, absl::Duration latency) override {
     absl::MutexLock lock(&mutex);
-    ++finished_calls[{method, status.code()}];
+    ++finished_call_counts[{method, status.code()}];
     EXPECT_GE(latency, absl::ZeroDuration());
   }
-  std::atomic<int> started_calls = 0;
+  std::atomic<int> num_started_calls = 0;
   absl::Mutex mutex;
-  std::map<std::pair<Method, absl::StatusCode>, int> finished_calls ABSL_GUARDED_BY(mutex);
+  std::map<std::pair<Method, absl::StatusCode>, int> finished_call_counts ABSL_GUARDED_BY(mutex);
 };
 
 TEST(CallObserverTest, CountsCallsByStatusCode) {
@@ -187,10 +190,10 @@ TEST(CallObserverTest, CountsCallsByStatusCode) {
     pb::PutResponse response;
     kv->Put(&context, request, &response);
   }
-  EXPECT_EQ(counter.started_calls, 3);
+  EXPECT_EQ(counter.num_started_calls, 3);
   absl::MutexLock lock(&counter.mutex);
-  EXPECT_EQ((counter.finished_calls[{Method::kPut, absl::StatusCode::kOk}]), 2);
-  EXPECT_EQ((counter.finished_calls[{Method::kPut, absl::StatusCode::kInvalidArgument}]), 1);
+  EXPECT_EQ((counter.finished_call_counts[{Method::kPut, absl::StatusCode::kOk}]), 2);
+  EXPECT_EQ((counter.finished_call_counts[{Method::kPut, absl::StatusCode::kInvalidArgument}]), 1);
 }
 
 }  // namespace

@@ -16,7 +16,8 @@ namespace {
 
 class ChangeWaitsTest : public ::testing::Test {
  protected:
-  // Starts a wait. Its notification is recorded as "ID STATUS", followed by "+" if it has events.
+  // Starts a wait. Its notification is recorded as "ID STATUS", followed by "+" if the notification
+  // includes events.
   void Begin(uint64_t id, watch::WatchRequest request) {
     waits.Begin(id, {.watch_requests = {std::move(request)}}, node.View()->revision(),
                 [this, id](const absl::Status& status, const std::string& events) {
@@ -25,8 +26,9 @@ class ChangeWaitsTest : public ::testing::Test {
                 });
   }
   void RunUntilIdle() {
-    while (hub.RunOnce(*node.View()) == watch::Hub::RunResult::kMore) waits.NotifyChanged();
-    waits.NotifyChanged();
+    while (hub.RunOnce(*node.View()) == watch::Hub::RunResult::kMore)
+      waits.CompleteTriggeredWaits();
+    waits.CompleteTriggeredWaits();
   }
   void PutKey(const std::string& key) { node.Apply(kv::PutRequest{.key = key}); }
 
@@ -60,7 +62,7 @@ TEST_F(ChangeWaitsTest, ReportsCompactionAsChange) {
   EXPECT_EQ(notifications, std::vector<std::string>{"1 OK"});
 }
 
-TEST_F(ChangeWaitsTest, RejectsWaitsAboveWatcherMemoryLimit) {
+TEST_F(ChangeWaitsTest, RejectsWaitsThatExceedWatcherMemoryLimit) {
   const std::string key(1 << 20, 'k');
   uint64_t id = 0;
   while (notifications.empty() && id < 100) Begin(++id, {.key = key});

@@ -27,17 +27,17 @@ using grpc::health::v1::Health;
 using grpc::health::v1::HealthCheckRequest;
 using grpc::health::v1::HealthCheckResponse;
 
-TEST(ClusterServiceTest, MemberListIsLinearizableOnRequest) {
+TEST(ClusterServiceTest, MemberListIsLinearizableOnlyIfRequested) {
   ServedNode harness;
   auto cluster = pb::Cluster::NewStub(harness.channel);
-  const auto list = [&](bool linearizable, pb::MemberListResponse* response) {
+  const auto list_members = [&](bool linearizable, pb::MemberListResponse* response) {
     Context context;
     pb::MemberListRequest request;
     request.set_linearizable(linearizable);
     return cluster->MemberList(&context, request, response);
   };
   pb::MemberListResponse response;
-  ASSERT_TRUE(list(true, &response).ok());
+  ASSERT_TRUE(list_members(true, &response).ok());
   ASSERT_EQ(response.members_size(), 2);
   EXPECT_EQ(response.members(0).id(), 0xa1u);
   EXPECT_EQ(response.members(0).name(), "n1");
@@ -49,13 +49,13 @@ TEST(ClusterServiceTest, MemberListIsLinearizableOnRequest) {
   EXPECT_EQ(response.header().member_id(), 0xa1u);
 
   harness.node.FailWith(group::Failure::kNoLeader);
-  EXPECT_EQ(list(true, &response).error_message(), "etcdserver: no leader");
-  EXPECT_TRUE(list(false, &response).ok());
+  EXPECT_EQ(list_members(true, &response).error_message(), "etcdserver: no leader");
+  EXPECT_TRUE(list_members(false, &response).ok());
 }
 
 class HealthTest : public testing::Test {
  protected:
-  // Reads until `expected` arrives. Returns false if the stream ends first.
+  // Reads responses until one has the `expected` status. Returns false if the stream ends first.
   static bool ReadUntil(grpc::ClientReader<HealthCheckResponse>& stream,
                         HealthCheckResponse::ServingStatus expected) {
     HealthCheckResponse response;
@@ -69,7 +69,7 @@ class HealthTest : public testing::Test {
   std::unique_ptr<Health::Stub> health = Health::NewStub(harness.channel);
 };
 
-TEST_F(HealthTest, ReflectsLeaderQuorumAndDiskState) {
+TEST_F(HealthTest, ReportsNotServingWithoutLeaderQuorumOrWorkingDisk) {
   Context context;
   auto watch = health->Watch(&context, HealthCheckRequest());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
@@ -77,15 +77,16 @@ TEST_F(HealthTest, ReflectsLeaderQuorumAndDiskState) {
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
   harness.node.SetLeader(NodeId(0xa2));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
-  // Losing quorum contact triggers no callback, so the server must detect it by polling.
+  // No callback fires when the node loses contact with a quorum, so the server must poll for this
+  // condition.
   harness.node.SetQuorumContactAge(absl::Seconds(4));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
   harness.node.SetQuorumContactAge(absl::ZeroDuration());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
   // With a hung or full disk, the node stays in contact with the leader but cannot serve requests.
-  harness.node.SetStalledFor(absl::Seconds(4));
+  harness.node.SetStallDuration(absl::Seconds(4));
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::NOT_SERVING));
-  harness.node.SetStalledFor(absl::ZeroDuration());
+  harness.node.SetStallDuration(absl::ZeroDuration());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
 }
 
@@ -176,9 +177,9 @@ class ViewTest : public testing::Test {
 TEST_F(ViewTest, SendsViewInitiallyOnChangeAndPeriodically) {
   harness.node.Apply(kv::PutRequest{.key = "a"});
   Context context(absl::Hours(2));
-  auto views = Watch(context, 3'600'000);
+  auto view_stream = Watch(context, 3'600'000);
   cluster::v1::View view;
-  ASSERT_TRUE(views->Read(&view));
+  ASSERT_TRUE(view_stream->Read(&view));
   EXPECT_EQ(view.cluster_id(), 0xc1u);
   EXPECT_EQ(view.member_id(), 0xa1u);
   EXPECT_EQ(view.name(), "n1");
@@ -195,46 +196,46 @@ TEST_F(ViewTest, SendsViewInitiallyOnChangeAndPeriodically) {
   EXPECT_EQ(view.load().requests_in_flight(), 5u);
 
   harness.node.SetLeader(NodeId(0xa2));
-  ASSERT_TRUE(views->Read(&view));
+  ASSERT_TRUE(view_stream->Read(&view));
   EXPECT_EQ(view.leader_id(), 0xa2u);
   EXPECT_FALSE(view.leading());
 
-  // Views are also sent periodically without a change. The requested 1 ms interval is raised to the
-  // minimum of 20 ms.
+  // Views are also sent periodically, even if nothing has changed. The requested 1 ms interval is
+  // raised to the minimum of 20 ms.
   Context fast_context;
   auto fast_stream = Watch(fast_context, 1);
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(fast_stream->Read(&view));
 }
 
-// Intervals must not use the wall clock, which can jump backward.
+// The interval between views must not be measured with the wall clock, which can jump backward.
 TEST_F(ViewTest, IntervalsUseNodeClock) {
   Context context(absl::Hours(2));
-  auto views = Watch(context, 3'600'000);
+  auto view_stream = Watch(context, 3'600'000);
   cluster::v1::View view;
-  ASSERT_TRUE(views->Read(&view));
+  ASSERT_TRUE(view_stream->Read(&view));
   harness.node.Advance(absl::Hours(1));
-  ASSERT_TRUE(views->Read(&view));
+  ASSERT_TRUE(view_stream->Read(&view));
 }
 
 TEST_F(ViewTest, SlowReaderGetsOnlyLatestView) {
   // Use views of about 1 MB so that only a few fit in the connection's buffers.
   const std::string name(1 << 20, 'n');
   Context context(absl::Hours(2));
-  auto views = Watch(context, 3'600'000);
-  constexpr uint64_t kChanges = 200;
-  for (uint64_t i = 0; i < kChanges; ++i) {
+  auto view_stream = Watch(context, 3'600'000);
+  constexpr uint64_t kNumChanges = 200;
+  for (uint64_t i = 0; i < kNumChanges; ++i) {
     harness.node.SetMembers({{NodeId(0xa1), name, {}, {}, false}});
   }
   cluster::v1::View view;
-  uint64_t reads = 0;
+  uint64_t num_views_read = 0;
   do {
-    ASSERT_TRUE(views->Read(&view));
-    ++reads;
-  } while (view.configuration_version() < 3 + kChanges);
-  EXPECT_LT(reads, kChanges / 2);
+    ASSERT_TRUE(view_stream->Read(&view));
+    ++num_views_read;
+  } while (view.configuration_version() < 3 + kNumChanges);
+  EXPECT_LT(num_views_read, kNumChanges / 2);
 }
 
-TEST_F(ViewTest, StreamsShareRateLimitPerHost) {
+TEST_F(ViewTest, StreamsFromOneHostShareRateLimit) {
   ASSERT_NO_FATAL_FAILURE(OpenIdleStreams(199));
   cluster::v1::View view;
   const absl::Duration start = harness.node.Now();
@@ -242,7 +243,7 @@ TEST_F(ViewTest, StreamsShareRateLimitPerHost) {
   auto fast_stream = Watch(context, 1);
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(fast_stream->Read(&view));
   EXPECT_GE(harness.node.Now() - start, absl::Milliseconds(200))
-      << "200 streams share 2,000 views per second";
+      << "the 200 streams share a limit of 2,000 views per second";
 }
 
 TEST_F(ViewTest, LimitsStreamsAndEndsThemOnShutdown) {
@@ -284,14 +285,14 @@ struct V1Alpha {
 using Versions = testing::Types<V1, V1Alpha>;
 TYPED_TEST_SUITE(ReflectionTest, Versions);
 
-TYPED_TEST(ReflectionTest, ListsAndDescribes) {
+TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
   using Request = typename TypeParam::Request;
   ServedNode harness;
   Context context;
   auto stream = TypeParam::Service::NewStub(harness.channel)->ServerReflectionInfo(&context);
-  const auto round_trip = [&](auto&& set) {
+  const auto round_trip = [&](auto&& fill_request) {
     Request request;
-    set(request);
+    fill_request(request);
     typename TypeParam::Response response;
     EXPECT_TRUE(stream->Write(request));
     EXPECT_TRUE(stream->Read(&response));
@@ -299,8 +300,9 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
   };
 
   std::set<std::string> services;
-  const auto listed = round_trip([](Request& r) { r.set_list_services(""); });
-  for (const auto& one : listed.list_services_response().service()) services.insert(one.name());
+  const auto list_response = round_trip([](Request& r) { r.set_list_services(""); });
+  for (const auto& listed_service : list_response.list_services_response().service())
+    services.insert(listed_service.name());
   const std::set<std::string> expected = {"etcdserverpb.KV",
                                           "etcdserverpb.Cluster",
                                           "etcdserverpb.Maintenance",
@@ -315,7 +317,8 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
                                           "grpc.reflection.v1alpha.ServerReflection"};
   EXPECT_EQ(services, expected);
 
-  // Every listed service can be described, and every import is sent at least once.
+  // The server returns descriptors for every listed service, and it sends every imported file at
+  // least once.
   std::set<std::string> files;
   std::set<std::string> imports;
   for (const std::string& service : services) {
@@ -347,11 +350,11 @@ TYPED_TEST(ReflectionTest, ListsAndDescribes) {
             StatusCode::NOT_FOUND);
   EXPECT_EQ(round_trip([](Request&) {}).error_response().error_code(),
             StatusCode::INVALID_ARGUMENT);
-  const auto extensions = round_trip(
+  const auto extensions_response = round_trip(
       [](Request& r) { r.set_all_extension_numbers_of_type("etcdserverpb.PutRequest"); });
-  EXPECT_EQ(extensions.all_extension_numbers_response().base_type_name(),
+  EXPECT_EQ(extensions_response.all_extension_numbers_response().base_type_name(),
             "etcdserverpb.PutRequest");
-  EXPECT_EQ(extensions.all_extension_numbers_response().extension_number_size(), 0);
+  EXPECT_EQ(extensions_response.all_extension_numbers_response().extension_number_size(), 0);
   stream->WritesDone();
   EXPECT_TRUE(stream->Finish().ok());
 }

@@ -9,7 +9,7 @@
 namespace synod::api {
 namespace {
 
-TEST(EtcdCodecTest, AppendPairMatchesProtobufEncoding) {
+TEST(EtcdCodecTest, AppendKeyValueMatchesProtobufEncoding) {
   kv::RangeResponse response;
   for (const size_t size : {0, 1, 127, 128, 16383, 16384, 3000000}) {
     for (const int64_t number : {int64_t{0}, int64_t{1}, int64_t{128}, INT64_MAX, int64_t{-1}}) {

@@ -1,4 +1,5 @@
-// Checks that other principals are still served when one principal exhausts its share of a limit.
+// Each user or anonymous client may use only a share of each server-wide resource limit. These
+// tests check that others are still served when one of them has used up its share.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -23,8 +24,9 @@ using ::testing::StartsWith;
 
 class FairLimitsTest : public AuthFixture {
  protected:
-  // Creates a watcher on a new stream. Returns the reason if it is rejected.
-  static std::string Watch(RawClient& client, std::string key) {
+  // Creates a watcher on a new stream. Returns an empty string on success, and otherwise the reason
+  // for the rejection.
+  static std::string CreateWatcher(RawClient& client, std::string key) {
     etcdserverpb::WatchRequest request;
     request.mutable_create_request()->set_key(std::move(key));
     const int32_t id = client.Start(Method::kWatch, GrpcFrame(request), /*end=*/false);
@@ -40,8 +42,8 @@ class FairLimitsTest : public AuthFixture {
     return client.Start(Method::kAuthenticate, GrpcFrame(request));
   }
 
-  // Starts a backup and returns "started" once the first bytes arrive. The backup then stalls
-  // unless the client uses auto_window_update.
+  // Starts a backup. Returns "started" once the response headers arrive, or the status if the call
+  // has already ended. The backup then stalls, unless the client has auto_window_update enabled.
   static std::string StartBackup(RawClient& client) {
     const int32_t id = client.Start(Method::kSnapshot, WithGrpcPrefix(""));
     client.peer().IncreaseConnectionWindow(1 << 20);
@@ -62,32 +64,32 @@ TEST_F(FairLimitsTest, OneUserCannotExhaustWatcherMemory) {
   ServeWithAuth();
   for (size_t key_bytes = 2'000'000; key_bytes > 0; key_bytes /= 8) {
     std::string reason;
-    while (reason.empty()) reason = Watch(NewClient("u"), std::string(key_bytes, 'k'));
+    while (reason.empty()) reason = CreateWatcher(NewClient("u"), std::string(key_bytes, 'k'));
     ASSERT_THAT(reason, HasSubstr("watcher memory"));
   }
   RawClient& root = NewClient("root");
-  EXPECT_EQ(Watch(root, std::string(100'000, 'k')), "");
+  EXPECT_EQ(CreateWatcher(root, std::string(100'000, 'k')), "");
 
   v3lockpb::LockRequest lock;
   lock.set_name("lock");
   lock.set_lease(1);
-  const int32_t waiter = root.Start(Method::kLock, GrpcFrame(lock));
+  const int32_t lock_stream_id = root.Start(Method::kLock, GrpcFrame(lock));
   ASSERT_TRUE(
       root.Await([&] { return node_.View()->Range({.key = "lock/1"}).response.count > 0; }));
-  ASSERT_EQ(Watch(root, "k"), "");  // Gives the waiter time to reach the watch thread.
+  ASSERT_EQ(CreateWatcher(root, "k"), "");  // Gives the Lock call time to start its watch.
   node_.Apply(kv::DeleteRangeRequest{.key = "lock/0"});
-  EXPECT_EQ(root.AwaitStatus(waiter), "OK");
+  EXPECT_EQ(root.AwaitStatus(lock_stream_id), "OK");
 }
 
 TEST_F(FairLimitsTest, FailedLoginsDoNotDelayAnotherClient) {
   ApplyAuthChange(kv::ChangePassword{"root", *HashPassword("pass", 8)});
   options_.request_timeout = absl::Minutes(5);
   ServeWithAuth();
-  for (const int connections : {1, 100}) {
+  for (const int num_connections : {1, 100}) {
     std::vector<std::pair<RawClient*, int32_t>> attempts;
-    for (int i = 0; i < connections; ++i) {
+    for (int i = 0; i < num_connections; ++i) {
       RawClient& attacker = NewClient("");
-      for (int j = 0; j < 400 / connections; ++j) {
+      for (int j = 0; j < 400 / num_connections; ++j) {
         attempts.emplace_back(&attacker, StartLogin(attacker, "root", "wrong"));
       }
       attacker.peer().Step(0);
@@ -95,16 +97,16 @@ TEST_F(FairLimitsTest, FailedLoginsDoNotDelayAnotherClient) {
     attempts.back().first->AwaitStatus(StartLogin(*attempts.back().first, "u", "wrong"));
     RawClient& root = NewClient("");
     EXPECT_EQ(root.AwaitStatus(StartLogin(root, "root", "pass")), "OK");
-    const auto pending_attempts = std::ranges::count_if(attempts, [](const auto& attempt) {
+    const auto num_pending_attempts = std::ranges::count_if(attempts, [](const auto& attempt) {
       attempt.first->peer().Step(0);
       return !attempt.first->stream(attempt.second).ended;
     });
-    EXPECT_GT(pending_attempts, 100) << connections << " connections";
+    EXPECT_GT(num_pending_attempts, 100) << num_connections << " connections";
     clients_.clear();
   }
 }
 
-TEST_F(FairLimitsTest, BackupSlotsAreSharedFairlyAndRequireAuthorization) {
+TEST_F(FairLimitsTest, BackupLimitIsSharedFairlyAmongAuthorizedUsers) {
   node_.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
   ServeWithAuth();
   for (const char* user : {"", "u"}) {
@@ -123,19 +125,19 @@ TEST_F(FairLimitsTest, BackupSlotsAreSharedFairlyAndRequireAuthorization) {
 TEST_F(FairLimitsTest, OneUserCannotExhaustLongLivedCallLimit) {
   options_.max_long_lived_calls = 32;
   ServeWithAuth();
-  for (int i = 0; i < 30; ++i) ASSERT_EQ(Watch(NewClient("u"), "k"), "");
-  EXPECT_EQ(Watch(NewClient("u"), "k"), "8 etcdserver: too many requests");
-  EXPECT_EQ(Watch(NewClient("root"), "k"), "");
+  for (int i = 0; i < 30; ++i) ASSERT_EQ(CreateWatcher(NewClient("u"), "k"), "");
+  EXPECT_EQ(CreateWatcher(NewClient("u"), "k"), "8 etcdserver: too many requests");
+  EXPECT_EQ(CreateWatcher(NewClient("root"), "k"), "");
 }
 
-TEST_F(FairLimitsTest, AnonymousStreamsDoNotReduceUserShare) {
+TEST_F(FairLimitsTest, AnonymousStreamsDoNotReduceCallLimitOfUser) {
   options_.max_long_lived_calls = 32;
   ServeWithAuth();
-  for (int i = 0; i < 32; ++i) ASSERT_NE(Watch(NewClient(""), "k"), "");
-  for (int i = 0; i < 30; ++i) ASSERT_EQ(Watch(NewClient("u"), "k"), "");
+  for (int i = 0; i < 32; ++i) ASSERT_NE(CreateWatcher(NewClient(""), "k"), "");
+  for (int i = 0; i < 30; ++i) ASSERT_EQ(CreateWatcher(NewClient("u"), "k"), "");
 }
 
-TEST_F(FairLimitsTest, ForgedClientNamesDoNotIncreaseShare) {
+TEST_F(FairLimitsTest, ForgedClientNamesDoNotRaiseCallLimit) {
   options_.max_long_lived_calls = 32;
   Serve();
   RawClient& forger = NewClient("");
@@ -143,16 +145,16 @@ TEST_F(FairLimitsTest, ForgedClientNamesDoNotIncreaseShare) {
     forger.Start(Method::kWatch, "", /*end=*/false, {{"synod-client", absl::StrCat(i, "/", i)}});
   }
   ASSERT_TRUE(test::SyncWithServer(forger.peer()));
-  EXPECT_EQ(Watch(NewClient(""), "k"), "");
+  EXPECT_EQ(CreateWatcher(NewClient(""), "k"), "");
 }
 
 TEST_F(FairLimitsTest, OneUserCannotExhaustRequestMemory) {
   ServeWithAuth();
-  // Each request with 40,000 compares reserves 7 MiB for decoding. The smaller requests use up the
-  // rest of the user's share.
-  for (const int compares : {40'000, 5'000, 600}) {
+  // The server reserves 7 MiB to decode each request with 40,000 comparisons. The smaller requests
+  // then use up the rest of the user's share of the request memory.
+  for (const int num_compares : {40'000, 5'000, 600}) {
     etcdserverpb::TxnRequest txn;
-    for (int i = 0; i < compares; ++i) txn.add_compare();
+    for (int i = 0; i < num_compares; ++i) txn.add_compare();
     for (bool rejected = false; !rejected;) {
       RawClient& client = NewClient("u");
       const int32_t id = client.Start(Method::kTxn, GrpcFrame(txn), /*end=*/false);

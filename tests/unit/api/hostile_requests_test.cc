@@ -36,7 +36,7 @@ std::string CompressedFrame(const std::string& message) {
 
 class HostileRequestsTest : public AuthFixture {
  protected:
-  // Sends compressed frames and leaves the stream open.
+  // Starts a call, sends the compressed `frames` and leaves the stream open.
   int32_t StartCompressed(RawClient& client, Method method, const std::string& frames) {
     return client.Start(method, frames, /*end=*/false, {{"grpc-encoding", "deflate"}});
   }
@@ -45,25 +45,25 @@ class HostileRequestsTest : public AuthFixture {
   const std::string unknown_field_{"\x7a\x00", 2};
 };
 
-TEST_F(HostileRequestsTest, RejectsMillionEmptyComparesBeforeParsing) {
+TEST_F(HostileRequestsTest, RejectsTxnWithTooManyComparesBeforeParsing) {
   Serve();
   RawClient client = Connect();
-  const std::string bomb = CompressedFrame(Repeat(empty_compare_, 1'000'000));
-  EXPECT_EQ(client.AwaitStatus(StartCompressed(client, Method::kTxn, bomb)),
+  const std::string compression_bomb = CompressedFrame(Repeat(empty_compare_, 1'000'000));
+  EXPECT_EQ(client.AwaitStatus(StartCompressed(client, Method::kTxn, compression_bomb)),
             "3 etcdserver: too many operations in txn request");
 }
 
 TEST_F(HostileRequestsTest, LimitsUnknownFieldsInAllCallTypes) {
   Serve();
   RawClient client = Connect();
-  const std::string bomb = CompressedFrame(Repeat(unknown_field_, 1'000'000));
+  const std::string compression_bomb = CompressedFrame(Repeat(unknown_field_, 1'000'000));
   for (const Method method : {Method::kRange, Method::kWatch, Method::kLeaseKeepAlive}) {
-    EXPECT_THAT(client.AwaitStatus(StartCompressed(client, method, bomb)),
+    EXPECT_THAT(client.AwaitStatus(StartCompressed(client, method, compression_bomb)),
                 StartsWith("3 synod: the request has too many fields"));
   }
   for (const Method method : {Method::kAuthenticate, Method::kHealthCheck, Method::kHealthWatch,
                               Method::kWatchView, Method::kReflection}) {
-    EXPECT_THAT(client.AwaitStatus(StartCompressed(client, method, bomb)),
+    EXPECT_THAT(client.AwaitStatus(StartCompressed(client, method, compression_bomb)),
                 StartsWith("8 grpc: received message larger than max"));
   }
 }
@@ -71,7 +71,7 @@ TEST_F(HostileRequestsTest, LimitsUnknownFieldsInAllCallTypes) {
 TEST_F(HostileRequestsTest, CountsDecodedSizeOfOpenRequestsAgainstMemoryLimit) {
   Serve();
   RawClient client = Connect();
-  const std::string request = CompressedFrame(Repeat(empty_compare_, 40'000));  // 80 KB
+  const std::string request = CompressedFrame(Repeat(empty_compare_, 40'000));  // 80 KB inflated
   int32_t last_stream_id = 0;
   for (int i = 0; i < 20; ++i) last_stream_id = StartCompressed(client, Method::kTxn, request);
   EXPECT_EQ(client.AwaitStatus(last_stream_id), "8 etcdserver: too many requests");
@@ -82,11 +82,11 @@ TEST_F(HostileRequestsTest, RejectsAnonymousCallBeforeReadingMessage) {
   RawClient client = Connect();
   const std::string invalid_deflate_frame("\1\0\0\0\1x", 6);
   EXPECT_EQ(client.AwaitStatus(StartCompressed(client, Method::kTxn, invalid_deflate_frame)),
-            kNoUserError);
-  EXPECT_EQ(client.AwaitStatus(client.StartJson(Method::kTxn, "not JSON")), kNoUserError);
+            kEmptyUserNameError);
+  EXPECT_EQ(client.AwaitStatus(client.StartJson(Method::kTxn, "not JSON")), kEmptyUserNameError);
 }
 
-TEST_F(HostileRequestsTest, BuffersAtMostOneMessageDuringAdmission) {
+TEST_F(HostileRequestsTest, BuffersAtMostOneMessageBeforeCallIsAuthorized) {
   options_.max_request_bytes = 1 << 10;
   options_.request_timeout = absl::Minutes(5);
   ServeWithAuth();
@@ -104,7 +104,7 @@ TEST_F(HostileRequestsTest, DoesNotProposeUnauthorizedWrite) {
   request.set_key("k");
   RawClient client = Connect("nobody");
   EXPECT_EQ(client.AwaitStatus(client.Start(Method::kDeleteRange, GrpcFrame(request))),
-            kDeniedError);
+            kPermissionDeniedError);
   EXPECT_EQ(node_.last_header().principal.user, "");
 
   ApplyAuthChangeOnNextSync(kv::GrantRole{"nobody", "all"});
@@ -114,7 +114,8 @@ TEST_F(HostileRequestsTest, DoesNotProposeUnauthorizedWrite) {
 TEST_F(HostileRequestsTest, EndsStreamOfHighlyCompressedMessages) {
   Serve();
   RawClient client = Connect();
-  // LeaseKeepAlive ignores range_end as an unknown field.
+  // A RangeRequest can serve as padding, because LeaseKeepAlive ignores its range_end field as
+  // unknown.
   etcdserverpb::RangeRequest padded_request;
   padded_request.set_range_end(std::string(1'000'000, 'x'));
   const std::string frames = Repeat(CompressedFrame(padded_request.SerializeAsString()), 100);
@@ -122,7 +123,7 @@ TEST_F(HostileRequestsTest, EndsStreamOfHighlyCompressedMessages) {
               HasSubstr("disable compression"));
 }
 
-TEST_F(HostileRequestsTest, RejectsTooDeepOrTooWideJson) {
+TEST_F(HostileRequestsTest, RejectsJsonWithTooManyLevelsOrValues) {
   Serve();
   RawClient client = Connect();
   const std::string deep_json = "{\"compare\":" + Repeat("[", 10'000) + Repeat("]", 10'000) + "}";

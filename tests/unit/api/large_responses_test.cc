@@ -1,5 +1,6 @@
-// Tests for very large responses. The server builds them one at a time and rejects any above a size
-// limit, so reads cannot exhaust memory regardless of the number of clients.
+// Tests for very large responses. The server builds such responses one at a time, and it rejects a
+// request whose response would exceed a size limit. As a result, reads cannot exhaust memory, no
+// matter how many clients there are.
 #include <gtest/gtest.h>
 
 #include <deque>
@@ -51,7 +52,7 @@ TEST_F(LargeResponsesTest, RejectsTxnWithOversizedResponse) {
     pb::TxnResponse response;
     EXPECT_EQ(Text(kv->Txn(&context, txn, &response)), kTooLargeError);
   }
-  txn.add_failure()->mutable_request_put()->set_key("a");  // Forces the txn through the log.
+  txn.add_failure()->mutable_request_put()->set_key("a");  // Turns the txn into a write.
   Context context;
   pb::TxnResponse response;
   EXPECT_EQ(Text(kv->Txn(&context, txn, &response)),

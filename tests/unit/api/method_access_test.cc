@@ -29,16 +29,16 @@ using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
 enum class Effect {
-  kNone,    // Returns no stored data: health, reflection and the restricted view.
+  kNone,    // Returns no stored data (health checks, reflection, restricted cluster views).
   kLogin,   // Available to anonymous clients.
-  kRead,    // May be authorized against the local state.
-  kChange,  // Must be authorized against linearizable state.
+  kRead,    // May be authorized using the member's local, possibly stale state.
+  kChange,  // Must be authorized using up-to-date (linearizable) state.
 };
 
 struct AccessCase {
   etcd::Method method;
   Effect effect;
-  const char* request = "{}";  // A valid request, as JSON. "aw==" is the key "k".
+  const char* request = "{}";  // A valid request, as JSON. "aw==" is "k" in base64.
 };
 
 constexpr char kKeyJson[] = R"({"key":"aw=="})";
@@ -118,13 +118,15 @@ class MethodAccessTest : public AuthFixture {
  protected:
   MethodAccessTest() { node_.Apply(kv::LeaseGrantRequest{7, 60}); }
 
-  // Makes the call. Returns "served", the error text, or the cancel reason of a denied watcher.
-  static std::string CallAndGetResult(RawClient& client, const AccessCase& test_case, bool json) {
-    const int32_t id = json ? client.StartJson(test_case.method, test_case.request)
-                            : client.Start(test_case.method, EncodeRequest(test_case));
+  // Makes the call. Returns "served" on success and the error text on failure. If a watcher is
+  // denied, returns its cancel reason.
+  static std::string CallAndGetResult(RawClient& client, const AccessCase& test_case,
+                                      bool use_json) {
+    const int32_t id = use_json ? client.StartJson(test_case.method, test_case.request)
+                                : client.Start(test_case.method, EncodeRequest(test_case));
     const test::RawStream& stream = client.stream(id);
     EXPECT_TRUE(client.Await([&] { return stream.ended || !stream.data.empty(); }));
-    if (json ? stream.Header(":status") != "200" : stream.data.empty()) {
+    if (use_json ? stream.Header(":status") != "200" : stream.data.empty()) {
       return client.AwaitStatus(id);
     }
     const size_t error_offset = stream.data.find("rpc error");
@@ -134,15 +136,16 @@ class MethodAccessTest : public AuthFixture {
     return result;
   }
 
-  // Runs `check(case, json)` for each method over each protocol that serves it.
+  // Calls `check(test_case, use_json)` for each method, once for gRPC and once for the JSON
+  // gateway. Skips the second call if the gateway does not serve the method.
   template <class Check>
   static void ForEachCase(Check check) {
     for (const AccessCase& test_case : kCases) {
-      for (const bool json : {false, true}) {
-        if (json && etcd::GetMethodInfo(test_case.method).gateway_path.empty()) continue;
+      for (const bool use_json : {false, true}) {
+        if (use_json && etcd::GetMethodInfo(test_case.method).gateway_path.empty()) continue;
         SCOPED_TRACE(absl::StrCat(etcd::GetMethodInfo(test_case.method).path,
-                                  json ? " via the JSON gateway" : ""));
-        check(test_case, json);
+                                  use_json ? " via the JSON gateway" : ""));
+        check(test_case, use_json);
       }
     }
   }
@@ -172,36 +175,36 @@ TEST_F(MethodAccessTest, TableCoversAllServedMethods) {
 
 TEST_F(MethodAccessTest, AnonymousClientsCanOnlyLogIn) {
   ServeWithAuth();
-  const Slot applied = node_.View()->applied();
+  const Slot applied_slot_before = node_.View()->applied();
   RawClient client = Connect();
-  ForEachCase([&](const AccessCase& test_case, bool json) {
+  ForEachCase([&](const AccessCase& test_case, bool use_json) {
     const bool is_allowed = test_case.effect == Effect::kNone || test_case.effect == Effect::kLogin;
-    EXPECT_THAT(CallAndGetResult(client, test_case, json),
+    EXPECT_THAT(CallAndGetResult(client, test_case, use_json),
                 HasSubstr(is_allowed ? "served" : "user name is empty"));
   });
-  EXPECT_EQ(node_.View()->applied(), applied)
+  EXPECT_EQ(node_.View()->applied(), applied_slot_before)
       << "anonymous requests must not be written to the log";
 }
 
 TEST_F(MethodAccessTest, LaggingMemberRejectsAnonymousChangesAfterAuthEnable) {
   Serve();
   RawClient client = Connect();
-  ForEachCase([&](const AccessCase& test_case, bool json) {
+  ForEachCase([&](const AccessCase& test_case, bool use_json) {
     if (test_case.effect != Effect::kChange) return;
     ApplyAuthChangeOnNextSync(EnableAuth());
-    EXPECT_THAT(CallAndGetResult(client, test_case, json), HasSubstr("user name is empty"));
+    EXPECT_THAT(CallAndGetResult(client, test_case, use_json), HasSubstr("user name is empty"));
     ApplyAuthChange(kv::DisableAuth());
   });
 }
 
 TEST_F(MethodAccessTest, LaggingMemberRejectsChangesByDeletedUser) {
   ServeWithAuth();
-  ForEachCase([&](const AccessCase& test_case, bool json) {
+  ForEachCase([&](const AccessCase& test_case, bool use_json) {
     if (test_case.effect != Effect::kChange) return;
     RawClient client = Connect("admin");
     ApplyAuthChangeOnNextSync(kv::DeleteUser{"admin"});
     EXPECT_THAT(
-        CallAndGetResult(client, test_case, json),
+        CallAndGetResult(client, test_case, use_json),
         ::testing::ContainsRegex("invalid auth token|permission denied|user name not found"));
     ApplyAuthChange(kv::AddUser{"admin"});
     ApplyAuthChange(kv::GrantRole{"admin", "root"});
@@ -212,25 +215,28 @@ TEST_F(MethodAccessTest, AuthorizesLocalReadsWithoutQuorum) {
   ServeWithAuth();
   node_.FailWith(group::Failure::kNoLeader);
   RawClient root = Connect("root");
-  RawClient anonymous = Connect();
+  RawClient anonymous_client = Connect();
   const std::set<etcd::Method> local_methods = {kRange,  kRangeStream, kMemberList,
                                                 kStatus, kHash,        kSnapshot};
-  ForEachCase([&](const AccessCase& test_case, bool json) {
+  ForEachCase([&](const AccessCase& test_case, bool use_json) {
     if (!local_methods.contains(test_case.method)) return;
-    EXPECT_EQ(CallAndGetResult(root, test_case, json), "served");
-    EXPECT_EQ(CallAndGetResult(anonymous, test_case, json), kNoUserError);
+    EXPECT_EQ(CallAndGetResult(root, test_case, use_json), "served");
+    EXPECT_EQ(CallAndGetResult(anonymous_client, test_case, use_json), kEmptyUserNameError);
   });
   RawClient user = Connect("u");
-  EXPECT_EQ(CallAndGetResult(user, {kHash, Effect::kRead}, /*json=*/false), kDeniedError);
+  EXPECT_EQ(CallAndGetResult(user, {kHash, Effect::kRead}, /*use_json=*/false),
+            kPermissionDeniedError);
 }
 
-TEST_F(MethodAccessTest, ViewListsMembersOnlyToAuthenticatedCallers) {
+TEST_F(MethodAccessTest, OnlyAuthenticatedCallersSeeMembersInView) {
   using cluster::v1::View;
   node_.SetLeader(NodeId(0xa2));
   ServeWithAuth();
-  RawClient anonymous = Connect();
+  RawClient anonymous_client = Connect();
   const View restricted_view =
-      anonymous.AwaitMessages<View>(anonymous.Start(kWatchView, WithGrpcPrefix("")), 1).at(0);
+      anonymous_client
+          .AwaitMessages<View>(anonymous_client.Start(kWatchView, WithGrpcPrefix("")), 1)
+          .at(0);
   EXPECT_EQ(restricted_view.members_size(), 0);
   EXPECT_EQ(restricted_view.leader_id(), 0u);
   EXPECT_EQ(restricted_view.restriction().member_count(), 2u);
@@ -247,14 +253,14 @@ TEST_F(MethodAccessTest, StartingMemberServesOnlyHealthAndStatus) {
   node_.FailWith(group::Failure::kTimeoutNotApplied);
   StartServer();
   RawClient client = Connect();
-  ForEachCase([&](const AccessCase& test_case, bool json) {
+  ForEachCase([&](const AccessCase& test_case, bool use_json) {
     const bool is_allowed = test_case.effect == Effect::kNone || test_case.method == kStatus;
-    EXPECT_THAT(CallAndGetResult(client, test_case, json),
+    EXPECT_THAT(CallAndGetResult(client, test_case, use_json),
                 StartsWith(is_allowed ? "served" : "14 synod: this member has not caught up"));
   });
-  const int32_t put = client.Start(kPut, EncodeRequest({kPut, Effect::kChange, kKeyJson}));
-  client.AwaitStatus(put);
-  EXPECT_THAT(client.Metadata(put, etcd::kOutcomeKey), StartsWith("not-executed"));
+  const int32_t put_stream = client.Start(kPut, EncodeRequest({kPut, Effect::kChange, kKeyJson}));
+  client.AwaitStatus(put_stream);
+  EXPECT_THAT(client.Metadata(put_stream, etcd::kOutcomeKey), StartsWith("not-executed"));
 }
 
 TEST_F(MethodAccessTest, StartingMemberReportsNotServingAndMinimalStatus) {
@@ -273,14 +279,15 @@ TEST_F(MethodAccessTest, StartingMemberReportsNotServingAndMinimalStatus) {
   EXPECT_EQ(status.leader(), 0u);
   EXPECT_EQ(status.dbsize(), 0);
 
-  const int32_t views = client.Start(kWatchView, WithGrpcPrefix(""));
-  EXPECT_TRUE(client.AwaitMessages<cluster::v1::View>(views, 1).at(0).restriction().starting());
+  const int32_t view_stream = client.Start(kWatchView, WithGrpcPrefix(""));
+  EXPECT_TRUE(
+      client.AwaitMessages<cluster::v1::View>(view_stream, 1).at(0).restriction().starting());
 
-  const int32_t health = client.Start(kHealthWatch, WithGrpcPrefix(""));
-  EXPECT_EQ(client.AwaitMessages<HealthCheckResponse>(health, 1).at(0).status(),
+  const int32_t health_stream = client.Start(kHealthWatch, WithGrpcPrefix(""));
+  EXPECT_EQ(client.AwaitMessages<HealthCheckResponse>(health_stream, 1).at(0).status(),
             HealthCheckResponse::NOT_SERVING);
   node_.FailWith(group::Failure::kNone);
-  EXPECT_EQ(client.AwaitMessages<HealthCheckResponse>(health, 2).at(1).status(),
+  EXPECT_EQ(client.AwaitMessages<HealthCheckResponse>(health_stream, 2).at(1).status(),
             HealthCheckResponse::SERVING);
 }
 
@@ -290,17 +297,17 @@ TEST_F(MethodAccessTest, DefersCallsDuringStartupUntilFirstLinearizableRead) {
   ApplyAuthChangeOnNextSync(EnableAuth());
   StartServer();
   RawClient client = Connect();
-  const int32_t range =
+  const int32_t range_stream =
       client.Start(kRange, EncodeRequest({kRange, Effect::kRead, kSerializableKeyJson}));
-  const int32_t status = client.StartJson(kAuthStatus, "{}");
-  const int32_t cancelled_stream = client.Start(kWatch, "", /*end=*/false);
+  const int32_t status_stream = client.StartJson(kAuthStatus, "{}");
+  const int32_t canceled_stream = client.Start(kWatch, "", /*end=*/false);
   ASSERT_TRUE(test::SyncWithServer(client.peer()));
-  client.peer().Reset(cancelled_stream, NGHTTP2_CANCEL);
+  client.peer().Reset(canceled_stream, NGHTTP2_CANCEL);
   ASSERT_TRUE(test::SyncWithServer(client.peer()));
   node_.Stall(false);
-  EXPECT_EQ(client.AwaitStatus(range), kNoUserError);
-  EXPECT_EQ(client.AwaitStatus(status), "OK");
-  EXPECT_THAT(client.stream(status).data, HasSubstr(R"("enabled":true)"));
+  EXPECT_EQ(client.AwaitStatus(range_stream), kEmptyUserNameError);
+  EXPECT_EQ(client.AwaitStatus(status_stream), "OK");
+  EXPECT_THAT(client.stream(status_stream).data, HasSubstr(R"("enabled":true)"));
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
-// Checks that a misbehaving client affects only its own connection, and that the reason for closing
-// it is sent to the client or logged. A well-behaved client must still be served within two
-// iterations of the server's only event loop.
+// Checks that a misbehaving client affects only its own connection, and that the server reports why
+// it closed that connection, either to the client or in the log. The server has a single event
+// loop, and it must still serve a well-behaved client within two iterations of that loop.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <malloc.h>
@@ -34,7 +34,8 @@ using test::SyncWithServer;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// Returns a serializable point read, which the server handles directly on its event loop.
+// Returns the gRPC frame for a serializable point read. The server handles such reads directly on
+// its event loop.
 std::string PointReadFrame(const std::string& key) {
   etcdserverpb::RangeRequest range;
   range.set_key(key);
@@ -51,7 +52,7 @@ class MisbehavingClientsTest : public ::testing::Test {
     harness_->node.Apply(kv::PutRequest{.key = "a", .value = "small"});
     harness_->node.Apply(kv::PutRequest{.key = "large", .value = std::string(1'000'000, 'v')});
     healthy_client_ = Connect();
-    // Completes the handshake before the clock advances.
+    // Complete the HTTP/2 handshake before any test advances the clock.
     EXPECT_TRUE(SyncWithServer(*healthy_client_));
   }
 
@@ -105,7 +106,7 @@ class MisbehavingClientsTest : public ::testing::Test {
   }
 
   const SystemClock clock_;
-  std::string log_output_;  // Owned by the logger until log_ is destroyed.
+  std::string log_output_;  // Must not be read until log_ has been destroyed.
   std::unique_ptr<synod::Logger> log_ = std::make_unique<synod::Logger>(
       LogOptions(), &clock_,
       [this](absl::string_view line) { log_output_.append(line.data(), line.size()); });
@@ -113,50 +114,51 @@ class MisbehavingClientsTest : public ::testing::Test {
   std::unique_ptr<RawPeer> healthy_client_;
 };
 
-TEST_F(MisbehavingClientsTest, ClosesConnectionWithoutPreface) {
-  const auto silent = ConnectRaw();
-  const auto partial = ConnectRaw();
-  partial->WriteRaw("PRI * HTTP/2.0\r\n");
+TEST_F(MisbehavingClientsTest, ClosesConnectionThatSendsNoPreface) {
+  const auto silent_client = ConnectRaw();
+  const auto partial_preface_client = ConnectRaw();
+  partial_preface_client->WriteRaw("PRI * HTTP/2.0\r\n");
   AdvanceAndCheckServing(absl::ZeroDuration());  // Lets the server accept both connections.
   AdvanceAndCheckServing(absl::Seconds(9));
-  silent->Step(0);
-  EXPECT_FALSE(silent->closed());
+  silent_client->Step(0);
+  EXPECT_FALSE(silent_client->closed());
   AdvanceAndCheckServing(absl::Seconds(2));
-  EXPECT_TRUE(RunUntil({silent.get(), partial.get()},
-                       [&] { return silent->closed() && partial->closed(); }));
+  EXPECT_TRUE(RunUntil({silent_client.get(), partial_preface_client.get()}, [&] {
+    return silent_client->closed() && partial_preface_client->closed();
+  }));
   EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("timed out waiting for HTTP/2 preface and SETTINGS"));
 }
 
 TEST_F(MisbehavingClientsTest, ClosesConnectionOnPingTimeout) {
-  const auto idle = Connect();
-  const auto frozen = Connect();
-  ASSERT_TRUE(SyncWithServer(*idle) && SyncWithServer(*frozen));
+  const auto idle_client = Connect();
+  const auto frozen_client = Connect();
+  ASSERT_TRUE(SyncWithServer(*idle_client) && SyncWithServer(*frozen_client));
   AdvanceAndCheckServing(absl::Hours(2));
-  ASSERT_TRUE(RunUntil({idle.get()}, [&] { return idle->pings() == 1; }));
-  ASSERT_TRUE(SyncWithServer(*idle));
+  ASSERT_TRUE(RunUntil({idle_client.get()}, [&] { return idle_client->ping_count() == 1; }));
+  ASSERT_TRUE(SyncWithServer(*idle_client));
   AdvanceAndCheckServing(absl::Seconds(21));
-  EXPECT_TRUE(RunUntil({frozen.get()}, [&] { return frozen->closed(); }));
-  EXPECT_TRUE(SyncWithServer(*idle));
+  EXPECT_TRUE(RunUntil({frozen_client.get()}, [&] { return frozen_client->closed(); }));
+  EXPECT_TRUE(SyncWithServer(*idle_client));
   EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("keepalive PING timed out"));
 }
 
-TEST_F(MisbehavingClientsTest, SlowHttp2HeadersGetGoaway) {
+TEST_F(MisbehavingClientsTest, SendsGoawayIfHttp2HeadersArriveTooSlowly) {
   const auto client = Connect();
   ASSERT_TRUE(SyncWithServer(*client));
   const std::string request = test::GrpcRequest(1, "/etcdserverpb.KV/Range");
-  int seconds = 0;
-  for (; client->goaways() == 0 && seconds < 30; ++seconds) {
-    client->WriteRaw(request.substr(static_cast<size_t>(seconds), 1));
+  int elapsed_seconds = 0;
+  for (; client->goaway_count() == 0 && elapsed_seconds < 30; ++elapsed_seconds) {
+    client->WriteRaw(request.substr(static_cast<size_t>(elapsed_seconds), 1));
     AdvanceAndCheckServing(absl::Seconds(1));
     client->Step(0);
   }
-  EXPECT_LT(seconds, 30);
+  EXPECT_LT(elapsed_seconds, 30);
   EXPECT_THAT(client->goaway_debug_data(), HasSubstr("timed out reading request headers"));
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
   EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("timed out reading request headers"));
 }
 
-TEST_F(MisbehavingClientsTest, SlowHttp1HeadersGet408) {
+TEST_F(MisbehavingClientsTest, Returns408IfHttp1HeadersArriveTooSlowly) {
   const auto client = ConnectRaw();
   client->WriteRaw("GET /health HTTP/1.1\r\n");
   for (int i = 0; i < 10; ++i) {
@@ -205,7 +207,8 @@ TEST_F(MisbehavingClientsTest, ClosesConnectionOnContinuationFlood) {
   EXPECT_THAT(ShutdownAndGetLog(), HasSubstr("CONTINUATION"));
 }
 
-// The client opens all flow control windows and then freezes, as if its process were suspended.
+// The client advertises very large flow control windows and then stops reading, as if its process
+// were suspended.
 TEST_F(MisbehavingClientsTest, ClosesConnectionThatNeverReads) {
   const auto client =
       Connect({.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, (1u << 31) - 1}}});
@@ -277,7 +280,8 @@ class ConnectionGroup {
   std::vector<int> sockets_;
 };
 
-// Returns 5,000, or fewer if the file descriptor limit cannot cover both ends of each connection.
+// Returns 5,000, or fewer if the file descriptor limit is too low for both ends of that many
+// connections.
 size_t MaxTestConnections() {
   rlimit fd_limit{};
   getrlimit(RLIMIT_NOFILE, &fd_limit);
@@ -291,15 +295,15 @@ TEST_F(MisbehavingClientsTest, IdleConnectionsUseLittleMemory) {
   const size_t count = MaxTestConnections();
   const uint16_t port = harness_->server->ports().at(0);
   const size_t heap_bytes_before = mallinfo2().uordblks;
-  const ConnectionGroup idle(port, count, test::ClientPreface());
-  idle.AwaitResponses();
+  const ConnectionGroup idle_connections(port, count, test::ClientPreface());
+  idle_connections.AwaitResponses();
   EXPECT_LT(mallinfo2().uordblks - heap_bytes_before, count * kMaxBytesPerConnection);
   for (int i = 0; i < 3; ++i) AdvanceAndCheckServing(absl::Minutes(1));
 
-  const ConnectionGroup silent(port, count / 2, "");
-  ASSERT_TRUE(SyncWithServer(*Connect())) << "a later connection must be accepted";
+  const ConnectionGroup silent_connections(port, count / 2, "");
+  ASSERT_TRUE(SyncWithServer(*Connect())) << "the server must still accept new connections";
   AdvanceAndCheckServing(absl::Seconds(11));
-  silent.AwaitClosed();
+  silent_connections.AwaitClosed();
   AdvanceAndCheckServing(absl::ZeroDuration());
 }
 

@@ -16,7 +16,7 @@
 namespace synod::api {
 namespace {
 
-constexpr char kClientRejection[] = "not-executed;reason=rejected;fault=client";
+constexpr char kClientRejectionOutcome[] = "not-executed;reason=rejected;fault=client";
 constexpr char kPutJson[] = R"({"key":"YQ=="})";
 
 class OutcomesTest : public ::testing::Test {
@@ -32,7 +32,7 @@ class OutcomesTest : public ::testing::Test {
     return response;
   }
 
-  // Sends one gRPC message and returns the outcome of the trailers-only response.
+  // Sends one gRPC message and returns the synod-outcome header of the trailers-only response.
   std::string GrpcOutcome(etcd::Method method, const std::string& message,
                           test::Headers extra_headers = {}) {
     extra_headers.emplace_back("content-type", "application/grpc");
@@ -47,7 +47,7 @@ class OutcomesTest : public ::testing::Test {
   const std::string encoded_request_ = "\n\001a";  // Key "a"; valid for both Put and Range.
 };
 
-TEST_F(OutcomesTest, GroupFailuresReportWhetherWriteMayHaveExecuted) {
+TEST_F(OutcomesTest, ConsensusFailuresReportWhetherWriteMayHaveExecuted) {
   const std::pair<group::Failure, const char*> cases[] = {
       {group::Failure::kNoLeader, "not-executed;reason=no-leader;fault=cluster"},
       {group::Failure::kOverloaded, "not-executed;reason=limit;fault=client"},
@@ -62,7 +62,7 @@ TEST_F(OutcomesTest, GroupFailuresReportWhetherWriteMayHaveExecuted) {
   }
 }
 
-TEST_F(OutcomesTest, ShortDeadlineIsClientFault) {
+TEST_F(OutcomesTest, TimeoutWithShortDeadlineIsAttributedToClient) {
   harness_.node.FailWith(group::Failure::kTimeoutNotApplied);
   EXPECT_EQ(GrpcOutcome(etcd::Method::kRange, encoded_request_),
             "unknown;reason=lagging;fault=node");
@@ -70,7 +70,7 @@ TEST_F(OutcomesTest, ShortDeadlineIsClientFault) {
             "unknown;reason=deadline;fault=client");
 }
 
-TEST_F(OutcomesTest, MalformedRequestIsClientFaultForEveryMethod) {
+TEST_F(OutcomesTest, EveryMethodAttributesMalformedRequestToClient) {
   for (const etcd::MethodInfo& info : etcd::AllMethods()) {
     if (info.method == etcd::Method::kSnapshot) continue;  // Snapshot ignores its request.
     const test::RawStream response = Send(std::string(info.path), std::string("\0\0\0\0\1\xff", 6),
@@ -86,8 +86,9 @@ TEST_F(OutcomesTest, MalformedRequestIsClientFaultForEveryMethod) {
   }
 }
 
-TEST_F(OutcomesTest, FailureAfterWriteReportsUnknownExecution) {
-  // Lock writes its key and then reads, which fails because the revision does not exist.
+TEST_F(OutcomesTest, FailureAfterWriteReportsUnknownOutcome) {
+  // Lock writes its key and then performs a read. The read fails because the requested minimum
+  // revision does not exist.
   v3lockpb::LockRequest lock;
   lock.set_name("a");
   EXPECT_EQ(
@@ -105,7 +106,7 @@ TEST_F(OutcomesTest, MalformedHttpRequestsGet4xx) {
   };
   for (const auto& [response, status] : cases) {
     EXPECT_EQ(response.Header(":status"), status);
-    EXPECT_EQ(response.Header("synod-outcome"), kClientRejection) << status;
+    EXPECT_EQ(response.Header("synod-outcome"), kClientRejectionOutcome) << status;
   }
 }
 

@@ -1,4 +1,4 @@
-// Tests for requests that no gRPC library would send, written as raw HTTP/2.
+// Tests for requests that no gRPC library would send. The tests use a raw HTTP/2 client instead.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -57,7 +57,7 @@ TEST_F(RawRequestsTest, MalformedRequestIsInvalidArgument) {
       << "two messages";
 }
 
-TEST_F(RawRequestsTest, RejectsRequestForOtherClusterAsUnprocessed) {
+TEST_F(RawRequestsTest, RefusesStreamAddressedToAnotherCluster) {
   const std::string own_uuid = harness.node.Status().cluster_uuid.ToString();
   EXPECT_EQ(Range(Frame(EncodedRangeRequest()), {{"synod-cluster", own_uuid}}), "0 ");
   const auto client = test::RawPeer::Connect(harness.server->ports().at(0));

@@ -1,4 +1,5 @@
-// Tests for request IDs at the API level: which requests count as retries, and which reach the log.
+// Tests for request IDs at the API level: which requests count as retries, and which requests are
+// written to the Paxos log.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -21,7 +22,7 @@ constexpr char kNoSpaceError[] = "8 etcdserver: mvcc: database space exceeded";
 
 class ApiRequestIdTest : public ::testing::Test {
  protected:
-  static ClientServerOptions Options() {
+  static ClientServerOptions ServerOptions() {
     ClientServerOptions options;
     options.password_cost = kMinPasswordCost;
     return options;
@@ -35,8 +36,9 @@ class ApiRequestIdTest : public ::testing::Test {
     Context context;
     context.AddMetadata("synod-request-id", id);
     if (!token_.empty()) context.AddMetadata("token", token_);
-    Response unused;
-    return Text((stub.*method)(&context, request, response == nullptr ? &unused : response));
+    Response unused_response;
+    return Text(
+        (stub.*method)(&context, request, response == nullptr ? &unused_response : response));
   }
 
   std::string Put(const std::string& id, pb::PutResponse* response = nullptr) {
@@ -62,91 +64,91 @@ class ApiRequestIdTest : public ::testing::Test {
   void RaiseNoSpaceAlarm() {
     harness_.node.Apply(kv::AlarmRequest{.alarm = {NodeId(1), kv::AlarmType::kNoSpace}});
   }
-  Slot last_slot() const { return harness_.node.View()->applied(); }
+  Slot last_applied_slot() const { return harness_.node.View()->applied(); }
 
-  ServedNode harness_{Options()};
+  ServedNode harness_{ServerOptions()};
   std::unique_ptr<pb::KV::Stub> kv_ = pb::KV::NewStub(harness_.channel);
   std::unique_ptr<pb::Auth::Stub> auth_ = pb::Auth::NewStub(harness_.channel);
   std::unique_ptr<pb::Lease::Stub> lease_ = pb::Lease::NewStub(harness_.channel);
   std::string token_;
 };
 
-TEST_F(ApiRequestIdTest, RejectsDifferentPasswordWithSameId) {
-  const auto add = [&](const std::string& password) {
+TEST_F(ApiRequestIdTest, RejectsDifferentPasswordWithSameRequestId) {
+  const auto add_user = [&](const std::string& password) {
     pb::AuthUserAddRequest request;
     request.set_name("u");
     request.set_password(password);
     return Send(*auth_, &pb::Auth::Stub::UserAdd, "1/add", request);
   };
-  EXPECT_EQ(add("first"), "OK");
-  EXPECT_EQ(add("first"), "OK");
-  EXPECT_EQ(add("second"), kIdInUseError);
+  EXPECT_EQ(add_user("first"), "OK");
+  EXPECT_EQ(add_user("first"), "OK");
+  EXPECT_EQ(add_user("second"), kIdInUseError);
 
-  const auto change = [&](const std::string& id, const std::string& password,
-                          const std::string& hash = "") {
+  const auto change_password = [&](const std::string& id, const std::string& password,
+                                   const std::string& hash = "") {
     pb::AuthUserChangePasswordRequest request;
     request.set_name("u");
     request.set_password(password);
     request.set_hashedpassword(absl::Base64Escape(hash));
     return Send(*auth_, &pb::Auth::Stub::UserChangePassword, id, request);
   };
-  EXPECT_EQ(change("1/change", "third"), "OK");
-  EXPECT_EQ(change("1/change", "third"), "OK");
-  EXPECT_EQ(change("1/change", "fourth"), kIdInUseError);
-  EXPECT_EQ(change("1/hashed", "", "one hash"), "OK");
-  EXPECT_EQ(change("1/hashed", "", "one hash"), "OK");
-  EXPECT_EQ(change("1/hashed", "", "another hash"), kIdInUseError);
+  EXPECT_EQ(change_password("1/change", "third"), "OK");
+  EXPECT_EQ(change_password("1/change", "third"), "OK");
+  EXPECT_EQ(change_password("1/change", "fourth"), kIdInUseError);
+  EXPECT_EQ(change_password("1/hashed", "", "one hash"), "OK");
+  EXPECT_EQ(change_password("1/hashed", "", "one hash"), "OK");
+  EXPECT_EQ(change_password("1/hashed", "", "another hash"), kIdInUseError);
 }
 
-TEST_F(ApiRequestIdTest, RejectsDifferentLeaseIdButReplaysGeneratedId) {
+TEST_F(ApiRequestIdTest, RetriedLeaseGrantMustMatchLeaseIdAndReturnsSameGeneratedId) {
   pb::LeaseGrantResponse response;
-  const auto grant = [&](const std::string& id, int64_t lease) {
+  const auto grant_lease = [&](const std::string& id, int64_t lease) {
     pb::LeaseGrantRequest request;
     request.set_id(lease);
     request.set_ttl(60);
     return Send(*lease_, &pb::Lease::Stub::LeaseGrant, id, request, &response);
   };
-  EXPECT_EQ(grant("1/chosen", 666), "OK");
-  EXPECT_EQ(grant("1/chosen", 777), kIdInUseError);
-  EXPECT_EQ(grant("1/generated", 0), "OK");
+  EXPECT_EQ(grant_lease("1/chosen", 666), "OK");
+  EXPECT_EQ(grant_lease("1/chosen", 777), kIdInUseError);
+  EXPECT_EQ(grant_lease("1/generated", 0), "OK");
   const int64_t generated_id = response.id();
-  EXPECT_EQ(grant("1/generated", 0), "OK");
+  EXPECT_EQ(grant_lease("1/generated", 0), "OK");
   EXPECT_EQ(response.id(), generated_id);
 }
 
 TEST_F(ApiRequestIdTest, NoSpaceAlarmKeepsPutsOutOfLog) {
   EXPECT_EQ(Put("1/done"), "OK");
   RaiseNoSpaceAlarm();
-  const Slot slot_before = last_slot();
+  const Slot slot_before = last_applied_slot();
   EXPECT_EQ(Put("1/new"), kNoSpaceError);
   EXPECT_EQ(Put("1/done"), "OK");
-  EXPECT_EQ(last_slot(), slot_before);
+  EXPECT_EQ(last_applied_slot(), slot_before);
 }
 
-TEST_F(ApiRequestIdTest, NoSpaceAlarmReplaysOnlyAuthenticatedRetries) {
+TEST_F(ApiRequestIdTest, RetryDuringNoSpaceAlarmRequiresValidToken) {
   LogInAsRoot();
-  pb::PutResponse first;
-  EXPECT_EQ(Put("1/done", &first), "OK");
+  pb::PutResponse first_response;
+  EXPECT_EQ(Put("1/done", &first_response), "OK");
   RaiseNoSpaceAlarm();
-  const Slot slot_before = last_slot();
+  const Slot slot_before = last_applied_slot();
 
-  pb::PutResponse retry;
-  EXPECT_EQ(Put("1/done", &retry), "OK");
-  EXPECT_EQ(retry.header().revision(), first.header().revision());
+  pb::PutResponse retry_response;
+  EXPECT_EQ(Put("1/done", &retry_response), "OK");
+  EXPECT_EQ(retry_response.header().revision(), first_response.header().revision());
   EXPECT_EQ(Put("1/new"), kNoSpaceError);
   token_ = "forged";
   EXPECT_EQ(Put("1/done"), "16 etcdserver: invalid auth token");
   token_.clear();
   EXPECT_EQ(Put("1/done"), "3 etcdserver: user name is empty");
-  EXPECT_EQ(last_slot(), slot_before);
+  EXPECT_EQ(last_applied_slot(), slot_before);
 }
 
 TEST_F(ApiRequestIdTest, UnauthenticatedWriteDoesNotEnterLog) {
   LogInAsRoot();
   token_.clear();
-  const Slot slot_before = last_slot();
+  const Slot slot_before = last_applied_slot();
   EXPECT_EQ(Put("1/x"), "3 etcdserver: user name is empty");
-  EXPECT_EQ(last_slot(), slot_before);
+  EXPECT_EQ(last_applied_slot(), slot_before);
 }
 
 }  // namespace

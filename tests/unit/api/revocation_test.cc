@@ -1,4 +1,4 @@
-// Tests for long-lived calls when users and roles change.
+// Tests how changes to users and roles affect long-lived calls that are already open.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -18,7 +18,7 @@ namespace {
 using etcd::Method;
 using etcdserverpb::WatchResponse;
 
-std::string CreateWatch(const std::string& key, int64_t id = 0) {
+std::string WatchCreateFrame(const std::string& key, int64_t id = 0) {
   etcdserverpb::WatchRequest request;
   request.mutable_create_request()->set_key(key);
   request.mutable_create_request()->set_watch_id(id);
@@ -42,7 +42,7 @@ class RevocationTest : public AuthFixture, public ::testing::WithParamInterface<
 
 TEST_P(RevocationTest, EndsWatchBeforeNextEvent) {
   RawClient client = Connect("admin");
-  const int32_t id = client.Start(Method::kWatch, CreateWatch("k"), /*end=*/false);
+  const int32_t id = client.Start(Method::kWatch, WatchCreateFrame("k"), /*end=*/false);
   ASSERT_FALSE(client.AwaitMessages<WatchResponse>(id, 1).at(0).canceled());
   ApplyAuthChange(GetParam());
   node_.Apply(kv::PutRequest{.key = "k", .value = "secret"});
@@ -51,24 +51,24 @@ TEST_P(RevocationTest, EndsWatchBeforeNextEvent) {
 }
 
 TEST_P(RevocationTest, EndsIdleStreamsOfAffectedUserOnly) {
-  v3electionpb::LeaderRequest observe;
-  observe.set_name("lock");
+  v3electionpb::LeaderRequest observe_request;
+  observe_request.set_name("lock");
   RawClient client = Connect("admin");
   RawClient other_client = Connect("u");
-  const int32_t ids[] = {client.Start(Method::kWatch, "", /*end=*/false),
-                         client.Start(Method::kLeaseKeepAlive, "", /*end=*/false),
-                         client.Start(Method::kObserve, GrpcFrame(observe))};
+  const int32_t stream_ids[] = {client.Start(Method::kWatch, "", /*end=*/false),
+                                client.Start(Method::kLeaseKeepAlive, "", /*end=*/false),
+                                client.Start(Method::kObserve, GrpcFrame(observe_request))};
   const int32_t unaffected_stream =
-      other_client.Start(Method::kWatch, CreateWatch("k"), /*end=*/false);
-  client.AwaitMessages<v3electionpb::LeaderResponse>(ids[2], 1);
+      other_client.Start(Method::kWatch, WatchCreateFrame("k"), /*end=*/false);
+  client.AwaitMessages<v3electionpb::LeaderResponse>(stream_ids[2], 1);
   other_client.AwaitMessages<WatchResponse>(unaffected_stream, 1);
   ApplyAuthChange(GetParam());
-  for (const int32_t id : ids) EXPECT_EQ(client.AwaitStatus(id), kInvalidTokenError);
+  for (const int32_t id : stream_ids) EXPECT_EQ(client.AwaitStatus(id), kInvalidTokenError);
   node_.Apply(kv::PutRequest{.key = "k"});
   EXPECT_EQ(other_client.AwaitMessages<WatchResponse>(unaffected_stream, 2).at(1).events_size(), 1);
 }
 
-TEST_P(RevocationTest, EndsAndDequeuesLockWaiter) {
+TEST_P(RevocationTest, EndsWaitingLockCallAndDeletesItsKey) {
   v3lockpb::LockRequest lock;
   lock.set_name("lock");
   lock.set_lease(2);
@@ -89,7 +89,7 @@ TEST_P(RevocationTest, EndsBackup) {
   ASSERT_TRUE(client.Await([&] { return !client.stream(id).data.empty(); }));
   ApplyAuthChange(GetParam());
   ASSERT_EQ(client.AwaitStatus(idle_stream),
-            kInvalidTokenError);  // The server has seen the change.
+            kInvalidTokenError);  // Shows that the server has seen the auth change.
   size_t consumed_bytes = 0;
   client.Await([&] {
     const size_t received_bytes = client.stream(id).data.size();
@@ -103,7 +103,7 @@ INSTANTIATE_TEST_SUITE_P(Changes, RevocationTest,
                          ::testing::Values(kv::ChangePassword{"admin", "hash"},
                                            kv::DeleteUser{"admin"}),
                          [](const auto& param_info) {
-                           return param_info.index == 0 ? "NewPassword" : "Deleted";
+                           return param_info.index == 0 ? "NewPassword" : "DeletedUser";
                          });
 
 using WatchOrderTest = AuthFixture;
@@ -118,7 +118,7 @@ TEST_F(WatchOrderTest, PreservesResponseOrderWhenPermissionIsRechecked) {
   node_.Stall(true);
   RawClient client = Connect("v");
   const std::string requests =
-      CreateWatch("late", 1) + CreateWatch("denied", 2) + CreateWatch("allowed", 3);
+      WatchCreateFrame("late", 1) + WatchCreateFrame("denied", 2) + WatchCreateFrame("allowed", 3);
   const int32_t id = client.Start(Method::kWatch, requests, /*end=*/false);
   ASSERT_TRUE(test::SyncWithServer(client.peer()));
   ASSERT_TRUE(node_.AwaitStalledRequests(1));

@@ -32,7 +32,8 @@ kv::AuthStore MakeAuthStore(const std::string& secret) {
 
 class TokensTest : public ::testing::Test {
  protected:
-  // Returns a JWT token option for `method`, with `extra_options` appended.
+  // Returns an --auth-token value that selects JWTs signed with `method`. `extra_options` is
+  // appended to the value.
   std::string JwtOption(const std::string& method, const std::string& extra_options) const {
     return absl::StrCat("jwt,sign-method=", method, extra_options);
   }
@@ -49,9 +50,9 @@ class TokensTest : public ::testing::Test {
     return {absl::StrCat(",priv-key=", name, ".priv"), absl::StrCat(",pub-key=", name, ".pub")};
   }
   std::shared_ptr<const TokenProvider> MakeProvider(const std::string& option) {
-    auto tokens = TokenProvider::Create(option, absl::Minutes(5), &clock_);
-    EXPECT_TRUE(tokens.ok()) << tokens.status();
-    return tokens.ok() ? *tokens : nullptr;
+    auto provider = TokenProvider::Create(option, absl::Minutes(5), &clock_);
+    EXPECT_TRUE(provider.ok()) << provider.status();
+    return provider.ok() ? *provider : nullptr;
   }
 
   testing::ManualClock clock_;
@@ -60,60 +61,61 @@ class TokensTest : public ::testing::Test {
   kv::AuthStore auth_store_ = MakeAuthStore("secret");
 };
 
-TEST_F(TokensTest, ValidOnMembersWithSameKey) {
+TEST_F(TokensTest, TokenIsValidOnAllMembersWithSameKey) {
   const std::string token = MakeProvider("simple")->Sign("u", auth_store_);
-  const auto other_member = MakeProvider("simple");
-  EXPECT_EQ(other_member->Authenticate(token, auth_store_),
+  const auto other_member_provider = MakeProvider("simple");
+  EXPECT_EQ(other_member_provider->Authenticate(token, auth_store_),
             (kv::Principal{"u", auth_store_.revision()}));
-  EXPECT_FALSE(other_member->Authenticate(token, MakeAuthStore("another secret")));
+  EXPECT_FALSE(other_member_provider->Authenticate(token, MakeAuthStore("another secret")));
   EXPECT_THAT(token, ::testing::Not(HasSubstr("secret")));
 }
 
-TEST_F(TokensTest, InvalidAfterExpiryOrPasswordChange) {
-  const auto tokens = MakeProvider("simple");
-  const std::string token = tokens->Sign("u", auth_store_);
+TEST_F(TokensTest, TokenIsInvalidAfterExpiryOrPasswordChange) {
+  const auto provider = MakeProvider("simple");
+  const std::string token = provider->Sign("u", auth_store_);
   clock_.Advance(absl::Minutes(5) - absl::Seconds(1));
-  EXPECT_TRUE(tokens->Authenticate(token, auth_store_));
+  EXPECT_TRUE(provider->Authenticate(token, auth_store_));
   EXPECT_EQ(auth_store_.Apply(kv::AddUser{"v"}), kv::Error::kNone);
-  EXPECT_TRUE(tokens->Authenticate(token, auth_store_));
+  EXPECT_TRUE(provider->Authenticate(token, auth_store_));
   kv::AuthStore modified_store = auth_store_;
   EXPECT_EQ(modified_store.Apply(kv::ChangePassword{"u", "new"}), kv::Error::kNone);
-  EXPECT_FALSE(tokens->Authenticate(token, modified_store));
-  EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", modified_store), modified_store));
-  EXPECT_TRUE(tokens->Authenticate(tokens->Sign("u", modified_store), auth_store_))
+  EXPECT_FALSE(provider->Authenticate(token, modified_store));
+  EXPECT_TRUE(provider->Authenticate(provider->Sign("u", modified_store), modified_store));
+  EXPECT_TRUE(provider->Authenticate(provider->Sign("u", modified_store), auth_store_))
       << "a lagging member must accept a newer token";
   modified_store = auth_store_;
   EXPECT_EQ(modified_store.Apply(kv::DeleteUser{"u"}), kv::Error::kNone);
-  EXPECT_FALSE(tokens->Authenticate(token, modified_store));
+  EXPECT_FALSE(provider->Authenticate(token, modified_store));
   clock_.Advance(absl::Seconds(1));
-  EXPECT_FALSE(tokens->Authenticate(token, auth_store_));
+  EXPECT_FALSE(provider->Authenticate(token, auth_store_));
 }
 
 TEST_F(TokensTest, RejectsTamperedAndMalformedTokens) {
-  const auto tokens = MakeProvider("simple");
-  const std::string token = tokens->Sign("u", auth_store_);
+  const auto provider = MakeProvider("simple");
+  const std::string token = provider->Sign("u", auth_store_);
   for (size_t i = 0; i < token.size(); ++i) {
     std::string bad_token = token;
     bad_token[i] = bad_token[i] == 'A' ? 'B' : 'A';
-    // The last character of a base64 segment may contain unused bits.
+    // Skip the last character. It may contain unused base64 bits, so changing it does not
+    // necessarily change the signature.
     if (bad_token[i] != token[i] && i + 1 != token.size()) {
-      EXPECT_FALSE(tokens->Authenticate(bad_token, auth_store_)) << i;
+      EXPECT_FALSE(provider->Authenticate(bad_token, auth_store_)) << i;
     }
-    EXPECT_FALSE(tokens->Authenticate(token.substr(0, i), auth_store_)) << i;
+    EXPECT_FALSE(provider->Authenticate(token.substr(0, i), auth_store_)) << i;
   }
   const std::string unsigned_token = absl::StrCat(
       absl::WebSafeBase64Escape(R"({"alg":"none"})"), ".",
       absl::WebSafeBase64Escape(R"({"username":"root","revision":9,"exp":99999999999})"), ".");
   for (const std::string& bad_token :
        {std::string(), std::string(".."), std::string("a.b"), unsigned_token, token + "."}) {
-    EXPECT_FALSE(tokens->Authenticate(bad_token, auth_store_)) << bad_token;
+    EXPECT_FALSE(provider->Authenticate(bad_token, auth_store_)) << bad_token;
   }
 }
 
 TEST_F(TokensTest, DoesNotParseHeaderBeforeVerifyingSignature) {
-  constexpr size_t kDepth = 1'000'000;  // Enough to overflow the stack of a recursive copy.
-  const std::string header =
-      absl::StrCat("{\"alg\":", std::string(kDepth, '['), std::string(kDepth, ']'), "}");
+  constexpr size_t kNestingDepth = 1'000'000;  // Copying this JSON recursively overflows the stack.
+  const std::string header = absl::StrCat("{\"alg\":", std::string(kNestingDepth, '['),
+                                          std::string(kNestingDepth, ']'), "}");
   EXPECT_FALSE(
       MakeProvider("simple")->Authenticate(absl::WebSafeBase64Escape(header) + "..", auth_store_));
 }
@@ -132,15 +134,15 @@ TEST_F(TokensTest, SupportsAllJwtAlgorithms) {
                         {"ES256", WriteKeyFiles(EVP_EC_gen("P-256"))},
                         {"ES512", WriteKeyFiles(EVP_EC_gen("P-521"))},
                         {"EdDSA", WriteKeyFiles(EVP_PKEY_Q_keygen(nullptr, nullptr, "ED25519"))}};
-  std::string foreign_token = MakeProvider("simple")->Sign("u", auth_store_);
+  std::string other_algorithm_token = MakeProvider("simple")->Sign("u", auth_store_);
   for (const auto& [method, keys] : cases) {
     SCOPED_TRACE(method);
     const auto signer = MakeProvider(JwtOption(method, keys.first + keys.second + ",ttl=1m"));
     ASSERT_NE(signer, nullptr);
     const std::string token = signer->Sign("u", auth_store_);
     EXPECT_TRUE(signer->Authenticate(token, auth_store_));
-    EXPECT_FALSE(signer->Authenticate(foreign_token, auth_store_));
-    foreign_token = token;
+    EXPECT_FALSE(signer->Authenticate(other_algorithm_token, auth_store_));
+    other_algorithm_token = token;
     if (keys.second.empty()) continue;
     const auto verifier = MakeProvider(JwtOption(method, keys.second));
     EXPECT_FALSE(verifier->can_sign());
@@ -151,7 +153,7 @@ TEST_F(TokensTest, SupportsAllJwtAlgorithms) {
 TEST_F(TokensTest, RejectsInvalidOptions) {
   const auto [private_key, public_key] = WriteKeyFiles(EVP_EC_gen("P-256"));
   const auto [other_private_key, other_public_key] = WriteKeyFiles(EVP_EC_gen("P-256"));
-  const std::pair<std::string, const char*> table[] = {
+  const std::pair<std::string, const char*> cases[] = {
       {"", "must be simple or jwt"},
       {"jwt", "invalid sign-method ''"},
       {"jwt,sign-method=none", "must be one of HS256"},
@@ -165,14 +167,14 @@ TEST_F(TokensTest, RejectsInvalidOptions) {
       {"jwt,sign-method=ES256,ttl=1m,ttl=2m", "invalid option 'ttl=2m'"},
       {"jwt,key=a", "invalid option 'key=a'"},
   };
-  for (const auto& [option, error] : table) {
-    const auto tokens = TokenProvider::Create(option, absl::Minutes(5), &clock_);
-    EXPECT_EQ(tokens.status().code(), absl::StatusCode::kInvalidArgument) << option;
-    EXPECT_THAT(std::string(tokens.status().message()), HasSubstr(error)) << option;
+  for (const auto& [option, error] : cases) {
+    const auto provider = TokenProvider::Create(option, absl::Minutes(5), &clock_);
+    EXPECT_EQ(provider.status().code(), absl::StatusCode::kInvalidArgument) << option;
+    EXPECT_THAT(std::string(provider.status().message()), HasSubstr(error)) << option;
   }
 }
 
-TEST(PasswordsTest, OnlyBcryptHashesMatch) {
+TEST(PasswordsTest, RejectsHashesOtherThanBcrypt) {
   // The MD5-crypt hash of "password".
   EXPECT_FALSE(VerifyPassword("password", "$1$salt$qJH7.N4xYta3aEG/dfqo/0", kMinPasswordCost));
 }
@@ -180,12 +182,13 @@ TEST(PasswordsTest, OnlyBcryptHashesMatch) {
 TEST(PasswordsTest, DummyHashHasConfiguredCost) {
   EXPECT_THAT(DummyPasswordHash("pass", 4), ::testing::StartsWith("$2b$04$"));
   EXPECT_THAT(DummyPasswordHash("pass", 6), ::testing::StartsWith("$2b$06$"));
-  // A password that cannot be stored must still be hashed, as it is for an existing user.
+  // This password exceeds bcrypt's length limit. It must be hashed anyway, so that the check takes
+  // as long for an unknown user as for an existing one.
   EXPECT_THAT(DummyPasswordHash(std::string(73, 'x'), 5), ::testing::StartsWith("$2b$05$"));
 }
 
 TEST(PasswordsTest, HashesAreCompatibleWithEtcd) {
-  // From the tests of Go's bcrypt, which etcd uses.
+  // This test vector comes from Go's bcrypt package, which etcd uses.
   EXPECT_TRUE(VerifyPassword(
       "allmine", "$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga", kMinPasswordCost));
   EXPECT_FALSE(VerifyPassword(

@@ -29,7 +29,7 @@ class WriteQueueTest : public ::testing::Test {
               int64_t cost = kv::kMaxApplyCost) {
     queue_.Finish({ClientId{principal}, cost}, apply_time, now_);
   }
-  // Returns the principals of the writes that start now.
+  // Starts the writes that are ready and returns their principals (the users who sent them).
   std::vector<uint64_t> StartReadyWrites() {
     std::vector<uint64_t> principals;
     queue_.Poll(now_);
@@ -58,7 +58,7 @@ TEST_F(WriteQueueTest, LimitsInFlightCostPerClient) {
   EXPECT_THAT(StartReadyWrites(), ElementsAre(1));
 }
 
-TEST_F(WriteQueueTest, SchedulesClientsRoundRobinAtTotalLimit) {
+TEST_F(WriteQueueTest, ServesClientsRoundRobinWhenTotalCostLimitIsReached) {
   for (uint64_t principal = 1; principal <= 4; ++principal) {
     Add(principal);
     Add(principal);
@@ -71,7 +71,7 @@ TEST_F(WriteQueueTest, SchedulesClientsRoundRobinAtTotalLimit) {
   EXPECT_THAT(StartReadyWrites(), AllOf(SizeIs(3), Contains(5), Contains(6)));
 }
 
-TEST_F(WriteQueueTest, ForgedClientNamesDoNotIncreaseShare) {
+TEST_F(WriteQueueTest, UserCannotStartMoreWritesByForgingClientNames) {
   const auto forged_client = [](uint64_t name) { return ClientId{1, 1, name, name}; };
   for (uint64_t name = 1; name <= 4; ++name) Add(forged_client(name));
   EXPECT_THAT(StartReadyWrites(), SizeIs(4));
@@ -97,7 +97,7 @@ TEST_F(WriteQueueTest, CheapWritesDoNotStarveExpensiveWrite) {
   EXPECT_THAT(StartReadyWrites(), ElementsAre(5));
 }
 
-TEST_F(WriteQueueTest, PausesOnlyClientThatSentSlowWrite) {
+TEST_F(WriteQueueTest, PausesOnlyTheClientWhoseWriteWasSlowToApply) {
   Add(1);
   StartReadyWrites();
   Finish(1, absl::Milliseconds(110));
@@ -122,9 +122,9 @@ TEST_F(WriteQueueTest, ExpiresWaitingWritesAndRemovesIdleClients) {
 }
 
 TEST_F(WriteQueueTest, OneClientCannotFillQueue) {
-  int added = 0;
-  while (Add(1)) ++added;
-  EXPECT_LT(added, 100);
+  int added_count = 0;
+  while (Add(1)) ++added_count;
+  EXPECT_LT(added_count, 100);
   EXPECT_TRUE(Add(2));
 }
 

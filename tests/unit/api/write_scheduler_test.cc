@@ -9,7 +9,7 @@
 namespace synod::api {
 namespace {
 
-TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
+TEST(WriteSchedulerTest, TimedOutWriteCountsAsInFlightUntilLogIsApplied) {
   absl::Notification first_started;
   absl::Notification second_started;
   TestNode node;
@@ -31,7 +31,7 @@ TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
   scheduler.Finish(charge, {});
 }
 
-TEST(WriteSchedulerTest, LimitsCostOfUnqueuedWrites) {
+TEST(WriteSchedulerTest, LimitsTotalCostOfWritesThatBypassQueue) {
   TestNode node;
   WriteScheduler scheduler(&node);
   EXPECT_FALSE(scheduler.TryStartUnqueued(WriteScheduler::kMaxCheapCost + 1));

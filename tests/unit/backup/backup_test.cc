@@ -1,4 +1,4 @@
-// Tests that restoring a backup yields the original store, except for its history.
+// Tests that restoring a backup reproduces the original store without its revision history.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -27,7 +27,7 @@ using ::testing::HasSubstr;
 class BackupTest : public ::testing::Test {
  protected:
   // Returns a backup of `store` without the trailing SHA-256 hash.
-  std::string Save(kv::Store& store, size_t memory_bytes = 16 << 20) {
+  std::string CreateBackup(kv::Store& store, size_t memory_bytes = 16 << 20) {
     auto stream = BackupStream::Create(*store.machine().View(),
                                        {.dir = dir_.path(), .memory_bytes = memory_bytes},
                                        [] { return false; });
@@ -60,7 +60,7 @@ class RestoredStore {
       status_ = Import(*backup, {revision_bump, Slot(1), "members"}, engine.get());
       if (!status_.ok()) return;
     }
-    // Reopen the engine to discard any writes that were not durable.
+    // Reopen the engine to discard any writes that Import() did not make durable.
     engine_ = storage::OpenMemoryEngine(disk_).value();
     machine_ = kv::StateMachine::Open(engine_.get()).value();
   }
@@ -95,7 +95,7 @@ TEST_F(BackupTest, PreservesKeysRevisionsAndLeases) {
       // Skip alarms, which would cause other requests to be rejected.
       if (!std::holds_alternative<kv::AlarmRequest>(request)) store.Apply(request);
     }
-    RestoredStore restored(Save(store, 1000));
+    RestoredStore restored(CreateBackup(store, 1000));
     ASSERT_TRUE(restored.status().ok()) << restored.status();
     EXPECT_EQ(DumpStore(*restored.View()), DumpStore(*store.machine().View()));
     EXPECT_EQ(restored.View()->revision(), store.revision() + 1);
@@ -114,7 +114,7 @@ TEST_F(BackupTest, PreservesUsersAndRoles) {
            kv::EnableAuth{"key"}}) {
     ASSERT_EQ(store.Apply(kv::AuthRequest{change}).error, kv::Error::kNone);
   }
-  const std::string file = Save(store);
+  const std::string file = CreateBackup(store);
   RestoredStore restored(file);
   ASSERT_TRUE(restored.status().ok()) << restored.status();
   const auto view = restored.View();
@@ -126,13 +126,13 @@ TEST_F(BackupTest, PreservesUsersAndRoles) {
   EXPECT_TRUE(auth.FindUser("ann")->no_password);
   EXPECT_EQ(auth.FindUser("ann")->roles, std::vector<std::string>{"reader"});
   EXPECT_EQ(auth.roles(), store.machine().View()->auth().roles());
-  EXPECT_EQ(auth.token_key(), "") << "the key must not be derivable from the backup";
+  EXPECT_EQ(auth.token_key(), "") << "the token signing key must not be derivable from the backup";
 }
 
 TEST_F(BackupTest, ExcludesWritesAfterBackup) {
   kv::Store store;
-  store.Put("a", std::string(10'000, 'x'));  // Stored out of line.
-  const std::string file = Save(store);
+  store.Put("a", std::string(10'000, 'x'));  // Large enough to be stored out of line.
+  const std::string file = CreateBackup(store);
   store.Put("a", "later");
   RestoredStore restored(file);
   EXPECT_EQ(restored.View()->Range({.key = "a"}).response.kvs[0].value, std::string(10'000, 'x'));
@@ -141,28 +141,29 @@ TEST_F(BackupTest, ExcludesWritesAfterBackup) {
 TEST_F(BackupTest, BumpsRevisionAndMarksHistoryCompacted) {
   kv::Store store;
   store.Put("a", "1");
-  RestoredStore restored(Save(store), 1000);
+  RestoredStore restored(CreateBackup(store), 1000);
   const auto view = restored.View();
   EXPECT_EQ(view->revision(), 1002);
   EXPECT_EQ(view->Range({.key = "a", .revision = 1001}).error, kv::Error::kCompacted);
   EXPECT_EQ(view->Range({.key = "a"}).response.kvs[0].mod_revision, 2);
 }
 
-// The key counts, the lease index and large values must be the same as after ordinary writes.
+// A restore must build the same internal structures (key counts, lease index and storage for large
+// values) as ordinary writes do.
 TEST_F(BackupTest, RestoredStoreAcceptsWrites) {
   kv::Store store;
   store.Apply(kv::LeaseGrantRequest{7, 60});
   for (int i = 0; i < 2000; ++i) {
     store.Apply(kv::PutRequest{.key = absl::StrCat("k", i), .value = "v", .lease = i % 2 * 7});
   }
-  RestoredStore restored(Save(store));
+  RestoredStore restored(CreateBackup(store));
   const auto apply = [&](const kv::Request& request) {
     const std::string command = kv::EncodeCommand(request);
     const kv::SlotCommands slot{restored.machine().applied().next(), {command}};
     return restored.machine().Apply({&slot, 1}).value()[0];
   };
   EXPECT_EQ(std::get<kv::LeaseRevokeResponse>(
-                apply(kv::LeaseRevokeRequest{.id = 7, .large = true}).response)
+                apply(kv::LeaseRevokeRequest{.id = 7, .allow_large = true}).response)
                 .keys,
             1000);
   const auto delete_result = apply(kv::DeleteRangeRequest{.key = "k", .range_end = "l"});
@@ -174,7 +175,7 @@ TEST_F(BackupTest, RejectsRequestIdsFromBeforeRestore) {
   const kv::PutRequest put{.key = "k"};
   kv::Store store;
   store.Apply(put, {.request_id = "1/x"});
-  RestoredStore restored(Save(store));
+  RestoredStore restored(CreateBackup(store));
   const auto write = [&](const std::string& request_id) {
     const std::string command = kv::EncodeCommand(put, {.request_id = request_id});
     const kv::SlotCommands slot{restored.machine().applied().next(), {command}};
@@ -186,7 +187,7 @@ TEST_F(BackupTest, RejectsRequestIdsFromBeforeRestore) {
 
 TEST_F(BackupTest, RoundTripsEmptyStore) {
   kv::Store store;
-  const std::string file = Save(store);
+  const std::string file = CreateBackup(store);
   const auto backup_status = GetBackupStatus(OpenInMemory(file).value());
   ASSERT_TRUE(backup_status.ok()) << backup_status.status();
   EXPECT_EQ(backup_status->revision, 1);
@@ -194,12 +195,12 @@ TEST_F(BackupTest, RoundTripsEmptyStore) {
   EXPECT_EQ(RestoredStore(file).View()->revision(), 2);
 }
 
-TEST_F(BackupTest, ReportsStatus) {
+TEST_F(BackupTest, StatusReportsRevisionKeyCountAndSize) {
   kv::Store store;
   store.Put("a", "1");
   store.Put("b", "1");
   store.Delete("a");
-  const std::string file = Save(store);
+  const std::string file = CreateBackup(store);
   const auto backup_status = GetBackupStatus(OpenInMemory(file).value());
   ASSERT_TRUE(backup_status.ok()) << backup_status.status();
   EXPECT_EQ(backup_status->revision, 4);
@@ -208,13 +209,14 @@ TEST_F(BackupTest, ReportsStatus) {
   EXPECT_EQ(backup_status->version, "3.6.0");
 }
 
-// etcdutl bumps the revision of the last record, so that record must have the store's revision.
+// etcdutl --bump-revision starts from the revision of the last record. That record must therefore
+// have the store's current revision.
 TEST_F(BackupTest, LastRecordHasStoreRevision) {
   kv::Store store;
   store.Put("a", "1");
   store.Put("b", "1");
   store.Delete("b");
-  const std::string file = Save(store);
+  const std::string file = CreateBackup(store);
   RevisionKey last_key;
   const auto status =
       OpenInMemory(file)->Walk(kKeyBucket, [&](absl::string_view key, absl::string_view) {
@@ -236,8 +238,9 @@ std::string BackupCompactedAt(kv::Revision revision) {
   return BoltWriter::FileHeader(writer.page_count()) + pages;
 }
 
-// A compaction can remove the newest records, if they are tombstones.
-TEST_F(BackupTest, AcceptsCompactionRevisionAboveAllRecords) {
+// The compaction revision can exceed the revision of every record, because a compaction removes the
+// newest records if they are tombstones.
+TEST_F(BackupTest, AcceptsCompactionRevisionNewerThanAllRecords) {
   RestoredStore restored(BackupCompactedAt(7));
   ASSERT_TRUE(restored.status().ok()) << restored.status();
   EXPECT_EQ(restored.View()->revision(), 8);
@@ -250,7 +253,7 @@ TEST_F(BackupTest, RejectsCompactionRevisionOutOfRange) {
   }
 }
 
-TEST_F(BackupTest, StopsWhenCancelled) {
+TEST_F(BackupTest, StopsWhenCanceled) {
   kv::Store store;
   store.Put("a", "1");
   const auto stream =
@@ -261,7 +264,7 @@ TEST_F(BackupTest, StopsWhenCancelled) {
 TEST_F(BackupTest, VerifiesHashOnOpen) {
   kv::Store store;
   store.Put("a", "1");
-  const std::string file = Save(store);
+  const std::string file = CreateBackup(store);
   Sha256 hash;
   hash.Add(file);
   const std::string file_with_hash = file + hash.Finish();
@@ -275,7 +278,7 @@ TEST_F(BackupTest, VerifiesHashOnOpen) {
   EXPECT_TRUE(open(file, HashCheck::kIfPresent).ok());
   EXPECT_THAT(open(file, HashCheck::kRequired).message(), HasSubstr("--skip-hash-check"));
   std::string corrupted = file_with_hash;
-  corrupted[corrupted.size() - 1000] ^= 1;  // in the padding of a page
+  corrupted[corrupted.size() - 1000] ^= 1;  // This byte is in the padding of a page.
   EXPECT_THAT(open(corrupted, HashCheck::kRequired).message(), HasSubstr("SHA-256"));
   EXPECT_THAT(
       open(file_with_hash.substr(0, file_with_hash.size() / 2), HashCheck::kRequired).message(),

@@ -1,5 +1,5 @@
-// Tests that BoltWriter output round-trips and that corrupt or malicious files are rejected.
-// backup_clients_test checks compatibility with bbolt itself.
+// Tests that BoltFile can read what BoltWriter writes, and that corrupt or malicious files are
+// rejected. backup_clients_test checks compatibility with bbolt itself.
 #include "services/backup/bolt_file.h"
 
 #include <gmock/gmock.h>
@@ -23,7 +23,7 @@ using Records = std::map<std::string, std::string>;
 using Buckets = std::map<std::string, Records>;
 
 constexpr size_t kPageSize = BoltWriter::kPageBytes;
-constexpr size_t kHeaderBytes = 3 * kPageSize;
+constexpr size_t kFileHeaderBytes = 3 * kPageSize;
 
 std::string Write(const Buckets& buckets) {
   std::string pages;
@@ -51,7 +51,7 @@ absl::StatusOr<Buckets> Read(const std::string& bytes) {
   return buckets;
 }
 
-Records ManyRecords(int count, size_t value_bytes) {
+Records MakeRecords(int count, size_t value_bytes) {
   Records records;
   for (int i = 0; i < count; ++i) {
     records[absl::StrFormat("%08d", i)] = std::string(value_bytes, static_cast<char>('a' + i % 26));
@@ -66,76 +66,78 @@ TEST(BoltFileTest, EveryBranchPageHasAtLeastTwoChildren) {
     for (int count = 1; count <= 40; ++count) {
       buckets["key"][absl::StrCat(count, std::string(key_bytes, 'k'))] = "v";
       const std::string bytes = Write(buckets);
-      for (size_t offset = kHeaderBytes; offset < bytes.size();) {
+      for (size_t offset = kFileHeaderBytes; offset < bytes.size();) {
         const PageHeader page = ReadPageHeader(absl::string_view(bytes).substr(offset));
         ASSERT_TRUE(page.kind != kBranchPage || page.element_count >= 2)
             << count << " keys of " << key_bytes << " bytes";
         offset += (page.overflow_page_count + 1) * kPageSize;
       }
-      const auto read = Read(bytes);
-      ASSERT_TRUE(read.ok()) << read.status();
-      EXPECT_TRUE(*read == buckets);
+      const auto read_buckets = Read(bytes);
+      ASSERT_TRUE(read_buckets.ok()) << read_buckets.status();
+      EXPECT_TRUE(*read_buckets == buckets);
     }
   }
 }
 
 TEST(BoltFileTest, RoundTripsWriterOutput) {
-  const Buckets table[] = {
+  const Buckets cases[] = {
       {{"key", {}}},
       {{"key", {{"a", ""}}}, {"lease", {}}, {"meta", {{"b", "c"}}}},
-      {{"key", ManyRecords(100'000, 3)}},          // multiple branch levels
-      {{"key", ManyRecords(100, 2000)}},           // two records fill a page
-      {{"key", ManyRecords(9, 3 * kPageSize)}},    // pages with overflow
+      {{"key", MakeRecords(100'000, 3)}},          // multiple branch levels
+      {{"key", MakeRecords(100, 2000)}},           // two records fill a page
+      {{"key", MakeRecords(9, 3 * kPageSize)}},    // pages with overflow
       {{"key", {{std::string(9000, 'k'), "v"}}}},  // a key that needs its own leaf
   };
-  for (const Buckets& buckets : table) {
+  for (const Buckets& buckets : cases) {
     const std::string bytes = Write(buckets);
     EXPECT_EQ(bytes.size() % kPageSize, 0u);
-    const auto read = Read(bytes);
-    ASSERT_TRUE(read.ok()) << read.status();
-    EXPECT_TRUE(*read == buckets);
+    const auto read_buckets = Read(bytes);
+    ASSERT_TRUE(read_buckets.ok()) << read_buckets.status();
+    EXPECT_TRUE(*read_buckets == buckets);
   }
 }
 
-TEST(BoltFileTest, FallsBackToOtherMetaPage) {
-  const Buckets buckets{{"key", ManyRecords(10, 10)}};
-  const std::string intact = Write(buckets);
+TEST(BoltFileTest, UsesOtherMetaPageIfOneIsCorrupt) {
+  const Buckets buckets{{"key", MakeRecords(10, 10)}};
+  const std::string intact_file = Write(buckets);
   for (const size_t meta_page : {0, 1}) {
-    std::string corrupted = intact;
-    corrupted[meta_page * kPageSize + 40] ^= 1;
-    const auto read = Read(corrupted);
-    ASSERT_TRUE(read.ok()) << read.status();
-    EXPECT_TRUE(*read == buckets);
+    std::string corrupted_file = intact_file;
+    corrupted_file[meta_page * kPageSize + 40] ^= 1;
+    const auto read_buckets = Read(corrupted_file);
+    ASSERT_TRUE(read_buckets.ok()) << read_buckets.status();
+    EXPECT_TRUE(*read_buckets == buckets);
   }
 }
 
 TEST(BoltFileTest, ReportsDescriptiveErrors) {
-  const std::string intact = Write({{"key", ManyRecords(1000, 10)}});
-  const auto error_of = [](const std::string& bytes) {
+  const std::string intact_file = Write({{"key", MakeRecords(1000, 10)}});
+  const auto read_error = [](const std::string& bytes) {
     return std::string(Read(bytes).status().message());
   };
-  EXPECT_THAT(error_of(""), HasSubstr("not an etcd snapshot"));
-  EXPECT_THAT(error_of("{\"json\": 1}"), HasSubstr("not an etcd snapshot"));
-  EXPECT_THAT(error_of(intact.substr(0, intact.size() - kPageSize)), HasSubstr("truncated"));
-  std::string corrupted = intact;
-  corrupted[kHeaderBytes] ^= 1;  // the page ID of the first leaf
-  EXPECT_THAT(error_of(corrupted), HasSubstr("page 3 has a mismatched page ID"));
+  EXPECT_THAT(read_error(""), HasSubstr("not an etcd snapshot"));
+  EXPECT_THAT(read_error("{\"json\": 1}"), HasSubstr("not an etcd snapshot"));
+  EXPECT_THAT(read_error(intact_file.substr(0, intact_file.size() - kPageSize)),
+              HasSubstr("truncated"));
+  std::string corrupted_file = intact_file;
+  corrupted_file[kFileHeaderBytes] ^= 1;  // the page ID of the first leaf
+  EXPECT_THAT(read_error(corrupted_file), HasSubstr("page 3 has a mismatched page ID"));
 }
 
-// For any flipped byte, the reader must either return an error or return records in order.
+// Whichever byte is corrupted, the reader must either fail or return the records in key order.
 // Sanitizer builds also verify that it never reads outside a page.
 TEST(BoltFileTest, SurvivesEveryFlippedByte) {
-  const std::string intact = Write({{"key", ManyRecords(300, 10)}, {"lease", ManyRecords(3, 1)}});
-  int rejected = 0;
-  for (size_t offset = 0; offset < intact.size(); offset += 1 + offset % 7) {
-    std::string corrupted = intact;
-    corrupted[offset] = static_cast<char>(~corrupted[offset]);
-    rejected += !Read(corrupted).ok();
+  const std::string intact_file =
+      Write({{"key", MakeRecords(300, 10)}, {"lease", MakeRecords(3, 1)}});
+  int rejected_count = 0;
+  for (size_t offset = 0; offset < intact_file.size(); offset += 1 + offset % 7) {
+    std::string corrupted_file = intact_file;
+    corrupted_file[offset] = static_cast<char>(~corrupted_file[offset]);
+    rejected_count += !Read(corrupted_file).ok();
   }
-  EXPECT_GT(rejected, 100);
+  EXPECT_GT(rejected_count, 100);
 }
 
-// Returns `file` with the integer at `offset` set to `value`. `bytes` is the width of the integer.
+// Returns `file` with the integer at `offset` set to `value`. The integer is `bytes` bytes wide.
 std::string WithIntegerAt(std::string file, size_t offset, uint64_t value, size_t bytes) {
   std::string number;
   AppendFixed(number, value);
@@ -143,8 +145,8 @@ std::string WithIntegerAt(std::string file, size_t offset, uint64_t value, size_
 }
 
 TEST(BoltFileTest, RejectsInvalidPageReferences) {
-  // Pages 3 to 5 are leaves, page 6 is their parent branch, and page 7 is the root bucket.
-  const std::string file = Write({{"key", ManyRecords(250, 10)}});
+  // Pages 3 to 5 are leaves, page 6 is the branch page above them, and page 7 is the root bucket.
+  const std::string file = Write({{"key", MakeRecords(250, 10)}});
   ASSERT_EQ(file.size(), 8 * kPageSize);
   const size_t branch_offset = file.size() - 2 * kPageSize;
   const size_t child_id_offset =
@@ -156,23 +158,23 @@ TEST(BoltFileTest, RejectsInvalidPageReferences) {
               HasSubstr("does not exist"));
   EXPECT_THAT(Read(WithIntegerAt(file, child_id_offset, 4, 8)).status().message(),
               HasSubstr("out of order"));
-  EXPECT_THAT(Read(WithIntegerAt(file, kHeaderBytes + 12, 1 << 30, 4)).status().message(),
+  EXPECT_THAT(Read(WithIntegerAt(file, kFileHeaderBytes + 12, 1 << 30, 4)).status().message(),
               HasSubstr("invalid overflow count"));
-  EXPECT_THAT(Read(WithIntegerAt(file, kHeaderBytes + 16 + 4, 1 << 30, 4)).status().message(),
+  EXPECT_THAT(Read(WithIntegerAt(file, kFileHeaderBytes + 16 + 4, 1 << 30, 4)).status().message(),
               HasSubstr("out-of-bounds"));
-  EXPECT_THAT(Read(WithIntegerAt(file, kHeaderBytes + 10, 0xffff, 2)).status().message(),
+  EXPECT_THAT(Read(WithIntegerAt(file, kFileHeaderBytes + 10, 0xffff, 2)).status().message(),
               HasSubstr("page 3"));
 }
 
-// bbolt stores the only page of a small bucket inline in the root bucket.
+// If a bucket is small enough, bbolt stores its single page inline, as a value in the root bucket.
 TEST(BoltFileTest, ReadsInlineBuckets) {
-  std::string inline_page(16, '\0');  // root 0, sequence
+  std::string inline_page(16, '\0');  // Bucket header: root page 0 (inline), sequence 0.
   AppendPageHeader({.kind = kLeafPage, .element_count = 1}, inline_page);
   for (const uint32_t number : {0, 16, 3, 5}) AppendFixed(inline_page, number);
   inline_page += "keyvalue";
   // Write the inline bucket as the only record of a leaf, then make that leaf the root bucket.
   std::string file = Write({{"lease", {{"small", inline_page}}}});
-  const size_t leaf_offset = kHeaderBytes;
+  const size_t leaf_offset = kFileHeaderBytes;
   file = WithIntegerAt(file, leaf_offset + 16, kBucketElementFlag, 4);
   Meta meta{.page_bytes = kPageSize,
             .root_page = 3,
@@ -183,9 +185,9 @@ TEST(BoltFileTest, ReadsInlineBuckets) {
     AppendMeta(meta, bytes);
     file.replace(meta_page * kPageSize + kPageHeaderBytes, bytes.size(), bytes);
   }
-  const auto read = Read(file);
-  ASSERT_TRUE(read.ok()) << read.status();
-  EXPECT_TRUE(*read == (Buckets{{"small", {{"key", "value"}}}}));
+  const auto read_buckets = Read(file);
+  ASSERT_TRUE(read_buckets.ok()) << read_buckets.status();
+  EXPECT_TRUE(*read_buckets == (Buckets{{"small", {{"key", "value"}}}}));
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// Opens a string as a BoltFile.
+// Test helper that reads a bbolt database from a string instead of from disk.
 #ifndef SYNOD_TESTS_UNIT_BACKUP_IN_MEMORY_FILE_H_
 #define SYNOD_TESTS_UNIT_BACKUP_IN_MEMORY_FILE_H_
 
@@ -9,7 +9,7 @@
 
 namespace synod::backup {
 
-// `file` must outlive the result.
+// `file` holds the contents of the database and must outlive the returned BoltFile.
 inline absl::StatusOr<BoltFile> OpenInMemory(const std::string& file) {
   const auto read = [&file](uint64_t offset, size_t bytes) -> absl::StatusOr<std::string> {
     return offset < file.size() ? file.substr(offset, bytes) : std::string();

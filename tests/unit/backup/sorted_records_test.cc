@@ -25,15 +25,16 @@ Records RandomRecords(int count) {
   return records;
 }
 
-// Adds the records ordered by value length, which is unrelated to key order.
-void AddAllAndSeal(const Records& records, SortedRecords& sorted) {
+// Adds all `records` to `sorter` and then calls Seal() to end the input. The records are added in
+// order of value length, so that their keys arrive unsorted.
+void AddAllAndFinish(const Records& records, SortedRecords& sorter) {
   for (size_t length = 0; length < 300; ++length) {
     for (const auto& [key, value] : records) {
       if (value.size() != length) continue;
-      ASSERT_TRUE(sorted.Add(key, value).ok());
+      ASSERT_TRUE(sorter.Add(key, value).ok());
     }
   }
-  ASSERT_TRUE(sorted.Seal().ok());
+  ASSERT_TRUE(sorter.FinishAdding().ok());
 }
 
 void ExpectReaderYields(const Records& records, SortedRecords::Reader& reader) {
@@ -49,33 +50,33 @@ TEST(SortedRecordsTest, SortsWithAnyMemoryLimit) {
   const testing::TempDir dir;
   const Records records = RandomRecords(5000);
   for (const size_t memory_limit : {1, 10'000, 100'000, 100'000'000}) {
-    SortedRecords sorted({.dir = dir.path(), .memory_bytes = memory_limit});
-    AddAllAndSeal(records, sorted);
-    SortedRecords::Reader first_reader(sorted);
+    SortedRecords sorter({.dir = dir.path(), .memory_bytes = memory_limit});
+    AddAllAndFinish(records, sorter);
+    SortedRecords::Reader first_reader(sorter);
     ASSERT_TRUE(first_reader.Next().value());
-    SortedRecords::Reader second_reader(sorted);
+    SortedRecords::Reader second_reader(sorter);
     ExpectReaderYields(records, second_reader);
   }
 }
 
 TEST(SortedRecordsTest, HandlesEmptyInput) {
   const testing::TempDir dir;
-  SortedRecords sorted({.dir = dir.path()});
-  ASSERT_TRUE(sorted.Seal().ok());
-  EXPECT_FALSE(SortedRecords::Reader(sorted).Next().value());
+  SortedRecords sorter({.dir = dir.path()});
+  ASSERT_TRUE(sorter.FinishAdding().ok());
+  EXPECT_FALSE(SortedRecords::Reader(sorter).Next().value());
 }
 
 TEST(SortedRecordsTest, UnlinksTemporaryFile) {
   const testing::TempDir dir;
-  SortedRecords sorted({.dir = dir.path(), .memory_bytes = 1});
-  ASSERT_TRUE(sorted.Add("key", "value").ok());
+  SortedRecords sorter({.dir = dir.path(), .memory_bytes = 1});
+  ASSERT_TRUE(sorter.Add("key", "value").ok());
   EXPECT_TRUE(std::filesystem::is_empty(dir.path()));
 }
 
-TEST(SortedRecordsTest, RespectsDiskReserve) {
+TEST(SortedRecordsTest, FailsIfFreeDiskSpaceWouldDropBelowReserve) {
   const testing::TempDir dir;
-  SortedRecords sorted({.dir = dir.path(), .reserve_bytes = uint64_t{1} << 60, .memory_bytes = 1});
-  EXPECT_EQ(sorted.Add("key", "value").code(), absl::StatusCode::kResourceExhausted);
+  SortedRecords sorter({.dir = dir.path(), .reserve_bytes = uint64_t{1} << 60, .memory_bytes = 1});
+  EXPECT_EQ(sorter.Add("key", "value").code(), absl::StatusCode::kResourceExhausted);
 }
 
 }  // namespace

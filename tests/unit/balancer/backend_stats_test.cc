@@ -12,11 +12,11 @@ namespace {
 
 using enum MethodClass;
 
-constexpr absl::Duration kStart = absl::Hours(24 * 100);  // Simulates a long uptime.
+constexpr absl::Duration kStartTime = absl::Hours(24 * 100);  // Simulates a long uptime.
 
 class ActiveCallTest : public ::testing::Test {
  protected:
-  ActiveCall StartCall(MethodClass method_class = kRead, absl::Duration now = kStart) {
+  ActiveCall StartCall(MethodClass method_class = kRead, absl::Duration now = kStartTime) {
     return ActiveCall(stats_, method_class, now);
   }
   double EstimateMs(MethodClass method_class, absl::Duration now) {
@@ -32,42 +32,43 @@ TEST_F(ActiveCallTest, TracksInFlightCallsByClass) {
   ActiveCall stream = StartCall(kStream);
   EXPECT_EQ(stats_->in_flight(), 2);
   EXPECT_EQ(stats_->ForClass(kRead).in_flight.Sum(), 1);
-  read.Finish(CallResult::kCompleted, kStart + absl::Milliseconds(2));
-  read.Finish(CallResult::kFailed, kStart + absl::Milliseconds(3));  // Ignored: already finished.
+  read.Finish(CallResult::kCompleted, kStartTime + absl::Milliseconds(2));
+  read.Finish(CallResult::kFailed,
+              kStartTime + absl::Milliseconds(3));  // Ignored: already finished.
   EXPECT_EQ(stats_->in_flight(), 1);
   EXPECT_EQ(stats_->calls_total.Sum(), 2);
   EXPECT_EQ(stats_->failures_total, 0);
-  EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Milliseconds(2)), 2, 1e-3);
-  EXPECT_EQ(EstimateMs(kWrite, kStart), -1);
+  EXPECT_NEAR(EstimateMs(kRead, kStartTime + absl::Milliseconds(2)), 2, 1e-3);
+  EXPECT_EQ(EstimateMs(kWrite, kStartTime), -1);
 }
 
 TEST_F(ActiveCallTest, MeasuresLatencyToFirstResponseHeader) {
   ActiveCall call = StartCall();
-  call.OnResponseStarted(kStart + absl::Milliseconds(4));
-  call.Finish(CallResult::kCompleted, kStart + absl::Seconds(60));
-  EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Milliseconds(4)), 4, 1e-3);
+  call.OnResponseStarted(kStartTime + absl::Milliseconds(4));
+  call.Finish(CallResult::kCompleted, kStartTime + absl::Seconds(60));
+  EXPECT_NEAR(EstimateMs(kRead, kStartTime + absl::Milliseconds(4)), 4, 1e-3);
   EXPECT_EQ(stats_->in_flight(), 0);
 }
 
 TEST_F(ActiveCallTest, SuccessResetsConsecutiveFailures) {
-  for (int i = 0; i < 3; ++i) StartCall().Finish(CallResult::kFailed, kStart);
+  for (int i = 0; i < 3; ++i) StartCall().Finish(CallResult::kFailed, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 3);
-  EXPECT_GT(EstimateMs(kRead, kStart), 1000);
-  StartCall().Finish(CallResult::kCancelled, kStart);
+  EXPECT_GT(EstimateMs(kRead, kStartTime), 1000);
+  StartCall().Finish(CallResult::kCancelled, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 3);
-  StartCall().Finish(CallResult::kCompleted, kStart);
+  StartCall().Finish(CallResult::kCompleted, kStartTime);
   EXPECT_EQ(stats_->consecutive_failures, 0);
   EXPECT_EQ(stats_->failures_total, 3);
 }
 
-TEST_F(ActiveCallTest, CancelledSlowCallRaisesEstimate) {
-  StartCall().Finish(CallResult::kCompleted, kStart + absl::Milliseconds(1));
-  StartCall().Finish(CallResult::kCancelled, kStart + absl::Seconds(1));
-  EXPECT_NEAR(EstimateMs(kRead, kStart + absl::Seconds(1)), 1000, 1);
+TEST_F(ActiveCallTest, CanceledSlowCallRaisesLatencyEstimate) {
+  StartCall().Finish(CallResult::kCompleted, kStartTime + absl::Milliseconds(1));
+  StartCall().Finish(CallResult::kCancelled, kStartTime + absl::Seconds(1));
+  EXPECT_NEAR(EstimateMs(kRead, kStartTime + absl::Seconds(1)), 1000, 1);
 }
 
-TEST_F(ActiveCallTest, SumsCallsAcrossThreads) {
-  std::vector<ActiveCall> calls(40);  // More threads than counter shards.
+TEST_F(ActiveCallTest, CountsCallsStartedOnDifferentThreads) {
+  std::vector<ActiveCall> calls(40);  // One thread per call, more than there are counter shards.
   for (ActiveCall& call : calls) {
     std::thread([&] { call = ActiveCall(stats_, kRead, absl::Seconds(1)); }).join();
   }
@@ -77,9 +78,9 @@ TEST_F(ActiveCallTest, SumsCallsAcrossThreads) {
   EXPECT_EQ(stats_->calls_total.Sum(), 40);
 }
 
-TEST_F(ActiveCallTest, IgnoresVeryShortDeadlines) {
+TEST_F(ActiveCallTest, DoesNotCountTimeoutAsFailureIfDeadlineIsVeryShort) {
   for (int ms = 0; ms < 3000; ms += 100) {
-    const absl::Duration start_time = kStart + absl::Milliseconds(ms);
+    const absl::Duration start_time = kStartTime + absl::Milliseconds(ms);
     StartCall(kRead, start_time)
         .Finish(CallResult::kDeadlineExceeded, start_time + absl::Microseconds(100));
   }
@@ -87,26 +88,26 @@ TEST_F(ActiveCallTest, IgnoresVeryShortDeadlines) {
 }
 
 TEST_F(ActiveCallTest, CountsTimeoutsOnlyWhileBackendIsUnresponsive) {
-  const auto time_out = [this](MethodClass method_class, int start_ms,
-                               CallResult result = CallResult::kDeadlineExceeded) {
-    const absl::Duration start_time = kStart + absl::Milliseconds(start_ms);
+  const auto simulate_timeout = [this](MethodClass method_class, int start_ms,
+                                       CallResult result = CallResult::kDeadlineExceeded) {
+    const absl::Duration start_time = kStartTime + absl::Milliseconds(start_ms);
     StartCall(method_class, start_time).Finish(result, start_time + absl::Milliseconds(50));
   };
-  for (int ms = 0; ms < 900; ms += 100) time_out(kRead, ms);
+  for (int ms = 0; ms < 900; ms += 100) simulate_timeout(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 0)
       << "early timeouts may only mean that the client's deadline is too short";
-  for (int ms = 1000; ms < 1500; ms += 100) time_out(kRead, ms);
+  for (int ms = 1000; ms < 1500; ms += 100) simulate_timeout(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 5);
 
-  StartCall().Finish(CallResult::kCompleted, kStart + absl::Milliseconds(1500));
-  for (int ms = 1500; ms < 2400; ms += 100) time_out(kRead, ms);
+  StartCall().Finish(CallResult::kCompleted, kStartTime + absl::Milliseconds(1500));
+  for (int ms = 1500; ms < 2400; ms += 100) simulate_timeout(kRead, ms);
   EXPECT_EQ(stats_->consecutive_failures, 0);
-  StartCall().OnResponseStarted(kStart + absl::Milliseconds(2400));
-  time_out(kRead, 2600);
+  StartCall().OnResponseStarted(kStartTime + absl::Milliseconds(2400));
+  simulate_timeout(kRead, 2600);
   for (int ms = 4000; ms < 5000; ms += 100) {
-    time_out(kStream, ms);
-    time_out(kRead, ms,
-             CallResult::kClientCancelled);  // For example, a watch that is no longer needed.
+    simulate_timeout(kStream, ms);
+    simulate_timeout(kRead, ms,
+                     CallResult::kClientCancelled);  // The client no longer needs the result.
   }
   EXPECT_EQ(stats_->consecutive_failures, 0);
 }
@@ -123,12 +124,12 @@ TEST_F(ActiveCallTest, DestroyedOrReassignedCallIsFinished) {
   EXPECT_EQ(stats_->ForClass(kWrite).awaiting_response.Sum(), 0);
 }
 
-TEST_F(ActiveCallTest, MeanWaitDetectsHangBeforeCompletion) {
+TEST_F(ActiveCallTest, MeanWaitRevealsHungBackendBeforeAnyCallCompletes) {
   const MethodClassStats& reads = stats_->ForClass(kRead);
-  EXPECT_EQ(reads.MeanWait(kStart), absl::ZeroDuration());
-  ActiveCall first = StartCall(kRead, kStart);
-  ActiveCall second = StartCall(kRead, kStart + absl::Milliseconds(100));
-  const absl::Duration now = kStart + absl::Milliseconds(300);
+  EXPECT_EQ(reads.MeanWait(kStartTime), absl::ZeroDuration());
+  ActiveCall first = StartCall(kRead, kStartTime);
+  ActiveCall second = StartCall(kRead, kStartTime + absl::Milliseconds(100));
+  const absl::Duration now = kStartTime + absl::Milliseconds(300);
   EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(249));
   first.OnResponseStarted(now);
   EXPECT_EQ(reads.MeanWait(now), absl::Milliseconds(199));

@@ -1,4 +1,4 @@
-// Test backends for the policy and routing tests.
+// Helpers that create backends for the policy and routing tests.
 #ifndef SYNOD_TESTS_UNIT_BALANCER_BACKENDS_H_
 #define SYNOD_TESTS_UNIT_BALANCER_BACKENDS_H_
 

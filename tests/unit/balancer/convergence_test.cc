@@ -1,5 +1,5 @@
-// Simulates calls in virtual time to check how quickly a policy adapts to its backends and how
-// independent balancers interact.
+// Simulates calls in virtual time to check how quickly the "performance" policy reacts to slow or
+// failing backends, and how independent balancers affect each other.
 #include <functional>
 #include <queue>
 #include <vector>
@@ -23,21 +23,22 @@ class Simulation {
  public:
   struct Options {
     std::vector<Server> servers;
-    int balancers = 1;  // Each balancer has its own statistics.
-    int workers = 2;    // Workers per balancer. They share the balancer's statistics.
+    int balancer_count = 1;        // Each balancer has its own statistics.
+    int workers_per_balancer = 2;  // Workers share their balancer's statistics.
     double calls_per_second = 2000;
   };
 
   explicit Simulation(Options options) : options_(std::move(options)), random_(11) {
-    for (int b = 0; b < options_.balancers; ++b) {
+    for (int b = 0; b < options_.balancer_count; ++b) {
       backends_.push_back(ReadyBackends(options_.servers.size()));
-      for (int w = 0; w < options_.workers; ++w)
+      for (int w = 0; w < options_.workers_per_balancer; ++w)
         workers_.push_back({b, *MakePolicy("performance")});
     }
   }
 
-  // Runs the simulation up to `until` and returns each backend's share of the picks.
-  std::vector<double> SharesUntil(absl::Duration stop_time) {
+  // Runs the simulation until `stop_time`. Returns the fraction of the calls in that period that
+  // each backend received.
+  std::vector<double> RunUntil(absl::Duration stop_time) {
     std::vector<double> counts(options_.servers.size());
     double total = 0;
     while (now_ < stop_time) {
@@ -67,16 +68,17 @@ class Simulation {
     const auto candidates = Pointers(backends_[worker.balancer]);
     const size_t index = worker.policy->Pick(candidates, {MethodClass::kRead, now_, &random_});
     const Response response = options_.servers[index](now_, random_);
-    pending_.push(
+    in_flight_calls_.push(
         {now_ + response.latency, response.result,
          std::make_shared<ActiveCall>(candidates[index]->stats, MethodClass::kRead, now_)});
     return index;
   }
 
   void EndCallsBefore(absl::Duration now) {
-    while (!pending_.empty() && pending_.top().end_time <= now) {
-      pending_.top().call->Finish(pending_.top().result, pending_.top().end_time);
-      pending_.pop();
+    while (!in_flight_calls_.empty() && in_flight_calls_.top().end_time <= now) {
+      in_flight_calls_.top().call->Finish(in_flight_calls_.top().result,
+                                          in_flight_calls_.top().end_time);
+      in_flight_calls_.pop();
     }
   }
 
@@ -85,10 +87,10 @@ class Simulation {
   absl::Duration now_ = absl::Hours(1);
   std::vector<std::vector<Backend>> backends_;
   std::vector<Worker> workers_;
-  std::priority_queue<InFlightCall> pending_;
+  std::priority_queue<InFlightCall> in_flight_calls_;
 };
 
-constexpr absl::Duration kStart = absl::Hours(1);
+constexpr absl::Duration kStartTime = absl::Hours(1);
 
 Response HealthyServer(absl::Duration, Random& random) {
   return {absl::Microseconds(400 + 200 * random.NextDouble())};
@@ -96,7 +98,7 @@ Response HealthyServer(absl::Duration, Random& random) {
 
 TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
   const auto slow_for_ten_seconds = [](absl::Duration now, Random& random) {
-    const bool slow = now >= kStart + absl::Seconds(5) && now < kStart + absl::Seconds(15);
+    const bool slow = now >= kStartTime + absl::Seconds(5) && now < kStartTime + absl::Seconds(15);
     return Response{HealthyServer(now, random).latency +
                     (slow ? absl::Milliseconds(20) : absl::ZeroDuration())};
   };
@@ -104,35 +106,35 @@ TEST(ConvergenceTest, AvoidsSlowBackendUntilItRecovers) {
     SCOPED_TRACE(rate);
     Simulation simulation({.servers = {HealthyServer, slow_for_ten_seconds, HealthyServer},
                            .calls_per_second = rate});
-    EXPECT_GT(simulation.SharesUntil(kStart + absl::Seconds(5))[1], 0.2);
-    simulation.SharesUntil(kStart + absl::Seconds(7));
-    EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(15))[1], 0.02);
-    simulation.SharesUntil(kStart + absl::Seconds(20));
-    EXPECT_GT(simulation.SharesUntil(kStart + absl::Seconds(30))[1], 0.2);
+    EXPECT_GT(simulation.RunUntil(kStartTime + absl::Seconds(5))[1], 0.2);
+    simulation.RunUntil(kStartTime + absl::Seconds(7));
+    EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(15))[1], 0.02);
+    simulation.RunUntil(kStartTime + absl::Seconds(20));
+    EXPECT_GT(simulation.RunUntil(kStartTime + absl::Seconds(30))[1], 0.2);
   }
 }
 
-TEST(ConvergenceTest, AvoidsFastFailingBackend) {
+TEST(ConvergenceTest, AvoidsBackendThatFailsQuickly) {
   const auto fail_fast = [](absl::Duration, Random&) {
     return Response{absl::Microseconds(50), CallResult::kFailed};
   };
   Simulation simulation({.servers = {HealthyServer, HealthyServer, fail_fast}});
-  EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(20))[2], 0.002);
+  EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(20))[2], 0.002);
 }
 
-TEST(ConvergenceTest, AvoidsHangingBackendWhoseCallsAreCancelled) {
+TEST(ConvergenceTest, AvoidsHungBackendWhoseCallsAreCanceled) {
   const auto hang = [](absl::Duration, Random&) {
     return Response{absl::Seconds(2), CallResult::kCancelled};
   };
   Simulation simulation({.servers = {HealthyServer, HealthyServer, hang}});
-  EXPECT_LT(simulation.SharesUntil(kStart + absl::Seconds(20))[2], 0.005);
+  EXPECT_LT(simulation.RunUntil(kStartTime + absl::Seconds(20))[2], 0.005);
 }
 
-// Eight independent balancers send calls to three servers at 70% load. Each server processes one
-// call at a time.
+// Eight independent balancers send enough calls to keep three servers 70% busy. Each server
+// processes one call at a time.
 TEST(ConvergenceTest, IndependentBalancersDoNotStampedeOneBackend) {
   struct Queue {
-    absl::Duration idle_time = absl::ZeroDuration();
+    absl::Duration busy_until = absl::ZeroDuration();
     absl::Duration max_latency = absl::ZeroDuration();
   };
   std::vector<Queue> queues(3);
@@ -140,15 +142,17 @@ TEST(ConvergenceTest, IndependentBalancersDoNotStampedeOneBackend) {
   for (Queue& queue : queues) {
     servers.push_back([&queue](absl::Duration now, Random& random) {
       const absl::Duration service_time = absl::Microseconds(500 + 1000 * random.NextDouble());
-      queue.idle_time = std::max(queue.idle_time, now) + service_time;
-      queue.max_latency = std::max(queue.max_latency, queue.idle_time - now);
-      return Response{queue.idle_time - now};
+      queue.busy_until = std::max(queue.busy_until, now) + service_time;
+      queue.max_latency = std::max(queue.max_latency, queue.busy_until - now);
+      return Response{queue.busy_until - now};
     });
   }
-  Simulation simulation(
-      {.servers = servers, .balancers = 8, .workers = 1, .calls_per_second = 2100});
+  Simulation simulation({.servers = servers,
+                         .balancer_count = 8,
+                         .workers_per_balancer = 1,
+                         .calls_per_second = 2100});
   for (int second = 1; second <= 20; ++second) {
-    for (const double share : simulation.SharesUntil(kStart + absl::Seconds(second))) {
+    for (const double share : simulation.RunUntil(kStartTime + absl::Seconds(second))) {
       EXPECT_NEAR(share, 1 / 3., 0.1) << "in second " << second;
     }
   }

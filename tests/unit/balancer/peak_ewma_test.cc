@@ -26,7 +26,7 @@ TEST(PeakEwmaTest, JumpsToPeakImmediately) {
   EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime)), 50, 1e-3);
 }
 
-TEST(PeakEwmaTest, WeightsLowerSamplesByElapsedTime) {
+TEST(PeakEwmaTest, WeightOfLowerSampleDependsOnElapsedTime) {
   PeakEwma latency(absl::Seconds(10));
   latency.Observe(absl::Milliseconds(100), kFirstSampleTime);
   latency.Observe(absl::Milliseconds(10), kFirstSampleTime + absl::Seconds(5));
@@ -35,7 +35,8 @@ TEST(PeakEwmaTest, WeightsLowerSamplesByElapsedTime) {
               100 * old_sample_weight + 10 * (1 - old_sample_weight), 1e-3);
 }
 
-// With tau = 10 s, a peak of 1 s decays to 1000 ms * e^(-3.5) = 30.2 ms after 35 idle seconds.
+// With a decay time constant of 10 s, a peak of 1 s decays to 1000 ms * e^(-3.5) = 30.2 ms after 35
+// idle seconds.
 TEST(PeakEwmaTest, DecaysExponentiallyWhileIdle) {
   PeakEwma latency(absl::Seconds(10));
   latency.Observe(absl::Seconds(1), kFirstSampleTime);
@@ -58,7 +59,7 @@ TEST(PeakEwmaTest, FailureAddsPenalty) {
   EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime + absl::Milliseconds(1))), 1500, 1e-3);
 }
 
-TEST(PeakEwmaTest, CancelledCallOnlyRaisesEstimate) {
+TEST(PeakEwmaTest, CanceledCallCanRaiseButNotLowerEstimate) {
   PeakEwma latency;
   latency.ObserveAtLeast(absl::Milliseconds(5), kFirstSampleTime);
   EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime)), 5, 1e-3);
@@ -68,14 +69,14 @@ TEST(PeakEwmaTest, CancelledCallOnlyRaisesEstimate) {
   EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime + absl::Milliseconds(200))), 1000, 1e-2);
 }
 
-TEST(PeakEwmaTest, OutOfOrderSampleDoesNotDecay) {
+TEST(PeakEwmaTest, OutOfOrderSampleDoesNotLowerEstimate) {
   PeakEwma latency;
   latency.Observe(absl::Milliseconds(40), kFirstSampleTime);
   latency.Observe(absl::Milliseconds(1), kFirstSampleTime - absl::Milliseconds(3));
   EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime - absl::Milliseconds(3))), 40, 1e-3);
 }
 
-TEST(PeakEwmaTest, ConcurrentSamplesKeepPeak) {
+TEST(PeakEwmaTest, PeakIsNotLostWithConcurrentUpdates) {
   PeakEwma latency;
   std::vector<std::thread> workers;
   for (int worker = 0; worker < 4; ++worker) {

@@ -19,13 +19,13 @@ using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 
 constexpr absl::Duration kNow = absl::Seconds(1000);
-constexpr int kPicks = 100'000;
+constexpr int kPickCount = 100'000;
 
 // Simulates one proxy worker with its own policy. Tests may modify the backends between picks.
 class Worker {
  public:
-  Worker(absl::string_view policy, size_t count, uint64_t seed = 1)
-      : backends(ReadyBackends(count)), random_(seed), policy_(*MakePolicy(policy)) {}
+  Worker(absl::string_view policy, size_t backend_count, uint64_t seed = 1)
+      : backends(ReadyBackends(backend_count)), random_(seed), policy_(*MakePolicy(policy)) {}
 
   std::string Pick(MethodClass method_class = MethodClass::kRead) {
     return PickAmong(Pointers(backends), method_class);
@@ -39,10 +39,11 @@ class Worker {
     for (int i = 0; i < count; ++i) names.push_back(Pick());
     return absl::StrJoin(names, " ");
   }
-  // Returns each backend's share of kPicks picks.
-  std::vector<double> Shares() {
+  // Picks a backend kPickCount times and returns the fraction of the picks that went to each
+  // backend.
+  std::vector<double> MeasureShares() {
     std::vector<double> shares(backends.size());
-    for (int i = 0; i < kPicks; ++i) shares[Pick()[0] - 'a'] += 1.0 / kPicks;
+    for (int i = 0; i < kPickCount; ++i) shares[Pick()[0] - 'a'] += 1.0 / kPickCount;
     return shares;
   }
   void SetInFlight(size_t backend, uint32_t count) {
@@ -67,7 +68,7 @@ TEST(PolicyTest, ListsDocumentedNames) {
   for (const std::string& name : PolicyNames()) EXPECT_TRUE(MakePolicy(name).ok()) << name;
 }
 
-TEST(PolicyTest, UnknownNameErrorListsValidPolicies) {
+TEST(PolicyTest, ErrorForUnknownPolicyListsValidNames) {
   const auto policy = MakePolicy("fastest");
   EXPECT_EQ(policy.status().code(), absl::StatusCode::kInvalidArgument);
   EXPECT_THAT(std::string(policy.status().message()), HasSubstr("'fastest'"));
@@ -76,10 +77,11 @@ TEST(PolicyTest, UnknownNameErrorListsValidPolicies) {
 
 TEST(RoundRobinTest, CyclesEvenly) {
   Worker worker("round_robin", 3);
-  const std::string round = worker.PickSequence(3);
-  EXPECT_EQ(worker.PickSequence(3), round);
-  EXPECT_THAT(worker.Shares(), ElementsAre(DoubleNear(1 / 3., 2e-5), DoubleNear(1 / 3., 2e-5),
-                                           DoubleNear(1 / 3., 2e-5)));
+  const std::string first_cycle = worker.PickSequence(3);
+  EXPECT_EQ(worker.PickSequence(3), first_cycle);
+  EXPECT_THAT(
+      worker.MeasureShares(),
+      ElementsAre(DoubleNear(1 / 3., 2e-5), DoubleNear(1 / 3., 2e-5), DoubleNear(1 / 3., 2e-5)));
 }
 
 TEST(RoundRobinTest, WorkersStartAtDifferentBackends) {
@@ -89,7 +91,7 @@ TEST(RoundRobinTest, WorkersStartAtDifferentBackends) {
   EXPECT_EQ(first_picks.size(), 3);
 }
 
-TEST(RoundRobinTest, RemovingBackendKeepsPosition) {
+TEST(RoundRobinTest, RotationContinuesWhenBackendIsRemoved) {
   Worker worker("round_robin", 4);
   const std::string first = worker.Pick();
   const std::string second = worker.Pick();
@@ -108,39 +110,39 @@ TEST(RoundRobinTest, RetriesDoNotSkewDistribution) {
     const std::string name = worker.Pick();
     ++counts[name];
     if (name != "a") continue;
-    auto others = Pointers(worker.backends);
-    others.erase(others.begin());
-    ++counts[worker.PickAmong(others)];
+    auto other_backends = Pointers(worker.backends);
+    other_backends.erase(other_backends.begin());
+    ++counts[worker.PickAmong(other_backends)];
   }
   EXPECT_NEAR(counts["b"], counts["c"], 2);
 }
 
-TEST(RoundRobinTest, RotatesPerMethodClass) {
+TEST(RoundRobinTest, EachMethodClassHasItsOwnRotation) {
   Worker worker("round_robin", 2);
-  std::map<std::string, int> reads;
+  std::map<std::string, int> read_counts;
   for (int i = 0; i < 100; ++i) {
-    ++reads[worker.Pick(MethodClass::kRead)];
+    ++read_counts[worker.Pick(MethodClass::kRead)];
     worker.Pick(MethodClass::kStream);
   }
-  EXPECT_EQ(reads["a"], 50);
+  EXPECT_EQ(read_counts["a"], 50);
 }
 
 TEST(RandomPolicyTest, IsUniformAndMemoryless) {
   Worker worker("random", 3);
-  EXPECT_THAT(worker.Shares(),
+  EXPECT_THAT(worker.MeasureShares(),
               ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));
-  int repeats = 0;
+  int repeat_count = 0;
   std::string previous_name;
-  for (int i = 0; i < kPicks; ++i) {
+  for (int i = 0; i < kPickCount; ++i) {
     const std::string name = worker.Pick();
-    repeats += name == previous_name;
+    repeat_count += name == previous_name;
     previous_name = name;
   }
-  EXPECT_NEAR(repeats / double{kPicks}, 1 / 3., 0.01);
+  EXPECT_NEAR(repeat_count / double{kPickCount}, 1 / 3., 0.01);
 }
 
 // nginx produces exactly this order for weights 5, 1, 1.
-TEST(WeightedTest, MatchesNginxSmoothOrder) {
+TEST(WeightedTest, MatchesNginxSmoothWeightedRoundRobin) {
   Worker worker("weighted", 3);
   worker.backends[0].weight = 5;
   worker.backends[1].weight = 1;
@@ -149,7 +151,7 @@ TEST(WeightedTest, MatchesNginxSmoothOrder) {
   EXPECT_EQ(worker.PickSequence(7), "a a b a c a a");
 }
 
-TEST(WeightedTest, EveryFullWindowMatchesWeights) {
+TEST(WeightedTest, EveryFullCycleOfPicksMatchesWeights) {
   Worker worker("weighted", 3);
   worker.backends[0].weight = 5;
   worker.backends[1].weight = 3;
@@ -179,12 +181,12 @@ TEST(WeightedTest, SharesMatchWeights) {
   for (const Case& c : cases) {
     Worker worker("weighted", 3);
     for (size_t i = 0; i < 3; ++i) worker.backends[i].weight = c.weights[i];
-    const auto shares = worker.Shares();
+    const auto shares = worker.MeasureShares();
     for (size_t i = 0; i < 3; ++i) EXPECT_NEAR(shares[i], c.shares[i], 1e-3) << i;
   }
 }
 
-TEST(WeightedTest, ClampsCreditAfterWeightChange) {
+TEST(WeightedTest, AdaptsQuicklyAfterLargeWeightChange) {
   Worker worker("weighted", 2);
   worker.backends[0].weight = 100'000;
   worker.backends[1].weight = 1;
@@ -209,33 +211,34 @@ TEST(WeightedTest, FrequentWeightChangesDoNotStarveBackends) {
 
 TEST(LeastRequestTest, PicksLeastLoadedAndBreaksTiesRandomly) {
   Worker worker("least_request", 3);
-  EXPECT_THAT(worker.Shares(),
+  EXPECT_THAT(worker.MeasureShares(),
               ElementsAre(IsShareNear(1 / 3.), IsShareNear(1 / 3.), IsShareNear(1 / 3.)));
   worker.SetInFlight(2, 1);
-  EXPECT_THAT(worker.Shares(), ElementsAre(IsShareNear(.5), IsShareNear(.5), 0));
+  EXPECT_THAT(worker.MeasureShares(), ElementsAre(IsShareNear(.5), IsShareNear(.5), 0));
 }
 
-// Uses Envoy's weighted least request formula, weight / (calls in flight + 1).
-TEST(LeastRequestTest, PicksProportionallyToUnequalWeights) {
+// As in Envoy's weighted least request policy, a backend's effective weight is weight / (calls in
+// flight + 1).
+TEST(LeastRequestTest, PicksInProportionToEffectiveWeightWhenWeightsDiffer) {
   Worker worker("least_request", 2);
   worker.backends[0].weight = 2;
   worker.backends[1].weight = 1;
-  EXPECT_THAT(worker.Shares(), ElementsAre(IsShareNear(2 / 3.), IsShareNear(1 / 3.)));
+  EXPECT_THAT(worker.MeasureShares(), ElementsAre(IsShareNear(2 / 3.), IsShareNear(1 / 3.)));
   worker.SetInFlight(0, 1);
-  EXPECT_THAT(worker.Shares(), ElementsAre(IsShareNear(.5), IsShareNear(.5)));
+  EXPECT_THAT(worker.MeasureShares(), ElementsAre(IsShareNear(.5), IsShareNear(.5)));
 }
 
-// If the two choices were drawn with replacement, the busiest of six backends would still receive
-// 1/36 of the calls.
-TEST(LeastRequestTest, TwoChoicesAreDistinct) {
+// The policy draws two backends at random and picks the less loaded one. If it could draw the same
+// backend twice, the busiest of six backends would still receive 1/36 of the calls.
+TEST(LeastRequestTest, NeverPicksBusiestBackend) {
   Worker worker("least_request", 6);
   worker.SetInFlight(3, 100);
-  const auto shares = worker.Shares();
+  const auto shares = worker.MeasureShares();
   EXPECT_EQ(shares[3], 0);
   for (const size_t i : {0, 1, 2, 4, 5}) EXPECT_THAT(shares[i], IsShareNear(.2)) << i;
 }
 
-TEST(PerformanceTest, WeighsLatencyByCallsInFlight) {
+TEST(PerformanceTest, ScalesLatencyByNumberOfCallsInFlight) {
   Worker worker("performance", 2);
   worker.backends[0]
       .stats->ForClass(MethodClass::kRead)
@@ -244,9 +247,9 @@ TEST(PerformanceTest, WeighsLatencyByCallsInFlight) {
       .stats->ForClass(MethodClass::kRead)
       .latency.Observe(absl::Milliseconds(5), kNow);
   EXPECT_EQ(worker.Pick(), "a");
-  worker.SetInFlight(0, 3);  // 4 ms vs. 5 ms.
+  worker.SetInFlight(0, 3);  // The cost of a is (3 + 1) * 1 ms, below b's 5 ms.
   EXPECT_EQ(worker.Pick(), "a");
-  worker.SetInFlight(0, 5);  // 6 ms vs. 5 ms.
+  worker.SetInFlight(0, 5);  // The cost of a is (5 + 1) * 1 ms, above b's 5 ms.
   EXPECT_EQ(worker.Pick(), "b");
 }
 
@@ -265,7 +268,7 @@ TEST(PerformanceTest, TracksLatencyPerMethodClass) {
   EXPECT_EQ(worker.Pick(MethodClass::kWrite), "a");
 }
 
-TEST(PerformanceTest, BalancesStreamsIndependentlyOfCalls) {
+TEST(PerformanceTest, BalancesStreamsIndependentlyOfUnaryCalls) {
   Worker worker("performance", 2);
   worker.backends[0].stats->ForClass(MethodClass::kStream).in_flight.Add(1000);
   worker.backends[0]

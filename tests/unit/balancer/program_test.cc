@@ -41,7 +41,7 @@ class ProgramTest : public ::testing::Test {
     }
   }
 
-  void Start(std::vector<std::string> flags) {
+  void StartBalancer(std::vector<std::string> flags) {
     std::vector<std::string> argv = {SYNOD_BALANCER_PROGRAM,
                                      "--listen=" + Loopback(ports_[0]),
                                      "--admin-listen=" + Loopback(ports_[1]),
@@ -50,41 +50,43 @@ class ProgramTest : public ::testing::Test {
                                      "--threads=1",
                                      "--backends=" + BackendAddresses()};
     argv.insert(argv.end(), flags.begin(), flags.end());
-    process_ = std::make_unique<Process>(synod::testing::Command{argv, {}, {}}, log_path());
+    process_ = std::make_unique<Process>(synod::testing::Command{argv, {}, {}}, log_file_path());
     ASSERT_TRUE(Await(kTimeout, [this] {
-      const auto state = State();
+      const auto state = FetchState();
       return state.is_object() && std::all_of(state["backends"].begin(), state["backends"].end(),
                                               [](const auto& b) { return b["state"] == "ready"; });
-    })) << synod::testing::ReadFile(log_path());
+    })) << synod::testing::ReadFile(log_file_path());
     channel_ = grpc::CreateChannel(Loopback(ports_[0]), grpc::InsecureChannelCredentials());
     stub_ = grpc::health::v1::Health::NewStub(channel_);
   }
 
   std::string BackendAddresses() const {
-    std::string list;
+    std::string addresses;
     for (const auto& node : nodes_)
-      absl::StrAppend(&list, list.empty() ? "" : ",", node->address());
-    return list;
+      absl::StrAppend(&addresses, addresses.empty() ? "" : ",", node->address());
+    return addresses;
   }
-  std::string log_path() const { return directory_.path() + "/log"; }
+  std::string log_file_path() const { return directory_.path() + "/log"; }
 
-  nlohmann::json State() const {
+  nlohmann::json FetchState() const {
     return nlohmann::json::parse(HttpGet(Loopback(ports_[1]), "/state").body, nullptr, false);
   }
-  // Returns the number of calls that backend `i` has received.
+  // Returns the number of calls that backend `i` has received, or -1 if the balancer does not list
+  // the backend.
   double CallCount(size_t i) const {
-    const auto state = State();
+    const auto state = FetchState();
     for (const auto& backend : state["backends"]) {
       if (backend["address"] == nodes_[i]->address()) return backend["calls_total"];
     }
     return -1;
   }
-  std::vector<double> MeasureShares(int calls) {
-    std::vector<double> shares;
-    for (size_t i = 0; i < nodes_.size(); ++i) shares.push_back(-CallCount(i));
-    for (int i = 0; i < calls; ++i) EXPECT_TRUE(CallOnce().ok());
-    for (size_t i = 0; i < nodes_.size(); ++i) shares[i] = (shares[i] + CallCount(i)) / calls;
-    return shares;
+  std::vector<double> MeasureCallFractions(int num_calls) {
+    std::vector<double> fractions;
+    for (size_t i = 0; i < nodes_.size(); ++i) fractions.push_back(-CallCount(i));
+    for (int i = 0; i < num_calls; ++i) EXPECT_TRUE(CallOnce().ok());
+    for (size_t i = 0; i < nodes_.size(); ++i)
+      fractions[i] = (fractions[i] + CallCount(i)) / num_calls;
+    return fractions;
   }
   grpc::Status CallOnce() {
     grpc::ClientContext context;
@@ -102,97 +104,98 @@ class ProgramTest : public ::testing::Test {
 };
 
 TEST_F(ProgramTest, RoundRobinDistributesEvenly) {
-  Start({"--policy=round_robin"});
-  for (const double share : MeasureShares(3000)) EXPECT_NEAR(share, 1 / 3., 0.005);
+  StartBalancer({"--policy=round_robin"});
+  for (const double fraction : MeasureCallFractions(3000)) EXPECT_NEAR(fraction, 1 / 3., 0.005);
 }
 
-TEST_F(ProgramTest, RandomDistributesEvenlyWithinTolerance) {
-  Start({"--policy=random"});
-  // The tolerance is four standard deviations for 3,000 calls.
-  for (const double share : MeasureShares(3000)) EXPECT_NEAR(share, 1 / 3., 0.035);
+TEST_F(ProgramTest, RandomPolicyDistributesRoughlyEvenly) {
+  StartBalancer({"--policy=random"});
+  // With 3,000 calls, a tolerance of 0.035 is about four standard deviations.
+  for (const double fraction : MeasureCallFractions(3000)) EXPECT_NEAR(fraction, 1 / 3., 0.035);
 }
 
-TEST_F(ProgramTest, WeightedFollowsStaticWeights) {
-  Start(
+TEST_F(ProgramTest, WeightedPolicyFollowsStaticWeights) {
+  StartBalancer(
       {"--policy=weighted", absl::StrCat("--weights=", nodes_[0]->address(), "=5,",
                                          nodes_[1]->address(), "=3,", nodes_[2]->address(), "=1")});
-  const auto shares = MeasureShares(2700);
-  EXPECT_NEAR(shares[0], 5 / 9., 0.01);
-  EXPECT_NEAR(shares[1], 3 / 9., 0.01);
-  EXPECT_NEAR(shares[2], 1 / 9., 0.01);
+  const auto fractions = MeasureCallFractions(2700);
+  EXPECT_NEAR(fractions[0], 5 / 9., 0.01);
+  EXPECT_NEAR(fractions[1], 3 / 9., 0.01);
+  EXPECT_NEAR(fractions[2], 1 / 9., 0.01);
 }
 
-// With identical backends, `performance` favors whichever is a few microseconds faster, so the
-// shares are unpredictable. Check only that every backend receives calls.
-TEST_F(ProgramTest, PerformanceMeasuresEveryBackend) {
-  Start({"--policy=performance"});
-  for (const double share : MeasureShares(1000)) EXPECT_GT(share, 0);
+// The `performance` policy favors whichever backend happens to be a few microseconds faster, so the
+// distribution of calls across identical backends is unpredictable. Check only that every backend
+// receives calls.
+TEST_F(ProgramTest, PerformancePolicySendsCallsToEveryBackend) {
+  StartBalancer({"--policy=performance"});
+  for (const double fraction : MeasureCallFractions(1000)) EXPECT_GT(fraction, 0);
 }
 
 TEST_F(ProgramTest, LeastRequestDistributesEvenlyAcrossIdleBackends) {
-  Start({"--policy=least_request"});
-  for (const double share : MeasureShares(1000)) EXPECT_NEAR(share, 1 / 3., 0.1);
+  StartBalancer({"--policy=least_request"});
+  for (const double fraction : MeasureCallFractions(1000)) EXPECT_NEAR(fraction, 1 / 3., 0.1);
 }
 
 TEST_F(ProgramTest, ReloadSwitchesPolicyWithoutFailingCalls) {
-  const std::string file = directory_.path() + "/balancer.json";
-  synod::testing::WriteFile(file, R"({"policy": "round_robin"})");
-  Start({"--config-file=" + file});
+  const std::string config_path = directory_.path() + "/balancer.json";
+  synod::testing::WriteFile(config_path, R"({"policy": "round_robin"})");
+  StartBalancer({"--config-file=" + config_path});
   std::atomic<bool> stop{false};
   std::atomic<int> failed_calls{0};
-  std::thread caller([&] {
+  std::thread calling_thread([&] {
     while (!stop) failed_calls += !CallOnce().ok();
   });
   for (int round = 0; round < 10; ++round) {
     for (const char* policy : {"random", "performance", "weighted", "round_robin"}) {
-      synod::testing::WriteFile(file, absl::StrCat("{\"policy\": \"", policy, "\"}"));
+      synod::testing::WriteFile(config_path, absl::StrCat("{\"policy\": \"", policy, "\"}"));
       process_->Signal(SIGHUP);
-      EXPECT_TRUE(Await(kTimeout, [&] { return State()["policy"] == policy; })) << policy;
+      EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["policy"] == policy; })) << policy;
     }
   }
-  synod::testing::WriteFile(file, R"({"policy": "fastest"})");
+  synod::testing::WriteFile(config_path, R"({"policy": "fastest"})");
   process_->Signal(SIGHUP);
   EXPECT_TRUE(Await(kTimeout, [&] {
-    return synod::testing::ReadFile(log_path()).find("keeping the previous settings") !=
+    return synod::testing::ReadFile(log_file_path()).find("keeping the previous settings") !=
            std::string::npos;
   }));
-  EXPECT_EQ(State()["policy"], "round_robin");
+  EXPECT_EQ(FetchState()["policy"], "round_robin");
   stop = true;
-  caller.join();
+  calling_thread.join();
   EXPECT_EQ(failed_calls, 0);
 }
 
 TEST_F(ProgramTest, ReloadWarnsAboutKeysRequiringRestart) {
-  const std::string file = directory_.path() + "/balancer.json";
-  synod::testing::WriteFile(file, R"({"policy": "random", "log-level": "info"})");
-  Start({"--config-file=" + file});
+  const std::string config_path = directory_.path() + "/balancer.json";
+  synod::testing::WriteFile(config_path, R"({"policy": "random", "log-level": "info"})");
+  StartBalancer({"--config-file=" + config_path});
   synod::testing::WriteFile(
-      file, R"({"policy": "weighted", "log-level": "info", "drain-timeout": "1s"})");
+      config_path, R"({"policy": "weighted", "log-level": "info", "drain-timeout": "1s"})");
   process_->Signal(SIGHUP);
-  EXPECT_TRUE(Await(kTimeout, [&] { return State()["policy"] == "weighted"; }));
-  const std::string log = synod::testing::ReadFile(log_path());
+  EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["policy"] == "weighted"; }));
+  const std::string log = synod::testing::ReadFile(log_file_path());
   EXPECT_THAT(log, HasSubstr("requires a restart key=drain-timeout"));
   EXPECT_THAT(log, Not(HasSubstr("key=log-level")));
 }
 
 TEST_F(ProgramTest, ReloadDoesNotOverrideFlags) {
-  const std::string file = directory_.path() + "/balancer.json";
-  synod::testing::WriteFile(file, R"({"policy": "weighted", "write-routing": "leader"})");
-  Start({"--config-file=" + file, "--policy=random", "--drain-timeout=2s"});
+  const std::string config_path = directory_.path() + "/balancer.json";
+  synod::testing::WriteFile(config_path, R"({"policy": "weighted", "write-routing": "leader"})");
+  StartBalancer({"--config-file=" + config_path, "--policy=random", "--drain-timeout=2s"});
   synod::testing::WriteFile(
-      file, R"({"policy": "weighted", "write-routing": "policy", "drain-timeout": "1s"})");
+      config_path, R"({"policy": "weighted", "write-routing": "policy", "drain-timeout": "1s"})");
   process_->Signal(SIGHUP);
-  EXPECT_TRUE(Await(kTimeout, [&] { return State()["write_routing"] == "policy"; }));
-  EXPECT_EQ(State()["policy"], "random");
-  const std::string log = synod::testing::ReadFile(log_path());
+  EXPECT_TRUE(Await(kTimeout, [&] { return FetchState()["write_routing"] == "policy"; }));
+  EXPECT_EQ(FetchState()["policy"], "random");
+  const std::string log = synod::testing::ReadFile(log_file_path());
   EXPECT_THAT(log, HasSubstr("config file key ignored"));
   EXPECT_THAT(log, Not(HasSubstr("requires a restart")))
       << "the flag would still override the key after a restart";
 }
 
-TEST_F(ProgramTest, SigtermDrainsAndExitsWithZero) {
-  Start({});
-  EXPECT_EQ(State()["backends"][0]["role"], "") << "generic backends have no role";
+TEST_F(ProgramTest, SigtermDrainsAndExitsSuccessfully) {
+  StartBalancer({});
+  EXPECT_EQ(FetchState()["backends"][0]["role"], "") << "generic backends have no role";
   ASSERT_TRUE(CallOnce().ok());
   process_->Signal(SIGTERM);
   EXPECT_EQ(process_->WaitForExit(kTimeout), 0);
@@ -206,8 +209,8 @@ TEST_F(ProgramTest, SigtermInterruptsStartup) {
            "--backends=127.0.0.1:1", "--weights=n7=5"},
           {},
           {}},
-      log_path());
-  const auto log = [this] { return synod::testing::ReadFile(log_path()); };
+      log_file_path());
+  const auto log = [this] { return synod::testing::ReadFile(log_file_path()); };
   ASSERT_TRUE(Await(kTimeout, [&] { return log().find("backend state") != std::string::npos; }));
   process_->Signal(SIGTERM);
   EXPECT_EQ(process_->WaitForExit(kTimeout), 0);
@@ -215,7 +218,7 @@ TEST_F(ProgramTest, SigtermInterruptsStartup) {
 }
 
 TEST_F(ProgramTest, SecondSigtermExitsImmediately) {
-  Start({"--drain-timeout=60s"});
+  StartBalancer({"--drain-timeout=60s"});
   // An open stream keeps the drain from completing.
   grpc::ClientContext context;
   const auto stream = stub_->Watch(&context, {});
@@ -223,13 +226,13 @@ TEST_F(ProgramTest, SecondSigtermExitsImmediately) {
   ASSERT_TRUE(stream->Read(&response));
   process_->Signal(SIGTERM);
   ASSERT_TRUE(Await(kTimeout, [&] {
-    return synod::testing::ReadFile(log_path()).find("draining") != std::string::npos;
+    return synod::testing::ReadFile(log_file_path()).find("draining") != std::string::npos;
   }));
   EXPECT_TRUE(process_->IsRunning());
   process_->Signal(SIGTERM);
-  const auto code = process_->WaitForExit(kTimeout);
-  ASSERT_TRUE(code);
-  EXPECT_NE(*code, 0);
+  const auto exit_status = process_->WaitForExit(kTimeout);
+  ASSERT_TRUE(exit_status);
+  EXPECT_NE(*exit_status, 0);
   context.TryCancel();
 }
 

@@ -8,7 +8,8 @@
 namespace synod::balancer {
 namespace {
 
-// Retry throttling as in gRFC A6. With ten tokens, the fifth failure disables retries.
+// RetryBudget implements the retry throttling of gRFC A6. It starts with ten tokens, and each
+// failure costs one token. Retries are disabled when only half of the tokens remain.
 TEST(RetryBudgetTest, ThrottlesAfterFiveFailuresAndRecovers) {
   RetryBudget budget;
   for (int i = 0; i < 4; ++i) EXPECT_TRUE(budget.OnFailure()) << i;
@@ -22,14 +23,15 @@ class RetryStateTest : public ::testing::Test {
   using Kind = FailedAttempt::Kind;
   using Verdict = RetryState::Verdict;
 
-  static std::shared_ptr<View> ThreeBackends() {
+  static std::shared_ptr<View> MakeViewWithThreeBackends() {
     auto view = std::make_shared<View>();
     view->policy = "round_robin";
     view->backends = ReadyBackends(3);
     return view;
   }
 
-  // Makes another attempt of `call`, fails it with `failure`, and returns the verdict.
+  // Starts another attempt for `call` and reports that it failed with `failure`. Returns the
+  // decision on whether to retry.
   Verdict FailAttempt(RetryState& call, const FailedAttempt& failure) {
     const Route route = call.Pick(router_, "/etcdserverpb.KV/Put", absl::ZeroDuration());
     return call.OnFailure(failure, route, budget_);
@@ -39,7 +41,7 @@ class RetryStateTest : public ::testing::Test {
     return FailAttempt(call, failure);
   }
 
-  Router router_{ThreeBackends(), /*seed=*/1};
+  Router router_{MakeViewWithThreeBackends(), /*seed=*/1};
   RetryBudget budget_;
 };
 
@@ -53,7 +55,7 @@ TEST_F(RetryStateTest, RetriesPossiblyExecutedCallOnlyIfIdempotent) {
   }
 }
 
-TEST_F(RetryStateTest, MaybeExecutedIsSticky) {
+TEST_F(RetryStateTest, MaybeExecutedStaysTrueAcrossLaterAttempts) {
   for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
     RetryState call(/*idempotent=*/true);
     FailAttempt(call, {Kind::kUnprocessed});
@@ -72,7 +74,7 @@ TEST_F(RetryStateTest, DoesNotRetryCallSuspectedOfCrashingBackend) {
   EXPECT_EQ(FailFirstAttempt(/*idempotent=*/true, failure), Verdict::kRetry);
 }
 
-TEST_F(RetryStateTest, RequiresBufferedRequest) {
+TEST_F(RetryStateTest, DoesNotRetryUnlessRequestIsBuffered) {
   EXPECT_EQ(FailFirstAttempt(/*idempotent=*/true,
                              {.kind = Kind::kUnprocessed, .request_buffered = false}),
             Verdict::kFail);

@@ -29,7 +29,7 @@ class RouterTest : public ::testing::Test {
   RouterTest() {
     view_.backends = ReadyBackends(3);
     view_.policy = "round_robin";
-    view_.leader_index = 1;  // b
+    view_.leader_index = 1;  // Backend "b".
   }
 
   Route Pick(const Attempt& attempt) {
@@ -100,11 +100,11 @@ TEST(MethodTableTest, ClassifiesMethods) {
 }
 
 TEST_F(RouterTest, SnapshotsUseLeaderOnlyAsLastResort) {
-  const Attempt backup{"/etcdserverpb.Maintenance/Snapshot"};
-  EXPECT_THAT(PickedBackends(backup), UnorderedElementsAre("a", "c"));
+  const Attempt snapshot_attempt{"/etcdserverpb.Maintenance/Snapshot"};
+  EXPECT_THAT(PickedBackends(snapshot_attempt), UnorderedElementsAre("a", "c"));
   view_.backends = ReadyBackends(1);
   view_.leader_index = 0;
-  EXPECT_THAT(PickedBackends(backup), UnorderedElementsAre("a"));
+  EXPECT_THAT(PickedBackends(snapshot_attempt), UnorderedElementsAre("a"));
 }
 
 TEST_F(RouterTest, RoutesWritesToLeaderAndReadsAnywhere) {
@@ -124,7 +124,7 @@ TEST_F(RouterTest, RoutesWritesAnywhereWithoutReadyLeader) {
   EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a", "c"));
 }
 
-TEST_F(RouterTest, RoutesMemberCallsToLeaderOrFirstBackend) {
+TEST_F(RouterTest, RoutesPerMemberCallsToLeaderOrFirstBackend) {
   EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("b"));
   view_.write_routing = WriteRouting::kPolicy;
   EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("b"));
@@ -152,7 +152,7 @@ TEST_F(RouterTest, OnlyReadyVotersAreEligible) {
   }
 }
 
-TEST_F(RouterTest, SkipsTriedBackends) {
+TEST_F(RouterTest, SkipsBackendsThatWereAlreadyTried) {
   const std::string& a = view_.backends[0].address;
   const std::string& b = view_.backends[1].address;
   const std::string& c = view_.backends[2].address;
@@ -165,7 +165,7 @@ TEST_F(RouterTest, SkipsTriedBackends) {
 TEST_F(RouterTest, UsesEjectedBackendsWhenTooFewAreReady) {
   SetStates(kReady, kReady, kEjected);
   EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "b"));
-  SetStates(kReady, kConnecting, kEjected);  // One ready backend is below the quorum of two.
+  SetStates(kReady, kConnecting, kEjected);  // One ready backend is less than a quorum.
   EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "c"));
   SetStates(kEjected, kEjected, kEjected);
   EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("a", "b", "c"));
@@ -178,7 +178,7 @@ TEST_F(RouterTest, RetryFallsBackToEjectedBackend) {
               UnorderedElementsAre("c"));
 }
 
-TEST_F(RouterTest, WithoutQuorumRejectsWritesButServesReads) {
+TEST_F(RouterTest, RejectsWritesButServesReadsWithoutQuorum) {
   SetStates(kConnecting, kUnhealthy, kConnecting);
   view_.backends[1].is_last_resort = true;
   EXPECT_THAT(PickedBackends({kRange}), UnorderedElementsAre("b"));
@@ -187,7 +187,7 @@ TEST_F(RouterTest, WithoutQuorumRejectsWritesButServesReads) {
   EXPECT_THAT(Pick({kPut}).error, HasSubstr("start the nodes that are down, or wait"));
 }
 
-// A backend with slow health checks may still serve calls promptly.
+// A backend that answers health checks too slowly may still serve calls promptly.
 TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
   view_.generic = true;
   SetStates(kConnecting, kConnecting, kDraining);
@@ -195,7 +195,8 @@ TEST_F(RouterTest, FallsBackToBackendWithTimedOutHealthChecks) {
   EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a"));
 }
 
-// All nodes are running, but one is unresponsive, for example while deleting millions of keys.
+// All nodes are running, but one node is too busy to respond, for example because it is deleting
+// millions of keys.
 TEST_F(RouterTest, ErrorDoesNotReportBusyNodeAsMissing) {
   SetStates(kUnhealthy, kConnecting, kUnhealthy);
   view_.backends[0].is_last_resort = view_.backends[2].is_last_resort = true;
@@ -203,7 +204,7 @@ TEST_F(RouterTest, ErrorDoesNotReportBusyNodeAsMissing) {
   EXPECT_THAT(Pick({kPut}).error, AllOf(HasSubstr("busy"), Not(HasSubstr("missing"))));
 }
 
-TEST_F(RouterTest, ErrorSuggestsDoctorWhenAllNodesAreReachable) {
+TEST_F(RouterTest, ErrorSuggestsDoctorCommandWhenAllNodesAreReachable) {
   SetStates(kUnhealthy, kUnhealthy, kUnhealthy);
   for (Backend& backend : view_.backends) backend.is_last_resort = true;
   EXPECT_THAT(Pick({kPut}).error, AllOf(HasSubstr("doctor"), Not(HasSubstr("missing"))));
@@ -230,14 +231,14 @@ TEST_F(RouterTest, ErrorListsBackendStatesAndAdvice) {
 }
 
 TEST_F(RouterTest, KeepsPolicyStateAcrossViewsAndAppliesNewPolicy) {
-  const Route first = Pick({kRange});
+  const Route first_route = Pick({kRange});
   auto next_view = std::make_shared<View>(view_);
   next_view->version = 2;
   router_->SetView(next_view);
-  const Route second = Pick({kRange});
-  EXPECT_NE(second.backend->name, first.backend->name);
-  EXPECT_EQ(second.view->version, 2);
-  EXPECT_EQ(first.view->version, 0);  // The in-flight call keeps the old view alive.
+  const Route second_route = Pick({kRange});
+  EXPECT_NE(second_route.backend->name, first_route.backend->name);
+  EXPECT_EQ(second_route.view->version, 2);
+  EXPECT_EQ(first_route.view->version, 0);  // The in-flight call keeps the old view alive.
 
   auto weighted_view = std::make_shared<View>(view_);
   weighted_view->policy = "weighted";
@@ -248,16 +249,18 @@ TEST_F(RouterTest, KeepsPolicyStateAcrossViewsAndAppliesNewPolicy) {
   for (int i = 0; i < 5; ++i) EXPECT_EQ(Pick({kRange}).backend->name, "a");
 }
 
-TEST(MinimumInUseTest, IsQuorumOfVotersOrHalfInGenericMode) {
+TEST(MinimumInUseTest, IsQuorumInClusterModeAndHalfInGenericMode) {
   View view;
-  const size_t quorum[] = {1, 2, 2, 3, 3};
-  const size_t half[] = {1, 1, 2, 2, 3};
-  for (size_t count = 1; count <= 5; ++count) {
-    view.backends = ReadyBackends(count);
+  const size_t expected_in_cluster_mode[] = {1, 2, 2, 3, 3};
+  const size_t expected_in_generic_mode[] = {1, 1, 2, 2, 3};
+  for (size_t backend_count = 1; backend_count <= 5; ++backend_count) {
+    view.backends = ReadyBackends(backend_count);
     view.generic = false;
-    EXPECT_EQ(MinActiveBackends(view), quorum[count - 1]) << count;
+    EXPECT_EQ(MinActiveBackends(view), expected_in_cluster_mode[backend_count - 1])
+        << backend_count;
     view.generic = true;
-    EXPECT_EQ(MinActiveBackends(view), half[count - 1]) << count;
+    EXPECT_EQ(MinActiveBackends(view), expected_in_generic_mode[backend_count - 1])
+        << backend_count;
   }
   view.generic = false;
   view.backends[3].role = BackendRole::kNonVoting;

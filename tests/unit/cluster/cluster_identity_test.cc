@@ -14,14 +14,15 @@ class ClusterIdentityTest : public ::testing::Test {
  protected:
   using Verdict = ClusterIdentity::Verdict;
 
-  // The node under test is member 1. Member N has incarnation N in this cluster and 100 + N in the
-  // foreign cluster.
+  // The node under test is member 1. An incarnation is an ID that a member's log receives when it
+  // is created. Member N has incarnation N in this cluster and incarnation 100 + N in the foreign
+  // cluster, which is a different cluster with the same member IDs.
   ClusterIdentity::Options BootstrapOptions(uint64_t member_count) const {
     ClusterIdentity::Options options{.incarnation = 1};
     for (uint64_t id = 1; id <= member_count; ++id) options.bootstrap_members.insert(NodeId(id));
     return options;
   }
-  static paxos::Configuration Members(uint64_t count, ClusterUuid uuid) {
+  static paxos::Configuration MakeConfiguration(uint64_t count, ClusterUuid uuid) {
     std::vector<paxos::ConfigMember> members;
     for (uint64_t id = 1; id <= count; ++id) members.push_back({NodeId(id), true, id, ""});
     return paxos::Configuration(std::move(members), uuid);
@@ -38,9 +39,9 @@ TEST_F(ClusterIdentityTest, BootstrapMembersAcceptEachOtherBeforeUuidIsKnown) {
   EXPECT_EQ(identity.Check(NodeId(2), {uuid_, 2, 1}), Verdict::kSameCluster);
 }
 
-TEST_F(ClusterIdentityTest, PeerWithoutUuidMustMatchListedIncarnation) {
+TEST_F(ClusterIdentityTest, PeerWithoutUuidMustHaveRecordedIncarnation) {
   ClusterIdentity identity(BootstrapOptions(3), &clock_);
-  ASSERT_TRUE(identity.Update(Members(3, uuid_)).ok());
+  ASSERT_TRUE(identity.Update(MakeConfiguration(3, uuid_)).ok());
   EXPECT_EQ(identity.Check(NodeId(2), {{}, 2, 0}), Verdict::kSameCluster);
   EXPECT_EQ(identity.Check(NodeId(2), {{}, 102, 0}), Verdict::kOtherCluster);
   EXPECT_EQ(identity.Check(NodeId(2), {{}, 102, 101}), Verdict::kOtherCluster);
@@ -53,9 +54,9 @@ TEST_F(ClusterIdentityTest, WipedBootstrapMemberStops) {
             Verdict::kDuplicateCluster);
 }
 
-TEST_F(ClusterIdentityTest, OnlyNewClusterStopsWhenMemberBelongsToTwoClusters) {
+TEST_F(ClusterIdentityTest, MemberOfTwoClustersStopsOnlyWhileItsClusterIsNew) {
   ClusterIdentity identity(BootstrapOptions(1), &clock_);
-  ASSERT_TRUE(identity.Update(Members(1, uuid_)).ok());
+  ASSERT_TRUE(identity.Update(MakeConfiguration(1, uuid_)).ok());
   EXPECT_EQ(identity.Check(NodeId(2), foreign_peer_), Verdict::kDuplicateCluster);
   EXPECT_EQ(identity.Check(NodeId(2), {foreign_peer_.cluster_uuid, 102, 0}), Verdict::kOtherCluster)
       << "the other cluster has removed this member";
@@ -64,39 +65,39 @@ TEST_F(ClusterIdentityTest, OnlyNewClusterStopsWhenMemberBelongsToTwoClusters) {
 }
 
 TEST_F(ClusterIdentityTest, PeerWithStaleDataDirDoesNotStopNewCluster) {
-  ClusterIdentity same_members(BootstrapOptions(3), &clock_);
-  ASSERT_TRUE(same_members.Update(Members(3, uuid_)).ok());
-  EXPECT_EQ(same_members.Check(NodeId(2), foreign_peer_), Verdict::kOtherCluster);
+  ClusterIdentity cluster_with_initial_members(BootstrapOptions(3), &clock_);
+  ASSERT_TRUE(cluster_with_initial_members.Update(MakeConfiguration(3, uuid_)).ok());
+  EXPECT_EQ(cluster_with_initial_members.Check(NodeId(2), foreign_peer_), Verdict::kOtherCluster);
 
   ClusterIdentity grown_cluster(BootstrapOptions(1), &clock_);
-  ASSERT_TRUE(grown_cluster.Update(Members(3, uuid_)).ok());
+  ASSERT_TRUE(grown_cluster.Update(MakeConfiguration(3, uuid_)).ok());
   EXPECT_EQ(grown_cluster.Check(NodeId(4), foreign_peer_), Verdict::kOtherCluster);
 }
 
-TEST_F(ClusterIdentityTest, RestoredMemberNeverStops) {
+TEST_F(ClusterIdentityTest, MemberRestoredFromBackupIsNeverStoppedByForeignPeer) {
   ClusterIdentity::Options options = BootstrapOptions(1);
   options.restored = true;
   ClusterIdentity identity(options, &clock_);
   EXPECT_EQ(identity.Check(NodeId(2), foreign_peer_), Verdict::kOtherCluster);
   EXPECT_FALSE(identity.ShouldTrustRemovalReport());
-  ASSERT_TRUE(identity.Update(Members(1, uuid_)).ok());
+  ASSERT_TRUE(identity.Update(MakeConfiguration(1, uuid_)).ok());
   EXPECT_EQ(identity.Check(NodeId(2), foreign_peer_), Verdict::kOtherCluster);
   EXPECT_TRUE(identity.ShouldTrustRemovalReport());
 }
 
 TEST_F(ClusterIdentityTest, ReportsNoIncarnationForRemovedMember) {
   ClusterIdentity identity(BootstrapOptions(3), &clock_);
-  ASSERT_TRUE(identity.Update(Members(3, uuid_)).ok());
+  ASSERT_TRUE(identity.Update(MakeConfiguration(3, uuid_)).ok());
   EXPECT_EQ(identity.IdentityFor(NodeId(3)).receiver_incarnation, 3u);
-  ASSERT_TRUE(identity.Update(Members(2, uuid_)).ok());
+  ASSERT_TRUE(identity.Update(MakeConfiguration(2, uuid_)).ok());
   EXPECT_EQ(identity.IdentityFor(NodeId(3)).receiver_incarnation, 0u);
 }
 
 TEST_F(ClusterIdentityTest, UuidIsImmutable) {
   ClusterIdentity identity({.uuid = uuid_}, &clock_);
-  EXPECT_TRUE(identity.Update(Members(3, {})).ok())
+  EXPECT_TRUE(identity.Update(MakeConfiguration(3, {})).ok())
       << "log replay may apply a configuration that predates the UUID";
-  EXPECT_TRUE(absl::IsDataLoss(identity.Update(Members(3, foreign_peer_.cluster_uuid))));
+  EXPECT_TRUE(absl::IsDataLoss(identity.Update(MakeConfiguration(3, foreign_peer_.cluster_uuid))));
   EXPECT_EQ(identity.uuid(), uuid_);
 }
 

@@ -26,7 +26,7 @@ class CompactorTest : public ::testing::Test {
     group_.Run();
   }
   void Put() { Write(kv::PutRequest{.key = "k"}); }
-  // Advances time by `minutes`, writing one revision per minute.
+  // Advances time by `minutes` and creates one revision per minute.
   void AdvanceMinutes(int minutes) {
     for (int i = 0; i < minutes; ++i) {
       Put();
@@ -49,14 +49,14 @@ TEST_F(CompactorTest, RetainsHistoryForConfiguredPeriod) {
   AdvanceMinutes(2);
   EXPECT_GT(compact_revision(), 0);
   for (int round = 0; round < 5; ++round) {
-    const kv::Revision previous_revision = compact_revision();
+    const kv::Revision previous_compact_revision = compact_revision();
     AdvanceMinutes(11);
-    EXPECT_GT(compact_revision(), previous_revision);
+    EXPECT_GT(compact_revision(), previous_compact_revision);
     EXPECT_LE(compact_revision(), revision() - 10) << "the last ten minutes must remain readable";
   }
 }
 
-TEST_F(CompactorTest, CompactsHourlyWithLongRetention) {
+TEST_F(CompactorTest, CompactsHourlyWhenRetentionPeriodIsLong) {
   StartCompactor({.period = absl::Hours(5)});
   AdvanceMinutes(5 * 60 - 1);
   EXPECT_EQ(compact_revision(), -1);
@@ -70,7 +70,7 @@ TEST_F(CompactorTest, CompactsHourlyWithLongRetention) {
   EXPECT_LE(compact_revision(), revision() - 5 * 60);
 }
 
-TEST_F(CompactorTest, RetainsConfiguredRevisions) {
+TEST_F(CompactorTest, RetainsConfiguredNumberOfRevisions) {
   StartCompactor({.revisions = 100});
   AdvanceMinutes(90);
   EXPECT_EQ(compact_revision(), -1);

@@ -31,7 +31,7 @@ TEST(FindDivergentMembersTest, ReturnsMembersThatDifferFromMajority) {
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 7)}, 3), IsEmpty());
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 8), Hash(3, 7)}, 3), ElementsAre(node2));
   EXPECT_THAT(FindDivergentMembers({Hash(1, 8), Hash(2, 7), Hash(3, 7)}, 3), ElementsAre(node1))
-      << "the leader itself diverges";
+      << "the leader's own hash differs from the majority";
   EXPECT_THAT(FindDivergentMembers({Hash(1, 7), Hash(2, 7), Hash(3, 8), Hash(4, 9), Hash(5, 7)}, 5),
               ElementsAre(node3, NodeId(4)));
 }
@@ -68,7 +68,8 @@ TEST(FindDivergentMembersTest, ComparesOnlyHashesWithSameCompactRevision) {
 
 constexpr absl::Duration kCheckInterval = absl::Minutes(1);
 
-// The group's only voter compares its hash with the hashes of two non-voting members.
+// The checker runs on the group's only voter and compares that member's hash with the hashes of two
+// non-voting members. By default, member 3 reports a different hash.
 class CorruptionCheckerTest : public ::testing::Test {
  protected:
   CorruptionCheckerTest() {
@@ -96,7 +97,7 @@ class CorruptionCheckerTest : public ::testing::Test {
     return state_.View()->Alarms(kv::AlarmType::kNone).response.alarms;
   }
 
-  static constexpr kv::Alarm kAlarm{NodeId(3), kv::AlarmType::kCorrupt};
+  static constexpr kv::Alarm kMember3CorruptAlarm{NodeId(3), kv::AlarmType::kCorrupt};
 
   group::AppliedState state_{group::EmptyState()};
   group::GroupHarness group_{&state_, 5'000, 50'000,
@@ -104,18 +105,18 @@ class CorruptionCheckerTest : public ::testing::Test {
                                                    {NodeId(2), false, 0, {}},
                                                    {NodeId(3), false, 0, {}}})};
   std::vector<HashQuery> queries_;
-  std::map<NodeId, std::function<absl::StatusOr<kv::HashResponse>()>> responders_ = {
+  std::map<NodeId, std::function<absl::StatusOr<kv::HashResponse>()>> hash_responders_ = {
       {group::GroupHarness::kSelf, [this] { return MatchingHash(); }},
       {NodeId(2), [this] { return MatchingHash(); }},
       {NodeId(3), [this] { return MismatchedHash(); }}};
   CorruptionChecker checker_{kCheckInterval, &*group_, [this](HashQuery query, const auto& done) {
                                queries_.push_back(std::move(query));
-                               done(responders_[queries_.back().member]());
+                               done(hash_responders_[queries_.back().member]());
                              }};
 };
 
 TEST_F(CorruptionCheckerTest, RaisesNoAlarmWhenHashesMatch) {
-  responders_[NodeId(3)] = responders_[NodeId(2)];
+  hash_responders_[NodeId(3)] = hash_responders_[NodeId(2)];
   group_.AdvanceTime(kCheckInterval);
   ASSERT_EQ(queries_.size(), 3u);
   for (const HashQuery& query : queries_) EXPECT_EQ(query.revision, 2);
@@ -124,18 +125,20 @@ TEST_F(CorruptionCheckerTest, RaisesNoAlarmWhenHashesMatch) {
 
 TEST_F(CorruptionCheckerTest, RaisesAlarmForDivergentMember) {
   group_.AdvanceTime(kCheckInterval);
-  EXPECT_THAT(ActiveAlarms(), ElementsAre(kAlarm));
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kMember3CorruptAlarm));
 }
 
 TEST_F(CorruptionCheckerTest, SkipsMemberWhoseHashRequestFails) {
-  responders_[NodeId(3)] = [] { return absl::DataLossError("failed to read the local store"); };
+  hash_responders_[NodeId(3)] = [] {
+    return absl::DataLossError("failed to read the local store");
+  };
   group_.AdvanceTime(kCheckInterval);
   EXPECT_EQ(queries_.size(), 3u);
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
 TEST_F(CorruptionCheckerTest, AbortsOnLeaderChange) {
-  responders_[NodeId(2)] = [this] {
+  hash_responders_[NodeId(2)] = [this] {
     EXPECT_FALSE(queries_.back().is_cancelled());
     group_.Receive(NodeId(2), {paxos::Heartbeat{{99, NodeId(2)}, Slot(), 1, Slot()}});
     group_.Run();
@@ -147,10 +150,10 @@ TEST_F(CorruptionCheckerTest, AbortsOnLeaderChange) {
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST_F(CorruptionCheckerTest, RetriesRejectedAlarm) {
-  responders_[NodeId(3)] = [this] {
+TEST_F(CorruptionCheckerTest, RetriesRejectedAlarmRequest) {
+  hash_responders_[NodeId(3)] = [this] {
     group_.Hold(group::WorkerKind::kLog);
-    Put(std::string(5'000, 'v'));  // The backlog causes further commands to be rejected.
+    Put(std::string(5'000, 'v'));  // Fills the backlog, so the alarm request is rejected.
     return MismatchedHash();
   };
   group_.AdvanceTime(kCheckInterval);
@@ -158,7 +161,7 @@ TEST_F(CorruptionCheckerTest, RetriesRejectedAlarm) {
   group_.Run();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
   group_.AdvanceTime(absl::Milliseconds(500));
-  EXPECT_THAT(ActiveAlarms(), ElementsAre(kAlarm));
+  EXPECT_THAT(ActiveAlarms(), ElementsAre(kMember3CorruptAlarm));
 }
 
 }  // namespace

@@ -35,9 +35,9 @@ class DefragmenterTest : public ::testing::Test {
   Defragmenter defragmenter_{&*group_};
 };
 
-TEST_F(DefragmenterTest, RunsOnWorker) {
+TEST_F(DefragmenterTest, RunsAsynchronouslyOnWorker) {
   RequestDefragmentation();
-  EXPECT_THAT(results_, IsEmpty()) << "the caller must not block";
+  EXPECT_THAT(results_, IsEmpty()) << "Defragment() must return without waiting for the result";
   group_.Run();
   EXPECT_THAT(results_, ElementsAre(absl::StatusCode::kOk));
 }

@@ -27,7 +27,7 @@ class DiskSpaceMonitorTest : public ::testing::Test {
   }
   Slot applied_slot() { return node_.Status().applied; }
 
-  void Disarm() {
+  void DisarmAlarm() {
     node_.Apply(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate, .alarm = kOwnAlarm});
   }
 
@@ -40,7 +40,7 @@ class DiskSpaceMonitorTest : public ::testing::Test {
   Logger log_{{}, &clock_, [](absl::string_view) {}};
 };
 
-TEST_F(DiskSpaceMonitorTest, RaisesAlarmBelowReserve) {
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenFreeSpaceIsBelowReserve) {
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 100});
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
@@ -49,7 +49,7 @@ TEST_F(DiskSpaceMonitorTest, RaisesAlarmBelowReserve) {
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
 
-TEST_F(DiskSpaceMonitorTest, RaisesAlarmAtQuota) {
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmWhenDatabaseReachesQuota) {
   DiskSpaceMonitor below_quota_monitor = MakeMonitor({.quota_bytes = 4097});
   below_quota_monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
@@ -72,12 +72,12 @@ TEST_F(DiskSpaceMonitorTest, NeverRaisesAlarmWithoutLimits) {
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST_F(DiskSpaceMonitorTest, RaisesAlarmOnceAndAgainAfterEarlyDisarm) {
+TEST_F(DiskSpaceMonitorTest, RaisesAlarmAgainOnlyIfDisarmedWhileSpaceIsLow) {
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
   for (int i = 0; i < 5; ++i) monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
   EXPECT_EQ(applied_slot(), Slot(1));
-  Disarm();
+  DisarmAlarm();
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
 }
@@ -90,14 +90,14 @@ TEST_F(DiskSpaceMonitorTest, LaggingMemberDoesNotRaiseDuplicateAlarm) {
 }
 
 TEST_F(DiskSpaceMonitorTest, RechecksFreeSpaceBeforeRaisingAlarm) {
-  // The first reading is stale: it was taken before space was freed and the alarm was disarmed. The
-  // second reading is current.
-  int probes = 0;
-  const auto free_bytes = [&] { return ++probes == 1 ? 100 : 5000; };
-  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {free_bytes, [] { return false; }}, &node_,
-                           &log_);
+  // The first free space measurement is stale: it was taken before an operator freed space and
+  // disarmed the alarm. The second measurement is up to date.
+  int measurement_count = 0;
+  const auto measure_free_bytes = [&] { return ++measurement_count == 1 ? 100 : 5000; };
+  DiskSpaceMonitor monitor({.reserve_bytes = 1000}, {measure_free_bytes, [] { return false; }},
+                           &node_, &log_);
   monitor.Poll();
-  EXPECT_EQ(probes, 2);
+  EXPECT_EQ(measurement_count, 2);
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
@@ -108,12 +108,12 @@ TEST_F(DiskSpaceMonitorTest, NeverClearsAlarm) {
   free_bytes_ = 5000;
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), ElementsAre(kOwnAlarm));
-  Disarm();
+  DisarmAlarm();
   monitor.Poll();
   EXPECT_THAT(ActiveAlarms(), IsEmpty());
 }
 
-TEST_F(DiskSpaceMonitorTest, RaisesOwnAlarmDespiteOtherMembersAlarm) {
+TEST_F(DiskSpaceMonitorTest, RaisesOwnAlarmEvenIfAnotherMemberHasAlarm) {
   node_.Apply(kv::AlarmRequest{.alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
   DiskSpaceMonitor monitor = MakeMonitor({.reserve_bytes = 1000});
   monitor.Poll();

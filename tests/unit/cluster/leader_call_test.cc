@@ -17,15 +17,16 @@ using group::Failure;
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-// Records where the call is routed. The test decides whether to retry.
+// A LeaderCall that only records whether it was run locally, forwarded, or failed. Tests trigger
+// retries explicitly with RetryLater().
 struct RecordingLeaderCall final : LeaderCall {
   using LeaderCall::LeaderCall;
 
-  void RunAsLeader() override { ++local_runs; }
+  void RunAsLeader() override { ++local_run_count; }
   void ForwardTo(NodeId leader) override { forward_targets.push_back(leader); }
   void Fail(Failure failure) override { failures.push_back(failure); }
 
-  int local_runs = 0;
+  int local_run_count = 0;
   std::vector<NodeId> forward_targets;
   std::vector<Failure> failures;
 };
@@ -35,7 +36,7 @@ class LeaderCallTest : public ::testing::Test {
  protected:
   LeaderCallTest() { tasks_.Start(); }
 
-  static NodeStatus BaseStatus() {
+  static NodeStatus InitialStatus() {
     NodeStatus status;
     status.self = NodeId(1);
     return status;
@@ -66,7 +67,7 @@ class LeaderCallTest : public ::testing::Test {
   testing::ManualClock clock_;
   testing::ManualWorkers workers_{&clock_};
   group::LeaderTasks tasks_{&clock_, workers_.New(group::WorkerKind::kLeaderTasks)};
-  StatusCache status_cache_{BaseStatus()};
+  StatusCache status_cache_{InitialStatus()};
   const std::shared_ptr<RecordingLeaderCall> call_ = std::make_shared<RecordingLeaderCall>(
       LeaderCall::Deps{&tasks_, &status_cache_, &clock_},
       clock_.Monotonic() + absl::Milliseconds(125), absl::Milliseconds(40));
@@ -75,31 +76,32 @@ class LeaderCallTest : public ::testing::Test {
 TEST_F(LeaderCallTest, RunsLocallyOnLeader) {
   SetLeader(NodeId(1), /*serving=*/true);
   call_->Attempt();
-  EXPECT_EQ(call_->local_runs, 1);
+  EXPECT_EQ(call_->local_run_count, 1);
   EXPECT_THAT(call_->forward_targets, IsEmpty());
 }
 
 TEST_F(LeaderCallTest, FollowerForwardsToLeader) {
   SetLeader(NodeId(2));
   call_->Attempt();
-  EXPECT_EQ(call_->local_runs, 0);
+  EXPECT_EQ(call_->local_run_count, 0);
   EXPECT_THAT(call_->forward_targets, ElementsAre(NodeId(2)));
 }
 
-TEST_F(LeaderCallTest, WaitsUntilNewLeaderServes) {
+TEST_F(LeaderCallTest, WaitsUntilNewLeaderIsReadyToServe) {
   SetLeader(NodeId(1), /*serving=*/false);
   call_->Attempt();
-  EXPECT_EQ(call_->local_runs, 0);
+  EXPECT_EQ(call_->local_run_count, 0);
   SetLeader(NodeId(1), /*serving=*/true);
   AdvanceTime(LeaderCall::kMinRetryDelay);
-  EXPECT_EQ(call_->local_runs, 1);
+  EXPECT_EQ(call_->local_run_count, 1);
   EXPECT_THAT(call_->forward_targets, IsEmpty());
   EXPECT_THAT(call_->failures, IsEmpty());
 }
 
 TEST_F(LeaderCallTest, RetriesWithBackoffUntilDeadline) {
   SetLeader(NodeId(2));
-  // The delay doubles until it reaches the maximum. The last delay ends at the deadline.
+  // The delay doubles until it reaches the maximum. The last delay is shortened so that it ends at
+  // the deadline.
   for (const int64_t delay_ms : {10, 20, 40, 40, 15}) {
     call_->RetryLater(Failure::kSuperseded);
     EXPECT_EQ(MillisecondsUntilForwarded(), delay_ms);

@@ -22,20 +22,20 @@ using Kind = LeaseResult::Kind;
 
 constexpr absl::Duration kElectionTimeout = absl::Seconds(1);
 // Maximum delay before an expired lease is detected.
-constexpr absl::Duration kExpirySlack = absl::Milliseconds(400);
+constexpr absl::Duration kMaxExpiryDelay = absl::Milliseconds(400);
 
-// The replica is the group's only voter. Tests depose it with a heartbeat from a fake leader, after
-// which it reelects itself.
+// The replica under test is the group's only voter. To simulate a leader change, a test deposes the
+// replica with a heartbeat from a fake leader. The replica then elects itself again.
 class LessorTest : public ::testing::Test {
  protected:
   LessorTest() {
     group_.SetResultObserver([this](absl::Span<const kv::Result> results) {
       lessor_.OnApplied(results);
-      const auto is_final_revocation = [](const kv::Result& result) {
+      const auto is_completed_revocation = [](const kv::Result& result) {
         const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
         return revoke_response != nullptr && !revoke_response->more;
       };
-      const auto count = std::count_if(results.begin(), results.end(), is_final_revocation);
+      const auto count = std::count_if(results.begin(), results.end(), is_completed_revocation);
       max_revocations_per_batch_ = std::max(max_revocations_per_batch_, static_cast<size_t>(count));
     });
     AwaitLeadership();
@@ -46,19 +46,20 @@ class LessorTest : public ::testing::Test {
     while (Query(kUnknownLease).kind == Kind::kRetry) group_.AdvanceTime(absl::Milliseconds(100));
   }
   void DeposeLeader() {
-    group_.Receive(NodeId(2), {paxos::Heartbeat{{round_ += 100, NodeId(2)}, Slot(), 1, Slot()}});
+    group_.Receive(NodeId(2),
+                   {paxos::Heartbeat{{ballot_round_ += 100, NodeId(2)}, Slot(), 1, Slot()}});
     group_.Run();
   }
 
-  void Submit(const kv::Request& request) {
+  void ProposeWithoutWaiting(const kv::Request& request) {
     group_->Propose(paxos::CommandKind::kRequest, kv::EncodeCommand(request),
                     absl::InfiniteDuration(), [](group::ProposeOutcome) {});
     group_.Run();
   }
   // Advances the clock in small steps, so that periodic work runs on time.
-  void AdvanceInSteps(absl::Duration time) {
+  void AdvanceInSteps(absl::Duration duration) {
     constexpr absl::Duration kStep = absl::Milliseconds(100);
-    for (; time > absl::ZeroDuration(); time -= kStep) {
+    for (; duration > absl::ZeroDuration(); duration -= kStep) {
       group_.AdvanceTime(kStep);
     }
   }
@@ -78,7 +79,7 @@ class LessorTest : public ::testing::Test {
     EXPECT_EQ(Apply(kv::LeaseGrantRequest{id, ttl}).error, kv::Error::kNone);
     Apply(kv::PutRequest{.key = std::to_string(id), .lease = id});
   }
-  bool HasKey(int64_t id) {
+  bool HasKeyOfLease(int64_t id) {
     return state_.View()->Range({.key = std::to_string(id)}).response.count == 1;
   }
   kv::Lease StoredLease(int64_t id) { return state_.View()->FindLease(id).response.value(); }
@@ -90,7 +91,8 @@ class LessorTest : public ::testing::Test {
     while (results.empty()) group_.AdvanceTime(absl::Milliseconds(10));
     return results.front();
   }
-  // Tries twice, because the first attempt may only clear a checkpoint.
+  // Renews the lease. If the lease has a checkpoint (a remaining TTL stored in the log), the first
+  // attempt only clears the checkpoint, so a second attempt is needed.
   LeaseResult Renew(int64_t id) {
     const LeaseResult first_result = Query(id, /*renew=*/true);
     return first_result.kind == Kind::kRetry ? Query(id, /*renew=*/true) : first_result;
@@ -98,7 +100,7 @@ class LessorTest : public ::testing::Test {
 
   static constexpr int64_t kUnknownLease = 9999;
 
-  uint64_t round_ = 0;
+  uint64_t ballot_round_ = 0;
   size_t max_revocations_per_batch_ = 0;  // Counts only completed revocations.
   group::AppliedState state_{group::EmptyState()};
   group::GroupHarness group_{
@@ -109,10 +111,10 @@ class LessorTest : public ::testing::Test {
 
 TEST_F(LessorTest, ExpiryDeletesLeaseAndKeys) {
   Grant(1, 10);
-  group_.AdvanceTime(absl::Seconds(10) - kExpirySlack);
-  EXPECT_TRUE(HasKey(1));
-  group_.AdvanceTime(2 * kExpirySlack);
-  EXPECT_FALSE(HasKey(1));
+  group_.AdvanceTime(absl::Seconds(10) - kMaxExpiryDelay);
+  EXPECT_TRUE(HasKeyOfLease(1));
+  group_.AdvanceTime(2 * kMaxExpiryDelay);
+  EXPECT_FALSE(HasKeyOfLease(1));
   EXPECT_EQ(Query(1), (LeaseResult{Kind::kNotFound, 0}));
 }
 
@@ -123,14 +125,14 @@ TEST_F(LessorTest, RenewRestartsTtl) {
     EXPECT_EQ(Query(1), (LeaseResult{Kind::kOk, 5}));
     EXPECT_EQ(Renew(1), (LeaseResult{Kind::kOk, 10}));
   }
-  group_.AdvanceTime(absl::Seconds(10) - kExpirySlack);
-  EXPECT_TRUE(HasKey(1));
-  group_.AdvanceTime(2 * kExpirySlack);
-  EXPECT_FALSE(HasKey(1));
+  group_.AdvanceTime(absl::Seconds(10) - kMaxExpiryDelay);
+  EXPECT_TRUE(HasKeyOfLease(1));
+  group_.AdvanceTime(2 * kMaxExpiryDelay);
+  EXPECT_FALSE(HasKeyOfLease(1));
   EXPECT_EQ(Renew(1), (LeaseResult{Kind::kNotFound, 0}));
 }
 
-TEST_F(LessorTest, RenewBypassesLog) {
+TEST_F(LessorTest, RenewDoesNotWriteToLog) {
   Grant(1, 10);
   Renew(1);
   const Slot applied_slot = state_.View()->applied();
@@ -146,7 +148,7 @@ TEST_F(LessorTest, CannotRenewExpiredLeaseBeforeRevocation) {
   group_.Hold(group::WorkerKind::kLeaderTasks);
   group_.AdvanceTime(absl::Seconds(11));
   EXPECT_EQ(Renew(1).kind, Kind::kRetry);
-  EXPECT_TRUE(HasKey(1));
+  EXPECT_TRUE(HasKeyOfLease(1));
   group_.Release(group::WorkerKind::kLeaderTasks);
   group_.Run();
   EXPECT_EQ(Renew(1).kind, Kind::kNotFound);
@@ -159,9 +161,9 @@ TEST_F(LessorTest, NewLeaderRestartsTtlOfRenewedLease) {
   DeposeLeader();
   AwaitLeadership();
   group_.AdvanceTime(absl::Seconds(9));
-  EXPECT_TRUE(HasKey(1));
-  group_.AdvanceTime(absl::Seconds(1) + kElectionTimeout + kExpirySlack);
-  EXPECT_FALSE(HasKey(1));
+  EXPECT_TRUE(HasKeyOfLease(1));
+  group_.AdvanceTime(absl::Seconds(1) + kElectionTimeout + kMaxExpiryDelay);
+  EXPECT_FALSE(HasKeyOfLease(1));
 }
 
 TEST_F(LessorTest, NewLeaderRestoresRemainingTtl) {
@@ -179,8 +181,8 @@ TEST_F(LessorTest, FrequentLeaderChangesDoNotKeepLeaseAlive) {
   Grant(1, 20);
   const absl::Duration grant_time = Now();
   absl::Duration leaderless_time;
-  int leader_changes = 0;
-  for (absl::Duration next_change_time = grant_time + absl::Seconds(8); HasKey(1);) {
+  int leader_change_count = 0;
+  for (absl::Duration next_change_time = grant_time + absl::Seconds(8); HasKeyOfLease(1);) {
     ASSERT_LT(Now() - grant_time, absl::Seconds(60));
     AdvanceInSteps(absl::Milliseconds(100));
     if (Now() < next_change_time) continue;
@@ -189,13 +191,14 @@ TEST_F(LessorTest, FrequentLeaderChangesDoNotKeepLeaseAlive) {
     AwaitLeadership();
     leaderless_time += Now() - depose_time;
     next_change_time += absl::Seconds(8);
-    ++leader_changes;
+    ++leader_change_count;
   }
   const absl::Duration lifetime = Now() - grant_time - leaderless_time;
-  EXPECT_GE(lifetime, absl::Seconds(20) + leader_changes * kElectionTimeout);
-  // The time between the last checkpoint and each leader change is not counted against the lease
-  // either.
-  EXPECT_LE(lifetime, absl::Seconds(21) + leader_changes * (kElectionTimeout + absl::Seconds(1)));
+  EXPECT_GE(lifetime, absl::Seconds(20) + leader_change_count * kElectionTimeout);
+  // The upper bound allows one more second per leader change, because the time since the last
+  // checkpoint is not counted against the lease.
+  EXPECT_LE(lifetime,
+            absl::Seconds(21) + leader_change_count * (kElectionTimeout + absl::Seconds(1)));
 }
 
 TEST_F(LessorTest, StableLeaderRarelyCheckpointsLeaseWithLongTtl) {
@@ -206,42 +209,42 @@ TEST_F(LessorTest, StableLeaderRarelyCheckpointsLeaseWithLongTtl) {
   EXPECT_LE(state_.View()->applied() - applied_slot, 4u);
 }
 
-TEST_F(LessorTest, InFlightExpiryIgnoresReusedLeaseId) {
+TEST_F(LessorTest, InFlightExpiryDoesNotAffectNewLeaseWithSameId) {
   Grant(500, 2);
   group_.AdvanceTime(absl::Milliseconds(1600));
   group_.Hold(group::WorkerKind::kApply);
-  Submit(kv::LeaseRevokeRequest{500});
-  Submit(kv::LeaseGrantRequest{500, 600});
-  Submit(kv::PutRequest{.key = "500", .lease = 500});
+  ProposeWithoutWaiting(kv::LeaseRevokeRequest{500});
+  ProposeWithoutWaiting(kv::LeaseGrantRequest{500, 600});
+  ProposeWithoutWaiting(kv::PutRequest{.key = "500", .lease = 500});
   AdvanceInSteps(absl::Seconds(1));
   group_.Release(group::WorkerKind::kApply);
   AdvanceInSteps(absl::Seconds(5));
-  EXPECT_TRUE(HasKey(500));
+  EXPECT_TRUE(HasKeyOfLease(500));
   EXPECT_NEAR(Query(500).ttl_seconds, 595, 1);
 }
 
-TEST_F(LessorTest, InFlightCheckpointIgnoresReusedLeaseId) {
+TEST_F(LessorTest, InFlightCheckpointDoesNotAffectNewLeaseWithSameId) {
   Grant(500, 10);
   group_.Hold(group::WorkerKind::kApply);
-  Submit(kv::LeaseRevokeRequest{500});
-  Submit(kv::LeaseGrantRequest{500, 600});
+  ProposeWithoutWaiting(kv::LeaseRevokeRequest{500});
+  ProposeWithoutWaiting(kv::LeaseGrantRequest{500, 600});
   AdvanceInSteps(absl::Seconds(7));
   group_.Release(group::WorkerKind::kApply);
   group_.Run();
   EXPECT_EQ(StoredLease(500).remaining_ttl, 0);
 }
 
-TEST_F(LessorTest, RenewOfStaleGrantDoesNotRenewNewGrant) {
+TEST_F(LessorTest, RenewalOfRevokedLeaseDoesNotAffectNewLeaseWithSameId) {
   Grant(1, 10);
-  const int64_t old_grant_id = StoredLease(1).grant;
+  const int64_t old_grant_id = StoredLease(1).grant_id;
   Apply(kv::LeaseRevokeRequest{1});
   Grant(1, 10);
   EXPECT_EQ(Query(1, /*renew=*/true, old_grant_id).kind, Kind::kNotFound);
-  EXPECT_EQ(Query(1, /*renew=*/true, StoredLease(1).grant).kind, Kind::kOk);
+  EXPECT_EQ(Query(1, /*renew=*/true, StoredLease(1).grant_id).kind, Kind::kOk);
 }
 
-// A renewal must clear the checkpoint before it succeeds. Otherwise, the next leader would expire
-// the lease before the TTL returned to the client has elapsed.
+// A renewal must clear the lease's checkpoint before it succeeds. Otherwise, the next leader would
+// resume from the checkpoint and expire the lease earlier than the client was promised.
 TEST_F(LessorTest, RenewClearsCheckpointFirst) {
   Grant(1, 3600);
   group_.AdvanceTime(absl::Minutes(50));
@@ -261,7 +264,7 @@ TEST_F(LessorTest, LimitsConcurrentRevocations) {
 }
 
 // Revoking a lease with many keys is expensive and delays other commands.
-TEST_F(LessorTest, RevokesLargeLeasesOneAtATime) {
+TEST_F(LessorTest, RevokesLeasesWithManyKeysOneAtATime) {
   for (int64_t id = 1; id <= 4; ++id) {
     Apply(kv::LeaseGrantRequest{id, 10});
     for (int key = 0; key <= kv::kMaxSmallLeaseKeys; ++key) {
@@ -275,11 +278,11 @@ TEST_F(LessorTest, RevokesLargeLeasesOneAtATime) {
   EXPECT_EQ(max_revocations_per_batch_, 1u);
 }
 
-TEST_F(LessorTest, TakeoverLoadsAllLeasePages) {
+TEST_F(LessorTest, NewLeaderLoadsAllPagesOfLeases) {
   for (int64_t id = 1; id <= 2500; ++id) Apply(kv::LeaseGrantRequest{id, 10});
   DeposeLeader();
   AwaitLeadership();
-  group_.AdvanceTime(absl::Seconds(11) + kExpirySlack);
+  group_.AdvanceTime(absl::Seconds(11) + kMaxExpiryDelay);
   EXPECT_TRUE(state_.View()->Leases(0, 1).response.empty());
 }
 

@@ -1,5 +1,5 @@
-// Tests for the forwarding and ordering of membership changes. See membership_rules_test.cc for the
-// resulting configurations.
+// Tests for the forwarding and ordering of membership changes. See membership_rules_test.cc for
+// tests of the configurations that the changes produce.
 #include "services/cluster/membership/member_changes.h"
 
 #include <gmock/gmock.h>
@@ -25,7 +25,7 @@ using paxos::ConfigurationHistory;
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-constexpr uint64_t kWindow = 4;
+constexpr uint64_t kPipeliningWindow = 4;
 constexpr absl::Duration kTestElectionTimeout = absl::Seconds(1);
 constexpr absl::Duration kTestRequestTimeout = absl::Seconds(60);
 const NodeId kSelf(1);
@@ -36,21 +36,24 @@ class MemberChangesTest : public ::testing::Test {
     tasks_.Start();
     SetLeader(kSelf);
     status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 0}, {NodeId(3), 73, Slot(95), 0}});
-    for (const uint64_t id : {2, 3}) status_cache_.SetLink(NodeId(id), true, absl::ZeroDuration());
+    for (const uint64_t id : {2, 3})
+      status_cache_.SetLinkState(NodeId(id), true, absl::ZeroDuration());
   }
 
-  // Makes `leader` the serving leader. NodeId() means that there is no leader.
+  // Publishes a status in which `leader` is the leader. Pass NodeId() to indicate that there is no
+  // leader.
   void SetLeader(NodeId leader) {
     paxos::ReplicaStatus status;
     status.leader = leader;
-    status.leader_ballot = {++round_, leader};
+    status.leader_ballot = {++ballot_round_, leader};
     status.leader_serving = leader == kSelf;
     status.chosen_through = chosen_through_;
     status_cache_.Publish(status, clock_.Monotonic());
     tasks_.OnStatus(status);
   }
 
-  // Chooses and applies the last proposed change, and advances to the slot where it takes effect.
+  // Marks the last proposed change as chosen and applies it. Then advances the log to the slot in
+  // which the change takes effect.
   void ApplyLastProposal() {
     ConfigurationHistory history = members_.Get();
     chosen_through_ = chosen_through_.next();
@@ -58,9 +61,9 @@ class MemberChangesTest : public ::testing::Test {
                                paxos::Value::FromCommands({{{kSelf, chosen_through_.value()},
                                                             proposals_.back().Encode(),
                                                             paxos::CommandKind::kConfiguration}}),
-                               kWindow));
+                               kPipeliningWindow));
     members_.Set(std::move(history));
-    chosen_through_ = chosen_through_ + kWindow;
+    chosen_through_ = chosen_through_ + kPipeliningWindow;
     SetLeader(kSelf);
   }
 
@@ -70,11 +73,12 @@ class MemberChangesTest : public ::testing::Test {
     workers_.Run();
   }
 
-  // Calls `begin` and advances the clock until its callback runs. Returns the callback's argument.
-  template <class Result, class Begin>
-  Result Await(Begin begin) {
+  // Calls `start_operation` with a completion callback and advances the clock until that callback
+  // runs. Returns the value passed to the callback.
+  template <class Result, class StartOperation>
+  Result Await(StartOperation start_operation) {
     std::optional<Result> result;
-    begin([&result](Result value) { result = std::move(value); });
+    start_operation([&result](Result value) { result = std::move(value); });
     while (!result) AdvanceTime(absl::Milliseconds(10));
     return *std::move(result);
   }
@@ -83,8 +87,9 @@ class MemberChangesTest : public ::testing::Test {
     return Await<MemberOutcome>(
         [&](auto done) { changes_.Change(change, Deadline(), forwarded, done); });
   }
-  TransferOutcome MoveLeader(NodeId to) {
-    return Await<TransferOutcome>([&](auto done) { changes_.MoveLeader(to, Deadline(), done); });
+  TransferOutcome MoveLeader(NodeId transferee) {
+    return Await<TransferOutcome>(
+        [&](auto done) { changes_.MoveLeader(transferee, Deadline(), done); });
   }
   void Resign() {
     Await<bool>([&](auto done) { changes_.Resign(Deadline(), [done] { done(true); }); });
@@ -97,7 +102,7 @@ class MemberChangesTest : public ::testing::Test {
   testing::ManualWorkers workers_;
   group::LeaderTasks tasks_{&clock_, workers_.New(group::WorkerKind::kLeaderTasks)};
   Slot chosen_through_{100};
-  uint64_t round_ = 0;
+  uint64_t ballot_round_ = 0;
   StatusCache status_cache_{NodeStatus()};
   AppliedMembers members_{kSelf,
                           ConfigurationHistory(Configuration({Voter(1), Voter(2), Voter(3)})), 0};
@@ -109,7 +114,7 @@ class MemberChangesTest : public ::testing::Test {
     ApplyLastProposal();
     return Failure::kNone;
   };
-  std::function<void(NodeId)> on_transfer_ = [this](NodeId to) { SetLeader(to); };
+  std::function<void(NodeId)> on_transfer_ = [this](NodeId transferee) { SetLeader(transferee); };
   std::function<absl::StatusOr<MemberOutcome>()> on_forward_ = [] { return MemberOutcome(); };
   std::vector<ConfigurationChange> proposals_;
   std::vector<NodeId> transfer_targets_;
@@ -122,9 +127,9 @@ class MemberChangesTest : public ::testing::Test {
          proposals_.push_back(*ConfigurationChange::Parse(payload));
          done({on_propose_(), {}});
        },
-       [this](NodeId to) {
-         transfer_targets_.push_back(to);
-         on_transfer_(to);
+       [this](NodeId transferee) {
+         transfer_targets_.push_back(transferee);
+         on_transfer_(transferee);
        },
        [this](NodeId leader, const MemberChange&, absl::Duration, const auto& done) {
          forward_targets_.push_back(leader);
@@ -134,7 +139,7 @@ class MemberChangesTest : public ::testing::Test {
 };
 
 TEST_F(MemberChangesTest, LeaderProposesChangeBasedOnLatestConfiguration) {
-  const MemberOutcome outcome = Change(AddMember{{UrlOf(4)}, false});
+  const MemberOutcome outcome = Change(AddMember{{PeerUrlOf(4)}, false});
   EXPECT_EQ(outcome.failure, Failure::kNone);
   EXPECT_EQ(outcome.rejection, MemberRejection::kNone);
   ASSERT_EQ(proposals_.size(), 1u);
@@ -149,31 +154,32 @@ TEST_F(MemberChangesTest, RejectsInvalidChangeWithoutProposing) {
   EXPECT_THAT(proposals_, IsEmpty());
 }
 
-// Matches etcd, which requires a connection to have been up for five seconds.
+// As in etcd, a member counts as healthy only after it has been connected for five seconds.
 TEST_F(MemberChangesTest, RecentlyReconnectedVoterCountsAsUnhealthy) {
-  status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
-  status_cache_.SetLink(NodeId(2), true, clock_.Monotonic());
-  // Repeated reports do not reset the connection's age.
-  status_cache_.SetLink(NodeId(2), true, clock_.Monotonic() + absl::Seconds(4));
+  status_cache_.SetLinkState(NodeId(2), false, clock_.Monotonic());
+  EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
+  status_cache_.SetLinkState(NodeId(2), true, clock_.Monotonic());
+  // Reporting the same link state again does not reset the age of the connection.
+  status_cache_.SetLinkState(NodeId(2), true, clock_.Monotonic() + absl::Seconds(4));
   clock_.Advance(5 * kTestElectionTimeout - absl::Nanoseconds(1));
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
+  EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
   clock_.Advance(absl::Nanoseconds(1));
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kNone);
+  EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}).rejection, MemberRejection::kNone);
 }
 
-// A new leader has tracked responses only since its election, so a dead member still appears
-// responsive. As in etcd, a member that is not connected can be removed anyway.
+// Right after an election, a dead member still appears responsive, because the new leader has only
+// just started to track responses. As in etcd, the member can be removed nevertheless, because it
+// is not connected.
 TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
   status_cache_.PublishProgress({{NodeId(2), 0, Slot(), 3}, {NodeId(3), 73, Slot(95), 0}});
-  status_cache_.SetLink(NodeId(2), false, clock_.Monotonic());
+  status_cache_.SetLinkState(NodeId(2), false, clock_.Monotonic());
   EXPECT_EQ(Change(RemoveMember{NodeId(2)}).rejection, MemberRejection::kNone);
 }
 
-// Even a rejection must not be based on stale state.
-TEST_F(MemberChangesTest, RequiresLinearizableReadBeforeDeciding) {
+// The leader must not accept or reject a change based on stale state.
+TEST_F(MemberChangesTest, PerformsLinearizableReadBeforeValidatingChange) {
   on_read_ = [](const group::ReadCallback& done) { done(Failure::kTimeout); };
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kTimeout);
+  EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}).failure, Failure::kTimeout);
   EXPECT_EQ(Change(RemoveMember{NodeId(9)}).failure, Failure::kTimeout);
   EXPECT_THAT(proposals_, IsEmpty());
 }
@@ -181,10 +187,11 @@ TEST_F(MemberChangesTest, RequiresLinearizableReadBeforeDeciding) {
 TEST_F(MemberChangesTest, FollowerForwardsChangeAtMostOneHop) {
   SetLeader(NodeId(3));
   on_forward_ = [] { return MemberOutcome{{}, MemberRejection::kUnhealthy, {}, {}}; };
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
+  EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}).rejection, MemberRejection::kUnhealthy);
   EXPECT_THAT(forward_targets_, ElementsAre(NodeId(3)));
   // A forwarded change is not forwarded again. The originating node locates the leader itself.
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}, /*forwarded=*/true).failure, Failure::kNoLeader);
+  EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}, /*forwarded=*/true).failure,
+            Failure::kNoLeader);
   EXPECT_EQ(forward_targets_.size(), 1u);
   EXPECT_THAT(proposals_, IsEmpty());
 }
@@ -220,7 +227,7 @@ TEST_F(MemberChangesTest, WaitsForLeaderUntilDeadline) {
   EXPECT_EQ(clock_.Monotonic(), deadline);
 }
 
-TEST_F(MemberChangesTest, RecomputesSupersededChange) {
+TEST_F(MemberChangesTest, RecomputesChangeSupersededByConcurrentChange) {
   on_propose_ = [this] {
     if (proposals_.size() == 1) {
       const ConfigurationChange original_change = proposals_[0];
@@ -232,7 +239,7 @@ TEST_F(MemberChangesTest, RecomputesSupersededChange) {
     ApplyLastProposal();
     return Failure::kNone;
   };
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kNone);
+  EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}).failure, Failure::kNone);
   ASSERT_EQ(proposals_.size(), 2u);
   EXPECT_EQ(proposals_[1].base_slot, Slot(101));
   EXPECT_FALSE(proposals_[1].next.Contains(NodeId(2)))
@@ -246,16 +253,16 @@ TEST_F(MemberChangesTest, WaitsForPreviousChangeToTakeEffect) {
   proposals_.clear();
   chosen_through_ = Slot(103);
   SetLeader(kSelf);
-  int reads = 0;
+  int read_count = 0;
   on_read_ = [&](const group::ReadCallback& done) {
-    if (++reads == 3) {
+    if (++read_count == 3) {
       EXPECT_THAT(proposals_, IsEmpty());
       chosen_through_ = Slot(104);
       SetLeader(kSelf);
     }
     done(Failure::kNone);
   };
-  EXPECT_EQ(Change(AddMember{{UrlOf(4)}, false}).failure, Failure::kNone);
+  EXPECT_EQ(Change(AddMember{{PeerUrlOf(4)}, false}).failure, Failure::kNone);
   EXPECT_EQ(proposals_.size(), 1u);
 }
 
@@ -273,7 +280,7 @@ TEST_F(MemberChangesTest, DoesNotTransferToUnresponsiveMember) {
   EXPECT_THAT(transfer_targets_, ElementsAre(NodeId(2)));
 }
 
-TEST_F(MemberChangesTest, ResignSkipsTransferWithoutResponsiveVoter) {
+TEST_F(MemberChangesTest, ResignSkipsTransferIfNoVoterIsResponsive) {
   status_cache_.PublishProgress({{NodeId(2), 72, Slot(90), 11}, {NodeId(3), 73, Slot(95), 11}});
   Resign();
   SetLeader(NodeId(2));
@@ -295,7 +302,7 @@ TEST_F(MemberChangesTest, AutoPromotesCaughtUpLearner) {
   ApplyLastProposal();
   proposals_.clear();
   status_cache_.SetIntroduction(NodeId(4), {"n4", {}});
-  status_cache_.SetLink(NodeId(4), true, clock_.Monotonic());
+  status_cache_.SetLinkState(NodeId(4), true, clock_.Monotonic());
   status_cache_.PublishProgress({{NodeId(4), 74, chosen_through_, 0}});
   AdvanceTime(kTestElectionTimeout / 4);
   ASSERT_EQ(proposals_.size(), 1u);
@@ -320,15 +327,18 @@ TEST_F(MemberChangesTest, MoveLeaderTimesOutWithoutNewLeader) {
 TEST_F(MemberChangesTest, ShutdownFailsPendingAndLaterChanges) {
   SetLeader(NodeId());
   std::vector<Failure> failures;
-  const auto record = [&](const MemberOutcome& outcome) { failures.push_back(outcome.failure); };
-  changes_.Change(RemoveMember{NodeId(2)}, Deadline(), false, record);
+  const auto record_failure = [&](const MemberOutcome& outcome) {
+    failures.push_back(outcome.failure);
+  };
+  changes_.Change(RemoveMember{NodeId(2)}, Deadline(), false, record_failure);
   EXPECT_THAT(failures, IsEmpty());
   tasks_.Shutdown();
-  changes_.Change(RemoveMember{NodeId(3)}, Deadline(), false, record);
+  changes_.Change(RemoveMember{NodeId(3)}, Deadline(), false, record_failure);
   EXPECT_THAT(failures, ElementsAre(Failure::kStopped, Failure::kStopped));
 }
 
-// The limit is needed because every pending change polls on the single LeaderTasks worker.
+// The number of pending changes is limited because each of them polls for progress on the same
+// LeaderTasks worker.
 TEST_F(MemberChangesTest, RejectsTooManyPendingChanges) {
   SetLeader(NodeId());
   std::vector<Failure> results;

@@ -1,4 +1,4 @@
-// Builders for test members. Member N has the peer URL http://hostN:2380.
+// Helpers that build cluster members for tests. Member N has the peer URL http://hostN:2380.
 #ifndef SYNOD_TESTS_UNIT_CLUSTER_MEMBERS_H_
 #define SYNOD_TESTS_UNIT_CLUSTER_MEMBERS_H_
 
@@ -10,16 +10,16 @@
 
 namespace synod::cluster {
 
-inline std::string UrlOf(uint64_t id) {
+inline std::string PeerUrlOf(uint64_t id) {
   return "http://host" + std::to_string(id) + ":2380";
 }
 
 inline paxos::ConfigMember Voter(uint64_t id, std::string name = "n") {
-  return {NodeId(id), true, 0, MemberAttributes{std::move(name), {UrlOf(id)}, false}.Encode()};
+  return {NodeId(id), true, 0, MemberAttributes{std::move(name), {PeerUrlOf(id)}, false}.Encode()};
 }
 
 inline paxos::ConfigMember NonVotingMember(uint64_t id, bool auto_promote) {
-  return {NodeId(id), false, 0, MemberAttributes{"", {UrlOf(id)}, auto_promote}.Encode()};
+  return {NodeId(id), false, 0, MemberAttributes{"", {PeerUrlOf(id)}, auto_promote}.Encode()};
 }
 
 }  // namespace synod::cluster

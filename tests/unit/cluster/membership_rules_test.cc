@@ -19,13 +19,13 @@ using ::testing::Pair;
 
 constexpr uint64_t kNewMemberId = 0xf00d;
 
-Configuration Voters(const std::vector<uint64_t>& ids) {
+Configuration ConfigurationWithVoters(const std::vector<uint64_t>& ids) {
   std::vector<ConfigMember> members;
   for (const uint64_t id : ids) members.push_back(Voter(id));
   return Configuration(std::move(members));
 }
 
-// Returns a cluster state in which node 1 is the leader and all members are started and connected.
+// Returns what the leader, node 1, observes when all members have started and are connected.
 ObservedMembers AllHealthy(const Configuration& configuration) {
   ObservedMembers observed;
   observed.self = NodeId(1);
@@ -73,9 +73,9 @@ TEST(MembershipTest, AllInitialMembersAreVoters) {
 }
 
 TEST(MembershipTest, AddedMemberIsLearnerUntilCaughtUp) {
-  const Configuration current = Voters({1, 2, 3});
+  const Configuration current = ConfigurationWithVoters({1, 2, 3});
   const NextConfiguration next =
-      ApplyChange(current, AddMember{{UrlOf(4)}, false}, AllHealthy(current), kNewMemberId);
+      ApplyChange(current, AddMember{{PeerUrlOf(4)}, false}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
   EXPECT_EQ(next.added_id, NodeId(kNewMemberId));
   EXPECT_FALSE(next.configuration->IsVoter(next.added_id));
@@ -84,19 +84,22 @@ TEST(MembershipTest, AddedMemberIsLearnerUntilCaughtUp) {
   ObservedMembers observed = AllHealthy(*next.configuration);
   EXPECT_EQ(FindPromotableMember(*next.configuration, observed), next.added_id);
   observed.non_voting_progress[next.added_id].chosen_through = Slot(5'000);
-  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "far behind";
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId())
+      << "the learner is far behind";
   observed = AllHealthy(*next.configuration);
   observed.connected.erase(next.added_id);
-  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "not connected";
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId())
+      << "the learner is not connected";
   observed = AllHealthy(*next.configuration);
   observed.non_voting_progress[next.added_id].incarnation = 0;
-  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId()) << "unknown incarnation";
+  EXPECT_EQ(FindPromotableMember(*next.configuration, observed), NodeId())
+      << "the learner's log incarnation is unknown";
 }
 
 TEST(MembershipTest, ExplicitLearnerIsNotAutoPromoted) {
-  const Configuration current = Voters({1, 2, 3});
+  const Configuration current = ConfigurationWithVoters({1, 2, 3});
   const NextConfiguration next =
-      ApplyChange(current, AddMember{{UrlOf(4)}, true}, AllHealthy(current), kNewMemberId);
+      ApplyChange(current, AddMember{{PeerUrlOf(4)}, true}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
   EXPECT_EQ(FindPromotableMember(*next.configuration, AllHealthy(*next.configuration)), NodeId());
 }
@@ -121,12 +124,12 @@ TEST(MembershipTest, UpdateChangesOnlyPeerUrls) {
   EXPECT_TRUE(AttributesOf(*next.configuration, 3).auto_promote);
   EXPECT_EQ(*next.configuration->Find(NodeId(1)), *current.Find(NodeId(1)));
   // A member's own URL does not count as a conflict.
-  EXPECT_TRUE(ApplyChange(current, UpdateMember{NodeId(3), {UrlOf(3)}}, AllHealthy(current), 0)
+  EXPECT_TRUE(ApplyChange(current, UpdateMember{NodeId(3), {PeerUrlOf(3)}}, AllHealthy(current), 0)
                   .configuration);
 }
 
 TEST(MembershipTest, RemoveDropsMember) {
-  const Configuration current = Voters({1, 2, 3});
+  const Configuration current = ConfigurationWithVoters({1, 2, 3});
   const NextConfiguration next =
       ApplyChange(current, RemoveMember{NodeId(2)}, AllHealthy(current), kNewMemberId);
   ASSERT_TRUE(next.configuration);
@@ -152,54 +155,54 @@ TEST(MembershipTest, RejectsSameChangesAsEtcd) {
   const auto others_never_started = [](ObservedMembers& observed) {
     observed.names = {{NodeId(1), "n1"}};
   };
-  const Configuration three_voters = Voters({1, 2, 3});
-  const Configuration with_unstarted_voters({Voter(1), Voter(2, ""), Voter(3, "")});
-  const Configuration with_learner({Voter(1), Voter(2), NonVotingMember(3, false)});
+  const Configuration three_voters = ConfigurationWithVoters({1, 2, 3});
+  const Configuration config_with_unstarted_voters({Voter(1), Voter(2, ""), Voter(3, "")});
+  const Configuration config_with_learner({Voter(1), Voter(2), NonVotingMember(3, false)});
   const RejectionCase cases[] = {
-      {"add a URL that is taken", three_voters, AddMember{{"http://x:1", UrlOf(2)}, false},
-       MemberRejection::kPeerUrlExists},
-      {"add while a voter is down", three_voters, AddMember{{UrlOf(4)}, false},
+      {"add a member whose URL is already in use", three_voters,
+       AddMember{{"http://x:1", PeerUrlOf(2)}, false}, MemberRejection::kPeerUrlExists},
+      {"add a member while a voter is down", three_voters, AddMember{{PeerUrlOf(4)}, false},
        MemberRejection::kUnhealthy, node2_down},
-      {"add a non-voting member while a voter is down", three_voters, AddMember{{UrlOf(4)}, true},
-       MemberRejection::kUnhealthy, node2_down},
-      {"add while a voter has just reconnected", three_voters, AddMember{{UrlOf(4)}, false},
-       MemberRejection::kUnhealthy, node2_reconnected},
-      {"add a second non-voting member", with_learner, AddMember{{UrlOf(4)}, true},
+      {"add a non-voting member while a voter is down", three_voters,
+       AddMember{{PeerUrlOf(4)}, true}, MemberRejection::kUnhealthy, node2_down},
+      {"add a member right after a voter has reconnected", three_voters,
+       AddMember{{PeerUrlOf(4)}, false}, MemberRejection::kUnhealthy, node2_reconnected},
+      {"add a second non-voting member", config_with_learner, AddMember{{PeerUrlOf(4)}, true},
        MemberRejection::kTooManyNonVoting},
-      {"add while most voters have never started", with_unstarted_voters,
-       AddMember{{UrlOf(4)}, false}, MemberRejection::kNotEnoughStarted, others_never_started},
+      {"add a member when most voters have never started", config_with_unstarted_voters,
+       AddMember{{PeerUrlOf(4)}, false}, MemberRejection::kNotEnoughStarted, others_never_started},
       {"add a third member before the second has started",
-       Configuration({Voter(1), NonVotingMember(2, true)}), AddMember{{UrlOf(3)}, false},
+       Configuration({Voter(1), NonVotingMember(2, true)}), AddMember{{PeerUrlOf(3)}, false},
        MemberRejection::kNotEnoughStarted, others_never_started},
       {"remove an unknown member", three_voters, RemoveMember{NodeId(9)},
        MemberRejection::kNotFound},
-      {"remove the last voter", Voters({1}), RemoveMember{NodeId(1)},
+      {"remove the last voter", ConfigurationWithVoters({1}), RemoveMember{NodeId(1)},
        MemberRejection::kNotEnoughStarted},
       {"remove the last voter while a non-voting member remains",
        Configuration({Voter(1), NonVotingMember(2, false)}), RemoveMember{NodeId(1)},
        MemberRejection::kNotEnoughStarted},
-      {"remove a working voter while another is down", three_voters, RemoveMember{NodeId(3)},
+      {"remove a healthy voter while another voter is down", three_voters, RemoveMember{NodeId(3)},
        MemberRejection::kUnhealthy, node2_down},
-      {"remove a working voter while another has just reconnected", three_voters,
+      {"remove a healthy voter right after another voter has reconnected", three_voters,
        RemoveMember{NodeId(3)}, MemberRejection::kUnhealthy, node2_reconnected},
       {"remove a voter that has just reconnected", three_voters, RemoveMember{NodeId(2)},
        MemberRejection::kUnhealthy, node2_reconnected},
-      {"remove a voter while a majority never started", with_unstarted_voters,
+      {"remove a voter when most voters have never started", config_with_unstarted_voters,
        RemoveMember{NodeId(3)}, MemberRejection::kNotEnoughStarted, others_never_started},
-      {"update an unknown member", three_voters, UpdateMember{NodeId(9), {UrlOf(9)}},
+      {"update an unknown member", three_voters, UpdateMember{NodeId(9), {PeerUrlOf(9)}},
        MemberRejection::kNotFound},
-      {"update to a URL that is taken", three_voters, UpdateMember{NodeId(2), {UrlOf(3)}},
-       MemberRejection::kPeerUrlExists},
+      {"change a member's URL to one that is already in use", three_voters,
+       UpdateMember{NodeId(2), {PeerUrlOf(3)}}, MemberRejection::kPeerUrlExists},
       {"promote an unknown member", three_voters, PromoteMember{NodeId(9)},
        MemberRejection::kNotFound},
       {"promote a voter", three_voters, PromoteMember{NodeId(2)}, MemberRejection::kIsVoter},
-      {"promote a non-voting member that is far behind", with_learner, PromoteMember{NodeId(3)},
-       MemberRejection::kNotReady,
+      {"promote a non-voting member that is far behind", config_with_learner,
+       PromoteMember{NodeId(3)}, MemberRejection::kNotReady,
        [](ObservedMembers& observed) {
          observed.non_voting_progress[NodeId(3)].chosen_through = Slot(8'999);
        }},
-      {"promote a non-voting member with unknown progress", with_learner, PromoteMember{NodeId(3)},
-       MemberRejection::kNotReady,
+      {"promote a non-voting member with unknown progress", config_with_learner,
+       PromoteMember{NodeId(3)}, MemberRejection::kNotReady,
        [](ObservedMembers& observed) { observed.non_voting_progress.clear(); }},
   };
   for (const RejectionCase& test_case : cases) {
@@ -212,21 +215,21 @@ TEST(MembershipTest, RejectsSameChangesAsEtcd) {
   }
 }
 
-TEST(MembershipTest, AllowsRemovingDeadMemberAndGrowingSingleNode) {
-  const Configuration three_voters = Voters({1, 2, 3});
+TEST(MembershipTest, AllowsRemovingDeadMemberAndGrowingSingleNodeCluster) {
+  const Configuration three_voters = ConfigurationWithVoters({1, 2, 3});
   ObservedMembers observed = AllHealthy(three_voters);
   observed.connected.erase(NodeId(2));
   observed.stably_connected.erase(NodeId(2));
   EXPECT_TRUE(ApplyChange(three_voters, RemoveMember{NodeId(2)}, observed, 0).configuration);
-  const Configuration single_voter = Voters({1});
-  EXPECT_TRUE(ApplyChange(single_voter, AddMember{{UrlOf(2)}, false}, AllHealthy(single_voter),
+  const Configuration single_voter = ConfigurationWithVoters({1});
+  EXPECT_TRUE(ApplyChange(single_voter, AddMember{{PeerUrlOf(2)}, false}, AllHealthy(single_voter),
                           kNewMemberId)
                   .configuration);
 }
 
-TEST(MembershipTest, NewIdIsUniqueAndNonZero) {
-  const Configuration current = Voters({1, 2, 3});
-  EXPECT_EQ(ApplyChange(current, AddMember{{UrlOf(4)}, false}, AllHealthy(current), 0).added_id,
+TEST(MembershipTest, NewMemberIdIsUniqueAndNonZero) {
+  const Configuration current = ConfigurationWithVoters({1, 2, 3});
+  EXPECT_EQ(ApplyChange(current, AddMember{{PeerUrlOf(4)}, false}, AllHealthy(current), 0).added_id,
             NodeId(4));
 }
 

@@ -1,13 +1,15 @@
 #!/bin/bash
-# Tests tab completion in bash, zsh and fish with the scripts that synodctl generates.
+# Tests the tab completion scripts that synodctl generates for bash, zsh and fish. In each test
+# case, "|" separates the text that is typed from the text that the shell should add.
 #
-#   completion.sh PATH_OF_SYNODCTL
+#   completion.sh PATH_TO_SYNODCTL
 set -euo pipefail
 PATH=${1%/*}:$PATH
 
-# in_terminal SHELL SETUP LINE: types LINE and a Tab, then prints the completed line.
+# in_terminal SHELL SETUP LINE: starts SHELL in a pseudo-terminal, runs the SETUP command, types
+# LINE followed by Tab, and prints the completed line.
 in_terminal() {
-  # shellcheck disable=SC2016 # zsh expands it.
+  # shellcheck disable=SC2016 # The variables are expanded by zsh.
   TERM=xterm timeout 20 zsh -f -c '
     zmodload zsh/zpty
     zpty shell $1

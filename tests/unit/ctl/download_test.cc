@@ -1,4 +1,4 @@
-// Tests the commands that receive a large result as a stream of chunks.
+// Tests the synodctl commands that receive a large result as a stream of chunks.
 #include <gmock/gmock.h>
 #include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
@@ -84,7 +84,8 @@ TEST(DownloadTest, GetStreamTimesOutIfServerStalls) {
   EXPECT_THAT(outcome.output, HasSubstr("Error: Deadline Exceeded"));
 }
 
-// The command syncs the directory of the file, which a bare file name does not mention.
+// "snapshot save" syncs the parent directory of the output file. That must also work when the path
+// is a bare file name with no directory component.
 TEST(DownloadTest, SnapshotSaveAcceptsPathWithOrWithoutDirectory) {
   FakeChunkServer server;
   const testing::TempDir dir;

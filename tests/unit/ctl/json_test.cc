@@ -21,7 +21,7 @@ TEST(JsonTest, MatchesEtcdctlFormat) {
                               R"("kvs":[{"key":"YQ==","version":1,"value":"/wA="}],"count":1})");
 }
 
-TEST(JsonTest, WrapsOneofFieldsLikeGo) {
+TEST(JsonTest, WrapsOneofFieldsLikeGoJsonEncoder) {
   etcdserverpb::TxnResponse response;
   response.set_succeeded(true);
   response.add_responses()->mutable_response_delete_range()->set_deleted(2);

@@ -1,4 +1,4 @@
-// Tests that long-running commands survive the events that occur while they run.
+// Tests how long-running synodctl commands handle expired auth tokens and unavailable members.
 #include <gmock/gmock.h>
 #include <grpcpp/grpcpp.h>
 #include <gtest/gtest.h>
@@ -25,14 +25,15 @@ namespace {
 namespace pb = etcdserverpb;
 using ::testing::HasSubstr;
 
-// A member whose auth tokens expire after one call. Calls without a token are accepted.
+// A fake cluster member whose auth tokens expire after one call. Calls without a token are
+// accepted.
 class FakeMember final : public pb::Auth::Service,
                          public pb::Lease::Service,
                          public pb::Watch::Service,
                          public v3lockpb::Lock::Service {
  public:
-  // The member responds to one keep-alive request with each of `ttls`, and then becomes
-  // unavailable.
+  // The member answers successive keep-alive requests with the TTLs in `ttls`, in order. Any
+  // further keep-alive request fails with UNAVAILABLE.
   explicit FakeMember(std::vector<int64_t> ttls = {}) : ttls_(std::move(ttls)) {
     grpc::ServerBuilder builder;
     builder.AddListeningPort("127.0.0.1:0", grpc::InsecureServerCredentials(), &port_);
@@ -46,36 +47,37 @@ class FakeMember final : public pb::Auth::Service,
   std::string address() const { return absl::StrCat("127.0.0.1:", port_); }
 
  private:
-  grpc::Status UseToken(const grpc::ServerContext& context) {
+  grpc::Status CheckAndExpireToken(const grpc::ServerContext& context) {
     const auto token = context.client_metadata().find(etcd::kTokenKey);
     if (token == context.client_metadata().end()) return grpc::Status::OK;
-    if (std::string(token->second.data(), token->second.size()) != absl::StrCat(token_.load())) {
+    if (std::string(token->second.data(), token->second.size()) !=
+        absl::StrCat(valid_token_.load())) {
       return {grpc::StatusCode::UNAUTHENTICATED, "etcdserver: invalid auth token"};
     }
-    ++token_;
+    ++valid_token_;
     return grpc::Status::OK;
   }
 
   grpc::Status Authenticate(grpc::ServerContext*, const pb::AuthenticateRequest*,
                             pb::AuthenticateResponse* response) override {
-    response->set_token(absl::StrCat(token_.load()));
+    response->set_token(absl::StrCat(valid_token_.load()));
     return grpc::Status::OK;
   }
   grpc::Status LeaseGrant(grpc::ServerContext* context, const pb::LeaseGrantRequest* request,
                           pb::LeaseGrantResponse* response) override {
     response->set_id(7);
     response->set_ttl(request->ttl());
-    return UseToken(*context);
+    return CheckAndExpireToken(*context);
   }
   grpc::Status LeaseRevoke(grpc::ServerContext* context, const pb::LeaseRevokeRequest*,
                            pb::LeaseRevokeResponse*) override {
-    return UseToken(*context);
+    return CheckAndExpireToken(*context);
   }
   grpc::Status LeaseKeepAlive(
       grpc::ServerContext* context,
       grpc::ServerReaderWriter<pb::LeaseKeepAliveResponse, pb::LeaseKeepAliveRequest>* stream)
       override {
-    if (grpc::Status status = UseToken(*context); !status.ok()) return status;
+    if (grpc::Status status = CheckAndExpireToken(*context); !status.ok()) return status;
     for (pb::LeaseKeepAliveRequest request; stream->Read(&request);) {
       const size_t index = renewal_count_++;
       if (index >= ttls_.size()) return {grpc::StatusCode::UNAVAILABLE, "etcdserver: no leader"};
@@ -87,13 +89,14 @@ class FakeMember final : public pb::Auth::Service,
   }
   grpc::Status Lock(grpc::ServerContext* context, const v3lockpb::LockRequest*,
                     v3lockpb::LockResponse*) override {
-    return UseToken(*context);
+    return CheckAndExpireToken(*context);
   }
-  // Fails the first stream with UNAVAILABLE. Cancels the watch on every later stream.
+  // Fails the first stream with UNAVAILABLE. On later streams, cancels the watch with a reason that
+  // shows whether the auth token was valid.
   grpc::Status Watch(
       grpc::ServerContext* context,
       grpc::ServerReaderWriter<pb::WatchResponse, pb::WatchRequest>* stream) override {
-    const bool has_valid_token = UseToken(*context).ok();
+    const bool has_valid_token = CheckAndExpireToken(*context).ok();
     if (++watch_count_ == 1) return {grpc::StatusCode::UNAVAILABLE, "etcdserver: no leader"};
     pb::WatchResponse response;
     response.set_created(true);
@@ -108,7 +111,7 @@ class FakeMember final : public pb::Auth::Service,
 
   const std::vector<int64_t> ttls_;
   std::atomic<size_t> renewal_count_ = 0;
-  std::atomic<int> token_ = 1;  // The only valid token.
+  std::atomic<int> valid_token_ = 1;
   std::atomic<int> watch_count_ = 0;
   int port_ = 0;
   std::unique_ptr<grpc::Server> server_;
@@ -116,12 +119,12 @@ class FakeMember final : public pb::Auth::Service,
 
 class LongRunningTest : public ::testing::Test {
  protected:
-  // The lock command blocks signals, so the signal mask is restored after each test.
-  LongRunningTest() { pthread_sigmask(SIG_SETMASK, nullptr, &signal_mask_); }
-  ~LongRunningTest() override { pthread_sigmask(SIG_SETMASK, &signal_mask_, nullptr); }
+  // "synodctl lock" blocks signals, so the fixture restores the signal mask after each test.
+  LongRunningTest() { pthread_sigmask(SIG_SETMASK, nullptr, &original_signal_mask_); }
+  ~LongRunningTest() override { pthread_sigmask(SIG_SETMASK, &original_signal_mask_, nullptr); }
 
  private:
-  sigset_t signal_mask_;
+  sigset_t original_signal_mask_;
 };
 
 TEST_F(LongRunningTest, LockRefreshesExpiredToken) {

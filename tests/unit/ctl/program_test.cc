@@ -49,9 +49,9 @@ class FakeNode final : public pb::KV::Service,
     absl::MutexLock lock(&mutex_);
     range_status_ = std::move(status);
   }
-  pb::RangeRequest last_range() {
+  pb::RangeRequest last_range_request() {
     absl::MutexLock lock(&mutex_);
-    return last_range_;
+    return last_range_request_;
   }
   int delete_count() {
     absl::MutexLock lock(&mutex_);
@@ -62,7 +62,7 @@ class FakeNode final : public pb::KV::Service,
   grpc::Status Range(grpc::ServerContext*, const pb::RangeRequest* request,
                      pb::RangeResponse*) override {
     absl::MutexLock lock(&mutex_);
-    last_range_ = *request;
+    last_range_request_ = *request;
     return range_status_;
   }
   grpc::Status DeleteRange(grpc::ServerContext*, const pb::DeleteRangeRequest*,
@@ -92,7 +92,7 @@ class FakeNode final : public pb::KV::Service,
 
   absl::Mutex mutex_;
   cluster::v1::View view_ ABSL_GUARDED_BY(mutex_);
-  pb::RangeRequest last_range_ ABSL_GUARDED_BY(mutex_);
+  pb::RangeRequest last_range_request_ ABSL_GUARDED_BY(mutex_);
   grpc::Status range_status_ ABSL_GUARDED_BY(mutex_);
   int delete_count_ ABSL_GUARDED_BY(mutex_) = 0;
   int port_ = 0;
@@ -125,7 +125,7 @@ class FakeBalancer final : public balancer::v1::Admin::Service {
 
 class ProgramTest : public ::testing::Test {
  protected:
-  Outcome RunOnNode(const std::vector<std::string>& arguments) {
+  Outcome RunAgainstNode(const std::vector<std::string>& arguments) {
     return RunWithEndpoints(node.address(), arguments);
   }
 
@@ -134,33 +134,33 @@ class ProgramTest : public ::testing::Test {
 
 TEST_F(ProgramTest, RejectsRangeEndWithPrefixOrFromKey) {
   for (const char* flag : {"--prefix", "--from-key"}) {
-    EXPECT_EQ(RunOnNode({"del", "p1", "p2", flag}).code, kBadArguments);
-    EXPECT_EQ(RunOnNode({"get", "p1", "p2", flag}).code, kBadArguments);
+    EXPECT_EQ(RunAgainstNode({"del", "p1", "p2", flag}).code, kBadArguments);
+    EXPECT_EQ(RunAgainstNode({"get", "p1", "p2", flag}).code, kBadArguments);
   }
-  EXPECT_EQ(RunOnNode({"get", "p1", "--prefix", "--from-key"}).code, kBadArguments);
+  EXPECT_EQ(RunAgainstNode({"get", "p1", "--prefix", "--from-key"}).code, kBadArguments);
   EXPECT_EQ(node.delete_count(), 0);
-  EXPECT_EQ(RunOnNode({"del", "p1", "--prefix"}).code, kOk);
+  EXPECT_EQ(RunAgainstNode({"del", "p1", "--prefix"}).code, kOk);
   EXPECT_EQ(node.delete_count(), 1);
 }
 
 TEST_F(ProgramTest, SortFlagsAreCaseInsensitive) {
-  EXPECT_EQ(RunOnNode({"get", "a", "--order=descend", "--sort-by=Modify"}).code, kOk);
-  EXPECT_EQ(node.last_range().sort_order(), pb::RangeRequest::DESCEND);
-  EXPECT_EQ(node.last_range().sort_target(), pb::RangeRequest::MOD);
-  EXPECT_EQ(RunOnNode({"get", "a", "--order=ASCEND", "--sort-by=VALUE"}).code, kOk);
-  EXPECT_EQ(node.last_range().sort_order(), pb::RangeRequest::ASCEND);
-  EXPECT_EQ(node.last_range().sort_target(), pb::RangeRequest::VALUE);
-  EXPECT_EQ(RunOnNode({"get", "a", "--order=up"}).code, kBadArguments);
+  EXPECT_EQ(RunAgainstNode({"get", "a", "--order=descend", "--sort-by=Modify"}).code, kOk);
+  EXPECT_EQ(node.last_range_request().sort_order(), pb::RangeRequest::DESCEND);
+  EXPECT_EQ(node.last_range_request().sort_target(), pb::RangeRequest::MOD);
+  EXPECT_EQ(RunAgainstNode({"get", "a", "--order=ASCEND", "--sort-by=VALUE"}).code, kOk);
+  EXPECT_EQ(node.last_range_request().sort_order(), pb::RangeRequest::ASCEND);
+  EXPECT_EQ(node.last_range_request().sort_target(), pb::RangeRequest::VALUE);
+  EXPECT_EQ(RunAgainstNode({"get", "a", "--order=up"}).code, kBadArguments);
 }
 
 TEST_F(ProgramTest, RejectsUnsupportedOutputFormatBeforeSendingRequest) {
-  const Outcome outcome = RunOnNode({"del", "a", "-w", "table"});
+  const Outcome outcome = RunAgainstNode({"del", "a", "-w", "table"});
   EXPECT_EQ(outcome.code, kInvalidInput);
   EXPECT_THAT(outcome.output, HasSubstr("simple or json"));
   EXPECT_EQ(node.delete_count(), 0);
 }
 
-// Like etcdctl, synodctl exits with 1 for any request that the server rejects.
+// Like etcdctl, synodctl exits with code 1 (kError) when the server rejects a request.
 TEST_F(ProgramTest, ExitCodesMatchEtcdctl) {
   const std::pair<grpc::StatusCode, ExitCode> cases[] = {
       {grpc::StatusCode::OK, kOk},
@@ -178,18 +178,18 @@ TEST_F(ProgramTest, ExitCodesMatchEtcdctl) {
   };
   for (const auto& [status, code] : cases) {
     node.SetRangeStatus({status, "injected error"});
-    EXPECT_EQ(RunOnNode({"get", "a"}).code, code) << status;
+    EXPECT_EQ(RunAgainstNode({"get", "a"}).code, code) << status;
   }
-  EXPECT_EQ(RunOnNode({"member", "remove", "invalid"}).code, kInvalidInput)
+  EXPECT_EQ(RunAgainstNode({"member", "remove", "invalid"}).code, kInvalidInput)
       << "the request must be rejected before it is sent";
-  EXPECT_EQ(RunOnNode({"get"}).code, kBadArguments);
+  EXPECT_EQ(RunAgainstNode({"get"}).code, kBadArguments);
   EXPECT_EQ(RunWithEndpoints("127.0.0.1:1", {"get", "a", "--dial-timeout=100ms"}).code,
             kBadConnection);
 }
 
 TEST_F(ProgramTest, ReportsUnknownCommand) {
   const auto error_output = [this](const std::vector<std::string>& arguments) {
-    const Outcome outcome = RunOnNode(arguments);
+    const Outcome outcome = RunAgainstNode(arguments);
     EXPECT_EQ(outcome.code, kBadArguments);
     return outcome.output;
   };
@@ -208,12 +208,12 @@ TEST_F(ProgramTest, ReportsUnknownCommand) {
 }
 
 TEST_F(ProgramTest, HelpCommandMatchesHelpFlag) {
-  const Outcome help = RunOnNode({"help", "member", "add"});
+  const Outcome help = RunAgainstNode({"help", "member", "add"});
   EXPECT_EQ(help.code, kOk);
-  EXPECT_EQ(help.output, RunOnNode({"member", "add", "--help"}).output);
+  EXPECT_EQ(help.output, RunAgainstNode({"member", "add", "--help"}).output);
   EXPECT_THAT(help.output, HasSubstr("--peer-urls"));
-  EXPECT_THAT(RunOnNode({"help"}).output, HasSubstr("doctor"));
-  EXPECT_EQ(RunOnNode({"help", "member", "ad"}).code, kInvalidInput);
+  EXPECT_THAT(RunAgainstNode({"help"}).output, HasSubstr("doctor"));
+  EXPECT_EQ(RunAgainstNode({"help", "member", "ad"}).code, kInvalidInput);
 }
 
 TEST_F(ProgramTest, EndpointStatusPrintsJsonArray) {
@@ -232,7 +232,7 @@ TEST_F(ProgramTest, EndpointHashKvQueriesEachEndpointAtRevision) {
   EXPECT_EQ(text_outcome.code, kBadConnection);
   EXPECT_THAT(text_outcome.output, StartsWith(absl::StrCat(node.address(), ", 77, 5\n")));
   EXPECT_THAT(text_outcome.output, HasSubstr("Failed to get the hashkv of endpoint 127.0.0.1:1 ("));
-  EXPECT_EQ(RunOnNode({"endpoint", "hashkv", "--rev=5", "-w", "json"}).output,
+  EXPECT_EQ(RunAgainstNode({"endpoint", "hashkv", "--rev=5", "-w", "json"}).output,
             absl::StrCat("[{\"Endpoint\":\"", node.address(),
                          "\",\"HashKV\":{\"hash\":77,\"compact_revision\":2,"
                          "\"hash_revision\":5}}]\n"));
@@ -247,7 +247,7 @@ TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
   backend->set_name("n1");
   backend->set_read_latency_us(0);
   backend->set_write_latency_us(1500);
-  const std::string status = RunOnNode({"lb", "status", admin_flag}).output;
+  const std::string status = RunAgainstNode({"lb", "status", admin_flag}).output;
   EXPECT_THAT(status, HasSubstr("policy random, writes to leader, leader unknown\n"));
   EXPECT_THAT(status, Not(HasSubstr("0.00 ms")));
   EXPECT_THAT(status, HasSubstr("1.50 ms"));
@@ -255,38 +255,38 @@ TEST_F(ProgramTest, BalancerStatusOmitsInapplicableFields) {
   EXPECT_THAT(status, Not(HasSubstr("weights")));
   backend->set_state("ready");
   backend->set_weight(5);
-  const std::string weighted_status = RunOnNode({"lb", "status", admin_flag}).output;
+  const std::string weighted_status = RunAgainstNode({"lb", "status", admin_flag}).output;
   EXPECT_THAT(weighted_status, HasSubstr("1 of 1 backends ready\nweights have no effect"));
   balancer.state.set_policy("weighted");
-  EXPECT_THAT(RunOnNode({"lb", "status", admin_flag}).output, Not(HasSubstr("no effect")));
+  EXPECT_THAT(RunAgainstNode({"lb", "status", admin_flag}).output, Not(HasSubstr("no effect")));
   balancer.state.set_policy("random");
   balancer.state.set_generic(true);
-  EXPECT_THAT(RunOnNode({"lb", "status", admin_flag}).output,
+  EXPECT_THAT(RunAgainstNode({"lb", "status", admin_flag}).output,
               HasSubstr("policy random, generic mode (all requests are routed by the policy)\n"));
 }
 
 TEST_F(ProgramTest, RepeatedEndpointsFlagsAccumulate) {
   EXPECT_EQ(RunWithEndpoints("127.0.0.1:1", {"del", "a", "--endpoints", node.address()}).code, kOk);
-  EXPECT_EQ(RunOnNode({"del", "a", "--endpoints=127.0.0.1:1"}).code, kOk);
+  EXPECT_EQ(RunAgainstNode({"del", "a", "--endpoints=127.0.0.1:1"}).code, kOk);
   EXPECT_EQ(node.delete_count(), 2);
 }
 
 TEST_F(ProgramTest, IgnoresHttpProxyEnvironment) {
   setenv("http_proxy", "http://127.0.0.1:9", 1);
-  const Outcome outcome = RunOnNode({"del", "a", "--dial-timeout=5s"});
+  const Outcome outcome = RunAgainstNode({"del", "a", "--dial-timeout=5s"});
   unsetenv("http_proxy");
   EXPECT_EQ(outcome.code, kOk) << outcome.output;
 }
 
-TEST_F(ProgramTest, RejectsDuplicateWeight) {
-  const Outcome outcome = RunOnNode({"lb", "weights", "n1=1,n1=2"});
+TEST_F(ProgramTest, RejectsDuplicateBackendInWeights) {
+  const Outcome outcome = RunAgainstNode({"lb", "weights", "n1=1,n1=2"});
   EXPECT_EQ(outcome.code, kInvalidInput);
   EXPECT_THAT(outcome.output, HasSubstr("duplicate weight for \"n1\""));
 }
 
 class DoctorTest : public ProgramTest {
  protected:
-  // Sets up two healthy members whose views list both members.
+  // Sets up a healthy two-member cluster. Each member's view of the cluster lists both members.
   DoctorTest() {
     for (FakeNode* fake : {&node, &other_node}) fake->SetView(ViewOf(fake));
   }
@@ -310,7 +310,7 @@ class DoctorTest : public ProgramTest {
     if (!address.empty()) member->add_client_urls("http://" + address);
   }
 
-  Outcome RunDoctor() { return RunOnNode({"doctor"}); }
+  Outcome RunDoctor() { return RunAgainstNode({"doctor"}); }
 
   FakeNode other_node;
 };

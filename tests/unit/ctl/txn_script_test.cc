@@ -18,7 +18,7 @@ absl::StatusOr<etcdserverpb::TxnRequest> ParseScript(const std::string& text) {
   return ReadTxn(input);
 }
 
-TEST(TxnScriptTest, ParsesComparesAndBothBranches) {
+TEST(TxnScriptTest, ParsesComparisonsAndBothBranches) {
   const auto txn = ParseScript(
       "mod(\"a\") > \"0\"\nvalue(b) = \"two words\"\n\nput a 1\nget a --prefix\n\ndel a b\n\n");
   ASSERT_TRUE(txn.ok()) << txn.status();

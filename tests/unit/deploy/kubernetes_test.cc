@@ -27,7 +27,7 @@ testing::ProcessResult RunKubectl(std::vector<std::string> argv, std::string inp
       absl::Seconds(30));
 }
 
-// Parses a sequence of concatenated JSON objects.
+// Parses kubectl's output, which is a sequence of pretty-printed JSON objects.
 std::vector<json> ParseObjects(const std::string& text) {
   std::vector<json> objects;
   size_t start = 0;
@@ -45,13 +45,14 @@ class KubernetesTest : public ::testing::Test {
   static void SetUpTestSuite() {
     const std::string kubectl = testing::FindProgram("kubectl");
     ASSERT_NE(kubectl, "") << "kubectl is missing: run deploy/packages.sh test";
-    const auto rendered = RunKubectl({kubectl, "kustomize", SYNOD_SOURCE_DIR "/deploy/kubernetes"});
-    ASSERT_EQ(rendered.exit_code, 0) << rendered.error;
-    const auto as_json = RunKubectl(
+    const auto kustomize_result =
+        RunKubectl({kubectl, "kustomize", SYNOD_SOURCE_DIR "/deploy/kubernetes"});
+    ASSERT_EQ(kustomize_result.exit_code, 0) << kustomize_result.error;
+    const auto json_result = RunKubectl(
         {kubectl, "label", "--local", "-f", "-", "synod-test=1", "-o", "json", "--dry-run=client"},
-        rendered.output);
-    ASSERT_EQ(as_json.exit_code, 0) << as_json.error;
-    for (json& object : ParseObjects(as_json.output)) {
+        kustomize_result.output);
+    ASSERT_EQ(json_result.exit_code, 0) << json_result.error;
+    for (json& object : ParseObjects(json_result.output)) {
       const std::string kind = object["kind"];
       const std::string name = object["metadata"]["name"];
       objects_[kind + "/" + name] = std::move(object);
@@ -60,7 +61,7 @@ class KubernetesTest : public ::testing::Test {
 
   void SetUp() override { ASSERT_THAT(objects_, SizeIs(10)); }
 
-  static const json& Object(const std::string& name) {
+  static const json& GetObject(const std::string& name) {
     static const json null_object;
     const auto found = objects_.find(name);
     EXPECT_NE(found, objects_.end()) << name;
@@ -68,11 +69,11 @@ class KubernetesTest : public ::testing::Test {
   }
 
   static const json& PodSpecOf(const std::string& workload) {
-    return Object(workload)["spec"]["template"]["spec"];
+    return GetObject(workload)["spec"]["template"]["spec"];
   }
 
-  static json PodLabels(const std::string& workload) {
-    return Object(workload)["spec"]["template"]["metadata"]["labels"];
+  static json PodLabelsOf(const std::string& workload) {
+    return GetObject(workload)["spec"]["template"]["metadata"]["labels"];
   }
 
   inline static std::map<std::string, json> objects_;
@@ -80,7 +81,7 @@ class KubernetesTest : public ::testing::Test {
 
 const char* const kWorkloads[] = {"StatefulSet/synod-node", "Deployment/synod-balancer"};
 
-std::string ArgumentOf(const json& container, const std::string& flag) {
+std::string FlagValueOf(const json& container, const std::string& flag) {
   for (const json& argument : container["args"]) {
     const std::string text = argument;
     if (absl::StartsWith(text, flag + "=")) return text.substr(flag.size() + 1);
@@ -89,8 +90,9 @@ std::string ArgumentOf(const json& container, const std::string& flag) {
 }
 
 TEST_F(KubernetesTest, AllObjectsAreInRestrictedNamespace) {
-  EXPECT_EQ(Object("Namespace/synod")["metadata"]["labels"]["pod-security.kubernetes.io/enforce"],
-            "restricted");
+  EXPECT_EQ(
+      GetObject("Namespace/synod")["metadata"]["labels"]["pod-security.kubernetes.io/enforce"],
+      "restricted");
   for (const auto& [name, object] : objects_) {
     if (name == "Namespace/synod") continue;
     EXPECT_EQ(object["metadata"]["namespace"], "synod") << name;
@@ -115,15 +117,16 @@ TEST_F(KubernetesTest, PodsAreUnprivilegedWithReadOnlyRootFilesystem) {
   }
 }
 
-// Service links inject variables such as SYNOD_NODE_SERVICE_HOST, which the programs would treat as
-// unknown settings.
-TEST_F(KubernetesTest, ServiceLinksAreOff) {
+// Service links inject environment variables such as SYNOD_NODE_SERVICE_HOST. Synod's programs read
+// their settings from SYNOD_* variables, so they would treat the injected variables as unknown
+// settings.
+TEST_F(KubernetesTest, ServiceLinksAreDisabled) {
   for (const char* workload : kWorkloads) {
     EXPECT_EQ(PodSpecOf(workload)["enableServiceLinks"], false) << workload;
   }
 }
 
-TEST_F(KubernetesTest, ContainersHaveThreeHttpProbes) {
+TEST_F(KubernetesTest, ContainersHaveStartupLivenessAndReadinessProbes) {
   for (const char* workload : kWorkloads) {
     for (const json& container : PodSpecOf(workload)["containers"]) {
       for (const char* probe : {"startupProbe", "livenessProbe", "readinessProbe"}) {
@@ -150,8 +153,9 @@ TEST_F(KubernetesTest, BalancersKeepServingUntilRemovedFromService) {
 }
 
 TEST_F(KubernetesTest, NodesAreDiscoverableBeforeReady) {
-  const json& stateful_set = Object("StatefulSet/synod-node")["spec"];
-  const json& service = Object("Service/" + stateful_set["serviceName"].get<std::string>())["spec"];
+  const json& stateful_set = GetObject("StatefulSet/synod-node")["spec"];
+  const json& service =
+      GetObject("Service/" + stateful_set["serviceName"].get<std::string>())["spec"];
   EXPECT_EQ(service["clusterIP"], "None");
   EXPECT_EQ(service["publishNotReadyAddresses"], true);
   EXPECT_EQ(stateful_set["podManagementPolicy"], "Parallel");
@@ -159,17 +163,17 @@ TEST_F(KubernetesTest, NodesAreDiscoverableBeforeReady) {
 }
 
 TEST_F(KubernetesTest, InitialClusterMatchesReplicas) {
-  const json& stateful_set = Object("StatefulSet/synod-node")["spec"];
-  std::vector<std::string> expected;
+  const json& stateful_set = GetObject("StatefulSet/synod-node")["spec"];
+  std::vector<std::string> expected_members;
   for (int i = 0; i < stateful_set["replicas"].get<int>(); ++i) {
     const std::string name = absl::StrCat("synod-node-", i);
-    expected.push_back(
+    expected_members.push_back(
         absl::StrCat(name, "=http://", name, ".synod-node.$(POD_NAMESPACE).svc:2380"));
   }
   const std::string members =
-      ArgumentOf(PodSpecOf("StatefulSet/synod-node")["containers"][0], "--initial-cluster");
+      FlagValueOf(PodSpecOf("StatefulSet/synod-node")["containers"][0], "--initial-cluster");
   EXPECT_THAT(std::vector<std::string>(absl::StrSplit(members, ',')),
-              ::testing::ElementsAreArray(expected));
+              ::testing::ElementsAreArray(expected_members));
 }
 
 TEST_F(KubernetesTest, NodesHaveHostAntiAffinity) {
@@ -179,46 +183,47 @@ TEST_F(KubernetesTest, NodesHaveHostAntiAffinity) {
   ASSERT_THAT(terms, SizeIs(1));
   EXPECT_EQ(terms[0]["topologyKey"], "kubernetes.io/hostname");
   EXPECT_EQ(terms[0]["labelSelector"]["matchLabels"],
-            Object("StatefulSet/synod-node")["spec"]["selector"]["matchLabels"]);
+            GetObject("StatefulSet/synod-node")["spec"]["selector"]["matchLabels"]);
 }
 
 TEST_F(KubernetesTest, DisruptionBudgetsPreserveQuorumAndOneBalancer) {
-  const json& node_budget = Object("PodDisruptionBudget/synod-node")["spec"];
-  const json& stateful_set = Object("StatefulSet/synod-node")["spec"];
+  const json& node_budget = GetObject("PodDisruptionBudget/synod-node")["spec"];
+  const json& stateful_set = GetObject("StatefulSet/synod-node")["spec"];
   EXPECT_LE(node_budget["maxUnavailable"], (stateful_set["replicas"].get<int>() - 1) / 2);
   EXPECT_EQ(node_budget["selector"], stateful_set["selector"]);
-  const json& balancer_budget = Object("PodDisruptionBudget/synod-balancer")["spec"];
-  const json& deployment = Object("Deployment/synod-balancer")["spec"];
+  const json& balancer_budget = GetObject("PodDisruptionBudget/synod-balancer")["spec"];
+  const json& deployment = GetObject("Deployment/synod-balancer")["spec"];
   EXPECT_GE(balancer_budget["minAvailable"], 1);
   EXPECT_LT(balancer_budget["minAvailable"], deployment["replicas"]);
   EXPECT_EQ(balancer_budget["selector"], deployment["selector"]);
 }
 
-// A selector that matches no pod causes no error. The service or policy silently has no effect.
+// Kubernetes reports no error if a selector matches no pods. The service or network policy would
+// silently have no effect.
 TEST_F(KubernetesTest, SelectorsMatchIntendedPods) {
-  const std::map<std::string, std::string> workload_by_selector = {
+  const std::map<std::string, std::string> intended_workloads = {
       {"Service/synod-node", "StatefulSet/synod-node"},
       {"Service/synod", "Deployment/synod-balancer"},
       {"NetworkPolicy/synod-node", "StatefulSet/synod-node"},
       {"NetworkPolicy/synod-balancer", "Deployment/synod-balancer"},
   };
-  for (const auto& [name, workload] : workload_by_selector) {
-    const json& spec = Object(name)["spec"];
+  for (const auto& [name, workload] : intended_workloads) {
+    const json& spec = GetObject(name)["spec"];
     const json& selector =
         spec.contains("podSelector") ? spec["podSelector"]["matchLabels"] : spec["selector"];
-    const json labels = PodLabels(workload);
+    const json labels = PodLabelsOf(workload);
     ASSERT_FALSE(selector.empty()) << name;
     for (const auto& [key, value] : selector.items()) EXPECT_EQ(labels[key], value) << name;
   }
 }
 
 TEST_F(KubernetesTest, OnlyNodesCanReachPeerPort) {
-  const json& default_deny = Object("NetworkPolicy/synod-default-deny")["spec"];
+  const json& default_deny = GetObject("NetworkPolicy/synod-default-deny")["spec"];
   EXPECT_TRUE(default_deny["podSelector"].empty());
   EXPECT_THAT(default_deny["policyTypes"], Contains("Ingress"));
   EXPECT_FALSE(default_deny.contains("ingress"));
 
-  const json node_labels = PodLabels("StatefulSet/synod-node");
+  const json node_labels = PodLabelsOf("StatefulSet/synod-node");
   for (const auto& [name, object] : objects_) {
     if (object["kind"] != "NetworkPolicy" || !object["spec"].contains("ingress")) continue;
     for (const json& rule : object["spec"]["ingress"]) {
@@ -231,7 +236,8 @@ TEST_F(KubernetesTest, OnlyNodesCanReachPeerPort) {
       }
     }
   }
-  for (const json& port : Object("Service/synod")["spec"]["ports"]) EXPECT_NE(port["port"], 2380);
+  for (const json& port : GetObject("Service/synod")["spec"]["ports"])
+    EXPECT_NE(port["port"], 2380);
 }
 
 }  // namespace

@@ -31,8 +31,8 @@ class LocalScriptsTest : public ::testing::Test {
     }
   }
 
-  testing::ProcessResult Run(const std::string& script,
-                             std::vector<std::string> arguments = {}) const {
+  testing::ProcessResult RunScript(const std::string& script,
+                                   std::vector<std::string> arguments = {}) const {
     arguments.insert(arguments.begin(), directory_.path() + "/deploy/local/" + script);
     return testing::RunToCompletion({.argv = std::move(arguments)}, absl::Seconds(60));
   }
@@ -42,7 +42,7 @@ class LocalScriptsTest : public ::testing::Test {
 
 TEST_F(LocalScriptsTest, HelpHasNoSideEffects) {
   for (const char* script : {"up.sh", "down.sh"}) {
-    const auto result = Run(script, {"--help"});
+    const auto result = RunScript(script, {"--help"});
     EXPECT_EQ(result.exit_code, 0) << result.error;
     EXPECT_THAT(result.output, HasSubstr(std::string("deploy/local/") + script));
     EXPECT_THAT(result.output, Not(HasSubstr("set -e")));
@@ -52,27 +52,28 @@ TEST_F(LocalScriptsTest, HelpHasNoSideEffects) {
 
 TEST_F(LocalScriptsTest, RejectsUnknownArguments) {
   for (const char* script : {"up.sh", "down.sh"}) {
-    const auto result = Run(script, {"--fast"});
+    const auto result = RunScript(script, {"--fast"});
     EXPECT_EQ(result.exit_code, 1);
     EXPECT_THAT(result.error, HasSubstr("unknown argument '--fast'; allowed: --"));
   }
   EXPECT_FALSE(std::filesystem::exists(directory_.path() + "/build"));
 }
 
-// Occupies one of the balancer's ports. The balancer starts last, so a late check would leave the
-// nodes running.
+// The test occupies one of the balancer's ports. up.sh starts the balancer last, so it would leave
+// the nodes running if it did not check all ports first.
 TEST_F(LocalScriptsTest, DetectsPortInUseBeforeStarting) {
   const int fd = socket(AF_INET, SOCK_STREAM, 0);
-  const int on = 1;
-  setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof(on));
+  const int reuse_address = 1;
+  setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &reuse_address, sizeof(reuse_address));
   sockaddr_in address{};
   address.sin_family = AF_INET;
   address.sin_port = htons(2382);
   address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  // If bind() fails, the port is already in use, which works for this test too.
+  // A bind() failure can be ignored. It means that the port is already in use, which is all that
+  // this test needs.
   bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof(address));
   listen(fd, 1);
-  const auto result = Run("up.sh");
+  const auto result = RunScript("up.sh");
   close(fd);
   EXPECT_EQ(result.exit_code, 1);
   EXPECT_THAT(result.error, HasSubstr("is already in use"));

@@ -1,5 +1,6 @@
-// Tests the driver with the real Paxos core. Covers load shedding, failing calls on a leader
-// change, and delaying replies until the log is synced.
+// Tests the driver, which feeds messages and commands to the Paxos replica. The tests use a real
+// replica and check that the driver sheds load, fails pending calls after a leader change, and
+// delays replies until the log is synced.
 #include "services/group/pipeline/driver.h"
 
 #include <gtest/gtest.h>
@@ -22,40 +23,42 @@ paxos::Ballot BallotOf(uint64_t round, NodeId node) {
   return {round, node};
 }
 
-paxos::Command CommandOf(size_t bytes) {
+paxos::Command CommandOfSize(size_t bytes) {
   return {{NodeId(3), 1}, std::string(bytes, 'x')};
 }
 
 class DriverTest : public ::testing::Test {
  protected:
   // Makes the replica a follower of `ballot.node`.
-  void Follow(paxos::Ballot ballot) {
+  void BecomeFollower(paxos::Ballot ballot) {
     group_.Receive(ballot.node, {paxos::Heartbeat{ballot, Slot(), 1, Slot()}});
     group_.Run();
     group_.TakeSent<paxos::HeartbeatReply>();
   }
 
-  // Stalls the log writer with `bytes` of pending data.
+  // Pauses the log writer and queues a value of `bytes` bytes for it to write.
   void BuildLogBacklog(size_t bytes) {
-    Follow(ballot_);
+    BecomeFollower(ballot_);
     group_.Hold(WorkerKind::kLog);
-    group_.Receive(
-        kLeader,
-        {paxos::Accept{ballot_, Slot(1), paxos::Value::FromCommands({CommandOf(bytes)}), Slot()}});
+    group_.Receive(kLeader,
+                   {paxos::Accept{ballot_, Slot(1),
+                                  paxos::Value::FromCommands({CommandOfSize(bytes)}), Slot()}});
     group_.Run();
   }
 
-  // Delivers one message of each relevant type in a single batch.
+  // Delivers one message of each of several types in a single batch. Accept and Learned are the two
+  // types that carry values, so the driver may drop them under load.
   void ReceiveOneMessageOfEachType() {
     group_.Receive(
         kLeader,
         {paxos::PreVote{ballot_, Slot()}, paxos::Accept{ballot_, Slot(2), paxos::Value(), Slot()},
-         paxos::Learned{{}, Slot()}, paxos::Forward{ballot_, 1, 1, {CommandOf(1)}},
+         paxos::Learned{{}, Slot()}, paxos::Forward{ballot_, 1, 1, {CommandOfSize(1)}},
          paxos::Heartbeat{ballot_, Slot(), 2, Slot()}});
     group_.Run();
   }
 
-  // Proposes a command. The returned optional is set when the proposal completes.
+  // Proposes a command. When the proposal completes, its outcome is stored in the returned
+  // optional.
   std::shared_ptr<std::optional<Failure>> Propose() {
     auto failure = std::make_shared<std::optional<Failure>>();
     group_->Propose(paxos::CommandKind::kRequest, "command", absl::InfiniteDuration(),
@@ -80,18 +83,18 @@ TEST_F(DriverTest, RepliesOnlyAfterLogSync) {
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u);
 }
 
-TEST_F(DriverTest, DropsNothingWithoutBacklog) {
-  Follow(ballot_);
+TEST_F(DriverTest, DropsNoMessagesWithoutLogBacklog) {
+  BecomeFollower(ballot_);
   ReceiveOneMessageOfEachType();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u);
-  EXPECT_EQ(group_.dropped_messages(), 0u);
+  EXPECT_EQ(group_.dropped_message_count(), 0u);
 }
 
-TEST_F(DriverTest, RejectsCommandsUnderBacklog) {
+TEST_F(DriverTest, RejectsCommandsWhenLogBacklogReachesThreshold) {
   BuildLogBacklog(kRejectThresholdBytes);
   ReceiveOneMessageOfEachType();
   EXPECT_EQ(group_.TakeSent<paxos::HeartbeatReply>().size(), 1u);
-  EXPECT_EQ(group_.dropped_messages(), 0u);
+  EXPECT_EQ(group_.dropped_message_count(), 0u);
   const auto rejected_result = Propose();
   group_.Run();
   EXPECT_EQ(*rejected_result, Failure::kOverloaded);
@@ -105,22 +108,24 @@ TEST_F(DriverTest, RejectsCommandsUnderBacklog) {
   EXPECT_EQ(group_.TakeSent<paxos::Forward>().size(), 1u);
 }
 
-// Heartbeats and votes must still get through, or overload would turn into an outage.
-TEST_F(DriverTest, DropsMessagesCarryingValuesUnderLargeBacklog) {
+// Heartbeats and election messages must still be processed. Otherwise an overload would turn into
+// an outage.
+TEST_F(DriverTest, DropsMessagesWithValuesWhenLogBacklogIsLarge) {
   BuildLogBacklog(kDropThresholdBytes);
   ReceiveOneMessageOfEachType();
   EXPECT_EQ(group_.TakeSent<paxos::PreVoteReply>().size(), 1u);
   EXPECT_EQ(group_.TakeSent<paxos::HeartbeatReply>().size(), 1u);
-  EXPECT_EQ(group_.dropped_messages(), 2u);
+  EXPECT_EQ(group_.dropped_message_count(), 2u);
   group_.Release(WorkerKind::kLog);
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u)
-      << "only the Accept sent before the backlog is acknowledged";
+      << "only the Accept that created the backlog should be acknowledged";
 }
 
-// The failure must be reported at once, or the client would have to wait until its deadline.
+// The driver must report the rejection right away. Otherwise the client would have to wait until
+// its deadline.
 TEST_F(DriverTest, FailsCommandImmediatelyIfLeaderRejectsIt) {
-  Follow(ballot_);
+  BecomeFollower(ballot_);
   const auto rejected_result = Propose();
   const auto admitted_result = Propose();
   group_.Run();
@@ -132,12 +137,14 @@ TEST_F(DriverTest, FailsCommandImmediatelyIfLeaderRejectsIt) {
   EXPECT_EQ(*admitted_result, std::nullopt);
 }
 
-// Losing the old leader must not fail a command that was forwarded to the new leader.
+// After a leader change, the driver issues a linearizable read through the new leader. When that
+// read completes or times out, the driver fails the commands that it sent to the old leader and
+// that are still pending. Commands that were forwarded to the new leader must not be affected.
 TEST_F(DriverTest, LeaderChangeFailsOnlyCommandsSentToOldLeader) {
   const NodeId new_leader(3);
   const paxos::Ballot new_ballot = BallotOf(6, new_leader);
-  Follow(ballot_);
-  const auto lost_command_result = Propose();
+  BecomeFollower(ballot_);
+  const auto old_command_result = Propose();
   group_.Run();
   EXPECT_EQ(group_.TakeSent<paxos::Forward>().size(), 1u);
 
@@ -150,19 +157,19 @@ TEST_F(DriverTest, LeaderChangeFailsOnlyCommandsSentToOldLeader) {
   EXPECT_EQ(read_requests[0].ballot, new_ballot);
   group_.Receive(new_leader, {paxos::ReadReply{read_requests[0].read_id, Slot()}});
   group_.Run();
-  EXPECT_EQ(*lost_command_result, Failure::kTimeoutLeaderFailed);
+  EXPECT_EQ(*old_command_result, Failure::kTimeoutLeaderFailed);
   EXPECT_EQ(*new_command_result, std::nullopt);
 }
 
-TEST_F(DriverTest, FailsLostCommandWhenBarrierReadTimesOut) {
-  Follow(ballot_);
-  const auto lost_command_result = Propose();
+TEST_F(DriverTest, FailsCommandSentToOldLeaderIfReadFromNewLeaderTimesOut) {
+  BecomeFollower(ballot_);
+  const auto old_command_result = Propose();
   group_.Run();
   for (int i = 0; i < 150; ++i) {
-    Follow(BallotOf(6, NodeId(3)));
+    BecomeFollower(BallotOf(6, NodeId(3)));
     group_.AdvanceTime(absl::Milliseconds(100));
   }
-  EXPECT_EQ(*lost_command_result, Failure::kTimeoutLeaderFailed);
+  EXPECT_EQ(*old_command_result, Failure::kTimeoutLeaderFailed);
 }
 
 TEST_F(DriverTest, RejectsCallsAfterNoLeaderTimeout) {
@@ -177,22 +184,23 @@ TEST_F(DriverTest, RejectsCallsAfterNoLeaderTimeout) {
   EXPECT_EQ(read_result, Failure::kNoLeader);
   const auto next_result = Propose();
   group_.Run();
-  EXPECT_EQ(*next_result, Failure::kNoLeader) << "must fail immediately";
+  EXPECT_EQ(*next_result, Failure::kNoLeader)
+      << "later calls must fail without waiting for a leader";
 }
 
 TEST_F(DriverTest, CompletesFailedReadsOnCompletionWorker) {
-  constexpr int kReads = 20'000;
-  int completed_reads = 0;
+  constexpr int kReadCount = 20'000;
+  int completed_read_count = 0;
   group_.Hold(WorkerKind::kCompletion);
-  for (int i = 0; i < kReads; ++i) {
+  for (int i = 0; i < kReadCount; ++i) {
     group_->AwaitReadable(absl::InfiniteDuration(),
-                          [&completed_reads](Failure) { ++completed_reads; });
+                          [&completed_read_count](Failure) { ++completed_read_count; });
   }
   group_.AdvanceTime(absl::Seconds(4));
-  EXPECT_EQ(completed_reads, 0);
+  EXPECT_EQ(completed_read_count, 0);
   group_.Release(WorkerKind::kCompletion);
   group_.Run();
-  EXPECT_EQ(completed_reads, kReads);
+  EXPECT_EQ(completed_read_count, kReadCount);
 }
 
 TEST_F(DriverTest, StopFailsPendingCalls) {

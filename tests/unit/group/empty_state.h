@@ -1,4 +1,4 @@
-// An empty in-memory store for tests of leader tasks.
+// Creates an empty in-memory store for tests of the background tasks that run on the leader.
 #ifndef SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
 #define SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
 

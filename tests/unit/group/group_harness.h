@@ -1,6 +1,7 @@
-// Runs a single replica of a group for tests. The replica is member 1 and is allowed to vote. By
-// default, the voters are members 1, 2, and 3. The test runs the workers, advances the clock, and
-// simulates the other members.
+// Test harness that runs a single replica of a Paxos group. The replica is member 1 and is allowed
+// to vote. By default, the voters are members 1, 2, and 3. Nothing happens in the background. The
+// test itself must run the replica's workers, advance the clock, and send the messages of the other
+// members.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_UNIT_GROUP_GROUP_HARNESS_H_
@@ -23,8 +24,9 @@ class GroupHarness final {
  public:
   static constexpr NodeId kSelf{1};
 
-  // If not null, `state` must outlive the harness. The two thresholds are the log backlog sizes at
-  // which the driver starts to reject commands and to drop messages (see Driver::Options).
+  // `state` may be null; otherwise it must outlive the harness. The driver rejects commands once
+  // the log writer's backlog reaches `reject_threshold_bytes`, and drops messages that carry values
+  // once the backlog reaches `drop_threshold_bytes` (see Driver::Options).
   explicit GroupHarness(
       AppliedState* state = nullptr, size_t reject_threshold_bytes = 32 << 20,
       size_t drop_threshold_bytes = 128 << 20,
@@ -41,10 +43,10 @@ class GroupHarness final {
   }
 
   void Run() { node_.workers().Run(); }
-  void Hold(WorkerKind task) { node_.workers().Hold(task); }
-  void Release(WorkerKind task) { node_.workers().Release(task); }
-  void AdvanceTime(absl::Duration time) {
-    node_.clock().Advance(time);
+  void Hold(WorkerKind worker_kind) { node_.workers().Hold(worker_kind); }
+  void Release(WorkerKind worker_kind) { node_.workers().Release(worker_kind); }
+  void AdvanceTime(absl::Duration duration) {
+    node_.clock().Advance(duration);
     Run();
   }
 
@@ -75,7 +77,7 @@ class GroupHarness final {
 
   Group& operator*() { return node_.group(); }
   Group* operator->() { return &node_.group(); }
-  uint64_t dropped_messages() {
+  uint64_t dropped_message_count() {
     node_.group().UpdateMetrics();
     return static_cast<uint64_t>(
         testing::NullTelemetry::ForThisThread().metrics.messages_dropped.Value());

@@ -9,53 +9,53 @@
 namespace synod::group {
 namespace {
 
-paxos::Command CommandWithBytes(size_t bytes) {
+paxos::Command CommandOfSize(size_t bytes) {
   return {{NodeId(1), 1}, std::string(bytes, 'x')};
 }
 
-paxos::Message AcceptWithBytes(size_t bytes) {
+paxos::Message AcceptMessageOfSize(size_t bytes) {
   paxos::Accept accept;
-  accept.value = paxos::Value::FromCommands({CommandWithBytes(bytes)});
+  accept.value = paxos::Value::FromCommands({CommandOfSize(bytes)});
   return {NodeId(2), NodeId(1), accept};
 }
 
 class InboxTest : public ::testing::Test {
  protected:
   testing::ManualWorkers workers_;
-  const std::unique_ptr<Worker> driver_ = workers_.New(WorkerKind::kDriver);
+  const std::unique_ptr<Worker> driver_worker_ = workers_.New(WorkerKind::kDriver);
 };
 
 TEST_F(InboxTest, TakeDrainsAllInputs) {
-  Inbox inbox({}, driver_.get());
+  Inbox inbox({}, driver_worker_.get());
   Inputs inputs;
-  EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(1)));
-  inbox.PostMessages({AcceptWithBytes(1)});
-  inbox.PostMessages({AcceptWithBytes(1), AcceptWithBytes(1)});
+  EXPECT_TRUE(inbox.PostCommand(CommandOfSize(1)));
+  inbox.PostMessages({AcceptMessageOfSize(1)});
+  inbox.PostMessages({AcceptMessageOfSize(1), AcceptMessageOfSize(1)});
   inbox.PostPersisted(3);
   inbox.PostPersisted(2);
   inbox.PostDurableSlot(Slot(8));
   inbox.Take(inputs);
   EXPECT_EQ(inputs.commands.size(), 1u);
   EXPECT_EQ(inputs.messages.size(), 3u);
-  EXPECT_EQ(inputs.persisted_token, 3u) << "the highest token wins";
+  EXPECT_EQ(inputs.persisted_token, 3u) << "the inbox should keep the highest posted token";
   EXPECT_EQ(inputs.durable_applied_slot, Slot(8));
   inbox.Take(inputs);
   EXPECT_TRUE(inputs.empty());
 }
 
 TEST_F(InboxTest, RejectsCommandsOverLimit) {
-  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_.get());
-  EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700)));
-  EXPECT_FALSE(inbox.PostCommand(CommandWithBytes(700)));
+  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_worker_.get());
+  EXPECT_TRUE(inbox.PostCommand(CommandOfSize(700)));
+  EXPECT_FALSE(inbox.PostCommand(CommandOfSize(700)));
   Inputs inputs;
   inbox.Take(inputs);
-  EXPECT_TRUE(inbox.PostCommand(CommandWithBytes(700))) << "Take frees capacity";
+  EXPECT_TRUE(inbox.PostCommand(CommandOfSize(700))) << "Take() should free capacity";
 }
 
 TEST_F(InboxTest, DropsAndCountsMessagesOverLimit) {
-  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_.get());
-  inbox.PostMessages({AcceptWithBytes(700)});
-  inbox.PostMessages({AcceptWithBytes(700), AcceptWithBytes(1)});
+  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_worker_.get());
+  inbox.PostMessages({AcceptMessageOfSize(700)});
+  inbox.PostMessages({AcceptMessageOfSize(700), AcceptMessageOfSize(1)});
   EXPECT_EQ(inbox.messages_dropped_total(), 2u);
   Inputs inputs;
   inbox.Take(inputs);
@@ -63,30 +63,30 @@ TEST_F(InboxTest, DropsAndCountsMessagesOverLimit) {
 }
 
 TEST_F(InboxTest, AcceptsOversizedMessageWhenEmpty) {
-  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_.get());
-  inbox.PostMessages({AcceptWithBytes(5000)});
-  inbox.PostMessages({AcceptWithBytes(1)});
+  Inbox inbox({.max_command_bytes = 1000, .max_message_bytes = 1000}, driver_worker_.get());
+  inbox.PostMessages({AcceptMessageOfSize(5000)});
+  inbox.PostMessages({AcceptMessageOfSize(1)});
   EXPECT_EQ(inbox.messages_dropped_total(), 1u);
   Inputs inputs;
   inbox.Take(inputs);
   EXPECT_EQ(inputs.messages.size(), 1u);
 }
 
-TEST_F(InboxTest, PostPersistedWakesDriverButPostDurableDoesNot) {
-  Inbox inbox({}, driver_.get());
-  int runs = 0;
-  driver_->Start([&runs] {
-    ++runs;
+TEST_F(InboxTest, PostPersistedWakesDriverButPostDurableSlotDoesNot) {
+  Inbox inbox({}, driver_worker_.get());
+  int run_count = 0;
+  driver_worker_->Start([&run_count] {
+    ++run_count;
     return absl::InfiniteDuration();
   });
   workers_.Run();
-  runs = 0;
+  run_count = 0;
   inbox.PostDurableSlot(Slot(1));
   workers_.Run();
-  EXPECT_EQ(runs, 0);
+  EXPECT_EQ(run_count, 0);
   inbox.PostPersisted(1);
   workers_.Run();
-  EXPECT_EQ(runs, 1);
+  EXPECT_EQ(run_count, 1);
 }
 
 }  // namespace

@@ -26,7 +26,7 @@ class LeaderTasksTest : public ::testing::Test {
   LeaderTasksTest() {
     tasks_.RunEvery(kInterval,
                     [this](const paxos::ReplicaStatus& status, std::function<void()> done) {
-                      run_ballots_.push_back(status.leader_ballot);
+                      ballots_of_runs_.push_back(status.leader_ballot);
                       done_callback_ = std::move(done);
                     });
     tasks_.Start();
@@ -39,8 +39,8 @@ class LeaderTasksTest : public ::testing::Test {
     tasks_.OnStatus(status);
   }
 
-  void AdvanceTime(absl::Duration time) {
-    clock_.Advance(time);
+  void AdvanceTime(absl::Duration duration) {
+    clock_.Advance(duration);
     tasks_.RunAfter(absl::ZeroDuration(), [] {});  // Wake the worker.
     workers_.Run();
   }
@@ -48,46 +48,47 @@ class LeaderTasksTest : public ::testing::Test {
   testing::ManualClock clock_;
   testing::ManualWorkers workers_;
   LeaderTasks tasks_{&clock_, workers_.New(WorkerKind::kLeaderTasks)};
-  std::vector<Ballot> run_ballots_;
+  std::vector<Ballot> ballots_of_runs_;
   std::function<void()> done_callback_;
 };
 
-TEST_F(LeaderTasksTest, RunsOnlyOnServingLeader) {
+TEST_F(LeaderTasksTest, RunsTaskOnlyWhileLeaderIsReadyToServe) {
   BecomeLeader(kFirstBallot, /*is_serving=*/false);
   AdvanceTime(kInterval);
-  EXPECT_THAT(run_ballots_, IsEmpty());
+  EXPECT_THAT(ballots_of_runs_, IsEmpty());
   EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot));
   BecomeLeader(kFirstBallot);
   AdvanceTime(kInterval);
-  EXPECT_THAT(run_ballots_, ElementsAre(kFirstBallot));
+  EXPECT_THAT(ballots_of_runs_, ElementsAre(kFirstBallot));
   EXPECT_TRUE(tasks_.IsLeaderAt(kFirstBallot));
   BecomeLeader(kLaterBallot);
-  EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot)) << "the old ballot stays invalid after reelection";
+  EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot))
+      << "reelection must not make the old ballot valid again";
 }
 
 TEST_F(LeaderTasksTest, ReschedulesOneIntervalAfterCompletion) {
   BecomeLeader(kFirstBallot);
   AdvanceTime(kInterval);
   AdvanceTime(5 * kInterval);
-  EXPECT_EQ(run_ballots_.size(), 1u);
+  EXPECT_EQ(ballots_of_runs_.size(), 1u);
   done_callback_();
   AdvanceTime(kInterval - absl::Nanoseconds(1));
-  EXPECT_EQ(run_ballots_.size(), 1u);
+  EXPECT_EQ(ballots_of_runs_.size(), 1u);
   AdvanceTime(absl::Nanoseconds(1));
-  EXPECT_EQ(run_ballots_.size(), 2u);
+  EXPECT_EQ(ballots_of_runs_.size(), 2u);
 }
 
 TEST_F(LeaderTasksTest, ShutdownRunsScheduledWorkAndRejectsNewWork) {
   BecomeLeader(kFirstBallot);
-  int runs = 0;
-  EXPECT_TRUE(tasks_.RunAfter(absl::Hours(1), [&] { ++runs; }));
+  int run_count = 0;
+  EXPECT_TRUE(tasks_.RunAfter(absl::Hours(1), [&] { ++run_count; }));
   tasks_.Shutdown();
-  EXPECT_EQ(runs, 1);
-  EXPECT_FALSE(tasks_.RunAfter(absl::ZeroDuration(), [&] { ++runs; }));
+  EXPECT_EQ(run_count, 1);
+  EXPECT_FALSE(tasks_.RunAfter(absl::ZeroDuration(), [&] { ++run_count; }));
   EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot));
   AdvanceTime(2 * kInterval);
-  EXPECT_EQ(runs, 1);
-  EXPECT_THAT(run_ballots_, IsEmpty());
+  EXPECT_EQ(run_count, 1);
+  EXPECT_THAT(ballots_of_runs_, IsEmpty());
 }
 
 }  // namespace

@@ -16,15 +16,15 @@ TEST(LogBudgetTest, DoesNotTruncateWithinLimit) {
 TEST(LogBudgetTest, TruncatesToHalfOfLimit) {
   EXPECT_EQ(TruncationSlotForLimit({Slot(100), Slot(300), 2 * kMaxBytes}, kMaxBytes), Slot(250));
   EXPECT_EQ(TruncationSlotForLimit({Slot(100), Slot(300), 200 * kMaxBytes}, kMaxBytes), Slot(300))
-      << "a partial slot is rounded down";
+      << "the number of slots to keep should be rounded down";
 }
 
 // Simulates a node that starts with 100 billion slots and the largest allowed log size limit.
 TEST(LogBudgetTest, DoesNotOverflowWithLargeValues) {
-  const uint64_t slots = 100'000'000'000;
+  const uint64_t slot_count = 100'000'000'000;
   const uint64_t max_bytes = uint64_t{1} << 40;
-  EXPECT_EQ(TruncationSlotForLimit({Slot(), Slot(slots), 2 * max_bytes}, max_bytes),
-            Slot(slots / 4 * 3));
+  EXPECT_EQ(TruncationSlotForLimit({Slot(), Slot(slot_count), 2 * max_bytes}, max_bytes),
+            Slot(slot_count / 4 * 3));
 }
 
 }  // namespace

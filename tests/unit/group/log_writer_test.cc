@@ -33,7 +33,9 @@ class LogWriterTest : public ::testing::Test {
     return storage::AcceptorLog::Open(&env_, options).value();
   }
 
-  // Posts a vote for each slot in [first, last]. Three votes fit in a segment.
+  // Posts an AcceptedRecord (a vote) for each slot in [first, last]. Each record comes with a reply
+  // to send once it is durable, and uses its slot number as its persist token. Three records fit in
+  // a log segment.
   void PostVotes(uint64_t first, uint64_t last) {
     for (uint64_t slot = first; slot <= last; ++slot) {
       const paxos::Value value =
@@ -67,11 +69,11 @@ class LogWriterTest : public ::testing::Test {
   testing::ManualWorkers workers_;
   uint64_t next_slot_ = 100;
   uint64_t persisted_token_ = 0;
-  size_t sent_messages_ = 0;
+  size_t sent_message_count_ = 0;
   std::unique_ptr<LogWriter> writer_ = std::make_unique<LogWriter>(
       LogWriter::Deps{log_.get(), &metrics_, &logger_, &clock_}, workers_.New(WorkerKind::kLog),
       LogWriter::Callbacks{[this](LogWriter::DeferredWork work) {
-                             sent_messages_ += work.messages.size();
+                             sent_message_count_ += work.messages.size();
                              persisted_token_ = work.token;
                            },
                            [](absl::string_view operation, const absl::Status& error) {
@@ -80,30 +82,30 @@ class LogWriterTest : public ::testing::Test {
       kRetryInterval);
 };
 
-TEST_F(LogWriterTest, ReleasesBatchAfterSingleSync) {
+TEST_F(LogWriterTest, AcknowledgesWholeBatchAfterOneSync) {
   PostVotes(1, 3);
   workers_.Run();
   EXPECT_EQ(persisted_token_, 3u);
-  EXPECT_EQ(sent_messages_, 3u);
+  EXPECT_EQ(sent_message_count_, 3u);
   EXPECT_EQ(writer_->backlog_bytes(), 0u);
   EXPECT_EQ(Reopen()->ReadAbove(Slot()).value().size(), 3u);
 }
 
-TEST_F(LogWriterTest, HoldsRecordsUntilSpaceIsAvailable) {
+TEST_F(LogWriterTest, QueuesRecordsUntilSpaceIsAvailable) {
   env_.SetFull(true);
   PostVotes(1, 20);
   workers_.Run();
   clock_.Advance(absl::Milliseconds(1));
   EXPECT_EQ(persisted_token_, 0u) << "unsynced records must not be acknowledged";
-  EXPECT_EQ(sent_messages_, 0u);
+  EXPECT_EQ(sent_message_count_, 0u);
   EXPECT_GT(writer_->stalled_for(), absl::ZeroDuration());
   PostVotes(21, 25);
   workers_.Run();
   env_.SetFull(false);
-  EXPECT_EQ(persisted_token_, 0u) << "must wait for the retry interval";
+  EXPECT_EQ(persisted_token_, 0u) << "the writer must wait for the retry interval";
   TriggerRetry();
   EXPECT_EQ(persisted_token_, 100u);
-  EXPECT_EQ(sent_messages_, 26u);
+  EXPECT_EQ(sent_message_count_, 26u);
   EXPECT_EQ(writer_->stalled_for(), absl::ZeroDuration());
   EXPECT_EQ(Reopen()->ReadAbove(Slot()).value().size(), 26u);
 }
@@ -115,25 +117,26 @@ TEST_F(LogWriterTest, AcknowledgesNothingWhileDiskIsFull) {
   TriggerRetry();
   TriggerRetry();
   EXPECT_EQ(persisted_token_, 0u);
-  EXPECT_EQ(sent_messages_, 0u);
+  EXPECT_EQ(sent_message_count_, 0u);
 }
 
-// Installing a snapshot requires this truncation, and the installation may be what frees disk
-// space.
+// Installing a snapshot requires a durable truncation of the log. The truncation must succeed on a
+// full disk, because installing the snapshot may be the only way to free space.
 TEST_F(LogWriterTest, TruncatesDurablyWhileDiskIsFull) {
   env_.SetFull(true);
   PostVotes(1, 20);
   workers_.Run();
-  bool truncated = false;
-  writer_->TruncateDurably(Slot(30), [&truncated] { truncated = true; });
+  bool is_truncated = false;
+  writer_->TruncateDurably(Slot(30), [&is_truncated] { is_truncated = true; });
   workers_.Run();
-  EXPECT_TRUE(truncated);
+  EXPECT_TRUE(is_truncated);
   EXPECT_EQ(persisted_token_, 0u);
   EXPECT_EQ(Reopen()->State().truncated_through, Slot(30));
 }
 
-// The driver must see the log size that results from one truncation before it starts another.
-TEST_F(LogWriterTest, SettledBytesIsUnsetDuringTruncation) {
+// The driver decides from the log size whether to truncate. It must not start a second truncation
+// based on a size that the first truncation has yet to reduce.
+TEST_F(LogWriterTest, StableSizeIsUnavailableWhileTruncationIsPending) {
   PostVotes(1, 30);
   workers_.Run();
   const std::optional<uint64_t> bytes_before = writer_->size_bytes_if_stable();

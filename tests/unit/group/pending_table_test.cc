@@ -17,7 +17,7 @@ class PendingTableTest : public ::testing::Test {
     const uint64_t expected_sequence = next_sequence_++;
     ProposeCallback done = [this, expected_sequence](ProposeOutcome outcome) {
       EXPECT_TRUE(outcomes_.emplace(expected_sequence, std::move(outcome)).second)
-          << "completed twice";
+          << "the proposal completed twice";
     };
     const auto id = table_.Add(deadline, done, [](paxos::CommandId) { return true; });
     if (!id) return 0;
@@ -59,16 +59,17 @@ TEST_F(PendingTableTest, ResolveDeliversResult) {
 }
 
 TEST_F(PendingTableTest, LimitsMemoryOfUndeliveredResults) {
-  constexpr size_t kLimit = PendingTable::kMaxResultBytes;
+  constexpr size_t kLimitBytes = PendingTable::kMaxResultBytes;
   const uint64_t sequence = Add(absl::Seconds(1));
-  EXPECT_TRUE(table_.ReserveMemory(kLimit));
+  EXPECT_TRUE(table_.ReserveMemory(kLimitBytes));
   EXPECT_FALSE(table_.ReserveMemory(1));
-  table_.Resolve({{sequence, {}, kLimit}});
+  table_.Resolve({{sequence, {}, kLimitBytes}});
   EXPECT_FALSE(table_.ReserveMemory(1)) << "the result has not been delivered yet";
   Run();
-  EXPECT_TRUE(table_.ReserveMemory(kLimit));
-  table_.Resolve({{sequence, {}, kLimit}});
-  EXPECT_TRUE(table_.ReserveMemory(kLimit)) << "a result without a waiter releases its memory";
+  EXPECT_TRUE(table_.ReserveMemory(kLimitBytes));
+  table_.Resolve({{sequence, {}, kLimitBytes}});
+  EXPECT_TRUE(table_.ReserveMemory(kLimitBytes))
+      << "a result that nobody waits for should release its memory";
 }
 
 TEST_F(PendingTableTest, RejectsProposalsOverLimit) {
@@ -97,13 +98,13 @@ TEST_F(PendingTableTest, ExpiresExactlyAtDeadline) {
   EXPECT_EQ(table_.failed_total(), 2u);
 }
 
-TEST_F(PendingTableTest, TracksNewDeadlinesAfterExpiry) {
+TEST_F(PendingTableTest, ExpiresProposalAddedAfterEarlierOneExpired) {
   Add(absl::Seconds(1));
   table_.Expire(absl::Seconds(1));
-  const uint64_t next = Add(absl::Seconds(2));
+  const uint64_t later_proposal = Add(absl::Seconds(2));
   table_.Expire(absl::Seconds(2));
   Run();
-  EXPECT_EQ(FailureOf(next), Failure::kTimeout);
+  EXPECT_EQ(FailureOf(later_proposal), Failure::kTimeout);
 }
 
 TEST_F(PendingTableTest, FailThroughKeepsLaterProposals) {

@@ -18,7 +18,7 @@ class ReadBatcherTest : public ::testing::Test {
     ReadCallback done = [this, id](Failure failure) {
       EXPECT_TRUE(completed_reads_.emplace(id, failure).second) << id << " completed twice";
     };
-    return reads_.Add(deadline, done);
+    return batcher_.Add(deadline, done);
   }
 
   void SetUp() override { completions_.Start(); }
@@ -31,7 +31,7 @@ class ReadBatcherTest : public ::testing::Test {
 
   testing::ManualWorkers workers_;
   CompletionPool completions_{workers_, 1};
-  ReadBatcher reads_{/*max_reads=*/4, /*applied=*/Slot(10), &completions_};
+  ReadBatcher batcher_{/*max_reads=*/4, /*applied=*/Slot(10), &completions_};
   std::map<int, Failure> completed_reads_;
 };
 
@@ -39,98 +39,99 @@ using CompletedReads = std::map<int, Failure>;
 constexpr auto kOk = Failure::kNone;
 
 TEST_F(ReadBatcherTest, BatchesReadsIntoOneRound) {
-  EXPECT_EQ(Add(1), AddResult::kFirst);
+  EXPECT_EQ(Add(1), AddResult::kNeedsNewRound);
   EXPECT_EQ(Add(2), AddResult::kJoined);
-  const auto round = reads_.StartRound();
+  const auto round = batcher_.StartRound();
   ASSERT_TRUE(round);
-  reads_.OnConfirmed(*round, Slot(10));
+  batcher_.OnConfirmed(*round, Slot(10));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}, {2, kOk}}));
-  EXPECT_EQ(reads_.size(), 0u);
+  EXPECT_EQ(batcher_.size(), 0u);
 }
 
-// The confirmation round must start after the read arrives (Ongaro 2014, section 6.4).
+// In each round, the leader confirms that it is still the leader. A read is linearizable only if
+// its round starts after the read arrives (Ongaro 2014, section 6.4).
 TEST_F(ReadBatcherTest, DefersReadArrivingMidRoundToNextRound) {
   Add(1);
-  const auto first = reads_.StartRound();
+  const auto first = batcher_.StartRound();
   EXPECT_EQ(Add(2), AddResult::kJoined);
-  EXPECT_EQ(reads_.StartRound(), std::nullopt) << "only one round may be in flight";
-  reads_.OnConfirmed(*first, Slot(10));
+  EXPECT_EQ(batcher_.StartRound(), std::nullopt) << "only one round may be in flight";
+  batcher_.OnConfirmed(*first, Slot(10));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}}));
-  const auto second = reads_.StartRound();
+  const auto second = batcher_.StartRound();
   ASSERT_TRUE(second);
   EXPECT_NE(*second, *first);
-  reads_.OnConfirmed(*second, Slot(10));
+  batcher_.OnConfirmed(*second, Slot(10));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{2, kOk}}));
 }
 
 TEST_F(ReadBatcherTest, WaitsUntilSlotIsApplied) {
   Add(1);
-  reads_.OnConfirmed(*reads_.StartRound(), Slot(12));
+  batcher_.OnConfirmed(*batcher_.StartRound(), Slot(12));
   EXPECT_EQ(TakeCompleted(), CompletedReads{});
-  reads_.OnApplied(Slot(11));
+  batcher_.OnApplied(Slot(11));
   EXPECT_EQ(TakeCompleted(), CompletedReads{});
-  reads_.OnApplied(Slot(13));
+  batcher_.OnApplied(Slot(13));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}}));
 }
 
 TEST_F(ReadBatcherTest, IgnoresStaleRounds) {
   Add(1);
-  const auto failed_round = reads_.StartRound();
-  reads_.FailUnconfirmed(Failure::kNoLeader);
+  const auto failed_round = batcher_.StartRound();
+  batcher_.FailUnconfirmed(Failure::kNoLeader);
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, Failure::kNoLeader}}));
   Add(2);
-  reads_.OnConfirmed(*failed_round, Slot(1));
+  batcher_.OnConfirmed(*failed_round, Slot(1));
   EXPECT_EQ(TakeCompleted(), CompletedReads{});
-  const auto round = reads_.StartRound();
-  reads_.OnConfirmed(*failed_round, Slot(1));
+  const auto round = batcher_.StartRound();
+  batcher_.OnConfirmed(*failed_round, Slot(1));
   EXPECT_EQ(TakeCompleted(), CompletedReads{}) << "a stale round must not confirm a later read";
-  reads_.OnConfirmed(*round, Slot(1));
+  batcher_.OnConfirmed(*round, Slot(1));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{2, kOk}}));
 }
 
-TEST_F(ReadBatcherTest, RestartsRequeuedRoundWithAllReads) {
+TEST_F(ReadBatcherTest, RestartedRoundIncludesReadsAddedSinceRequeue) {
   Add(1);
-  reads_.RequeueRound(*reads_.StartRound());
+  batcher_.RequeueRound(*batcher_.StartRound());
   EXPECT_EQ(Add(2), AddResult::kJoined);
-  reads_.OnConfirmed(*reads_.StartRound(), Slot(1));
+  batcher_.OnConfirmed(*batcher_.StartRound(), Slot(1));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, kOk}, {2, kOk}}));
 }
 
-TEST_F(ReadBatcherTest, EnforcesDeadlinesInEveryState) {
+TEST_F(ReadBatcherTest, ExpiresQueuedInFlightAndConfirmedReads) {
   Add(1, absl::Seconds(1));
-  reads_.OnConfirmed(*reads_.StartRound(), Slot(99));
+  batcher_.OnConfirmed(*batcher_.StartRound(), Slot(99));
   Add(2, absl::Seconds(1));
-  const auto round = reads_.StartRound();
+  const auto round = batcher_.StartRound();
   Add(3, absl::Seconds(1));
   Add(4, absl::Seconds(2));
-  reads_.Expire(absl::Milliseconds(999));
+  batcher_.Expire(absl::Milliseconds(999));
   EXPECT_EQ(TakeCompleted(), CompletedReads{});
-  reads_.Expire(absl::Seconds(1));
+  batcher_.Expire(absl::Seconds(1));
   EXPECT_EQ(TakeCompleted(),
             (CompletedReads{
                 {1, Failure::kTimeoutNotApplied}, {2, Failure::kTimeout}, {3, Failure::kTimeout}}));
-  EXPECT_EQ(reads_.size(), 1u);
-  reads_.OnConfirmed(*round, Slot(1));
-  reads_.OnApplied(Slot(99));
+  EXPECT_EQ(batcher_.size(), 1u);
+  batcher_.OnConfirmed(*round, Slot(1));
+  batcher_.OnApplied(Slot(99));
   EXPECT_EQ(TakeCompleted(), CompletedReads{});
-  reads_.Expire(absl::Seconds(2));
+  batcher_.Expire(absl::Seconds(2));
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{4, Failure::kTimeout}}));
 }
 
 TEST_F(ReadBatcherTest, RejectsReadsOverLimitAndFailsPendingReads) {
   Add(1);
-  reads_.OnConfirmed(*reads_.StartRound(), Slot(99));
+  batcher_.OnConfirmed(*batcher_.StartRound(), Slot(99));
   Add(2);
-  reads_.StartRound();
+  batcher_.StartRound();
   Add(3);
   Add(4);
   EXPECT_EQ(Add(5), AddResult::kFull);
-  reads_.FailUnconfirmed(Failure::kNoLeader);
+  batcher_.FailUnconfirmed(Failure::kNoLeader);
   EXPECT_EQ(TakeCompleted().size(), 3u)
       << "the confirmed read must keep waiting for its slot to be applied";
-  reads_.FailAll(Failure::kStopped);
+  batcher_.FailAll(Failure::kStopped);
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{1, Failure::kStopped}}));
-  EXPECT_EQ(reads_.size(), 0u);
+  EXPECT_EQ(batcher_.size(), 0u);
 }
 
 }  // namespace

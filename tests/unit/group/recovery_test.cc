@@ -11,7 +11,7 @@ namespace {
 using paxos::AcceptedValue;
 using paxos::Ballot;
 
-const Ballot kLearnedBallot;
+const Ballot kLearnedBallot;  // A value that was learned from a peer is logged without a ballot.
 const Ballot kOldBallot{1, NodeId(1)};
 const Ballot kNewBallot{5, NodeId(2)};
 
@@ -57,7 +57,7 @@ TEST(RecoveryTest, EmptyLogYieldsFreshReplica) {
   EXPECT_FALSE(state.promised);
 }
 
-TEST(RecoveryTest, TreatsValuesThroughChosenHintAsChosen) {
+TEST(RecoveryTest, TreatsValuesUpToChosenHintAsChosen) {
   const auto state =
       RecoverState(MakeLogState(kNewBallot, /*chosen_hint=*/Slot(5), Slot()), Slot(3),
                    {ValueAt(4, kOldBallot), ValueAt(5, kNewBallot), ValueAt(6, kNewBallot),
@@ -68,7 +68,7 @@ TEST(RecoveryTest, TreatsValuesThroughChosenHintAsChosen) {
   EXPECT_EQ(state.accepted[0].ballot, kNewBallot);
 }
 
-TEST(RecoveryTest, TreatsValueInReopenedSlotAsAccepted) {
+TEST(RecoveryTest, TreatsNewVoteAsAcceptedIfChosenValueWasLost) {
   storage::LogState log = MakeLogState(kNewBallot, /*chosen_hint=*/Slot(4));
   log.reopened_slots = {Slot(2)};
   const auto state = RecoverState(
@@ -91,18 +91,18 @@ TEST(RecoveryTest, TreatsLearnedValuesAsChosen) {
   EXPECT_EQ(ChosenSlots(state), (Slots{1, 2}));
 }
 
-TEST(RecoveryTest, VoteImpliesPromise) {
+TEST(RecoveryTest, RaisesPromisedBallotToHighestAcceptedBallot) {
   const auto state =
       RecoverState(MakeLogState(kOldBallot, Slot(), Slot()), Slot(), {ValueAt(1, kNewBallot)});
   EXPECT_EQ(state.promised, kNewBallot);
 }
 
-// The engine state was lost. Chosen values are recovered from the log, but the truncated slots must
-// come from a snapshot.
+// The engine has lost recent writes, so it is behind the log's truncation point. The chosen values
+// that are still in the log are recovered, but the truncated slots must come from a snapshot.
 TEST(RecoveryTest, WaitsForSnapshotIfLogIsTruncatedPastAppliedSlot) {
   const auto state = RecoverState(MakeLogState(kNewBallot, Slot(6), /*truncated_through=*/Slot(5)),
                                   Slot(4), {ValueAt(6, kNewBallot), ValueAt(7, kNewBallot)});
-  EXPECT_EQ(state.vote_floor, Slot(5));
+  EXPECT_EQ(state.votes_discarded_through, Slot(5));
   EXPECT_EQ(ChosenSlots(state), (Slots{6}));
   EXPECT_EQ(AcceptedSlots(state), (Slots{7}));
 }
@@ -118,7 +118,7 @@ TEST(RecoveryTest, DoesNotTreatOlderVoteAsChosenIfNewestIsLost) {
   EXPECT_EQ(state.lost_votes[0].slot, Slot(2));
 }
 
-TEST(RecoveryTest, IgnoresUnknownVotesInAppliedSlots) {
+TEST(RecoveryTest, IgnoresLostVotesInAppliedSlots) {
   storage::LogState log = MakeLogState(kNewBallot, Slot(3));
   log.unknown_votes = {{Slot(2), kNewBallot}};
   const auto state = RecoverState(log, Slot(2), {ValueAt(3, kNewBallot)});

@@ -12,7 +12,7 @@
 namespace synod::group {
 namespace {
 
-constexpr Slot kSlot(5);
+constexpr Slot kSnapshotSlot(5);
 
 // Sets up a snapshot store whose snapshots consist of a single file.
 class SnapshotStoreTest : public ::testing::Test {
@@ -22,8 +22,8 @@ class SnapshotStoreTest : public ::testing::Test {
   }
 
   // Advances time and removes idle snapshots, as the node does every few seconds.
-  void AdvanceTime(absl::Duration time) {
-    clock_.Advance(time);
+  void AdvanceTime(absl::Duration duration) {
+    clock_.Advance(duration);
     store_.RemoveIdle();
   }
 
@@ -34,7 +34,7 @@ class SnapshotStoreTest : public ::testing::Test {
                        [](const std::string& dir) -> absl::StatusOr<Slot> {
                          std::filesystem::create_directory(dir);
                          std::ofstream(dir + "/file") << "state";
-                         return kSlot;
+                         return kSnapshotSlot;
                        },
                        &clock_};
 };
@@ -43,8 +43,8 @@ TEST_F(SnapshotStoreTest, SharesSnapshotBetweenCallers) {
   const auto first = store_.Open(Slot(4), 0);
   ASSERT_TRUE(first.ok()) << first.status();
   EXPECT_EQ(*(*first)->Read(0, 0), "state");
-  EXPECT_EQ(*store_.Open(kSlot, 0), *first);
-  EXPECT_EQ(store_.Open(kSlot, 1234).status().code(), absl::StatusCode::kNotFound);
+  EXPECT_EQ(*store_.Open(kSnapshotSlot, 0), *first);
+  EXPECT_EQ(store_.Open(kSnapshotSlot, 1234).status().code(), absl::StatusCode::kNotFound);
 }
 
 TEST_F(SnapshotStoreTest, LeavesNoFilesIfSlotIsNotApplied) {
@@ -52,24 +52,25 @@ TEST_F(SnapshotStoreTest, LeavesNoFilesIfSlotIsNotApplied) {
   EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-TEST_F(SnapshotStoreTest, OpenIsCancelledAfterStop) {
+TEST_F(SnapshotStoreTest, OpenIsCanceledAfterStop) {
   store_.Stop();
-  EXPECT_EQ(store_.Open(kSlot, 0).status().code(), absl::StatusCode::kCancelled);
+  EXPECT_EQ(store_.Open(kSnapshotSlot, 0).status().code(), absl::StatusCode::kCancelled);
   EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-// The requesting member may have timed out while the snapshot was being created. It then tries all
-// other members before it retries, so the snapshot must be kept until then.
-TEST_F(SnapshotStoreTest, RetainsUnreadSnapshotLonger) {
-  ASSERT_TRUE(store_.Open(kSlot, 0).ok());
+// The requesting member may have timed out while the snapshot was being created. That member tries
+// all other members before it asks this one again, so the snapshot must be kept long enough for it
+// to come back.
+TEST_F(SnapshotStoreTest, KeepsUnreadSnapshotBeyondIdleTimeout) {
+  ASSERT_TRUE(store_.Open(kSnapshotSlot, 0).ok());
   AdvanceTime(absl::Minutes(9));
   EXPECT_FALSE(IsEmptyOnDisk());
   AdvanceTime(absl::Minutes(2));
   EXPECT_TRUE(IsEmptyOnDisk());
 }
 
-TEST_F(SnapshotStoreTest, RemovesSnapshotThatWasReadAfterIdleTimeout) {
-  auto reader = store_.Open(kSlot, 0);
+TEST_F(SnapshotStoreTest, RemovesUsedSnapshotOnceIdleTimeoutExpires) {
+  auto reader = store_.Open(kSnapshotSlot, 0);
   ASSERT_TRUE(reader.ok() && (*reader)->Read(0, 0).ok());
   for (int minute = 0; minute < 40; ++minute) AdvanceTime(absl::Minutes(1));
   reader = absl::UnavailableError("the connection broke after a long time");

@@ -1,4 +1,5 @@
-// A chosen command that cannot be decoded stops every replica, so a group must never propose one.
+// Tests that a group never proposes a command that cannot be decoded. If such a command were
+// chosen, every replica would stop when it tried to apply the command.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -45,8 +46,10 @@ TEST_F(UndecodableCommandsTest, RejectsLocalRequestBeforeProposing) {
   ASSERT_EQ(Propose(kv::PutRequest{.key = "k"}), kv::Error::kNone);
   const Slot applied_slot = state_.View()->applied();
 
-  const kv::Compare unknown_target{.target = static_cast<kv::CompareTarget>(99), .key = "k"};
-  EXPECT_EQ(Propose(kv::TxnRequest{.compare = {unknown_target}}), kv::Error::kUndecodable);
+  const kv::Compare compare_with_unknown_target{.target = static_cast<kv::CompareTarget>(99),
+                                                .key = "k"};
+  EXPECT_EQ(Propose(kv::TxnRequest{.compare = {compare_with_unknown_target}}),
+            kv::Error::kUndecodable);
   kv::TxnRequest deeply_nested_txn;
   for (int i = 0; i < kv::kMaxTxnDepth; ++i)
     deeply_nested_txn = kv::TxnRequest{.success = {deeply_nested_txn}};

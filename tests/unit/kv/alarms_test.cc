@@ -1,4 +1,4 @@
-// Tests which requests are rejected while an alarm is active, and that alarms are persisted.
+// Tests that active alarms block the right requests and that alarms survive a restart.
 #include "services/kv/alarms.h"
 
 #include <gmock/gmock.h>
@@ -13,9 +13,9 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-constexpr Alarm kNoSpace1{NodeId(1), AlarmType::kNoSpace};
-constexpr Alarm kNoSpace2{NodeId(2), AlarmType::kNoSpace};
-constexpr Alarm kCorrupt1{NodeId(1), AlarmType::kCorrupt};
+constexpr Alarm kNoSpaceOnNode1{NodeId(1), AlarmType::kNoSpace};
+constexpr Alarm kNoSpaceOnNode2{NodeId(2), AlarmType::kNoSpace};
+constexpr Alarm kCorruptOnNode1{NodeId(1), AlarmType::kCorrupt};
 
 AlarmRequest Activate(Alarm alarm) {
   return {.action = AlarmAction::kActivate, .alarm = alarm};
@@ -49,32 +49,36 @@ TxnRequest WrapInTxn(Operation operation, int depth = 1) {
 
 TEST(AlarmsTest, ReturnsActivatedOrDeactivatedAlarm) {
   Store store;
-  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), IsEmpty());
-  EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1));
-  EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpace1)), ElementsAre(kNoSpace1)) << "already active";
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpaceOnNode1)), IsEmpty());
+  EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpaceOnNode1)), ElementsAre(kNoSpaceOnNode1));
+  EXPECT_THAT(ApplyAlarm(store, Activate(kNoSpaceOnNode1)), ElementsAre(kNoSpaceOnNode1))
+      << "already active";
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(1), AlarmType::kNone})), IsEmpty());
   EXPECT_THAT(ApplyAlarm(store, Deactivate({NodeId(1), AlarmType::kNone})), IsEmpty());
-  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace2)), IsEmpty()) << "alarm of another member";
-  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), ElementsAre(kNoSpace1));
-  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpace1)), IsEmpty()) << "already deactivated";
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpaceOnNode2)), IsEmpty())
+      << "alarm of another member";
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpaceOnNode1)), ElementsAre(kNoSpaceOnNode1));
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kNoSpaceOnNode1)), IsEmpty()) << "already deactivated";
   EXPECT_EQ(store.revision(), 1);
 }
 
-TEST(AlarmsTest, ListsByMemberAndType) {
+TEST(AlarmsTest, SortsAlarmsByMemberAndFiltersByType) {
   Store store;
   EXPECT_THAT(ListAlarms(store), IsEmpty());
-  for (const Alarm alarm : {kNoSpace2, kCorrupt1, kNoSpace1}) store.Apply(Activate(alarm));
-  EXPECT_THAT(ListAlarms(store), ElementsAre(kNoSpace1, kCorrupt1, kNoSpace2));
-  EXPECT_THAT(ListAlarms(store, AlarmType::kNoSpace), ElementsAre(kNoSpace1, kNoSpace2));
-  EXPECT_THAT(ListAlarms(store, AlarmType::kCorrupt), ElementsAre(kCorrupt1));
+  for (const Alarm alarm : {kNoSpaceOnNode2, kCorruptOnNode1, kNoSpaceOnNode1})
+    store.Apply(Activate(alarm));
+  EXPECT_THAT(ListAlarms(store), ElementsAre(kNoSpaceOnNode1, kCorruptOnNode1, kNoSpaceOnNode2));
+  EXPECT_THAT(ListAlarms(store, AlarmType::kNoSpace),
+              ElementsAre(kNoSpaceOnNode1, kNoSpaceOnNode2));
+  EXPECT_THAT(ListAlarms(store, AlarmType::kCorrupt), ElementsAre(kCorruptOnNode1));
 }
 
 TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
   Store store;
   store.Put("a", "0");
   store.Put("b", "0");
-  store.Apply(Activate(kNoSpace1));
-  store.Apply(Activate(kNoSpace2));
+  store.Apply(Activate(kNoSpaceOnNode1));
+  store.Apply(Activate(kNoSpaceOnNode2));
 
   TxnRequest put_in_failure_branch;
   put_in_failure_branch.failure.emplace_back(kPut);
@@ -93,9 +97,9 @@ TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
   EXPECT_EQ(store.machine().Precheck(DeleteRangeRequest{.key = "a"}, {}), Error::kNone);
 
   // Puts are rejected until the alarms of all members are cleared.
-  store.Apply(Deactivate(kNoSpace1));
+  store.Apply(Deactivate(kNoSpaceOnNode1));
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
-  store.Apply(Deactivate(kNoSpace2));
+  store.Apply(Deactivate(kNoSpaceOnNode2));
   EXPECT_EQ(store.Apply(kPut).error, Error::kNone);
   EXPECT_EQ(store.machine().Precheck(kPut, {}), Error::kNone);
 }
@@ -103,8 +107,8 @@ TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
 TEST(AlarmsTest, CorruptAlarmRejectsAllWrites) {
   Store store;
   store.Put("a", "0");
-  store.Apply(Activate(kNoSpace1));
-  store.Apply(Activate(kCorrupt1));
+  store.Apply(Activate(kNoSpaceOnNode1));
+  store.Apply(Activate(kCorruptOnNode1));
   for (const Request& request :
        {Request(kPut), Request(DeleteRangeRequest{.key = "a"}), Request(WrapInTxn(kPut)),
         Request(WrapInTxn(DeleteRangeRequest{.key = "a"})),
@@ -113,15 +117,15 @@ TEST(AlarmsTest, CorruptAlarmRejectsAllWrites) {
     EXPECT_EQ(store.machine().Precheck(request, {}), Error::kCorrupt);
   }
   EXPECT_EQ(store.Get("a")[0].value, "0");
-  EXPECT_THAT(ApplyAlarm(store, Deactivate(kCorrupt1)), ElementsAre(kCorrupt1));
+  EXPECT_THAT(ApplyAlarm(store, Deactivate(kCorruptOnNode1)), ElementsAre(kCorruptOnNode1));
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
 }
 
-TEST(AlarmsTest, TakesEffectForLaterCommandsInSameSlot) {
+TEST(AlarmsTest, AlarmAffectsLaterCommandsInSameSlot) {
   Store store;
   const std::string put = EncodeCommand(kPut);
-  const std::string activate = EncodeCommand(Activate(kNoSpace1));
-  const std::string deactivate = EncodeCommand(Deactivate(kNoSpace1));
+  const std::string activate = EncodeCommand(Activate(kNoSpaceOnNode1));
+  const std::string deactivate = EncodeCommand(Deactivate(kNoSpaceOnNode1));
   const auto results = store.ApplyEncoded({put, activate, put, deactivate, put});
   EXPECT_EQ(results[0].error, Error::kNone);
   EXPECT_EQ(results[2].error, Error::kNoSpace);
@@ -129,25 +133,25 @@ TEST(AlarmsTest, TakesEffectForLaterCommandsInSameSlot) {
   EXPECT_EQ(store.revision(), 3);
 }
 
-TEST(AlarmsTest, RecoversToLastFlushedSlot) {
+TEST(AlarmsTest, RestartRestoresAlarmsAsOfLastFlush) {
   Store store;
   store.Put("a", "0");
-  store.Apply(Activate(kNoSpace2));
+  store.Apply(Activate(kNoSpaceOnNode2));
   ASSERT_TRUE(store.engine().Flush().ok());
-  store.Apply(Deactivate(kNoSpace2));
-  store.Apply(Activate(kCorrupt1));
+  store.Apply(Deactivate(kNoSpaceOnNode2));
+  store.Apply(Activate(kCorruptOnNode1));
   store.Reopen();  // Discards all writes since the last flush.
-  EXPECT_THAT(ListAlarms(store), ElementsAre(kNoSpace2));
+  EXPECT_THAT(ListAlarms(store), ElementsAre(kNoSpaceOnNode2));
   EXPECT_EQ(store.machine().Precheck(kPut, {}), Error::kNoSpace);
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
 }
 
-TEST(AlarmsTest, DoesNotAffectHashOrOlderViews) {
+TEST(AlarmsTest, AlarmDoesNotAffectHashOrOlderViews) {
   Store store;
   store.Put("a", "0");
   const auto hash = store.machine().Hash();
   const auto view = store.machine().View();
-  store.Apply(Activate(kNoSpace1));
+  store.Apply(Activate(kNoSpaceOnNode1));
   EXPECT_EQ(*store.machine().Hash(), *hash);
   EXPECT_THAT(view->Alarms(AlarmType::kNone).response.alarms, IsEmpty());
 }
@@ -158,9 +162,10 @@ TEST(AlarmsTest, LimitsNumberOfAlarms) {
     store.Apply(Activate({NodeId(member), AlarmType::kCorrupt}));
   }
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})), IsEmpty());
-  EXPECT_THAT(ApplyAlarm(store, Activate(kCorrupt1)), ElementsAre(kCorrupt1)) << "already active";
+  EXPECT_THAT(ApplyAlarm(store, Activate(kCorruptOnNode1)), ElementsAre(kCorruptOnNode1))
+      << "already active";
   EXPECT_EQ(ListAlarms(store).size(), Alarms::kMaxAlarms);
-  store.Apply(Deactivate(kCorrupt1));
+  store.Apply(Deactivate(kCorruptOnNode1));
   EXPECT_THAT(ApplyAlarm(store, Activate({NodeId(9999), AlarmType::kCorrupt})),
               ElementsAre(Alarm{NodeId(9999), AlarmType::kCorrupt}));
   ASSERT_TRUE(store.engine().Flush().ok());
@@ -171,7 +176,7 @@ TEST(AlarmsTest, LimitsNumberOfAlarms) {
 TEST(AlarmsTest, CorruptRecordReturnsDataLoss) {
   const Alarms no_alarms;
   Alarms one_alarm;
-  one_alarm.Activate(kNoSpace1);
+  one_alarm.Activate(kNoSpaceOnNode1);
   const auto load = [](const std::string& bytes) {
     const auto engine = storage::OpenMemoryEngine(std::make_shared<storage::MemoryDisk>()).value();
     const auto batch = engine->NewBatch();
@@ -181,7 +186,7 @@ TEST(AlarmsTest, CorruptRecordReturnsDataLoss) {
   };
   const std::string bytes = one_alarm.Encode();
   ASSERT_TRUE(load(bytes).ok());
-  EXPECT_THAT(load(bytes)->List(AlarmType::kNone), ElementsAre(kNoSpace1));
+  EXPECT_THAT(load(bytes)->List(AlarmType::kNone), ElementsAre(kNoSpaceOnNode1));
   EXPECT_THAT(load(no_alarms.Encode())->List(AlarmType::kNone), IsEmpty());
   const std::string member = bytes.substr(0, 8);
   for (const std::string& corrupt_record : {bytes.substr(1), bytes + "x", bytes + bytes,

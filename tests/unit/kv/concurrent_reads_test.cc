@@ -1,4 +1,5 @@
-// Tests that views taken concurrently with writes are atomic and monotonic.
+// Tests read views that are created while another thread applies writes. A view must never show a
+// partially applied slot, and must never be older than a previous view.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -12,13 +13,13 @@
 namespace synod::kv {
 namespace {
 
-// Each slot writes the same value to two keys with two commands, so a view taken between the
-// commands would see different values.
+// Each slot contains two commands, which write the same value to two different keys. A view created
+// between the two commands would see different values.
 TEST(ConcurrentReadsTest, ViewsAreAtomicAndMonotonic) {
-  constexpr int kSlots = 2000;
+  constexpr int kSlotCount = 2000;
   Store store;
   std::atomic<uint64_t> acknowledged_slot{0};
-  std::atomic<bool> done{false};
+  std::atomic<bool> is_writer_done{false};
   const auto run_reader = [&] {
     Slot last_applied;
     do {
@@ -34,21 +35,22 @@ TEST(ConcurrentReadsTest, ViewsAreAtomicAndMonotonic) {
       ASSERT_EQ(both_keys.response.count, 2);
       ASSERT_EQ(both_keys.response.kvs[0].value, both_keys.response.kvs[1].value);
       ASSERT_EQ(both_keys.response.kvs[0].value, std::to_string(last_applied.value()));
-      // A point read uses the version cache, which may be ahead of the view.
+      // A single-key read uses the version cache. The cache may be newer than the view, but the
+      // read must still return the view's value.
       ASSERT_EQ(view->Range({.key = "a"}).response.kvs.at(0).value,
                 both_keys.response.kvs[0].value);
-    } while (!done);
+    } while (!is_writer_done);
   };
   std::vector<std::thread> readers;
   for (int i = 0; i < 3; ++i) readers.emplace_back(run_reader);
-  for (int i = 1; i <= kSlots; ++i) {
+  for (int i = 1; i <= kSlotCount; ++i) {
     const std::string value = std::to_string(i);
     const std::string a = EncodeCommand(PutRequest{.key = "a", .value = value});
     const std::string b = EncodeCommand(PutRequest{.key = "b", .value = value});
     store.ApplyEncoded({a, b});
     acknowledged_slot = static_cast<uint64_t>(i);
   }
-  done = true;
+  is_writer_done = true;
   for (std::thread& reader : readers) reader.join();
 }
 

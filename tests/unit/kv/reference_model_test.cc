@@ -1,5 +1,6 @@
-// Runs random histories against the store and the reference model. All results and reads must
-// match, regardless of cache size, bucket size, slot batching, flushes, crashes and replays.
+// Runs random command sequences against both the store and the reference model. The two must return
+// the same results for all commands and reads, regardless of cache size, bucket size, slot
+// batching, flushes, crashes and replays.
 #include "tests/support/model/reference_model.h"
 
 #include <gtest/gtest.h>
@@ -31,8 +32,8 @@ class Replica {
  public:
   Replica(const StateMachine::Options& options, Random random) : store_(options), random_(random) {}
 
-  // Applies the remaining slots in batches of random size. A batch may start with slots that are
-  // already applied.
+  // Applies the remaining slots in batches of random size. A batch may start with slots that have
+  // already been applied.
   void CatchUp(const Log& log) {
     while (applied() < log.slots.size()) {
       const size_t begin = applied() - random_.Below(std::min<size_t>(applied(), 3) + 1);
@@ -52,7 +53,7 @@ class Replica {
     }
   }
 
-  void InjectRandomEvents() {
+  void RandomlyFlushCleanUpOrRestart() {
     if (random_.Chance(0.2)) {
       ASSERT_TRUE(store_.engine().Flush().ok());
     }
@@ -161,7 +162,7 @@ TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
   for (int step = 0; step < 120; ++step) {
     for (uint64_t i = random_.Below(4); i > 0; --i) ASSERT_NO_FATAL_FAILURE(AppendRandomSlot());
     for (Replica& replica : replicas) {
-      ASSERT_NO_FATAL_FAILURE(replica.InjectRandomEvents());
+      ASSERT_NO_FATAL_FAILURE(replica.RandomlyFlushCleanUpOrRestart());
       ASSERT_NO_FATAL_FAILURE(replica.CatchUp(log_)) << "step " << step;
       ASSERT_NO_FATAL_FAILURE(CompareReads(*replica.machine().View())) << "step " << step;
     }

@@ -18,48 +18,48 @@ using ::testing::ElementsAre;
 using ::testing::Gt;
 using ::testing::IsEmpty;
 
-constexpr int kValues = 20;
+constexpr int kKeyCount = 20;
 constexpr size_t kValueBytes = 100'000;
 const RangeRequest kBigRange{.key = "big/", .range_end = "big0"};
 
 void Fill(Store& store) {
-  for (int i = 0; i < kValues; ++i) {
+  for (int i = 0; i < kKeyCount; ++i) {
     store.Put(absl::StrCat("big/", 10 + i), std::string(kValueBytes, 'x'));
   }
 }
 
 ReadLimits ByteLimit(size_t bytes) {
   // Static, because ReadLimits does not own the callback.
-  static constexpr auto kNeverCancelled = [] { return false; };
-  return {kNeverCancelled, bytes};
+  static constexpr auto kNeverCanceled = [] { return false; };
+  return {kNeverCanceled, bytes};
 }
 
 TEST(ResponseSizeTest, ReadFailsWhenResponseIsTooLarge) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
-  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kValues * kValueBytes)).error,
+  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kKeyCount * kValueBytes)).error,
             Error::kResponseTooLarge);
-  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kValues * (kValueBytes + 200))).error, Error::kNone);
+  EXPECT_EQ(view->Range(kBigRange, ByteLimit(kKeyCount * (kValueBytes + 200))).error, Error::kNone);
   TxnRequest two_range_txn{.success = {kBigRange, kBigRange}};
-  EXPECT_EQ(view->Txn(two_range_txn, ByteLimit(kValues * (kValueBytes + 200))).error,
+  EXPECT_EQ(view->Txn(two_range_txn, ByteLimit(kKeyCount * (kValueBytes + 200))).error,
             Error::kResponseTooLarge);
 }
 
-TEST(ResponseSizeTest, KeysOnlyAndCountOnlyFitSmallLimit) {
+TEST(ResponseSizeTest, KeysOnlyAndCountOnlyResponsesFitWithinSmallLimit) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
   RangeRequest keys_only_range = kBigRange;
   keys_only_range.keys_only = true;
-  EXPECT_EQ(view->Range(keys_only_range, ByteLimit(kValueBytes)).response.kvs.size(), kValues);
+  EXPECT_EQ(view->Range(keys_only_range, ByteLimit(kValueBytes)).response.kvs.size(), kKeyCount);
   RangeRequest count_only_range = kBigRange;
   count_only_range.count_only = true;
-  EXPECT_EQ(view->Range(count_only_range, ByteLimit(0)).response.count, kValues);
+  EXPECT_EQ(view->Range(count_only_range, ByteLimit(0)).response.count, kKeyCount);
 }
 
 // The read scans all keys but returns only two.
-TEST(ResponseSizeTest, SortedRangeIsChargedOnlyForReturnedKeys) {
+TEST(ResponseSizeTest, OnlyReturnedKeysOfSortedRangeCountTowardLimit) {
   Store store;
   Fill(store);
   const auto view = store.machine().View();
@@ -69,14 +69,14 @@ TEST(ResponseSizeTest, SortedRangeIsChargedOnlyForReturnedKeys) {
   sorted_range.sort_order = SortOrder::kDescend;
   const auto result = view->Range(sorted_range, ByteLimit(5 * kValueBytes));
   ASSERT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.response.count, kValues);
+  EXPECT_EQ(result.response.count, kKeyCount);
   EXPECT_TRUE(result.response.more);
   ASSERT_EQ(result.response.kvs.size(), 2u);
   EXPECT_EQ(result.response.kvs[0].key, "big/29");
   EXPECT_EQ(result.response.kvs[1].key, "big/28");
 }
 
-// For a transaction that writes, the response size limit is enforced when it is applied from the
+// A transaction that writes is checked against the response size limit when it is applied from the
 // log.
 TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
   Store store;
@@ -97,7 +97,7 @@ TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
   EXPECT_EQ(results[2].revision, revision_before + 1);
   EXPECT_EQ(std::get<PutResponse>(results[3].response).prev_kv->value, "first");
   EXPECT_THAT(store.Get("new"), IsEmpty());
-  EXPECT_EQ(store.Range(kBigRange).count, kValues);
+  EXPECT_EQ(store.Range(kBigRange).count, kKeyCount);
 
   Store reference_store;
   Fill(reference_store);
@@ -120,22 +120,22 @@ TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffect) {
         .key = kBigRange.key, .range_end = kBigRange.range_end, .prev_kv = prev_kv});
   };
   EXPECT_EQ(delete_all(true).error, Error::kResponseTooLarge);
-  EXPECT_EQ(store.Range(kBigRange).count, 200 + kValues);
-  EXPECT_EQ(std::get<DeleteRangeResponse>(delete_all(false).response).deleted, 200 + kValues);
+  EXPECT_EQ(store.Range(kBigRange).count, 200 + kKeyCount);
+  EXPECT_EQ(std::get<DeleteRangeResponse>(delete_all(false).response).deleted, 200 + kKeyCount);
 }
 
-TEST(ResponseSizeTest, DropsResponsesThatCallerDoesNotKeep) {
+TEST(ResponseSizeTest, DropsResponsesThatCallerDeclines) {
   Store store;
   store.Put("a", "1");
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "2", .prev_kv = true});
   const SlotCommands slot{store.machine().applied().next(), {put, put}};
-  std::vector<size_t> sizes;
+  std::vector<size_t> response_sizes;
   const auto results = store.machine().Apply({&slot, 1}, [&](size_t i, size_t bytes) {
-    sizes.push_back(bytes);
+    response_sizes.push_back(bytes);
     return i == 1;
   });
   ASSERT_TRUE(results.ok());
-  EXPECT_THAT(sizes, ElementsAre(Gt(2), Gt(2)));
+  EXPECT_THAT(response_sizes, ElementsAre(Gt(2), Gt(2)));
   EXPECT_EQ((*results)[0].error, Error::kResponseDropped);
   EXPECT_EQ((*results)[0].revision, store.revision() - 1);
   EXPECT_EQ(std::get<PutResponse>((*results)[0].response).prev_kv, std::nullopt);

@@ -1,4 +1,4 @@
-// Tests the effect of individual commands on revisions and versions, and their error cases.
+// Tests how individual commands affect revisions and versions, and how they fail.
 #include "services/kv/state_machine.h"
 
 #include <gmock/gmock.h>
@@ -13,7 +13,7 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-TEST(StateMachineTest, EmptyStoreHasRevisionOneAndNothingCompacted) {
+TEST(StateMachineTest, EmptyStoreIsAtRevisionOneAndUncompacted) {
   Store store;
   EXPECT_EQ(store.revision(), 1);
   EXPECT_EQ(store.machine().View()->compact_revision(), -1);
@@ -31,7 +31,7 @@ TEST(StateMachineTest, PutIncrementsVersionAndKeepsCreateRevision) {
           .key = "a", .value = "2", .create_revision = 2, .mod_revision = 3, .version = 2}));
 }
 
-TEST(StateMachineTest, VersionAndCreateRevisionRestartAfterDelete) {
+TEST(StateMachineTest, DeleteResetsVersionAndCreateRevision) {
   Store store;
   store.Put("a", "1");
   store.Put("a", "2");
@@ -81,22 +81,22 @@ TEST(StateMachineTest, PutReturnsPrevKvOnlyWhenRequested) {
   EXPECT_EQ(put(true).prev_kv->version, 2);
 }
 
-TEST(StateMachineTest, IgnoreValueKeepsValueAndRequiresKey) {
+TEST(StateMachineTest, IgnoreValueKeepsValueAndRequiresExistingKey) {
   Store store;
-  const PutRequest touch{.key = "a", .ignore_value = true};
-  EXPECT_EQ(store.Apply(touch).error, Error::kKeyNotFound);
+  const PutRequest ignore_value_put{.key = "a", .ignore_value = true};
+  EXPECT_EQ(store.Apply(ignore_value_put).error, Error::kKeyNotFound);
   EXPECT_EQ(store.revision(), 1);
   store.Put("a", "kept");
-  EXPECT_EQ(store.Apply(touch).revision, 3);
+  EXPECT_EQ(store.Apply(ignore_value_put).revision, 3);
   EXPECT_EQ(store.Get("a")[0].value, "kept");
   store.Delete("a");
-  EXPECT_EQ(store.Apply(touch).error, Error::kKeyNotFound);
+  EXPECT_EQ(store.Apply(ignore_value_put).error, Error::kKeyNotFound);
   EXPECT_EQ(store.Apply(PutRequest{.key = "a", .ignore_lease = true}).error, Error::kKeyNotFound);
 }
 
 TEST(StateMachineTest, ReportsUnknownLeaseBeforeMissingKey) {
   Store store;
-  // The order of the checks matches etcd.
+  // etcd makes the two checks in the same order.
   const PutRequest put{.key = "a", .lease = 7, .ignore_value = true};
   EXPECT_EQ(store.Apply(put).error, Error::kLeaseNotFound);
   EXPECT_EQ(store.revision(), 1);
@@ -106,7 +106,8 @@ TEST(StateMachineTest, FailsOnUndecodableCommandWithoutApplyingSlot) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const SlotCommands slot{Slot(1), {put, "nonsense"}};
-  // The error must not be DataLoss, which would make the node discard its intact state.
+  // The error must not be DataLoss, because the node would then discard its state although the
+  // state is intact.
   EXPECT_EQ(
       store.machine().Apply({&slot, 1}).status(),
       absl::FailedPreconditionError("cannot decode a command of 8 bytes in slot 1; if a newer "
@@ -115,7 +116,7 @@ TEST(StateMachineTest, FailsOnUndecodableCommandWithoutApplyingSlot) {
   EXPECT_EQ(store.revision(), 1);
 }
 
-TEST(StateMachineTest, CommandsSeeEarlierCommandsInSameApply) {
+TEST(StateMachineTest, CommandsSeeEarlierWritesInSameSlot) {
   Store store;
   const std::string first_put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const std::string second_put =
@@ -166,10 +167,10 @@ TEST(StateMachineTest, LargeSlotsAreWrittenInSeparateBatches) {
     return true;
   });
   EXPECT_EQ(results->size(), 2u);
-  EXPECT_EQ(visible_slot, Slot(1)) << "slot 1 is visible while slot 2 is applied";
+  EXPECT_EQ(visible_slot, Slot(1)) << "slot 1 must be visible while slot 2 is being applied";
 }
 
-TEST(StateMachineTest, CrashRecoversToFlushedSlot) {
+TEST(StateMachineTest, RecoversToLastFlushedSlotAfterCrash) {
   Store store;
   store.Put("a", "1");
   EXPECT_EQ(*store.machine().DurableAppliedSlot(), Slot());

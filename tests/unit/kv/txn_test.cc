@@ -58,10 +58,10 @@ class TxnTest : public ::testing::Test {
   Store store_;
 };
 
-TEST_F(TxnTest, ComparesAllTargetsAndOperators) {
+TEST_F(TxnTest, SupportsAllCompareTargetsAndOperators) {
   struct Case {
     Compare compare;
-    bool holds;
+    bool should_succeed;
   };
   using T = CompareTarget;
   const std::vector<Case> cases = {
@@ -102,7 +102,8 @@ TEST_F(TxnTest, ComparesAllTargetsAndOperators) {
       {WithRangeEnd(CompareNumber(T::kVersion, "b", kEqual, 0), "a"), true},
   };
   for (size_t i = 0; i < cases.size(); ++i) {
-    EXPECT_EQ(Run(If(cases[i].compare, {}, {})), cases[i].holds ? "then {} at 4" : "else {} at 4")
+    EXPECT_EQ(Run(If(cases[i].compare, {}, {})),
+              cases[i].should_succeed ? "then {} at 4" : "else {} at 4")
         << "case " << i;
   }
 }
@@ -115,7 +116,7 @@ TEST_F(TxnTest, AllComparesMustHold) {
   EXPECT_EQ(Run(txn), "then {} at 4");
 }
 
-TEST_F(TxnTest, OneRevisionForAllWrites) {
+TEST_F(TxnTest, AllWritesShareOneRevision) {
   EXPECT_EQ(Run(Then({Put("k", "1"), Del("a"), Put("l", "2")})),
             "then {put prev none; deleted 1 []; put prev none} at 5");
   EXPECT_EQ(store_.Get("k")[0].mod_revision, 5);
@@ -189,8 +190,8 @@ TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
   ASSERT_EQ(store_.Compact(3), Error::kNone);
   RangeRequest compacted_read = Get("a");
   compacted_read.revision = 2;
-  RangeRequest negative_read = Get("a");
-  negative_read.revision = -1;
+  RangeRequest negative_revision_read = Get("a");
+  negative_revision_read.revision = -1;
   RangeRequest future_read = Get("a");
   future_read.revision = 5;  // The transaction's own revision is also in the future.
   struct Case {
@@ -199,7 +200,7 @@ TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
   };
   const std::vector<Case> cases = {
       {compacted_read, Error::kCompacted},
-      {negative_read, Error::kCompacted},
+      {negative_revision_read, Error::kCompacted},
       {future_read, Error::kFutureRevision},
       {PutRequest{.key = "q", .lease = 9}, Error::kLeaseNotFound},
       {PutRequest{.key = "q", .ignore_value = true}, Error::kKeyNotFound},

@@ -4,7 +4,8 @@ synod_test(node_test
     threads_test.cc
   DEPS synod::node synod::scenarios synod::test_support
   SLOW DataDirTest.*)
-# Slow because it starts a node several hundred times and the engine syncs on every open.
+# This test is slow because it starts a node several hundred times, and the storage engine syncs
+# every time it is opened.
 synod_test(node_install_crash_test
   SOURCES install_crash_test.cc DEPS synod::node synod::scenarios synod::test_support
   TIMEOUT 400

@@ -1,4 +1,4 @@
-// Tests for in-process clusters with the real Paxos core, log, engine, transport and clock.
+// Tests in-process clusters that use the real Paxos core, log, engine, transport and clock.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -48,7 +48,7 @@ TEST_F(ClusterTest, ReplicatesRequestIdToEveryLog) {
     done.WaitForNotification();
   } while (failure != group::Failure::kNone);
   for (size_t i = 0; i < 3; ++i) {
-    AwaitServing(i);  // An applied command is also in the local log.
+    AwaitServing(i);  // Once the put is applied, it is in this node's log.
     std::ifstream segment(options_[i].data_dir + "/log/segment-0000000000000001.log");
     std::string log(1 << 20, '\0');  // The rest of the segment is zeros.
     segment.read(log.data(), std::ssize(log));
@@ -56,7 +56,7 @@ TEST_F(ClusterTest, ReplicatesRequestIdToEveryLog) {
   }
 }
 
-TEST_F(ClusterTest, MembersLearnPeerClientUrls) {
+TEST_F(ClusterTest, MembersLearnClientUrlsOfPeers) {
   DefineCluster(3);
   for (size_t i = 0; i < 3; ++i) {
     options_[i].advertise_client_urls = *ParseUrlList(absl::StrCat("http://clients-of-n", i, ":1"));
@@ -146,8 +146,8 @@ TEST_F(ClusterTest, ResignTransfersLeadership) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t leader = AwaitLeader();
-  // Retry, because the leader transfers only to a responsive member and an attempt may time out on
-  // a busy machine.
+  // Retry, because leadership is transferred only to a responsive member, and an attempt may time
+  // out on a busy machine.
   const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;
   while (backend(leader).Status().is_leader && clock_.Monotonic() < deadline)
     nodes_[leader]->Resign();
@@ -182,7 +182,7 @@ TEST_F(ClusterTest, HonorsDeadlineWithoutLeader) {
   EXPECT_EQ(AwaitReadable(0, absl::Milliseconds(50)), group::Failure::kTimeout);
 }
 
-TEST_F(ClusterTest, OnChangeNotifiesUntilCleared) {
+TEST_F(ClusterTest, StatusChangeCallbackRunsUntilCleared) {
   DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(Start(0));
   auto notified = std::make_shared<absl::Notification>();
@@ -216,8 +216,8 @@ TEST_F(ClusterTest, DefragmentAfterCompactionReclaimsSpace) {
   EXPECT_LT(backend(0).Size().bytes, 2 * kValueBytes);
 }
 
-// RocksDB opens successfully despite corrupt blocks. The corruption surfaces when the log is
-// applied, and would recur on every start.
+// RocksDB opens successfully despite corrupt blocks, so the corruption is found only when the log
+// is applied. Without a repair, the node would fail in the same way on every start.
 TEST_F(ClusterTest, RestartRepairsCorruptionFoundDuringApply) {
   DefineCluster(3);
   StartAll();
@@ -247,18 +247,18 @@ TEST_F(ClusterTest, RejectsDataDirOfAnotherMember) {
   EXPECT_THAT(std::string(in_use_result.status().message()),
               ::testing::HasSubstr("another process"));
   nodes_[0].reset();
-  NodeOptions other_member = options_[1];
-  other_member.data_dir = options_[0].data_dir;
-  EXPECT_EQ(Node::Start(other_member, &log_, &clock_, {}).status().code(),
+  NodeOptions other_member_options = options_[1];
+  other_member_options.data_dir = options_[0].data_dir;
+  EXPECT_EQ(Node::Start(other_member_options, &log_, &clock_, {}).status().code(),
             absl::StatusCode::kFailedPrecondition);
-  NodeOptions other_cluster = options_[0];
-  other_cluster.initial_cluster_token = "another";
-  EXPECT_EQ(Node::Start(other_cluster, &log_, &clock_, {}).status().code(),
+  NodeOptions other_cluster_options = options_[0];
+  other_cluster_options.initial_cluster_token = "another";
+  EXPECT_EQ(Node::Start(other_cluster_options, &log_, &clock_, {}).status().code(),
             absl::StatusCode::kFailedPrecondition);
   Start(0);
 }
 
-TEST_F(ClusterTest, ExistingMemberRequiresDataDir) {
+TEST_F(ClusterTest, CannotJoinWithoutDataDirOrPeers) {
   DefineCluster(1);
   options_[0].join_existing = true;
   EXPECT_EQ(Node::Start(options_[0], &log_, &clock_, {}).status().code(),
@@ -275,12 +275,12 @@ TEST_F(ClusterTest, ExistingMemberRequiresDataDir) {
 TEST_F(ClusterTest, ReportsPeerPortInUse) {
   DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(Start(0));
-  NodeOptions second = options_[0];
-  second.data_dir += "-second";
-  const auto start_result = Node::Start(second, &log_, &clock_, {});
+  NodeOptions second_options = options_[0];
+  second_options.data_dir += "-second";
+  const auto start_result = Node::Start(second_options, &log_, &clock_, {});
   EXPECT_EQ(start_result.status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(start_result.status().message()),
-              ::testing::HasSubstr(second.listen_peer_url.address.ToString()));
+              ::testing::HasSubstr(second_options.listen_peer_url.address.ToString()));
 }
 
 }  // namespace

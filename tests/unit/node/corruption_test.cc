@@ -1,5 +1,5 @@
-// Checks that a cluster identifies a member with corruption that checksums cannot detect, and that
-// the member can be repaired.
+// Corrupts a member's data in a way that checksums cannot detect. The cluster must identify the
+// corrupt member, and it must be possible to repair that member.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

@@ -29,7 +29,7 @@ using ::testing::HasSubstr;
 using ::testing::IsEmpty;
 
 constexpr ClusterId kOwnCluster(0xc1);
-constexpr NodeId kOwner(1);
+constexpr NodeId kOwnNodeId(1);
 
 // Writes one key in each of ten slots and flushes the engine.
 void Fill(group::State& state) {
@@ -46,9 +46,10 @@ void Fill(group::State& state) {
 class DataDirTest : public ::testing::Test {
  protected:
   absl::StatusOr<std::unique_ptr<DataDir>> Open() {
-    return DataDir::Open({dir_.path(), kOwnCluster, kOwner, std::nullopt, 7});
+    return DataDir::Open({dir_.path(), kOwnCluster, kOwnNodeId, std::nullopt, 7});
   }
-  // Stages a fully received snapshot of slot 10 for installation. Returns its directory.
+  // Simulates a completed download of a snapshot taken at slot 10. The snapshot is not yet
+  // installed. Returns the snapshot's directory.
   std::string ReceiveSnapshot() {
     storage::Env* const env = storage::Env::Posix();
     {
@@ -95,8 +96,9 @@ TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
   EXPECT_EQ(AppliedSlotOf(**data_dir), Slot(10));
 }
 
-// Repeated corruption must not fill the disk, but a quarantined state is kept while it may be the
-// only copy of the data.
+// A corrupt state directory is quarantined, that is, renamed to state.damaged-N. Old quarantined
+// directories are deleted so that repeated corruption does not fill the disk, but they are kept as
+// long as they may hold the only copy of the data.
 TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
   const auto list_quarantined_dirs = [&] {
     std::vector<std::string> names;
@@ -135,7 +137,7 @@ TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
               Contains(HasSubstr("state.damaged-2; the current state is intact")));
 }
 
-// A member with a missing log may have voted, so it must not start as a new member.
+// A member whose log is missing may have voted in the past, so it must not start as a new member.
 TEST_F(DataDirTest, RejectsStateWithoutLog) {
   ASSERT_TRUE(Open().ok());
   fs::rename(dir_ / "log", dir_ / "log-moved");
@@ -149,8 +151,8 @@ TEST_F(DataDirTest, RejectsStateWithoutLog) {
   EXPECT_TRUE(Open().ok());
 }
 
-// Stored values must be readable only by the owner and group. The state directory is created the
-// same way as the log directory.
+// Stored values must be readable only by the owner and group. The state directory must have the
+// same permissions as the log directory.
 TEST_F(DataDirTest, StateIsNotWorldAccessible) {
   ASSERT_TRUE(Open().ok());
   EXPECT_EQ(fs::status(dir_ / "state").permissions() & fs::perms::others_all, fs::perms::none);
@@ -163,9 +165,9 @@ TEST_F(DataDirTest, RebuildsMissingState) {
   EXPECT_TRUE(Open().ok());
 }
 
-// The snapshot was intact when it was marked complete. Later corruption must be detected before the
-// log is truncated.
-TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
+// The snapshot becomes corrupt after its download was marked complete. The node must detect the
+// corruption before it truncates its log.
+TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstallation) {
   ASSERT_TRUE(Open().ok());
   CorruptTables(ReceiveSnapshot());
 
@@ -177,13 +179,13 @@ TEST_F(DataDirTest, DiscardsSnapshotCorruptedBeforeInstall) {
   EXPECT_FALSE((*data_dir)->state_storage().directories->incoming());
 }
 
-// Verifying a snapshot can take minutes, so it must be cancelable.
-TEST_F(DataDirTest, CancelledOpenDefersSnapshotInstall) {
+// Verifying a snapshot can take minutes, so it must be possible to cancel the verification.
+TEST_F(DataDirTest, CanceledOpenDefersSnapshotInstallation) {
   ASSERT_TRUE(Open().ok());
   ReceiveSnapshot();
-  const auto cancelled_open =
-      DataDir::Open({dir_.path(), kOwnCluster, kOwner, std::nullopt, 7, [] { return true; }});
-  EXPECT_TRUE(absl::IsCancelled(cancelled_open.status())) << cancelled_open.status();
+  const auto canceled_open =
+      DataDir::Open({dir_.path(), kOwnCluster, kOwnNodeId, std::nullopt, 7, [] { return true; }});
+  EXPECT_TRUE(absl::IsCancelled(canceled_open.status())) << canceled_open.status();
   const auto data_dir = Open();
   ASSERT_TRUE(data_dir.ok()) << data_dir.status();
   EXPECT_THAT((*data_dir)->warnings(),

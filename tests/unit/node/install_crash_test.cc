@@ -1,10 +1,12 @@
-// Simulates a crash at every step of a snapshot installation, from the last byte received to the
-// removal of the last file of the old state. Also simulates crashes during the restart that
-// completes the installation. Each crash image is then opened as it would be by a node. Further
-// tests stop the receiver in the middle of an installation, as a shutdown does.
+// Simulates a crash at every step of a snapshot installation, from the end of the download until
+// the old state has been deleted. Also simulates crashes during the restart that completes the
+// installation. Each crash leaves a crash image (the contents of the data directory at that
+// moment), which the test opens as a restarting node would. Further tests stop the receiver in the
+// middle of an installation, as a shutdown does.
 //
-// The test uses real engines, so a crash image is a copy of the directory, equivalent to what kill
-// -9 leaves behind. Power loss is covered by storage/snapshot_test.cc, which needs no engine.
+// The tests use the real storage engine, so a crash image is made by copying the directory. The
+// copy is equivalent to what SIGKILL leaves behind. Power loss is covered by
+// storage/snapshot_test.cc, which needs no engine.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -33,17 +35,17 @@ using ::testing::IsEmpty;
 using Step = ReceiverHarness::Step;
 
 const paxos::Ballot kOldBallot{1, kSenderId};
-const paxos::Ballot kBallot{2, NodeId(3)};
+const paxos::Ballot kNewBallot{2, NodeId(3)};
 
 // Before the installation, the state is flushed through kDurableSlot and applied through
-// kAppliedSlot. The log has votes through kLastVoteSlot and in kVotesAfterSnapshot. The vote in
-// kStaleVoteSlot is for a value that was not chosen.
+// kAppliedSlot. The log has a vote in every slot through kLastVoteSlot and in the slots listed in
+// kVotedSlotsAfterSnapshot. The vote in kStaleVoteSlot is for a value that was not chosen.
 constexpr Slot kDurableSlot(3);
 constexpr Slot kAppliedSlot(5);
 constexpr Slot kLastVoteSlot(8);
 constexpr Slot kStaleVoteSlot(7);
-constexpr Slot kInstalledSlot(10);
-const std::vector<uint64_t> kVotesAfterSnapshot = {11, 12};
+constexpr Slot kSnapshotSlot(10);
+const std::vector<uint64_t> kVotedSlotsAfterSnapshot = {11, 12};
 
 // A POSIX Env that skips syncs, since this test does not simulate power loss. Calls `before_change`
 // before every operation that modifies or syncs a file.
@@ -177,7 +179,7 @@ class InstallCrashTest : public ::testing::Test {
     Apply(state, kDurableSlot);
     ASSERT_TRUE(state.engine->Flush().ok());
     Apply(state, kAppliedSlot);
-    std::vector<paxos::Record> records = {paxos::PromiseRecord{kBallot}, paxos::MayVoteRecord{}};
+    std::vector<paxos::Record> records = {paxos::PromiseRecord{kNewBallot}, paxos::MayVoteRecord{}};
     const auto vote = [&](Slot slot, paxos::Ballot ballot) {
       const std::string payload = slot == kStaleVoteSlot ? "not chosen" : ValueOf(slot);
       records.push_back(paxos::AcceptedRecord{
@@ -185,23 +187,23 @@ class InstallCrashTest : public ::testing::Test {
           std::min(slot, kAppliedSlot)});
     };
     for (Slot slot(1); slot <= kLastVoteSlot; ++slot) vote(slot, kOldBallot);
-    for (const uint64_t slot : kVotesAfterSnapshot) vote(Slot(slot), kBallot);
+    for (const uint64_t slot : kVotedSlotsAfterSnapshot) vote(Slot(slot), kNewBallot);
     ASSERT_TRUE(node.log()->Append(records).ok());
     ASSERT_TRUE(node.log()->Sync().ok());
   }
 
   // Places all files of another member's snapshot in the node's incoming directory. The receiver
-  // finishes this download without contacting the sender.
+  // can then finish the download without contacting the sender.
   void ReceiveSnapshot(DataDir& node) {
     const cluster::StateStorage state_storage = node.state_storage();
     {
       const auto sender = *state_storage.store->Open(dir_ / "sender");
-      Apply(*sender, kInstalledSlot);
+      Apply(*sender, kSnapshotSlot);
       ASSERT_TRUE(sender->engine->Flush().ok());
       ASSERT_TRUE(sender->engine->Checkpoint(dir_ / "snapshot").ok());
     }
     const storage::SnapshotDescriptor descriptor =
-        *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kInstalledSlot);
+        *storage::DescribeSnapshot(&env_, dir_ / "snapshot", kCluster, kSnapshotSlot);
     ASSERT_TRUE(state_storage.directories->BeginDownload(descriptor).ok());
     fs::remove_all(state_storage.directories->incoming_dir());
     fs::rename(dir_ / "snapshot", state_storage.directories->incoming_dir());
@@ -215,44 +217,44 @@ class InstallCrashTest : public ::testing::Test {
     return node;
   }
 
-  // Starts from the crash image twice. Returns the applied slot of the recovered state.
-  Slot RecoverTwice(const std::string& image, bool* finished_installing) {
-    Slot applied = RecoverAndVerify(image, finished_installing);
+  // Opens the crash image twice. Returns the applied slot of the recovered state.
+  Slot RecoverTwice(const std::string& image, bool* completed_install) {
+    Slot applied = RecoverAndVerify(image, completed_install);
     bool installed_again = false;
     EXPECT_EQ(RecoverAndVerify(image, &installed_again), applied);
     EXPECT_FALSE(installed_again);
     return applied;
   }
 
-  Slot RecoverAndVerify(const std::string& image, bool* finished_installing) {
+  Slot RecoverAndVerify(const std::string& image, bool* completed_install) {
     const auto open_result = DataDir::Open(ReceiverDataDirOptions(image, &env_));
     if (!open_result.ok()) {
       ADD_FAILURE() << open_result.status();
       return Slot();
     }
     DataDir& node = **open_result;
-    *finished_installing = !node.warnings().empty();
-    if (*finished_installing) {
+    *completed_install = !node.warnings().empty();
+    if (*completed_install) {
       EXPECT_THAT(node.warnings(), ElementsAre(HasSubstr("completed interrupted installation")));
     }
     const Slot applied = node.state()->Get()->machine->applied();
     ExpectStateAt(*node.state()->Get(), applied);
     const paxos::RecoveredState recovered = node.TakeRecoveredState();
-    EXPECT_EQ(recovered.promised, kBallot);
+    EXPECT_EQ(recovered.promised, kNewBallot);
     EXPECT_TRUE(recovered.may_vote);
     EXPECT_EQ(recovered.configurations.size(), 1);
-    if (applied == kInstalledSlot) {
+    if (applied == kSnapshotSlot) {
       EXPECT_FALSE(node.state_storage().directories->incoming());
       EXPECT_FALSE(fs::exists(node.state_storage().directories->incoming_dir()));
-      EXPECT_EQ(recovered.vote_floor, kInstalledSlot);
+      EXPECT_EQ(recovered.votes_discarded_through, kSnapshotSlot);
       EXPECT_THAT(recovered.chosen, IsEmpty());
-      EXPECT_EQ(SlotsOf(recovered.accepted), kVotesAfterSnapshot);
+      EXPECT_EQ(SlotsOf(recovered.accepted), kVotedSlotsAfterSnapshot);
       EXPECT_TRUE(
           absl::IsOutOfRange(node.log()->ReadValues(kStaleVoteSlot, kStaleVoteSlot, 1000).status()))
-          << "the stale vote is still readable for catch-up";
+          << "the stale vote could still be sent to a lagging member";
     } else {
       EXPECT_EQ(applied, kDurableSlot);
-      EXPECT_EQ(recovered.vote_floor, Slot())
+      EXPECT_EQ(recovered.votes_discarded_through, Slot())
           << "the log was truncated although the old state was kept";
       EXPECT_EQ(recovered.chosen.size(), kAppliedSlot - kDurableSlot);
       EXPECT_THAT(SlotsOf(recovered.accepted), ElementsAre(6, 7, 8, 11, 12));
@@ -271,14 +273,14 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   {
     const auto node = PrepareInstallation(dir_ / "node");
     CaptureBeforeEveryChange(dir_ / "node");
-    const auto installed_slot = ReceiverHarness(*node).Fetch(kInstalledSlot);
+    const auto installed_slot = ReceiverHarness(*node).Fetch(kSnapshotSlot);
     ASSERT_TRUE(installed_slot.ok()) << installed_slot.status();
     crash_images = FinishCapturing(dir_ / "node");
   }
   ASSERT_FALSE(HasFatalFailure());
 
   Slot latest_slot = kDurableSlot;
-  // Copies of images whose recovery had to finish the installation.
+  // Unopened copies of the crash images in which recovery had to finish the installation.
   std::vector<std::string> mid_install_images;
   int old_state_count = 0;
   for (const std::string& image : crash_images) {
@@ -293,13 +295,13 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
     if (completed_install) mid_install_images.push_back(copy);
     if (HasFailure()) return;
   }
-  EXPECT_EQ(latest_slot, kInstalledSlot);
+  EXPECT_EQ(latest_slot, kSnapshotSlot);
   EXPECT_GE(old_state_count, 3) << "too few crashes before the snapshot was complete";
   ASSERT_GE(mid_install_images.size(), 5)
-      << "too few crashes between completion and the directory swap";
+      << "too few crashes between the end of the download and the directory swap";
 
-  // In the first image, the snapshot is complete but the log is not yet truncated. In the last, the
-  // log is truncated but the directories are not yet swapped.
+  // In the first image, the snapshot is complete but the log is not yet truncated. In the last
+  // image, the log is truncated but the directories are not yet swapped.
   for (const std::string& interrupted_image :
        {mid_install_images.front(), mid_install_images.back()}) {
     CaptureBeforeEveryChange(interrupted_image);
@@ -307,13 +309,13 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
     for (const std::string& image : FinishCapturing(interrupted_image)) {
       SCOPED_TRACE(image);
       bool completed_install = false;
-      EXPECT_EQ(RecoverAndVerify(image, &completed_install), kInstalledSlot);
+      EXPECT_EQ(RecoverAndVerify(image, &completed_install), kSnapshotSlot);
       if (HasFailure()) return;
     }
   }
 }
 
-TEST_F(InstallCrashTest, RestartCompletesInstallationStoppedAtAnyStep) {
+TEST_F(InstallCrashTest, RestartCompletesInstallationInterruptedAtAnyStep) {
   for (const Step step :
        {Step::kVerify, Step::kTruncateLog, Step::kReplaceState, Step::kSwapDirectories}) {
     const std::string path = dir_ / absl::StrCat("stopped-before-step-", static_cast<int>(step));
@@ -321,23 +323,24 @@ TEST_F(InstallCrashTest, RestartCompletesInstallationStoppedAtAnyStep) {
     {
       const auto node = PrepareInstallation(path);
       ReceiverHarness receiver(*node);
-      receiver.StartFetch(kInstalledSlot);
+      receiver.StartFetch(kSnapshotSlot);
       ASSERT_TRUE(receiver.RunUntilStep(step));
     }
     bool completed_install = false;
-    EXPECT_EQ(RecoverTwice(path, &completed_install), kInstalledSlot);
+    EXPECT_EQ(RecoverTwice(path, &completed_install), kSnapshotSlot);
     EXPECT_TRUE(completed_install);
   }
 }
 
-// The member resumes applying before the directories are swapped, and may then truncate its log
-// beyond the snapshot. The incoming directory holds the only copy of those slots.
+// The member resumes applying slots before the incoming directory replaces the state directory, and
+// it may then truncate its log beyond the snapshot's slot. The incoming directory then holds the
+// only copy of the newly applied slots.
 TEST_F(InstallCrashTest, RestartKeepsSlotsAppliedBeforeDirectorySwap) {
   constexpr Slot kLaterSlot(12);
   {
     const auto node = PrepareInstallation(dir_ / "node");
     ReceiverHarness receiver(*node);
-    receiver.StartFetch(kInstalledSlot);
+    receiver.StartFetch(kSnapshotSlot);
     ASSERT_TRUE(receiver.RunUntilStep(Step::kSwapDirectories));
     group::State& state = *node->state()->Get();
     ASSERT_EQ(state.dir, node->state_storage().directories->incoming_dir());

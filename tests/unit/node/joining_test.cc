@@ -43,7 +43,7 @@ JoinResponseOr MakeJoinResponse(uint64_t member, uint64_t version) {
 class JoiningTest : public ::testing::Test {
  protected:
   JoiningTest() {
-    options_.name = std::string("c");  // A plain literal triggers a false GCC 12 warning at -O2.
+    options_.name = std::string("c");  // Avoids a spurious GCC 12 warning at -O2.
     options_.data_dir = dir_ / "data";
     options_.initial_cluster = *ParseCluster("a=http://a:1,b=http://b:1,c=http://c:1,c=http://c:2");
     options_.join_existing = true;
@@ -101,16 +101,16 @@ TEST_F(JoiningTest, AdoptsIdentityReportedByPeers) {
               ElementsAre(Pair(NodeId(1), *ParseUrlList("http://a:1")),
                           Pair(NodeId(2), *ParseUrlList("http://b:1,http://b:2"))));
   EXPECT_THAT(contacted_addresses_, UnorderedElementsAre("a:1", "b:1"))
-      << "must contact every member except itself";
+      << "the node must contact every member except itself";
   EXPECT_THAT(own_urls_, ElementsAre("http://c:1", "http://c:2"));
 }
 
 TEST_F(JoiningTest, QueriesMembersConcurrently) {
-  Event second_called;
+  Event b_contacted;
   JoinCallbacks callbacks = MakeJoinCallbacks();
   callbacks.request_join = [&](const Url& url, const std::vector<std::string>&) -> JoinResponseOr {
-    if (url.address.host == "b") second_called.Notify();
-    EXPECT_TRUE(second_called.WaitWithTimeout(absl::Seconds(20)));
+    if (url.address.host == "b") b_contacted.Notify();
+    EXPECT_TRUE(b_contacted.WaitWithTimeout(absl::Seconds(20)));
     return MakeJoinResponse(7, 3);
   };
   EXPECT_TRUE(DiscoverCluster(options_, callbacks).ok());
@@ -146,13 +146,13 @@ TEST_F(JoiningTest, IgnoresNotFoundFromLaggingMember) {
   EXPECT_TRUE(QueryCluster().ok());
 }
 
-TEST_F(JoiningTest, NonMemberErrorSuggestsMemberAdd) {
+TEST_F(JoiningTest, ErrorForNonMemberSuggestsMemberAdd) {
   responses_["b:1"] = kNotMemberError;
   const absl::Status status = QueryCluster().status();
   EXPECT_EQ(status.code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_THAT(std::string(status.message()),
               HasSubstr("member add c --peer-urls=http://c:1,http://c:2"));
-  EXPECT_EQ(retries_left_, 3) << "must not retry";
+  EXPECT_EQ(retries_left_, 3) << "the node must not retry";
 }
 
 TEST_F(JoiningTest, RetriesUntilMemberResponds) {
@@ -170,7 +170,7 @@ TEST_F(JoiningTest, FailsAfterMaxRetries) {
   EXPECT_EQ(contacted_addresses_.size(), 8u) << "one attempt plus three retries";
 }
 
-TEST_F(JoiningTest, StopsWhenCancelled) {
+TEST_F(JoiningTest, StopsWhenCanceled) {
   on_retry_ = [this] { stopped_ = true; };
   EXPECT_EQ(QueryCluster().status().code(), absl::StatusCode::kCancelled);
   EXPECT_THAT(contacted_addresses_, UnorderedElementsAre("a:1", "b:1"))
@@ -203,7 +203,7 @@ TEST_F(JoiningTest, BootstrapMemberDerivesIdentityFromFlags) {
   EXPECT_THAT(contacted_addresses_, IsEmpty());
 }
 
-TEST_F(JoiningTest, EmptyDataDirQueriesPeers) {
+TEST_F(JoiningTest, QueriesPeersIfDataDirIsEmpty) {
   responses_["a:1"] = MakeJoinResponse(7, 3);
   const auto identity = RunBootstrap();
   ASSERT_TRUE(identity.ok()) << identity.status();
@@ -239,7 +239,7 @@ TEST_F(JoiningTest, BootstrapMemberIgnoresClusterStateFlagOnRestart) {
 
 // The flags define a different cluster than the one in the data directory. The mismatch is reported
 // later, when the directory is opened.
-TEST_F(JoiningTest, NewClusterDoesNotAdoptForeignDataDirIdentity) {
+TEST_F(JoiningTest, NewClusterIgnoresIdentityInDataDirOfAnotherCluster) {
   WriteDataDirIdentity(ClusterId(0xc1), NodeId(7));
   options_.join_existing = false;
   const auto identity = RunBootstrap();

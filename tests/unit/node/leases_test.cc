@@ -1,4 +1,4 @@
-// Tests for leases in in-process clusters, with requests sent to any member.
+// Tests leases on in-process clusters. Requests are sent to followers as well as to the leader.
 #include <gtest/gtest.h>
 
 #include "tests/unit/node/test_cluster.h"
@@ -15,8 +15,9 @@ class LeasesTest : public ClusterTest {
       backend(i).QueryLease({id, renew}, backend(i).Now() + kLongTimeout, done);
     });
   }
-  // Retries until a grant is applied. Tolerates "lease exists", because an attempt whose response
-  // was lost in an election may have succeeded.
+  // Grants a lease, retrying until the request is applied. Tolerates a "lease exists" error,
+  // because an earlier attempt may have succeeded even though its response was lost during an
+  // election.
   void MustGrant(size_t i, int64_t id, int64_t ttl) {
     ASSERT_TRUE(testing::Await(kLongTimeout, [&] {
       const group::ProposeOutcome outcome = Propose(i, kv::LeaseGrantRequest{id, ttl});
@@ -25,7 +26,8 @@ class LeasesTest : public ClusterTest {
   }
 };
 
-// etcd issue 13675: a follower that had not yet applied a grant reported the lease as expired.
+// Regression test for etcd#13675, in which a follower that had not yet applied a lease grant
+// reported the lease as expired.
 TEST_F(LeasesTest, GrantedLeaseIsImmediatelyVisibleOnAllMembers) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());

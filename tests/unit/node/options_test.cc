@@ -92,7 +92,7 @@ TEST(NodeOptionsTest, ParsesRetentionLikeEtcd) {
   }
 }
 
-TEST(NodeOptionsTest, ErrorMentionsInvalidFlag) {
+TEST(NodeOptionsTest, ErrorMessageNamesInvalidFlag) {
   const struct {
     std::vector<const char*> arguments;
     const char* expected_error;

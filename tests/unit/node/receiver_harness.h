@@ -46,7 +46,7 @@ inline DataDir::Options ReceiverDataDirOptions(const std::string& path, storage:
   DataDir::Options options{path, kCluster, kReceiverId, kMembers, 7};
   options.env = env;
   options.log.segment_bytes = 16 << 10;
-  options.log.spare_segments = 0;  // No background thread may modify the directory.
+  options.log.spare_segments = 0;  // Prevents file changes by a background thread.
   return options;
 }
 
@@ -106,7 +106,7 @@ class ReceiverHarness {
     receiver_->Fetch({kSenderId, min_slot});
   }
 
-  // Runs the current fetch to its end and returns its result.
+  // Runs the current fetch to completion and returns its result.
   absl::StatusOr<Slot> FinishFetch() {
     if (RunUntil([this] { return is_finished(); })) return *result_;
     ADD_FAILURE() << "the fetch is stuck in step " << static_cast<int>(step());
@@ -142,18 +142,19 @@ class ReceiverHarness {
   }
 
   // Blocks the log writer permanently, so that no truncation completes.
-  void HoldLog() { log_workers_.Hold(group::WorkerKind::kLog); }
+  void BlockLogWriter() { log_workers_.Hold(group::WorkerKind::kLog); }
 
   void Cancel() { receiver_->Cancel(); }
   Step step() const { return receiver_->step(); }
   bool is_finished() const { return result_.has_value(); }
 
-  // Returns the group that owns the applier. The group runs only when the test runs it.
+  // Returns the replica group that owns the applier. The group does no work unless the test runs it
+  // explicitly.
   group::GroupHarness& replica_group() { return group_; }
 
  private:
-  // Unlike the workers of ManualWorkers, this worker runs one iteration at a time, and the
-  // transport's thread may wake it.
+  // Unlike the workers of ManualWorkers, this worker runs one iteration at a time, and it is safe
+  // to wake it from the transport's thread.
   class SteppedWorker final : public group::Worker {
    public:
     explicit SteppedWorker(const Clock* clock) : clock_(clock) {}
@@ -196,8 +197,9 @@ class ReceiverHarness {
         &clock_);
   }
 
-  // Runs one iteration of the receiver, or the log writer if the receiver is idle. The receiver
-  // therefore advances by at most one step. Returns false if both are idle.
+  // Runs one iteration of the receiver. If the receiver is idle, runs the log writer instead. The
+  // receiver therefore advances by at most one step. Returns false if the receiver is still idle
+  // afterward.
   bool RunOnce() {
     if (worker_->is_due()) {
       worker_->RunOnce();

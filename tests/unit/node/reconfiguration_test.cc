@@ -1,4 +1,4 @@
-// Tests for adding, removing and recovering members of in-process clusters.
+// Tests adding, removing and recovering members of in-process clusters.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -53,7 +53,7 @@ TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
 
   ASSERT_NO_FATAL_FAILURE(Remove(0, backend(2).Status().self));
   ASSERT_TRUE(AwaitExit(2));
-  EXPECT_TRUE(TakeExitStatus(2).ok()) << "a removed member exits cleanly";
+  EXPECT_TRUE(TakeExitStatus(2).ok()) << "a removed member must exit cleanly";
   nodes_[2].reset();
   MustPut(1, "fourth", "4");
   EXPECT_EQ(Get(0, "fourth"), "4");
@@ -85,7 +85,7 @@ TEST_F(ReconfigurationTest, MemberRemovedWhileOfflineStopsOnRestart) {
   EXPECT_TRUE(TakeExitStatus(offline_node).ok());
 }
 
-TEST_F(ReconfigurationTest, NonMemberErrorSuggestsMemberAdd) {
+TEST_F(ReconfigurationTest, ErrorForNonMemberSuggestsMemberAdd) {
   DefineCluster(1);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t non_member = DefineJoiningNode();
@@ -152,12 +152,12 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   DefineCluster(3);
   for (NodeOptions& options : options_) {
     options.snapshot_count = 5;
-    options.max_log_bytes = 1;  // Truncate every entry that is durable in the state.
+    options.max_log_bytes = 1;  // Drop entries once they are applied and flushed.
   }
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t offline_node = (AwaitLeader() + 1) % 3;
-  // This file is written when a snapshot is received. Members check for truncatable entries about
-  // once per second.
+  // This file is written when a snapshot is received. Several rounds may be needed, because members
+  // check only about once per second whether they can truncate their logs.
   const std::string control_file = options_[offline_node].data_dir + "/state-control";
   int round = 0;
   do {
@@ -200,21 +200,21 @@ TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
   ASSERT_NO_FATAL_FAILURE(StartAll());
   size_t leader = AwaitLeader();
   std::atomic<bool> stop{false};
-  std::atomic<int> acknowledged{0};
-  std::atomic<int> failed{0};
+  std::atomic<int> acknowledged_writes{0};
+  std::atomic<int> failed_writes{0};
   std::vector<std::thread> writers;
   for (size_t i = 0; i < 3 * kWritersPerNode; ++i) {
     writers.emplace_back([&, i] {
       while (!stop) {
         const bool succeeded = Put(i % 3, absl::StrCat(i), "v").failure == Failure::kNone;
-        ++(succeeded ? acknowledged : failed);
+        ++(succeeded ? acknowledged_writes : failed_writes);
       }
     });
   }
   for (int moves = 0; moves < 20; ++moves) {
-    const int acknowledged_before = acknowledged;
-    EXPECT_TRUE(
-        testing::Await(kLongTimeout, [&] { return acknowledged > acknowledged_before + 200; }));
+    const int acknowledged_before = acknowledged_writes;
+    EXPECT_TRUE(testing::Await(kLongTimeout,
+                               [&] { return acknowledged_writes > acknowledged_before + 200; }));
     const NodeId transferee_id = backend((leader + 1) % 3).Status().self;
     if (moves % 2 == 0) {
       EXPECT_EQ(MoveLeader(leader, transferee_id), cluster::TransferOutcome::kDone);
@@ -226,7 +226,7 @@ TEST_F(ReconfigurationTest, WritesDoNotFailDuringLeadershipTransfer) {
   }
   stop = true;
   for (std::thread& writer : writers) writer.join();
-  EXPECT_EQ(failed, 0) << "acknowledged writes: " << acknowledged;
+  EXPECT_EQ(failed_writes, 0) << "acknowledged writes: " << acknowledged_writes;
 }
 
 }  // namespace

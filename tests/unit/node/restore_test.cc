@@ -1,5 +1,5 @@
-// Tests for in-process clusters restored from a backup. A restored cluster must serve requests,
-// recover lost members, and exclude members that were not restored from the same backup.
+// Tests in-process clusters that are restored from a backup. A restored cluster must serve
+// requests, recover lost members, and exclude members that were not restored from the same backup.
 #include "services/ctl/restore/restore.h"
 
 #include <gmock/gmock.h>
@@ -59,8 +59,8 @@ TEST_F(RestoreTest, RestoredClusterServesAndRecoversMembers) {
   for (size_t i = 0; i < 3; ++i) EXPECT_EQ(Get(i, "k"), "saved");
   EXPECT_EQ(MustPut(0, "new", "1"), 1003);
 
-  // The restored data is not in any log, so both a member that lost its state and a new member need
-  // a snapshot.
+  // The restored data is not in any log, so a member that has lost its state needs a snapshot, and
+  // so does a new member.
   nodes_[1].reset();
   std::filesystem::remove_all(options_[1].data_dir + "/state");
   ASSERT_NO_FATAL_FAILURE(Start(1));
@@ -94,7 +94,7 @@ TEST_F(RestoreTest, MemberWithDifferentBackupGetsDifferentClusterId) {
 TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
   DefineCluster(2);
   std::set<ClusterUuid> uuids;
-  for (size_t restores = 1; restores <= 2; ++restores) {
+  for (size_t restore_count = 1; restore_count <= 2; ++restore_count) {
     for (size_t i = 0; i < 2; ++i) {
       nodes_[i].reset();
       std::filesystem::remove_all(options_[i].data_dir);
@@ -102,7 +102,7 @@ TEST_F(RestoreTest, EachRestoreGeneratesNewClusterUuid) {
     }
     ASSERT_NO_FATAL_FAILURE(StartAll());
     for (size_t i = 0; i < 2; ++i) uuids.insert(AwaitClusterUuid(i));
-    EXPECT_EQ(uuids.size(), restores);
+    EXPECT_EQ(uuids.size(), restore_count);
   }
 }
 

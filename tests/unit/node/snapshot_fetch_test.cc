@@ -1,4 +1,4 @@
-// Tests for snapshot transfer with real engines, connections, applier and log.
+// Tests snapshot transfer, using the real storage engine, network connections, applier and log.
 #include <gtest/gtest.h>
 
 #include <filesystem>
@@ -24,7 +24,7 @@ using Step = ReceiverHarness::Step;
 // Blocks the sender's thread until the test opens the gate.
 class SenderGate {
  public:
-  void Pass() {
+  void WaitUntilOpen() {
     reached_.Notify();
     opened_.WaitWithTimeout(kTransferTimeout);
   }
@@ -44,15 +44,15 @@ class SnapshotFetchTest : public ::testing::Test {
     read_gate_.Open();
   }
 
-  void StartSender(const TestSenderOptions& config = {}) {
-    sender_ = std::make_unique<TestSender>(dir_ / "sender", config, &sender_clock_);
+  void StartSender(const TestSenderOptions& sender_options = {}) {
+    sender_ = std::make_unique<TestSender>(dir_ / "sender", sender_options, &sender_clock_);
     ASSERT_TRUE(receiver_->Connect(sender_->url()));
   }
 
   // Starts a fetch from a sender whose first read blocks at `read_gate_`.
   void StartStalledFetch() {
     StartSender({.on_read = [this](uint32_t, uint64_t) {
-      read_gate_.Pass();
+      read_gate_.WaitUntilOpen();
       return absl::UnavailableError("disk stalled");
     }});
     receiver_->StartFetch();
@@ -139,10 +139,11 @@ TEST_F(SnapshotFetchTest, RejectsSnapshotFromAnotherCluster) {
   EXPECT_FALSE(has_incoming_snapshot());
 }
 
-// The log may lack values chosen before the snapshot slot. Without truncation, it could serve stale
-// values to members that are catching up.
+// In the slots that the snapshot covers, the log may hold values that were not chosen. If the state
+// were replaced before the log is truncated, the node could send those stale values to members that
+// are catching up.
 TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationDoesNotComplete) {
-  receiver_->HoldLog();
+  receiver_->BlockLogWriter();
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kTruncateLog));
   receiver_->AdvanceTime(absl::Hours(1));
   EXPECT_EQ(receiver_->step(), Step::kTruncateLog);
@@ -166,9 +167,10 @@ TEST_F(SnapshotFetchTest, DiscardsOutdatedDownload) {
   EXPECT_FALSE(has_incoming_snapshot());
 }
 
-// Slots applied after the snapshot may exist only in memtables. The log holds their only durable
-// copy.
-TEST_F(SnapshotFetchTest, SkipsInstallWhenStateHasCaughtUp) {
+// The state reaches the snapshot's slot before the snapshot is installed. The log must not be
+// truncated, because recently applied slots may not have been flushed, in which case the log holds
+// their only durable copy.
+TEST_F(SnapshotFetchTest, SkipsInstallationWhenStateHasCaughtUp) {
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kVerify));
   ASSERT_TRUE(has_complete_download());
   ChooseSlots(Slot(1), kSnapshotSlot);
@@ -176,7 +178,7 @@ TEST_F(SnapshotFetchTest, SkipsInstallWhenStateHasCaughtUp) {
   ExpectNothingInstalled();
   EXPECT_FALSE(has_incoming_snapshot());
   ChooseSlots(kSnapshotSlot.next(), kSnapshotSlot.next());
-  EXPECT_EQ(applied_slot(), kSnapshotSlot.next()) << "the applier must be resumed";
+  EXPECT_EQ(applied_slot(), kSnapshotSlot.next()) << "the applier must have resumed";
 }
 
 TEST_F(SnapshotFetchTest, UnreadableSnapshotLeavesStateAndLogIntact) {
@@ -205,7 +207,8 @@ TEST_F(SnapshotFetchTest, RejectsSnapshotWithMismatchedSlot) {
   EXPECT_FALSE(has_incoming_snapshot());
 }
 
-// The swap deletes the files of the old state.
+// Swapping the directories deletes the files of the old state, and the reader still needs those
+// files.
 TEST_F(SnapshotFetchTest, DoesNotSwapDirectoriesWhileOldStateHasReader) {
   const std::shared_ptr<const kv::ReadView> reader = data_dir_->state()->View();
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kSwapDirectories));
@@ -237,7 +240,7 @@ TEST_F(SnapshotFetchTest, RemovesOldStateAfterReadersFinish) {
   EXPECT_FALSE(std::filesystem::exists(initial_dir_));
 }
 
-TEST_F(SnapshotFetchTest, StuckReaderDoesNotBlockInstall) {
+TEST_F(SnapshotFetchTest, StuckReaderDoesNotBlockInstallationForever) {
   const std::shared_ptr<const kv::ReadView> reader = data_dir_->state()->View();
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kSwapDirectories));
   receiver_->AdvanceTime(absl::Seconds(60));
@@ -245,7 +248,7 @@ TEST_F(SnapshotFetchTest, StuckReaderDoesNotBlockInstall) {
   EXPECT_NE(directories().active_dir(), initial_dir_);
 }
 
-// The transfer resumes at the exact offset where it failed, without rereading completed files.
+// The transfer must resume at the exact offset where it failed, without rereading completed files.
 TEST_F(SnapshotFetchTest, ResumesAfterConnectionFailure) {
   using Position = std::pair<uint32_t, uint64_t>;
   std::optional<Position> failure_position;
@@ -263,7 +266,7 @@ TEST_F(SnapshotFetchTest, ResumesAfterConnectionFailure) {
   EXPECT_EQ(resume_position, failure_position);
 }
 
-// The fetch must time out so that it can be retried on a member with a working disk.
+// The fetch must time out so that the receiver can try another member whose disk works.
 TEST_F(SnapshotFetchTest, TimesOutOnStalledSender) {
   ASSERT_NO_FATAL_FAILURE(StartStalledFetch());
   receiver_->AdvanceTime(absl::Seconds(29));
@@ -275,10 +278,10 @@ TEST_F(SnapshotFetchTest, TimesOutOnStalledSender) {
 
 // The timeout applies to each message, not to the entire transfer.
 TEST_F(SnapshotFetchTest, WaitsForSlowSender) {
-  StartSender({.on_created = [this](const std::string&) { creation_gate_.Pass(); },
+  StartSender({.on_created = [this](const std::string&) { creation_gate_.WaitUntilOpen(); },
                .on_read =
                    [this](uint32_t, uint64_t) {
-                     read_gate_.Pass();
+                     read_gate_.WaitUntilOpen();
                      return absl::OkStatus();
                    }});
   receiver_->StartFetch();
@@ -290,7 +293,7 @@ TEST_F(SnapshotFetchTest, WaitsForSlowSender) {
   EXPECT_TRUE(receiver_->FinishFetch().ok());
 }
 
-TEST_F(SnapshotFetchTest, CancelFailsSubsequentFetches) {
+TEST_F(SnapshotFetchTest, FetchesFailAfterCancel) {
   StartSender();
   receiver_->Cancel();
   EXPECT_TRUE(absl::IsCancelled(receiver_->Fetch().status()));
@@ -305,8 +308,9 @@ TEST_F(SnapshotFetchTest, CancelInterruptsStalledDownload) {
   EXPECT_TRUE(has_incoming_snapshot()) << "the partial download must be kept";
 }
 
-// Installation first verifies the entire database, which would delay shutdown.
-TEST_F(SnapshotFetchTest, CancelPreventsInstall) {
+// An installation starts by verifying the entire database. It must not start after a cancellation,
+// because the verification would delay shutdown.
+TEST_F(SnapshotFetchTest, CancelPreventsInstallation) {
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kVerify));
   receiver_->Cancel();
   EXPECT_TRUE(absl::IsCancelled(receiver_->FinishFetch().status()));

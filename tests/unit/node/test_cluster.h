@@ -1,5 +1,5 @@
-// Fixture for in-process clusters with the real Paxos core, log, engine, transport and clock. Nodes
-// listen on free loopback ports.
+// A fixture for in-process clusters that use the real Paxos core, log, engine, transport and clock.
+// Nodes listen on free loopback ports.
 #ifndef SYNOD_TESTS_UNIT_NODE_TEST_CLUSTER_H_
 #define SYNOD_TESTS_UNIT_NODE_TEST_CLUSTER_H_
 
@@ -30,7 +30,8 @@ inline int FreePort() {
   return testing::FreePorts(1)[0];
 }
 
-// Nodes are numbered from 0. A node that exits fails the test unless TakeExitStatus() is called.
+// Nodes are numbered from 0. If a node exits, the test fails unless it calls TakeExitStatus() for
+// that node.
 class ClusterTest : public ::testing::Test {
  protected:
   ClusterTest() : log_(QuietLogOptions(), &clock_) {
@@ -56,7 +57,7 @@ class ClusterTest : public ::testing::Test {
     nodes_.resize(size);
   }
 
-  // Defines a node that joins the previously defined nodes. Returns its index.
+  // Defines a node that will join the cluster of the previously defined nodes. Returns its index.
   size_t DefineJoiningNode() {
     std::vector<ClusterMember> members = options_.back().initial_cluster;
     members.push_back(
@@ -90,7 +91,8 @@ class ClusterTest : public ::testing::Test {
     });
   }
 
-  // Retries the change while the leader considers the cluster unhealthy, such as after an election.
+  // Retries the change while the leader considers the cluster unhealthy, for example just after an
+  // election.
   cluster::MemberOutcome ChangeMembershipWhenHealthy(size_t i,
                                                      const cluster::MemberChange& change) {
     cluster::MemberOutcome outcome;
@@ -126,11 +128,11 @@ class ClusterTest : public ::testing::Test {
   // change.
   template <class Condition>
   bool AwaitStatus(size_t i, Condition condition) {
-    struct Changes {
+    struct ChangeCounter {
       absl::Mutex mutex;
       uint64_t count = 0;
     };
-    const auto changes = std::make_shared<Changes>();
+    const auto changes = std::make_shared<ChangeCounter>();
     backend(i).SetStatusChangeCallback([changes] {
       absl::MutexLock lock(&changes->mutex);
       ++changes->count;

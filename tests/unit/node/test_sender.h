@@ -37,7 +37,7 @@ inline void FillSenderState(group::State& state, size_t value_bytes) {
   }
 }
 
-// Calls `on_read` before each read. If the hook returns an error, the read fails with it.
+// Calls `on_read` before each read. If the hook returns an error, the read fails with that error.
 class HookedSource final : public group::SnapshotSource {
  public:
   using OnRead = std::function<absl::Status(uint32_t file, uint64_t offset)>;
@@ -56,7 +56,7 @@ class HookedSource final : public group::SnapshotSource {
   const OnRead on_read_;
 };
 
-// Behavior of the test sender. The defaults produce a valid snapshot.
+// Controls the behavior of a TestSender. The defaults produce a valid snapshot.
 struct TestSenderOptions {
   ClusterId cluster = kCluster;
   Slot reported_slot = kSnapshotSlot;
@@ -67,21 +67,21 @@ struct TestSenderOptions {
 
 class TestSender {
  public:
-  TestSender(std::string dir, const TestSenderOptions& config, const Clock* clock)
+  TestSender(std::string dir, const TestSenderOptions& sender_options, const Clock* clock)
       : state_(*RocksdbStateStore(storage::Env::Posix(), dir).Open(dir + "/state")),
         store_(
-            {dir + "/snapshots", config.cluster}, storage::Env::Posix(),
-            [this, config](const std::string& checkpoint_dir) -> absl::StatusOr<Slot> {
+            {dir + "/snapshots", sender_options.cluster}, storage::Env::Posix(),
+            [this, sender_options](const std::string& checkpoint_dir) -> absl::StatusOr<Slot> {
               if (auto status = state_->engine->Flush(); !status.ok()) return status;
               if (auto status = state_->engine->Checkpoint(checkpoint_dir); !status.ok())
                 return status;
-              config.on_created(checkpoint_dir);
-              return config.reported_slot;
+              sender_options.on_created(checkpoint_dir);
+              return sender_options.reported_slot;
             },
             clock) {
-    FillSenderState(*state_, config.value_bytes);
+    FillSenderState(*state_, sender_options.value_bytes);
     peers::PeerTransportOptions options = TransportOptions(kSenderId);
-    options.open_snapshot = [this, on_read = config.on_read](Slot min_slot, uint64_t id)
+    options.open_snapshot = [this, on_read = sender_options.on_read](Slot min_slot, uint64_t id)
         -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
       auto source = store_.Open(min_slot, id);
       if (!source.ok()) return source.status();

@@ -17,7 +17,8 @@ namespace {
 
 constexpr absl::Duration kWorkerTestTimeout = absl::Seconds(20);
 
-// The parameter selects workers on an event loop (true) or on a dedicated thread (false).
+// The test parameter selects whether a worker runs on an event loop (true) or on a dedicated thread
+// (false).
 class ThreadsTest : public ::testing::TestWithParam<bool> {
  protected:
   ThreadsTest() : loop_thread_([this] { loop_.Run(); }) {}
@@ -43,8 +44,8 @@ INSTANTIATE_TEST_SUITE_P(, ThreadsTest, ::testing::Bool(), WorkerKindName);
 
 // A lost wakeup would leave the last items in the mailbox.
 TEST_P(ThreadsTest, DeliversAllPostedItems) {
-  constexpr int kPosters = 3;
-  constexpr int kItems = 20'000;
+  constexpr int kPosterCount = 3;
+  constexpr int kItemsPerPoster = 20'000;
   const auto worker = NewWorker();
   group::Mailbox<int> mailbox(worker.get());
   std::atomic<int> items_taken{0};
@@ -52,13 +53,14 @@ TEST_P(ThreadsTest, DeliversAllPostedItems) {
   worker->Start([&] {
     items_taken += static_cast<int>(mailbox.Take().size());
     // The worker may run again with an empty mailbox, so avoid notifying twice.
-    if (items_taken == kPosters * kItems && !all_taken.HasBeenNotified()) all_taken.Notify();
+    if (items_taken == kPosterCount * kItemsPerPoster && !all_taken.HasBeenNotified())
+      all_taken.Notify();
     return absl::InfiniteDuration();
   });
   std::vector<std::thread> posters;
-  for (int i = 0; i < kPosters; ++i) {
+  for (int i = 0; i < kPosterCount; ++i) {
     posters.emplace_back([&mailbox] {
-      for (int item = 0; item < kItems; ++item) mailbox.Post(item);
+      for (int item = 0; item < kItemsPerPoster; ++item) mailbox.Post(item);
     });
   }
   for (std::thread& poster : posters) poster.join();
@@ -67,7 +69,8 @@ TEST_P(ThreadsTest, DeliversAllPostedItems) {
   worker->Stop();
 }
 
-// Records the mailbox's backlog at the moment the probe is moved into the mailbox.
+// An item that records the mailbox's backlog (the total cost of its unprocessed items) at the
+// moment when the item is moved into the mailbox.
 struct BacklogProbe {
   BacklogProbe(const group::Mailbox<BacklogProbe>* target, size_t* observed_backlog)
       : mailbox(target), backlog(observed_backlog) {}
@@ -78,8 +81,8 @@ struct BacklogProbe {
   size_t* backlog;
 };
 
-// If an item were visible before it is counted, the worker could process it immediately and
-// underflow the backlog.
+// If the worker could see an item before the item's cost was added to the backlog, the worker could
+// subtract the cost first, and the backlog would underflow.
 TEST_P(ThreadsTest, BacklogCountsItemBeforeItIsVisible) {
   const auto worker = NewWorker();
   group::Mailbox<BacklogProbe> mailbox(worker.get());
@@ -90,24 +93,24 @@ TEST_P(ThreadsTest, BacklogCountsItemBeforeItIsVisible) {
 
 TEST_P(ThreadsTest, RunsAgainAfterReturnedDelay) {
   const auto worker = NewWorker();
-  int runs = 0;
+  int run_count = 0;
   absl::Notification third_run;
   worker->Start([&] {
-    if (++runs == 3) third_run.Notify();
-    return runs < 3 ? absl::Milliseconds(runs) : absl::InfiniteDuration();
+    if (++run_count == 3) third_run.Notify();
+    return run_count < 3 ? absl::Milliseconds(run_count) : absl::InfiniteDuration();
   });
   EXPECT_TRUE(third_run.WaitForNotificationWithTimeout(kWorkerTestTimeout));
   worker->Stop();
-  EXPECT_EQ(runs, 3);
+  EXPECT_EQ(run_count, 3);
 }
 
-TEST_P(ThreadsTest, StopsSelfWakingWorker) {
+TEST_P(ThreadsTest, StopsWorkerThatKeepsWakingItself) {
   const auto worker = NewWorker();
   absl::Notification third_run;
-  int runs = 0;
+  int run_count = 0;
   worker->Start([&] {
     worker->Wake();
-    if (++runs == 3) third_run.Notify();
+    if (++run_count == 3) third_run.Notify();
     return absl::InfiniteDuration();
   });
   EXPECT_TRUE(third_run.WaitForNotificationWithTimeout(kWorkerTestTimeout));
@@ -116,16 +119,16 @@ TEST_P(ThreadsTest, StopsSelfWakingWorker) {
 
 TEST_P(ThreadsTest, StopInterruptsSleepWithoutRunningAgain) {
   const auto worker = NewWorker();
-  std::atomic<int> runs{0};
+  std::atomic<int> run_count{0};
   absl::Notification first_run;
   worker->Start([&] {
-    if (++runs == 1) first_run.Notify();
+    if (++run_count == 1) first_run.Notify();
     return absl::InfiniteDuration();
   });
   first_run.WaitForNotification();
   worker->Stop();
   worker->Wake();
-  EXPECT_EQ(runs, 1);
+  EXPECT_EQ(run_count, 1);
 }
 
 }  // namespace

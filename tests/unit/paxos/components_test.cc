@@ -35,10 +35,11 @@ TEST(TallyTest, RequiresMajorityOfDistinctVoters) {
   }
 }
 
-// Each log record stores a watermark (chosen_through). After a restart, logged values at or below
-// it are treated as chosen. This is only safe with the acceptor's own watermark. The leader's
-// watermark may cover a slot in which this node accepted a value that was not chosen.
-TEST(AcceptorTest, RecordsLocalWatermark) {
+// Each log record stores chosen_through, the slot through which all chosen values are known. After
+// a restart, the logged values at or below that slot are treated as chosen. The acceptor must
+// therefore store its own chosen_through. The leader's chosen_through may cover a slot in which
+// this node accepted a value that was not chosen.
+TEST(AcceptorTest, RecordsItsOwnChosenThroughSlot) {
   Acceptor acceptor(Ballot(), {}, 100);
   const auto result =
       acceptor.OnAccept({{1, NodeId(1)}, Slot(9), Value(), /*chosen_through=*/Slot(8)}, Slot(3));
@@ -46,7 +47,7 @@ TEST(AcceptorTest, RecordsLocalWatermark) {
   EXPECT_EQ(result->record->chosen_through, Slot(3));
 }
 
-TEST(AcceptorTest, IgnoresAcceptBelowWatermarkOrBeyondHorizon) {
+TEST(AcceptorTest, IgnoresAcceptForSlotAlreadyChosenOrTooFarAhead) {
   Acceptor acceptor(Ballot(), {}, 100);
   EXPECT_FALSE(acceptor.OnAccept({{1, NodeId(1)}, Slot(3), Value(), Slot()}, Slot(3)));
   EXPECT_FALSE(acceptor.OnAccept({{1, NodeId(1)}, Slot(104), Value(), Slot()}, Slot(3)));
@@ -84,7 +85,7 @@ TEST(CatchUpTest, RotatesThroughPeersOnTimeout) {
   EXPECT_EQ(catch_up.PeerToQuery(Slot(), 0), NodeId(2));
   std::set<NodeId> queried_peers;
   for (uint64_t now = 2; now <= 6; now += 2) {
-    catch_up.ObservePeer(NodeId(2), Slot(9));  // reachable, but sends no catch-up response
+    catch_up.ObservePeer(NodeId(2), Slot(9));  // Reachable, but ignores catch-up requests.
     queried_peers.insert(*catch_up.PeerToQuery(Slot(), now));
   }
   EXPECT_EQ(queried_peers, (std::set<NodeId>{NodeId(1), NodeId(2), NodeId(3)}));
@@ -96,12 +97,12 @@ TEST(CommandQueueTest, TakesWholeCommandsUpToBatchSize) {
   CommandQueue queue(10'000);
   for (uint64_t i = 0; i < 3; ++i) ASSERT_TRUE(queue.Push({{NodeId(1), i}, std::string(100, 'x')}));
   EXPECT_THAT(queue.Take(400), SizeIs(2));
-  EXPECT_THAT(queue.Take(1), SizeIs(1));  // an oversized command gets its own slot
+  EXPECT_THAT(queue.Take(1), SizeIs(1));  // An oversized command is taken on its own.
   EXPECT_TRUE(queue.empty());
   EXPECT_EQ(queue.bytes(), 0u);
 }
 
-TEST(CommandQueueTest, KeepOnlyFromDropsOtherOrigins) {
+TEST(CommandQueueTest, KeepOnlyFromDropsCommandsOfOtherNodes) {
   CommandQueue queue(10'000);
   queue.Push({{NodeId(1), 1}, "a"});
   queue.Push({{NodeId(2), 1}, "b"});
@@ -112,7 +113,7 @@ TEST(CommandQueueTest, KeepOnlyFromDropsOtherOrigins) {
   EXPECT_EQ(queue.bytes(), 0u);
 }
 
-TEST(OutboxTest, DeliversSelfMessageAfterSync) {
+TEST(OutboxTest, DeliversMessageToSelfOnlyAfterSync) {
   Outbox outbox(NodeId(1));
   outbox.Persist(PromiseRecord{{1, NodeId(1)}});
   outbox.SendAfterSync(NodeId(1), Accepted{{1, NodeId(1)}, Slot(1)});
@@ -139,7 +140,7 @@ TEST(OutboxTest, RepeatedResponseWaitsForPendingSync) {
   EXPECT_THAT(outbox.Take(0).messages, SizeIs(1));
 }
 
-TEST(ProposerTest, LimitsBytesInFlightButAllowsOneValue) {
+TEST(ProposerTest, LimitsBytesInFlightButAllowsOneOversizedValue) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, {1, NodeId(1)}, 100, /*window_bytes=*/10);
   proposer.OnPromise(NodeId(1), {{1, NodeId(1)}, Slot(), {}}, Slot());
@@ -176,17 +177,17 @@ TEST(ReadRoundsTest, DefersNewReadsToNextRound) {
   const uint64_t first_round = rounds.round();
   rounds.Add({NodeId(1), 2});
   EXPECT_FALSE(rounds.OnAck(NodeId(1), first_round));
-  const auto confirmed = rounds.OnAck(NodeId(2), first_round);
-  ASSERT_TRUE(confirmed);
-  EXPECT_EQ(confirmed->slot, Slot(4));
-  ASSERT_THAT(confirmed->readers, SizeIs(1));
+  const auto confirmed_round = rounds.OnAck(NodeId(2), first_round);
+  ASSERT_TRUE(confirmed_round);
+  EXPECT_EQ(confirmed_round->slot, Slot(4));
+  ASSERT_THAT(confirmed_round->readers, SizeIs(1));
   ASSERT_TRUE(rounds.ShouldStart());
   rounds.Start(Slot(6), configuration);
   EXPECT_FALSE(rounds.OnAck(NodeId(1), first_round));
-  EXPECT_FALSE(rounds.OnAck(NodeId(2), first_round));  // late ack for the first round
+  EXPECT_FALSE(rounds.OnAck(NodeId(2), first_round));  // A late ack for the first round.
 }
 
-TEST(ReadRequestsTest, ClosesEachRequestOnce) {
+TEST(ReadRequestsTest, CompletesEachRequestOnce) {
   ReadRequests requests(1000, 2);
   const auto id = requests.Register(7);
   ASSERT_TRUE(id);

@@ -1,4 +1,5 @@
-// Tests for log incarnations, voting eligibility and snapshot installation.
+// Tests log incarnations, voting eligibility and snapshot installation. An incarnation is a random
+// number that is generated when a log is created, so it changes if the node's disk is wiped.
 #include "services/paxos/incarnations.h"
 
 #include <gtest/gtest.h>
@@ -10,8 +11,9 @@
 namespace synod::paxos {
 namespace {
 
-// While a snapshot is being transferred, the node learns the slots that it covers and one more. The
-// values are not delivered before the snapshot is installed, because the log has not synced them.
+// While a snapshot of slot 3 is being transferred, the node learns the values of slots 1 to 4. The
+// log has not yet synced these values, so they are still undelivered when the snapshot is
+// installed. Only slot 4 must be delivered afterward.
 TEST(SnapshotTest, SkipsChosenValuesCoveredBySnapshot) {
   ReplicaHarness replica(1);
   for (uint64_t slot = 1; slot <= 4; ++slot) {
@@ -40,7 +42,7 @@ TEST(IncarnationsTest, DetectsWipedLogByIncarnationMismatch) {
   EXPECT_TRUE(matching_incarnations.TryEnableVoting(initial_configuration));
 }
 
-TEST(IncarnationsTest, ReplicaThatMayNotVoteDoesNotConfirmReads) {
+TEST(IncarnationsTest, ReplicaWithoutVotingRightDoesNotConfirmReads) {
   RecoveredState recovered = VoterState();
   recovered.may_vote = false;
   recovered.incarnation = 7;

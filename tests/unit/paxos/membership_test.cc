@@ -1,5 +1,5 @@
-// Tests for reconfiguration. A change takes effect one window (α slots) after the slot in which it
-// is chosen.
+// Tests for reconfiguration. A configuration change takes effect α slots after the slot in which it
+// is chosen, where α is the size of the pipelining window (ReplicaOptions::window).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -13,7 +13,7 @@ namespace {
 
 using ::testing::ElementsAre;
 
-Value ChangeOf(Slot based_on, const std::vector<NodeId>& voters) {
+Value MakeConfigurationChange(Slot based_on, const std::vector<NodeId>& voters) {
   return Value::FromCommands(
       {{{NodeId(1), 1},
         ConfigurationChange{based_on, testing::ConfigurationOf(voters)}.Encode(),
@@ -51,12 +51,13 @@ TEST(ConfigurationHistoryTest, KeepsFirstChosenClusterUuid) {
   EXPECT_EQ(parsed->latest().configuration->cluster_uuid(), ClusterUuid(1, 2));
 }
 
-TEST(ConfigurationHistoryTest, ChangeTakesEffectAfterOneWindow) {
+TEST(ConfigurationHistoryTest, ChangeTakesEffectAfterAlphaSlots) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
-  EXPECT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
+  EXPECT_TRUE(history.Choose(Slot(5), MakeConfigurationChange(Slot(), {NodeId(1), NodeId(2)}), 8));
   EXPECT_EQ(history.At(Slot(12)).voters().size(), 1u);
   EXPECT_EQ(history.At(Slot(13)).voters().size(), 2u);
-  // Both configurations need a quorum until all slots of the old configuration are chosen.
+  // A quorum is required in both configurations until all slots before the new configuration's
+  // first slot are chosen.
   Tally single_vote;
   single_vote.Add(NodeId(1));
   EXPECT_FALSE(history.IsQuorumInAllConfigurations(single_vote, Slot(5)));
@@ -69,7 +70,7 @@ TEST(ConfigurationHistoryTest, ChangeTakesEffectAfterOneWindow) {
 
 TEST(ConfigurationHistoryTest, RequiresOldQuorumUntilChangeTakesEffect) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)}));
-  ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1)}), 8));
+  ASSERT_TRUE(history.Choose(Slot(5), MakeConfigurationChange(Slot(), {NodeId(1)}), 8));
   Tally single_vote;
   single_vote.Add(NodeId(1));
   EXPECT_FALSE(history.IsQuorumInAllConfigurations(single_vote, Slot(11)));
@@ -78,21 +79,23 @@ TEST(ConfigurationHistoryTest, RequiresOldQuorumUntilChangeTakesEffect) {
 
 TEST(ConfigurationHistoryTest, IgnoresChangeBasedOnStaleConfiguration) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
-  ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
-  EXPECT_FALSE(history.Choose(Slot(20), ChangeOf(Slot(), {NodeId(1), NodeId(3)}), 8));
-  EXPECT_TRUE(history.Choose(Slot(21), ChangeOf(Slot(5), {NodeId(1), NodeId(3)}), 8));
+  ASSERT_TRUE(history.Choose(Slot(5), MakeConfigurationChange(Slot(), {NodeId(1), NodeId(2)}), 8));
+  EXPECT_FALSE(
+      history.Choose(Slot(20), MakeConfigurationChange(Slot(), {NodeId(1), NodeId(3)}), 8));
+  EXPECT_TRUE(
+      history.Choose(Slot(21), MakeConfigurationChange(Slot(5), {NodeId(1), NodeId(3)}), 8));
 }
 
-TEST(ConfigurationHistoryTest, IgnoresChangeWhilePreviousIsPending) {
+TEST(ConfigurationHistoryTest, IgnoresChangeWhilePreviousChangeIsPending) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
-  ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
-  EXPECT_FALSE(history.Choose(Slot(12), ChangeOf(Slot(5), {NodeId(1)}), 8));
-  EXPECT_TRUE(history.Choose(Slot(13), ChangeOf(Slot(5), {NodeId(1)}), 8));
+  ASSERT_TRUE(history.Choose(Slot(5), MakeConfigurationChange(Slot(), {NodeId(1), NodeId(2)}), 8));
+  EXPECT_FALSE(history.Choose(Slot(12), MakeConfigurationChange(Slot(5), {NodeId(1)}), 8));
+  EXPECT_TRUE(history.Choose(Slot(13), MakeConfigurationChange(Slot(5), {NodeId(1)}), 8));
 }
 
 TEST(ConfigurationHistoryTest, EncodingRoundTrips) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1)}));
-  ASSERT_TRUE(history.Choose(Slot(5), ChangeOf(Slot(), {NodeId(1), NodeId(2)}), 8));
+  ASSERT_TRUE(history.Choose(Slot(5), MakeConfigurationChange(Slot(), {NodeId(1), NodeId(2)}), 8));
   const auto parsed = ConfigurationHistory::Parse(history.Encode());
   ASSERT_TRUE(parsed.ok());
   EXPECT_EQ(parsed->Encode(), history.Encode());
@@ -110,18 +113,20 @@ TEST(ConfigurationTest, QuorumCountsOnlyVoters) {
   EXPECT_TRUE(tally.IsQuorum(configuration));
 }
 
-// A leader with only a quorum of the old configuration cannot know what the new one has chosen.
+// A leader that has promises only from a quorum of the old configuration cannot know which values
+// the new configuration has chosen.
 TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)}));
   const Ballot ballot{9, NodeId(1)};
   Proposer proposer(&history, ballot, 8, 1000);
   proposer.OnPromise(NodeId(1), {ballot, Slot(4), {}}, Slot(4));
   ASSERT_TRUE(proposer.OnPromise(NodeId(2), {ballot, Slot(4), {}}, Slot(4)));
-  proposer.Repropose(Slot(4), 0);  // the barrier
+  proposer.Repropose(Slot(4), 0);  // Proposes the no-op that ends recovery.
   proposer.DiscardThrough(Slot(5));
   ASSERT_TRUE(proposer.IsRecoveryComplete(Slot(5)));
   proposer.Propose(Value(), Slot(5), 0);
-  ASSERT_TRUE(history.Choose(Slot(6), ChangeOf(Slot(), {NodeId(3), NodeId(4), NodeId(5)}), 8));
+  ASSERT_TRUE(history.Choose(
+      Slot(6), MakeConfigurationChange(Slot(), {NodeId(3), NodeId(4), NodeId(5)}), 8));
   proposer.DiscardThrough(Slot(6));
   EXPECT_FALSE(proposer.IsRecoveryComplete(Slot(6)));
   EXPECT_THAT(proposer.VotersToPrepare(Slot(6)), ElementsAre(NodeId(3), NodeId(4), NodeId(5)));
@@ -131,9 +136,10 @@ TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   EXPECT_TRUE(proposer.IsRecoveryComplete(Slot(6)));
 }
 
-// A new member may restart with a state that predates its addition. If it then learns that a later
-// configuration is sealed, it must not conclude that it was removed.
-TEST(MembershipTest, LaggingMemberDoesNotReportRemoved) {
+// A new member may restart with a state from before it was added to the cluster. It may then learn
+// that a later configuration is "sealed", which means that the members removed by that
+// configuration are no longer needed. The new member must not conclude that it is one of them.
+TEST(MembershipTest, LaggingMemberDoesNotConsiderItselfRemoved) {
   ReplicaHarness replica(4);
   EXPECT_FALSE(replica->status().removed) << "no heartbeat received yet";
   Heartbeat heartbeat;

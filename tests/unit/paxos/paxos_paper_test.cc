@@ -1,5 +1,5 @@
-// One test for each claim in Paxos Made Simple (PMS, Lamport 2001) about a single acceptor,
-// proposer or learner. Claims about multiple nodes are covered in tests/scenarios.
+// Has one test for each claim that Paxos Made Simple (PMS, Lamport 2001) makes about a single
+// acceptor, proposer or learner. Claims about multiple nodes are covered in tests/scenarios.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -15,7 +15,7 @@ namespace {
 using ::testing::IsEmpty;
 using ::testing::SizeIs;
 
-constexpr uint64_t kHorizonSlots = 100;
+constexpr uint64_t kMaxSlotsAhead = 100;
 constexpr size_t kWindowBytes = 1 << 20;
 constexpr size_t kMaxPromiseBytes = 1 << 20;
 
@@ -29,7 +29,7 @@ Promise PromiseOf(Ballot ballot, uint64_t chosen_through,
 }
 
 Acceptor NewAcceptor() {
-  return Acceptor(Ballot(), {}, kHorizonSlots);
+  return Acceptor(Ballot(), {}, kMaxSlotsAhead);
 }
 
 // PMS 2.2, P1: "An acceptor must accept the first proposal that it receives."
@@ -40,7 +40,8 @@ TEST(PaxosPaperTest, P1AcceptsFirstProposal) {
   EXPECT_TRUE(std::holds_alternative<Accepted>(result->reply));
 }
 
-// PMS 2.2, P1a: an acceptor accepts a proposal iff it has not responded to a higher prepare.
+// PMS 2.2, P1a: an acceptor accepts a proposal if and only if it has not responded to a prepare
+// request with a higher ballot.
 TEST(PaxosPaperTest, P1aRejectsAcceptBelowPromise) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnPrepare({BallotOf(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
@@ -53,8 +54,8 @@ TEST(PaxosPaperTest, P1aRejectsAcceptBelowPromise) {
   EXPECT_TRUE(std::holds_alternative<Accepted>(equal_ballot_result->reply));
 }
 
-// PMS 2.2, phase 1b: "a promise not to accept any more proposals numbered less than n and with the
-// highest-numbered proposal (if any) that it has accepted."
+// PMS 2.2, phase 1b: an acceptor responds with "a promise not to accept any more proposals numbered
+// less than n and with the highest-numbered proposal (if any) that it has accepted."
 TEST(PaxosPaperTest, Phase1bReportsHighestAcceptedProposalPerSlot) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnAccept(AcceptOf(BallotOf(1), 1, "old"), Slot());
@@ -68,7 +69,8 @@ TEST(PaxosPaperTest, Phase1bReportsHighestAcceptedProposalPerSlot) {
   EXPECT_EQ(promise.accepted[1].slot, Slot(4));
 }
 
-// PMS 2.2, phase 1b: a prepare below the promised ballot does not get a promise.
+// PMS 2.2, phase 1b: a prepare request whose ballot is below the promised ballot does not get a
+// promise.
 TEST(PaxosPaperTest, Phase1bRejectsPrepareBelowPromise) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnPrepare({BallotOf(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
@@ -102,7 +104,7 @@ TEST(PaxosPaperTest, Phase2RequiresMajorityOfPromises) {
 }
 
 // PMS 2.3: "a learner must find out that a proposal has been accepted by a majority of acceptors."
-TEST(PaxosPaperTest, ChoosingRequiresMajority) {
+TEST(PaxosPaperTest, ValueIsChosenOnlyByMajority) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(1), 10, kWindowBytes);
   proposer.OnPromise(NodeId(1), PromiseOf(BallotOf(1), 0), Slot());
@@ -113,9 +115,10 @@ TEST(PaxosPaperTest, ChoosingRequiresMajority) {
   EXPECT_TRUE(proposer.OnAccepted(NodeId(3), Slot(1)));
 }
 
-// PMS 2.3 and P2b: a leader's watermark (chosen_through) marks a value as chosen only if the value
-// was accepted at that leader's ballot.
-TEST(PaxosPaperTest, WatermarkDoesNotChooseValueFromOtherBallot) {
+// PMS 2.3 and P2b: a leader announces the slot through which all values are chosen (its
+// "watermark"). A follower may conclude that its own accepted value in such a slot is chosen only
+// if it accepted the value at that leader's ballot.
+TEST(PaxosPaperTest, DoesNotLearnValueAcceptedAtAnotherBallot) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnAccept(AcceptOf(BallotOf(1), 1, "stale"), Slot());
   acceptor.OnAccept(AcceptOf(BallotOf(2), 2, "fresh"), Slot());
@@ -144,7 +147,7 @@ TEST(PaxosPaperTest, FillsGapsWithNoOps) {
                      Slot());
   std::vector<Accept> accepts;
   while (proposer.MustRepropose()) accepts.push_back(proposer.Repropose(Slot(2), 0));
-  ASSERT_THAT(accepts, SizeIs(4));  // 3, 4, 5 and the barrier
+  ASSERT_THAT(accepts, SizeIs(4));  // Slots 3, 4, 5 and a final no-op (the barrier).
   EXPECT_EQ(accepts[0].slot, Slot(3));
   EXPECT_EQ(accepts[0].value, ValueOf("c"));
   EXPECT_TRUE(accepts[1].value.is_no_op());

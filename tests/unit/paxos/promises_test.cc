@@ -1,4 +1,7 @@
-// Tests for collecting phase 1 promises, including promises that withhold votes.
+// Tests the collection of phase 1 promises. A promise "withholds" a vote if it declares that the
+// vote may exist but omits its value, for example because the value was lost or does not fit in the
+// message. The "barrier" is the no-op that a new leader proposes after the last slot with a
+// reported vote.
 #include "services/paxos/promises.h"
 
 #include <gtest/gtest.h>
@@ -23,10 +26,10 @@ TEST(PromisesTest, WithheldVoteDoesNotCountTowardQuorum) {
   Promises promises;
   promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), BallotOf(3)}));
   promises.Add(NodeId(2), {BallotOf(9), Slot(), {}});
-  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
-  EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(2)));
+  EXPECT_FALSE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(1)));
+  EXPECT_TRUE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(2)));
   promises.Add(NodeId(3), {BallotOf(9), Slot(), {}});
-  EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
+  EXPECT_TRUE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(1)));
   EXPECT_EQ(promises.ValueToPropose(Slot(1)), nullptr);
 }
 
@@ -35,7 +38,7 @@ TEST(PromisesTest, EqualOrHigherVoteSupersedesWithheldVote) {
     Promises promises;
     promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), BallotOf(3)}));
     promises.Add(NodeId(2), {BallotOf(9), Slot(), {{Slot(1), BallotOf(round), ValueOf("a")}}});
-    EXPECT_EQ(promises.HasCompleteQuorum(kThreeVoters, Slot(1)), round >= 3) << round;
+    EXPECT_EQ(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(1)), round >= 3) << round;
   }
 }
 
@@ -43,19 +46,19 @@ TEST(PromisesTest, WaitsForWithheldChosenValue) {
   Promises promises;
   promises.Add(NodeId(1), PromiseWithholding({Slot(1), Slot(1), Ballot::Max()}));
   promises.Add(NodeId(2), {BallotOf(9), Slot(), {{Slot(1), BallotOf(8), ValueOf("a")}}});
-  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
+  EXPECT_FALSE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(1)));
 }
 
 TEST(PromisesTest, LostVotesAffectEverySlot) {
   Promises promises;
   promises.Add(NodeId(1), {BallotOf(9), Slot(), {}, Slot(), {}, BallotOf(3)});
   promises.Add(NodeId(2), {BallotOf(9), Slot(), {{Slot(5), BallotOf(3), ValueOf("a")}}});
-  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(1)));
-  EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(5)));
-  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(6)));
+  EXPECT_FALSE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(1)));
+  EXPECT_TRUE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(5)));
+  EXPECT_FALSE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(6)));
 }
 
-TEST(PromisesTest, RepeatedPrepareReportsRemainingVotes) {
+TEST(PromisesTest, RepeatedPrepareFetchesRemainingVotes) {
   Acceptor acceptor(BallotOf(3), {}, 100);
   for (const uint64_t slot : {2, 3, 4, 6}) {
     ASSERT_TRUE(acceptor.OnAccept({BallotOf(4), Slot(slot), ValueOf("a"), Slot()}, Slot()));
@@ -70,19 +73,19 @@ TEST(PromisesTest, RepeatedPrepareReportsRemainingVotes) {
   prepare(Slot());
   EXPECT_EQ(promises.last_voted_slot(), Slot(6));
   for (uint64_t slot = 1; slot <= 7; ++slot) {
-    const bool reported = slot != 3 && slot != 4 && slot != 6;
-    EXPECT_EQ(promises.HasCompleteQuorum(kThreeVoters, Slot(slot)), reported) << slot;
-    EXPECT_EQ(promises.HasUnreportedVotes(NodeId(1), Slot(slot)), !reported) << slot;
+    const bool is_reported = slot != 3 && slot != 4 && slot != 6;
+    EXPECT_EQ(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(slot)), is_reported) << slot;
+    EXPECT_EQ(promises.HasUnreportedVotes(NodeId(1), Slot(slot)), !is_reported) << slot;
   }
   prepare(Slot(2));
-  EXPECT_TRUE(promises.HasCompleteQuorum(kThreeVoters, Slot(3)));
-  EXPECT_FALSE(promises.HasCompleteQuorum(kThreeVoters, Slot(4)));
+  EXPECT_TRUE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(3)));
+  EXPECT_FALSE(promises.HasQuorumOfCompletePromises(kThreeVoters, Slot(4)));
   prepare(Slot(4));
   EXPECT_TRUE(promises.AreAllComplete());
   EXPECT_NE(promises.ValueToPropose(Slot(6)), nullptr);
 }
 
-TEST(PromisesTest, WithholdsChosenSlotWithoutLocalVote) {
+TEST(PromisesTest, ReportsChosenSlotWithoutOwnVoteAsWithheld) {
   Acceptor acceptor(BallotOf(3), {}, 100);
   ASSERT_TRUE(acceptor.OnAccept({BallotOf(4), Slot(2), ValueOf("a"), Slot()}, Slot()));
   const std::map<Slot, Value> chosen_values = {{Slot(2), ValueOf("a")}, {Slot(3), ValueOf("b")}};
@@ -94,7 +97,8 @@ TEST(PromisesTest, WithholdsChosenSlotWithoutLocalVote) {
   EXPECT_EQ(promise.withheld[0].bound, Ballot::Max());
 }
 
-// A promise stays small no matter how many unknown votes and chosen slots alternate in the log.
+// A promise must stay small even if slots with lost votes alternate with chosen slots thousands of
+// times.
 TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
   Acceptor acceptor(BallotOf(3), {}, 100);
   std::vector<UnknownVote> unknown_votes;
@@ -127,17 +131,18 @@ TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
   EXPECT_EQ(proposed_values, (std::vector<Value>{Value(), ValueOf("a"), Value()}));
 }
 
-// The promise reports votes only for slots after 5. While the proposer's chosen_through is 4,
-// accepting the promise would leave slot 5 unreported.
+// The promise reports votes only for the slots after slot 5. As long as the proposer's
+// chosen_through is 4, the proposer must ignore the promise, because it would know neither the
+// chosen value nor the votes in slot 5.
 TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(9), 128, 1 << 20);
-  const Promise skipping_promise{BallotOf(9), Slot(3), {}, Slot(5), {}, {}};
-  proposer.OnPromise(NodeId(1), skipping_promise, Slot(4));
-  proposer.OnPromise(NodeId(2), skipping_promise, Slot(4));
+  const Promise promise_with_gap{BallotOf(9), Slot(3), {}, Slot(5), {}, {}};
+  proposer.OnPromise(NodeId(1), promise_with_gap, Slot(4));
+  proposer.OnPromise(NodeId(2), promise_with_gap, Slot(4));
   EXPECT_FALSE(proposer.is_leader());
-  proposer.OnPromise(NodeId(1), skipping_promise, Slot(5));
-  proposer.OnPromise(NodeId(2), skipping_promise, Slot(5));
+  proposer.OnPromise(NodeId(1), promise_with_gap, Slot(5));
+  proposer.OnPromise(NodeId(2), promise_with_gap, Slot(5));
   EXPECT_TRUE(proposer.is_leader());
   EXPECT_EQ(proposer.next_slot(), Slot(6));
 }
@@ -157,9 +162,9 @@ TEST(PromisesTest, PlacesBarrierAboveSlotsLearnedSincePrepare) {
   EXPECT_FALSE(proposer.IsRecoveryComplete(Slot(3)));
 }
 
-// Initially, no reachable node knows which slots are chosen. The proposer then learns through
-// catch-up that some are chosen, including its barrier slot.
-TEST(PromisesTest, AdvancesBarrierChosenByAnotherBallot) {
+// Initially, no reachable node knows which slots are chosen. The proposer then learns from a peer
+// that some slots are chosen, including the slot that it had picked for its barrier.
+TEST(PromisesTest, AdvancesBarrierIfItsSlotWasChosenAtAnotherBallot) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(9), 8, 1000);
   proposer.OnPromise(NodeId(1), {BallotOf(9), Slot(), {}}, Slot());
@@ -170,22 +175,22 @@ TEST(PromisesTest, AdvancesBarrierChosenByAnotherBallot) {
   EXPECT_EQ(proposer.barrier(), Slot(3));
 }
 
-// The acceptor's votes do not fit in one promise. The leader requests the rest as it makes
-// progress, without waiting for a tick.
+// The acceptor's votes do not fit in one promise. The leader requests the remaining votes as it
+// makes progress, without waiting for a tick.
 TEST(PromisesTest, LeaderRequestsWithheldVotes) {
   constexpr int kNumVotes = 50;
   RecoveredState state_with_votes = VoterState(BallotOf(1, 3));
   for (uint64_t slot = 1; slot <= kNumVotes; ++slot) {
     state_with_votes.accepted.push_back({Slot(slot), BallotOf(1, 3), ValueOf("a")});
   }
-  ReplicaOptions one_vote_per_promise;
-  one_vote_per_promise.max_promise_bytes = 1;
-  ReplicaHarness voter(2, std::move(state_with_votes), one_vote_per_promise);
+  ReplicaOptions one_vote_per_promise_options;
+  one_vote_per_promise_options.max_promise_bytes = 1;
+  ReplicaHarness voter(2, std::move(state_with_votes), one_vote_per_promise_options);
   ReplicaHarness leader(1, VoterState(BallotOf(1, 3)));
   while (leader->status().role != Role::kPreVoting) leader->Tick();
 
-  // The pre-vote takes one round trip and each vote takes two. The barrier is sent with the last
-  // vote.
+  // The pre-vote takes one round trip. Each vote takes two more, one to fetch it and one to
+  // re-propose its value. The barrier is sent together with the last value.
   for (int round_trip = 0; round_trip < 1 + 2 * kNumVotes; ++round_trip) {
     ASSERT_FALSE(leader->status().leader_serving) << round_trip;
     for (Message& message : leader.ProcessReady()) voter->Step(std::move(message));

@@ -1,6 +1,7 @@
 // Tests for a single replica with a corrupt log. The rules are those of Alagappan et al.,
 // "Protocol-Aware Recovery for Consensus-Based Storage" (FAST 2018), section 3, adapted to ballots.
-// Whole clusters are covered by tests/scenarios and tests/sim/corruption.
+// A slot is "suspect" if the log may have lost the slot's newest record. Whole clusters are covered
+// by tests/scenarios and tests/sim/corruption.
 #include <gtest/gtest.h>
 
 #include <utility>
@@ -12,7 +13,8 @@
 namespace synod::paxos {
 namespace {
 
-// A late Accept from a deposed leader must not overwrite a chosen value above a gap in the log.
+// A late Accept from a deposed leader must not overwrite a chosen value, even if an earlier slot is
+// missing from the log.
 TEST(RepairTest, IgnoresConflictingAcceptForChosenSlotAboveGap) {
   for (const bool is_same_value : {true, false}) {
     RecoveredState recovered = VoterState(BallotOf(3));
@@ -24,10 +26,10 @@ TEST(RepairTest, IgnoresConflictingAcceptForChosenSlotAboveGap) {
   }
 }
 
-// The leader's watermark (chosen_through) proves that the value is chosen, but the log still marks
-// the slot as lost. Without a new record, the slot would be unknown after the next restart and
-// unavailable for catch-up.
-TEST(RepairTest, RelearnsSuspectSlotDespiteWatermark) {
+// The leader's chosen_through proves that the accepted value is chosen, but the log still marks the
+// slot as lost. The replica must learn the value again and write a new record. Otherwise it would
+// not know the value after the next restart and could not send it to lagging peers.
+TEST(RepairTest, RelearnsSuspectSlotEvenIfLeaderReportsItChosen) {
   for (const bool is_suspect : {false, true}) {
     RecoveredState recovered = VoterState(BallotOf(3));
     recovered.accepted = {{Slot(1), BallotOf(3), ValueOf("x")}};
@@ -53,8 +55,9 @@ TEST(RepairTest, NewVoteReplacesLostVote) {
   EXPECT_EQ(promise.withheld[0].first, Slot(2));
 }
 
-// A lost vote may have helped choose a value that only the leader still knows. If the replica
-// stopped reporting the loss and the leader failed, that value could be overwritten.
+// A lost vote may have been part of the quorum that chose a value, and the leader may be the only
+// node that still knows that value. If the replica stopped reporting the loss and the leader
+// failed, that value could be overwritten.
 TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
   RecoveredState recovered = VoterState(BallotOf(3));
   recovered.lost_through = BallotOf(3);
@@ -66,14 +69,15 @@ TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
   };
   replica.Receive(2, Heartbeat{{5, NodeId(2)}, Slot(2), 1, Slot(), /*serves=*/true});
   EXPECT_EQ(lost_through(), BallotOf(3));
-  // The replica need not learn slots that are chosen later. Otherwise it might never catch up under
-  // load.
+  // The replica only has to learn the slots that were chosen when the first heartbeat arrived. If
+  // it also had to learn later slots, it might never catch up under load.
   replica.Receive(3, Heartbeat{{round, NodeId(3)}, Slot(9), 1, Slot(), /*serves=*/true});
   replica.Receive(2, Learned{{{Slot(1), ValueOf("a")}, {Slot(2), ValueOf("b")}}, Slot(2)});
   EXPECT_EQ(lost_through(), Ballot());
 }
 
-// A leader at the same ballot has not run phase 1 since the votes were lost.
+// If the leader's ballot is the same as that of the lost votes, the leader has not run phase 1
+// since the loss. The replica must therefore keep reporting the loss.
 TEST(RepairTest, LeaderAtSameBallotDoesNotClearLostVotes) {
   RecoveredState recovered = VoterState(BallotOf(3));
   recovered.lost_through = BallotOf(3);
@@ -97,9 +101,9 @@ TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
 
 // The state machine's data is lost, and the log is intact but truncated. The node still votes,
 // reports the truncated slots as chosen and waits for a snapshot.
-TEST(RepairTest, PromiseReportsVoteFloorAfterStateLoss) {
+TEST(RepairTest, PromiseReportsTruncatedSlotsAsChosenAfterStateLoss) {
   RecoveredState recovered = VoterState();
-  recovered.vote_floor = Slot(10);
+  recovered.votes_discarded_through = Slot(10);
   ReplicaHarness replica(1, std::move(recovered));
   replica.Receive(2, Prepare{{5, NodeId(2)}, Slot(3)});
   const std::vector<Message> sent = replica.ProcessReady();

@@ -1,4 +1,4 @@
-// Harness for a single replica. The test acts as the other voters and as the log.
+// A test harness for a single replica. The test plays the roles of the other voters and of the log.
 #ifndef SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_
 #define SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_
 
@@ -33,7 +33,7 @@ class ReplicaHarness {
     replica_->Step({NodeId(from), self_, std::move(body)});
   }
 
-  // Processes all pending Ready batches and returns the messages sent.
+  // Processes all pending Ready batches and returns the messages that the replica sent.
   std::vector<Message> ProcessReady() {
     std::vector<Message> sent;
     while (replica_->HasReady()) {

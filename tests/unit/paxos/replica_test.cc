@@ -42,7 +42,7 @@ TEST(ReplicaTest, RejectsRequestsOverLimits) {
   EXPECT_EQ(replica->Read(3), Admission::kOverloaded);
 }
 
-TEST(ReplicaTest, IgnoresBallotThatDoesNotMatchSender) {
+TEST(ReplicaTest, IgnoresBallotThatDoesNotBelongToSender) {
   ReplicaHarness replica(1);
   const Ballot receiver_ballot{1000, NodeId(1)};
   replica.Receive(2, Prepare{receiver_ballot, Slot()});
@@ -53,7 +53,7 @@ TEST(ReplicaTest, IgnoresBallotThatDoesNotMatchSender) {
 }
 
 // A node may lose its state after all members listed in its command-line flags have left the
-// cluster. It must then catch up from a node that contacts it.
+// cluster. It must then catch up from any node that sends it a message.
 TEST(ReplicaTest, AddsSenderToContactsWhenStateIsMissing) {
   RecoveredState empty_state;
   empty_state.contacts = {NodeId(2)};
@@ -75,7 +75,7 @@ TEST(ReplicaTest, DropsMessagesForOtherNodes) {
   EXPECT_EQ(replica->status().promised, Ballot());
 }
 
-TEST(ReplicaTest, ReportsAndNeverProposesRejectedForwards) {
+TEST(ReplicaTest, RejectedForwardedCommandsAreReportedAndNeverProposed) {
   ReplicaHarness replica(1);
   const Ballot ballot = replica.BecomeLeader(2, Promise());
   replica.ProcessReady();

@@ -22,7 +22,7 @@ std::future<LeaseResult> Query(LeaseLink& link, NodeId leader, int64_t id) {
   return result->get_future();
 }
 
-TEST(LeaseLinkTest, BatchesQueriesQueuedDuringCall) {
+TEST(LeaseLinkTest, BatchesQueriesThatArriveWhileCallIsInFlight) {
   PeerNode leader(1), follower(2);
   ASSERT_TRUE(ConnectOneWay(leader, follower));
   LeaseLink link(&follower.transport(), kPeerTestTimeout);

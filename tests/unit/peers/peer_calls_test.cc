@@ -1,4 +1,5 @@
-// Tests for calls between members: joining, snapshots, hashes and membership changes.
+// Tests the calls that members make to each other to join the cluster, fetch a snapshot, fetch a
+// hash and change the membership.
 #include "services/peers/calls/peer_calls.h"
 
 #include <gtest/gtest.h>
@@ -21,7 +22,7 @@
 namespace synod::peers {
 namespace {
 
-const auto kNeverCancelled = [] { return false; };
+const auto kNeverCanceled = [] { return false; };
 const cluster::MemberChange kAddMember = cluster::AddMember{{"http://new:1"}, false};
 
 // Reads a snapshot stream with blocking calls.
@@ -31,7 +32,8 @@ class BlockingSnapshotReader {
       : stream_(OpenSnapshotStream(sender, {Slot(3), start_position},
                                    [ready = ready_] { ready->store(true); })) {}
 
-  // Returns the next message. Fails with DeadlineExceeded if the stream does not signal it.
+  // Returns the next message. If none arrives in time, returns a SnapshotEnd with a
+  // DeadlineExceeded status.
   cluster::SnapshotMessage Next() {
     do {
       if (auto message = stream_->Poll()) return *std::move(message);
@@ -65,7 +67,8 @@ TEST(JoinCallTest, ResolvesNamesAndReportsConnectErrors) {
             absl::UnavailableError("Connection refused"));
 }
 
-// Every call must work on a connection that the caller dialed (true) and on one that it accepted.
+// Every call must work regardless of which side opened the connection. The test parameter is true
+// if the caller dialed the connection, and false if the caller accepted it.
 class PeerCallsTest : public ::testing::TestWithParam<bool> {
  protected:
   void SetUp() override { Connect(callee_); }
@@ -82,9 +85,9 @@ INSTANTIATE_TEST_SUITE_P(, PeerCallsTest, ::testing::Bool(),
                          [](const auto& dials) { return dials.param ? "Dialed" : "Accepted"; });
 
 TEST_P(PeerCallsTest, SendsSnapshotFromAnyPosition) {
-  std::string files;
+  std::string received_data;
   const auto fetch = [&](group::SnapshotPosition start_position) {
-    files.clear();
+    received_data.clear();
     BlockingSnapshotReader reader(callee(), start_position);
     bool descriptor_received = false;
     while (true) {
@@ -96,18 +99,18 @@ TEST_P(PeerCallsTest, SendsSnapshotFromAnyPosition) {
         EXPECT_TRUE(descriptor_received);
         EXPECT_EQ(kSnapshotFiles[chunk->file].substr(chunk->offset, chunk->data.size()),
                   chunk->data);
-        absl::StrAppend(&files, chunk->data);
+        absl::StrAppend(&received_data, chunk->data);
       } else {
         return std::get<cluster::SnapshotEnd>(message).status;
       }
     }
   };
   ASSERT_TRUE(fetch({}).ok());
-  EXPECT_EQ(files, "abcdefghij");
+  EXPECT_EQ(received_data, "abcdefghij");
   ASSERT_TRUE(fetch({5, 0, 4}).ok());
-  EXPECT_EQ(files, "efghij");
+  EXPECT_EQ(received_data, "efghij");
   ASSERT_TRUE(fetch({5, 2, 4}).ok());
-  EXPECT_EQ(files, "");
+  EXPECT_EQ(received_data, "");
   EXPECT_TRUE(absl::IsNotFound(fetch({6, 0, 0})));
   EXPECT_TRUE(absl::IsOutOfRange(fetch({5, 0, 7})));
 }
@@ -121,26 +124,26 @@ TEST_P(PeerCallsTest, StalledSnapshotReceiverThrottlesSenderButNotHeartbeats) {
   {
     BlockingSnapshotReader reader(caller_.callee(sender), {});
     ASSERT_TRUE(std::holds_alternative<cluster::SnapshotBegin>(reader.Next()));
-    ASSERT_TRUE(testing::Await(kPeerTestTimeout, [&] { return snapshot->reads.load() > 0; }));
+    ASSERT_TRUE(testing::Await(kPeerTestTimeout, [&] { return snapshot->read_count.load() > 0; }));
     for (size_t round = 1; round <= 100; ++round) {
       sender.transport().Send({Heartbeat(sender.id(), caller_.id(), round)});
       EXPECT_TRUE(caller_.AwaitReceived(round));
     }
-    EXPECT_LE(snapshot->reads.load(), 4);
+    EXPECT_LE(snapshot->read_count.load(), 4);
     EXPECT_TRUE(std::holds_alternative<cluster::SnapshotChunk>(reader.Next()));
   }
   EXPECT_TRUE(testing::Await(kPeerTestTimeout, [&] { return snapshot.use_count() == 1; }))
       << "the sender still holds the snapshot";
 }
 
-TEST_P(PeerCallsTest, HashesStore) {
-  const auto hash = FetchHash(callee(), kStoreHash.revision, kPeerTestTimeout, kNeverCancelled);
+TEST_P(PeerCallsTest, FetchesStoreHash) {
+  const auto hash = FetchHash(callee(), kStoreHash.revision, kPeerTestTimeout, kNeverCanceled);
   ASSERT_TRUE(hash.ok()) << hash.status();
   EXPECT_EQ(hash->hash, kStoreHash.hash);
   EXPECT_EQ(hash->compact_revision, kStoreHash.compact_revision);
   EXPECT_EQ(hash->revision, kStoreHash.revision);
   EXPECT_TRUE(
-      absl::IsOutOfRange(FetchHash(callee(), 9, kPeerTestTimeout, kNeverCancelled).status()));
+      absl::IsOutOfRange(FetchHash(callee(), 9, kPeerTestTimeout, kNeverCanceled).status()));
 }
 
 TEST_P(PeerCallsTest, RejectsHashFormatMismatch) {
@@ -160,14 +163,14 @@ TEST_P(PeerCallsTest, CancellationStopsHashing) {
   const auto hash =
       FetchHash(callee(), 11, kPeerTestTimeout, [&] { return callee_.AwaitHashing(); });
   EXPECT_TRUE(absl::IsCancelled(hash.status())) << hash.status();
-  EXPECT_TRUE(callee_.AwaitHashCancelled());
+  EXPECT_TRUE(callee_.AwaitHashCanceled());
 }
 
 TEST_P(PeerCallsTest, OnlyLeaderAcceptsMembershipChange) {
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      ForwardMemberChange(callee(), kAddMember, kPeerTestTimeout, kNeverCancelled).status()));
+      ForwardMemberChange(callee(), kAddMember, kPeerTestTimeout, kNeverCanceled).status()));
   callee_.BecomeLeader();
-  const auto outcome = ForwardMemberChange(callee(), kAddMember, kPeerTestTimeout, kNeverCancelled);
+  const auto outcome = ForwardMemberChange(callee(), kAddMember, kPeerTestTimeout, kNeverCanceled);
   ASSERT_TRUE(outcome.ok()) << outcome.status();
   EXPECT_EQ(outcome->added_id, NodeId(9));
   ASSERT_EQ(outcome->members.size(), 1u);
@@ -178,33 +181,33 @@ TEST_P(PeerCallsTest, OnlyLeaderAcceptsMembershipChange) {
 
 TEST_P(PeerCallsTest, LeaderValidatesUrlsOfForwardedChange) {
   callee_.BecomeLeader();
-  EXPECT_TRUE(absl::IsInvalidArgument(ForwardMemberChange(callee(), cluster::AddMember{{}, false},
-                                                          kPeerTestTimeout, kNeverCancelled)
-                                          .status()));
+  EXPECT_TRUE(absl::IsInvalidArgument(
+      ForwardMemberChange(callee(), cluster::AddMember{{}, false}, kPeerTestTimeout, kNeverCanceled)
+          .status()));
 }
 
-TEST_P(PeerCallsTest, UnsentChangeFailsWithFailedPrecondition) {
+TEST_P(PeerCallsTest, ChangeThatCannotBeSentReturnsFailedPrecondition) {
   const Callee unknown_callee{&caller_.transport(), NodeId(7)};
   EXPECT_TRUE(absl::IsFailedPrecondition(
-      ForwardMemberChange(unknown_callee, kAddMember, kPeerTestTimeout, kNeverCancelled).status()));
+      ForwardMemberChange(unknown_callee, kAddMember, kPeerTestTimeout, kNeverCanceled).status()));
 }
 
 // Shutdown must not wait for an unresponsive leader.
 TEST_P(PeerCallsTest, CancelsMembershipChange) {
   callee_.BecomeLeader();
   callee_.HoldChanges();
-  int polls = 0;
+  int poll_count = 0;
   const auto outcome =
-      ForwardMemberChange(callee(), kAddMember, absl::Hours(1), [&] { return ++polls == 2; });
+      ForwardMemberChange(callee(), kAddMember, absl::Hours(1), [&] { return ++poll_count == 2; });
   EXPECT_TRUE(absl::IsCancelled(outcome.status())) << outcome.status();
 }
 
-TEST_P(PeerCallsTest, RemovedMemberReceivesRemovalResponse) {
+TEST_P(PeerCallsTest, MemberReceivesResponseToItsOwnRemoval) {
   callee_.BecomeLeader();
   callee_.HoldChanges();
   auto outcome = std::async(std::launch::async, [&] {
     return ForwardMemberChange(callee(), cluster::RemoveMember{caller_.id()}, kPeerTestTimeout,
-                               kNeverCancelled);
+                               kNeverCanceled);
   });
   const cluster::MemberChangeCallback respond = callee_.TakeHeldChange();
   ASSERT_TRUE(respond);

@@ -25,7 +25,7 @@ Value MakeBatch() {
       {{{NodeId(5), 6}, std::string("put\0a", 5)}, {{NodeId(5), 7}, std::string(3000, 'x')}});
 }
 
-// Returns at least one message of each type, covering every field.
+// Returns at least one message of each type. Together, the messages set every field.
 std::vector<MessageBody> AllMessageTypes() {
   return {
       paxos::PreVote{kBallot, Slot(3)},
@@ -83,19 +83,19 @@ absl::StatusOr<Message> Parse(const std::string& bytes) {
 }
 
 TEST(PeerCodecTest, EveryMessageTypeRoundTrips) {
-  std::vector<bool> seen(std::variant_size_v<MessageBody>, false);
+  std::vector<bool> is_type_covered(std::variant_size_v<MessageBody>, false);
   for (const MessageBody& body : AllMessageTypes()) {
-    seen[body.index()] = true;
+    is_type_covered[body.index()] = true;
     const std::string bytes = Serialize(MakeMessage(body));
     const absl::StatusOr<Message> decoded = Parse(bytes);
     ASSERT_TRUE(decoded.ok()) << body.index() << ": " << decoded.status();
     EXPECT_EQ(decoded->from, kFrom);
     EXPECT_EQ(decoded->to, kTo);
     EXPECT_EQ(decoded->body.index(), body.index());
-    // Encoding again gives the same bytes, so no field was lost or changed.
+    // If encoding the message again gives the same bytes, no field was lost or changed.
     EXPECT_EQ(Serialize(*decoded), bytes) << body.index();
   }
-  EXPECT_EQ(seen, std::vector<bool>(seen.size(), true))
+  EXPECT_EQ(is_type_covered, std::vector<bool>(is_type_covered.size(), true))
       << "AllMessageTypes() is missing a message type";
 }
 
@@ -117,11 +117,11 @@ struct InvalidMessageCase {
 };
 
 TEST(PeerCodecTest, RejectsInvalidMessages) {
-  constexpr uint64_t kHuge = uint64_t{1} << 62;
+  constexpr uint64_t kHugeNumber = uint64_t{1} << 62;
   const MessageBody accept = paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)};
   const MessageBody promise = paxos::Promise{
       kBallot, Slot(6), {{Slot(8), kBallot, Value()}, {Slot(10), kBallot, Value()}}, Slot(7)};
-  const MessageBody promise_with_withheld = paxos::Promise{
+  const MessageBody promise_with_withheld_votes = paxos::Promise{
       kBallot, Slot(6), {}, Slot(7), {{Slot(8), Slot(9), kBallot}, {Slot(10), Slot(10), kBallot}}};
   const MessageBody learned = paxos::Learned{{{Slot(1), Value()}, {Slot(2), Value()}}, Slot(3)};
   const MessageBody forward = paxos::Forward{kBallot, 1, 3, {Command{{NodeId(5), 8}, "p"}}};
@@ -133,9 +133,9 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
       {"no round", accept, [](auto& m) { m.mutable_accept()->mutable_ballot()->set_round(0); }},
       {"no node", accept, [](auto& m) { m.mutable_accept()->mutable_ballot()->set_node(0); }},
       {"huge round", accept,
-       [](auto& m) { m.mutable_accept()->mutable_ballot()->set_round(kHuge); }},
+       [](auto& m) { m.mutable_accept()->mutable_ballot()->set_round(kHugeNumber); }},
       {"no slot", accept, [](auto& m) { m.mutable_accept()->set_slot(0); }},
-      {"huge slot", accept, [](auto& m) { m.mutable_accept()->set_slot(kHuge); }},
+      {"huge slot", accept, [](auto& m) { m.mutable_accept()->set_slot(kHugeNumber); }},
       {"huge chosen_through", accept,
        [](auto& m) { m.mutable_accept()->set_chosen_through(~0ull); }},
       {"no value", accept, [](auto& m) { m.mutable_accept()->clear_value(); }},
@@ -155,13 +155,13 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->clear_ballot(); }},
       {"promise with bad value", promise,
        [](auto& m) { m.mutable_promise()->mutable_accepted(1)->set_value(""); }},
-      {"promise with overlapping withheld ranges", promise_with_withheld,
+      {"promise with overlapping withheld ranges", promise_with_withheld_votes,
        [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_first(9); }},
-      {"promise with an inverted withheld range", promise_with_withheld,
+      {"promise with an inverted withheld range", promise_with_withheld_votes,
        [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_last(9); }},
-      {"promise with an unbounded withheld range", promise_with_withheld,
-       [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_last(kHuge); }},
-      {"promise with a withheld vote below the reported range", promise_with_withheld,
+      {"promise with an unbounded withheld range", promise_with_withheld_votes,
+       [](auto& m) { m.mutable_promise()->mutable_withheld(1)->set_last(kHugeNumber); }},
+      {"promise with a withheld vote below the reported range", promise_with_withheld_votes,
        [](auto& m) { m.mutable_promise()->mutable_withheld(0)->set_first(7); }},
       {"learned with a gap", learned,
        [](auto& m) { m.mutable_learned()->mutable_values(1)->set_slot(3); }},
@@ -187,14 +187,14 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
 }
 
 TEST(PeerCodecTest, RejectsTruncatedAndUnknownMessages) {
-  // Truncation at any point must be rejected.
+  // A message must be rejected no matter where it is truncated.
   const std::string encoded =
       Serialize(MakeMessage(paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)}));
   for (size_t size = 0; size < encoded.size(); size += 7) {
     EXPECT_EQ(Parse(encoded.substr(0, size)).status().code(), absl::StatusCode::kInvalidArgument)
         << size;
   }
-  // A message type from a future release: field 99, length 1.
+  // Simulate a message type from a future release, with field number 99 and a one-byte body.
   const std::string unknown_message("\x08\x01\x9a\x06\x01x", 6);
   const absl::Status status = Parse(unknown_message).status();
   EXPECT_EQ(status.code(), absl::StatusCode::kInvalidArgument);

@@ -1,4 +1,4 @@
-// Tests for peer admission and the connection lifecycle.
+// Tests which peers may connect, and how connections are opened, replaced and closed.
 
 #include <gtest/gtest.h>
 
@@ -29,13 +29,13 @@ TEST(PeerLinkTest, ReconnectsToRestartedPeerPromptly) {
   b.reset();
   // The disconnect is detected even though the link is idle.
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kUnavailable));
-  a.transport().Send({Heartbeat(a.id(), NodeId(2), 1)});  // Dropped.
+  a.transport().Send({Heartbeat(a.id(), NodeId(2), 1)});  // This message is dropped.
 
   b = std::make_unique<PeerNode>(2, [&](auto& options) { options.listen = address; });
   const absl::Time restart_time = absl::Now();
   b->transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
   ASSERT_TRUE(a.AwaitLink(NodeId(2), absl::StatusCode::kOk));
-  EXPECT_LT(absl::Now() - restart_time, absl::Seconds(3));  // 1 s plus slack for a loaded machine.
+  EXPECT_LT(absl::Now() - restart_time, absl::Seconds(3));  // 1 s, plus slack for a busy machine.
   a.transport().Send({Heartbeat(a.id(), NodeId(2), 2)});
   ASSERT_TRUE(b->AwaitReceived(1));
   EXPECT_EQ(RoundOf(b->received()[0]), 2u);
@@ -76,7 +76,7 @@ TEST(PeerLinkTest, ClosesStreamsOfRemovedMembers) {
 }
 
 // A lagging node cannot determine whether an unknown peer was removed or has just been added.
-TEST(PeerLinkTest, AcceptsUnknownPeerOnceAdded) {
+TEST(PeerLinkTest, AcceptsUnknownPeerAfterItIsAdded) {
   PeerNode a(1), b(2);
   b.transport().SetPeers({}, 1);
   a.transport().SetPeers({{b.id(), {b.url()}}}, 1);
@@ -118,7 +118,7 @@ bool AwaitLinkError(PeerNode& node, NodeId peer, absl::string_view text) {
   });
 }
 
-TEST(PeerLinkTest, ConnectsOnSimultaneousDial) {
+TEST(PeerLinkTest, ConnectsWhenBothSidesDialSimultaneously) {
   for (int round = 0; round < 50; ++round) {
     PeerNode a(1), b(2);
     std::thread dial_thread([&] { b.transport().SetPeers({{a.id(), {a.url()}}}, 1); });
@@ -129,7 +129,7 @@ TEST(PeerLinkTest, ConnectsOnSimultaneousDial) {
 }
 
 // `stale_node` simulates an old process that disappeared without closing its socket.
-TEST(PeerLinkTest, MovedMemberReplacesStaleConnection) {
+TEST(PeerLinkTest, ConnectionFromNewAddressReplacesStaleConnection) {
   for (const uint64_t moved_id : {1, 3}) {
     PeerNode local_node(2), stale_node(moved_id), moved_node(moved_id);
     stale_node.transport().SetPeers({{local_node.id(), {kUnreachableUrl}}}, 1);
@@ -178,14 +178,14 @@ TEST(PeerLinkTest, NeverDialsHttpsUrlInPlaintext) {
   EXPECT_TRUE(AwaitLinkError(a, b.id(), "--peer-trusted-ca-file"));
 }
 
-TEST(PeerLinkTest, HungLookupDoesNotBlockOtherPeersOrShutdown) {
+TEST(PeerLinkTest, HungDnsLookupDoesNotBlockOtherPeersOrShutdown) {
   const auto unblock_lookup = std::make_shared<Event>();
-  const auto hung_lookups = std::make_shared<std::atomic<int>>(0);
+  const auto hung_lookup_count = std::make_shared<std::atomic<int>>(0);
   PeerNode c(3);
   auto a = std::make_unique<PeerNode>(1, [&](PeerTransportOptions& options) {
     options.resolver = [=, address = c.address()](const std::string& name) {
       if (name == "hung:1") {
-        ++*hung_lookups;
+        ++*hung_lookup_count;
         unblock_lookup->WaitWithTimeout(absl::InfiniteDuration());
       }
       return Resolve(address, /*numeric_only=*/true);
@@ -196,7 +196,7 @@ TEST(PeerLinkTest, HungLookupDoesNotBlockOtherPeersOrShutdown) {
       {{NodeId(2), {*ParseUrl("http://hung:1")}}, {c.id(), {*ParseUrl("http://fine:1")}}}, 1);
   EXPECT_TRUE(a->AwaitLink(c.id(), absl::StatusCode::kOk));
   EXPECT_TRUE(AwaitLinkError(*a, NodeId(2), "http://hung:1: name resolution has not finished"));
-  EXPECT_EQ(hung_lookups->load(), 1);
+  EXPECT_EQ(hung_lookup_count->load(), 1);
   a.reset();
   unblock_lookup->Notify();
 }

@@ -14,7 +14,7 @@ using paxos::Message;
 namespace {
 
 // Serves kSnapshotFiles in chunks of at most three bytes.
-class Snapshot final : public group::SnapshotSource {
+class DefaultSnapshot final : public group::SnapshotSource {
  public:
   std::string descriptor() const override { return "three files"; }
   uint32_t file_count() const override { return static_cast<uint32_t>(kSnapshotFiles.size()); }
@@ -67,15 +67,15 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
          uint64_t snapshot_id) -> absl::StatusOr<std::shared_ptr<const group::SnapshotSource>> {
     if (snapshot_id != 0 && snapshot_id != 5) return absl::NotFoundError("no such snapshot");
     EXPECT_EQ(min_slot, Slot(3));
-    return std::make_shared<const Snapshot>();
+    return std::make_shared<const DefaultSnapshot>();
   };
   options.hash_store = [this](kv::Revision revision,
-                              kv::IsCancelled is_cancelled) -> absl::StatusOr<kv::HashResponse> {
+                              kv::IsCancelled is_canceled) -> absl::StatusOr<kv::HashResponse> {
     if (revision > kStoreHash.revision) {
       hash_started_.Notify();
       const Event never_notified;
-      while (!is_cancelled()) never_notified.WaitWithTimeout(absl::Milliseconds(1));
-      hash_cancelled_.Notify();
+      while (!is_canceled()) never_notified.WaitWithTimeout(absl::Milliseconds(1));
+      hash_canceled_.Notify();
       return absl::CancelledError("cancelled");
     }
     if (revision < kStoreHash.revision) return absl::OutOfRangeError("compacted");
@@ -108,8 +108,8 @@ PeerNode::PeerNode(uint64_t id, const std::function<void(PeerTransportOptions&)>
   if (configure) configure(options);
   auto transport = PeerTransport::Start(options, [this](std::vector<Message> messages) {
     absl::MutexLock lock(&mutex_);
-    const auto released = [this] { return !receive_blocked_; };
-    mutex_.Await(absl::Condition(&released));
+    const auto is_unblocked = [this] { return !receive_blocked_; };
+    mutex_.Await(absl::Condition(&is_unblocked));
     for (Message& message : messages) received_.push_back(std::move(message));
   });
   EXPECT_TRUE(transport.ok()) << transport.status();

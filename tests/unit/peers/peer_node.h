@@ -1,4 +1,5 @@
-// An in-process peer transport that records its messages and events.
+// A test node that runs a peer transport in the test process and records the messages and events
+// that it receives.
 #ifndef SYNOD_TESTS_UNIT_PEERS_PEER_NODE_H_
 #define SYNOD_TESTS_UNIT_PEERS_PEER_NODE_H_
 
@@ -40,19 +41,19 @@ class HugeSnapshot final : public group::SnapshotSource {
   uint32_t file_count() const override { return 1; }
   uint64_t FileBytes(uint32_t) const override { return uint64_t{1} << 40; }
   absl::StatusOr<std::string> Read(uint32_t, uint64_t) const override {
-    ++reads;
+    ++read_count;
     return std::string(1 << 20, 's');
   }
 
-  mutable std::atomic<int> reads{0};
+  mutable std::atomic<int> read_count{0};
 };
 
-// Result of hashing a PeerNode's store at revision 10. Older revisions are reported as compacted.
-// Hashing a newer revision blocks until the call is canceled.
+// The result of hashing a PeerNode's store at revision 10. Older revisions are reported as
+// compacted. Hashing a newer revision blocks until the call is canceled.
 inline constexpr kv::HashResponse kStoreHash{.hash = 123, .compact_revision = 4, .revision = 10};
 
-// A peer with fake call handlers. It accepts joins from http://known:1, serves the default
-// snapshot, hashes its store, and adds members while it is the leader.
+// A peer with fake call handlers. It accepts join requests for the peer URL http://known:1, serves
+// the default snapshot, hashes its store, and adds members while it is the leader.
 class PeerNode {
  public:
   // `configure` may change the options of the transport before it starts.
@@ -66,7 +67,8 @@ class PeerNode {
   Url url() const { return {"http", {"127.0.0.1", transport_->port()}}; }
   Callee callee(const PeerNode& peer) { return {transport_.get(), peer.id()}; }
 
-  // Blocks or unblocks the receive callback. Production callbacks must never block.
+  // Blocks or unblocks the receive callback. Blocking simulates a slow peer; a production callback
+  // must never block.
   void SetReceiveBlocked(bool blocked) {
     absl::MutexLock lock(&mutex_);
     receive_blocked_ = blocked;
@@ -74,33 +76,34 @@ class PeerNode {
 
   bool AwaitLink(NodeId peer, absl::StatusCode code) {
     absl::MutexLock lock(&mutex_);
-    const auto reached = [&] {
+    const auto is_satisfied = [&] {
       const auto found = link_reports_.find(peer);
       return found != link_reports_.end() && found->second.back().code() == code;
     };
-    return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPeerTestTimeout);
+    return mutex_.AwaitWithTimeout(absl::Condition(&is_satisfied), kPeerTestTimeout);
   }
 
   bool AwaitReceived(size_t count) {
     absl::MutexLock lock(&mutex_);
-    const auto reached = [&] { return received_.size() >= count; };
-    return mutex_.AwaitWithTimeout(absl::Condition(&reached), kPeerTestTimeout);
+    const auto is_satisfied = [&] { return received_.size() >= count; };
+    return mutex_.AwaitWithTimeout(absl::Condition(&is_satisfied), kPeerTestTimeout);
   }
 
-  // Wait until a blocking hash call has started or has been canceled, respectively.
+  // These methods wait until a blocking hash call has started or has been canceled, respectively.
   bool AwaitHashing() const { return hash_started_.WaitWithTimeout(kPeerTestTimeout); }
-  bool AwaitHashCancelled() const { return hash_cancelled_.WaitWithTimeout(kPeerTestTimeout); }
+  bool AwaitHashCanceled() const { return hash_canceled_.WaitWithTimeout(kPeerTestTimeout); }
 
   void BecomeLeader() {
     absl::MutexLock lock(&mutex_);
     is_leader_ = true;
   }
-  // Holds subsequent membership changes until TakeHeldChange() is called or the node is destroyed.
+  // Leaves subsequent membership change requests unanswered until TakeHeldChange() is called or the
+  // node is destroyed.
   void HoldChanges() {
     absl::MutexLock lock(&mutex_);
     holds_changes_ = true;
   }
-  // The lease queries received in one call. The test must call `done` with a result for each.
+  // The lease queries received in one call. The test must call `done` with one result per query.
   struct LeaseCall {
     std::vector<cluster::LeaseQuery> queries;
     cluster::LeaseResultsCallback done;
@@ -121,7 +124,8 @@ class PeerNode {
     absl::MutexLock lock(&mutex_);
     return introductions_[peer];
   }
-  // Waits until the leader holds a change, and returns its callback, which the test must call.
+  // Waits until a membership change request is being held (see HoldChanges()) and returns its
+  // callback. The test must call the callback.
   cluster::MemberChangeCallback TakeHeldChange() {
     absl::MutexLock lock(&mutex_);
     const auto has_held_change = [this] { return !held_changes_.empty(); };
@@ -142,7 +146,7 @@ class PeerNode {
  private:
   const NodeId id_;
   Event hash_started_;
-  Event hash_cancelled_;
+  Event hash_canceled_;
   absl::Mutex mutex_;
   std::map<NodeId, std::vector<absl::Status>> link_reports_;
   std::vector<paxos::Message> received_;
@@ -153,15 +157,15 @@ class PeerNode {
   std::vector<cluster::MemberChangeCallback> held_changes_;
   std::deque<LeaseCall> lease_calls_;
   absl::Duration change_timeout_;
-  // Must be last because its callbacks use the other fields.
+  // Declared last so that it is destroyed first, because its callbacks use the other fields.
   std::unique_ptr<PeerTransport> transport_;
 };
 
 // Makes `a` and `b` dial each other.
 void ConnectBothWays(PeerNode& a, PeerNode& b);
 
-// Makes `dialer` connect to `acceptor`. The acceptor gets an unreachable URL for the dialer.
-// Returns whether both nodes report the link as up.
+// Makes `dialer` connect to `acceptor`. The acceptor cannot dial back, because it is given an
+// unreachable URL for the dialer. Returns whether both nodes report the link as up.
 bool ConnectOneWay(PeerNode& dialer, PeerNode& acceptor);
 
 }  // namespace synod::peers

@@ -88,9 +88,10 @@ TEST_F(PeerPortTest, RejectsOversizedMessageBeforeHello) {
 
 TEST_F(PeerPortTest, ClosesOnlyConnectionsWithIncompleteHandshake) {
   Handshake();
-  const auto idle = test::RawPeer::Connect(node_.transport().port());
+  const auto idle_client = test::RawPeer::Connect(node_.transport().port());
   EXPECT_TRUE(test::RunUntil(
-      {raw_client_.get(), idle.get()}, [&] { return idle->closed(); }, kPeerTestTimeout));
+      {raw_client_.get(), idle_client.get()}, [&] { return idle_client->closed(); },
+      kPeerTestTimeout));
   EXPECT_TRUE(test::SyncWithServer(*raw_client_));
   EXPECT_TRUE(node_.link_status(kCaller).ok());
 }
@@ -126,7 +127,7 @@ TEST_F(PeerPortTest, RejectsProtocolVersionMismatch) {
   EXPECT_EQ(AwaitStatus(Open(kJoinPath, GrpcFrame(join), /*end=*/true)), expected);
 }
 
-TEST_F(PeerPortTest, DiscardsEntireInvalidEnvelope) {
+TEST_F(PeerPortTest, DiscardsEntireEnvelopeIfOneMessageIsInvalid) {
   const int32_t exchange_stream = Handshake();
   paxos::v1::Envelope invalid_envelope;
   EncodeMessage(Heartbeat(kCaller, node_.id(), 1), *invalid_envelope.add_messages());
@@ -136,23 +137,23 @@ TEST_F(PeerPortTest, DiscardsEntireInvalidEnvelope) {
   EXPECT_TRUE(node_.received().empty());
 }
 
-// A client that does not read simulates a slow network.
+// The client simulates a slow network by not reading from its socket.
 TEST_F(PeerPortTest, HeartbeatOvertakesQueuedSnapshotData) {
-  constexpr uint64_t kChunks = 8;
+  constexpr uint64_t kChunkCount = 8;
   raw_client_->SendSettings({{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 64 << 20}});
   raw_client_->IncreaseConnectionWindow(64 << 20);
   const int32_t exchange_stream = Handshake();
   const size_t hello_bytes = raw_client_->stream(exchange_stream).data.size();
   paxos::v1::Envelope envelope;
   envelope.mutable_request()->mutable_open_snapshot();
-  for (uint64_t id = 1; id <= 1 + kChunks; ++id) {
+  for (uint64_t id = 1; id <= 1 + kChunkCount; ++id) {
     envelope.mutable_request()->set_id(id);
     raw_client_->Send(snapshot_stream_, GrpcFrame(envelope), /*end=*/false);
     envelope.mutable_request()->mutable_read_snapshot();
   }
   raw_client_->Step(/*timeout_ms=*/0);
-  ASSERT_TRUE(
-      testing::Await(kPeerTestTimeout, [&] { return snapshot_->reads.load() == int{kChunks}; }));
+  ASSERT_TRUE(testing::Await(kPeerTestTimeout,
+                             [&] { return snapshot_->read_count.load() == int{kChunkCount}; }));
   // SetPeers() synchronizes with the event loop, so the chunks are queued before the heartbeat.
   node_.transport().SetPeers({{kCaller, {kUnreachableUrl}}}, 1);
   node_.transport().Send({Heartbeat(node_.id(), kCaller, 1)});
@@ -168,7 +169,7 @@ TEST_F(PeerPortTest, HeartbeatOvertakesQueuedSnapshotData) {
   EXPECT_LT(bytes_before_heartbeat, size_t{1} << 20);
 }
 
-TEST_F(PeerPortTest, LimitsCallsPerPeer) {
+TEST_F(PeerPortTest, LimitsConcurrentCallsPerPeer) {
   node_.BecomeLeader();
   node_.HoldChanges();
   const int32_t exchange_stream = Handshake();

@@ -19,16 +19,16 @@ TEST(PeerTransportTest, DeliversMessagesBothWaysInOrder) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
 
-  constexpr uint64_t kCount = 5'000;
-  for (uint64_t i = 0; i < kCount; ++i) {
+  constexpr uint64_t kMessageCount = 5'000;
+  for (uint64_t i = 0; i < kMessageCount; ++i) {
     a.transport().Send({Heartbeat(a.id(), b.id(), i)});
     b.transport().Send({Heartbeat(b.id(), a.id(), i)});
   }
-  ASSERT_TRUE(b.AwaitReceived(kCount));
-  ASSERT_TRUE(a.AwaitReceived(kCount));
+  ASSERT_TRUE(b.AwaitReceived(kMessageCount));
+  ASSERT_TRUE(a.AwaitReceived(kMessageCount));
   const std::vector<Message> received_by_a = a.received();
   const std::vector<Message> received_by_b = b.received();
-  for (uint64_t i = 0; i < kCount; ++i) {
+  for (uint64_t i = 0; i < kMessageCount; ++i) {
     ASSERT_EQ(RoundOf(received_by_a[i]), i);
     ASSERT_EQ(RoundOf(received_by_b[i]), i);
     ASSERT_EQ(received_by_b[i].from, a.id());
@@ -36,7 +36,7 @@ TEST(PeerTransportTest, DeliversMessagesBothWaysInOrder) {
   }
 }
 
-TEST(PeerTransportTest, DeliversMessagesAboveDefaultGrpcLimit) {
+TEST(PeerTransportTest, DeliversMessagesLargerThanDefaultGrpcLimit) {
   PeerNode a(1), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
   a.transport().Send({Accept(a.id(), b.id(), 20 << 20)});
@@ -56,15 +56,16 @@ TEST(PeerTransportTest, DropsMessagesToUnknownPeers) {
   EXPECT_EQ(RoundOf(b.received()[0]), 2u);
 }
 
-TEST(PeerTransportTest, BoundsQueueOfSlowPeer) {
+TEST(PeerTransportTest, LimitsSendQueueForSlowPeer) {
   constexpr size_t kQueueBytes = 1 << 20;
   constexpr size_t kMessageBytes = 64 << 10;
   PeerNode a(1, [](PeerTransportOptions& options) { options.max_queue_bytes = kQueueBytes; }), b(2);
   ASSERT_TRUE(ConnectOneWay(a, b));
   b.SetReceiveBlocked(true);
-  // Send 256 MiB, far more than the queue, one envelope and the connection's buffers can hold.
-  constexpr size_t kCount = 4'096;
-  for (size_t i = 0; i < kCount; ++i) a.transport().Send({Accept(a.id(), b.id(), kMessageBytes)});
+  // Send 256 MiB, far more than can be buffered in the queue and on the connection.
+  constexpr size_t kMessageCount = 4'096;
+  for (size_t i = 0; i < kMessageCount; ++i)
+    a.transport().Send({Accept(a.id(), b.id(), kMessageBytes)});
   b.SetReceiveBlocked(false);
 
   // Heartbeats sent now arrive after all messages that were not dropped.
@@ -80,7 +81,7 @@ TEST(PeerTransportTest, BoundsQueueOfSlowPeer) {
     delivered_accepts += std::holds_alternative<paxos::Accept>(message.body) ? 1 : 0;
   }
   EXPECT_GT(delivered_accepts, 0u);
-  EXPECT_LT(delivered_accepts, kCount / 2) << "nothing was dropped";
+  EXPECT_LT(delivered_accepts, kMessageCount / 2) << "too few messages were dropped";
 }
 
 TEST(PeerTransportTest, ReportsAddressWhenPortIsInUse) {

@@ -1,6 +1,6 @@
-// Crashes the log at every disk operation and compares it against a reference model. After each
-// restart, the log must hold a prefix of the appended records that includes all acknowledged
-// records.
+// Simulates a crash at every disk operation and compares the recovered log against a reference
+// model. After each restart, the log must hold a prefix of the appended records. The prefix must
+// include all acknowledged records, that is, all records for which Sync() succeeded.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -23,7 +23,8 @@ class CrashingLog {
  public:
   explicit CrashingLog(uint64_t seed) : random_(seed) {}
 
-  // Runs a random workload until `failing_operation` fails, then crashes and restarts.
+  // Runs a random workload until disk operation number `failing_operation` fails, then crashes and
+  // restarts.
   void RunAndCrash(uint64_t failing_operation) {
     env_.FailFrom(failing_operation);
     RunWorkload();
@@ -36,7 +37,7 @@ class CrashingLog {
     Recover();
   }
 
-  uint64_t failures() const { return failures_; }
+  uint64_t failure_count() const { return failure_count_; }
 
  private:
   absl::Status Open() {
@@ -55,7 +56,7 @@ class CrashingLog {
   void RunWorkload() {
     absl::Status status = Open();
     for (int step = 0; step < 60 && status.ok(); ++step) status = Step();
-    failures_ += !status.ok();
+    failure_count_ += !status.ok();
   }
 
   absl::Status Step() {
@@ -106,8 +107,8 @@ class CrashingLog {
     EXPECT_TRUE(HasValidIncarnations(state))
         << "incarnations match neither the last synced record nor a later one";
     EXPECT_THAT(log_->damage(), ::testing::IsEmpty());
-    // Drop the lost records, which were never acknowledged. Promises that survived without their
-    // records remain in effect.
+    // Remove the lost records, which were never acknowledged, from the model. The promised ballot
+    // is stored separately from the records and may have survived, so add it back.
     model_.records.resize(num_surviving);
     model_.records.push_back(paxos::PromiseRecord{state.promised});
     if (state.may_vote) model_.records.push_back(MayVote(state.incarnations));
@@ -115,7 +116,8 @@ class CrashingLog {
     log_.reset();
   }
 
-  // Returns whether the incarnations match the last acknowledged record or a later one.
+  // Returns whether the recovered peer incarnations (the IDs of the peers' logs) match the last
+  // acknowledged record or a later record.
   bool HasValidIncarnations(const LogState& state) const {
     for (size_t count = num_acknowledged_; count <= model_.records.size(); ++count) {
       if (model_.Replay(count).incarnations == state.incarnations) return true;
@@ -132,7 +134,7 @@ class CrashingLog {
   Slot requested_truncation_;
   uint64_t round_ = 1;
   uint64_t last_value_ = 0;
-  uint64_t failures_ = 0;
+  uint64_t failure_count_ = 0;
 };
 
 TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveCrashAtEveryOperation) {
@@ -146,7 +148,7 @@ TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveCrashAtEveryOperation) {
 }
 
 TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
-  uint64_t failures = 0;
+  uint64_t failure_count = 0;
   for (uint64_t seed = 1; seed <= 40; ++seed) {
     SCOPED_TRACE(seed);
     CrashingLog log(seed);
@@ -155,14 +157,15 @@ TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
       log.RunAndCrash(1 + crash_points.Below(250));
       if (::testing::Test::HasFatalFailure()) return;
     }
-    failures += log.failures();
+    failure_count += log.failure_count();
   }
-  EXPECT_GT(failures, 200) << "too few crash points were reached";
+  EXPECT_GT(failure_count, 200) << "too few crash points were reached";
 }
 
-// Opens the log, promises a ballot and closes the log. Also stores enough peer incarnations that a
-// manifest copy spans several sectors, all of which change in every round.
-absl::Status PromiseRound(Env& env, uint64_t round) {
+// Opens the log, promises a ballot and closes the log. Also stores so many peer incarnations that
+// each of the two copies of the manifest spans several sectors. All of these sectors change in
+// every round.
+absl::Status WritePromiseForRound(Env& env, uint64_t round) {
   AcceptorLogOptions options = Options();
   options.segment_bytes = 16 << 10;
   auto log = AcceptorLog::Open(&env, options);
@@ -173,24 +176,24 @@ absl::Status PromiseRound(Env& env, uint64_t round) {
   return status.ok() ? (*log)->Sync() : status;
 }
 
-// Kills one process at each possible operation, then cuts power to the next process at each
-// possible operation. This could tear both the manifest copy that the first process left in the
-// page cache and the copy that the second process was writing.
+// Kills the process, restarts it and then cuts the power, trying every pair of crash points. The
+// risk is that the power loss tears both copies of the manifest: the copy that the first process
+// left in the page cache and the copy that the second process was writing.
 TEST(AcceptorLogCrashTest, ConsecutiveCrashesCorruptAtMostOneManifestCopy) {
   bool first_finished = false;
   for (uint64_t first_crash_point = 1; !first_finished; ++first_crash_point) {
     bool second_finished = false;
     for (uint64_t second_crash_point = 1; !second_finished; ++second_crash_point) {
       FaultEnv env;
-      ASSERT_TRUE(PromiseRound(env, 1).ok());
+      ASSERT_TRUE(WritePromiseForRound(env, 1).ok());
       env.FailFrom(first_crash_point);
-      first_finished = PromiseRound(env, 2).ok();
+      first_finished = WritePromiseForRound(env, 2).ok();
       env.RestartProcess();
       env.FailFrom(second_crash_point);
-      second_finished = PromiseRound(env, 3).ok();
+      second_finished = WritePromiseForRound(env, 3).ok();
       Random random(100 * first_crash_point + second_crash_point);
       env.PowerCycle(random);
-      const absl::Status status = PromiseRound(env, 4);
+      const absl::Status status = WritePromiseForRound(env, 4);
       ASSERT_TRUE(status.ok()) << first_crash_point << ", " << second_crash_point << ": " << status;
     }
   }

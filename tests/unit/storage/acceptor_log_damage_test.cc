@@ -1,6 +1,7 @@
-// Corrupts each byte of an acknowledged log, including values and headers. The log must open, and
-// each record must be read intact, reported with a bound on its ballot, or covered by lost_through.
-// No record may be lost silently, and no stale vote may be treated as chosen.
+// Corrupts each byte of a fully synced log, including values and headers. The log must still open.
+// Each record must either be read back intact or be reported as lost. A report gives the record's
+// slot and an upper bound on its ballot (LogState::unknown_votes), or only the bound
+// (LogState::lost_through). No stale vote may be treated as chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -24,12 +25,13 @@ using ::testing::Not;
 using AcceptorLogDamageTest = DamagedLogTest;
 
 TEST_F(AcceptorLogDamageTest, EveryBitFlipIsHarmlessOrReported) {
-  // Drop the manifest padding and the reserve segment, so that testing every byte is fast enough.
+  // Remove the manifest padding and the unused preallocated segment, so that testing every byte is
+  // fast enough.
   for (const char copy : {'a', 'b'}) env_.Contents(ManifestPath("log", copy)).resize(512);
   ASSERT_TRUE(env_.Remove(RecordsFile(4)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(4)).ok());
-  int num_reported = 0;
-  int num_rejected = 0;
+  int num_reported_losses = 0;
+  int num_failed_opens = 0;
   for (const std::string& path : env_.Paths()) {
     const std::string& contents = env_.Contents(path);
     for (size_t offset = 0; offset < contents.size(); ++offset) {
@@ -41,18 +43,18 @@ TEST_F(AcceptorLogDamageTest, EveryBitFlipIsHarmlessOrReported) {
       image->Contents(path)[offset] ^= static_cast<char>(1 << (offset % 8));
       const auto outcome = CheckRecovery(*image, path + " byte " + std::to_string(offset));
       if (!outcome) {
-        ++num_rejected;
+        ++num_failed_opens;
         EXPECT_EQ(path, IdentityPath("log")) << offset;
       } else {
-        num_reported += !outcome->intact;
+        num_reported_losses += !outcome->intact;
         EXPECT_TRUE(outcome->intact || outcome->num_unknown_votes > 0)
             << path << " byte " << offset;
       }
       if (HasFailure()) return;
     }
   }
-  EXPECT_GT(num_reported, 16000) << "a flip in any value byte must be reported";
-  EXPECT_GT(num_rejected, 50);
+  EXPECT_GT(num_reported_losses, 16000) << "a flip in any value byte must be reported";
+  EXPECT_GT(num_failed_opens, 50);
 }
 
 TEST_F(AcceptorLogDamageTest, ReportIncludesFileOffsetSlotAndBallot) {
@@ -72,7 +74,7 @@ TEST_F(AcceptorLogDamageTest, ReportIncludesFileOffsetSlotAndBallot) {
   EXPECT_EQ(state.unknown_votes[0].bound, (paxos::Ballot{3, NodeId(1)}))
       << "the bound must be exact";
   EXPECT_EQ(state.lost_through, paxos::Ballot()) << "only one record is lost";
-  // The slots before the corrupt record can still be read for catch-up.
+  // The slots before the corrupt record can still be read and sent to lagging peers.
   EXPECT_EQ(log->ReadValues(Slot(1), Slot(16), 1 << 20).value().size(), 4);
 }
 
@@ -85,7 +87,7 @@ TEST_F(AcceptorLogDamageTest, IdentifiesSlotOfCorruptBatchHeader) {
 }
 
 // A learned record is not a vote. Any vote in the slot is stored in a separate record.
-TEST_F(AcceptorLogDamageTest, LostLearnedRecordImpliesNoLostVote) {
+TEST_F(AcceptorLogDamageTest, LosingLearnedRecordDoesNotLoseVote) {
   std::string& records = env_.Contents(RecordsFile(2));
   const size_t offset = records.find("212....");
   ASSERT_NE(offset, std::string::npos);
@@ -94,14 +96,14 @@ TEST_F(AcceptorLogDamageTest, LostLearnedRecordImpliesNoLostVote) {
   ASSERT_EQ(log->State().unknown_votes.size(), 1);
   EXPECT_EQ(log->State().unknown_votes[0].slot, Slot(12));
   EXPECT_EQ(log->State().unknown_votes[0].bound, paxos::Ballot());
-  // The vote that the learned value replaced must not be treated as chosen, although the hint
-  // covers its slot.
+  // The vote that the learned value replaced must not be treated as chosen, even though its slot is
+  // at or below chosen_hint.
   EXPECT_GE(log->State().chosen_hint, Slot(12));
   EXPECT_TRUE(absl::IsOutOfRange(log->ReadValues(Slot(12), Slot(12), 1).status()));
 }
 
 // A lost batch may have held a vote for a slot that was learned later.
-TEST_F(AcceptorLogDamageTest, LostLearnedRecordAfterLostBatchesMayHideVote) {
+TEST_F(AcceptorLogDamageTest, LosingLearnedRecordReportsVoteInEarlierLostBatch) {
   ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
@@ -115,10 +117,11 @@ TEST_F(AcceptorLogDamageTest, LostLearnedRecordAfterLostBatchesMayHideVote) {
     if (offset != std::string::npos) records[offset + 10] ^= 1;
   }
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  const std::vector<paxos::UnknownVote> unknown = log->State().unknown_votes;
-  const auto lost_vote = std::find_if(unknown.begin(), unknown.end(),
-                                      [](const auto& vote) { return vote.slot == Slot(5); });
-  ASSERT_NE(lost_vote, unknown.end());
+  const std::vector<paxos::UnknownVote> unknown_votes_after_restart = log->State().unknown_votes;
+  const auto lost_vote =
+      std::find_if(unknown_votes_after_restart.begin(), unknown_votes_after_restart.end(),
+                   [](const auto& vote) { return vote.slot == Slot(5); });
+  ASSERT_NE(lost_vote, unknown_votes_after_restart.end());
   EXPECT_EQ(lost_vote->bound, (paxos::Ballot{6, NodeId(1)}));
 }
 
@@ -142,9 +145,11 @@ TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
   }
 }
 
-// A power loss may drop identifiers that were never synced. Later batches then prove that earlier
-// batches were durable. Only a corrupt last batch is indistinguishable from a torn tail.
-TEST_F(AcceptorLogDamageTest, OnlyLossOfLastBatchGoesUndetectedWithoutIdentifiers) {
+// Each record has an identifier in a separate file, which proves that the record was synced. A
+// power loss may drop the identifiers. Even then, the existence of a later batch proves that the
+// earlier batches were synced. Only corruption in the last batch is indistinguishable from a torn
+// write.
+TEST_F(AcceptorLogDamageTest, WithoutIdentifiersOnlyLossOfLastBatchIsUndetected) {
   std::string& identifiers = env_.Contents(IdentifiersFile(3));
   identifiers.assign(identifiers.size(), '\0');
   LogModel model_without_last_batch = model_;
@@ -176,7 +181,7 @@ TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
   std::string& records = env_.Contents(RecordsFile(3));
   const size_t offset = records.find("22....");
   ASSERT_NE(offset, std::string::npos);
-  records.replace(offset + 1000, 512, std::string(512, '\0'));  // a sector that was never persisted
+  records.replace(offset + 1000, 512, std::string(512, '\0'));  // This sector was never persisted.
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   EXPECT_TRUE(model_.Matches(*log, model_.records.size()));
   EXPECT_THAT(log->damage(), IsEmpty());

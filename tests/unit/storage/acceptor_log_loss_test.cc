@@ -1,5 +1,7 @@
-// Tests how the log reports missing or truncated files, unreadable sectors and unidentified losses,
-// across restarts, repairs and crashes during recovery.
+// Tests how the log reports missing files, truncated files and unreadable sectors, and how the
+// reports are affected by restarts, repairs and crashes during recovery. A loss is "unidentified"
+// if the log cannot tell which slots it affected. The log reports such a loss in
+// LogState::lost_through.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -47,8 +49,8 @@ TEST_F(AcceptorLogLossTest, RecoversFromMissingOrTruncatedFiles) {
       }
       const auto outcome = CheckRecovery(*image, label);
       ASSERT_TRUE(outcome) << label;
-      const bool unidentified_loss = id == 3;  // The last segment may have held more batches.
-      EXPECT_EQ(outcome->lost_through != paxos::Ballot(), unidentified_loss) << label;
+      const bool is_loss_unidentified = id == 3;  // The last segment may have held more batches.
+      EXPECT_EQ(outcome->lost_through != paxos::Ballot(), is_loss_unidentified) << label;
       if (!damage.in_records_file) {
         EXPECT_TRUE(outcome->intact) << label << ": all batches are intact";
       }
@@ -106,14 +108,14 @@ TEST_F(AcceptorLogLossTest, SlotsAfterTruncationPointStayUnknownWhenLostSegmentI
   ASSERT_TRUE(log->TruncateThrough(Slot(2)).ok());
   log.reset();
   log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
-  ASSERT_THAT(log->damage(), ::testing::IsEmpty()) << "the segment was freed";
+  ASSERT_THAT(log->damage(), ::testing::IsEmpty()) << "the lost segment must have been freed";
   const LogState state = log->State();
   EXPECT_EQ(state.truncated_through, Slot(2));
   std::vector<Slot> unknown_slots;
   for (const auto& vote : state.unknown_votes) {
     unknown_slots.push_back(vote.slot);
     EXPECT_EQ(vote.bound, (paxos::Ballot{6, NodeId(1)}))
-        << "the promised ballot at the time of the loss";
+        << "the bound must be the ballot that was promised at the time of the loss";
   }
   std::vector<Slot> missing_slots;
   for (Slot slot(3); slot < first_readable_slot; ++slot) missing_slots.push_back(slot);
@@ -139,8 +141,8 @@ TEST_F(AcceptorLogLossTest, UnreadableSectorAffectsOnlyItsBatches) {
   }
 }
 
-// Both the scan and later reads substitute zeros for an unreadable sector. If the checksum still
-// matches, the sector held zeros.
+// Both recovery and later reads substitute zeros for an unreadable sector. If the checksum still
+// matches, the sector really did contain only zeros.
 TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   {
     const auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
@@ -156,8 +158,9 @@ TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   EXPECT_TRUE(outcome->intact);
 }
 
-// The last batch is readable but may not have reached the disk, and a damaged segment is never
-// written again. A later loss of that batch must be detected.
+// Recovery can read the last batch of a damaged segment, but that batch may not have reached the
+// disk. Recovery cannot rewrite the batch, because a damaged segment is never written again. If the
+// batch is lost later, the log must detect the loss.
 TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
   std::string& records = env_.Contents(RecordsFile(3));
   records[records.find("18....") + 10] ^= 1;
@@ -190,7 +193,7 @@ TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
     }
     ASSERT_TRUE(env.SyncDir("log").ok());
   };
-  int num_interrupted = 0;
+  int num_interrupted_opens = 0;
   for (int kind = 0; kind < 4; ++kind) {
     const auto image = env_.Clone();
     inject_damage(*image, kind);
@@ -204,7 +207,7 @@ TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
         Random random(seed);
         env->FailFrom(crash_point);
         finished = AcceptorLog::Open(env.get(), DamagedLogOptions()).ok();
-        num_interrupted += !finished;
+        num_interrupted_opens += !finished;
         if (seed % 2 == 0) {
           env->RestartProcess();
         } else {
@@ -219,7 +222,7 @@ TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
       }
     }
   }
-  EXPECT_GT(num_interrupted, 100);
+  EXPECT_GT(num_interrupted_opens, 100);
 }
 
 TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
@@ -227,21 +230,22 @@ TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
   const auto read = [&](uint64_t first) { return log->ReadValues(Slot(first), Slot(8), 1 << 20); };
   EXPECT_EQ(read(3)->size(), 6);
   env_.MakeUnreadable(RecordsFile(1), env_.Contents(RecordsFile(1)).find("5...."), 1);
-  EXPECT_EQ(read(3)->size(), 2) << "stops before the unreadable slot";
+  EXPECT_EQ(read(3)->size(), 2) << "the read must stop before the unreadable slot";
   EXPECT_TRUE(absl::IsOutOfRange(read(5).status())) << "the caller must fall back to a snapshot";
   EXPECT_EQ(read(6)->size(), 3);
 }
 
-// Votes that precede the lost batches may have been superseded in those batches. The votes stay
-// suspect across restarts until a repair, regardless of later promises.
+// A vote that precedes the lost batches is suspect, because those batches may have contained a
+// newer vote for its slot. The vote must stay suspect across restarts and later promises, until the
+// log is repaired.
 TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   ASSERT_TRUE(env_.Remove(RecordsFile(3)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(3)).ok());
   auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
   const auto bounds = [&] {
-    std::map<Slot, paxos::Ballot> by_slot;
-    for (const auto& vote : log->State().unknown_votes) by_slot[vote.slot] = vote.bound;
-    return by_slot;
+    std::map<Slot, paxos::Ballot> bound_by_slot;
+    for (const auto& vote : log->State().unknown_votes) bound_by_slot[vote.slot] = vote.bound;
+    return bound_by_slot;
   };
   const auto initial_bounds = bounds();
   EXPECT_EQ(initial_bounds.at(Slot(16)), (paxos::Ballot{6, NodeId(1)}))
@@ -252,8 +256,9 @@ TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   EXPECT_EQ(bounds(), initial_bounds);
 }
 
-// A repair record depends on the learned records before it. If the repair became durable first, a
-// crash could leave a log that has lost votes but no longer reports the loss.
+// A repair record declares that the learned records before it have replaced the lost votes. If the
+// repair record became durable before those records, a crash could leave a log that has lost votes
+// but no longer reports the loss.
 TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
   ASSERT_TRUE(env_.Remove(RecordsFile(3)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(3)).ok());

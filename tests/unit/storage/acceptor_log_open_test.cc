@@ -1,4 +1,5 @@
-// Tests the identity, format and completeness checks on open, and the behavior on a full disk.
+// Tests that Open() checks the owner of the directory, the format versions and the presence of all
+// files. Also tests how the log behaves on a full disk.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -18,7 +19,7 @@ using ::testing::IsEmpty;
 
 using AcceptorLogOpenTest = AcceptorLogTest;
 
-TEST_F(AcceptorLogOpenTest, RejectsForeignDirectoryWithoutModifyingIt) {
+TEST_F(AcceptorLogOpenTest, RejectsDirectoryOfAnotherNodeWithoutModifyingIt) {
   Open();
   Write({Accepted(1, 1, ValueOf(1))});
   log_.reset();
@@ -33,7 +34,7 @@ TEST_F(AcceptorLogOpenTest, RejectsForeignDirectoryWithoutModifyingIt) {
   EXPECT_EQ(OpenStatus(foreign_options).code(), absl::StatusCode::kFailedPrecondition);
   ReplaceFormatLine(env_.Contents(IdentityPath("log")), "format 7");
   EXPECT_EQ(OpenStatus(Options()).code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_EQ(env_.operations(), 0);
+  EXPECT_EQ(env_.operation_count(), 0);
 }
 
 TEST_F(AcceptorLogOpenTest, DoesNotTreatMissingFilesAsNewLog) {
@@ -51,8 +52,9 @@ TEST_F(AcceptorLogOpenTest, DoesNotTreatMissingFilesAsNewLog) {
     ASSERT_TRUE(log.ok()) << path << ": " << log.status();
     EXPECT_EQ((*log)->State().promised, (paxos::Ballot{1, NodeId(1)})) << path;
     const bool is_manifest = path == ManifestPath("log", 'a') || path == ManifestPath("log", 'b');
-    const bool is_reserve = path == RecordsPath("log", 3) || path == IdentifiersPath("log", 3);
-    EXPECT_EQ((*log)->damage().empty(), is_manifest || is_reserve) << path;
+    const bool is_reserve_segment =
+        path == RecordsPath("log", 3) || path == IdentifiersPath("log", 3);
+    EXPECT_EQ((*log)->damage().empty(), is_manifest || is_reserve_segment) << path;
   }
 }
 
@@ -170,7 +172,7 @@ TEST_F(AcceptorLogOpenTest, ReportsLowSpaceWhileUsingReserveSegment) {
   absl::Status status;
   while (status.ok()) status = write();
   EXPECT_TRUE(absl::IsResourceExhausted(status)) << status;
-  EXPECT_EQ(slot - first_slot_in_reserve, 13) << "the reserve holds exactly one segment of records";
+  EXPECT_EQ(slot - first_slot_in_reserve, 13) << "exactly one segment must be held in reserve";
 
   // The last value was not acknowledged. It remains pending, and no later record may overtake it.
   EXPECT_TRUE(absl::IsResourceExhausted(log_->Append({{Accepted(99, 1, ValueOf(99))}})));
@@ -197,9 +199,9 @@ TEST_F(AcceptorLogOpenTest, ReusesFreedSegmentsOnFullDisk) {
   EXPECT_FALSE(log_->low_on_space());
 }
 
-// The manifest is preallocated, so this failure only occurs if the file was damaged. The pending
-// updates cannot be trusted afterward, so the error is sticky until a restart rewrites the
-// manifest.
+// The manifest is preallocated, so a write to it can run out of space only if the file was damaged.
+// The pending updates cannot be trusted after such a failure, so the log keeps returning an error
+// until a restart rewrites the manifest.
 TEST_F(AcceptorLogOpenTest, ManifestWriteFailureOnFullDiskIsFatal) {
   Open();
   env_.SetFull(true);

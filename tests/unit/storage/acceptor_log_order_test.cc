@@ -1,4 +1,5 @@
-// Tests write ordering rules that only matter when power or the disk fails between two writes.
+// Tests the order of the log's writes. The order matters only if the power or the disk fails
+// between two writes.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -30,8 +31,9 @@ paxos::Ballot ReadPromisedBallot(FaultEnv& env) {
   return log.ok() ? (*log)->State().promised : paxos::Ballot();
 }
 
-// After a failed sync, the newer manifest copy may exist only in the page cache. A promise that
-// Open() has read may be sent to a peer, so Open() must make both copies durable.
+// The manifest holds the promised ballot and is stored in two copies. After a failed sync, the
+// newer copy may exist only in the page cache. A promise that Open() has read may be sent to a
+// peer, so Open() must make both copies durable.
 TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
   for (uint64_t seed = 0; seed < kNumSeeds; ++seed) {
     FaultEnv env;
@@ -85,9 +87,10 @@ TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) 
   }
 }
 
-// Identifiers are synced when their segment is full. From then on, the slot and ballot of an
-// unreadable record are known.
-TEST(AcceptorLogOrderTest, FullSegmentIdentifiersSurvivePowerLoss) {
+// The slot and ballot of each record are also stored in a separate identifiers file, which is
+// synced when the segment is full. From then on, the log can determine the slot and ballot of an
+// unreadable record.
+TEST(AcceptorLogOrderTest, IdentifiersOfFullSegmentSurvivePowerLoss) {
   for (uint64_t seed = 0; seed < kNumSeeds; ++seed) {
     FaultEnv env;
     auto log = AcceptorLog::Open(&env, Options()).value();

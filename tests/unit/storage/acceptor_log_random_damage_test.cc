@@ -34,12 +34,12 @@ class RandomDamageScenario {
       for (uint64_t i = restart + random_.Below(3); i > 0; --i) faults += InjectDamage() + "; ";
       SCOPED_TRACE(faults);
       ASSERT_TRUE(env_.SyncDir("log").ok());
-      Check();
+      ReopenAndCheck();
     }
   }
 
-  int num_lost() const { return num_lost_; }
-  int num_stale() const { return num_stale_; }
+  int num_lost_values() const { return num_lost_values_; }
+  int num_stale_votes() const { return num_stale_votes_; }
 
  private:
   struct Vote {
@@ -85,7 +85,7 @@ class RandomDamageScenario {
                        ValueOf(chosen_values_[chosen_through_], random_.Below(700)));
     }
     const uint64_t slot = chosen_through_ + 1 + random_.Below(12);
-    // One value per slot and ballot.
+    // Only one value may be proposed for a given slot and ballot.
     Vote& vote = votes_[slot];
     if (vote.round < round_) vote = {round_, ++last_value_, random_.Below(700)};
     return Accepted(slot, round_, ValueOf(vote.value, vote.bytes), chosen_through_);
@@ -129,7 +129,7 @@ class RandomDamageScenario {
     }
   }
 
-  void Check() {
+  void ReopenAndCheck() {
     const auto log = Open(env_);
     ASSERT_NE(log, nullptr);
     const LogState state = log->State();
@@ -148,7 +148,7 @@ class RandomDamageScenario {
             << newest.value.Commands()[0].id.sequence;
         continue;
       }
-      ++num_lost_;
+      ++num_lost_values_;
       const bool is_reported =
           unknown_bounds.contains(slot) && unknown_bounds[slot] >= newest.ballot;
       // The only documented exception is the loss of the last batch together with its identifiers.
@@ -163,8 +163,8 @@ class RandomDamageScenario {
         EXPECT_EQ(value.value.Commands()[0].id.sequence, chosen_values_[slot])
             << "slot " << slot << ", hint " << state.chosen_hint;
       }
-      num_stale_ += !is_treated_as_chosen && chosen_values_.contains(slot) &&
-                    value.value.Commands()[0].id.sequence != chosen_values_[slot];
+      num_stale_votes_ += !is_treated_as_chosen && chosen_values_.contains(slot) &&
+                          value.value.Commands()[0].id.sequence != chosen_values_[slot];
     }
     EXPECT_LE(state.chosen_hint.value(), chosen_through_);
     // Every slot up to the chosen hint must be either readable or reported as unknown.
@@ -202,23 +202,23 @@ class RandomDamageScenario {
   uint64_t chosen_through_ = 0;
   uint64_t round_ = 1;
   uint64_t last_value_ = 0;
-  int num_lost_ = 0;
-  int num_stale_ = 0;
+  int num_lost_values_ = 0;
+  int num_stale_votes_ = 0;
 };
 
 TEST(AcceptorLogRandomDamageTest, ReportsAllLossesUnderCombinedFaults) {
-  int total_lost = 0;
-  int total_stale = 0;
+  int total_lost_values = 0;
+  int total_stale_votes = 0;
   for (uint64_t seed = 1; seed <= 600; ++seed) {
     SCOPED_TRACE(seed);
     RandomDamageScenario scenario(seed);
     scenario.Run();
-    total_lost += scenario.num_lost();
-    total_stale += scenario.num_stale();
+    total_lost_values += scenario.num_lost_values();
+    total_stale_votes += scenario.num_stale_votes();
     if (::testing::Test::HasFailure()) return;
   }
-  EXPECT_GT(total_lost, 5000);
-  EXPECT_GT(total_stale, 200) << "too few stale votes were exercised";
+  EXPECT_GT(total_lost_values, 5000);
+  EXPECT_GT(total_stale_votes, 200) << "too few stale votes were exercised";
 }
 
 }  // namespace

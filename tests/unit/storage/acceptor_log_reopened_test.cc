@@ -1,6 +1,8 @@
-// Tests slots whose chosen value was lost to corruption and in which the node then voted again.
-// Such a vote is legal, for example in response to a delayed message from a deposed leader. The
-// chosen hint predates the vote and does not imply that the vote was chosen.
+// Tests reopened slots. A slot is reopened if its chosen value was lost to corruption and the node
+// then voted in the slot again. Such a vote is legal, for example in response to a delayed message
+// from a deposed leader. The log's chosen hint (the slot through which all slots were known to be
+// chosen) was written before that vote, so the hint does not imply that the vote's value was
+// chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -60,7 +62,7 @@ TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosen) {
   VoteAgain();
 }
 
-TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosenAfterUnidentifiedLoss) {
+TEST_F(ReopenedSlotTest, NewVoteIsNotTreatedAsChosenAfterBatchHeaderIsLost) {
   LearnAndCorrupt(/*corrupt_header=*/true);
   VoteAgain();
 }

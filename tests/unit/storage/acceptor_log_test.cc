@@ -30,7 +30,8 @@ TEST_F(AcceptorLogTest, ReopenRecoversSyncedRecords) {
          Accepted(4, 5, ValueOf(30), 3)});
   Open();
   EXPECT_EQ(log_->State().promised, (paxos::Ballot{5, NodeId(1)}));
-  EXPECT_EQ(log_->State().chosen_hint, Slot(3)) << "from the accepted record";
+  EXPECT_EQ(log_->State().chosen_hint, Slot(3))
+      << "the hint must come from the last accepted record";
   const auto values = log_->ReadValues(Slot(1), Slot(9), 1 << 20).value();
   ASSERT_EQ(values.size(), 2);
   EXPECT_EQ(values[0].value, ValueOf(10));
@@ -39,7 +40,7 @@ TEST_F(AcceptorLogTest, ReopenRecoversSyncedRecords) {
   EXPECT_EQ(values[1].ballot, paxos::Ballot());
 }
 
-TEST_F(AcceptorLogTest, PrefersLearnedThenHighestBallotThenNewest) {
+TEST_F(AcceptorLogTest, PrefersLearnedValueThenHighestBallotThenNewestRecord) {
   Open();
   const auto read_value = [&] { return log_->ReadValues(Slot(1), Slot(1), 1).value()[0].value; };
   Write({Accepted(1, 5, ValueOf(50))});
@@ -74,7 +75,7 @@ TEST_F(AcceptorLogTest, AcceptedRecordImpliesPromise) {
 TEST_F(AcceptorLogTest, OneSyncCoversSeveralAppends) {
   Open();
   Write({Promise(1)});
-  const uint64_t syncs_before = env_.file_syncs();
+  const uint64_t syncs_before = env_.file_sync_count();
   std::vector<paxos::Record> records;
   for (uint64_t slot = 1; slot <= 20; ++slot) {
     records.push_back(Accepted(slot, 1, ValueOf(slot)));
@@ -82,12 +83,13 @@ TEST_F(AcceptorLogTest, OneSyncCoversSeveralAppends) {
   ASSERT_TRUE(log_->Append(absl::MakeSpan(records).first(10)).ok());
   ASSERT_TRUE(log_->Append(absl::MakeSpan(records).subspan(10)).ok());
   ASSERT_TRUE(log_->Sync().ok());
-  EXPECT_EQ(env_.file_syncs(), syncs_before + 1);
+  EXPECT_EQ(env_.file_sync_count(), syncs_before + 1);
   ASSERT_TRUE(log_->Sync().ok());
-  EXPECT_EQ(env_.file_syncs(), syncs_before + 1) << "no pending records";
+  EXPECT_EQ(env_.file_sync_count(), syncs_before + 1)
+      << "no sync is needed if no records are pending";
 }
 
-TEST_F(AcceptorLogTest, ReadValuesStopsAtGapLimitOrLastSlot) {
+TEST_F(AcceptorLogTest, ReadValuesStopsAtGapOrByteLimitOrLastSlot) {
   Open();
   for (const uint64_t slot : {1, 2, 3, 5, 6}) Write({Accepted(slot, 1, ValueOf(slot, 1000))});
   EXPECT_THAT(SlotsOf(log_->ReadValues(Slot(1), Slot(9), 1 << 20)), ElementsAre(1, 2, 3));
@@ -122,11 +124,11 @@ TEST_F(AcceptorLogTest, RecycledSegmentsDoNotExposeOldRecords) {
     Open();
     EXPECT_THAT(SlotsOf(log_->ReadAbove(Slot(round * 30 + 29))), ElementsAre(round * 30 + 30));
   }
-  // Segments were recycled, so only the latest segments and one spare remain.
+  // Segments were recycled, so only the latest segments and one preallocated segment remain.
   EXPECT_LE(env_.Paths().size(), 4 + 2 * 4);
 }
 
-TEST_F(AcceptorLogTest, RecyclingDuringReadReturnsOutOfRange) {
+TEST_F(AcceptorLogTest, ReadReturnsOutOfRangeIfSegmentIsRecycledConcurrently) {
   Open();
   WriteSlots(1, 60);
   env_.on_next_read = [&] {
@@ -146,7 +148,7 @@ TEST_F(AcceptorLogTest, RejectsOversizedValueAndStaysUsable) {
 TEST_F(AcceptorLogTest, SyncErrorIsSticky) {
   Open();
   Write({Accepted(1, 1, ValueOf(1))});
-  env_.FailFrom(2);  // the write succeeds, the sync does not
+  env_.FailFrom(2);  // The write succeeds, and the sync fails.
   ASSERT_TRUE(log_->Append({{Accepted(2, 1, ValueOf(2))}}).ok());
   const absl::Status first_error = log_->Sync();
   EXPECT_EQ(first_error.code(), absl::StatusCode::kInternal);
@@ -170,7 +172,7 @@ TEST_F(AcceptorLogTest, PersistsDurableTruncationThatFreesNoSegment) {
   ASSERT_TRUE(log_->TruncateThrough(Slot(900), TruncationKind::kDurable).ok());
   Open();
   EXPECT_EQ(log_->State().truncated_through, Slot(900))
-      << "a snapshot may truncate past the last record";
+      << "installing a snapshot may truncate the log past its last record";
   EXPECT_EQ(log_->State().chosen_hint, Slot(900));
 }
 
@@ -188,7 +190,7 @@ TEST_F(AcceptorLogTest, SegmentSizeMayChangeBetweenRuns) {
   EXPECT_EQ(SlotsOf(log_->ReadAbove(Slot(30))).size(), 170);
 }
 
-// Uses the real filesystem and the background thread that prepares spare segments.
+// Uses the real filesystem and the background thread that preallocates segments.
 TEST(AcceptorLogPosixTest, ReadsConcurrentlyWithWritesAndTruncation) {
   testing::TempDir dir;
   AcceptorLogOptions options = Options(dir / "log");

@@ -71,7 +71,7 @@ class EngineTest : public ::testing::TestWithParam<EngineKind> {
   std::unique_ptr<EngineUnderTest> under_test_;
 };
 
-TEST_P(EngineTest, ReadsBackWritesPerColumn) {
+TEST_P(EngineTest, ColumnsAreIndependent) {
   Put(Column::kMeta, "k", "meta");
   Put(Column::kCurrent, "k", "current");
   EXPECT_EQ(GetOr(engine(), Column::kMeta, "k", "-"), "meta");
@@ -79,7 +79,7 @@ TEST_P(EngineTest, ReadsBackWritesPerColumn) {
   EXPECT_EQ(GetOr(engine(), Column::kHistory, "k", "-"), "-");
 }
 
-TEST_P(EngineTest, EmptyAndBinaryKeysAndValues) {
+TEST_P(EngineTest, SupportsEmptyValuesAndBinaryData) {
   const std::string binary("\0\xff\0", 3);
   Put(Column::kCurrent, binary, "");
   Put(Column::kCurrent, "a", binary);
@@ -169,7 +169,8 @@ TEST_P(EngineTest, DropRangeFreesSpaceAndKeepsOtherKeys) {
   for (uint64_t i = 0; i < 3000; ++i) Put(Column::kHistory, Key(i), RandomBytes(random, 1000));
   Put(Column::kCurrent, Key(10), "kept");
   ASSERT_TRUE(engine().Flush().ok());
-  // Files can only be dropped after a background compaction moves them out of level 0.
+  // Retry, because RocksDB can drop a file only after a background compaction has moved it out of
+  // level 0.
   const absl::Time deadline = absl::Now() + absl::Seconds(30);
   while (engine().SizeInUseBytes() > 1'500'000 && absl::Now() < deadline) {
     ASSERT_TRUE(engine().DropRange(Column::kHistory, "", Key(2500)).ok());
@@ -181,7 +182,7 @@ TEST_P(EngineTest, DropRangeFreesSpaceAndKeepsOtherKeys) {
   EXPECT_EQ(Collect(engine(), Column::kHistory, Key(2500)).size(), 500);
 }
 
-TEST_P(EngineTest, DropEmptyRangeIsNoOp) {
+TEST_P(EngineTest, DroppingEmptyRangeIsNoOp) {
   for (uint64_t i = 0; i < 10; ++i) Put(Column::kHistory, Key(i), "v");
   ASSERT_TRUE(engine().DropRange(Column::kHistory, Key(4), Key(4)).ok());
   ASSERT_TRUE(engine().DropRange(Column::kHistory, Key(5), Key(4)).ok());
@@ -227,7 +228,8 @@ TEST_P(EngineTest, SizesGrowWithData) {
 }
 
 // Compares the engine against a std::map under random batches, flushes and crashes. An engine may
-// flush on its own, so a crash may recover to any batch since the last Flush().
+// flush on its own, so after a crash it may be in the state that followed any batch since the last
+// Flush().
 TEST_P(EngineTest, MatchesReferenceModel) {
   Random random(20);
   using State = std::map<std::string, std::string>;

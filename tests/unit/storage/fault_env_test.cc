@@ -1,4 +1,5 @@
-// Tests the effects of crashes, I/O errors, and corruption on FaultEnv.
+// Tests how FaultEnv simulates crashes, I/O errors and corruption. On an asynchronous disk,
+// operations remain in flight until Settle() completes them.
 #include "tests/support/disk/fault_env.h"
 
 #include <gmock/gmock.h>
@@ -15,7 +16,7 @@ using ::testing::IsEmpty;
 using ::testing::Not;
 
 // Returns the options that the simulator uses.
-DiskOptions AsynchronousDisk() {
+DiskOptions AsynchronousDiskOptions() {
   return {.asynchronous = true, .protect_last_manifest_copy = true};
 }
 
@@ -23,7 +24,7 @@ DiskOptions AsynchronousDisk() {
 TEST(FaultEnvTest, PowerLossDropsOnlyUnsyncedWrites) {
   int num_kept = 0;
   for (uint64_t seed = 1; seed <= 100; ++seed) {
-    FaultEnv disk(AsynchronousDisk(), Random(seed));
+    FaultEnv disk(AsynchronousDiskOptions(), Random(seed));
     ASSERT_TRUE(disk.CreateDirs("d").ok());
     auto file = disk.CreateZeroed("d/f", 1024).value();
     ASSERT_TRUE(file->WriteAt(0, "synced").ok());
@@ -41,8 +42,8 @@ TEST(FaultEnvTest, PowerLossDropsOnlyUnsyncedWrites) {
   EXPECT_LT(num_kept, 100);
 }
 
-TEST(FaultEnvTest, KillKeepsSettledWrites) {
-  FaultEnv disk(AsynchronousDisk(), Random(1));
+TEST(FaultEnvTest, KillingProcessKeepsCompletedWrites) {
+  FaultEnv disk(AsynchronousDiskOptions(), Random(1));
   ASSERT_TRUE(disk.CreateDirs("d").ok());
   ASSERT_TRUE(disk.CreateZeroed("d/f", 8).value()->WriteAt(0, "kept").ok());
   disk.Settle();
@@ -50,10 +51,10 @@ TEST(FaultEnvTest, KillKeepsSettledWrites) {
   EXPECT_EQ(disk.Open("d/f").value()->ReadAt(0, 4).value(), "kept");
 }
 
-TEST(FaultEnvTest, UnsettledSyncIsNotDurable) {
+TEST(FaultEnvTest, SyncInFlightIsNotDurable) {
   int num_lost = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
-    FaultEnv disk(AsynchronousDisk(), Random(seed));
+    FaultEnv disk(AsynchronousDiskOptions(), Random(seed));
     ASSERT_TRUE(disk.CreateDirs("d").ok());
     ASSERT_TRUE(disk.CreateZeroed("d/f", 8).value()->Sync().ok());
     ASSERT_TRUE(disk.SyncDir("d").ok());
@@ -98,27 +99,27 @@ class FaultEnvDamageTest : public ::testing::Test {
     return num_corrupt;
   }
 
-  FaultEnv disk_{AsynchronousDisk(), Random(1)};
+  FaultEnv disk_{AsynchronousDiskOptions(), Random(1)};
 };
 
 TEST_F(FaultEnvDamageTest, EveryDamageKindPersistsAcrossPowerLoss) {
   for (int kind = 0; kind < kNumDamageKinds; ++kind) {
     const auto damage = static_cast<Damage>(kind);
-    FaultEnv disk(AsynchronousDisk(), Random(1));
+    FaultEnv disk(AsynchronousDiskOptions(), Random(1));
     Fill(disk);
     const std::string location = disk.CorruptLog(damage, "log", Random(7));
     ASSERT_THAT(location, Not(IsEmpty())) << kind;
     disk.LosePower();
     const std::string path = location.substr(0, location.find('@'));
     EXPECT_NE(CountCorruptSectors(disk, path), 0) << kind << " at " << location;
-    // A misread affects only the first read.
+    // Damage::kMisread is transient, so only the first read returns wrong data.
     if (damage == Damage::kMisread) {
       EXPECT_EQ(CountCorruptSectors(disk, path), 0);
     }
   }
 }
 
-TEST_F(FaultEnvDamageTest, NeverCorruptsNewestWritesOrBothManifests) {
+TEST_F(FaultEnvDamageTest, NeverCorruptsNewestWritesOrBothManifestCopies) {
   for (uint64_t seed = 1; seed <= 500; ++seed) {
     disk_.CorruptLog(static_cast<Damage>(seed % kNumDamageKinds), "log", Random(seed));
   }
@@ -132,10 +133,10 @@ TEST_F(FaultEnvDamageTest, NeverCorruptsNewestWritesOrBothManifests) {
 
 // A node repairs a manifest copy and crashes before the write is durable. That copy is then still
 // corrupt, so the other copy must stay intact.
-TEST_F(FaultEnvDamageTest, NeverCorruptsLastManifestWhenCrashUndoesRepair) {
+TEST_F(FaultEnvDamageTest, NeverCorruptsLastIntactManifestWhenCrashUndoesRepair) {
   int num_rolled_back = 0;
   for (uint64_t seed = 1; seed <= 100; ++seed) {
-    FaultEnv disk(AsynchronousDisk(), Random(seed));
+    FaultEnv disk(AsynchronousDiskOptions(), Random(seed));
     Fill(disk);
     const auto corrupt_log = [&](uint64_t number) {
       disk.CorruptLog(static_cast<Damage>(number % kNumDamageKinds), "log",
@@ -172,10 +173,10 @@ TEST_F(FaultEnvDamageTest, WriteRepairsUnreadableSector) {
   EXPECT_TRUE(file->ReadAt(0, 16 * kDiskSectorSize).ok());
 }
 
-TEST(FaultEnvTest, LaterSyncDoesNotCoverWritesOfFailedSync) {
+TEST(FaultEnvTest, RetryingFailedSyncDoesNotMakeWritesDurable) {
   int num_lost = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
-    FaultEnv disk(AsynchronousDisk(), Random(seed));
+    FaultEnv disk(AsynchronousDiskOptions(), Random(seed));
     ASSERT_TRUE(disk.CreateDirs("d").ok());
     auto file = disk.CreateZeroed("d/f", 8).value();
     ASSERT_TRUE(file->Sync().ok());
@@ -196,11 +197,11 @@ TEST(FaultEnvTest, LaterSyncDoesNotCoverWritesOfFailedSync) {
 }
 
 // The second write ends at a sector boundary, so it must not make the following sector dirty.
-TEST(FaultEnvTest, RewriteAfterFailedSyncCoversOnlyItsOwnSectors) {
+TEST(FaultEnvTest, WriteAfterFailedSyncPersistsOnlyItsOwnSectors) {
   const std::string sector(kDiskSectorSize, 'x');
   int num_lost = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
-    FaultEnv disk(AsynchronousDisk(), Random(seed));
+    FaultEnv disk(AsynchronousDiskOptions(), Random(seed));
     ASSERT_TRUE(disk.CreateDirs("d").ok());
     auto file = disk.CreateZeroed("d/f", 2 * kDiskSectorSize).value();
     ASSERT_TRUE(file->Sync().ok());
@@ -222,7 +223,7 @@ TEST(FaultEnvTest, RewriteAfterFailedSyncCoversOnlyItsOwnSectors) {
 }
 
 TEST(FaultEnvTest, FullDiskRejectsGrowthButAllowsOverwrites) {
-  FaultEnv disk(AsynchronousDisk(), Random(1));
+  FaultEnv disk(AsynchronousDiskOptions(), Random(1));
   ASSERT_TRUE(disk.CreateDirs("d").ok());
   auto file = disk.CreateZeroed("d/f", 8).value();
   disk.SetErrorMode(FaultEnv::ErrorMode::kFull);
@@ -248,7 +249,7 @@ TEST(FaultEnvTest, FailFromFailsAllOperationsUntilRestart) {
   const auto file = disk.CreateZeroed("d/f", 3).value();
   EXPECT_TRUE(absl::IsInternal(file->WriteAt(0, "new")));
   EXPECT_TRUE(absl::IsInternal(file->Sync()));
-  EXPECT_EQ(disk.operations(), 3u);
+  EXPECT_EQ(disk.operation_count(), 3u);
   disk.RestartProcess();
   EXPECT_EQ(disk.Contents("d/f"), "new") << "the failed write reached the page cache";
   EXPECT_TRUE(disk.SyncDir("d").ok());
@@ -268,7 +269,7 @@ TEST(FaultEnvTest, ModifiedContentsSurviveRestartAndAreDurableInClone) {
   EXPECT_EQ(disk.Contents("d/f")[0], 'b');
 }
 
-TEST(FaultEnvTest, PowerCycleRestoresDirectoryOfRestoredFile) {
+TEST(FaultEnvTest, PowerLossThatUndoesFileRemovalAlsoRestoresDirectory) {
   int num_restored = 0;
   for (uint64_t seed = 1; seed <= 50; ++seed) {
     FaultEnv disk;
@@ -279,9 +280,9 @@ TEST(FaultEnvTest, PowerCycleRestoresDirectoryOfRestoredFile) {
     ASSERT_TRUE(disk.Remove("d").ok());
     Random random(seed);
     disk.PowerCycle(random);
-    const bool restored = disk.Open("d/f").ok();
-    EXPECT_EQ(disk.List("d").ok(), restored) << seed;
-    num_restored += restored ? 1 : 0;
+    const bool is_restored = disk.Open("d/f").ok();
+    EXPECT_EQ(disk.List("d").ok(), is_restored) << seed;
+    num_restored += is_restored ? 1 : 0;
   }
   EXPECT_GT(num_restored, 0);
 }

@@ -1,6 +1,6 @@
-// Pins the stored bytes of a batch, a record identifier and the manifest, including their
-// checksums. Existing data directories contain these encodings, so a change to the expected bytes
-// requires a new format version (see docs/storage.md).
+// Compares the encodings of a batch, a record identifier and the manifest against fixed bytes,
+// including their checksums. Existing data directories contain these encodings, so a change to the
+// expected bytes requires a new format version (see docs/storage.md).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <xxhash.h>
@@ -38,7 +38,7 @@ constexpr absl::string_view kDescriptorHex =
     "6010000018000000"                  // Offset and length of the value.
     "2d50da4348d8800b";                 // Checksum of the value.
 
-// The same record as in kDescriptorHex, but for group 2.
+// The same record as in kDescriptorHex, but for Paxos group 2.
 constexpr absl::string_view kOtherGroupDescriptorHex =
     "0100000000000000020000000000000011000000000000000500000000000000"
     "020000000000000010000000000000006010000018000000aeb56775d341f25d";
@@ -91,7 +91,7 @@ TEST(RecordFormatTest, IdentifierEncodingIsStable) {
             identifier);
 }
 
-// The checksums in this test are valid.
+// The checksums in this test are valid, so decoding fails only because of the group number.
 TEST(RecordFormatTest, TreatsOtherGroupNumberAsCorrupt) {
   EXPECT_FALSE(DecodeFirstBatch(BatchHex("bff97ea588372704", kOtherGroupDescriptorHex)));
   const std::string identifier =
@@ -130,7 +130,8 @@ class ManifestFormatTest : public ::testing::Test {
     return state;
   }
 
-  // Writes the first copy with a valid checksum. `entries_hex` starts with the number of entries.
+  // Writes the first of the two manifest copies, with a valid checksum. `entries_hex` holds the
+  // number of acceptor entries, followed by the entries.
   void WriteFirstCopy(absl::string_view entries_hex) {
     const std::array<uint64_t, 3> location = {kPinnedLog.cluster.value(), kPinnedLog.node.value(),
                                               0};
@@ -148,7 +149,8 @@ class ManifestFormatTest : public ::testing::Test {
 };
 
 TEST_F(ManifestFormatTest, EncodingIsStable) {
-  // Create() and Open() each write two copies, so Store() gives the first copy generation 5.
+  // Each write of a manifest copy increments the generation number. Create() and Open() each write
+  // both copies, so the first copy that Store() writes has generation 5.
   ASSERT_TRUE(Manifest::Create(Env::Posix(), dir_.path(), kPinnedLog, 0x1257).ok());
   ASSERT_TRUE(Open().value()->Store(PinnedState()).ok());
   const std::string hex = absl::StrCat("53594e4f444d4e3382000000",  // Magic and length.

@@ -72,7 +72,7 @@ TEST_F(PosixEnvTest, ErrorsIncludePathAndReason) {
   EXPECT_EQ(env_.Rename(dir_ / "absent", dir_ / "x").code(), absl::StatusCode::kNotFound);
 }
 
-TEST_F(PosixEnvTest, RenameReplacesAndListIsSorted) {
+TEST_F(PosixEnvTest, RenameReplacesTargetAndListIsSorted) {
   ASSERT_TRUE(env_.CreateZeroed(dir_ / "b", 1).ok());
   ASSERT_TRUE(env_.CreateZeroed(dir_ / "a", 2).ok());
   ASSERT_TRUE(env_.CreateZeroed(dir_ / "c", 3).ok());

@@ -1,4 +1,5 @@
-// Tests behavior specific to the RocksDB engine, such as open errors and corruption.
+// Tests behavior specific to the RocksDB engine, such as how it reports corruption and failures to
+// open.
 #include "services/storage/engine/rocksdb_engine.h"
 
 #include <gmock/gmock.h>
@@ -25,13 +26,13 @@ class RocksdbEngineTest : public ::testing::Test {
   testing::TempDir dir_;
 };
 
-TEST_F(RocksdbEngineTest, DefragmentCanBeCancelled) {
+TEST_F(RocksdbEngineTest, DefragmentCanBeCanceled) {
   const auto engine = OpenRocksdbEngine(Options()).value();
   std::atomic<bool> cancel{true};
   EXPECT_EQ(engine->Defragment(&cancel).code(), absl::StatusCode::kCancelled);
 }
 
-TEST_F(RocksdbEngineTest, VerifyReadsEveryTableUnlessCancelled) {
+TEST_F(RocksdbEngineTest, VerificationReadsEveryTableUnlessCanceled) {
   constexpr int kNumTables = 3;
   for (int i = 0; i < kNumTables; ++i) {
     const auto engine = OpenRocksdbEngine(Options()).value();
@@ -41,21 +42,21 @@ TEST_F(RocksdbEngineTest, VerifyReadsEveryTableUnlessCancelled) {
   }
   RocksdbEngineOptions options = Options();
   options.verify_checksums = true;
-  int polls = 0;
-  options.is_cancelled = [&polls] { return ++polls > kNumTables; };
+  int poll_count = 0;
+  options.is_cancelled = [&poll_count] { return ++poll_count > kNumTables; };
   EXPECT_TRUE(OpenRocksdbEngine(options).ok());
-  EXPECT_EQ(polls, kNumTables);
-  polls = kNumTables - 1;
+  EXPECT_EQ(poll_count, kNumTables);
+  poll_count = kNumTables - 1;
   EXPECT_EQ(OpenRocksdbEngine(options).status().code(), absl::StatusCode::kCancelled);
-  EXPECT_EQ(polls, kNumTables + 1);
+  EXPECT_EQ(poll_count, kNumTables + 1);
 }
 
 TEST_F(RocksdbEngineTest, RejectsSecondOpenOfDirectory) {
   const auto engine = OpenRocksdbEngine(Options());
   ASSERT_TRUE(engine.ok()) << engine.status();
-  const absl::Status second_open = OpenRocksdbEngine(Options()).status();
-  EXPECT_EQ(second_open.code(), absl::StatusCode::kFailedPrecondition);
-  EXPECT_THAT(std::string(second_open.message()), HasSubstr(Options().dir));
+  const absl::Status second_open_status = OpenRocksdbEngine(Options()).status();
+  EXPECT_EQ(second_open_status.code(), absl::StatusCode::kFailedPrecondition);
+  EXPECT_THAT(std::string(second_open_status.message()), HasSubstr(Options().dir));
 }
 
 TEST_F(RocksdbEngineTest, FailsWhenPathIsNotDirectory) {
@@ -83,7 +84,7 @@ TEST_F(RocksdbEngineTest, CorruptionReturnsDataLoss) {
   }
   const auto engine = OpenRocksdbEngine(Options());
   ASSERT_TRUE(engine.ok()) << engine.status();
-  int num_unreadable = 0;
+  int num_unreadable_keys = 0;
   for (int i = 0; i < 100; ++i) {
     std::string value;
     const auto found = (*engine)->Get(Column::kCurrent, absl::StrCat("key", i), &value);
@@ -92,10 +93,10 @@ TEST_F(RocksdbEngineTest, CorruptionReturnsDataLoss) {
       EXPECT_EQ(value, std::string(500, 'v'));
     } else {
       EXPECT_EQ(found.status().code(), absl::StatusCode::kDataLoss);
-      ++num_unreadable;
+      ++num_unreadable_keys;
     }
   }
-  EXPECT_GT(num_unreadable, 0);
+  EXPECT_GT(num_unreadable_keys, 0);
   const auto it = (*engine)->NewIterator(Column::kCurrent, "", "");
   for (it->SeekToFirst(); it->Valid(); it->Next()) EXPECT_EQ(it->value(), std::string(500, 'v'));
   EXPECT_EQ(it->status().code(), absl::StatusCode::kDataLoss);

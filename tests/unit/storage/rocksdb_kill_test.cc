@@ -33,7 +33,8 @@ std::string CurrentKeyOf(uint64_t applied_index) {
   return absl::StrCat("key", applied_index % kNumKeys);
 }
 
-// Assertion for child processes. On failure, prints `message` to stderr and exits with status 1.
+// An assertion for use in child processes. On failure, prints `message` to stderr and exits with
+// status 1.
 void Require(bool condition, absl::string_view message) {
   if (condition) return;
   std::cerr << message << std::endl;
@@ -66,13 +67,13 @@ uint64_t DurableAppliedIndex(Engine& engine) {
 // Checks that every column reflects exactly the state after the last applied batch.
 void RequireConsistent(const Engine& engine) {
   const uint64_t applied_index = AppliedIndex(engine);
-  uint64_t expected = 0;
+  uint64_t history_length = 0;
   const auto history = engine.NewIterator(Column::kHistory, "", "");
   for (history->SeekToFirst(); history->Valid(); history->Next()) {
-    Require(history->key() == HistoryKeyOf(++expected), "history has a gap");
+    Require(history->key() == HistoryKeyOf(++history_length), "history has a gap");
   }
-  Require(expected == applied_index,
-          absl::StrCat("history ends at ", expected, ", meta at ", applied_index));
+  Require(history_length == applied_index,
+          absl::StrCat("history ends at ", history_length, ", meta at ", applied_index));
   for (uint64_t i = applied_index; i + kNumKeys > applied_index && i > 0; --i) {
     std::string value;
     const auto found = engine.Get(Column::kCurrent, CurrentKeyOf(i), &value);
@@ -82,8 +83,8 @@ void RequireConsistent(const Engine& engine) {
   }
 }
 
-// Writes until killed, relying on background flushes. Periodically writes the durable applied index
-// to `report_fd`.
+// Writes batches until the process is killed. Never flushes, so only background flushes make the
+// writes durable. Periodically writes the durable applied index to `report_fd`.
 void WriteForever(const std::string& dir, int report_fd) {
   const auto engine = OpenOrDie(dir);
   for (uint64_t applied_index = AppliedIndex(*engine) + 1;; ++applied_index) {
@@ -112,8 +113,8 @@ pid_t Fork(const std::function<void()>& work) {
 }
 
 TEST(RocksdbKillTest, RecoversConsistentDurableStateAfterKill) {
-  testing::TempDir temp;
-  const std::string dir = temp / "engine";
+  testing::TempDir temp_dir;
+  const std::string dir = temp_dir / "engine";
   Random random(3);
   uint64_t num_durable_advances = 0;
   for (int boot = 0; boot < 8; ++boot) {
@@ -122,7 +123,7 @@ TEST(RocksdbKillTest, RecoversConsistentDurableStateAfterKill) {
     const pid_t writer = Fork([&] { WriteForever(dir, pipe[1]); });
     ::close(pipe[1]);
     uint64_t durable_index = 0;
-    for (uint64_t reports = random.Between(10, 150); reports > 0; --reports) {
+    for (uint64_t reports_left = random.Between(10, 150); reports_left > 0; --reports_left) {
       uint64_t reported_index = 0;
       ASSERT_EQ(::read(pipe[0], &reported_index, sizeof reported_index), sizeof reported_index);
       ASSERT_GE(reported_index, durable_index) << "durable state regressed";

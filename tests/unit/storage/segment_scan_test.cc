@@ -27,12 +27,14 @@ TEST(SegmentScanTest, ReportsSequenceGapInLastSegment) {
   EXPECT_EQ(scan.batches[0].sequences, (SequenceRange{6, 7}));
   EXPECT_FALSE(scan.batches[0].complete);
   EXPECT_EQ(ScanSegment(segment, 7, 9, records, "").batches.back().sequences, (SequenceRange{8, 9}))
-      << "the next segment begins at 9";
-  EXPECT_THAT(ScanSegment(segment, 7, 7, records, "").batches, IsEmpty()) << "never acknowledged";
+      << "batch 8 was lost, because the next segment begins with batch 9";
+  EXPECT_THAT(ScanSegment(segment, 7, 7, records, "").batches, IsEmpty())
+      << "batch 7 was never acknowledged";
 }
 
-// If the batch header is lost, the votes of the batch are only fully identified when all of its
-// identifiers are intact.
+// Each record's slot and ballot are stored both in the batch header and in a separate identifier.
+// If the header is lost, the scan can list all votes of the batch only if all identifiers are
+// intact.
 TEST(SegmentScanTest, BatchWithoutHeaderNeedsAllIdentifiers) {
   const SegmentIdentity segment{ClusterId(1), NodeId(1), 1};
   std::vector<LogRecord> batch;

@@ -105,9 +105,9 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   ASSERT_TRUE(engine->Flush().ok());
   engine = OpenMemoryEngine(disk, dirs->active_dir()).value();
   EXPECT_EQ(Get(*engine, Column::kMeta, "newest"), "key40");
-  std::string durable;
-  ASSERT_TRUE(engine->GetDurableMeta("newest", &durable).ok());
-  EXPECT_EQ(durable, "key40");
+  std::string durable_value;
+  ASSERT_TRUE(engine->GetDurableMeta("newest", &durable_value).ok());
+  EXPECT_EQ(durable_value, "key40");
 
   // A second snapshot is installed into the original directory and replaces its old contents.
   Fill(*sender, 31, 60);
@@ -120,7 +120,8 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "");
 }
 
-// Files that are corrupted after a verified download must be rejected on open.
+// A file may become corrupt after its download has been verified. The engine must then fail to
+// open.
 TEST(SnapshotEngineTest, MemoryEngineRejectsCorruptFiles) {
   FaultEnv env;
   auto sender = OpenMemoryEngine(std::make_shared<MemoryDisk>(&env), "state").value();

@@ -68,7 +68,7 @@ class SnapshotTest : public ::testing::Test {
         .value();
   }
 
-  // Downloads at most `chunks` chunks.
+  // Downloads at most `max_chunks` chunks.
   absl::Status Fetch(SnapshotDownload& download, int max_chunks = 1 << 20) {
     for (; max_chunks > 0 && download.next(); --max_chunks) {
       const SnapshotPosition position = *download.next();
@@ -120,13 +120,13 @@ TEST_F(SnapshotTest, DescriptorRoundTripsAndRejectsMalformedInput) {
     EXPECT_FALSE(SnapshotDescriptor::Parse(bytes.substr(0, offset)).ok()) << offset;
   }
   for (const char* name : {"", ".", "..", "../state", "a/b", "a b", ".hidden"}) {
-    SnapshotDescriptor malicious = snapshot_;
-    malicious.files = {{name, 1, 1}};
-    EXPECT_FALSE(SnapshotDescriptor::Parse(malicious.Encode()).ok()) << name;
+    SnapshotDescriptor malicious_descriptor = snapshot_;
+    malicious_descriptor.files = {{name, 1, 1}};
+    EXPECT_FALSE(SnapshotDescriptor::Parse(malicious_descriptor.Encode()).ok()) << name;
   }
-  SnapshotDescriptor duplicate = snapshot_;
-  duplicate.files = {{"a", 1, 1}, {"a", 1, 1}};
-  EXPECT_FALSE(SnapshotDescriptor::Parse(duplicate.Encode()).ok());
+  SnapshotDescriptor descriptor_with_duplicate_file = snapshot_;
+  descriptor_with_duplicate_file.files = {{"a", 1, 1}, {"a", 1, 1}};
+  EXPECT_FALSE(SnapshotDescriptor::Parse(descriptor_with_duplicate_file.Encode()).ok());
 }
 
 TEST_F(SnapshotTest, RejectsNewerFormatVersion) {
@@ -171,7 +171,7 @@ TEST_F(SnapshotTest, InstallReplacesState) {
   EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
   dirs = StateDirectories::Open(&env_, "data").value();
   EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
-  EXPECT_EQ(ReadFiles(env_, dirs->incoming_dir()), Files()) << "the old state was removed";
+  EXPECT_EQ(ReadFiles(env_, dirs->incoming_dir()), Files()) << "the old state must be removed";
   // The next snapshot is downloaded into the original state directory.
   snapshot_.slot = Slot(100);
   auto download = SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value();
@@ -246,24 +246,24 @@ TEST_F(SnapshotTest, ResumesInterruptedDownload) {
   EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
 }
 
-TEST_F(SnapshotTest, VerifyingExistingFilesCanBeCancelled) {
+TEST_F(SnapshotTest, VerifyingExistingFilesCanBeCanceled) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()).ok());
-  int polls = 0;
-  const auto is_cancelled = [&polls] { return ++polls == 2; };
+  int poll_count = 0;
+  const auto is_canceled = [&poll_count] { return ++poll_count == 2; };
   EXPECT_TRUE(absl::IsCancelled(
-      SnapshotDownload::Start(&env_, dirs.get(), snapshot_, is_cancelled).status()));
-  EXPECT_EQ(polls, 2);
+      SnapshotDownload::Start(&env_, dirs.get(), snapshot_, is_canceled).status()));
+  EXPECT_EQ(poll_count, 2);
   EXPECT_EQ(SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value()->next(), std::nullopt);
 }
 
 TEST_F(SnapshotTest, NewSnapshotReplacesPartialDownload) {
   auto dirs = StateDirectories::Open(&env_, "data").value();
   ASSERT_TRUE(Fetch(*SnapshotDownload::Start(&env_, dirs.get(), snapshot_).value(), 8).ok());
-  SnapshotDescriptor newer = snapshot_;
-  newer.slot = Slot(91);
-  EXPECT_NE(newer.id(), snapshot_.id());
-  auto download = SnapshotDownload::Start(&env_, dirs.get(), newer).value();
+  SnapshotDescriptor newer_snapshot = snapshot_;
+  newer_snapshot.slot = Slot(91);
+  EXPECT_NE(newer_snapshot.id(), snapshot_.id());
+  auto download = SnapshotDownload::Start(&env_, dirs.get(), newer_snapshot).value();
   EXPECT_EQ(*download->next(), (SnapshotPosition{0, 0}));
   EXPECT_TRUE(ReadFiles(env_, dirs->incoming_dir()).empty());
 }
@@ -282,7 +282,7 @@ TEST_F(SnapshotTest, RestartingDownloadClearsCompleteFlag) {
   EXPECT_EQ(ChooseIncomingAction(dirs->incoming(), kCluster, Slot(5)), IncomingAction::kResume);
 }
 
-TEST_F(SnapshotTest, ChoosesStartupAction) {
+TEST_F(SnapshotTest, ChoosesStartupActionForIncomingSnapshot) {
   const auto action = [&](bool complete, uint64_t applied_slot, ClusterId cluster = kCluster) {
     return ChooseIncomingAction(IncomingSnapshot{snapshot_, complete}, cluster, Slot(applied_slot));
   };
@@ -306,7 +306,7 @@ TEST_F(SnapshotTest, RejectsCorruptOrMissingControlFile) {
   EXPECT_TRUE(StateDirectories::Open(&env_, "data").ok());
   ASSERT_TRUE(env_.Remove("data/state-control").ok());
   EXPECT_TRUE(absl::IsDataLoss(StateDirectories::Open(&env_, "data").status()));
-  EXPECT_EQ(ReadFiles(env_, "data/state-2"), snapshot_files_) << "nothing was removed";
+  EXPECT_EQ(ReadFiles(env_, "data/state-2"), snapshot_files_) << "no files may be removed";
 }
 
 TEST_F(SnapshotTest, ResumesAfterFullDisk) {
@@ -323,10 +323,10 @@ TEST_F(SnapshotTest, ResumesAfterFullDisk) {
   EXPECT_EQ(ReadFiles(env_, dirs->active_dir()), snapshot_files_);
 }
 
-// Crashes at every operation of the download and installation, and again at a random point after
-// the restart.
-TEST_F(SnapshotTest, InstallIsAtomicAcrossCrashes) {
-  int num_interrupted = 0;
+// Simulates a crash at every disk operation of the download and installation. Each crash is
+// followed by a second crash at a random point after the restart.
+TEST_F(SnapshotTest, InstallationIsAtomicAcrossCrashes) {
+  int num_interrupted_runs = 0;
   bool finished = false;
   for (uint64_t crash_point = 1; !finished; ++crash_point) {
     for (uint64_t seed = 0; seed < 6; ++seed) {
@@ -337,7 +337,7 @@ TEST_F(SnapshotTest, InstallIsAtomicAcrossCrashes) {
            {crash_point, 1 + random.Below(40), uint64_t{1} << 40}) {
         env->FailFrom(failing_operation);
         const absl::Status status = StartAndInstall(*env);
-        num_interrupted += !status.ok();
+        num_interrupted_runs += !status.ok();
         finished = finished || (failing_operation == crash_point && status.ok());
         if (random.Chance(0.5)) {
           env->RestartProcess();
@@ -351,7 +351,7 @@ TEST_F(SnapshotTest, InstallIsAtomicAcrossCrashes) {
       if (HasFailure()) return;
     }
   }
-  EXPECT_GT(num_interrupted, 6 * 60);
+  EXPECT_GT(num_interrupted_runs, 6 * 60);
 }
 
 }  // namespace

@@ -1,6 +1,6 @@
-// Runs random operations on watchers, streams and the store. Each watcher must receive the events
-// that the reference model predicts, exactly once, in order and in complete revisions, unless it is
-// canceled by a compaction.
+// Runs random operations on watchers, streams and the store. Unless a compaction cancels a watcher,
+// the watcher must receive the events that the reference model predicts, in order and exactly once.
+// The events of one revision must arrive together.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -24,7 +24,7 @@ namespace {
 
 struct Client {
   RecordingStream stream;
-  std::map<int64_t, WatchRequest> watchers;  // `start` is the effective start revision.
+  std::map<int64_t, WatchRequest> watchers;  // start_revision is always set explicitly.
 };
 
 class HubModelTest : public ::testing::TestWithParam<uint64_t> {
@@ -51,7 +51,8 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   }
 
   struct ExpectedEvent {
-    // Excludes the previous key-value pair, whose availability depends on when the change is read.
+    // The event as text. It omits prev_kv, because a compaction may remove the previous version
+    // before the change is read.
     std::string text;
     bool may_be_missing;  // The change was overwritten by the same command and then compacted.
   };
@@ -64,11 +65,11 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
       for (auto change = changes.begin(); change != changes.end(); ++change) {
         if (!kv::Contains(range, change->kv.key)) continue;
         if (change->deleted ? !request.include_deletes : !request.include_puts) continue;
-        const bool overwritten =
+        const bool is_overwritten =
             std::any_of(change + 1, changes.end(),
                         [&](const kv::Change& next) { return next.kv.key == change->kv.key; });
         expected.push_back(
-            {EncodeText(*change, false), overwritten && revision <= model_.compact_revision()});
+            {EncodeText(*change, false), is_overwritten && revision <= model_.compact_revision()});
       }
     }
     return expected;
@@ -101,8 +102,8 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   kv::RandomRequests requests_{random_.Fork()};
   kv::ReferenceModel model_;
   kv::Store store_{{.cache_bytes = 700, .max_bucket_keys = 2, .large_value_threshold = 1}};
-  // Use small limits, so that pages end at arbitrary points and some revisions are too large for
-  // synced watchers.
+  // Use small limits, so that the hub's pages of changes end at arbitrary points and some revisions
+  // exceed the size limit for synced (up-to-date) watchers.
   Hub hub_{EncodeText,
            {.target_page_changes = 1 + random_.Below(4),
             .max_page_changes = 4,

@@ -94,12 +94,13 @@ TEST_F(HubTest, AssignsUnusedIds) {
   EXPECT_THAT(RunAndReceive(), SizeIs(2));
 }
 
-TEST_F(HubTest, RequestedProgressIsSentAfterEventsForWholeStream) {
+TEST_F(HubTest, RequestedProgressNotificationFollowsAllPendingEvents) {
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), IsEmpty()) << "the stream has no watchers";
   Watch({.id = 1, .key = "a"});
   hub_.RequestProgress(&stream_);
-  EXPECT_THAT(RunAndReceive(), ElementsAre("-1: progress 1")) << "idle watchers also get progress";
+  EXPECT_THAT(RunAndReceive(), ElementsAre("-1: progress 1"))
+      << "idle watchers must also be notified";
   store_.Put("a", "1");
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), ElementsAre("1: put a=1@2/c2/v1/l0", "-1: progress 2"));
@@ -110,7 +111,7 @@ TEST_F(HubTest, RequestedProgressIsSentAfterEventsForWholeStream) {
   Watch({.id = 3, .key = "a", .start_revision = 9});
   hub_.RequestProgress(&stream_);
   EXPECT_THAT(RunAndReceive(), IsEmpty())
-      << "progress would precede the start revision of watcher 3 (etcd#20221)";
+      << "the reported revision would precede the start revision of watcher 3 (etcd#20221)";
 }
 
 TEST_F(HubTest, SendsPeriodicProgressOnlyToIdleWatchers) {
@@ -125,7 +126,7 @@ TEST_F(HubTest, SendsPeriodicProgressOnlyToIdleWatchers) {
   EXPECT_THAT(RunAndReceive(), ElementsAre("1: progress 2", "2: progress 2"));
 }
 
-TEST_F(HubTest, FilteredWatchersOfOnePrincipalDoNotDelayOthers) {
+TEST_F(HubTest, ExpensiveWatchersOfOneUserDoNotDelayOtherUsers) {
   Hub hub(EncodeText, {.max_page_visits = 200});
   RecordingStream expensive_stream;
   expensive_stream.client.principal = 1;
@@ -155,7 +156,7 @@ TEST_F(HubTest, FilteredWatchersOfOnePrincipalDoNotDelayOthers) {
   EXPECT_THAT(expensive_stream.TakeResponses(), SizeIs(100));
 }
 
-TEST_F(HubTest, FullStreamDoesNotBlockOthers) {
+TEST_F(HubTest, FullStreamDoesNotBlockOtherStreams) {
   RecordingStream fast_stream;
   Watch({.id = 1, .key = "a"});
   Watch({.id = 2, .key = "a"});
@@ -180,19 +181,19 @@ TEST_F(HubTest, FullStreamDoesNotBlockOthers) {
 // Regression test for etcd#17529. A slow stream accepts 40 responses per round, so each of its 300
 // watchers must be served at least once every eight rounds.
 TEST_F(HubTest, ServesWatchersOfSlowStreamFairly) {
-  constexpr int kWatchers = 300;
-  constexpr int kCapacity = 40;
-  constexpr int kRoundsPerCycle = (kWatchers + kCapacity - 1) / kCapacity;
-  for (int i = 1; i <= kWatchers; ++i) {
+  constexpr int kWatcherCount = 300;
+  constexpr int kResponsesPerRound = 40;
+  constexpr int kRoundsPerCycle = (kWatcherCount + kResponsesPerRound - 1) / kResponsesPerRound;
+  for (int i = 1; i <= kWatcherCount; ++i) {
     Watch({.id = i, .key = "a", .range_end = "b", .prev_kv = true});
   }
   for (int round = 1; round < 60; ++round) {
     store_.Put(absl::StrCat("a", round % 7), "v");
-    stream_.capacity = kCapacity;
+    stream_.capacity = kResponsesPerRound;
     hub_.Resume(&stream_);
     RunUntilIdle();
     if (round <= kRoundsPerCycle) continue;
-    ASSERT_EQ(stream_.last_delivered_revisions.size(), size_t{kWatchers});
+    ASSERT_EQ(stream_.last_delivered_revisions.size(), size_t{kWatcherCount});
     for (const auto& [id, revision] : stream_.last_delivered_revisions) {
       ASSERT_GE(revision, store_.revision() - kRoundsPerCycle)
           << "watcher " << id << " in round " << round;
@@ -223,12 +224,13 @@ TEST_F(HubTest, CancelsWatchersBelowCompactRevision) {
   hub_.Close(&late_stream);
 }
 
-// Reading the deletes of this one revision takes many pages. The deleted keys may be
-// garbage-collected once that revision is compacted.
-TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOthers) {
-  constexpr int kKeys = 10'000;
+// A single revision deletes so many keys that the hub needs several iterations to read the events.
+// Once the store is compacted at that revision, the deleted keys may be garbage-collected, so a new
+// watcher that needs them is canceled.
+TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOtherStreams) {
+  constexpr int kKeyCount = 10'000;
   kv::TxnRequest puts;
-  for (int i = 0; i < kKeys; ++i) {
+  for (int i = 0; i < kKeyCount; ++i) {
     puts.success.emplace_back(kv::PutRequest{.key = absl::StrCat("k", i), .value = "v"});
   }
   store_.Apply(puts);
@@ -239,11 +241,11 @@ TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOthers) {
   store_.Put("o", "1");
   hub_.RunOnce(*store_.machine().View());
   EXPECT_THAT(other_stream.TakeResponses(), SizeIs(1))
-      << "must be delivered in the first iteration";
+      << "the other stream's event must be delivered in the first iteration";
   EXPECT_THAT(stream_.responses, IsEmpty());
   EXPECT_GT(RunUntilIdle(), 1);
   EXPECT_THAT(stream_.TakeResponses(), SizeIs(1)) << "a revision is never split across responses";
-  EXPECT_THAT(stream_.events_by_watcher[1], SizeIs(kKeys));
+  EXPECT_THAT(stream_.events_by_watcher[1], SizeIs(kKeyCount));
 
   ASSERT_EQ(store_.Compact(3), kv::Error::kNone);
   Watch({.id = 2, .key = "k", .range_end = "l", .start_revision = 3});
@@ -273,8 +275,8 @@ TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
   hub.Close(&stream_);
 }
 
-// A catch-up response must not exceed the clients' 4 MiB receive limit, unless a single revision is
-// that large.
+// A response that carries past events must not exceed the default 4 MiB receive limit of gRPC
+// clients, unless a single revision is that large.
 TEST_F(HubTest, SendsLargeRevisionsSeparately) {
   store_.Put("a", "0");
   for (int i = 0; i < 4; ++i) store_.Put("a", std::string(1'200'000, 'x'));

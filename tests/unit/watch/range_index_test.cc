@@ -31,8 +31,9 @@ struct ModelRange {
   }
 };
 
-// If node priorities were predictable, these keys would degenerate the tree into a linked list, and
-// every operation would recurse through all of it.
+// The index is a tree that is balanced by random node priorities. If the priorities were
+// predictable, these keys would make the tree degenerate into a linked list, and every operation
+// would recurse through the entire list.
 TEST(RangeIndexTest, StaysBalancedWithAdversarialKeys) {
   Random predicted_priorities(0);
   std::deque<IndexedRange> ranges;
@@ -51,9 +52,9 @@ TEST(RangeIndexTest, MatchesLinearScan) {
   std::vector<ModelRange> model;
   for (int step = 0; step < 20'000; ++step) {
     if (model.size() > 200 || (!model.empty() && random.Chance(0.3))) {
-      const size_t victim = random.Below(model.size());
-      index.Remove(model[victim].range.get());
-      model.erase(model.begin() + static_cast<int64_t>(victim));
+      const size_t index_to_remove = random.Below(model.size());
+      index.Remove(model[index_to_remove].range.get());
+      model.erase(model.begin() + static_cast<int64_t>(index_to_remove));
     } else {
       std::string lower = RandomKey(random);
       std::string upper = random.Chance(0.1)   ? ""
@@ -71,7 +72,7 @@ TEST(RangeIndexTest, MatchesLinearScan) {
     }
     std::set<const IndexedRange*> found;
     index.VisitOverlapping(from, to, [&](IndexedRange* range) {
-      EXPECT_TRUE(found.insert(range).second) << "visited twice";
+      EXPECT_TRUE(found.insert(range).second) << "a range was visited twice";
     });
     ASSERT_EQ(found, expected) << "step " << step;
     ASSERT_EQ(index.size(), model.size());

@@ -15,9 +15,9 @@
 
 namespace synod::watch {
 
-inline std::string EncodeText(const kv::Change& change, bool with_previous) {
+inline std::string EncodeText(const kv::Change& change, bool with_prev_kv) {
   kv::Change copy = change;
-  if (!with_previous) copy.prev_kv.reset();
+  if (!with_prev_kv) copy.prev_kv.reset();
   return kv::Text(copy);
 }
 
@@ -59,7 +59,7 @@ class RecordingStream final : public Stream {
   };
 
   ClientId client;
-  int capacity = 1 << 30;  // Number of deliveries that the stream still accepts.
+  int capacity = 1 << 30;  // Number of further deliveries that the stream will accept.
   std::vector<std::string> responses;
   std::map<int64_t, std::vector<ReceivedEvent>> events_by_watcher;
   std::map<int64_t, kv::Revision> last_delivered_revisions;

@@ -14,16 +14,19 @@ namespace {
 // Maximum decompressed message size for callers that are admitted without credentials.
 constexpr size_t kMaxAnonymousMessageBytes = 64 << 10;
 
-// Fraction of the client's timeout that admission may use, so that a rejection arrives in time.
+// Admission may use at most this fraction of the client's timeout, so that a rejection reaches the
+// client before its deadline.
 constexpr double kAdmissionTimeoutFraction = 0.8;
 
-// Public methods ignore credentials because clients send their old token when requesting a new one.
+// Returns whether anyone may call `method`. Credentials are ignored for these methods, because
+// clients still send their old, possibly invalid token when they request a new one.
 bool IsPublic(Method method) {
   return method == Method::kAuthenticate || method == Method::kAuthStatus;
 }
 
-// As in etcd, an unauthenticated Watch stream stays open and each create request is denied. Clients
-// then refresh their token.
+// Returns whether `method` rejects unauthenticated callers. As in etcd, an unauthenticated Watch
+// stream stays open, but each request to create a watcher is denied. Clients respond to the denial
+// by refreshing their token.
 bool RequiresUser(Method method) {
   return !IsPublic(method) && method != Method::kWatch;
 }
@@ -48,7 +51,7 @@ AdmittedCall::AdmittedCall(const LoopEnvironment& environment, Method method,
                   environment.server.tokens.get()) {}
 
 AdmittedCall::~AdmittedCall() {
-  if (stream_slot_.has_value()) loop_environment_.revocation_monitor.Remove(this);
+  if (stream_reservation_.has_value()) loop_environment_.revocation_monitor.Remove(this);
 }
 
 void AdmittedCall::OnStart() {
@@ -70,36 +73,37 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
     authorizer_.set_admitted_principal(*std::move(principal));
     return Accept(/*anonymous=*/false);
   }
-  if (!read_result.has_value()) return RetryAfterRead(server.options.request_timeout);
+  if (!read_result.has_value()) return RetryAfterLinearizableRead(server.options.request_timeout);
   if (!RequiresUser(method_)) return Accept(/*anonymous=*/true);
-  const bool is_definitive =
+  const bool is_auth_failure_final =
       *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
-  if (is_definitive) return Reject(principal.status());
+  if (is_auth_failure_final) return Reject(principal.status());
   if (*read_result != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read_result));
-  // Attribute the timeout to the client's deadline, so that a caller without valid credentials
-  // cannot make this member appear unhealthy.
+  // Report the client's deadline as the cause of the timeout. Otherwise, a caller without valid
+  // credentials could make this member appear unhealthy.
   Reject(etcd::WithOutcome(ToStatus(*read_result), etcd::Reason::kDeadline,
                            etcd::Execution::kNotExecuted));
 }
 
 void AdmittedCall::AdmitWhileStarting(std::optional<group::Failure> read_result) {
   CallEnvironment& server = loop_environment_.server;
-  const bool is_status = method_ == Method::kStatus;
+  const bool is_status_call = method_ == Method::kStatus;
   if (!read_result.has_value()) {
     constexpr absl::Duration kMaxStatusWait = absl::Milliseconds(200);
-    return RetryAfterRead(is_status ? kMaxStatusWait : server.options.quorum_contact_timeout);
+    return RetryAfterLinearizableRead(is_status_call ? kMaxStatusWait
+                                                     : server.options.quorum_contact_timeout);
   }
   if (*read_result == group::Failure::kNone) {
     server.startup_gate.Open();
     return TryAdmit(read_result);
   }
-  if (is_status) return Accept(/*anonymous=*/true);  // Status has a minimal response for this case.
+  if (is_status_call) return Accept(/*anonymous=*/true);  // StatusCall sends a minimal response.
   const bool has_etcd_error =
       *read_result == group::Failure::kNoLeader || *read_result == group::Failure::kStopped;
   Reject(has_etcd_error ? ToStatus(*read_result) : StillStartingError());
 }
 
-void AdmittedCall::RetryAfterRead(absl::Duration max_wait) {
+void AdmittedCall::RetryAfterLinearizableRead(absl::Duration max_wait) {
   PauseRequest();
   const absl::Duration deadline = loop_environment_.server.backend->Now() +
                                   std::min(max_wait, timeout() * kAdmissionTimeoutFraction);
@@ -113,9 +117,9 @@ void AdmittedCall::Accept(bool anonymous) {
   if (anonymous) SetMaxMessageBytes(kMaxAnonymousMessageBytes);
   if (IsLongLived(method_)) {
     CallEnvironment& server = loop_environment_.server;
-    stream_slot_.emplace(anonymous ? &server.anonymous_stream_budget : &server.stream_budget,
-                         client());
-    if (!stream_slot_->Resize(1)) return Reject(ToStatus(group::Failure::kOverloaded));
+    stream_reservation_.emplace(anonymous ? &server.anonymous_stream_budget : &server.stream_budget,
+                                client());
+    if (!stream_reservation_->Resize(1)) return Reject(ToStatus(group::Failure::kOverloaded));
     loop_environment_.revocation_monitor.Add(this);
   }
   OnAdmitted();

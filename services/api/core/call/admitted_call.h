@@ -1,9 +1,11 @@
-// Base class of all etcd API calls. Admits or rejects a call based only on its metadata, before any
-// message is decompressed or parsed and before the method reserves any resources.
+// Base class of all etcd API calls. It admits or rejects a call based only on the call's metadata.
+// The decision is made before any message is decompressed or parsed, and before the method reserves
+// any resources.
 //
-// Admission authenticates the caller and selects the resource share that the call is charged to.
-// Authorization depends on the request, so it is left to each method (see authorizer.h). Because
-// the local state may be stale, a member performs a linearizable read before it rejects a call.
+// Admission authenticates the caller and determines which client's resource limits the call counts
+// against. Authorization depends on the request, so it is left to each method (see authorizer.h).
+// The local auth store may be stale, so if authentication fails, the member performs a linearizable
+// read and tries again before it rejects the call.
 //
 // Thread safety: same as GrpcCall. The const methods may be called from any thread after admission.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_
@@ -24,8 +26,8 @@
 
 namespace synod::api {
 
-// Returns whether a failed linearizable read means that no quorum is available. The member then
-// authorizes against its local state.
+// Returns whether `failure`, the result of a linearizable read, indicates that no quorum is
+// available. In that case, the member falls back on its local state to authorize the caller.
 bool IsQuorumUnavailable(group::Failure failure);
 
 class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
@@ -47,25 +49,27 @@ class AdmittedCall : public GrpcCall, private RevocationMonitor::Call {
 
   // Runs before the first message, unless the call is rejected or canceled first.
   virtual void OnAdmitted() {}
-  // Ends a call that was not admitted. By default, sends `status` and then runs OnCancel().
+  // Ends a call that was not admitted. The default implementation sends `status` and then calls
+  // OnCancel().
   virtual void Reject(const absl::Status& status) { AbortWithStatus(status); }
 
  private:
   void OnStart() final;
   void CheckCredentials(const kv::AuthStore& auth_store) final;
 
-  // `read_result` is the result of the linearizable read that the call waited for, if any.
+  // Admits or rejects the call, or schedules another attempt. `read_result` is nullopt on the first
+  // attempt. On a retry, it is the result of the linearizable read that the call waited for.
   void TryAdmit(std::optional<group::Failure> read_result);
   // Handles a call that arrives before the member's first linearizable read. The call waits briefly
-  // for such a read, so that a client that connects during the first election sees no error.
+  // for such a read to succeed, so that clients do not get errors during the first election.
   void AdmitWhileStarting(std::optional<group::Failure> read_result);
-  void RetryAfterRead(absl::Duration max_wait);
+  void RetryAfterLinearizableRead(absl::Duration max_wait);
   void Accept(bool anonymous);
 
   const LoopEnvironment& loop_environment_;
   const etcd::Method method_;
   Authorizer authorizer_;
-  std::optional<MemoryShare> stream_slot_;  // Held by long-lived calls only.
+  std::optional<MemoryShare> stream_reservation_;  // Held by long-lived calls only.
   bool anonymous_ = false;
 };
 

@@ -1,7 +1,6 @@
-// Identifies the caller of one call and checks the caller's permissions.
+// Identifies the client that made a call and checks its permissions.
 //
-// Every decision is made against the state that is passed in. The owner chooses a state that is
-// recent enough:
+// Each method uses the state that is passed to it, so that state must be recent enough:
 //   - A read is authorized against the view that serves it (Call::BeginRead()).
 //   - A write is authorized by the state machine when it is applied. The member checks the write in
 //     advance only to keep denied writes out of the log (write_submitter.h).
@@ -33,19 +32,20 @@ class Authorizer {
   Authorizer(const HeaderList* metadata, std::string certificate_name, const TokenProvider* tokens)
       : metadata_(*metadata), certificate_name_(std::move(certificate_name)), tokens_(*tokens) {}
 
-  // Returns the credentials that the caller presented. They are valid as long as this object.
+  // Returns the credentials that the caller presented. The result must not outlive this object.
   Credentials credentials() const;
 
-  // The principal that admission authenticated. Empty if admission did not authenticate the caller.
+  // The principal that was authenticated when the call was admitted (see admitted_call.h). Empty if
+  // the call was admitted without authentication.
   const kv::Principal& admitted_principal() const { return admitted_principal_; }
   void set_admitted_principal(kv::Principal principal) {
     admitted_principal_ = std::move(principal);
   }
 
   // Returns the caller's principal according to `auth_store`, or Unauthenticated if the token is
-  // invalid. The principal is empty if the caller has no credentials. The admitted principal
-  // remains valid after its token expires, until the user is deleted or the user's password
-  // changes.
+  // invalid. The principal is empty if the caller has no credentials. A call that has been admitted
+  // keeps its principal even if the token expires. It loses the principal only if the user is
+  // deleted or the user's password changes.
   absl::StatusOr<kv::Principal> Identify(const kv::AuthStore& auth_store) const;
 
   // Like Identify(), but returns InvalidArgument instead of an empty principal.

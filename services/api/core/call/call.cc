@@ -18,7 +18,7 @@ Call::Call(const LoopEnvironment& environment, Method method, const GrpcCallArgs
     : AdmittedCall(environment, method, args),
       deadline_(&environment.server, timeout()),
       read_(this, &deadline_),
-      writes_(this, &deadline_, this),
+      write_submitter_(this, &deadline_, this),
       response_memory_(&environment.server.response_budget, client()) {
   if (options().observer != nullptr) options().observer->OnCallStarted(method);
 }
@@ -45,8 +45,8 @@ void Call::OnHalfClose() {
 }
 
 void Call::OnCancel() {
-  const bool is_working = begin_called_ && !std::exchange(sending_chunk_, false);
-  is_working ? OnAbandon() : Fail(ToStatus(kv::Error::kCancelled));
+  const bool is_in_progress = begin_called_ && !std::exchange(sending_chunk_, false);
+  is_in_progress ? OnAbandon() : Fail(ToStatus(kv::Error::kCancelled));
 }
 
 absl::Status Call::ParseMetadata() {
@@ -59,9 +59,9 @@ absl::Status Call::ParseMetadata() {
   const absl::string_view min_revision = Metadata(etcd::kMinRevisionKey);
   if (!min_revision.empty() && !absl::SimpleAtoi(min_revision, &min_revision_)) {
     return absl::InvalidArgumentError(absl::StrCat("synod: invalid synod-min-revision '",
-                                                   min_revision, "'; must be a decimal revision"));
+                                                   min_revision, "'; must be a decimal integer"));
   }
-  return writes_.SetRequestId(Metadata(etcd::kRequestIdKey));
+  return write_submitter_.SetRequestId(Metadata(etcd::kRequestIdKey));
 }
 
 void Call::ResetDeadline() {
@@ -71,7 +71,7 @@ void Call::ResetDeadline() {
 
 void Call::DetachFromClient() {
   deadline_.IgnoreClientDeadline();
-  writes_.ActAsMember();
+  write_submitter_.ActAsMember();
   ResetDeadline();
 }
 
@@ -90,16 +90,16 @@ void Call::BeginRead(bool linearizable, ReadKind kind) {
 void Call::AwaitView(bool linearizable, ReadKind kind) {
   read_.set_kind(kind);
   if (!linearizable && (min_revision_ == 0 || backend().View()->revision() >= min_revision_)) {
-    return Dispatch();
+    return DispatchRead();
   }
-  caught_up_ = true;
+  awaited_linearizable_read_ = true;
   read_gate().Await(client(), Deadline(), [this](group::Failure failure) {
     if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
-    Dispatch();
+    DispatchRead();
   });
 }
 
-void Call::Dispatch() {
+void Call::DispatchRead() {
   if (read_.kind() == ReadKind::kPoint) return RunWithLatestView();
   if (!read_.Post([this] { RunWithLatestView(); }))
     Fail(FailureToStatus(group::Failure::kOverloaded));
@@ -107,7 +107,8 @@ void Call::Dispatch() {
 
 void Call::RunWithLatestView() {
   if (read_.IsAbandoned()) {
-    // A large read that expires in the queue indicates overload, not an unhealthy node.
+    // If a large read times out in the queue, the node is busy rather than unhealthy, so report
+    // overload instead of a timeout.
     if (read_.kind() == ReadKind::kLarge) return Fail(FailureToStatus(group::Failure::kOverloaded));
     return FailRead(kv::Error::kCancelled);
   }
@@ -131,27 +132,27 @@ bool Call::CheckAccess(const kv::ReadView& view) {
   if (rejection.ok()) return true;
   if (absl::IsCancelled(rejection)) {
     FailRead(kv::Error::kCancelled);
-  } else if (caught_up_) {
+  } else if (awaited_linearizable_read_) {
     Fail(rejection);
   } else {
-    PostToLoop([this, denial = rejection] { ReauthorizeAfterRead(denial); });
+    PostToLoop([this, denial = rejection] { ReauthorizeAfterLinearizableRead(denial); });
   }
   return false;
 }
 
-void Call::ReauthorizeAfterRead(const absl::Status& denial) {
-  caught_up_ = true;
+void Call::ReauthorizeAfterLinearizableRead(const absl::Status& denial) {
+  awaited_linearizable_read_ = true;
   read_gate().Await(client(), Deadline(), [this, denial](group::Failure failure) {
     if (IsQuorumUnavailable(failure)) return Fail(denial);
     if (failure != group::Failure::kNone) return Fail(FailureToStatus(failure));
-    Dispatch();
+    DispatchRead();
   });
 }
 
 void Call::FailRead(kv::Error error) {
   if (!read_.ShouldRestartAsLarge(error)) return Fail(read_.ErrorToStatus(error));
   read_.set_kind(ReadKind::kLarge);
-  Dispatch();
+  DispatchRead();
 }
 
 // --- Responses ----------------------------------------------------------------------------------
@@ -200,8 +201,9 @@ void Call::SendResponse(const absl::Status& status, std::string message, HeaderL
   if (options().observer != nullptr) {
     options().observer->OnCallFinished(method(), status, backend().Now() - deadline_.start_time());
   }
-  // The failure of a later step does not undo the writes of earlier steps.
-  const bool partly_executed = writes_.has_written() && !status.ok();
+  // A call may fail after one of its writes has been applied. The error must then not imply that
+  // the call had no effect.
+  const bool partly_executed = write_submitter_.has_written() && !status.ok();
   Finish(partly_executed ? etcd::WithExecution(status, etcd::Execution::kUnknown) : status,
          std::move(trailers), std::move(message));
 }

@@ -1,20 +1,20 @@
-// Base class of the etcd calls that have a single request message. Receives the request, sends the
-// response, and connects the components that do the work in between:
+// Base class of the etcd calls that have a single request message. It receives the request, sends
+// the response, and coordinates the following components:
 //
 //   AdmittedCall     Admits the call before its request is read.
 //   Authorizer       Identifies the caller and checks permissions.
 //   CallDeadline     Combines the client's deadline with the server's request timeout.
-//   ScheduledRead    Chooses the thread and the limits of a read.
+//   ScheduledRead    Decides on which thread a read runs and which limits apply to it.
 //   WriteSubmitter   Checks, queues and proposes writes.
 //
 // A subclass validates the request in Begin() and then starts one of these steps:
 //
-//   BeginRead()            Authorizes the caller against a view and continues in Read().
+//   BeginRead()            Authorizes the caller and continues in Read().
 //   Propose()              Continues in OnApplied(). The state machine authorizes the caller.
 //   BeginAuthorization()   Authorizes the caller and continues in OnAuthorized().
 //
-// If the client disconnects or the deadline expires, a read stops at its next step. A write
-// continues, and its response is discarded.
+// If the client disconnects or the deadline expires, a read stops as soon as possible. A write runs
+// to completion, and its response is discarded.
 //
 // Thread safety: used by one thread at a time. A call is handed off between the event loop, the
 // backend's completion pool and the read pools.
@@ -50,7 +50,7 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
  protected:
   // Called when the request has been received. Must eventually call Complete() or Fail().
   virtual void Begin() = 0;
-  // Called if the client disconnects or the server stops after Begin().
+  // Called if the client disconnects or the server stops, but only after Begin() has been called.
   virtual void OnAbandon() {}
 
   cluster::Backend& backend() { return *environment().backend; }
@@ -71,49 +71,55 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
     return kv::RequiredAccessFor(kv::AdminAction());
   }
 
-  // Calls OnAuthorized() if the caller has RequiredAccess(), and fails the call otherwise. Obtains
-  // the view in the same way as BeginRead(). `linearizable` must be true if the call then makes a
-  // change that the state machine does not authorize, because the local state may be stale.
+  // Calls OnAuthorized() if the caller has RequiredAccess(), and fails the call otherwise. The
+  // check uses the same view of the store that BeginRead() would use. The local state may be stale,
+  // so `linearizable` must be true if the call goes on to make a change for which the state machine
+  // does not check permissions itself.
   void BeginAuthorization(bool linearizable);
   virtual void OnAuthorized();
 
   // Returns whether `view` grants RequiredAccess() to the caller. If not, fails the call or
-  // restarts the current step with a newer view. For subclasses that send data outside of Read().
+  // restarts the current step with a newer view. Intended for subclasses that send data outside of
+  // Read().
   bool CheckAccess(const kv::ReadView& view);
 
   // --- Reads ---
 
-  // Calls Read() with the latest view, if that view grants RequiredAccess() to the caller. If
-  // `linearizable` is true, or if the view is older than the client's synod-min-revision, first
-  // waits until the view reflects all acknowledged writes. Fails the call if no suitable view is
-  // available. Read() runs again if the read is restarted as kLarge.
+  // Calls Read() with the latest view of the store, provided that the caller has RequiredAccess().
+  // If `linearizable` is true, or if the view is older than the client's synod-min-revision, the
+  // call first waits until the view reflects all acknowledged writes. The call fails if no suitable
+  // view is available. Read() is called again if the read is restarted as a large read (see
+  // scheduled_read.h).
   void BeginRead(bool linearizable, ReadKind kind = ReadKind::kPoint);
   virtual void Read(const kv::ReadView& view);
 
-  // Limits for Read(), which must poll IsReadCancelled() while it iterates.
+  // Read() must keep its response within max_response_bytes() and must poll IsReadCancelled() while
+  // it iterates.
   size_t max_response_bytes() const { return read_.max_response_bytes(); }
   bool IsReadCancelled() const { return read_.IsCancelled(); }
 
-  // Fails the call with a read error, or restarts the read as kLarge.
+  // Fails the call with `error`. If the read merely exceeded the limits for a small read, restarts
+  // it as a large read instead.
   void FailRead(kv::Error error);
 
   // --- Writes ---
 
-  // These propose `request` and call OnApplied() once it has been applied locally, or fail the
-  // call. See WriteSubmitter::Submit() and SubmitFollowUp().
-  void Propose(kv::Request request) { writes_.Submit(std::move(request)); }
-  void ProposeFollowUp(kv::Request request) { writes_.SubmitFollowUp(std::move(request)); }
+  // Both methods propose `request` and call OnApplied() once it has been applied locally. On error,
+  // they fail the call. See WriteSubmitter::Submit() and SubmitFollowUp().
+  void Propose(kv::Request request) { write_submitter_.Submit(std::move(request)); }
+  void ProposeFollowUp(kv::Request request) { write_submitter_.SubmitFollowUp(std::move(request)); }
   void OnApplied(kv::Result result) override;
 
   // --- Deadlines ---
 
   // Returns the deadline for backend operations.
   absl::Duration Deadline() const { return deadline_.value(); }
-  // Restarts the server's request timeout, so that time spent waiting for clients is not counted.
-  // Ends the current read.
+  // Restarts the server's request timeout, so that time spent waiting for clients does not count
+  // against it. Also marks the current read as finished.
   void ResetDeadline();
-  // Like ResetDeadline(), but for cleanup on behalf of the client. Afterward, the call ignores the
-  // client's deadline and the client's permissions (which may have been revoked).
+  // Prepares the call to clean up on behalf of the client. Calls ResetDeadline(), and from then on
+  // ignores the client's deadline and skips permission checks for writes, because the client's
+  // permissions may have been revoked.
   void DetachFromClient();
 
   // Converts `failure` to the status that is returned to the client.
@@ -132,9 +138,9 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   bool ReserveResponseMemory(size_t bytes);
   void OnResponseDropped();
 
-  // Sends framed messages as one chunk of the response. Requires a prior ReserveResponseMemory().
-  // Once the chunk has been sent, the memory is released and OnChunkSent() runs on the event loop.
-  // If the client has disconnected, Fail() runs instead.
+  // Sends framed messages as one chunk of the response. ReserveResponseMemory() must have been
+  // called first. Once the chunk has been sent, the memory is released and OnChunkSent() runs on
+  // the event loop. If the client has disconnected, Fail() runs instead.
   void SendChunk(std::string messages);
   virtual void OnChunkSent();
 
@@ -157,22 +163,24 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   bool AllowsSlowReader() const final { return response_memory_.charged_bytes() == 0; }
 
   // BeginRead() and BeginAuthorization() share these steps: wait until the view is recent enough,
-  // move to the thread for the kind of read, and authorize the caller against the latest view.
+  // switch to the thread that handles this kind of read, and authorize the caller against the
+  // latest view.
   void AwaitView(bool linearizable, ReadKind kind);
-  void Dispatch();
+  void DispatchRead();
   void RunWithLatestView();
-  // Authorizes again after a linearizable read. Without a quorum, fails the call with `denial`.
-  void ReauthorizeAfterRead(const absl::Status& denial);
+  // Performs a linearizable read and then repeats the permission check. Fails the call with
+  // `denial` if no quorum is available.
+  void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
   void ReleaseResponseMemory();
 
   CallDeadline deadline_;
   ScheduledRead read_;
-  WriteSubmitter writes_;
+  WriteSubmitter write_submitter_;
   MemoryShare response_memory_;
   kv::Revision min_revision_ = 0;
-  bool authorize_only_ = false;  // The current step continues in OnAuthorized(), not in Read().
-  bool caught_up_ = false;       // The view reflects all writes acknowledged before the call.
+  bool authorize_only_ = false;  // Continue in OnAuthorized() instead of Read().
+  bool awaited_linearizable_read_ = false;
   bool sending_chunk_ = false;
   bool request_received_ = false;
   bool begin_called_ = false;

@@ -13,9 +13,10 @@ namespace {
 constexpr int kDeadlineMarginDivisor = 10;
 constexpr absl::Duration kMaxDeadlineMargin = absl::Milliseconds(250);
 
-// Minimum client timeout for which a timed-out call is attributed to this node. Shorter timeouts
-// are attributed to the client, which could otherwise make a healthy node appear slow.
-constexpr absl::Duration kMinAttributableTimeout = absl::Milliseconds(800);
+// If a call times out and the client's timeout was shorter than this, the error reports the
+// client's deadline as the cause. Otherwise, a client could make a healthy node appear slow by
+// using very short timeouts.
+constexpr absl::Duration kMinReasonableClientTimeout = absl::Milliseconds(800);
 
 // Returns the client's timeout minus the margin for delivering the response.
 absl::Duration TimeoutWithMargin(absl::Duration timeout) {
@@ -35,16 +36,16 @@ void CallDeadline::Reset() {
 }
 
 absl::Status CallDeadline::FailureToStatus(group::Failure failure) const {
-  const bool isolated =
+  const bool is_isolated =
       failure == group::Failure::kTimeout && environment_.backend->Status().quorum_contact_age >
                                                  environment_.options.quorum_contact_timeout;
-  if (isolated) {
+  if (is_isolated) {
     return etcd::WithOutcome(ToStatus(errors::kTimeoutDueToConnectionLost), etcd::Reason::kIsolated,
                              etcd::Execution::kUnknown);
   }
   const bool timed_out =
       failure == group::Failure::kTimeout || failure == group::Failure::kTimeoutNotApplied;
-  if (timed_out && client_deadline_ - start_time_ < kMinAttributableTimeout) {
+  if (timed_out && client_deadline_ - start_time_ < kMinReasonableClientTimeout) {
     return etcd::WithOutcome(ToStatus(failure), etcd::Reason::kDeadline, etcd::Execution::kUnknown);
   }
   return ToStatus(failure);

@@ -1,5 +1,5 @@
-// The deadline of one call, which combines the client's deadline with the server's request timeout.
-// All times are on the backend's clock.
+// Computes the deadline of a call from the client's deadline and the server's request timeout. All
+// times are on the backend's clock.
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_CALL_DEADLINE_H_
@@ -27,11 +27,13 @@ class CallDeadline {
   absl::Duration value() const { return deadline_; }
   // Returns the client's deadline minus a margin for delivering the response.
   absl::Duration client_deadline() const { return client_deadline_; }
-  // Returns the time of the last Reset(), or of construction if there was none.
+  // Returns the time of the last Reset(), or the time of construction if Reset() has not been
+  // called.
   absl::Duration start_time() const { return start_time_; }
 
-  // Converts `failure` to the status that is returned to the client. The status of a timeout states
-  // whether the member was isolated or the client's deadline was too short.
+  // Converts `failure` to the status that is returned to the client. For a timeout, the status
+  // includes the cause if the member was cut off from the quorum or if the client's deadline was
+  // too short.
   absl::Status FailureToStatus(group::Failure failure) const;
 
  private:

@@ -8,9 +8,9 @@
 namespace synod::api {
 namespace {
 
-// Reads are time-limited because each one occupies a pool thread and keeps the database files of
-// its view open, even after a snapshot has replaced them. Full scans have a dedicated thread and
-// are limited only by the client's deadline.
+// Reads have a time limit because each read occupies a pool thread. A read also keeps the database
+// files that it uses open, even after a snapshot has replaced them. Full scans have a dedicated
+// thread and are limited only by the client's deadline.
 constexpr absl::Duration kMaxReadDuration = absl::Seconds(60);
 constexpr size_t kMaxSmallResponseBytes = 4 << 20;
 constexpr size_t kMaxLargeResponseBytes = 128 << 20;
@@ -48,7 +48,7 @@ bool ScheduledRead::ShouldRestartAsLarge(kv::Error error) const {
 }
 
 absl::Status ScheduledRead::ErrorToStatus(kv::Error error) const {
-  if (error == kv::Error::kResponseTooLarge) return ResponseTooLarge(kMaxLargeResponseBytes);
+  if (error == kv::Error::kResponseTooLarge) return ResponseTooLargeError(kMaxLargeResponseBytes);
   const bool timed_out = error == kv::Error::kCancelled && !call_.cancelled();
   return timed_out ? deadline_.FailureToStatus(group::Failure::kTimeout) : ToStatus(error);
 }

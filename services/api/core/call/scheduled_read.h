@@ -1,6 +1,6 @@
-// Decides on which thread the current read of a call runs, and for how long and with how large a
-// response. A read starts with tight limits, so that it cannot delay the reads of other clients. If
-// it exceeds them, it is restarted as a large read (see core/large_reads.h).
+// Chooses the thread on which a call's read runs, and limits the read's duration and response size.
+// A read starts as a "small" read with tight limits, so that it cannot delay other clients. If it
+// exceeds those limits, it is restarted as a "large" read (see core/large_reads.h).
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_SCHEDULED_READ_H_
@@ -36,25 +36,26 @@ class ScheduledRead {
   void set_kind(ReadKind kind) { kind_ = kind; }
   bool is_small() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kRange; }
 
-  // Queues `read` on the thread pool for kind(). Returns false and drops `read` if the client's
-  // share of the queue is full.
+  // Queues `read` on the thread pool for kind(). Returns false and drops `read` if the client has
+  // used up its share of the queue.
   bool Post(std::function<void()> read);
 
-  // Starts the time limit of a small read. Must be called whenever the read begins to run.
+  // Starts the timer that limits the duration of a small read. Must be called each time the read
+  // starts running.
   void OnStarted() { start_time_ = Now(); }
 
-  // Returns the limit on the size of the response.
   size_t max_response_bytes() const;
 
   // Returns whether the client has disconnected or the read's deadline has expired. As in etcd, the
   // server's request timeout does not apply to a read that has already started.
   bool IsAbandoned() const;
-  // Returns whether the read must stop, because it is abandoned or too slow for a small read.
+  // Returns whether the read must stop, either because it has been abandoned or because it is a
+  // small read that has exceeded its time limit.
   bool IsCancelled() const;
 
   // Returns whether a read that failed with `error` must be restarted as kLarge.
   bool ShouldRestartAsLarge(kv::Error error) const;
-  // Returns the status for the client of a read that failed with `error` and is not restarted.
+  // Converts `error` to the status that is returned to the client if the read is not restarted.
   absl::Status ErrorToStatus(kv::Error error) const;
 
  private:

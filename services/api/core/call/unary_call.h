@@ -34,7 +34,7 @@ class UnaryCall : public Base {
     DropResponse();
     this->OnResponseDropped();
   }
-  // Frees the response. Clear() would retain its memory.
+  // Frees the response. Uses Swap() because Clear() would retain the memory.
   void DropResponse() {
     ResponseMessage().Swap(&response_);
     std::string(kGrpcPrefixBytes, '\0').swap(encoded_fields_);
@@ -54,8 +54,8 @@ class UnaryCall : public Base {
   }
 };
 
-// Registers `CallType` as the handler for `method`. `dependencies` are passed to the constructor of
-// each call as its last arguments. `environment` and `dependencies` must outlive the calls.
+// Registers `CallType` as the handler for `method`. `dependencies` are appended to the constructor
+// arguments of each call. `environment` and `dependencies` must outlive the calls.
 template <class CallType, class... Dependencies>
 void RegisterCall(const LoopEnvironment& environment, Method method, GrpcMethods& methods,
                   Dependencies*... dependencies) {

@@ -18,7 +18,8 @@
 namespace synod::api {
 namespace {
 
-// Large enough for two UUIDs. Kept small because replicas store the IDs of recent writes.
+// The limit leaves room for two UUIDs. It is kept small because replicas store the IDs of recent
+// writes.
 constexpr size_t kMaxRequestIdBytes = 80;
 
 }  // namespace
@@ -41,8 +42,9 @@ absl::Status WriteSubmitter::SetRequestId(absl::string_view request_id) {
 
 void WriteSubmitter::Submit(kv::Request request) {
   if (Precheck(request).ok()) return Schedule(std::move(request));
-  // The local state may be stale: the alarm may have been cleared, or the user may have been
-  // granted permission. Check again after a linearizable read, which does not use the log.
+  // The local state may be stale: an alarm may have been cleared, or the user may have been granted
+  // permission. Check again after a linearizable read. Unlike a proposal, the read adds nothing to
+  // the log.
   call_.read_gate().Await(call_.client(), deadline_.value(),
                           [this, request = std::move(request)](group::Failure failure) mutable {
                             if (failure != group::Failure::kNone) return FailWith(failure);
@@ -55,12 +57,12 @@ void WriteSubmitter::Recheck(kv::Request request) {
   if (rejection.ok()) return Schedule(std::move(request));
   if (header_.is_deduplicated() &&
       backend().CheckAdmission(request, header_) == kv::Error::kNoSpace) {
-    return ReplayUnderNoSpaceAlarm(std::move(request));
+    return HandleRetryDuringNoSpaceAlarm(std::move(request));
   }
   owner_.Fail(rejection);
 }
 
-void WriteSubmitter::ReplayUnderNoSpaceAlarm(kv::Request request) {
+void WriteSubmitter::HandleRetryDuringNoSpaceAlarm(kv::Request request) {
   const std::shared_ptr<const kv::ReadView> view = backend().View();
   absl::StatusOr<kv::Principal> principal = call_.authorizer().Identify(view->auth());
   if (!principal.ok()) return owner_.Fail(principal.status());
@@ -81,13 +83,13 @@ absl::Status WriteSubmitter::Precheck(const kv::Request& request) {
   header_.principal = *std::move(principal);
   error = backend().CheckAdmission(request, header_);
   if (error != kv::Error::kNone || !view->auth().enabled()) return ToStatus(error);
-  // A write that would be denied must not take up space in the log. Keys attached to leases are not
-  // checked here because that requires reading the store. The state machine performs the full
-  // check.
+  // Check permissions now, so that a write that would be denied does not take up space in the log.
+  // Skip the keys attached to leases, because finding them requires reading the store. The state
+  // machine performs the full check.
   kv::RequiredAccess access = kv::RequiredAccessFor(request);
   access.leases.clear();
   error = view->Authorize(header_.principal, access, [] { return false; });
-  if (error != kv::Error::kNone) header_.principal = {};  // A retry resolves the principal again.
+  if (error != kv::Error::kNone) header_.principal = {};  // Recheck() identifies the caller again.
   return ToStatus(error);
 }
 
@@ -105,7 +107,7 @@ void WriteSubmitter::Schedule(kv::Request request) {
       OnOutcome(std::move(outcome));
     });
   }
-  // All connections of an authenticated user share one WriteQueue account.
+  // The write queue treats all connections of an authenticated user as a single client.
   const ClientId charged_client =
       header_.principal.user.empty() ? call_.client() : ClientId{call_.client().principal};
   const WriteQueue::Charge charge{charged_client, cost};
@@ -119,14 +121,16 @@ void WriteSubmitter::Schedule(kv::Request request) {
       .charge = charge,
       .deadline = deadline_.value(),
       .start = std::move(start),
-      // The write was never proposed, and the wait is not a sign of an unhealthy member.
+      // Report overload rather than a timeout. The write was never proposed, and a long wait in the
+      // queue does not mean that the member is unhealthy.
       .expire = [this] { FailWith(group::Failure::kOverloaded); },
   });
   if (!queued) FailWith(group::Failure::kOverloaded);
 }
 
 void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
-  // Keep the principal, because the call may propose again on behalf of the same client.
+  // The request ID applies only to this write. The principal is copied rather than moved, because
+  // the call may propose more writes for the same client.
   kv::Command command{std::move(request),
                       {.request_id = std::exchange(header_.request_id, {}),
                        .principal = header_.principal,

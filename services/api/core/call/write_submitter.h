@@ -1,8 +1,9 @@
-// Submits the writes of one call: checks alarms and permissions against the local state, waits for
-// the write scheduler (core/write_scheduler.h), and proposes the command.
+// Submits the writes of one call. For each write, it checks alarms and permissions against the
+// local state, waits for the write scheduler (core/write_scheduler.h), and proposes the command.
 //
 // The command carries the caller's principal, and the state machine authorizes the write when it is
-// applied (see kv/auth/access.h). The local checks only keep rejected writes out of the log.
+// applied (see kv/auth/access.h). The local checks serve only to keep writes that would be rejected
+// out of the log.
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_WRITE_SUBMITTER_H_
@@ -23,12 +24,12 @@ namespace synod::api {
 
 class WriteSubmitter {
  public:
-  // Receives the outcome of each write through exactly one of these methods, on any thread. Either
-  // method may destroy the submitter.
+  // Receives the outcome of each write. Exactly one of the two methods is called per write, on an
+  // arbitrary thread. Either method may destroy the submitter.
   class Owner {
    public:
     virtual ~Owner() = default;
-    // The write has been applied locally without an error.
+    // Called when the write has been applied locally without an error.
     virtual void OnApplied(kv::Result result) = 0;
     virtual void Fail(const absl::Status& status) = 0;
   };
@@ -37,20 +38,21 @@ class WriteSubmitter {
   WriteSubmitter(const AdmittedCall* call, const CallDeadline* deadline, Owner* owner)
       : call_(*call), deadline_(*deadline), owner_(*owner) {}
 
-  // Sets the client-chosen ID that deduplicates the next write. `request_id.data()` is null if the
-  // client sent no ID. Returns InvalidArgument if the ID is malformed or too long.
+  // Sets the client-chosen ID that is used to deduplicate the next write. `request_id.data()` is
+  // null if the client sent no ID. Returns InvalidArgument if the ID is malformed or too long.
   absl::Status SetRequestId(absl::string_view request_id);
 
-  // Submits all later writes as this member, which exempts them from permission checks.
+  // Causes all later writes to be submitted on behalf of this member rather than the client. Such
+  // writes are exempt from permission checks.
   void ActAsMember() { header_.member = call_.environment().self; }
 
-  // Proposes `request`, unless an alarm blocks it or the caller lacks permission. Both are
-  // confirmed by a linearizable read before the write is rejected. Must be called on the event
-  // loop.
+  // Proposes `request`, unless an alarm blocks it or the caller lacks permission. Before rejecting
+  // the write for either reason, it performs a linearizable read and checks again. Must be called
+  // on the event loop.
   void Submit(kv::Request request);
 
-  // Like Submit(), but skips the alarm and permission checks. For follow-up writes of a call that
-  // already passed them. May be called from any thread.
+  // Like Submit(), but skips the alarm and permission checks. Intended for additional writes by a
+  // call that has already passed these checks. May be called from any thread.
   void SubmitFollowUp(kv::Request request) { Schedule(std::move(request)); }
 
   // Returns whether a write of this call has been applied.
@@ -59,15 +61,15 @@ class WriteSubmitter {
  private:
   cluster::Backend& backend() const { return *call_.environment().backend; }
 
-  // Returns an error if the local state shows that the write would be rejected. Resolves the
-  // caller's principal if one is required.
+  // Returns an error if the local state shows that the write would be rejected. Also identifies the
+  // caller if the write requires a principal.
   absl::Status Precheck(const kv::Request& request);
   // Repeats a failed Precheck() after a linearizable read.
   void Recheck(kv::Request request);
-  // Handles a write that has a request ID while the NOSPACE alarm is active, without using the log.
-  // Responds with the stored result if the write was already applied, and with the alarm's error
-  // otherwise. Requires a preceding linearizable read.
-  void ReplayUnderNoSpaceAlarm(kv::Request request);
+  // Handles a write with a request ID while the NOSPACE alarm is active. Nothing is proposed. If an
+  // earlier attempt of the write was applied, responds with the stored result. Otherwise, fails
+  // with the alarm's error. Must be called after a linearizable read.
+  void HandleRetryDuringNoSpaceAlarm(kv::Request request);
   void Schedule(kv::Request request);
   void Propose(kv::Request request, group::ProposeCallback done);
   void OnOutcome(group::ProposeOutcome outcome);

@@ -36,7 +36,7 @@ std::string Encode(const LogIdentity& identity) {
   return text + ChecksumLine(text);
 }
 
-bool ReadHexLine(absl::string_view line, absl::string_view name, uint64_t& value) {
+bool ParseHexLine(absl::string_view line, absl::string_view name, uint64_t& value) {
   const std::pair<absl::string_view, absl::string_view> parts = absl::StrSplit(line, ' ');
   return parts.first == name && absl::SimpleHexAtoi(parts.second, &value);
 }
@@ -55,18 +55,18 @@ absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir) {
   if (!text.ok()) return text.status();
   const std::vector<absl::string_view> lines = absl::StrSplit(*text, '\n');
   const size_t checksum_offset = std::min(text->rfind("checksum "), text->size());
-  const bool intact =
+  const bool is_intact =
       text->substr(checksum_offset) == ChecksumLine(text->substr(0, checksum_offset));
   absl::string_view rest = *text;
   uint32_t format = 0;
-  if (intact && absl::ConsumePrefix(&rest, kHeaderPrefix) &&
+  if (is_intact && absl::ConsumePrefix(&rest, kHeaderPrefix) &&
       absl::SimpleAtoi(rest.substr(0, rest.find('\n')), &format)) {
     if (auto status = CheckFormat(path, format, kLogFormatVersion); !status.ok()) return status;
   }
   uint64_t cluster = 0;
   uint64_t node = 0;
-  if (lines.size() >= 4 && ReadHexLine(lines[2], "cluster", cluster) &&
-      ReadHexLine(lines[3], "node", node)) {
+  if (lines.size() >= 4 && ParseHexLine(lines[2], "cluster", cluster) &&
+      ParseHexLine(lines[3], "node", node)) {
     const LogIdentity actual{ClusterId(cluster), NodeId(node)};
     if (*text == Encode(actual)) return actual;
   }

@@ -13,13 +13,13 @@
 
 namespace synod::storage {
 
-// Format version of the directory, covering the set of files and their contents, including
-// commands. It is checked before anything is modified. Increment it whenever an older release would
-// misread the data.
+// Format version of the directory. It covers the set of files, their layout and the encoding of the
+// commands stored in them. It is checked before anything is modified. Increment it whenever an
+// older release would misread the data.
 inline constexpr uint32_t kLogFormatVersion = 6;
 
-// The format reserves a Paxos group number in the manifest and in every record descriptor. A log
-// holds a single group, so this is the only valid number.
+// The format reserves a Paxos group number in the manifest and in every record descriptor. Synod
+// runs a single Paxos group, so this is the only valid number.
 inline constexpr uint64_t kStoredGroupNumber = 1;
 
 struct LogIdentity {
@@ -33,7 +33,7 @@ struct LogIdentity {
 absl::Status WriteIdentity(Env* env, const std::string& dir, const LogIdentity& identity);
 
 // Returns the identity of the directory. Returns NotFound if there is no identity file,
-// FailedPrecondition if it has a different format, and DataLoss if it is corrupt.
+// FailedPrecondition if the file has a different format version, and DataLoss if it is corrupt.
 absl::StatusOr<LogIdentity> ReadIdentity(Env* env, const std::string& dir);
 
 // Returns OK if the directory belongs to `expected`, and FailedPrecondition if it belongs to

@@ -17,7 +17,8 @@ std::string ManifestPath(const std::string& dir, char copy);  // `copy`: 'a' or 
 std::string RecordsPath(const std::string& dir, uint64_t segment);
 std::string IdentifiersPath(const std::string& dir, uint64_t segment);
 
-// Returns the segment ID in a file name, or nullopt if it is not a segment file.
+// Extracts the segment ID from a file name. Returns nullopt if `name` is not the name of a segment
+// file.
 std::optional<uint64_t> ParseSegmentId(absl::string_view name);
 
 }  // namespace synod::storage

@@ -22,13 +22,14 @@ constexpr std::array<char, 2> kCopySuffixes = {'a', 'b'};
 
 constexpr absl::string_view kMagic = "SYNODMN3";
 
-// The contents of one of the two copies.
+// The contents of one of the two copies of the manifest.
 struct ManifestCopy {
   uint64_t generation = 0;
   ManifestState state;
 };
 
-// Each copy (0 or 1) has its own seed, so a write misdirected to the other file fails verification.
+// Returns the checksum seed for copy 0 or 1. The seeds differ, so data that was written to the
+// wrong copy fails verification.
 uint64_t LocationSeed(const LogIdentity& identity, size_t copy) {
   const std::array<uint64_t, 3> location = {identity.cluster.value(), identity.node.value(), copy};
   return XXH3_64bits(location.data(), sizeof location);
@@ -131,8 +132,8 @@ absl::StatusOr<ManifestCopy> DecodeManifest(const std::string& path, absl::strin
   return contents;
 }
 
-// Opens a copy. A missing file counts as a corrupt copy and is recreated empty. Other errors are
-// returned.
+// Opens one copy of the manifest. If the file is missing, it is recreated and filled with zeros, so
+// the caller sees it as corrupt.
 absl::StatusOr<std::unique_ptr<File>> OpenCopy(Env* env, const std::string& dir, size_t copy) {
   const std::string path = ManifestPath(dir, kCopySuffixes[copy]);
   auto file = env->Open(path);
@@ -186,14 +187,15 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
         ": both copies of this node's promises are damaged, so it must not vote again; remove the "
         "member from the cluster and add it under a new id with an empty directory"));
   }
-  const size_t newer = !copies[0] || (copies[1] && copies[1]->generation >= copies[0]->generation);
-  manifest->generation_ = copies[newer]->generation;
-  manifest->state_ = std::move(copies[newer]->state);
-  // The newer copy may exist only in the page cache, if the process was killed before the sync or
-  // the sync failed. The older copy was already durable, so rewrite the newer copy first. If the
-  // other copy is corrupt, rewrite that copy first instead. Either way, an intact copy exists at
-  // all times.
-  const size_t first = copies[1 - newer] ? newer : 1 - newer;
+  const size_t newer_copy =
+      !copies[0] || (copies[1] && copies[1]->generation >= copies[0]->generation);
+  manifest->generation_ = copies[newer_copy]->generation;
+  manifest->state_ = std::move(copies[newer_copy]->state);
+  // Rewrite both copies, because the newer copy may exist only in the page cache if the process was
+  // killed before the sync or the sync failed. Choose the order so that an intact copy exists at
+  // all times. If one copy is corrupt, rewrite it first. Otherwise start with the newer copy,
+  // because the older copy is known to be durable.
+  const size_t first = copies[1 - newer_copy] ? newer_copy : 1 - newer_copy;
   for (const size_t copy : {first, 1 - first}) {
     if (absl::Status status = manifest->WriteCopy(copy); !status.ok()) return status;
   }

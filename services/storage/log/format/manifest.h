@@ -1,8 +1,8 @@
-// The manifest holds the durable acceptor state other than values, mainly the promise and the list
-// of segments. It is stored in two copies that are written and synced one after the other. At most
-// one copy is being modified at any time, so a crash cannot corrupt both, and bit rot in one copy
-// is tolerated. If both copies are unreadable, the result is DataLoss and the replica must never
-// vote again.
+// The manifest holds all durable acceptor state except the accepted and learned values. Its main
+// contents are the promised ballot and the list of segments. It is stored in two copies that are
+// written and synced one after the other. At most one copy is being modified at any time, so a
+// crash cannot corrupt both, and bit rot in one copy is tolerated. If both copies are unreadable,
+// Open() returns DataLoss and the replica must never vote again.
 //
 // Each update costs two syncs, but updates are rare (elections, segment rotation and segment
 // recycling). See docs/storage.md for the format.
@@ -32,10 +32,10 @@ struct AcceptorManifest {
   paxos::Ballot promised;
   Slot truncated_through;
   bool may_vote = false;
-  std::map<NodeId, uint64_t> incarnations;  // Incarnations of the other voters' logs.
+  std::map<NodeId, uint64_t> incarnations;  // The unique IDs of the other voters' logs.
 
-  // The promised ballot at the time of the most recent loss of batches with unknown contents. Votes
-  // up to this ballot may be missing until `repaired` is set.
+  // When recovery finds that batches are lost and cannot tell what they contained, it sets this to
+  // the promised ballot. Votes up to this ballot may be missing until `repaired` is set.
   paxos::Ballot lost_through;
   bool repaired = false;
 
@@ -50,9 +50,9 @@ struct SegmentManifest {
 };
 
 struct ManifestState {
-  uint64_t incarnation = 0;               // The log's incarnation. Never changes.
+  uint64_t incarnation = 0;               // The log's unique ID. Never changes.
   std::vector<SegmentManifest> segments;  // Oldest first. Batches are appended to the last one.
-  // Lost batches in `segments` that are already reflected in acceptor.lost_through.
+  // Sequence numbers of the lost batches that acceptor.lost_through already accounts for.
   SequenceRanges lost_batches;
   AcceptorManifest acceptor;
 
@@ -74,8 +74,8 @@ class Manifest {
 
   const ManifestState& state() const { return state_; }
 
-  // Stores `state`, which is durable if this returns OK. After an error, the disk holds either the
-  // old or the new state, and the caller must stop.
+  // Writes `state` to both copies and syncs them. After an error, the disk holds either the old or
+  // the new state, and the caller must stop.
   absl::Status Store(ManifestState state);
 
  private:

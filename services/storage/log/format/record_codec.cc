@@ -17,24 +17,24 @@ constexpr absl::string_view kSegmentMagic = "SYNODSG2";
 constexpr uint32_t kBatchMagic = 0x424e5953;  // "SYNB"
 constexpr size_t kChecksumBytes = 8;
 
-// Derives a distinct seed for each purpose and location.
-uint64_t Seed(std::initializer_list<uint64_t> parts) {
+// Derives a checksum seed from `parts`, so that each purpose and location has a distinct seed.
+uint64_t MakeSeed(std::initializer_list<uint64_t> parts) {
   return XXH3_64bits(parts.begin(), parts.size() * sizeof(uint64_t));
 }
 
 enum SeedPurpose : uint64_t { kHeaderSeed = 1, kBatchSeed, kValueSeed, kIdentifierSeed };
 
 uint64_t LocationSeed(SeedPurpose purpose, const SegmentIdentity& segment, uint64_t location) {
-  return Seed({purpose, segment.cluster.value(), segment.node.value(), segment.id, location});
+  return MakeSeed({purpose, segment.cluster.value(), segment.node.value(), segment.id, location});
 }
 
 uint64_t ValueChecksum(const SegmentIdentity& segment, const RecordDescriptor& record,
                        absl::string_view value) {
   const RecordKey& key = record.key;
   const uint64_t seed =
-      Seed({kValueSeed, segment.cluster.value(), segment.node.value(), segment.id, record.offset,
-            record.length, static_cast<uint64_t>(key.kind), kStoredGroupNumber, key.slot.value(),
-            key.ballot.round, key.ballot.node.value()});
+      MakeSeed({kValueSeed, segment.cluster.value(), segment.node.value(), segment.id,
+                record.offset, record.length, static_cast<uint64_t>(key.kind), kStoredGroupNumber,
+                key.slot.value(), key.ballot.round, key.ballot.node.value()});
   return XXH3_64bits_withSeed(value.data(), value.size(), seed);
 }
 

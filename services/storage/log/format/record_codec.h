@@ -1,9 +1,10 @@
-// Encoding of log segments, which consist of batches of records and separately stored record
-// identifiers. All functions are pure. See docs/storage.md for the layout.
+// Encoding of log segments. A segment consists of a file of record batches and a file of record
+// identifiers (see RecordIdentifier). All functions are pure. See docs/storage.md for the layout.
 //
-// Every checksum is XXH3-64 seeded with the location of the bytes (cluster, node, segment and
-// offset) and, for values, also with the kind, slot and ballot. Misplaced bytes therefore never
-// verify, whether they are in another file, at another offset or left over in a recycled segment.
+// Every checksum is XXH3-64, seeded with the location of the data (cluster, node, segment and
+// offset). The seed for a value also includes the record's kind, slot and ballot. Data therefore
+// fails verification if it is in the wrong file, is at the wrong offset, or is left over in a
+// recycled segment.
 //
 // A batch header or identifier with a group number other than kStoredGroupNumber is corrupt.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
@@ -67,7 +68,7 @@ struct RecordDescriptor {
 };
 
 struct BatchHeader {
-  uint64_t sequence = 0;  // Consecutive across the whole log.
+  uint64_t sequence = 0;  // Batches are numbered consecutively across all segments.
   uint32_t bytes = 0;     // Size of the header, descriptors and values, excluding padding.
   std::vector<RecordDescriptor> records;
 };
@@ -86,7 +87,7 @@ constexpr uint64_t RoundUpToSector(uint64_t bytes) {
   return (bytes + kSectorBytes - 1) / kSectorBytes * kSectorBytes;
 }
 
-// Returns a header of exactly kSectorBytes.
+// Returns the segment header, padded to kSectorBytes.
 std::string EncodeSegmentHeader(const SegmentIdentity& segment, uint64_t segment_bytes);
 
 // Returns the segment size from the header at the start of `bytes`. See Unseal() in sealed.h for
@@ -105,7 +106,8 @@ EncodedBatch EncodeBatch(const SegmentIdentity& segment, uint64_t offset, uint64
                          absl::Span<const LogRecord> records);
 
 // Decodes the header and descriptors of the batch at `offset`. Returns nullopt if no intact header
-// starts there. The values are not verified, but are guaranteed to lie within the segment.
+// starts there. The checksums of the values are not verified, but each value is guaranteed to lie
+// within the segment.
 std::optional<BatchHeader> DecodeBatchHeader(const SegmentIdentity& segment, uint64_t offset,
                                              absl::string_view segment_data);
 

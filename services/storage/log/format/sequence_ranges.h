@@ -1,5 +1,5 @@
-// A set of batch sequence numbers, stored as ranges. It tracks the acknowledged batches that have
-// been lost, and is almost always empty.
+// A set of batch sequence numbers, stored as ranges. The acceptor log uses it to track batches that
+// were acknowledged and later lost to corruption. The set is almost always empty.
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_SEQUENCE_RANGES_H_

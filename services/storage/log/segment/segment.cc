@@ -50,10 +50,11 @@ void Segment::Restore(const SegmentScan& scan, bool damaged) {
 
 size_t Segment::CountRecordsThatFit(absl::Span<const LogRecord> records) const {
   if (damaged_) return 0;
-  const uint64_t identifiers_left = IdentifierFileBytes(bytes_) / kIdentifierBytes - num_records_;
+  const uint64_t num_free_identifiers =
+      IdentifierFileBytes(bytes_) / kIdentifierBytes - num_records_;
   uint64_t needed_bytes = kBatchHeaderBytes;
   size_t count = 0;
-  while (count < std::min<uint64_t>(records.size(), identifiers_left)) {
+  while (count < std::min<uint64_t>(records.size(), num_free_identifiers)) {
     needed_bytes += kDescriptorBytes + records[count].value.bytes().size();
     if (end_offset_ + needed_bytes > bytes_) break;
     ++count;
@@ -106,8 +107,8 @@ absl::Status Segment::RewriteTail(const SegmentScan& scan) {
 
 absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) const {
   const std::string path = RecordsPath(dir_, id());
-  // Like the startup scan, substitute zeros for unreadable sectors. The value may still verify if
-  // those sectors held zeros.
+  // Substitute zeros for unreadable sectors, as the startup scan does. The checksum still matches
+  // if those sectors held zeros.
   TolerantReadResult read = ReadTolerantly(*records_file_, record.offset, record.length);
   if (!IsValueIntact(identity_, record, read.bytes)) {
     return UnreadableRecordError(path, record,

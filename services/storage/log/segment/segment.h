@@ -1,8 +1,8 @@
-// A segment of the acceptor log. It consists of a file of batches and a file of record identifiers,
-// both zero-filled at creation. Supports writing a batch durably and reading a value back.
+// A segment of the acceptor log. It consists of a file of record batches and a file of record
+// identifiers (see format/record_codec.h). Both files are zero-filled at creation.
 //
-// The intact parts of a corrupt segment remain readable, but the segment is never written and its
-// files are never recycled.
+// The intact parts of a corrupt segment remain readable, but the segment is never written to again
+// and its files are never recycled.
 //
 // Thread safety: ReadValue() and the accessors of const fields are thread-safe. All other methods
 // must be called from the log writer thread.
@@ -59,7 +59,7 @@ class Segment {
   // Reads a record's value. Returns DataLoss if verification fails.
   absl::StatusOr<paxos::Value> ReadValue(const RecordDescriptor& record) const;
 
-  // Returns the highest slot in this segment, including unreadable records.
+  // Returns the highest slot of any record in this segment, including unreadable records.
   Slot highest_slot() const { return highest_slot_; }
 
  private:
@@ -71,12 +71,13 @@ class Segment {
   const std::unique_ptr<File> records_file_;
   const std::unique_ptr<File> identifiers_file_;
   uint64_t end_offset_ = kSegmentHeaderBytes;  // Offset of the next batch.
-  uint64_t num_records_ = 0;                   // Number of records.
+  uint64_t num_records_ = 0;
   bool damaged_ = false;
   Slot highest_slot_;
 };
 
-// Returns the size of the identifier file for a record file of `segment_bytes`.
+// Returns the size of the identifier file for a segment whose record file has `segment_bytes`
+// bytes.
 constexpr uint64_t IdentifierFileBytes(uint64_t segment_bytes) {
   return segment_bytes / 8;
 }

@@ -21,7 +21,7 @@ SegmentPool::SegmentPool(Env* env, SegmentPoolOptions options)
 SegmentPool::~SegmentPool() {
   {
     absl::MutexLock lock(&mutex_);
-    stop_ = true;
+    stop_requested_ = true;
     work_available_.Signal();
   }
   if (worker_.joinable()) worker_.join();
@@ -47,12 +47,12 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Take() {
 }
 
 void SegmentPool::Recycle(const Segment& segment) {
-  const size_t max_retired = static_cast<size_t>(std::max(options_.num_spares, 1));
+  const size_t max_recyclable_segments = static_cast<size_t>(std::max(options_.num_spares, 1));
   {
     absl::MutexLock lock(&mutex_);
     if (!segment.damaged() && segment.bytes() == options_.segment_bytes &&
-        retired_ids_.size() < max_retired) {
-      retired_ids_.push_back(segment.id());
+        recyclable_ids_.size() < max_recyclable_segments) {
+      recyclable_ids_.push_back(segment.id());
       last_attempt_failed_ = false;  // A recycled segment is usable even if the disk is full.
       work_available_.Signal();
       return;
@@ -67,8 +67,8 @@ bool SegmentPool::low_on_space() const {
 }
 
 bool SegmentPool::HasWork() const {
-  return stop_ || (!last_attempt_failed_ && !preparing_ &&
-                   ready_segments_.size() < static_cast<size_t>(options_.num_spares));
+  return stop_requested_ || (!last_attempt_failed_ && !preparing_ &&
+                             ready_segments_.size() < static_cast<size_t>(options_.num_spares));
 }
 
 void SegmentPool::WorkerLoop() {
@@ -76,7 +76,7 @@ void SegmentPool::WorkerLoop() {
   while (true) {
     const bool has_work = work_available_.Await(
         &mutex_, kRetryDelay, [this]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return HasWork(); });
-    if (stop_) return;
+    if (stop_requested_) return;
     if (!has_work) {
       last_attempt_failed_ = false;
       continue;
@@ -90,17 +90,17 @@ void SegmentPool::WorkerLoop() {
 // Releases the mutex during file operations. `preparing_` prevents concurrent calls.
 absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareNextSegment() {
   const uint64_t id = next_id_++;
-  std::optional<uint64_t> retired_id;
-  if (!retired_ids_.empty()) {
-    retired_id = retired_ids_.front();
-    retired_ids_.pop_front();
+  std::optional<uint64_t> recycled_id;
+  if (!recyclable_ids_.empty()) {
+    recycled_id = recyclable_ids_.front();
+    recyclable_ids_.pop_front();
   }
   preparing_ = true;
   mutex_.Unlock();
-  auto segment = Prepare(id, retired_id);
+  auto segment = Prepare(id, recycled_id);
   if (!segment.ok()) {
     RemoveFiles(id);
-    if (retired_id) RemoveFiles(*retired_id);
+    if (recycled_id) RemoveFiles(*recycled_id);
   }
   mutex_.Lock();
   preparing_ = false;
@@ -110,15 +110,15 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::PrepareNextSegment() {
 }
 
 absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id,
-                                                              std::optional<uint64_t> retired_id) {
+                                                              std::optional<uint64_t> recycled_id) {
   const SegmentIdentity identity{options_.identity.cluster, options_.identity.node, id};
   const std::string& dir = options_.dir;
   const uint64_t bytes = options_.segment_bytes;
   std::optional<std::string> old_records_path;
   std::optional<std::string> old_identifiers_path;
-  if (retired_id) {
-    old_records_path = RecordsPath(dir, *retired_id);
-    old_identifiers_path = IdentifiersPath(dir, *retired_id);
+  if (recycled_id) {
+    old_records_path = RecordsPath(dir, *recycled_id);
+    old_identifiers_path = IdentifiersPath(dir, *recycled_id);
   }
   auto records = PrepareFile(RecordsPath(dir, id), bytes, old_records_path);
   if (!records.ok()) return records.status();
@@ -135,9 +135,9 @@ absl::StatusOr<std::shared_ptr<Segment>> SegmentPool::Prepare(uint64_t id,
 }
 
 absl::StatusOr<std::unique_ptr<File>> SegmentPool::PrepareFile(
-    const std::string& path, uint64_t bytes, const std::optional<std::string>& retired_path) {
-  if (!retired_path) return env_->CreateZeroed(path, bytes);
-  if (absl::Status status = env_->Rename(*retired_path, path); !status.ok()) return status;
+    const std::string& path, uint64_t bytes, const std::optional<std::string>& recycled_path) {
+  if (!recycled_path) return env_->CreateZeroed(path, bytes);
+  if (absl::Status status = env_->Rename(*recycled_path, path); !status.ok()) return status;
   return env_->Open(path);
 }
 

@@ -1,13 +1,15 @@
 // Supplies the acceptor log with empty segments and recycles freed segments. A freed segment is
-// reused under a new ID, because its blocks are already allocated and written.
+// reused under a new ID. This is cheaper than creating a segment, because the disk blocks are
+// already allocated and written.
 //
 // One segment is always preallocated as a reserve in case the disk fills up. When an allocation
-// fails, the log still has a whole empty segment, which is enough for the operations that free up
-// space.
+// fails, the log still has a whole empty segment. That is enough room to log the requests that free
+// up space, such as a compaction.
 //
-// If `num_spares` is positive, a background thread zero-fills and renames files, which keeps this
-// work off the write path. If it is 0, there is no thread, but one spare is still kept. All work
-// then happens inside Reserve(), Take() and Recycle(), as the simulator requires.
+// `num_spares` is the number of segments to preallocate. If it is positive, a background thread
+// zero-fills and renames the files to keep that work off the write path. If it is 0, there is no
+// thread, and Reserve(), Take() and Recycle() do all the work and keep one segment preallocated.
+// The simulator uses this mode because it is single-threaded.
 //
 // Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
 // low_on_space() is thread-safe.
@@ -49,8 +51,9 @@ class SegmentPool {
   // Tries to preallocate a segment. Does nothing if there is a background thread.
   void Reserve();
 
-  // Returns an empty segment whose files are durable. Waits for an allocation in progress, and
-  // creates a segment if none is ready. Returns ResourceExhausted if the disk is full.
+  // Returns an empty segment whose files are durable. If the background thread is preparing a
+  // segment, waits for it to finish. Creates a segment if none is ready. Returns ResourceExhausted
+  // if the disk is full.
   absl::StatusOr<std::shared_ptr<Segment>> Take();
 
   // Recycles a segment that has been durably removed from the manifest. Its files are deleted
@@ -67,9 +70,10 @@ class SegmentPool {
   bool IsIdle() const ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) { return !preparing_; }
   absl::StatusOr<std::shared_ptr<Segment>> PrepareNextSegment()
       ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
-  absl::StatusOr<std::shared_ptr<Segment>> Prepare(uint64_t id, std::optional<uint64_t> retired_id);
-  absl::StatusOr<std::unique_ptr<File>> PrepareFile(const std::string& path, uint64_t bytes,
-                                                    const std::optional<std::string>& retired_path);
+  absl::StatusOr<std::shared_ptr<Segment>> Prepare(uint64_t id,
+                                                   std::optional<uint64_t> recycled_id);
+  absl::StatusOr<std::unique_ptr<File>> PrepareFile(
+      const std::string& path, uint64_t bytes, const std::optional<std::string>& recycled_path);
   void RemoveFiles(uint64_t id);
 
   Env* const env_;
@@ -78,12 +82,12 @@ class SegmentPool {
   SteadyCondVar work_available_;  // Signaled when the background thread may have work.
   uint64_t next_id_ ABSL_GUARDED_BY(mutex_);
   std::deque<std::shared_ptr<Segment>> ready_segments_ ABSL_GUARDED_BY(mutex_);
-  std::deque<uint64_t> retired_ids_ ABSL_GUARDED_BY(mutex_);  // IDs of segments to reuse.
+  std::deque<uint64_t> recyclable_ids_ ABSL_GUARDED_BY(mutex_);  // IDs of segments to reuse.
   bool preparing_ ABSL_GUARDED_BY(mutex_) = false;
   // Whether the background thread's last attempt failed, in which case it waits before retrying.
   bool last_attempt_failed_ ABSL_GUARDED_BY(mutex_) = false;
   bool low_on_space_ ABSL_GUARDED_BY(mutex_) = false;
-  bool stop_ ABSL_GUARDED_BY(mutex_) = false;
+  bool stop_requested_ ABSL_GUARDED_BY(mutex_) = false;
   std::thread worker_;
 };
 

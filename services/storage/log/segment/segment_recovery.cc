@@ -68,46 +68,51 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
   if (!records.ok()) return records.status();
   auto identifiers = ReadFile(env, IdentifiersPath(dir, identity.id));
   if (!identifiers.ok()) return identifiers.status();
-  const auto header = DecodeSegmentHeader(records->path, identity, records->bytes);
-  if (absl::IsFailedPrecondition(header.status())) return header.status();
-  if (records->file != nullptr && !header.ok()) {
+  const auto stored_segment_bytes = DecodeSegmentHeader(records->path, identity, records->bytes);
+  if (absl::IsFailedPrecondition(stored_segment_bytes.status()))
+    return stored_segment_bytes.status();
+  if (records->file != nullptr && !stored_segment_bytes.ok()) {
     records->damage.push_back(absl::StrCat(records->path, ": offset 0: corrupt segment header"));
   }
-  if (header.ok()) {
-    CheckSize(*records, *header);
-    CheckSize(*identifiers, IdentifierFileBytes(*header));
+  if (stored_segment_bytes.ok()) {
+    CheckSize(*records, *stored_segment_bytes);
+    CheckSize(*identifiers, IdentifierFileBytes(*stored_segment_bytes));
   }
 
-  RecoveredSegment out;
-  out.scan =
+  RecoveredSegment result;
+  result.scan =
       ScanSegment(identity, first_sequence, end_sequence, records->bytes, identifiers->bytes);
   for (const LoadedFile* loaded_file : {&*records, &*identifiers}) {
-    out.damage.insert(out.damage.end(), loaded_file->damage.begin(), loaded_file->damage.end());
+    result.damage.insert(result.damage.end(), loaded_file->damage.begin(),
+                         loaded_file->damage.end());
   }
-  for (const SegmentDamage& damage : out.scan.damage) {
-    out.damage.push_back(FormatDamage(records->path, damage));
+  for (const SegmentDamage& damage : result.scan.damage) {
+    result.damage.push_back(FormatDamage(records->path, damage));
   }
 
-  // Treat the tail as a torn write only if the damage cannot have destroyed the evidence that a
-  // later batch was acknowledged.
-  const uint64_t next = out.scan.next_sequence;
-  const bool tail_may_be_lost = !header.ok() || records->bytes.size() != *header ||
-                                records->unreadable_end > out.scan.known_data_end ||
-                                !identifiers->damage.empty() ||
-                                lost_batches.Contains({next, next + 1});
+  // The scan treats anything after the last known batch as an unacknowledged, torn write. That is
+  // unsafe if corruption may have destroyed the evidence that a later batch was acknowledged. In
+  // that case, report the next batch as lost.
+  const uint64_t first_unknown_sequence = result.scan.next_sequence;
+  const bool tail_may_be_lost =
+      !stored_segment_bytes.ok() || records->bytes.size() != *stored_segment_bytes ||
+      records->unreadable_end > result.scan.known_data_end || !identifiers->damage.empty() ||
+      lost_batches.Contains({first_unknown_sequence, first_unknown_sequence + 1});
   if (!end_sequence && tail_may_be_lost) {
     do {
-      ++out.scan.next_sequence;
-    } while (lost_batches.Contains({out.scan.next_sequence, out.scan.next_sequence + 1}));
-    out.scan.batches.push_back({{next, out.scan.next_sequence}, false, {}});
-    out.damage.push_back(absl::StrCat(records->path, ": offset ", out.scan.known_data_end,
-                                      ": acknowledged batches may be missing after this offset"));
+      ++result.scan.next_sequence;
+    } while (lost_batches.Contains({result.scan.next_sequence, result.scan.next_sequence + 1}));
+    result.scan.batches.push_back({{first_unknown_sequence, result.scan.next_sequence}, false, {}});
+    result.damage.push_back(
+        absl::StrCat(records->path, ": offset ", result.scan.known_data_end,
+                     ": acknowledged batches may be missing after this offset"));
   }
 
-  out.segment = std::make_shared<Segment>(dir, identity, header.value_or(records->bytes.size()),
-                                          std::move(records->file), std::move(identifiers->file));
-  out.segment->Restore(out.scan, !out.damage.empty());
-  return out;
+  result.segment =
+      std::make_shared<Segment>(dir, identity, stored_segment_bytes.value_or(records->bytes.size()),
+                                std::move(records->file), std::move(identifiers->file));
+  result.segment->Restore(result.scan, !result.damage.empty());
+  return result;
 }
 
 }  // namespace synod::storage

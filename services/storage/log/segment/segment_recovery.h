@@ -18,17 +18,17 @@ namespace synod::storage {
 struct RecoveredSegment {
   std::shared_ptr<Segment> segment;
   SegmentScan scan;
-  std::vector<std::string> damage;  // One line per corrupt region.
+  std::vector<std::string> damage;  // One description per corrupt region.
 };
 
 // Recovers the segment that holds the batches [first_sequence, end_sequence). `end_sequence` is
 // nullopt for the last segment of the log. If batches may be missing from the end of the last
-// segment, the scan ends with a placeholder for them. `lost_batches` holds the losses that earlier
-// recoveries found.
+// segment, the result's `scan.batches` ends with a placeholder entry for them. `lost_batches` holds
+// the losses that earlier recoveries found.
 //
-// Missing, truncated, unreadable and overwritten files are reported as damage in the result. Errors
-// are reserved for problems that the operator can fix, such as missing permissions or file
-// descriptor exhaustion.
+// Missing, truncated, unreadable and overwritten files are reported as damage in the result. An
+// error is returned only for problems that the operator can fix, such as missing permissions or
+// file descriptor exhaustion.
 absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir,
                                                 const SegmentIdentity& identity,
                                                 uint64_t first_sequence,

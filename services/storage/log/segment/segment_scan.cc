@@ -10,13 +10,13 @@
 namespace synod::storage {
 namespace {
 
-// The identifiers of one batch, by ordinal.
+// The identifiers of one batch, keyed by ordinal (the record's index in the segment).
 using Identifiers = std::map<uint64_t, RecordIdentifier>;
 
 struct ScannedHeader {
   uint64_t offset = 0;
   BatchHeader header;
-  std::vector<bool> intact;  // One entry per record.
+  std::vector<bool> intact;  // Whether each record's value matches its checksum.
 };
 
 class Scanner {
@@ -25,11 +25,11 @@ class Scanner {
           absl::string_view identifiers)
       : segment_(segment), range_(range), records_(records), identifiers_(identifiers) {}
 
-  SegmentScan Scan(bool end_known) {
+  SegmentScan Scan(bool is_end_known) {
     FindHeaders();
     FindIdentifiers();
-    if (!end_known) DropTornTail();
-    scan_.next_sequence = end_known ? range_.end : NextSequence();
+    if (!is_end_known) DropTornTail();
+    scan_.next_sequence = is_end_known ? range_.end : ComputeNextSequence();
     scan_.end_offset = scan_.known_data_end = kSegmentHeaderBytes;
     for (uint64_t sequence = range_.first; sequence < scan_.next_sequence;) {
       sequence = ScanNext(sequence);
@@ -42,8 +42,9 @@ class Scanner {
   }
 
  private:
-  // A header verifies only at the location where it was written, so every header found belongs to a
-  // batch of this segment. Sequence numbers increase with the offset.
+  // Searches the record file for batch headers. A header's checksum is valid only at the location
+  // where it was written, so stale data in a recycled file is never mistaken for a header. Sequence
+  // numbers increase with the offset.
   void FindHeaders() {
     for (uint64_t offset = kSegmentHeaderBytes; offset < records_.size();) {
       auto header = DecodeBatchHeader(segment_, offset, records_);
@@ -51,14 +52,14 @@ class Scanner {
         offset += kSectorBytes;
         continue;
       }
-      ScannedHeader scanned{offset, *std::move(header), {}};
-      for (const RecordDescriptor& record : scanned.header.records) {
-        scanned.intact.push_back(
+      ScannedHeader scanned_header{offset, *std::move(header), {}};
+      for (const RecordDescriptor& record : scanned_header.header.records) {
+        scanned_header.intact.push_back(
             IsValueIntact(segment_, record, records_.substr(record.offset, record.length)));
       }
-      offset += RoundUpToSector(scanned.header.bytes);
-      const uint64_t sequence = scanned.header.sequence;
-      headers_.emplace(sequence, std::move(scanned));
+      offset += RoundUpToSector(scanned_header.header.bytes);
+      const uint64_t sequence = scanned_header.header.sequence;
+      headers_.emplace(sequence, std::move(scanned_header));
     }
   }
 
@@ -70,7 +71,7 @@ class Scanner {
           DecodeIdentifier(segment_, ordinal, identifiers_.substr(offset, kIdentifierBytes));
       if (!identifier || identifier->sequence < range_.first || identifier->sequence >= range_.end)
         continue;
-      acknowledged_end_ = std::max(acknowledged_end_, identifier->sequence + 1);
+      acknowledged_end_sequence_ = std::max(acknowledged_end_sequence_, identifier->sequence + 1);
       if (!headers_.contains(identifier->sequence))
         identifiers_by_batch_[identifier->sequence].emplace(ordinal, *identifier);
     }
@@ -83,15 +84,16 @@ class Scanner {
     const auto& [sequence, header] = *headers_.rbegin();
     const bool all_intact =
         std::all_of(header.intact.begin(), header.intact.end(), [](bool intact) { return intact; });
-    if (!all_intact && acknowledged_end_ <= sequence) headers_.erase(sequence);
+    if (!all_intact && acknowledged_end_sequence_ <= sequence) headers_.erase(sequence);
   }
 
-  uint64_t NextSequence() const {
-    const uint64_t next = std::max(range_.first, acknowledged_end_);
+  uint64_t ComputeNextSequence() const {
+    const uint64_t next = std::max(range_.first, acknowledged_end_sequence_);
     return headers_.empty() ? next : std::max(next, headers_.rbegin()->first + 1);
   }
 
-  // Adds the batch or gap that starts at `sequence`. Returns the next sequence number to scan.
+  // Adds the batch numbered `sequence` to the result, or the run of missing batches that starts
+  // there. Returns the next sequence number to scan.
   uint64_t ScanNext(uint64_t sequence) {
     const auto header = headers_.find(sequence);
     if (header != headers_.end()) {
@@ -106,25 +108,26 @@ class Scanner {
     return AddGap(sequence);
   }
 
-  void AddFromHeader(const ScannedHeader& scanned) {
+  void AddFromHeader(const ScannedHeader& scanned_header) {
     ScannedBatch& batch = scan_.batches.emplace_back();
-    const uint64_t sequence = scanned.header.sequence;
+    const uint64_t sequence = scanned_header.header.sequence;
     batch.sequences = {sequence, sequence + 1};
     batch.complete = true;
     std::vector<RecordDescriptor> lost_records;
-    for (size_t i = 0; i < scanned.header.records.size(); ++i) {
-      const RecordDescriptor& record = scanned.header.records[i];
-      batch.records.push_back({record, scanned.intact[i]});
-      if (!scanned.intact[i]) lost_records.push_back(record);
-      scan_.identifiers += EncodeIdentifier(
-          segment_, ordinal_++, {sequence, static_cast<uint32_t>(scanned.offset), record});
+    for (size_t i = 0; i < scanned_header.header.records.size(); ++i) {
+      const RecordDescriptor& record = scanned_header.header.records[i];
+      batch.records.push_back({record, scanned_header.intact[i]});
+      if (!scanned_header.intact[i]) lost_records.push_back(record);
+      scan_.identifiers +=
+          EncodeIdentifier(segment_, next_ordinal_++,
+                           {sequence, static_cast<uint32_t>(scanned_header.offset), record});
     }
     if (!lost_records.empty()) {
       ReportDamage(lost_records.front().offset, lost_records,
                    "the value does not match its checksum");
     }
     scan_.end_offset = scan_.known_data_end =
-        scanned.offset + RoundUpToSector(scanned.header.bytes);
+        scanned_header.offset + RoundUpToSector(scanned_header.header.bytes);
   }
 
   void AddFromIdentifiers(uint64_t sequence, const Identifiers& identifiers) {
@@ -180,10 +183,10 @@ class Scanner {
   const absl::string_view records_;
   const absl::string_view identifiers_;
   std::map<uint64_t, ScannedHeader> headers_;             // Keyed by sequence number.
-  std::map<uint64_t, Identifiers> identifiers_by_batch_;  // Only for batches without a header.
-  // Identifiers prove that all batches below this sequence number were acknowledged.
-  uint64_t acknowledged_end_ = 0;
-  uint64_t ordinal_ = 0;
+  std::map<uint64_t, Identifiers> identifiers_by_batch_;  // Only for batches with no valid header.
+  // The identifier file proves that all batches below this sequence number were acknowledged.
+  uint64_t acknowledged_end_sequence_ = 0;
+  uint64_t next_ordinal_ = 0;
   SegmentScan scan_;
 };
 

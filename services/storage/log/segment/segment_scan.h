@@ -1,13 +1,14 @@
-// Scans the bytes of a segment. The scan finds every acknowledged record that is intact or at least
-// identifiable, and the places where acknowledged records can no longer be identified. It is a pure
-// function, so it can be tested against every kind of corruption.
+// Scans the bytes of a segment. The scan finds every acknowledged record that is intact or whose
+// slot and ballot can still be read. It also reports where acknowledged records have been lost
+// without a trace. The scan is a pure function, so it can be tested against every kind of
+// corruption.
 //
-// A torn tail is distinguished from corruption following Alagappan et al., "Protocol-Aware Recovery
-// for Consensus-Based Storage", FAST 2018, section 3.3. See docs/storage.md for the cases. Each
-// batch is written only after the previous batch has been synced, and its identifiers are written
-// only after its own sync. An unreadable batch was therefore acknowledged if any of its identifiers
-// exists or if the header of any later batch exists. Otherwise it is a write that was torn by a
-// crash.
+// To distinguish a torn write at the end of the log from corruption, the scan follows Alagappan et
+// al., "Protocol-Aware Recovery for Consensus-Based Storage", FAST 2018, section 3.3. See
+// docs/storage.md for the cases. Each batch is written only after the previous batch has been
+// synced, and its identifiers (see format/record_codec.h) are written only after the batch itself
+// has been synced. An unreadable batch was therefore acknowledged if any of its identifiers exists
+// or if the header of any later batch exists. Otherwise it is a write that was torn by a crash.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_SCAN_H_
 #define SYNOD_SERVICES_STORAGE_LOG_SEGMENT_SEGMENT_SCAN_H_
 
@@ -27,9 +28,10 @@ struct ScannedRecord {
   bool intact = false;  // Whether the value is readable.
 };
 
-// A batch that was acknowledged or is intact. Its record list is read from the batch header. If the
-// header is unreadable, the list is rebuilt from the identifiers and may be incomplete. A run of
-// batches with unknown contents is represented by one entry without records.
+// A batch found by the scan. It is either intact or known to have been acknowledged. Its record
+// list is read from the batch header. If the header is unreadable, the list is rebuilt from the
+// identifiers and may be incomplete. A run of batches with unknown contents is represented by one
+// entry without records.
 struct ScannedBatch {
   SequenceRange sequences;
   bool complete = false;  // Whether all of the batch's records are known.
@@ -54,11 +56,11 @@ struct SegmentScan {
   // The following fields are valid only for an intact segment.
   uint64_t end_offset = 0;  // Sector-aligned end offset of the last batch.
   std::string last_batch;   // Bytes of the last batch, or empty if there is none.
-  std::string identifiers;  // Expected on-disk identifiers of all records.
+  std::string identifiers;  // The expected contents of the identifier file.
 };
 
 // Scans the batches [first_sequence, end_sequence). `end_sequence` is nullopt for the last segment
-// of the log. Batches outside of the range were never acknowledged and are ignored.
+// of the log. Batches outside the range were never acknowledged and are ignored.
 SegmentScan ScanSegment(const SegmentIdentity& segment, uint64_t first_sequence,
                         std::optional<uint64_t> end_sequence, absl::string_view records,
                         absl::string_view identifiers);

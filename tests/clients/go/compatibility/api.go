@@ -46,18 +46,19 @@ func methodNamed(name string) method {
 func (m method) name() string { return string(m.Name()) }
 func (m method) path() string { return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name()) }
 
-func newMessage(of protoreflect.MessageDescriptor) proto.Message {
-	return Must(protoregistry.GlobalTypes.FindMessageByName(of.FullName())).New().Interface()
+func newMessage(descriptor protoreflect.MessageDescriptor) proto.Message {
+	return Must(protoregistry.GlobalTypes.FindMessageByName(descriptor.FullName())).New().Interface()
 }
 
-// hasOptions reports whether the subfields of field count as options. Transaction operations are
-// excluded because their own methods cover them.
-func hasOptions(field protoreflect.FieldDescriptor) bool {
+// hasNestedOptions reports whether the subfields of field count as options (see optionsOf). The
+// operations of a transaction are excluded because they are already counted under Range, Put,
+// DeleteRange and Txn.
+func hasNestedOptions(field protoreflect.FieldDescriptor) bool {
 	return field.Message() != nil && field.Parent().Name() != "RequestOp"
 }
 
-// optionsOf lists the options of a request type: its fields, such as "perm.key", and its enum
-// values, such as "sort_order=ASCEND".
+// optionsOf lists all options of a request type. An option is either a field, such as "perm.key",
+// or an enum value, such as "sort_order=ASCEND".
 func optionsOf(request protoreflect.MessageDescriptor, prefix string) (options []string) {
 	for _, field := range all(request.Fields()) {
 		name := prefix + field.TextName()
@@ -65,7 +66,7 @@ func optionsOf(request protoreflect.MessageDescriptor, prefix string) (options [
 			for _, value := range all(field.Enum().Values()) {
 				options = append(options, name+"="+string(value.Name()))
 			}
-		} else if hasOptions(field) && field.Message().Fields().Len() > 0 {
+		} else if hasNestedOptions(field) && field.Message().Fields().Len() > 0 {
 			options = append(options, optionsOf(field.Message(), name+".")...)
 		} else {
 			options = append(options, name)
@@ -74,8 +75,8 @@ func optionsOf(request protoreflect.MessageDescriptor, prefix string) (options [
 	return
 }
 
-// optionsIn lists the options that a request uses.
-func optionsIn(request protoreflect.Message, prefix string) (options []string) {
+// optionsUsedBy lists the options that a request uses.
+func optionsUsedBy(request protoreflect.Message, prefix string) (options []string) {
 	for _, field := range all(request.Descriptor().Fields()) {
 		name, values := prefix+field.TextName(), []protoreflect.Value{request.Get(field)}
 		if field.IsList() {
@@ -86,8 +87,8 @@ func optionsIn(request protoreflect.Message, prefix string) (options []string) {
 				options = append(options, name+"="+string(field.Enum().Values().ByNumber(value.Enum()).Name()))
 			} else if request.Has(field) {
 				options = append(options, name)
-				if hasOptions(field) {
-					options = append(options, optionsIn(value.Message(), name+".")...)
+				if hasNestedOptions(field) {
+					options = append(options, optionsUsedBy(value.Message(), name+".")...)
 				}
 			}
 		}

@@ -19,7 +19,8 @@ import (
 // randomly.
 const root, guest, anonymous = "root", "guest", ""
 
-// side holds the connections to one cluster and the auth tokens of its users.
+// side is one side of the comparison. It holds the connections to a cluster and the auth tokens of
+// its users.
 type side struct {
 	servers []*grpc.ClientConn
 	tokens  map[string]string
@@ -38,12 +39,12 @@ func (c *comparison) call(user, name string, request proto.Message) proto.Messag
 	m := methodNamed(name)
 	etcdResp, etcdErr := invoke(c.etcd.servers[0], c.etcd.tokens[user], m, request)
 	synodResp, synodErr := invoke(pick(&c.gen, c.synod.servers...), c.synod.tokens[user], m, request)
-	for _, server := range c.synod.servers { // Retry at the leader, to match single-member etcd.
+	for _, server := range c.synod.servers { // Retry on the leader, to match a one-member etcd.
 		if errors.Is(synodErr, rpctypes.ErrGRPCNotLeader) {
 			synodResp, synodErr = invoke(server, c.synod.tokens[user], m, request)
 		}
 	}
-	if user == anonymous && c.synod.tokens[root] != "" && etcdErr != nil && isUserEmpty(synodErr) {
+	if user == anonymous && c.synod.tokens[root] != "" && etcdErr != nil && isUserEmptyError(synodErr) {
 		synodErr = etcdErr
 	}
 	etcdResp, synodResp = normalize(request, etcdResp), normalize(request, synodResp)
@@ -58,7 +59,8 @@ func (c *comparison) call(user, name string, request proto.Message) proto.Messag
 	return etcdResp
 }
 
-// catchUp makes every member apply all writes, so that serializable reads are deterministic.
+// catchUp sends a linearizable read to every member. This forces each member to apply all earlier
+// writes, so later serializable reads are deterministic.
 func (c *comparison) catchUp() {
 	revisionAt := func(server *grpc.ClientConn, token string) int64 {
 		response, _ := invoke(server, token, methodNamed("Range"), &pb.RangeRequest{Key: []byte("a")})
@@ -73,7 +75,7 @@ func (c *comparison) catchUp() {
 	}
 }
 
-func (c *comparison) callAtRandom(calls int, users ...string) {
+func (c *comparison) makeRandomCalls(calls int, users ...string) {
 	for range calls {
 		m, user := c.gen.method(), pick(&c.gen, users...)
 		request := c.gen.request(m)
@@ -125,9 +127,9 @@ func compare(seed uint64, calls int, etcd string, synod []string) tally {
 	for _, address := range synod {
 		c.synod.servers = append(c.synod.servers, dial(address))
 	}
-	c.callAtRandom(calls/2, anonymous)
+	c.makeRandomCalls(calls/2, anonymous)
 	c.enableAuthentication()
-	c.callAtRandom(calls/2, root, root, root, guest, guest, anonymous)
+	c.makeRandomCalls(calls/2, root, root, root, guest, guest, anonymous)
 	c.call(guest, "AuthDisable", &pb.AuthDisableRequest{})
 	c.call(root, "AuthDisable", &pb.AuthDisableRequest{})
 	if c.differences > 0 {

@@ -11,49 +11,50 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// This file handles the intentional differences between Synod and etcd. The numbers refer to
-// "Deviations" in docs/compatibility.md.
+// This file handles the intentional differences between Synod and etcd. The deviation numbers refer
+// to the list under "Deviations" in docs/compatibility.md.
 
 // avoidDeviations adjusts a request, or prepares the stores for it, so that it does not trigger a
 // known deviation.
 func (c *comparison) avoidDeviations(m method, request proto.Message) {
 	switch r := request.(type) {
-	case *pb.RangeRequest: // 2
+	case *pb.RangeRequest: // deviation 2
 		if m.name() == "RangeStream" && r.SortOrder == pb.RangeRequest_NONE {
 			r.SortTarget = pb.RangeRequest_KEY
 		}
-	case *v3lockpb.LockRequest: // 3
+	case *v3lockpb.LockRequest: // deviation 3
 		c.call(root, "Unlock", &v3lockpb.UnlockRequest{Key: []byte("lock/1")})
-	case *v3electionpb.CampaignRequest: // 3
+	case *v3electionpb.CampaignRequest: // deviation 3
 		c.call(root, "Unlock", &v3lockpb.UnlockRequest{Key: []byte("election/2")})
 	case interface {
 		GetLeader() *v3electionpb.LeaderKey
-	}: // 4
+	}: // deviation 4
 		if r.GetLeader() != nil {
 			r.GetLeader().Lease = 2
 		}
-	case *pb.MemberUpdateRequest: // 5
+	case *pb.MemberUpdateRequest: // deviation 5
 		r.PeerURLs = []string{"http://127.0.0.1:1"}
-	case *pb.CompactionRequest: // 6
+	case *pb.CompactionRequest: // deviation 6
 		r.Revision = cmp.Or(r.Revision, 1)
-	case *pb.HashKVRequest: // 6
+	case *pb.HashKVRequest: // deviation 6
 		if r.Revision != 0 {
 			r.Revision = c.gen.revision + c.gen.Int64N(2)
 		}
-	case *pb.AuthRoleGrantPermissionRequest: // 8
+	case *pb.AuthRoleGrantPermissionRequest: // deviation 8
 		c.call(root, "RoleRevokePermission", &pb.AuthRoleRevokePermissionRequest{
 			Role: r.Name, Key: r.Perm.GetKey(), RangeEnd: r.Perm.GetRangeEnd()})
-	case *pb.DowngradeRequest: // 10
+	case *pb.DowngradeRequest: // deviation 10
 		if r.Action == pb.DowngradeRequest_ENABLE && r.Version == "3.6" {
 			r.Action = pb.DowngradeRequest_VALIDATE
 		}
 	}
 }
 
-// isDegenerate reports whether part of the request is empty or is invalid regardless of the user
+// isDegenerate reports whether the request contains an empty transaction, an empty key range, or a
+// value that is invalid for every user. etcd and Synod authorize such requests differently
 // (deviation 9).
 func isDegenerate(request proto.Message) (degenerate bool) {
-	eachMessage(request, func(message proto.Message) {
+	forEachMessage(request, func(message proto.Message) {
 		switch m := message.(type) {
 		case *pb.LeaseGrantRequest:
 			degenerate = m.TTL > 9_000_000_000
@@ -72,26 +73,27 @@ func isDegenerate(request proto.Message) (degenerate bool) {
 	return
 }
 
-// isUserEmpty reports whether the call was rejected as anonymous. Synod checks this before it reads
-// the request, whereas etcd reports some invalid requests first (deviation 9).
-func isUserEmpty(err error) bool {
+// isUserEmptyError reports whether the call was rejected for lack of credentials. Synod checks the
+// credentials before it reads the request, whereas etcd reports some validation errors first
+// (deviation 9).
+func isUserEmptyError(err error) bool {
 	return err != nil && strings.HasSuffix(err.Error(), "etcdserver: user name is empty")
 }
 
-// hideDeviations clears the fields of a response message that are allowed to differ.
-func hideDeviations(request, message proto.Message) {
+// clearDeviatingFields clears the fields of a response message that are allowed to differ.
+func clearDeviatingFields(request, message proto.Message) {
 	switch m := message.(type) {
-	case *mvccpb.KeyValue: // 1
-		eachMessage(request, func(part proto.Message) {
+	case *mvccpb.KeyValue: // deviation 1
+		forEachMessage(request, func(part proto.Message) {
 			if read, ok := part.(*pb.RangeRequest); ok && read.KeysOnly && len(m.Value) == 0 {
 				m.Lease = 0
 			}
 		})
-	case *pb.HashKVResponse: // 6
+	case *pb.HashKVResponse: // deviation 6
 		m.Hash, m.CompactRevision = 0, 0
-	case *pb.HashResponse: // 6
+	case *pb.HashResponse: // deviation 6
 		m.Hash = 0
-	case *pb.SnapshotResponse: // 7
+	case *pb.SnapshotResponse: // deviation 7
 		m.Reset()
 	}
 }

@@ -31,8 +31,8 @@ var fieldProbabilities = map[string]float64{
 	"no_password": 0.7, "version": 0.9,
 }
 
-// keys is small so that requests overlap. Including lock keys, there must be at most 12 keys,
-// because etcd's sort is stable only up to that size.
+// keys is a short list so that requests often touch the same keys. The store must hold at most 12
+// keys, including lock keys, because etcd's sort is not stable for larger results.
 var keys = []string{"\x00", "a", "a\x00", "a/1", "a0", "b", "\xff", "\xff\xff"}
 
 // hashedSecret is the base64-encoded bcrypt hash of the password "secret", at the minimum cost.

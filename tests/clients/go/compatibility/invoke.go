@@ -19,8 +19,8 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 )
 
-// invoke makes one call. It merges the messages of a stream because message boundaries are up to
-// the server.
+// invoke makes one RPC. It merges the messages of a response stream into one, because each server
+// may split the response differently.
 func invoke(server *grpc.ClientConn, token string, m method, request proto.Message) (proto.Message, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -47,7 +47,8 @@ func invoke(server *grpc.ClientConn, token string, m method, request proto.Messa
 	}
 }
 
-// watch returns the merged responses of a watcher until it is canceled or has caught up.
+// watch creates a watcher and reads its responses until the watcher is canceled or has caught up.
+// It returns the responses merged into one.
 func watch(stream grpc.ClientStream, request *pb.WatchRequest) (proto.Message, error) {
 	create := cmp.Or(request.GetCreateRequest(),
 		&pb.WatchCreateRequest{Key: []byte("a"), WatchId: request.GetCancelRequest().GetWatchId()})
@@ -100,8 +101,8 @@ func normalize(request, response proto.Message) proto.Message {
 	case *pb.LeaseLeasesResponse:
 		slices.SortFunc(r.Leases, func(a, b *pb.LeaseStatus) int { return cmp.Compare(a.ID, b.ID) })
 	}
-	eachMessage(response, func(message proto.Message) {
-		hideDeviations(request, message)
+	forEachMessage(response, func(message proto.Message) {
+		clearDeviatingFields(request, message)
 		for _, name := range identityFields {
 			if field := message.ProtoReflect().Descriptor().Fields().ByName(name); field != nil {
 				message.ProtoReflect().Clear(field)
@@ -111,8 +112,8 @@ func normalize(request, response proto.Message) proto.Message {
 	return response
 }
 
-// eachMessage visits a message and all of its nested messages.
-func eachMessage(outer proto.Message, visit func(proto.Message)) {
+// forEachMessage visits a message and all of its nested messages.
+func forEachMessage(outer proto.Message, visit func(proto.Message)) {
 	protorange.Range(outer.ProtoReflect(), func(path protopath.Values) error {
 		if message, ok := path.Index(-1).Value.Interface().(protoreflect.Message); ok {
 			visit(message.Interface())

@@ -1,12 +1,13 @@
-// Compatibility compares Synod's implementation of the etcd API with etcd and prints the table for
-// docs/compatibility.md.
+// This program compares Synod's implementation of the etcd API with etcd itself and prints the
+// table for docs/compatibility.md.
 //
 //	compatibility compare SEED CALLS ETCD SYNOD...   compares random calls and prints a tally
 //	compatibility record SYNOD CLIENT...             runs a client and prints a tally of its calls
-//	compatibility table COMPARED RECORDED...         reads tally files named after their clients
+//	compatibility table COMPARED RECORDED...         prints the table from saved tallies
 //
-// Servers are given as HOST:PORT. Methods and options come from etcd's protobuf descriptors, so the
-// list is complete.
+// Servers are given as HOST:PORT. A tally counts requests by method and by option (a request field
+// or enum value). Each RECORDED file must be named after the client that produced it. The methods
+// and options come from etcd's protobuf descriptors, so the table covers the whole API.
 package main
 
 import (

@@ -18,7 +18,7 @@ import (
 type recorder struct {
 	target *grpc.ClientConn
 	mutex  sync.Mutex
-	seen   tally
+	counts tally
 }
 
 func (r *recorder) forward(_ any, client grpc.ServerStream) error {
@@ -33,7 +33,7 @@ func (r *recorder) forward(_ any, client grpc.ServerStream) error {
 		defer server.CloseSend()
 		for request := newMessage(m.Input()); client.RecvMsg(request) == nil; server.SendMsg(request) {
 			r.mutex.Lock()
-			r.seen.add(m, request, true)
+			r.counts.add(m, request, true)
 			r.mutex.Unlock()
 		}
 	}()
@@ -49,12 +49,12 @@ func (r *recorder) forward(_ any, client grpc.ServerStream) error {
 // record runs a client program through a recorder and returns the tally of its requests. The client
 // must succeed.
 func record(target string, client []string) tally {
-	r := recorder{target: dial(target), seen: tally{}}
+	r := recorder{target: dial(target), counts: tally{}}
 	listener := Must(net.Listen("tcp", "127.0.0.1:0"))
 	go grpc.NewServer(grpc.UnknownServiceHandler(r.forward)).Serve(listener)
 	command := exec.Command(client[0], append(client[1:], "http://"+listener.Addr().String(), "")...)
 	command.Stdout, command.Stderr = os.Stderr, os.Stderr
 	Expect(command.Run(), nil)
 	r.mutex.Lock() // Never unlocked, so that the tally cannot change after it is returned.
-	return r.seen
+	return r.counts
 }

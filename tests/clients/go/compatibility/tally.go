@@ -17,7 +17,7 @@ import (
 type tally map[string]struct{ Succeeded, Rejected int }
 
 func (t tally) add(m method, request proto.Message, succeeded bool) {
-	for _, row := range append(optionsIn(request.ProtoReflect(), m.name()+" "), m.name()) {
+	for _, row := range append(optionsUsedBy(request.ProtoReflect(), m.name()+" "), m.name()) {
 		count := t[row]
 		if succeeded {
 			count.Succeeded++

@@ -3,8 +3,8 @@
 //
 //	kubernetes ENDPOINT CA_FILE [STOP_FILE]
 //
-// The server is apiextensions-apiserver, which has the storage layer, watch cache and compactor of
-// kube-apiserver but not its built-in types.
+// The server is apiextensions-apiserver. It has the same storage layer, watch cache and compactor
+// as kube-apiserver, but lacks the built-in resource types.
 package main
 
 import (
@@ -46,7 +46,7 @@ type resource struct {
 	kind schema.GroupVersionKind
 }
 
-func define(definitions clientset.Interface, client dynamic.Interface) resource {
+func defineResource(definitions clientset.Interface, client dynamic.Interface) resource {
 	definition := fixtures.NewNoxuV1CustomResourceDefinition(extensions.ClusterScoped)
 	spec := Must(fixtures.CreateNewV1CustomResourceDefinition(definition, definitions, client)).Spec
 	version := schema.GroupVersion{Group: spec.Group, Version: spec.Versions[0].Name}
@@ -62,14 +62,14 @@ func runWriters(work func(writer int)) {
 	all.Wait()
 }
 
-func nameOf(number int) string { return fmt.Sprintf("object-%04d", number) }
+func objectName(number int) string { return fmt.Sprintf("object-%04d", number) }
 
 func (r resource) createAll(ctx context.Context) {
 	runWriters(func(writer int) {
 		for number := writer; number < objects; number += writers {
 			object := &unstructured.Unstructured{Object: map[string]any{"count": int64(0)}}
 			object.SetGroupVersionKind(r.kind)
-			object.SetName(nameOf(number))
+			object.SetName(objectName(number))
 			Must(r.Create(ctx, object, meta.CreateOptions{}))
 		}
 	})
@@ -91,7 +91,7 @@ func (r resource) listInPages(ctx context.Context) (version string) {
 			Expect(page.GetResourceVersion(), version)
 			Expect(len(page.Items), min(pageSize, objects-seen))
 			for _, object := range page.Items {
-				Expect(object.GetName(), nameOf(seen))
+				Expect(object.GetName(), objectName(seen))
 				seen++
 			}
 			options.Continue = page.GetContinue()
@@ -103,16 +103,16 @@ func (r resource) listInPages(ctx context.Context) (version string) {
 }
 
 // incrementConcurrently has each writer increment the counter in the first object. Each writer also
-// records the round in the object, which makes retries idempotent.
+// records the round number in the object, so that a retry does not increment the counter twice.
 func (r resource) incrementConcurrently(ctx context.Context, round int64) {
 	runWriters(func(writer int) {
-		note := fmt.Sprint("writer", writer)
+		roundField := fmt.Sprint("writer", writer)
 		Retry(ctx, func() error {
-			object, err := r.Get(ctx, nameOf(0), meta.GetOptions{})
-			if err != nil || object.Object[note] == round {
+			object, err := r.Get(ctx, objectName(0), meta.GetOptions{})
+			if err != nil || object.Object[roundField] == round {
 				return err
 			}
-			object.Object[note] = round
+			object.Object[roundField] = round
 			object.Object["count"] = object.Object["count"].(int64) + 1
 			_, err = r.Update(ctx, object, meta.UpdateOptions{})
 			return err
@@ -120,19 +120,20 @@ func (r resource) incrementConcurrently(ctx context.Context, round int64) {
 	})
 }
 
-// verifyWatch expects each count of the round exactly once and in order, followed by a bookmark.
+// verifyWatch checks that a watch delivers each counter value written in this round exactly once
+// and in order, followed by a bookmark.
 func (r resource) verifyWatch(ctx context.Context, version string, round int64) {
-	seconds := int64(4) // The server sends a bookmark about two seconds before the timeout.
+	timeoutSeconds := int64(4) // The server sends a bookmark about two seconds before the timeout.
 	Retry(ctx, func() error {
 		count := (round - 1) * writers
 		watcher, err := r.Watch(ctx, meta.ListOptions{
-			ResourceVersion: version, AllowWatchBookmarks: true, TimeoutSeconds: &seconds})
+			ResourceVersion: version, AllowWatchBookmarks: true, TimeoutSeconds: &timeoutSeconds})
 		if err != nil {
 			return err
 		}
 		defer watcher.Stop()
-		// A bookmark requires a newer resource version. A list makes the server request a progress
-		// notification on its etcd watch.
+		// The server sends a bookmark only after it has seen a newer resource version. A List call
+		// provides one, because it makes the server request a progress notification from etcd.
 		if _, err = r.List(ctx, meta.ListOptions{Limit: 1}); err != nil {
 			return err
 		}
@@ -141,7 +142,7 @@ func (r resource) verifyWatch(ctx context.Context, version string, round int64) 
 				if err = errors.FromObject(event.Object); !errors.IsResourceExpired(err) {
 					return err
 				}
-				// A fault broke the server's own watch, and the server has restarted it.
+				// An injected fault broke the API server's watch on etcd, and the server started a new one.
 				Expect(round > 1, true)
 				return nil
 			}
@@ -176,9 +177,9 @@ func main() {
 		"--etcd-cafile="+CAFile(), "--etcd-compaction-interval=2s")
 	Expect(err, nil)
 	defer stop()
-	resources := define(definitions, client)
+	resources := defineResource(definitions, client)
 	resources.createAll(ctx)
-	first := resources.listInPages(ctx)
+	firstVersion := resources.listInPages(ctx)
 	var round int64
 	Rounds(func() {
 		round++
@@ -188,6 +189,6 @@ func main() {
 		resources.incrementConcurrently(ctx, round)
 		watchers.Wait()
 	})
-	Expect(Must(resources.Get(ctx, nameOf(0), meta.GetOptions{})).Object["count"], round*writers)
-	resources.awaitCompaction(ctx, first)
+	Expect(Must(resources.Get(ctx, objectName(0), meta.GetOptions{})).Object["count"], round*writers)
+	resources.awaitCompaction(ctx, firstVersion)
 }

@@ -26,9 +26,10 @@ func Expect(got, want any) {
 	}
 }
 
-// Retry calls do until it succeeds, to tolerate node failures. It panics once ctx is done.
-func Retry(ctx context.Context, do func() error) {
-	for err := do(); err != nil; err = do() {
+// Retry calls attempt until it succeeds, so that the client tolerates node failures. It panics once
+// ctx is done.
+func Retry(ctx context.Context, attempt func() error) {
+	for err := attempt(); err != nil; err = attempt() {
 		if ctx.Err() != nil {
 			log.Panic(err)
 		}
@@ -40,7 +41,8 @@ func Endpoint() string    { return os.Args[1] }
 func CAFile() string      { return os.Args[2] }
 func FaultsEnabled() bool { return len(os.Args) > 3 }
 
-// Rounds calls round once. If faults are enabled, it repeats the call until the stop file exists.
+// Rounds calls round once. If faults are enabled, it repeats the call until the test creates
+// STOP_FILE.
 func Rounds(round func()) {
 	for round(); FaultsEnabled(); round() {
 		fmt.Println("round done")

@@ -33,8 +33,8 @@ impl Store {
         self.get(name).await.kvs().first().map_or(0, KeyValue::version)
     }
 
-    /// Writes the pairs if the first key is at `version`, which makes retries idempotent.
-    async fn write_at(&self, version: i64, pairs: &[(&str, i64)]) {
+    /// Writes the pairs only if the first key has `version`, so that retries are idempotent.
+    async fn put_if_version(&self, version: i64, pairs: &[(&str, i64)]) {
         let puts =
             pairs.iter().map(|(name, value)| TxnOp::put(self.key(name), value.to_string(), None));
         let txn = Txn::new()
@@ -44,8 +44,8 @@ impl Store {
     }
 
     /// Increments the key's version. An increment is lost if two calls run concurrently.
-    async fn step(&self, name: &str) {
-        self.write_at(self.version(name).await, &[(name, 0)]).await
+    async fn increment_version(&self, name: &str) {
+        self.put_if_version(self.version(name).await, &[(name, 0)]).await
     }
 
     async fn with_lease(&self, work: impl AsyncFn(i64)) {
@@ -60,8 +60,8 @@ impl Store {
         .await
     }
 
-    /// Checks that a watcher receives each version exactly once and in order.
-    async fn configuration(&self) {
+    /// Checks that a watcher receives each version of a key exactly once and in order.
+    async fn check_config_watch(&self) {
         let mut next = self.get("configuration").await.header().unwrap().revision() + 1;
         let mut received = vec![];
         let listen = self.retry(async |c| {
@@ -78,15 +78,15 @@ impl Store {
         });
         let change = async {
             for _ in 0..3 {
-                self.step("configuration").await;
+                self.increment_version("configuration").await;
             }
         };
         tokio::join!(listen, change);
         assert_eq!(received, [1, 2, 3]);
     }
 
-    /// Checks that a service key exists only for the lifetime of its lease.
-    async fn registration(&self) {
+    /// Checks that a service's registration key exists only for the lifetime of its lease.
+    async fn check_registration(&self) {
         self.with_lease(async |lease| {
             self.retry(async |c| {
                 c.put(self.key("service"), "", Some(PutOptions::new().with_lease(lease))).await?;
@@ -99,26 +99,26 @@ impl Store {
         assert_eq!(self.version("service").await, 0);
     }
 
-    async fn lock(&self) {
+    async fn check_lock(&self) {
         let contend = async |lease| {
             let options = Some(LockOptions::new().with_lease(lease));
-            let held =
+            let lock =
                 self.retry(async |c| c.lock(self.key("lock"), options.clone()).await).await;
-            self.step("locked").await;
-            self.retry(async |c| c.unlock(held.key()).await).await;
+            self.increment_version("locked").await;
+            self.retry(async |c| c.unlock(lock.key()).await).await;
         };
         tokio::join!(self.with_lease(contend), self.with_lease(contend));
         assert_eq!(self.version("locked").await, 2);
     }
 
-    async fn election(&self) {
+    async fn check_election(&self) {
         let contend = async |lease| {
             self.retry(async |c| c.campaign(self.key("election"), "me", lease).await).await;
-            let seen = self
+            let leader = self
                 .retry(async |c| c.observe(self.key("election")).await?.message().await)
                 .await;
-            assert_eq!(seen.unwrap().kv().unwrap().lease(), lease);
-            self.step("led").await;
+            assert_eq!(leader.unwrap().kv().unwrap().lease(), lease);
+            self.increment_version("led").await;
         };
         tokio::join!(self.with_lease(contend), self.with_lease(contend));
         assert_eq!(self.version("led").await, 2);
@@ -129,12 +129,12 @@ impl Store {
     }
 
     /// Checks that each transfer is applied exactly once. A receipt key makes retries idempotent.
-    async fn transfers(&self) {
+    async fn check_transfers(&self) {
         let transfer = async |receipt| {
             while self.version(receipt).await == 0 {
                 let version = self.version("from").await;
                 let (from, to) = (self.balance("from").await, self.balance("to").await);
-                self.write_at(version, &[("from", from - 10), ("to", to + 10), (receipt, 10)])
+                self.put_if_version(version, &[("from", from - 10), ("to", to + 10), (receipt, 10)])
                     .await;
             }
         };
@@ -156,11 +156,11 @@ async fn main() -> Result<(), Error> {
     for round in 0.. {
         let prefix = format!("rust/{}/{round}", std::process::id());
         let store = Store { client: client.clone(), prefix };
-        store.configuration().await;
-        store.registration().await;
-        store.lock().await;
-        store.election().await;
-        store.transfers().await;
+        store.check_config_watch().await;
+        store.check_registration().await;
+        store.check_lock().await;
+        store.check_election().await;
+        store.check_transfers().await;
         println!("round done");
         if stop_file.is_none_or(|file| std::path::Path::new(file).exists()) {
             break;

@@ -25,11 +25,11 @@ namespace {
 namespace pb = etcdserverpb;
 using ::testing::HasSubstr;
 
-constexpr char kUserEmpty[] = "3 etcdserver: user name is empty";
-constexpr char kDenied[] = "7 etcdserver: permission denied";
-constexpr char kInvalidToken[] = "16 etcdserver: invalid auth token";
+constexpr char kEmptyUserNameError[] = "3 etcdserver: user name is empty";
+constexpr char kPermissionDeniedError[] = "7 etcdserver: permission denied";
+constexpr char kInvalidTokenError[] = "16 etcdserver: invalid auth token";
 
-ClientServerOptions Options() {
+ClientServerOptions ServerOptions() {
   ClientServerOptions options;
   options.password_cost = kMinPasswordCost;
   return options;
@@ -56,7 +56,7 @@ class AuthEnabledNode {
   std::string Authenticate(const std::string& user, const std::string& password,
                            std::string* token) {
     Context context;
-    context.AddMetadata("token", "an old one");
+    context.AddMetadata("token", "stale token");
     pb::AuthenticateRequest request;
     request.set_name(user);
     request.set_password(password);
@@ -90,69 +90,71 @@ class AuthEnabledNode {
     return Text(kv->Range(&context, request, &response));
   }
 
-  ServedNode harness{Options()};
+  ServedNode harness{ServerOptions()};
   std::unique_ptr<pb::Auth::Stub> auth = pb::Auth::NewStub(harness.channel);
   std::unique_ptr<pb::KV::Stub> kv = pb::KV::NewStub(harness.channel);
 };
 
-// Leaves authentication enabled without a token key, as a restore does.
-void RemoveTokenKey(AuthEnabledNode& env) {
-  env.ApplyAuthChange(kv::DisableAuth());
-  env.ApplyAuthChange(kv::EnableAuth());
+// Leaves authentication enabled but removes the key that signs tokens. A cluster is in this state
+// after it has been restored from a backup.
+void RemoveTokenKey(AuthEnabledNode& member) {
+  member.ApplyAuthChange(kv::DisableAuth());
+  member.ApplyAuthChange(kv::EnableAuth());
 }
 
 TEST(AuthServiceTest, RejectsTokensUntilRestoredClusterHasTokenKey) {
-  AuthEnabledNode env;
-  RemoveTokenKey(env);
+  AuthEnabledNode member;
+  RemoveTokenKey(member);
   const SystemClock clock;
   const TokenProvider forger(SigningKey::FromSecret(""), absl::Hours(1), &clock);
-  const std::string forged_token = forger.Sign("root", env.harness.node.View()->auth());
-  EXPECT_EQ(env.Put(forged_token, "k"), kInvalidToken);
-  EXPECT_EQ(env.Get(forged_token, "k"), kInvalidToken);
+  const std::string forged_token = forger.Sign("root", member.harness.node.View()->auth());
+  EXPECT_EQ(member.Put(forged_token, "k"), kInvalidTokenError);
+  EXPECT_EQ(member.Get(forged_token, "k"), kInvalidTokenError);
 }
 
-TEST(AuthServiceTest, FirstLoginAfterRestoreGeneratesRandomKey) {
-  AuthEnabledNode first;
-  AuthEnabledNode second;
-  RemoveTokenKey(first);
-  RemoveTokenKey(second);
-  const std::string token = first.Token("root");
-  EXPECT_EQ(first.Put(token, "k"), "OK");
-  EXPECT_EQ(second.Put(second.Token("root"), "k"), "OK");
-  EXPECT_EQ(second.Put(token, "k"), kInvalidToken)
+TEST(AuthServiceTest, FirstLoginAfterRestoreGeneratesRandomTokenKey) {
+  AuthEnabledNode first_cluster;
+  AuthEnabledNode second_cluster;
+  RemoveTokenKey(first_cluster);
+  RemoveTokenKey(second_cluster);
+  const std::string token = first_cluster.Token("root");
+  EXPECT_EQ(first_cluster.Put(token, "k"), "OK");
+  EXPECT_EQ(second_cluster.Put(second_cluster.Token("root"), "k"), "OK");
+  EXPECT_EQ(second_cluster.Put(token, "k"), kInvalidTokenError)
       << "clusters restored from the same data must have different token keys";
 
-  first.ApplyAuthChange(kv::InitTokenKey{"from a concurrent login at another member"});
-  EXPECT_EQ(first.Put(token, "k"), "OK");
+  first_cluster.ApplyAuthChange(kv::InitTokenKey{"from a concurrent login at another member"});
+  EXPECT_EQ(first_cluster.Put(token, "k"), "OK");
 }
 
-TEST(AuthServiceTest, TokenGrantsPermissionsOfUserRoles) {
-  AuthEnabledNode env;
+TEST(AuthServiceTest, TokenCarriesPermissionsOfItsUser) {
+  AuthEnabledNode member;
   std::string token;
   for (const auto& [user, password] :
        {std::pair("u", "wrong"), std::pair("u", ""), std::pair("nobody", "pass")}) {
-    EXPECT_EQ(env.Authenticate(user, password, &token),
+    EXPECT_EQ(member.Authenticate(user, password, &token),
               "3 etcdserver: authentication failed, invalid user ID or password");
     EXPECT_EQ(token, "");
   }
-  token = env.Token("u");
-  EXPECT_EQ(env.Put(token, "k"), "OK");
-  EXPECT_EQ(env.Get(token, "k"), "OK");
-  EXPECT_EQ(env.Put(token, "l"), kDenied);
-  EXPECT_EQ(env.Get(token, "l"), kDenied);
-  EXPECT_EQ(env.Get(token, "l", /*serializable=*/true), kDenied);
-  EXPECT_EQ(env.Put("", "k"), kUserEmpty);
-  EXPECT_EQ(env.Get("", "k"), kUserEmpty);
-  EXPECT_EQ(env.Put("no token", "k"), kInvalidToken);
-  EXPECT_EQ(env.Get("no token", "k"), kInvalidToken);
-  EXPECT_EQ(env.Put(env.Token("root"), "l"), "OK");
+  token = member.Token("u");
+  EXPECT_EQ(member.Put(token, "k"), "OK");
+  EXPECT_EQ(member.Get(token, "k"), "OK");
+  EXPECT_EQ(member.Put(token, "l"), kPermissionDeniedError);
+  EXPECT_EQ(member.Get(token, "l"), kPermissionDeniedError);
+  EXPECT_EQ(member.Get(token, "l", /*serializable=*/true), kPermissionDeniedError);
+  EXPECT_EQ(member.Put("", "k"), kEmptyUserNameError);
+  EXPECT_EQ(member.Get("", "k"), kEmptyUserNameError);
+  EXPECT_EQ(member.Put("not a token", "k"), kInvalidTokenError);
+  EXPECT_EQ(member.Get("not a token", "k"), kInvalidTokenError);
+  EXPECT_EQ(member.Put(member.Token("root"), "l"), "OK");
 
-  env.ApplyAuthChange(kv::ChangePassword{"u", "hash"});
-  EXPECT_EQ(env.Put(token, "k"), kInvalidToken);
-  env.ApplyAuthChange(kv::DisableAuth());
-  EXPECT_EQ(env.Put("", "k"), "OK");
-  EXPECT_EQ(env.Put(token, "k"), "OK");
-  EXPECT_EQ(env.Authenticate("u", "pass", &token), "9 etcdserver: authentication is not enabled");
+  member.ApplyAuthChange(kv::ChangePassword{"u", "hash"});
+  EXPECT_EQ(member.Put(token, "k"), kInvalidTokenError);
+  member.ApplyAuthChange(kv::DisableAuth());
+  EXPECT_EQ(member.Put("", "k"), "OK");
+  EXPECT_EQ(member.Put(token, "k"), "OK");
+  EXPECT_EQ(member.Authenticate("u", "pass", &token),
+            "9 etcdserver: authentication is not enabled");
 }
 
 TEST(AuthServiceTest, TokenIsValidOnOtherMembers) {
@@ -162,44 +164,44 @@ TEST(AuthServiceTest, TokenIsValidOnOtherMembers) {
 }
 
 // The permission is granted through another member, and this member has not applied it yet.
-TEST(AuthServiceTest, LaggingMemberCatchesUpBeforeDenying) {
-  AuthEnabledNode env;
-  const std::string token = env.Token("u");
+TEST(AuthServiceTest, LaggingMemberCatchesUpBeforeDenyingPermission) {
+  AuthEnabledNode member;
+  const std::string token = member.Token("u");
   const auto apply_on_next_sync = [&](kv::AuthChange change) {
-    env.harness.node.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
+    member.harness.node.ApplyOnNextSync(kv::AuthRequest{std::move(change)});
   };
   const kv::GrantPermission grant{"r", {kv::PermissionType::kRead, "l"}};
   apply_on_next_sync(grant);
-  EXPECT_EQ(env.Get(token, "l", /*serializable=*/true), "OK");
-  // The token was issued by another member, for a user whose creation this member has not applied
-  // yet.
+  EXPECT_EQ(member.Get(token, "l", /*serializable=*/true), "OK");
+  // Another member issues a token for a new user. This member has not applied the creation of that
+  // user yet.
   AuthEnabledNode up_to_date_member;
   up_to_date_member.ApplyAuthChange(grant);
   up_to_date_member.ApplyAuthChange(kv::AddUser{"v", *HashPassword("pass", kMinPasswordCost)});
   apply_on_next_sync(kv::AddUser{"v"});
-  EXPECT_EQ(env.Put(up_to_date_member.Token("v"), "k"), kDenied);
+  EXPECT_EQ(member.Put(up_to_date_member.Token("v"), "k"), kPermissionDeniedError);
 }
 
 TEST(AuthServiceTest, UserManagementRequiresRoot) {
-  AuthEnabledNode env;
-  const auto add = [&](const std::string& token, const std::string& name,
-                       const std::string& password) {
+  AuthEnabledNode member;
+  const auto add_user = [&](const std::string& token, const std::string& name,
+                            const std::string& password) {
     Context context;
     context.AddMetadata("token", token);
     pb::AuthUserAddRequest request;
     request.set_name(name);
     request.set_password(password);
     pb::AuthUserAddResponse response;
-    return Text(env.auth->UserAdd(&context, request, &response));
+    return Text(member.auth->UserAdd(&context, request, &response));
   };
-  const std::string root_token = env.Token("root");
-  EXPECT_EQ(add(env.Token("u"), "v", "one"), kDenied);
-  EXPECT_EQ(add(root_token, "v", "one"), "OK");
-  EXPECT_EQ(add(root_token, "v", "one"), "9 etcdserver: user name already exists");
-  EXPECT_EQ(add(root_token, "w", std::string(73, 'x')),
+  const std::string root_token = member.Token("root");
+  EXPECT_EQ(add_user(member.Token("u"), "v", "one"), kPermissionDeniedError);
+  EXPECT_EQ(add_user(root_token, "v", "one"), "OK");
+  EXPECT_EQ(add_user(root_token, "v", "one"), "9 etcdserver: user name already exists");
+  EXPECT_EQ(add_user(root_token, "w", std::string(73, 'x')),
             "2 bcrypt: password length exceeds 72 bytes");
   // Only the password hash is stored.
-  const kv::User user = *env.harness.node.View()->auth().FindUser("v");
+  const kv::User user = *member.harness.node.View()->auth().FindUser("v");
   EXPECT_TRUE(VerifyPassword("one", user.password_hash, kMinPasswordCost));
 
   Context context;
@@ -207,7 +209,7 @@ TEST(AuthServiceTest, UserManagementRequiresRoot) {
   pb::AuthRoleGetRequest request;
   request.set_role("r");
   pb::AuthRoleGetResponse response;
-  ASSERT_EQ(Text(env.auth->RoleGet(&context, request, &response)), "OK");
+  ASSERT_EQ(Text(member.auth->RoleGet(&context, request, &response)), "OK");
   ASSERT_EQ(response.perm_size(), 1);
   EXPECT_EQ(response.perm(0).permtype(), authpb::Permission::READWRITE);
   EXPECT_EQ(response.perm(0).key(), "k");
@@ -221,31 +223,31 @@ bool RoundTrip(Stream& stream, const auto& request, Response* response) {
 }
 
 TEST(AuthServiceTest, RevokingPermissionCancelsWatch) {
-  AuthEnabledNode env;
-  const auto stub = pb::Watch::NewStub(env.harness.channel);
-  const auto create = [](const std::string& key, const std::string& range_end) {
+  AuthEnabledNode member;
+  const auto stub = pb::Watch::NewStub(member.harness.channel);
+  const auto create_request_for = [](const std::string& key, const std::string& range_end) {
     pb::WatchRequest request;
     request.mutable_create_request()->set_key(key);
     request.mutable_create_request()->set_range_end(range_end);
     return request;
   };
   Context context;
-  context.AddMetadata("token", env.Token("u"));
+  context.AddMetadata("token", member.Token("u"));
   const auto stream = stub->Watch(&context);
   pb::WatchResponse response;
-  ASSERT_TRUE(RoundTrip(stream, create("k", std::string(1, '\0')), &response));
+  ASSERT_TRUE(RoundTrip(stream, create_request_for("k", std::string(1, '\0')), &response));
   EXPECT_TRUE(response.created() && response.canceled());
   EXPECT_EQ(response.watch_id(), -1);
   EXPECT_EQ(response.cancel_reason(),
             "rpc error: code = PermissionDenied desc = etcdserver: permission denied");
-  ASSERT_TRUE(RoundTrip(stream, create("k", ""), &response));
+  ASSERT_TRUE(RoundTrip(stream, create_request_for("k", ""), &response));
   EXPECT_TRUE(response.created() && !response.canceled());
-  env.harness.node.Apply(kv::PutRequest{.key = "k", .value = "seen"});
+  member.harness.node.Apply(kv::PutRequest{.key = "k", .value = "seen"});
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_EQ(response.events(0).kv().value(), "seen");
 
-  env.ApplyAuthChange(kv::RevokeRole{"u", "r"});
-  env.harness.node.Apply(kv::PutRequest{.key = "k", .value = "not seen"});
+  member.ApplyAuthChange(kv::RevokeRole{"u", "r"});
+  member.harness.node.Apply(kv::PutRequest{.key = "k", .value = "not seen"});
   ASSERT_TRUE(stream->Read(&response));
   EXPECT_TRUE(response.canceled());
   EXPECT_EQ(response.events_size(), 0);
@@ -255,11 +257,11 @@ TEST(AuthServiceTest, RevokingPermissionCancelsWatch) {
 }
 
 TEST(AuthServiceTest, KeepAliveRequiresWritePermissionOnLeaseKeys) {
-  AuthEnabledNode env;
-  env.harness.node.Apply(kv::LeaseGrantRequest{7, 60});
-  env.harness.node.Apply(kv::PutRequest{.key = "k", .lease = 7});
-  const auto stub = pb::Lease::NewStub(env.harness.channel);
-  const std::string token = env.Token("u");
+  AuthEnabledNode member;
+  member.harness.node.Apply(kv::LeaseGrantRequest{7, 60});
+  member.harness.node.Apply(kv::PutRequest{.key = "k", .lease = 7});
+  const auto stub = pb::Lease::NewStub(member.harness.channel);
+  const std::string token = member.Token("u");
   const auto renew = [&](const std::string& caller_token) {
     Context context;
     if (!caller_token.empty()) context.AddMetadata("token", caller_token);
@@ -273,25 +275,26 @@ TEST(AuthServiceTest, KeepAliveRequiresWritePermissionOnLeaseKeys) {
     return std::to_string(response.ttl());
   };
   EXPECT_EQ(renew(token), "60");
-  EXPECT_EQ(renew(""), kUserEmpty);
-  env.harness.node.Apply(kv::PutRequest{.key = "l", .lease = 7});
-  EXPECT_EQ(renew(token), kDenied);
-  EXPECT_EQ(env.Put(token, "k", 7), kDenied);
+  EXPECT_EQ(renew(""), kEmptyUserNameError);
+  member.harness.node.Apply(kv::PutRequest{.key = "l", .lease = 7});
+  EXPECT_EQ(renew(token), kPermissionDeniedError);
+  EXPECT_EQ(member.Put(token, "k", 7), kPermissionDeniedError);
 
   // Renewal must also succeed if this member has not applied the lease grant yet.
-  env.harness.node.Apply(kv::LeaseRevokeRequest{7});
+  member.harness.node.Apply(kv::LeaseRevokeRequest{7});
   EXPECT_EQ(renew(token), "0");
-  env.harness.node.ApplyOnNextSync(kv::LeaseGrantRequest{7, 90});
+  member.harness.node.ApplyOnNextSync(kv::LeaseGrantRequest{7, 90});
   EXPECT_EQ(renew(token), "90");
 
-  // With this many permission ranges, the authorization check is moved off the event loop.
+  // With this many permission ranges, the server runs the authorization check outside the event
+  // loop.
   for (int i = 0; i < 12; ++i) {
-    env.ApplyAuthChange(
+    member.ApplyAuthChange(
         kv::GrantPermission{"r", {kv::PermissionType::kWrite, absl::StrCat("range", i)}});
   }
   EXPECT_EQ(renew(token), "90");
-  env.harness.node.Apply(kv::PutRequest{.key = "z", .lease = 7});
-  EXPECT_EQ(renew(token), kDenied);
+  member.harness.node.Apply(kv::PutRequest{.key = "z", .lease = 7});
+  EXPECT_EQ(renew(token), kPermissionDeniedError);
 }
 
 // Certificates signed by a single CA, generated by deploy/local/certificates.sh.
@@ -310,20 +313,20 @@ class TestCertificates {
   testing::TempDir directory_;
 };
 
-TEST(AuthServiceTest, CertificateIdentifiesUserUnlessForwarded) {
-  const TestCertificates files({"node", "root"});
+TEST(AuthServiceTest, CertificateIdentifiesUserUnlessCallIsForwarded) {
+  const TestCertificates certificates({"node", "root"});
   const SystemClock clock;
   Logger log({}, &clock, [](absl::string_view) {});
-  std::signal(SIGPIPE, SIG_IGN);  // As in synod-node.
-  ClientServerOptions options = Options();
+  std::signal(SIGPIPE, SIG_IGN);  // synod-node also ignores SIGPIPE.
+  ClientServerOptions options = ServerOptions();
   options.listen = {"https://127.0.0.1:0"};
-  options.tls = *TlsContext::Load(TlsContext::Side::kServer, files["node"], &clock, &log);
+  options.tls = *TlsContext::Load(TlsContext::Side::kServer, certificates["node"], &clock, &log);
   options.cert_common_name_auth = true;
-  AuthEnabledNode env;
-  const auto server = *ClientServer::Start(std::move(options), &env.harness.node);
+  AuthEnabledNode member;
+  const auto server = *ClientServer::Start(std::move(options), &member.harness.node);
   const auto put = [&](const std::string& metadata) {
     const auto channel = grpc::CreateChannel(absl::StrCat("127.0.0.1:", server->ports().at(0)),
-                                             ChannelCredentials(files["root"]));
+                                             ChannelCredentials(certificates["root"]));
     Context context;
     if (!metadata.empty()) context.AddMetadata(metadata, "1");
     pb::PutRequest request;
@@ -332,8 +335,8 @@ TEST(AuthServiceTest, CertificateIdentifiesUserUnlessForwarded) {
     return Text(pb::KV::NewStub(channel)->Put(&context, request, &response));
   };
   EXPECT_EQ(put(""), "OK");
-  EXPECT_EQ(put("synod-forwarded"), kUserEmpty);
-  EXPECT_EQ(put("token"), kInvalidToken) << "a token takes precedence over the certificate";
+  EXPECT_EQ(put("synod-forwarded"), kEmptyUserNameError);
+  EXPECT_EQ(put("token"), kInvalidTokenError) << "a token takes precedence over the certificate";
 }
 
 }  // namespace

@@ -1,4 +1,5 @@
-// Client-level tests for v3electionpb.Election.
+// Tests the v3electionpb.Election service through a gRPC client. Errors are compared as strings of
+// the form "CODE message", where CODE is the numeric gRPC status code.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -46,21 +47,22 @@ class ElectionServiceTest : public CandidatesTest {
     pb::ResignResponse response;
     return Text(election->Resign(&context, request, &response));
   }
-  // Returns the leader's value, or the error text.
+  // Returns the value that the current leader has proclaimed, or the error if the call fails.
   std::string Leader() {
     Context context;
     pb::LeaderResponse response;
-    const grpc::Status status = election->Leader(&context, Request(), &response);
+    const grpc::Status status = election->Leader(&context, MakeLeaderRequest(), &response);
     return status.ok() ? response.kv().value() : Text(status);
   }
-  static pb::LeaderRequest Request() {
+  static pb::LeaderRequest MakeLeaderRequest() {
     pb::LeaderRequest request;
     request.set_name("e");
     return request;
   }
 
   struct Observer {
-    explicit Observer(pb::Election::Stub& stub) : stream(stub.Observe(&context, Request())) {}
+    explicit Observer(pb::Election::Stub& stub)
+        : stream(stub.Observe(&context, MakeLeaderRequest())) {}
 
     // Returns the next response as "KEY VALUE @REVISION", or the final status of the stream.
     std::string Read() {
@@ -118,24 +120,24 @@ TEST_F(ElectionServiceTest, RejectsInvalidRequests) {
   EXPECT_EQ(Campaign(9, "")->Wait(), "2 etcdserver: requested lease not found");
 }
 
-TEST_F(ElectionServiceTest, ExpiredSessionCannotWin) {
+TEST_F(ElectionServiceTest, CandidateWithRevokedLeaseCannotWin) {
   const pb::LeaderKey leader = WinElection(1, "one");
-  const auto waiter = Campaign(2, "two");
+  const auto waiting_campaign = Campaign(2, "two");
   ASSERT_TRUE(AwaitKey("e/2"));
   Revoke(2);
-  EXPECT_EQ(waiter->Wait(), "2 election: not leader");
+  EXPECT_EQ(waiting_campaign->Wait(), "2 election: not leader");
   EXPECT_EQ(Leader(), "one");
 }
 
-TEST_F(ElectionServiceTest, CancelledCampaignDeletesKey) {
+TEST_F(ElectionServiceTest, CancelingCampaignDeletesItsKey) {
   WinElection(1, "one");
-  const auto waiter = Campaign(2, "two");
+  const auto waiting_campaign = Campaign(2, "two");
   ASSERT_TRUE(AwaitKey("e/2"));
-  waiter->Cancel();
+  waiting_campaign->Cancel();
   EXPECT_TRUE(AwaitKey("e/2", false));
 }
 
-TEST_F(ElectionServiceTest, ObserversReceiveEveryLeaderAndProclamation) {
+TEST_F(ElectionServiceTest, ObserversSeeEveryLeaderChangeAndProclaimedValue) {
   Observer early_observer(*election);
   pb::LeaderKey leader = WinElection(1, "one");
   EXPECT_EQ(early_observer.Read(), "e/1 one @2");
@@ -155,17 +157,17 @@ TEST_F(ElectionServiceTest, ObserversReceiveEveryLeaderAndProclamation) {
   EXPECT_EQ(early_observer.Read(), "14 etcdserver: server stopped");
 }
 
-// The server does not buffer unread updates for the observer.
+// A slow observer must receive every update, even though the server does not buffer unread updates.
 TEST_F(ElectionServiceTest, SlowObserverMissesNoUpdates) {
-  constexpr int kValues = 200;
+  constexpr int kUpdateCount = 200;
   Observer observer(*election);
   const pb::LeaderKey leader = WinElection(1, "one");
   const std::string filler(90'000, 'x');
-  for (int i = 0; i < kValues; ++i) {
+  for (int i = 0; i < kUpdateCount; ++i) {
     harness.node.Apply(kv::PutRequest{.key = "e/1", .value = absl::StrCat(i, filler), .lease = 1});
   }
   EXPECT_EQ(observer.Read(), "e/1 one @2");
-  for (int i = 0; i < kValues; ++i) {
+  for (int i = 0; i < kUpdateCount; ++i) {
     ASSERT_EQ(observer.Read(), absl::StrCat("e/1 ", i, filler, " @", 3 + i));
   }
 }

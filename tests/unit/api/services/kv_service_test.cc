@@ -1,4 +1,6 @@
-// Tests for etcdserverpb.KV: how requests reach the state machine and how results are returned.
+// Tests that the etcdserverpb.KV service passes requests to the state machine and returns the
+// results. Errors are compared as strings of the form "CODE message", where CODE is the numeric
+// gRPC status code.
 #include <gtest/gtest.h>
 
 #include "etcd/kv.grpc.pb.h"
@@ -46,7 +48,7 @@ TEST_F(KvServiceTest, PutAndRangeFillAllHeaderFields) {
 }
 
 TEST_F(KvServiceTest, RangeHonorsAllOptions) {
-  // Revisions 2 to 5.
+  // These puts create revisions 2 to 5.
   for (const char* key : {"a", "b", "c", "d"}) ASSERT_TRUE(Put(key, key).ok());
   pb::RangeRequest request = PointReadRequest("a");
   request.set_range_end("z");
@@ -100,13 +102,13 @@ TEST_F(KvServiceTest, DeleteRangeAndCompact) {
   EXPECT_EQ(compact(3), "OK");
   EXPECT_EQ(compact(3), "11 etcdserver: mvcc: required revision has been compacted");
   EXPECT_EQ(compact(9), "11 etcdserver: mvcc: required revision is a future revision");
-  pb::RangeRequest compacted_range = PointReadRequest("a");
-  compacted_range.set_revision(2);
-  EXPECT_EQ(Text(Range(compacted_range)),
+  pb::RangeRequest compacted_read_request = PointReadRequest("a");
+  compacted_read_request.set_revision(2);
+  EXPECT_EQ(Text(Range(compacted_read_request)),
             "11 etcdserver: mvcc: required revision has been compacted");
 }
 
-TEST_F(KvServiceTest, TxnRunsBranchAndSetsResponseRevisions) {
+TEST_F(KvServiceTest, TxnRunsSuccessBranchAndSetsRevisionOfEachResponse) {
   ASSERT_TRUE(Put("a", "1").ok());  // Revision 2.
   pb::TxnRequest request;
   auto* compare = request.add_compare();
@@ -138,11 +140,11 @@ TEST_F(KvServiceTest, TxnRunsBranchAndSetsResponseRevisions) {
 TEST_F(KvServiceTest, SupportsAllCompareTargets) {
   ASSERT_TRUE(Put("a", "1").ok());
   ASSERT_TRUE(Put("a", "2").ok());  // create_revision 2, mod_revision 3, version 2.
-  const auto evaluate_compare = [&](auto&& set) {
+  const auto evaluate_compare = [&](auto&& configure) {
     pb::TxnRequest request;
     auto* compare = request.add_compare();
     compare->set_key("a");
-    set(*compare);
+    configure(*compare);
     pb::TxnResponse response;
     EXPECT_EQ(Text(Txn(request, &response)), "OK");
     return response.succeeded();
@@ -165,19 +167,19 @@ TEST_F(KvServiceTest, SupportsAllCompareTargets) {
   EXPECT_FALSE(evaluate_compare(make_compare(pb::Compare::MOD, pb::Compare::LESS)));
   EXPECT_TRUE(evaluate_compare(make_compare(pb::Compare::VALUE, pb::Compare::EQUAL)));
   EXPECT_FALSE(evaluate_compare(make_compare(pb::Compare::LEASE, pb::Compare::NOT_EQUAL)));
-  // A value that does not match the compare target is treated as unset.
+  // The target is VERSION, so mod_revision is ignored and the version is compared with 0.
   EXPECT_FALSE(evaluate_compare([](pb::Compare& c) {
     c.set_target(pb::Compare::VERSION);
     c.set_mod_revision(2);
   }));
 }
 
-TEST_F(KvServiceTest, InvalidRequestsReturnEtcdErrorsWithoutEffect) {
+TEST_F(KvServiceTest, InvalidRequestsReturnEtcdErrorsAndChangeNothing) {
   ASSERT_TRUE(Put("a", "1").ok());
-  const auto put = [](auto&&... sets) {
+  const auto put = [](auto&&... modifiers) {
     pb::PutRequest request;
     request.set_key("a");
-    (sets(request), ...);
+    (modifiers(request), ...);
     return request;
   };
   EXPECT_EQ(Text(Put("", "v")), "3 etcdserver: key is not provided");
@@ -190,15 +192,15 @@ TEST_F(KvServiceTest, InvalidRequestsReturnEtcdErrorsWithoutEffect) {
   EXPECT_EQ(Text(Put(put([](auto& r) { r.set_lease(99); }))),
             "5 etcdserver: requested lease not found");
   EXPECT_EQ(Text(Range(PointReadRequest(""))), "3 etcdserver: key is not provided");
-  pb::RangeRequest invalid_range = PointReadRequest("a");
-  invalid_range.set_sort_order(static_cast<pb::RangeRequest::SortOrder>(7));
-  EXPECT_EQ(Text(Range(invalid_range)), "3 etcdserver: invalid sort option");
-  invalid_range = PointReadRequest("a");
-  invalid_range.set_sort_target(static_cast<pb::RangeRequest::SortTarget>(-1));
-  EXPECT_EQ(Text(Range(invalid_range)), "3 etcdserver: invalid sort option");
-  invalid_range = PointReadRequest("a");
-  invalid_range.set_revision(50);
-  EXPECT_EQ(Text(Range(invalid_range)),
+  pb::RangeRequest invalid_request = PointReadRequest("a");
+  invalid_request.set_sort_order(static_cast<pb::RangeRequest::SortOrder>(7));
+  EXPECT_EQ(Text(Range(invalid_request)), "3 etcdserver: invalid sort option");
+  invalid_request = PointReadRequest("a");
+  invalid_request.set_sort_target(static_cast<pb::RangeRequest::SortTarget>(-1));
+  EXPECT_EQ(Text(Range(invalid_request)), "3 etcdserver: invalid sort option");
+  invalid_request = PointReadRequest("a");
+  invalid_request.set_revision(50);
+  EXPECT_EQ(Text(Range(invalid_request)),
             "11 etcdserver: mvcc: required revision is a future revision");
 
   pb::TxnRequest txn;
@@ -217,16 +219,16 @@ TEST_F(KvServiceTest, InvalidRequestsReturnEtcdErrorsWithoutEffect) {
 }
 
 TEST_F(KvServiceTest, EnforcesRequestAndMessageSizeLimits) {
-  // The overhead is 25 bytes: 3 for the key, 4 for the value's tag and length, and 18 for etcd's
-  // request wrapper.
+  // The request is 25 bytes larger than the value: 3 bytes for the key, 4 for the value's tag and
+  // length, and 18 for etcd's request wrapper.
   EXPECT_EQ(Text(Put("a", std::string(100'000 - 25, 'x'))), "OK");
   EXPECT_EQ(Text(Put("a", std::string(100'000 - 24, 'x'))), "3 etcdserver: request is too large");
   EXPECT_EQ(Put("a", std::string(700'000, 'x')).error_code(), StatusCode::RESOURCE_EXHAUSTED);
   EXPECT_EQ(harness.node.View()->revision(), 2);
 }
 
-// Without a key size limit, deleting 150 keys of 1 MB each would use more than 1 GB of memory, and
-// would do so again on every restart.
+// Without a key size limit, deleting 150 keys of 1 MB each would use more than 1 GB of memory. The
+// same would happen on every restart, when the delete is replayed.
 TEST_F(KvServiceTest, RejectsOversizedKey) {
   EXPECT_EQ(Text(Put(std::string(8192, 'k'), "v")), "OK");
   EXPECT_EQ(
@@ -245,8 +247,8 @@ TEST_F(KvServiceTest, ReadOnlyTxnsAreLinearizableUnlessAllRangesAreSerializable)
   EXPECT_EQ(harness.node.View()->revision(), 1);
 }
 
-// If a request has several problems, etcd reports the first one it checks. Size is checked last,
-// and only for requests that would be proposed.
+// If a request has several problems, etcd reports the first one that it finds. It checks the
+// request size last, and only for requests that would be proposed.
 TEST_F(KvServiceTest, ValidatesInSameOrderAsEtcd) {
   const std::string large_string(150'000, 'x');
   EXPECT_EQ(Text(Put("", large_string)), "3 etcdserver: key is not provided");

@@ -1,4 +1,5 @@
-// Client-level tests for etcdserverpb.Lease.
+// Tests the etcdserverpb.Lease service through a gRPC client. Errors are compared as strings of the
+// form "CODE message", where CODE is the numeric gRPC status code.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -48,18 +49,17 @@ class LeaseServiceTest : public ::testing::Test {
     EXPECT_EQ(Text(lease->LeaseTimeToLive(&context, request, &response)), "OK");
     return response;
   }
-  std::string Put(const std::string& key, int64_t id) {
+  std::string Put(const std::string& key, int64_t lease_id) {
     Context context;
     pb::PutRequest request;
     request.set_key(key);
-    request.set_lease(id);
+    request.set_lease(lease_id);
     pb::PutResponse response;
     return Text(pb::KV::NewStub(harness.channel)->Put(&context, request, &response));
   }
 
-  // A LeaseKeepAlive stream.
-  struct KeepAlive {
-    explicit KeepAlive(pb::Lease::Stub& stub) : stream(stub.LeaseKeepAlive(&context)) {}
+  struct KeepAliveStream {
+    explicit KeepAliveStream(pb::Lease::Stub& stub) : stream(stub.LeaseKeepAlive(&context)) {}
 
     void Send(int64_t id) {
       pb::LeaseKeepAliveRequest request;
@@ -174,7 +174,7 @@ TEST_F(LeaseServiceTest, TimeToLiveReturnsRemainingTtlAndKeys) {
   EXPECT_EQ(response.header().revision(), 3);
 }
 
-TEST_F(LeaseServiceTest, AllLeasesAreListed) {
+TEST_F(LeaseServiceTest, ListsAllLeases) {
   Grant(9, 60);
   Grant(7, 60);
   Context context;
@@ -188,7 +188,7 @@ TEST_F(LeaseServiceTest, AllLeasesAreListed) {
 TEST_F(LeaseServiceTest, KeepAliveRespondsInOrder) {
   Grant(7, 60);
   Grant(8, 90);
-  KeepAlive stream(*lease);
+  KeepAliveStream stream(*lease);
   for (int i = 0; i < 100; ++i) {
     stream.Send(7);
     stream.Send(99);
@@ -206,7 +206,7 @@ TEST_F(LeaseServiceTest, KeepAliveRespondsInOrder) {
 TEST_F(LeaseServiceTest, KeepAliveCompletesPendingRenewalsAfterHalfClose) {
   Grant(7, 60);
   harness.node.Stall(true);
-  KeepAlive stream(*lease);
+  KeepAliveStream stream(*lease);
   stream.Send(7);
   stream.stream->WritesDone();
   ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
@@ -215,10 +215,10 @@ TEST_F(LeaseServiceTest, KeepAliveCompletesPendingRenewalsAfterHalfClose) {
   EXPECT_EQ(stream.Receive(), "OK");
 }
 
-TEST_F(LeaseServiceTest, KeepAliveReportsRevisionBeforeRenewal) {
+TEST_F(LeaseServiceTest, KeepAliveResponseCarriesRevisionFromBeforeRenewal) {
   Grant(7, 60);
   harness.node.Stall(true);
-  KeepAlive stream(*lease);
+  KeepAliveStream stream(*lease);
   stream.Send(7);
   ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
   harness.node.Apply(kv::PutRequest{.key = "a"});
@@ -227,9 +227,9 @@ TEST_F(LeaseServiceTest, KeepAliveReportsRevisionBeforeRenewal) {
   EXPECT_EQ(stream.revision, 1);
 }
 
-TEST_F(LeaseServiceTest, KeepAliveEndsWithRenewalError) {
+TEST_F(LeaseServiceTest, KeepAliveStreamEndsWhenRenewalFails) {
   Grant(7, 60);
-  KeepAlive stream(*lease);
+  KeepAliveStream stream(*lease);
   stream.Send(7);
   EXPECT_EQ(stream.Receive(), "7 60");
   harness.node.FailWith(group::Failure::kNoLeader);
@@ -237,7 +237,7 @@ TEST_F(LeaseServiceTest, KeepAliveEndsWithRenewalError) {
   EXPECT_EQ(stream.Receive(), "14 etcdserver: no leader");
 }
 
-TEST_F(LeaseServiceTest, KeepAliveWithHasLeaderFailsWithoutLeader) {
+TEST_F(LeaseServiceTest, KeepAliveThatRequiresLeaderFailsWhenThereIsNone) {
   harness.node.SetLeader(NodeId());
   Context context;
   context.AddMetadata("hasleader", "true");
@@ -247,11 +247,11 @@ TEST_F(LeaseServiceTest, KeepAliveWithHasLeaderFailsWithoutLeader) {
   EXPECT_EQ(Text(stream->Finish()), "14 etcdserver: no leader");
 }
 
-// A keep-alive stream never ends by itself and would otherwise block shutdown for the entire grace
-// period.
+// A keep-alive stream never ends by itself. If the server did not end it, the stream would block
+// shutdown for the entire grace period.
 TEST_F(LeaseServiceTest, KeepAliveEndsOnShutdown) {
   Grant(7, 60);
-  KeepAlive stream(*lease);
+  KeepAliveStream stream(*lease);
   stream.Send(7);
   EXPECT_EQ(stream.Receive(), "7 60");
   harness.server->Shutdown(absl::Hours(1));

@@ -1,4 +1,5 @@
-// Client-level tests for v3lockpb.Lock.
+// Tests the v3lockpb.Lock service through a gRPC client. Errors are compared as strings of the form
+// "CODE message", where CODE is the numeric gRPC status code.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -55,7 +56,8 @@ TEST_F(LockServiceTest, IsReentrantWithinSession) {
   const auto second_call = Lock(1);
   EXPECT_EQ(second_call->Wait(), "OK");
   EXPECT_EQ(second_call->response().key(), "l/1");
-  // The second call rewrites the key so that the cleanup of an earlier call cannot delete it.
+  // The second call rewrites the key so that an earlier call that later fails does not delete the
+  // key when it cleans up.
   EXPECT_EQ(second_call->response().header().revision(), 3);
 }
 
@@ -72,20 +74,21 @@ TEST_F(LockServiceTest, GrantsDefaultLeaseWhenNoneIsGiven) {
 
 TEST_F(LockServiceTest, GrantsLockToWaitersInFifoOrder) {
   ASSERT_EQ(Lock(2)->Wait(), "OK");
-  const auto second = Lock(3);
+  const auto first_waiter = Lock(3);
   ASSERT_TRUE(AwaitKey("l/3"));
-  const auto third = Lock(1);
+  const auto second_waiter = Lock(1);
   ASSERT_TRUE(AwaitKey("l/1"));
   EXPECT_EQ(Unlock("l/2"), "OK");
-  EXPECT_EQ(second->Wait(), "OK");
-  EXPECT_EQ(second->response().header().revision(), 5)
-      << "revision of the previous holder's unlock";
-  EXPECT_FALSE(third->is_done());
+  EXPECT_EQ(first_waiter->Wait(), "OK");
+  EXPECT_EQ(first_waiter->response().header().revision(), 5)
+      << "expected the revision at which the previous holder released the lock";
+  EXPECT_FALSE(second_waiter->is_done());
   Revoke(3);
-  EXPECT_EQ(third->Wait(), "OK");
+  EXPECT_EQ(second_waiter->Wait(), "OK");
 }
 
-// etcd's client library implements locks by writing such keys directly.
+// etcd's client library implements locks by writing the lock keys directly, without the Lock
+// service.
 TEST_F(LockServiceTest, RespectsLockKeysWrittenDirectly) {
   harness.node.Apply(kv::PutRequest{.key = "l/abc", .lease = 1});
   const auto waiter = Lock(2);
@@ -97,12 +100,13 @@ TEST_F(LockServiceTest, RespectsLockKeysWrittenDirectly) {
   EXPECT_EQ(waiter->Wait(), "OK");
 }
 
-TEST_F(LockServiceTest, ExpiredSessionCannotAcquire) {
+TEST_F(LockServiceTest, WaiterWithRevokedLeaseCannotAcquireLock) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   const auto waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
   Revoke(2);
-  EXPECT_EQ(waiter->Wait(), "2 mutex: session is expired") << "must fail before the holder unlocks";
+  EXPECT_EQ(waiter->Wait(), "2 mutex: session is expired")
+      << "the waiter must fail while the lock is still held";
   EXPECT_TRUE(HasKey("l/1"));
   EXPECT_EQ(Lock(2)->Wait(), "2 etcdserver: requested lease not found");
 }
@@ -112,47 +116,48 @@ TEST_F(LockServiceTest, UnlockOfMissingKeySucceeds) {
   EXPECT_EQ(Unlock(""), "2 etcdserver: key is not provided");
 }
 
-TEST_F(LockServiceTest, CancelledWaiterDoesNotBlockQueue) {
+TEST_F(LockServiceTest, CanceledWaiterDoesNotBlockOtherWaiters) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
-  const auto cancelled_waiter = Lock(2);
+  const auto canceled_waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
   const auto remaining_waiter = Lock(3);
   ASSERT_TRUE(AwaitKey("l/3"));
-  cancelled_waiter->Cancel();
+  canceled_waiter->Cancel();
   EXPECT_TRUE(AwaitKey("l/2", false));
   Delete("l/1");
   EXPECT_EQ(remaining_waiter->Wait(), "OK");
 }
 
-// A Lock attempt that was stuck on a paused node is applied after the client's retry has already
-// acquired the lock.
-TEST_F(LockServiceTest, FailedLateAttemptDoesNotReleaseLock) {
+// Simulates a Lock request that is delayed on a paused node. By the time it is applied, the client
+// has retried and acquired the lock. The delayed request then times out, and must leave the key in
+// place.
+TEST_F(LockServiceTest, FailureOfDelayedRequestDoesNotReleaseLock) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   harness.node.HoldRanges(true);
-  const auto late_attempt = Lock(1);
+  const auto delayed_request = Lock(1);
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));
   harness.node.Advance(absl::Minutes(2));
-  EXPECT_THAT(late_attempt->Wait(), StartsWith("14 "));
+  EXPECT_THAT(delayed_request->Wait(), StartsWith("14 "));
   harness.node.HoldRanges(false);
   EXPECT_TRUE(HasKey("l/1"));
 }
 
-TEST_F(LockServiceTest, RetriesKeyDeletionUntilClusterRecovers) {
+TEST_F(LockServiceTest, RetriesDeletingKeyOfCanceledWaiterUntilClusterRecovers) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
-  const auto cancelled_waiter = Lock(2);
+  const auto canceled_waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
   harness.node.FailWith(group::Failure::kTimeoutLeaderFailed);
-  cancelled_waiter->Cancel();
+  canceled_waiter->Cancel();
   for (int attempt = 0; attempt < 2; ++attempt) {
-    const absl::Duration previous_deadline = harness.node.last_deadline();
+    const absl::Duration previous_deadline = harness.node.max_deadline();
     ASSERT_TRUE(testing::Await(absl::Seconds(20),
-                               [&] { return harness.node.last_deadline() > previous_deadline; }));
+                               [&] { return harness.node.max_deadline() > previous_deadline; }));
   }
   harness.node.FailWith(group::Failure::kNone);
   EXPECT_TRUE(AwaitKey("l/2", false));
 }
 
-TEST_F(LockServiceTest, WaitFailsWhenNodeIsIsolated) {
+TEST_F(LockServiceTest, PendingLockFailsWhenNodeIsIsolated) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   const auto waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));
@@ -161,7 +166,7 @@ TEST_F(LockServiceTest, WaitFailsWhenNodeIsIsolated) {
   EXPECT_EQ(waiter->Wait(), "14 etcdserver: no leader");
 }
 
-TEST_F(LockServiceTest, WaitFailsOnShutdown) {
+TEST_F(LockServiceTest, PendingLockFailsOnShutdown) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   const auto waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));

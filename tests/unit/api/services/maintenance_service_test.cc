@@ -34,7 +34,7 @@ class MaintenanceServiceTest : public ServedKvFixture {
     request.set_alarm(type);
     return maintenance->Alarm(&context, request, response);
   }
-  // Returns the alarms in the form "161:NOSPACE 162:CORRUPT", or the error text.
+  // Returns the alarms in the form "161:NOSPACE 162:CORRUPT", or the error if the call fails.
   std::string Alarm(pb::AlarmRequest::AlarmAction action, uint64_t member, pb::AlarmType type) {
     pb::AlarmResponse response;
     if (const auto status = Alarm(action, member, type, &response); !status.ok()) {
@@ -48,13 +48,15 @@ class MaintenanceServiceTest : public ServedKvFixture {
     }
     return absl::StrJoin(alarms, " ");
   }
-  std::string Raise(uint64_t member, pb::AlarmType type) {
+  std::string RaiseAlarm(uint64_t member, pb::AlarmType type) {
     return Alarm(pb::AlarmRequest::ACTIVATE, member, type);
   }
-  std::string Disarm(uint64_t member, pb::AlarmType type) {
+  std::string DisarmAlarm(uint64_t member, pb::AlarmType type) {
     return Alarm(pb::AlarmRequest::DEACTIVATE, member, type);
   }
-  std::string List(pb::AlarmType type = pb::NONE) { return Alarm(pb::AlarmRequest::GET, 0, type); }
+  std::string ListAlarms(pb::AlarmType type = pb::NONE) {
+    return Alarm(pb::AlarmRequest::GET, 0, type);
+  }
 
   std::unique_ptr<pb::Maintenance::Stub> maintenance = pb::Maintenance::NewStub(harness.channel);
 };
@@ -85,22 +87,22 @@ TEST_F(MaintenanceServiceTest, StatusDescribesLocalMember) {
 
 TEST_F(MaintenanceServiceTest, AlarmsAreRaisedListedAndDisarmed) {
   ASSERT_TRUE(Put("a", "1").ok());
-  EXPECT_EQ(List(), "");
-  EXPECT_EQ(Raise(0xa1, pb::NOSPACE), "161:NOSPACE");
-  EXPECT_EQ(Raise(0xa1, pb::NOSPACE), "161:NOSPACE");
-  EXPECT_EQ(Raise(0xa2, pb::CORRUPT), "162:CORRUPT");
-  EXPECT_EQ(Raise(0xa2, pb::NONE), "");
-  EXPECT_EQ(List(), "161:NOSPACE 162:CORRUPT");
-  EXPECT_EQ(List(pb::CORRUPT), "162:CORRUPT");
+  EXPECT_EQ(ListAlarms(), "");
+  EXPECT_EQ(RaiseAlarm(0xa1, pb::NOSPACE), "161:NOSPACE");
+  EXPECT_EQ(RaiseAlarm(0xa1, pb::NOSPACE), "161:NOSPACE");
+  EXPECT_EQ(RaiseAlarm(0xa2, pb::CORRUPT), "162:CORRUPT");
+  EXPECT_EQ(RaiseAlarm(0xa2, pb::NONE), "");
+  EXPECT_EQ(ListAlarms(), "161:NOSPACE 162:CORRUPT");
+  EXPECT_EQ(ListAlarms(pb::CORRUPT), "162:CORRUPT");
   const pb::StatusResponse status = Status();
   ASSERT_EQ(status.errors_size(), 2);
   EXPECT_EQ(status.errors(0), "memberID:161 alarm:NOSPACE ");
   EXPECT_EQ(status.errors(1), "memberID:162 alarm:CORRUPT ");
-  EXPECT_EQ(Disarm(0xa2, pb::NOSPACE), "");
-  EXPECT_EQ(Disarm(0xa2, pb::CORRUPT), "162:CORRUPT");
-  EXPECT_EQ(Disarm(0xa1, pb::NOSPACE), "161:NOSPACE");
-  EXPECT_EQ(List(), "");
-  EXPECT_EQ(Raise(0xa1, static_cast<pb::AlarmType>(7)),
+  EXPECT_EQ(DisarmAlarm(0xa2, pb::NOSPACE), "");
+  EXPECT_EQ(DisarmAlarm(0xa2, pb::CORRUPT), "162:CORRUPT");
+  EXPECT_EQ(DisarmAlarm(0xa1, pb::NOSPACE), "161:NOSPACE");
+  EXPECT_EQ(ListAlarms(), "");
+  EXPECT_EQ(RaiseAlarm(0xa1, static_cast<pb::AlarmType>(7)),
             "3 etcdserver: unknown alarm action or type");
   EXPECT_EQ(Alarm(static_cast<pb::AlarmRequest::AlarmAction>(3), 0xa1, pb::NOSPACE),
             "3 etcdserver: unknown alarm action or type");
@@ -108,12 +110,12 @@ TEST_F(MaintenanceServiceTest, AlarmsAreRaisedListedAndDisarmed) {
 
 TEST_F(MaintenanceServiceTest, AlarmListIsLinearizable) {
   harness.node.FailWith(group::Failure::kNoLeader);
-  EXPECT_EQ(List(), "14 etcdserver: no leader");
+  EXPECT_EQ(ListAlarms(), "14 etcdserver: no leader");
 }
 
-TEST_F(MaintenanceServiceTest, AlarmRejectsWritesBeforeProposal) {
+TEST_F(MaintenanceServiceTest, NoSpaceAlarmCausesWritesToBeRejectedWithoutBeingProposed) {
   ASSERT_TRUE(Put("a", "1").ok());
-  Raise(0xa2, pb::NOSPACE);
+  RaiseAlarm(0xa2, pb::NOSPACE);
   const Slot applied_slot = harness.node.Status().applied;
   EXPECT_EQ(Text(Put("a", "2")), "8 etcdserver: mvcc: database space exceeded");
   pb::TxnRequest txn;
@@ -127,8 +129,8 @@ TEST_F(MaintenanceServiceTest, AlarmRejectsWritesBeforeProposal) {
   EXPECT_EQ(Text(Put("a", "2")), "14 etcdserver: no leader");
 }
 
-TEST_F(MaintenanceServiceTest, LaggingMemberAcceptsWriteAfterDisarm) {
-  Raise(0xa2, pb::NOSPACE);
+TEST_F(MaintenanceServiceTest, LaggingMemberAcceptsWriteAfterAlarmIsDisarmed) {
+  RaiseAlarm(0xa2, pb::NOSPACE);
   harness.node.ApplyOnNextSync(kv::AlarmRequest{.action = kv::AlarmAction::kDeactivate,
                                                 .alarm = {NodeId(0xa2), kv::AlarmType::kNoSpace}});
   EXPECT_EQ(Text(Put("a", "1")), "OK");
@@ -143,31 +145,31 @@ TEST_F(MaintenanceServiceTest, DefragmentReturnsBackendResult) {
   EXPECT_EQ(defragment(), "OK");
   harness.node.SetDefragmentStatus(absl::FailedPreconditionError("busy"));
   EXPECT_EQ(defragment(), "9 synod: busy");
-  harness.node.FailWith(group::Failure::kNoLeader);  // The caller cannot be authorized.
+  harness.node.FailWith(group::Failure::kNoLeader);  // Authorization requires a leader.
   EXPECT_EQ(defragment(), "14 etcdserver: no leader");
 }
 
-TEST_F(MaintenanceServiceTest, CancellingCallCancelsDefragmentation) {
-  harness.node.StallAtDefragment();
+TEST_F(MaintenanceServiceTest, CancelingCallStopsDefragmentation) {
+  harness.node.StallOnNextDefragment();
   Context context;
   pb::DefragmentRequest request;
   pb::DefragmentResponse response;
-  std::promise<grpc::StatusCode> final_code;
+  std::promise<grpc::StatusCode> status_code;
   maintenance->async()->Defragment(&context, &request, &response, [&](grpc::Status status) {
-    final_code.set_value(status.error_code());
+    status_code.set_value(status.error_code());
   });
   ASSERT_TRUE(harness.node.AwaitStalledRequests(1));
-  EXPECT_FALSE(harness.node.defragment_cancelled());
+  EXPECT_FALSE(harness.node.is_defragment_canceled());
   context.TryCancel();
-  EXPECT_EQ(final_code.get_future().get(), grpc::StatusCode::CANCELLED);
+  EXPECT_EQ(status_code.get_future().get(), grpc::StatusCode::CANCELLED);
   EXPECT_TRUE(
-      testing::Await(absl::Seconds(20), [&] { return harness.node.defragment_cancelled(); }));
+      testing::Await(absl::Seconds(20), [&] { return harness.node.is_defragment_canceled(); }));
   harness.node.Stall(false);
 }
 
 TEST_F(MaintenanceServiceTest, CorruptAlarmBlocksAllWrites) {
   ASSERT_TRUE(Put("a", "1").ok());
-  Raise(0xa2, pb::CORRUPT);
+  RaiseAlarm(0xa2, pb::CORRUPT);
   EXPECT_EQ(Text(Put("a", "2")), "15 etcdserver: corrupt cluster");
   Context context;
   pb::CompactionRequest compact;
@@ -194,7 +196,7 @@ TEST_F(MaintenanceServiceTest, HashKvHashesLocalStoreAtRevision) {
   EXPECT_EQ(first_hash.compact_revision(), -1);
 
   ASSERT_EQ(Text(Put("a", "2")), "OK");
-  harness.node.FailWith(group::Failure::kNoLeader);  // HashKV needs no other member.
+  harness.node.FailWith(group::Failure::kNoLeader);  // HashKV works without a leader.
   pb::HashKVResponse second_hash;
   pb::HashKVResponse repeated_hash;
   ASSERT_EQ(hash(0, second_hash), "OK");
@@ -207,7 +209,7 @@ TEST_F(MaintenanceServiceTest, HashKvHashesLocalStoreAtRevision) {
   EXPECT_EQ(hash(2, repeated_hash), "11 etcdserver: mvcc: required revision has been compacted");
 }
 
-TEST_F(MaintenanceServiceTest, HashCoversLatestRevision) {
+TEST_F(MaintenanceServiceTest, HashEqualsHashKvAtLatestRevision) {
   ASSERT_EQ(Text(Put("a", "1")), "OK");
   Context hash_context;
   Context hash_kv_context;
@@ -219,7 +221,7 @@ TEST_F(MaintenanceServiceTest, HashCoversLatestRevision) {
   EXPECT_EQ(hash.header().revision(), 2);
 }
 
-// The responses match etcd 3.7.4, except for a valid ENABLE request, which etcd would accept.
+// The responses match those of etcd 3.7.4, except that Synod rejects a valid ENABLE request.
 TEST_F(MaintenanceServiceTest, DowngradeValidatesLikeEtcdButCannotBeEnabled) {
   const auto downgrade = [&](pb::DowngradeRequest::DowngradeAction action,
                              const std::string& version) {

@@ -1,4 +1,5 @@
-// Client-level tests for membership changes. Error messages must match etcd's byte for byte.
+// Tests the membership RPCs and MoveLeader through a gRPC client. Error messages must match etcd's
+// byte for byte.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -62,7 +63,7 @@ TEST_F(MemberServiceTest, AddReturnsNewMemberAndMemberList) {
       Add({"http://n3:2381", "http://n3:2380", "http://n3:2381"}, true, &response);
   ASSERT_TRUE(status.ok()) << status.error_message();
 
-  const auto change = std::get<cluster::AddMember>(harness_.node.last_change());
+  const auto change = std::get<cluster::AddMember>(harness_.node.last_member_change());
   EXPECT_THAT(change.peer_urls, ElementsAre("http://n3:2380", "http://n3:2381"));
   EXPECT_TRUE(change.non_voting);
   EXPECT_EQ(response.header().cluster_id(), 0xc1u);
@@ -80,7 +81,7 @@ TEST_F(MemberServiceTest, RemoveAndUpdatePassArgumentsToBackend) {
     request.set_id(0xa2);
     etcdserverpb::MemberRemoveResponse response;
     ASSERT_TRUE(cluster_->MemberRemove(&context, request, &response).ok());
-    EXPECT_EQ(std::get<cluster::RemoveMember>(harness_.node.last_change()).id, NodeId(0xa2));
+    EXPECT_EQ(std::get<cluster::RemoveMember>(harness_.node.last_member_change()).id, NodeId(0xa2));
   }
   Context context;
   etcdserverpb::MemberUpdateRequest request;
@@ -88,7 +89,7 @@ TEST_F(MemberServiceTest, RemoveAndUpdatePassArgumentsToBackend) {
   request.add_peerurls("http://elsewhere:2380");
   etcdserverpb::MemberUpdateResponse response;
   ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &response).ok());
-  const auto change = std::get<cluster::UpdateMember>(harness_.node.last_change());
+  const auto change = std::get<cluster::UpdateMember>(harness_.node.last_member_change());
   EXPECT_EQ(change.id, NodeId(0xa2));
   EXPECT_THAT(change.peer_urls, ElementsAre("http://elsewhere:2380"));
 }
@@ -96,7 +97,7 @@ TEST_F(MemberServiceTest, RemoveAndUpdatePassArgumentsToBackend) {
 TEST_F(MemberServiceTest, AddAndUpdateAcceptHttpsPeerUrls) {
   etcdserverpb::MemberAddResponse add_response;
   ASSERT_TRUE(Add({"https://n3:2380"}, false, &add_response).ok());
-  EXPECT_THAT(std::get<cluster::AddMember>(harness_.node.last_change()).peer_urls,
+  EXPECT_THAT(std::get<cluster::AddMember>(harness_.node.last_member_change()).peer_urls,
               ElementsAre("https://n3:2380"));
 
   Context context;
@@ -105,7 +106,7 @@ TEST_F(MemberServiceTest, AddAndUpdateAcceptHttpsPeerUrls) {
   request.add_peerurls("https://elsewhere:2380");
   etcdserverpb::MemberUpdateResponse update_response;
   ASSERT_TRUE(cluster_->MemberUpdate(&context, request, &update_response).ok());
-  EXPECT_THAT(std::get<cluster::UpdateMember>(harness_.node.last_change()).peer_urls,
+  EXPECT_THAT(std::get<cluster::UpdateMember>(harness_.node.last_member_change()).peer_urls,
               ElementsAre("https://elsewhere:2380"));
 }
 
@@ -123,7 +124,7 @@ TEST_F(MemberServiceTest, MapsRejectionsToEtcdErrors) {
   const struct {
     cluster::MemberRejection rejection;
     grpc::StatusCode code;
-    const char* text;
+    const char* message;
   } cases[] = {
       {cluster::MemberRejection::kNotFound, grpc::StatusCode::NOT_FOUND,
        "etcdserver: member not found"},
@@ -143,12 +144,12 @@ TEST_F(MemberServiceTest, MapsRejectionsToEtcdErrors) {
   for (const auto& expected : cases) {
     harness_.node.SetMemberOutcome({group::Failure::kNone, expected.rejection, {}, {}});
     const grpc::Status status = Promote(0xa2);
-    EXPECT_EQ(status.error_code(), expected.code) << expected.text;
-    EXPECT_EQ(status.error_message(), expected.text);
+    EXPECT_EQ(status.error_code(), expected.code) << expected.message;
+    EXPECT_EQ(status.error_message(), expected.message);
   }
 }
 
-TEST_F(MemberServiceTest, DistinguishesNodeFailuresFromRejections) {
+TEST_F(MemberServiceTest, ReportsUnavailableWhenThereIsNoLeader) {
   harness_.node.SetMemberOutcome(
       {group::Failure::kNoLeader, cluster::MemberRejection::kNone, {}, {}});
   const grpc::Status status = Promote(0xa2);
@@ -163,7 +164,7 @@ TEST_F(MemberServiceTest, MapsMoveLeaderOutcomesToEtcdErrors) {
   const struct {
     cluster::TransferOutcome outcome;
     grpc::StatusCode code;
-    const char* text;
+    const char* message;
   } cases[] = {
       {cluster::TransferOutcome::kNotLeader, grpc::StatusCode::FAILED_PRECONDITION,
        "etcdserver: not leader"},
@@ -175,8 +176,8 @@ TEST_F(MemberServiceTest, MapsMoveLeaderOutcomesToEtcdErrors) {
   for (const auto& expected : cases) {
     harness_.node.SetTransferOutcome(expected.outcome);
     const grpc::Status status = MoveLeader(0xa2);
-    EXPECT_EQ(status.error_code(), expected.code) << expected.text;
-    EXPECT_EQ(status.error_message(), expected.text);
+    EXPECT_EQ(status.error_code(), expected.code) << expected.message;
+    EXPECT_EQ(status.error_message(), expected.message);
   }
 }
 

@@ -1,5 +1,5 @@
-// Tests for etcdserverpb.KV/RangeStream. The merged chunks must equal the Range response, and
-// memory use must be bounded by the chunk size.
+// Tests for etcdserverpb.KV/RangeStream. Merging the streamed chunks must yield the same response
+// as Range, and the server's memory use must be bounded by the chunk size.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -25,15 +25,15 @@ class RangeStreamTest : public ServedKvFixture {
     return chunks;
   }
 
-  // Merges all chunks into `merged_response`, as etcd clients do, and adds the number of chunks to
-  // `*count`.
-  std::string Merge(const pb::RangeRequest& request, pb::RangeResponse* merged_response,
-                    int* count = nullptr) {
+  // Sends `request` and merges all chunks into `merged_response`, as etcd clients do. Adds the
+  // number of chunks to `*chunk_count` unless it is null. Returns the final status of the stream.
+  std::string ReadAndMerge(const pb::RangeRequest& request, pb::RangeResponse* merged_response,
+                           int* chunk_count = nullptr) {
     const auto chunks = Open(request);
     pb::RangeStreamResponse chunk;
     while (chunks->stream->Read(&chunk)) {
       merged_response->MergeFrom(chunk.range_response());
-      if (count != nullptr) ++*count;
+      if (chunk_count != nullptr) ++*chunk_count;
     }
     return Text(chunks->stream->Finish());
   }
@@ -43,8 +43,8 @@ class RangeStreamTest : public ServedKvFixture {
     request.set_range_end("b");
     return request;
   }
-  void Fill(int keys, size_t value_bytes) {
-    for (int i = 0; i < keys; ++i) {
+  void PutKeys(int key_count, size_t value_bytes) {
+    for (int i = 0; i < key_count; ++i) {
       harness.node.Apply(
           kv::PutRequest{.key = absl::StrCat("a", 1000 + i),
                          .value = std::string(value_bytes, static_cast<char>('a' + i % 26))});
@@ -52,8 +52,8 @@ class RangeStreamTest : public ServedKvFixture {
   }
 };
 
-TEST_F(RangeStreamTest, MergedChunksEqualRange) {
-  Fill(300, 2'000);
+TEST_F(RangeStreamTest, MergedChunksEqualRangeResponse) {
+  PutKeys(300, 2'000);
   std::vector<pb::RangeRequest> requests(7, FullRangeRequest());
   requests[1].set_limit(25);
   requests[2].set_limit(300);
@@ -65,7 +65,7 @@ TEST_F(RangeStreamTest, MergedChunksEqualRange) {
     pb::RangeResponse expected;
     pb::RangeResponse merged_response;
     ASSERT_EQ(Text(Range(request, &expected)), "OK");
-    ASSERT_EQ(Merge(request, &merged_response), "OK");
+    ASSERT_EQ(ReadAndMerge(request, &merged_response), "OK");
     EXPECT_TRUE(google::protobuf::util::MessageDifferencer::Equals(merged_response, expected))
         << request.ShortDebugString() << ": " << merged_response.kvs_size() << " of "
         << expected.kvs_size() << ", count " << merged_response.count() << ", more "
@@ -73,33 +73,34 @@ TEST_F(RangeStreamTest, MergedChunksEqualRange) {
   }
 }
 
-TEST_F(RangeStreamTest, ChunkSizeTracksMaxRequestBytes) {
-  Fill(200, 10'000);  // max_request_bytes is 100,000.
+TEST_F(RangeStreamTest, ChunkSizeIsCloseToMaxRequestBytes) {
+  PutKeys(200, 10'000);  // max_request_bytes is 100,000.
   pb::RangeResponse merged_response;
-  int chunks = 0;
-  ASSERT_EQ(Merge(FullRangeRequest(), &merged_response, &chunks), "OK");
+  int chunk_count = 0;
+  ASSERT_EQ(ReadAndMerge(FullRangeRequest(), &merged_response, &chunk_count), "OK");
   EXPECT_EQ(merged_response.kvs_size(), 200);
-  EXPECT_GE(chunks, 10);
-  EXPECT_LE(chunks, 40);
+  EXPECT_GE(chunk_count, 10);
+  EXPECT_LE(chunk_count, 40);
 }
 
-// Concurrent writes are not visible, and a chunk is read only when there is room to send it.
+// The server reads the next chunk only when it has room to send it. Writes that are applied in the
+// meantime must not be visible in the later chunks.
 TEST_F(RangeStreamTest, SlowClientSeesSingleRevision) {
-  Fill(400, 90'000);
+  PutKeys(400, 90'000);
   const auto chunks = Open(FullRangeRequest());
   pb::RangeStreamResponse chunk;
   ASSERT_TRUE(chunks->stream->Read(&chunk));
   harness.node.Apply(kv::DeleteRangeRequest{.key = "a", .range_end = "b"});
-  int keys = chunk.range_response().kvs_size();
-  while (chunks->stream->Read(&chunk)) keys += chunk.range_response().kvs_size();
+  int key_count = chunk.range_response().kvs_size();
+  while (chunks->stream->Read(&chunk)) key_count += chunk.range_response().kvs_size();
   EXPECT_EQ(Text(chunks->stream->Finish()), "OK");
-  EXPECT_EQ(keys, 400);
+  EXPECT_EQ(key_count, 400);
   EXPECT_EQ(chunk.range_response().count(), 400);
   EXPECT_EQ(chunk.range_response().header().revision(), 401);
 }
 
 TEST_F(RangeStreamTest, FailsWhenRevisionIsCompacted) {
-  Fill(400, 90'000);
+  PutKeys(400, 90'000);
   const auto chunks = Open(FullRangeRequest());
   pb::RangeStreamResponse chunk;
   ASSERT_TRUE(chunks->stream->Read(&chunk));
@@ -113,18 +114,19 @@ TEST_F(RangeStreamTest, FailsWhenRevisionIsCompacted) {
 
 TEST_F(RangeStreamTest, RejectsInvalidAndUnsupportedRequests) {
   pb::RangeResponse unused_response;
-  EXPECT_EQ(Merge(PointReadRequest(""), &unused_response), "3 etcdserver: key is not provided");
+  EXPECT_EQ(ReadAndMerge(PointReadRequest(""), &unused_response),
+            "3 etcdserver: key is not provided");
   pb::RangeRequest sorted_request = FullRangeRequest();
   sorted_request.set_sort_order(pb::RangeRequest::DESCEND);
-  EXPECT_EQ(Merge(sorted_request, &unused_response),
+  EXPECT_EQ(ReadAndMerge(sorted_request, &unused_response),
             "12 RangeStream does not support custom sort orders");
   pb::RangeRequest filtered_request = FullRangeRequest();
   filtered_request.set_max_mod_revision(5);
-  EXPECT_EQ(Merge(filtered_request, &unused_response),
+  EXPECT_EQ(ReadAndMerge(filtered_request, &unused_response),
             "12 RangeStream does not support revision filters");
   pb::RangeRequest future_request = FullRangeRequest();
   future_request.set_revision(5);
-  EXPECT_EQ(Merge(future_request, &unused_response),
+  EXPECT_EQ(ReadAndMerge(future_request, &unused_response),
             "11 etcdserver: mvcc: required revision is a future revision");
 }
 

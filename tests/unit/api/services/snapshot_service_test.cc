@@ -1,5 +1,5 @@
-// Tests for the Snapshot RPC: message format, slow clients and disconnected clients. See
-// tests/unit/backup for the contents of a backup.
+// Tests for the Snapshot RPC: message format, slow clients and disconnected clients. The contents
+// of the snapshot file (called a backup in Synod) are tested in tests/unit/backup.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -38,7 +38,7 @@ class SnapshotServiceTest : public ::testing::Test {
   }
 
   // Writes more data than the buffers between the node and a stalled client can hold.
-  void Fill() {
+  void FillStore() {
     for (int i = 0; i < 200; ++i) {
       harness_.node.Apply(
           kv::PutRequest{.key = absl::StrCat("k", i), .value = std::string(100'000, 'v')});
@@ -85,10 +85,10 @@ TEST_F(SnapshotServiceTest, SucceedsWithoutQuorum) {
   EXPECT_TRUE(download->reader->Read(&response));
 }
 
-// Stalled downloads occupy both backup slots but no thread, so reads still succeed. Canceling a
-// download frees its slot.
+// A connection may run at most two backups at a time. Stalled downloads count toward this limit
+// until they are canceled. They do not occupy a thread, so reads still succeed.
 TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
-  Fill();
+  FillStore();
   pb::SnapshotResponse response;
   std::vector<std::unique_ptr<Download>> stalled_downloads;
   for (int i = 0; i < 2; ++i) {
@@ -115,7 +115,7 @@ TEST_F(SnapshotServiceTest, LimitsConcurrentBackupsPerConnection) {
 }
 
 TEST_F(SnapshotServiceTest, EndsOnShutdown) {
-  Fill();
+  FillStore();
   const auto download = StartDownload();
   pb::SnapshotResponse response;
   ASSERT_TRUE(download->reader->Read(&response));

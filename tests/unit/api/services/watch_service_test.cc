@@ -1,4 +1,4 @@
-// Client-level tests for etcdserverpb.Watch.
+// Tests the etcdserverpb.Watch service through a gRPC client.
 #include "services/api/watch/watch_service.h"
 
 #include <gtest/gtest.h>
@@ -81,7 +81,7 @@ class WatchClient {
   void CloseSend() { stream_->WritesDone(); }
 
  private:
-  Context context_{absl::Hours(1)};  // Longer than any clock advance in these tests.
+  Context context_{absl::Hours(1)};  // Must not expire when a test advances the clock.
   bool finished_ = false;
   std::unique_ptr<pb::Watch::Stub> stub_;
   std::unique_ptr<grpc::ClientReaderWriter<pb::WatchRequest, pb::WatchResponse>> stream_;
@@ -94,9 +94,9 @@ pb::WatchCreateRequest WatchOn(const std::string& key, const std::string& range_
   return create;
 }
 
-pb::WatchCreateRequest WatchFrom(kv::Revision start, const std::string& key) {
+pb::WatchCreateRequest WatchFrom(kv::Revision start_revision, const std::string& key) {
   pb::WatchCreateRequest create = WatchOn(key);
-  create.set_start_revision(start);
+  create.set_start_revision(start_revision);
   return create;
 }
 
@@ -143,7 +143,7 @@ TEST_F(WatchServiceTest, SupportsPrevKvAndFilters) {
   EXPECT_EQ(client.Read(), "0@5 PUT a=3 (was 2)");
 }
 
-TEST_F(WatchServiceTest, DeliversRevisionInOneResponse) {
+TEST_F(WatchServiceTest, DeliversAllEventsOfRevisionInOneResponse) {
   client.Create(WatchOn("a", "z"));
   client.Read();
   kv::TxnRequest txn;
@@ -205,7 +205,7 @@ TEST_F(WatchServiceTest, CancelsWatcherAndIgnoresUnknownId) {
   EXPECT_EQ(client.Read(), "1@2 created");
 }
 
-TEST_F(WatchServiceTest, CancelsWatcherAtCompactedRevision) {
+TEST_F(WatchServiceTest, CancelsWatcherWhoseStartRevisionIsCompacted) {
   for (const char* value : {"1", "2", "3"}) Set("a", value);
   Apply(kv::CompactRequest{.revision = 3});
   client.Create(WatchFrom(2, "a"));
@@ -216,7 +216,7 @@ TEST_F(WatchServiceTest, CancelsWatcherAtCompactedRevision) {
   EXPECT_EQ(client.Read(), "1@4 PUT a=2 PUT a=3");
 }
 
-TEST_F(WatchServiceTest, SendsProgressOnRequest) {
+TEST_F(WatchServiceTest, SendsProgressNotificationOnRequest) {
   client.RequestProgress();  // Ignored because the stream has no watchers.
   client.Create(WatchOn("a"));
   EXPECT_EQ(client.Read(), "0@1 created");
@@ -225,7 +225,7 @@ TEST_F(WatchServiceTest, SendsProgressOnRequest) {
   EXPECT_EQ(client.Read(), "-1@2");
 }
 
-TEST_F(WatchServiceTest, SendsPeriodicProgress) {
+TEST_F(WatchServiceTest, SendsPeriodicProgressNotifications) {
   pb::WatchCreateRequest create = WatchOn("a");
   create.set_progress_notify(true);
   client.Create(create);
@@ -264,21 +264,22 @@ TEST_F(WatchServiceTest, EndsOnShutdown) {
   EXPECT_EQ(client.AwaitFinalStatus(), "14 etcdserver: server stopped");
 }
 
-// The backlog far exceeds the stream's buffer limit, so unread events must be served from history.
+// The backlog far exceeds the stream's buffer limit, so the server must read the remaining events
+// from the store's history.
 TEST_F(WatchServiceTest, SlowClientMissesNoEvents) {
-  constexpr int kPuts = 400;
+  constexpr int kPutCount = 400;
   WatchClient slow_client(harness.channel);
   slow_client.Create(WatchOn("a"));
   slow_client.Read();
   client.Create(WatchOn("a"));
   client.Read();
-  for (int i = 0; i < kPuts; ++i) Set("a", absl::StrCat(i, " ", std::string(90'000, 'x')));
+  for (int i = 0; i < kPutCount; ++i) Set("a", absl::StrCat(i, " ", std::string(90'000, 'x')));
   for (WatchClient* reader : {&client, &slow_client}) {
-    for (int next = 0; next < kPuts;) {
+    for (int events_received = 0; events_received < kPutCount;) {
       pb::WatchResponse response;
       ASSERT_TRUE(reader->Read(&response));
       for (const mvccpb::Event& event : response.events()) {
-        ASSERT_EQ(event.kv().mod_revision(), 2 + next++);
+        ASSERT_EQ(event.kv().mod_revision(), 2 + events_received++);
       }
     }
   }

@@ -20,8 +20,8 @@
 
 namespace synod::api {
 
-inline constexpr char kNoUserError[] = "3 etcdserver: user name is empty";
-inline constexpr char kDeniedError[] = "7 etcdserver: permission denied";
+inline constexpr char kEmptyUserNameError[] = "3 etcdserver: user name is empty";
+inline constexpr char kPermissionDeniedError[] = "7 etcdserver: permission denied";
 inline constexpr char kInvalidTokenError[] = "16 etcdserver: invalid auth token";
 
 class AuthFixture : public ::testing::Test {
@@ -40,7 +40,8 @@ class AuthFixture : public ::testing::Test {
   }
 
   void StartServer() { server_ = *ClientServer::Start(options_, &node_); }
-  // Starts the server and waits for its first linearizable read.
+  // Starts the server and waits until it is ready, that is, until it has completed a linearizable
+  // read.
   void Serve() {
     StartServer();
     while (!server_->ready()) std::this_thread::yield();

@@ -1,4 +1,6 @@
-// Fixture for lock and election tests. Runs a TestNode behind a real server.
+// Fixture for lock and election tests. It runs a TestNode behind a real server and grants leases 1,
+// 2 and 3. A candidate is a client that holds or is waiting for a lock or the leadership of an
+// election.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 
@@ -28,13 +30,13 @@ class AsyncCall {
   bool is_done() const {
     return status_.wait_for(std::chrono::seconds(0)) == std::future_status::ready;
   }
-  // Waits for the call to finish. Returns "OK", or the status as "CODE text".
+  // Waits for the call to finish. Returns "OK", or the status as "CODE message".
   std::string Wait() { return status_.get(); }
   const Response& response() const { return response_; }
   void Cancel() { context_.TryCancel(); }
 
  private:
-  Context context_{absl::Hours(1)};  // Longer than any clock advance in these tests.
+  Context context_{absl::Hours(1)};  // Must not expire when a test advances the clock.
   Response response_;
   std::future<std::string> status_;
 };
@@ -51,8 +53,8 @@ class CandidatesTest : public ::testing::Test {
   bool HasKey(const std::string& key) const {
     return harness.node.View()->Range({.key = key}).response.count > 0;
   }
-  // Waits until `key` exists, or is gone if `exists` is false. A candidate is queued once its key
-  // exists.
+  // Waits until `key` exists or, if `exists` is false, until it has been deleted. Returns false on
+  // timeout. Once a candidate's key exists, the candidate has joined the queue of waiters.
   bool AwaitKey(const std::string& key, bool exists = true) const {
     return testing::Await(absl::Seconds(20), [&] { return HasKey(key) == exists; });
   }

@@ -13,9 +13,9 @@
 namespace synod::api {
 
 // A view that blocks range reads while Hold(true) is in effect.
-class RangeHold::HeldView final : public kv::ReadView {
+class RangeHold::BlockingView final : public kv::ReadView {
  public:
-  HeldView(RangeHold& hold, std::shared_ptr<const kv::ReadView> view)
+  BlockingView(RangeHold& hold, std::shared_ptr<const kv::ReadView> view)
       : hold_(hold), view_(std::move(view)) {}
 
   Slot applied() const override { return view_->applied(); }
@@ -87,7 +87,7 @@ class RangeHold::HeldView final : public kv::ReadView {
 };
 
 std::shared_ptr<const kv::ReadView> RangeHold::Wrap(std::shared_ptr<const kv::ReadView> view) {
-  return std::make_shared<HeldView>(*this, std::move(view));
+  return std::make_shared<BlockingView>(*this, std::move(view));
 }
 
 void RangeHold::Hold(bool held) {
@@ -95,34 +95,34 @@ void RangeHold::Hold(bool held) {
   held_ = held;
 }
 
-bool RangeHold::AwaitWaiting(size_t count) {
+bool RangeHold::AwaitBlockedReads(size_t count) {
   absl::MutexLock lock(&mutex_);
-  const auto reached = [&] { return waiting_ >= count; };
-  return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
+  const auto enough_reads_blocked = [&] { return blocked_count_ >= count; };
+  return mutex_.AwaitWithTimeout(absl::Condition(&enough_reads_blocked), absl::Seconds(20));
 }
 
-size_t RangeHold::waiting() const {
+size_t RangeHold::blocked_count() const {
   absl::MutexLock lock(&mutex_);
-  return waiting_;
+  return blocked_count_;
 }
 
-size_t RangeHold::started() const {
+size_t RangeHold::started_count() const {
   absl::MutexLock lock(&mutex_);
-  return started_;
+  return started_count_;
 }
 
 bool RangeHold::BlockWhileHeld(kv::IsCancelled is_cancelled) {
   absl::MutexLock lock(&mutex_);
-  ++started_;
-  ++waiting_;
-  const auto released = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return !held_; };
-  bool cancelled = false;
-  while (!cancelled &&
-         !mutex_.AwaitWithTimeout(absl::Condition(&released), absl::Milliseconds(1))) {
-    cancelled = is_cancelled();
+  ++started_count_;
+  ++blocked_count_;
+  const auto is_released = [this]() ABSL_NO_THREAD_SAFETY_ANALYSIS { return !held_; };
+  bool canceled = false;
+  while (!canceled &&
+         !mutex_.AwaitWithTimeout(absl::Condition(&is_released), absl::Milliseconds(1))) {
+    canceled = is_cancelled();
   }
-  --waiting_;
-  return !cancelled;
+  --blocked_count_;
+  return !canceled;
 }
 
 }  // namespace synod::api

@@ -30,13 +30,13 @@ void RequestQueue::Stall(bool stalled) {
 
 bool RequestQueue::AwaitStalledRequests(size_t count) {
   absl::MutexLock lock(&mutex_);
-  const auto reached = [&] { return stalled_ && work_queue_.size() >= count; };
-  return mutex_.AwaitWithTimeout(absl::Condition(&reached), absl::Seconds(20));
+  const auto enough_requests_stalled = [&] { return stalled_ && work_queue_.size() >= count; };
+  return mutex_.AwaitWithTimeout(absl::Condition(&enough_requests_stalled), absl::Seconds(20));
 }
 
-absl::Duration RequestQueue::last_deadline() const {
+absl::Duration RequestQueue::max_deadline() const {
   absl::MutexLock lock(&mutex_);
-  return last_deadline_;
+  return max_deadline_;
 }
 
 absl::Duration RequestQueue::last_timeout() const {
@@ -47,7 +47,7 @@ absl::Duration RequestQueue::last_timeout() const {
 void RequestQueue::Enqueue(absl::Duration deadline, Work work) {
   absl::MutexLock lock(&mutex_);
   last_timeout_ = deadline - now_();
-  last_deadline_ = std::max(last_deadline_, deadline);
+  max_deadline_ = std::max(max_deadline_, deadline);
   work_queue_.emplace(deadline, std::move(work));
   wake_.SignalAll();
 }
@@ -61,9 +61,9 @@ void RequestQueue::Run() {
       while (work_queue_.empty() ||
              (stalled_ && !stopping_ && work_queue_.begin()->first > now_())) {
         if (work_queue_.empty() && stopping_) return;
-        const absl::Duration wait =
+        const absl::Duration wait_time =
             work_queue_.empty() ? absl::InfiniteDuration() : work_queue_.begin()->first - now_();
-        wake_.WaitWithTimeout(&mutex_, wait);
+        wake_.WaitWithTimeout(&mutex_, wait_time);
       }
       failure = stopping_  ? group::Failure::kStopped
                 : stalled_ ? group::Failure::kTimeout

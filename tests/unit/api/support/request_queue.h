@@ -1,5 +1,5 @@
 // Completes the asynchronous requests of a TestNode on a dedicated thread, in the order of their
-// deadlines, and injects failures and stalls.
+// deadlines. Tests can make the requests fail or stall.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_REQUEST_QUEUE_H_
@@ -22,7 +22,7 @@ class RequestQueue {
   // Completes a request. The argument is the injected failure, or kNone.
   using Work = std::function<void(group::Failure)>;
 
-  // `now` returns the time on the clock of the deadlines.
+  // `now` returns the current time. Deadlines are measured on the same clock.
   explicit RequestQueue(std::function<absl::Duration()> now);
   // Completes the remaining requests with kStopped.
   ~RequestQueue();
@@ -33,15 +33,15 @@ class RequestQueue {
   // Makes all subsequent requests fail with `failure`. Pass kNone to restore normal operation.
   void FailWith(group::Failure failure);
 
-  // Holds all requests until Stall(false) is called. A request that reaches its deadline first
-  // fails with kTimeout.
+  // Stall(true) delays all requests until Stall(false) is called. A request whose deadline passes
+  // in the meantime fails with kTimeout.
   void Stall(bool stalled);
-  // Waits until at least `count` requests are held. Returns false on timeout.
+  // Waits until at least `count` requests are stalled. Returns false on timeout.
   bool AwaitStalledRequests(size_t count);
 
   // Returns the latest deadline of any request so far.
-  absl::Duration last_deadline() const;
-  // Returns the timeout of the last request.
+  absl::Duration max_deadline() const;
+  // Returns the timeout of the most recently enqueued request.
   absl::Duration last_timeout() const;
 
  private:
@@ -55,7 +55,7 @@ class RequestQueue {
   bool stalled_ ABSL_GUARDED_BY(mutex_) = false;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   absl::Duration last_timeout_ ABSL_GUARDED_BY(mutex_);
-  absl::Duration last_deadline_ ABSL_GUARDED_BY(mutex_);
+  absl::Duration max_deadline_ ABSL_GUARDED_BY(mutex_);
   std::thread thread_;
 };
 

@@ -14,7 +14,7 @@
 
 namespace synod::api {
 
-// Returns "OK", or the status as "CODE text".
+// Returns "OK", or the status as "CODE message", where CODE is the numeric gRPC status code.
 inline std::string Text(const grpc::Status& status) {
   return status.ok() ? "OK" : absl::StrCat(status.error_code(), " ", status.error_message());
 }

@@ -25,7 +25,8 @@ class ServedNode {
     auto start_result = ClientServer::Start(std::move(options), &node);
     EXPECT_TRUE(start_result.ok()) << start_result.status();
     server = *std::move(start_result);
-    // Wait for the first linearizable read so that it cannot hit a failure injected by the test.
+    // The server performs a linearizable read at startup. Wait for that read to complete, so that
+    // it is not affected by failures that the test injects.
     while (!server->ready()) std::this_thread::yield();
     channel = grpc::CreateChannel(address(), grpc::InsecureChannelCredentials());
   }

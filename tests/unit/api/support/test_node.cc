@@ -37,7 +37,7 @@ TestNode::TestNode()
 void TestNode::UpdateStatus(const std::function<void()>& change) {
   absl::MutexLock lock(&mutex_);
   change();
-  if (on_change_) on_change_();
+  if (on_status_change_) on_status_change_();
 }
 
 void TestNode::SetLeader(NodeId leader) {
@@ -48,11 +48,11 @@ void TestNode::SetLeader(NodeId leader) {
 }
 
 void TestNode::SetQuorumContactAge(absl::Duration age) {
-  absl::MutexLock lock(&mutex_);  // As in production, this does not trigger OnChange.
+  absl::MutexLock lock(&mutex_);  // As in production, this does not run the status callback.
   status_.quorum_contact_age = age;
 }
 
-void TestNode::SetStalledFor(absl::Duration duration) {
+void TestNode::SetStallDuration(absl::Duration duration) {
   absl::MutexLock lock(&mutex_);
   status_.stall_duration = duration;
 }
@@ -74,9 +74,9 @@ void TestNode::SetTransferOutcome(cluster::TransferOutcome outcome) {
   transfer_outcome_ = outcome;
 }
 
-cluster::MemberChange TestNode::last_change() const {
+cluster::MemberChange TestNode::last_member_change() const {
   absl::MutexLock lock(&mutex_);
-  return last_change_;
+  return last_member_change_;
 }
 
 NodeId TestNode::last_transferee() const {
@@ -95,10 +95,10 @@ absl::Duration TestNode::last_proposal_timeout() const {
 }
 
 kv::Revision TestNode::Apply(const kv::Request& request) {
-  return ApplyNext({request, kInternalHeader}).revision;
+  return ApplyAtNextSlot({request, kInternalHeader}).revision;
 }
 
-kv::Result TestNode::ApplyNext(const kv::Command& command) {
+kv::Result TestNode::ApplyAtNextSlot(const kv::Command& command) {
   {
     absl::MutexLock lock(&mutex_);
     last_header_ = command.header;
@@ -111,7 +111,7 @@ kv::Result TestNode::ApplyNext(const kv::Command& command) {
     results = machine_->Apply({slot});
   }
   SYNOD_CHECK(results.ok()) << results.status();
-  on_new_state_.Call();
+  on_apply_.Call();
   return results->front();
 }
 
@@ -123,7 +123,7 @@ void TestNode::Propose(kv::Command command, absl::Duration deadline, group::Prop
   Enqueue(deadline, [this, command = std::move(command),
                      done = std::move(done)](group::Failure failure) {
     ApplyDeferred();
-    done(failure == group::Failure::kNone ? group::ProposeOutcome{failure, ApplyNext(command)}
+    done(failure == group::Failure::kNone ? group::ProposeOutcome{failure, ApplyAtNextSlot(command)}
                                           : group::ProposeOutcome{failure, {}});
   });
 }
@@ -139,7 +139,7 @@ void TestNode::ApplyDeferred() {
     absl::MutexLock lock(&mutex_);
     deferred.swap(deferred_request_);
   }
-  if (deferred) ApplyNext({*deferred, kInternalHeader});
+  if (deferred) ApplyAtNextSlot({*deferred, kInternalHeader});
 }
 
 void TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) {
@@ -149,13 +149,13 @@ void TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) 
   });
 }
 
-// Renewals report the full TTL. Other queries report one second less.
+// For a renewal, the remaining TTL is the granted TTL. For any other query, it is one second less.
 void TestNode::QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
                           cluster::LeaseOutcomeCallback done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {
     using Kind = cluster::LeaseResult::Kind;
     const auto lease = machine_->View()->FindLease(query.id).response;
-    if (!lease || (query.grant_id != 0 && query.grant_id != lease->grant)) {
+    if (!lease || (query.grant_id != 0 && query.grant_id != lease->grant_id)) {
       return done({failure, {Kind::kNotFound, 0}});
     }
     done({failure, {Kind::kOk, query.renew ? lease->ttl : lease->ttl - 1}});
@@ -167,7 +167,7 @@ void TestNode::ChangeMembers(cluster::MemberChange change, absl::Duration deadli
   cluster::MemberOutcome outcome;
   {
     absl::MutexLock lock(&mutex_);
-    last_change_ = std::move(change);
+    last_member_change_ = std::move(change);
     outcome = member_outcome_;
   }
   Enqueue(deadline, [outcome = std::move(outcome), done = std::move(done)](group::Failure failure) {
@@ -201,7 +201,7 @@ void TestNode::SetDefragmentStatus(absl::Status status) {
   defragment_status_ = std::move(status);
 }
 
-bool TestNode::defragment_cancelled() const {
+bool TestNode::is_defragment_canceled() const {
   absl::MutexLock lock(&mutex_);
   return defragment_cancel_flag_ != nullptr && defragment_cancel_flag_->load();
 }
@@ -214,7 +214,7 @@ void TestNode::Defragment(std::shared_ptr<std::atomic<bool>> cancel,
     defragment_cancel_flag_ = std::move(cancel);
     status = defragment_status_;
   }
-  if (stall_at_defragment_.exchange(false)) Stall(true);
+  if (stall_on_next_defragment_.exchange(false)) Stall(true);
   Enqueue(Now() + absl::Seconds(10),
           [status, done = std::move(done)](group::Failure) { done(status); });
 }
@@ -229,7 +229,7 @@ cluster::NodeStatus TestNode::Status() const {
 
 void TestNode::SetStatusChangeCallback(std::function<void()> callback) {
   absl::MutexLock lock(&mutex_);
-  on_change_ = std::move(callback);
+  on_status_change_ = std::move(callback);
 }
 
 }  // namespace synod::api

@@ -25,52 +25,53 @@ class TestNode final : public cluster::Backend {
  public:
   TestNode();
 
-  // These inject faults into the asynchronous requests (see request_queue.h).
+  // These methods make asynchronous requests fail or stall (see request_queue.h).
   void FailWith(group::Failure failure) { requests_.FailWith(failure); }
   void Stall(bool stalled) { requests_.Stall(stalled); }
   bool AwaitStalledRequests(size_t count) { return requests_.AwaitStalledRequests(count); }
 
   void SetLeader(NodeId leader);
   void SetQuorumContactAge(absl::Duration age);
-  void SetStalledFor(absl::Duration duration);
+  void SetStallDuration(absl::Duration duration);
   void SetMembers(std::vector<cluster::Member> members);
 
-  // Defers `request` until the next AwaitReadable() or Propose() call. Simulates a lagging member.
+  // Simulates a lagging member by applying `request` only on the next call to AwaitReadable() or
+  // Propose().
   void ApplyOnNextSync(const kv::Request& request);
 
-  // These make range reads block like long scans (see range_hold.h).
+  // These methods simulate long scans by blocking range reads (see range_hold.h).
   void HoldRanges(bool held) { range_hold_.Hold(held); }
-  bool AwaitHeldRanges(size_t count) { return range_hold_.AwaitWaiting(count); }
-  size_t ranges_started() const { return range_hold_.started(); }
-  size_t ranges_waiting() const { return range_hold_.waiting(); }
+  bool AwaitHeldRanges(size_t count) { return range_hold_.AwaitBlockedReads(count); }
+  size_t ranges_started() const { return range_hold_.started_count(); }
+  size_t ranges_waiting() const { return range_hold_.blocked_count(); }
 
   // Returns the latest deadline of any request so far.
-  absl::Duration last_deadline() const { return requests_.last_deadline(); }
+  absl::Duration max_deadline() const { return requests_.max_deadline(); }
 
   // Advances the node's clock by `duration`.
   void Advance(absl::Duration duration) { clock_offset_ms_ += absl::ToInt64Milliseconds(duration); }
 
-  // Set the outcome of subsequent membership changes and leadership transfers.
+  // These methods set the outcome of subsequent membership changes and leadership transfers.
   void SetMemberOutcome(cluster::MemberOutcome outcome);
   void SetTransferOutcome(cluster::TransferOutcome outcome);
-  // Return the most recently requested membership change and transferee.
-  cluster::MemberChange last_change() const;
+  // These methods return the arguments of the most recent ChangeMembers() and MoveLeader() calls.
+  cluster::MemberChange last_member_change() const;
   NodeId last_transferee() const;
 
   // Returns the header of the last applied command.
   kv::CommandHeader last_header() const;
 
-  // Return the timeout of the last request and of the last proposal.
+  // These methods return the timeouts of the most recent request and the most recent proposal.
   absl::Duration last_timeout() const { return requests_.last_timeout(); }
   absl::Duration last_proposal_timeout() const;
 
   // Sets the result of Defragment().
   void SetDefragmentStatus(absl::Status status);
-  // Makes the next Defragment() call stall the node, as Stall(true) does. By then, the RPC has
-  // completed its linearizable read.
-  void StallAtDefragment() { stall_at_defragment_ = true; }
+  // Makes the next Defragment() call stall the node, as Stall(true) does. Unlike an earlier call to
+  // Stall(true), this does not block the linearizable read that the Defragment RPC performs first.
+  void StallOnNextDefragment() { stall_on_next_defragment_ = true; }
   // Returns whether the last Defragment() call was canceled.
-  bool defragment_cancelled() const;
+  bool is_defragment_canceled() const;
 
   // Applies `request` immediately, bypassing fault injection. Returns the resulting revision.
   kv::Revision Apply(const kv::Request& request);
@@ -92,7 +93,7 @@ class TestNode final : public cluster::Backend {
   uint64_t ballot_round() const override { return 7; }
   void SetStatusChangeCallback(std::function<void()> callback) override;
   void SetApplyCallback(std::function<void()> callback) override {
-    on_new_state_.Set(std::move(callback));
+    on_apply_.Set(std::move(callback));
   }
   absl::Duration Now() const override {
     return clock_.Monotonic() + absl::Milliseconds(clock_offset_ms_.load());
@@ -104,15 +105,15 @@ class TestNode final : public cluster::Backend {
   }
   void UpdateStatus(const std::function<void()>& change);
   void ApplyDeferred();  // Applies the request passed to ApplyOnNextSync(), if any.
-  kv::Result ApplyNext(const kv::Command& command);
+  kv::Result ApplyAtNextSlot(const kv::Command& command);
 
   SystemClock clock_;
   std::atomic<int64_t> clock_offset_ms_{0};
-  std::atomic<bool> stall_at_defragment_{false};
+  std::atomic<bool> stall_on_next_defragment_{false};
   std::unique_ptr<storage::Engine> engine_;
   std::unique_ptr<kv::StateMachine> machine_;
   absl::Mutex apply_mutex_;
-  Hook on_new_state_;
+  Hook on_apply_;
   mutable RangeHold range_hold_;
 
   mutable absl::Mutex mutex_;
@@ -126,9 +127,9 @@ class TestNode final : public cluster::Backend {
   cluster::MemberOutcome member_outcome_ ABSL_GUARDED_BY(mutex_);
   cluster::TransferOutcome transfer_outcome_ ABSL_GUARDED_BY(mutex_) =
       cluster::TransferOutcome::kDone;
-  cluster::MemberChange last_change_ ABSL_GUARDED_BY(mutex_);
+  cluster::MemberChange last_member_change_ ABSL_GUARDED_BY(mutex_);
   NodeId last_transferee_ ABSL_GUARDED_BY(mutex_);
-  std::function<void()> on_change_ ABSL_GUARDED_BY(mutex_);
+  std::function<void()> on_status_change_ ABSL_GUARDED_BY(mutex_);
 
   // Declared last, because its destructor completes requests that use the other members.
   RequestQueue requests_{[this] { return Now(); }};

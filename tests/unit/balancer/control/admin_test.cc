@@ -1,5 +1,5 @@
-// Tests the admin gRPC service, /state, /metrics, and the health probes against a real control
-// plane.
+// Tests the balancer's admin gRPC service and HTTP endpoints (/state, /metrics and the health
+// probes). The control plane is real, and the cluster nodes are fakes.
 #include <grpcpp/create_channel.h>
 #include <grpcpp/generic/generic_stub.h>
 #include <grpcpp/security/credentials.h>
@@ -120,10 +120,10 @@ TEST_F(AdminTest, GetsAndUpdatesState) {
   }
 }
 
-TEST_F(AdminTest, OmitsUnconfirmedLeader) {
-  const std::string metric =
+TEST_F(AdminTest, StopsReportingLeaderThatNoNodeConfirms) {
+  const std::string leader_metric_prefix =
       absl::StrCat("backend_leader{backend=\"n2\",address=\"", nodes_[1]->address(), "\"} ");
-  EXPECT_THAT(Get("/metrics").body, HasSubstr(metric + "1"));
+  EXPECT_THAT(Get("/metrics").body, HasSubstr(leader_metric_prefix + "1"));
   nodes_[0]->SetView(FakeView(nodes_, 0, 0, 5));
   ASSERT_TRUE(Await(absl::Seconds(10), [this] { return !control_->view()->leader_confirmed; }));
   grpc::ClientContext context;
@@ -134,7 +134,7 @@ TEST_F(AdminTest, OmitsUnconfirmedLeader) {
   const auto json = nlohmann::json::parse(Get("/state").body);
   EXPECT_EQ(json["leader"], "");
   for (const auto& backend : json["backends"]) EXPECT_EQ(backend["leader"], false);
-  EXPECT_THAT(Get("/metrics").body, HasSubstr(metric + "0"));
+  EXPECT_THAT(Get("/metrics").body, HasSubstr(leader_metric_prefix + "0"));
 }
 
 TEST_F(AdminTest, RejectsUnknownPolicyAndBackend) {
@@ -162,7 +162,8 @@ TEST_F(AdminTest, HealthReflectsServingStatus) {
   }
 }
 
-// Uses raw bytes because a second copy of the reflection message types cannot be linked in.
+// The test sends and receives raw bytes. gRPC's reflection library already contains the reflection
+// message types, so the test cannot link its own generated copy.
 TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
   grpc::GenericStub stub(channel_);
   grpc::CompletionQueue queue;
@@ -176,8 +177,8 @@ TEST_F(AdminTest, ReflectionListsAdminAndChannelz) {
   };
   call->StartCall(nullptr);
   ASSERT_TRUE(await_completion());
-  const grpc::Slice list_services(std::string("\x3a\x00", 2));
-  call->Write(grpc::ByteBuffer(&list_services, 1), nullptr);
+  const grpc::Slice list_services_request(std::string("\x3a\x00", 2));
+  call->Write(grpc::ByteBuffer(&list_services_request, 1), nullptr);
   ASSERT_TRUE(await_completion());
   grpc::ByteBuffer response;
   call->Read(&response, nullptr);
@@ -230,7 +231,8 @@ TEST_F(AdminTest, StateJsonHasExpectedFields) {
   }
 }
 
-// The status page uses the field to color the state.
+// The status page uses the "unreachable" field to choose the color in which it shows a backend's
+// state.
 TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
   nodes_[2].reset();
   EXPECT_TRUE(Await(absl::Seconds(10), [this] {
@@ -243,26 +245,26 @@ TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
   EXPECT_THAT(Get("/").body, HasSubstr("backend.unreachable"));
 }
 
-// The latency estimate decays toward zero without samples, and reporting "0.00 ms" would be
-// misleading.
-TEST(StateTest, IdleBackendHasNoLatency) {
+// While a backend is idle, its latency estimate decays toward zero. Reporting "0.00 ms" would be
+// misleading, so no latency is reported at all.
+TEST(StateTest, ReportsNoLatencyForIdleBackend) {
   constexpr absl::Duration kSampleTime = absl::Seconds(100);
   View view;
   view.backends.emplace_back().stats = std::make_shared<BackendStats>();
-  const auto latency = [&](absl::Duration now) {
+  const auto reported_latency_us = [&](absl::Duration now) {
     v1::State state;
     FillState(view, now, &state);
     const auto json = nlohmann::json::parse(StateJson(view, {}, now))["backends"][0];
     EXPECT_EQ(json["read_latency_us"].is_null(), state.backends(0).read_latency_us() == 0);
     return state.backends(0).read_latency_us();
   };
-  EXPECT_EQ(latency(kSampleTime), 0) << "before the first sample";
+  EXPECT_EQ(reported_latency_us(kSampleTime), 0) << "there are no samples yet";
   view.backends[0]
       .stats->ForClass(MethodClass::kRead)
       .latency.Observe(absl::Milliseconds(1), kSampleTime);
-  EXPECT_NEAR(latency(kSampleTime), 1000, 1);
-  EXPECT_GT(latency(kSampleTime + absl::Seconds(4)), 0);
-  EXPECT_EQ(latency(kSampleTime + absl::Seconds(6)), 0);
+  EXPECT_NEAR(reported_latency_us(kSampleTime), 1000, 1);
+  EXPECT_GT(reported_latency_us(kSampleTime + absl::Seconds(4)), 0);
+  EXPECT_EQ(reported_latency_us(kSampleTime + absl::Seconds(6)), 0);
 }
 
 TEST_F(AdminTest, ServesMetricsAndHealthProbes) {

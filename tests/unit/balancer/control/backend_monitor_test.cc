@@ -22,7 +22,7 @@ using ::synod::testing::FreePorts;
 using ::synod::testing::Loopback;
 using ::testing::HasSubstr;
 
-// By default, gRPC uses the proxy from the environment even for loopback addresses.
+// By default, gRPC honors the http_proxy environment variable even for loopback addresses.
 TEST_F(ControlTest, IgnoresHttpProxyEnvironmentVariable) {
   setenv("http_proxy", "http://127.0.0.1:9", 1);
   const auto nodes = StartFakeCluster(1);
@@ -49,8 +49,8 @@ TEST_F(ControlTest, ReconnectsToRestartedNode) {
   EXPECT_TRUE(AwaitState("n3", BackendState::kReady));
 }
 
-// A stream is cancelled when the server shuts down or when the balancer reconnects.
-TEST_F(ControlTest, ReportsCancelledStreamAsClosedConnection) {
+// The WatchView stream is canceled when the node shuts down or when the balancer reconnects.
+TEST_F(ControlTest, ReportsCanceledStreamAsClosedConnection) {
   auto nodes = StartFakeCluster(3);
   StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n3", BackendState::kReady));
@@ -79,15 +79,16 @@ TEST_F(ControlTest, ReportsBackendThatIsNotSynodNode) {
 }
 
 TEST_F(ControlTest, GenericModeDoesNotRequireHealthService) {
-  FakeNode healthy({.cluster = false});
+  FakeNode node_with_health_service({.cluster = false});
   FakeNode node_without_health_service({.cluster = false, .health = false});
   ControlOptions options;
   options.generic = true;
-  Start({healthy.address(), node_without_health_service.address()}, std::move(options));
-  EXPECT_TRUE(AwaitState(healthy.address(), BackendState::kReady));
+  Start({node_with_health_service.address(), node_without_health_service.address()},
+        std::move(options));
+  EXPECT_TRUE(AwaitState(node_with_health_service.address(), BackendState::kReady));
   EXPECT_TRUE(AwaitState(node_without_health_service.address(), BackendState::kReady));
-  healthy.SetServing(false);
-  EXPECT_TRUE(AwaitState(healthy.address(), BackendState::kUnhealthy));
+  node_with_health_service.SetServing(false);
+  EXPECT_TRUE(AwaitState(node_with_health_service.address(), BackendState::kUnhealthy));
 }
 
 TEST_F(ControlTest, GenericModeDetectsStoppedServerWithoutHealthService) {
@@ -102,7 +103,8 @@ TEST_F(ControlTest, GenericModeDetectsStoppedServerWithoutHealthService) {
   EXPECT_TRUE(AwaitState(address, BackendState::kConnecting));
 }
 
-// The relay stops forwarding data but keeps its connections open.
+// Simulates an unresponsive node with a TCP relay that stops forwarding data but keeps its
+// connections open.
 TEST_F(ControlTest, ReconnectsToUnresponsiveNode) {
   const auto nodes = StartFakeCluster(1);
   const int port = FreePorts(1)[0];
@@ -134,7 +136,7 @@ TEST_F(ControlTest, GenericModeReconnectsToUnresponsiveBackend) {
   ASSERT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
   relay.Freeze();
   EXPECT_TRUE(Await(kTimeout, [&] { return GetBackend(Loopback(port)).is_last_resort; }))
-      << "a backend whose health checks time out must remain a last resort";
+      << "a backend whose health checks time out must still be usable as a last resort";
   EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kReady));
   node.SetServing(false);
   EXPECT_TRUE(AwaitState(Loopback(port), BackendState::kUnhealthy));

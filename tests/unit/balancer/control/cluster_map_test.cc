@@ -10,7 +10,7 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::SizeIs;
 
-TEST(ClusterMapTest, LearnsClusterMembersAndLeaderFromOneNode) {
+TEST(ClusterMapTest, LearnsClusterIdMembersAndLeaderFromOneNode) {
   ClusterMap map;
   map.Update({{AddressOfNode(1), ReachableBackend(MakeNodeView(1))}}, {AddressOfNode(1)});
   EXPECT_EQ(map.cluster_id(), kClusterId);
@@ -18,7 +18,7 @@ TEST(ClusterMapTest, LearnsClusterMembersAndLeaderFromOneNode) {
   EXPECT_EQ(map.leader_id(), 2);
 }
 
-TEST(ClusterMapTest, HighestBallotWins) {
+TEST(ClusterMapTest, LeaderWithHighestBallotWins) {
   ClusterMap map;
   ObservedBackends observed = ThreeNodes();
   observed[AddressOfNode(3)].view->leader_id = 1;
@@ -44,7 +44,7 @@ TEST(ClusterMapTest, BreaksBallotTiesByNodeIdAndIgnoresLeaderlessViews) {
   EXPECT_EQ(map.leader_id(), 3);
 }
 
-TEST(ClusterMapTest, UsesMembersOfHighestConfigurationVersion) {
+TEST(ClusterMapTest, UsesMemberListWithHighestConfigurationVersion) {
   ClusterMap map;
   ObservedBackends observed = ThreeNodes();
   observed[AddressOfNode(2)].view->configuration_version = 2;
@@ -56,13 +56,15 @@ TEST(ClusterMapTest, UsesMembersOfHighestConfigurationVersion) {
   EXPECT_THAT(map.members(), SizeIs(4));
 }
 
-// Returns node `id` of a `count`-member cluster as observed by a balancer without credentials.
-ObservedBackend RestrictedNode(uint64_t id, size_t count, uint64_t configuration_version) {
+// Returns node `id` as observed by a balancer that has no credentials. The node sends such a
+// balancer a restricted view, which includes the number of members but omits the member list.
+ObservedBackend NodeWithRestrictedView(uint64_t id, size_t member_count,
+                                       uint64_t configuration_version) {
   NodeView view = MakeNodeView(id);
   view.members.clear();
   view.configuration_version = configuration_version;
   if (view.leader_id != id) view.leader_id = 0;
-  view.restriction = {.member_count = count};
+  view.restriction = {.member_count = member_count};
   return ReachableBackend(view);
 }
 
@@ -74,18 +76,19 @@ std::vector<uint64_t> MemberIds(const ClusterMap& map) {
 
 TEST(ClusterMapTest, InfersMembersAndLeaderFromRestrictedViews) {
   ClusterMap map;
-  ObservedBackends observed = {{AddressOfNode(1), RestrictedNode(1, 3, 1)},
-                               {AddressOfNode(2), RestrictedNode(2, 3, 1)},
+  ObservedBackends observed = {{AddressOfNode(1), NodeWithRestrictedView(1, 3, 1)},
+                               {AddressOfNode(2), NodeWithRestrictedView(2, 3, 1)},
                                {AddressOfNode(3), UnreachableBackend()}};
   map.Update(observed, ThreeSeeds());
   EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 0));
   EXPECT_EQ(map.leader_id(), 2);
 
-  observed[AddressOfNode(3)] = RestrictedNode(3, 3, 1);
+  observed[AddressOfNode(3)] = NodeWithRestrictedView(3, 3, 1);
   map.Update(observed, ThreeSeeds());
   EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 3));
 
-  observed[AddressOfNode(3)] = RestrictedNode(4, 3, 3);  // n4 replaces n3 at the same address.
+  observed[AddressOfNode(3)] =
+      NodeWithRestrictedView(4, 3, 3);  // n4 replaces n3 at the same address.
   map.Update(observed, ThreeSeeds());
   EXPECT_THAT(MemberIds(map), ElementsAre(1, 2, 4));
 }
@@ -95,11 +98,13 @@ TEST(ClusterMapTest, KeepsDiscoveredMembersWhenViewsBecomeRestricted) {
   const std::vector<std::string> seeds = {AddressOfNode(1)};
   ObservedBackends observed = ThreeNodes();
   map.Update(observed, seeds);
-  for (uint64_t id = 1; id <= 3; ++id) observed[AddressOfNode(id)] = RestrictedNode(id, 4, 2);
+  for (uint64_t id = 1; id <= 3; ++id)
+    observed[AddressOfNode(id)] = NodeWithRestrictedView(id, 4, 2);
   map.Update(observed, seeds);
   EXPECT_THAT(AddressesToMonitor(map, observed, seeds), SizeIs(3));
 
-  for (uint64_t id = 1; id <= 2; ++id) observed[AddressOfNode(id)] = RestrictedNode(id, 2, 4);
+  for (uint64_t id = 1; id <= 2; ++id)
+    observed[AddressOfNode(id)] = NodeWithRestrictedView(id, 2, 4);
   observed[AddressOfNode(3)] = UnreachableBackend();
   map.Update(observed, seeds);
   EXPECT_THAT(MemberIds(map), ElementsAre(1, 2));
@@ -135,10 +140,12 @@ TEST(ClusterMapTest, LaggingNodeDoesNotEraseKnownAddresses) {
   }
 }
 
-// Simulates two clusters that were bootstrapped with the same flags, so only their UUIDs differ.
+// Tests how the balancer chooses between two clusters that were bootstrapped with the same flags
+// and differ only in their UUIDs. The seeds are the addresses given by --backends. Once a majority
+// of the seeds report the same UUID, the balancer is pinned to that cluster (see cluster_map.h).
 class ClusterSelectionTest : public ::testing::Test {
  protected:
-  void Report(uint64_t node, ClusterUuid uuid) {
+  void SetReportedUuid(uint64_t node, ClusterUuid uuid) {
     observed_[AddressOfNode(node)] = ReachableBackend(MakeNodeView(node));
     observed_[AddressOfNode(node)].view->cluster_uuid = uuid;
   }
@@ -154,57 +161,58 @@ class ClusterSelectionTest : public ::testing::Test {
 };
 
 TEST_F(ClusterSelectionTest, WaitsForMajorityOfSeedsBeforeSelectingCluster) {
-  Report(1, kOtherUuid);
+  SetReportedUuid(1, kOtherUuid);
   EXPECT_FALSE(ServedUuid());
-  Report(2, kUuid);
+  SetReportedUuid(2, kUuid);
   EXPECT_FALSE(ServedUuid());
-  Report(3, kUuid);
+  SetReportedUuid(3, kUuid);
   EXPECT_EQ(ServedUuid(), kUuid);
 }
 
-TEST_F(ClusterSelectionTest, ServesMinorityUntilAnotherClusterAppears) {
-  Report(1, kOtherUuid);
+TEST_F(ClusterSelectionTest, ServesClusterOfSingleSeedUntilAnotherSeedDisagrees) {
+  SetReportedUuid(1, kOtherUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
   EXPECT_EQ(ServedUuid(), kOtherUuid);
-  Report(2, kUuid);
+  SetReportedUuid(2, kUuid);
   EXPECT_FALSE(ServedUuid());
   MarkUnreachable(2);
-  EXPECT_FALSE(ServedUuid()) << "a failure does not resolve the conflict";
+  EXPECT_FALSE(ServedUuid())
+      << "the conflict must persist even if one of the seeds becomes unreachable";
   map_.Adopt(kOtherUuid);
   EXPECT_EQ(ServedUuid(), kOtherUuid);
 }
 
-TEST_F(ClusterSelectionTest, DoesNotSwitchClusterWhenOnlyReachableSeedChanges) {
-  Report(1, kUuid);
+TEST_F(ClusterSelectionTest, ServesNoClusterAfterSoleReachableSeedChangesUuid) {
+  SetReportedUuid(1, kUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
   EXPECT_EQ(ServedUuid(), kUuid);
-  Report(1, kOtherUuid);
+  SetReportedUuid(1, kOtherUuid);
   EXPECT_FALSE(ServedUuid());
 }
 
-TEST_F(ClusterSelectionTest, KeepsPinnedClusterWhenMinorityIsReplaced) {
+TEST_F(ClusterSelectionTest, KeepsPinnedClusterWhenMinorityReportsAnotherUuid) {
   observed_ = ThreeNodes();
   EXPECT_EQ(ServedUuid(), kUuid);
-  Report(1, kOtherUuid);
-  NodeView& replaced_view = *observed_[AddressOfNode(1)].view;
-  replaced_view.configuration_version = 99;
-  replaced_view.members = {MakeMember(1)};
-  replaced_view.leader_ballot = {99, 1};
-  replaced_view.leader_id = 1;
+  SetReportedUuid(1, kOtherUuid);
+  NodeView& other_cluster_view = *observed_[AddressOfNode(1)].view;
+  other_cluster_view.configuration_version = 99;
+  other_cluster_view.members = {MakeMember(1)};
+  other_cluster_view.leader_ballot = {99, 1};
+  other_cluster_view.leader_id = 1;
   MarkUnreachable(2);
-  Report(3, ClusterUuid());
+  SetReportedUuid(3, ClusterUuid());
   EXPECT_EQ(ServedUuid(), kUuid);
   EXPECT_EQ(map_.leader_id(), 2);
   EXPECT_THAT(map_.members(), SizeIs(3));
 }
 
-TEST_F(ClusterSelectionTest, MajorityIsBasedOnMembersOnceClusterIsPinned) {
+TEST_F(ClusterSelectionTest, ReplacingPinnedClusterNeedsMajorityOfMembersNotSeeds) {
   seeds_ = {AddressOfNode(1)};
   observed_ = ThreeNodes();
   EXPECT_EQ(ServedUuid(), kUuid);
-  Report(1, kOtherUuid);
+  SetReportedUuid(1, kOtherUuid);
   EXPECT_EQ(ServedUuid(), kUuid);
 }
 
@@ -212,15 +220,15 @@ TEST_F(ClusterSelectionTest, AdoptsClusterReportedByMajorityOfMemberAddresses) {
   observed_ = ThreeNodes();
   EXPECT_EQ(ServedUuid(), kUuid);
   for (const uint64_t node : {1, 2}) {
-    Report(node, kOtherUuid);
+    SetReportedUuid(node, kOtherUuid);
     observed_[AddressOfNode(node)].view->leader_id = 1;
     observed_[AddressOfNode(node)].view->leader_ballot = {1, 1};
   }
   EXPECT_EQ(ServedUuid(), kOtherUuid);
-  EXPECT_EQ(map_.leader_id(), 1) << "the higher ballot of the previous cluster is discarded";
+  EXPECT_EQ(map_.leader_id(), 1) << "the previous cluster's higher ballot must be discarded";
 }
 
-TEST_F(ClusterSelectionTest, AdoptsClusterReportedBySeedsWithUnadvertisedAddresses) {
+TEST_F(ClusterSelectionTest, AdoptsNewClusterEvenIfSeedsAreNotAdvertisedAddresses) {
   seeds_ = {"a:1", "b:1"};
   observed_ = {{"a:1", ReachableBackend(MakeNodeView(1))},
                {"b:1", ReachableBackend(MakeNodeView(2))}};
@@ -239,21 +247,21 @@ TEST_F(ClusterSelectionTest, StaleRestrictedViewDoesNotLowerRequiredMajority) {
   EXPECT_EQ(ServedUuid(), kUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
-  NodeView& replaying_view = *observed_[AddressOfNode(1)].view;
-  replaying_view.configuration_version = 1;
-  replaying_view.restriction->member_count = 1;
+  NodeView& stale_view = *observed_[AddressOfNode(1)].view;
+  stale_view.configuration_version = 1;
+  stale_view.restriction->member_count = 1;
   EXPECT_EQ(ServedUuid(), kUuid);
-  Report(1, kOtherUuid);
+  SetReportedUuid(1, kOtherUuid);
   EXPECT_EQ(ServedUuid(), kUuid);
 }
 
-TEST_F(ClusterSelectionTest, CountsSharedAddressOnce) {
+TEST_F(ClusterSelectionTest, AddressSharedByMembersCountsOnceTowardMajority) {
   observed_ = ThreeNodes();
   for (auto& [address, backend] : observed_) {
     for (Member& member : backend.view->members) member.client_addresses = {AddressOfNode(1)};
   }
   EXPECT_EQ(ServedUuid(), kUuid);
-  Report(1, kOtherUuid);
+  SetReportedUuid(1, kOtherUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
   EXPECT_EQ(ServedUuid(), kUuid);
@@ -261,7 +269,7 @@ TEST_F(ClusterSelectionTest, CountsSharedAddressOnce) {
 
 class AddressOfTest : public ::testing::Test {
  protected:
-  std::optional<std::string> Address(const Member& member) {
+  std::optional<std::string> SelectAddress(const Member& member) {
     map_.Update(observed_, {"seed:1"});
     return SelectMemberAddress(map_, member, observed_, {"seed:1"});
   }
@@ -271,28 +279,28 @@ class AddressOfTest : public ::testing::Test {
 };
 
 TEST_F(AddressOfTest, PrefersSeedOverAdvertisedAddress) {
-  EXPECT_EQ(Address(MakeMember(1)), "seed:1");
-  EXPECT_EQ(Address(MakeMember(2)), AddressOfNode(2));
+  EXPECT_EQ(SelectAddress(MakeMember(1)), "seed:1");
+  EXPECT_EQ(SelectAddress(MakeMember(2)), AddressOfNode(2));
   Member member_without_address = MakeMember(3);
   member_without_address.client_addresses.clear();
-  EXPECT_EQ(Address(member_without_address), std::nullopt);
+  EXPECT_EQ(SelectAddress(member_without_address), std::nullopt);
 }
 
 TEST_F(AddressOfTest, IgnoresSeedOfAnotherCluster) {
-  Address(MakeMember(1));
+  SelectAddress(MakeMember(1));
   observed_["seed:1"].view->cluster_uuid = kOtherUuid;
-  EXPECT_EQ(Address(MakeMember(1)), AddressOfNode(1));
+  EXPECT_EQ(SelectAddress(MakeMember(1)), AddressOfNode(1));
 }
 
 TEST_F(AddressOfTest, PrefersConnectedAddressOverDisconnectedSeed) {
-  Address(MakeMember(1));
+  SelectAddress(MakeMember(1));
   observed_["seed:1"].connected = false;
-  EXPECT_EQ(Address(MakeMember(1)), "seed:1");
+  EXPECT_EQ(SelectAddress(MakeMember(1)), "seed:1");
   observed_[AddressOfNode(1)] = ReachableBackend(MakeNodeView(1));
-  EXPECT_EQ(Address(MakeMember(1)), AddressOfNode(1));
+  EXPECT_EQ(SelectAddress(MakeMember(1)), AddressOfNode(1));
 }
 
-TEST(AddressesToMonitorTest, IncludesSeedsAndMembersWithoutConnectedSeed) {
+TEST(AddressesToMonitorTest, IncludesAllSeedsAndMembersNotReachedThroughSeed) {
   ClusterMap map;
   ObservedBackends observed;
   observed["seed:1"] = ReachableBackend(MakeNodeView(1));

@@ -1,5 +1,6 @@
-// A test fixture that runs the control plane against in-process fake nodes, which send scripted
-// views over real gRPC streams.
+// A test fixture that runs the control plane against in-process fake nodes. Each node streams its
+// view of the cluster (members, leader and progress) over real gRPC, and the test decides what that
+// view contains.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_UNIT_BALANCER_CONTROL_CONTROL_FIXTURE_H_
@@ -53,12 +54,12 @@ class ControlTest : public ::testing::Test {
       return !GetBackend(name).name.empty() && GetBackend(name).state == state;
     });
   }
-  std::string Leader() {
+  std::string LeaderName() {
     const auto view = control_->view();
     return view->leader_index ? view->backends[*view->leader_index].name : "";
   }
   bool AwaitLeader(absl::string_view name) {
-    return testing::Await(kTimeout, [&] { return Leader() == name; });
+    return testing::Await(kTimeout, [&] { return LeaderName() == name; });
   }
 
   testing::SteppedClock clock_;

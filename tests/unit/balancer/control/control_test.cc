@@ -32,18 +32,18 @@ TEST_F(ControlTest, TracksLeaderAndIgnoresStaleBallots) {
   const auto nodes = StartFakeCluster(3);
   StartWithNodes(nodes);
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(AwaitState(name, kReady)) << name;
-  EXPECT_EQ(Leader(), "");
+  EXPECT_EQ(LeaderName(), "");
   nodes[0]->SetView(FakeView(nodes, 0, 2, 5));
   EXPECT_TRUE(AwaitLeader("n2"));
   nodes[2]->SetView(FakeView(nodes, 2, 3, 6));
   EXPECT_TRUE(AwaitLeader("n3"));
-  // A view with an older ballot must not change the leader. The applied slot shows when the view
-  // has been processed.
+  // A view with an older ballot must not change the leader. The distinctive applied slot lets the
+  // test detect when the balancer has processed this view.
   auto stale_view = FakeView(nodes, 1, 1, 4);
   stale_view.set_applied_slot(777);
   nodes[1]->SetView(stale_view);
   ASSERT_TRUE(Await(kTimeout, [&] { return GetBackend("n2").applied_slot == 777; }));
-  EXPECT_EQ(Leader(), "n3");
+  EXPECT_EQ(LeaderName(), "n3");
   EXPECT_EQ(control_->view()->leader_ballot_round, 6);
 }
 
@@ -78,7 +78,7 @@ TEST_F(ControlTest, ExcludesNodeOfAnotherCluster) {
            std::string::npos;
   }));
   EXPECT_EQ(GetBackend(foreign_node.address()).role, BackendRole::kNonMember);
-  EXPECT_EQ(Leader(), "");
+  EXPECT_EQ(LeaderName(), "");
 }
 
 TEST_F(ControlTest, AdoptClusterRequiresUuidReportedByBackend) {
@@ -103,7 +103,7 @@ TEST_F(ControlTest, AdoptClusterRequiresUuidReportedByBackend) {
   EXPECT_EQ(GetBackend("n2").state, kUnhealthy);
 }
 
-TEST_F(ControlTest, PublishesChangesBeforeReturning) {
+TEST_F(ControlTest, SettersPublishNewViewBeforeReturning) {
   const auto nodes = StartFakeCluster(3);
   StartWithNodes(nodes);
   ASSERT_TRUE(AwaitState("n1", kReady));
@@ -111,7 +111,8 @@ TEST_F(ControlTest, PublishesChangesBeforeReturning) {
     absl::Mutex mutex;
     std::shared_ptr<const View> view;
   };
-  // Held by shared_ptr because the control plane outlives the test body.
+  // The callback shares ownership of this state because it may still run after the test body has
+  // returned.
   const auto published = std::make_shared<PublishedView>();
   control_->SetPublishCallback([published](std::shared_ptr<const View> view) {
     const absl::MutexLock lock(&published->mutex);
@@ -146,13 +147,13 @@ TEST_F(ControlTest, InvalidSettingsChangeNothing) {
   EXPECT_EQ(control_->SetDrained("n9", true).code(), absl::StatusCode::kNotFound);
   EXPECT_EQ(control_->settings().policy, "round_robin");
   EXPECT_TRUE(control_->settings().weights.empty());
-  // The rejected calls must not increment the version. Allow a few increments, because n2 and n3
-  // may still have been connecting.
+  // The rejected calls must not increment the view's version. The check tolerates a few increments
+  // because the balancer may still have been connecting to n2 and n3.
   EXPECT_LE(control_->view()->version, version + 4);
   EXPECT_EQ(control_->view()->policy, "round_robin");
 }
 
-TEST_F(ControlTest, RejectsUnknownWeightNameAfterDiscovery) {
+TEST_F(ControlTest, RejectsWeightForUnknownBackendOnceMembersAreKnown) {
   const auto nodes = StartFakeCluster(3);
   ControlOptions options;
   options.settings.weights = {{"n1", 5}, {"n9", 1}};
@@ -165,7 +166,7 @@ TEST_F(ControlTest, RejectsUnknownWeightNameAfterDiscovery) {
   EXPECT_TRUE(control_->AwaitValidWeightNames(kTimeout).ok());
 }
 
-TEST_F(ControlTest, WeightOfRemovedMemberDoesNotBlockUpdates) {
+TEST_F(ControlTest, LeftoverWeightOfRemovedMemberDoesNotBlockSettingsChanges) {
   const auto nodes = StartFakeCluster(3);
   Start({nodes[0]->address()});
   for (const char* name : {"n1", "n2", "n3"}) ASSERT_TRUE(AwaitState(name, kReady)) << name;
@@ -195,29 +196,29 @@ TEST_F(ControlTest, EjectsFailingBackendsButKeepsQuorum) {
   EXPECT_EQ(GetBackend("n3").state, kReady);
 }
 
-TEST_F(ControlTest, ResolvesNamePeriodicallyAndIgnoresEmptyResult) {
+TEST_F(ControlTest, ResolvesDnsNamePeriodicallyAndIgnoresEmptyResult) {
   const auto nodes = StartFakeCluster(2);
   absl::Mutex mutex;
   std::vector<std::string> resolved_addresses = {nodes[0]->address()};
-  int lookups = 0;
+  int lookup_count = 0;
   ControlOptions options;
   options.generic = true;
   options.seeds.dns_target = HostPort{"nodes.example", 2379};
   options.resolve_interval = absl::Milliseconds(5);
   options.resolve = [&](const HostPort&) -> absl::StatusOr<std::vector<std::string>> {
     const absl::MutexLock lock(&mutex);
-    ++lookups;
+    ++lookup_count;
     return resolved_addresses;
   };
   const auto set_resolved_addresses = [&](std::vector<std::string> addresses) {
     const absl::MutexLock lock(&mutex);
     resolved_addresses = std::move(addresses);
-    lookups = 0;
+    lookup_count = 0;
   };
   const auto await_lookups = [&] {
     return Await(kTimeout, [&] {
       const absl::MutexLock lock(&mutex);
-      return lookups >= 3;
+      return lookup_count >= 3;
     });
   };
   Start({}, std::move(options));
@@ -230,10 +231,10 @@ TEST_F(ControlTest, ResolvesNamePeriodicallyAndIgnoresEmptyResult) {
   control_.reset();  // Stop before the resolver's captures go out of scope.
 }
 
-TEST_F(ControlTest, WaitsFullIntervalAfterSlowLookup) {
+TEST_F(ControlTest, WaitsFullResolveIntervalAfterSlowDnsLookup) {
   constexpr absl::Duration kInterval = absl::Milliseconds(100);
   absl::Mutex mutex;
-  std::vector<absl::Duration> pauses;
+  std::vector<absl::Duration> gaps_between_lookups;
   absl::Duration last_lookup_end = -absl::InfiniteDuration();
   ControlOptions options;
   options.generic = true;
@@ -241,7 +242,7 @@ TEST_F(ControlTest, WaitsFullIntervalAfterSlowLookup) {
   options.resolve_interval = kInterval;
   options.resolve = [&](const HostPort&) -> absl::StatusOr<std::vector<std::string>> {
     const absl::MutexLock lock(&mutex);
-    pauses.push_back(clock_.Monotonic() - last_lookup_end);
+    gaps_between_lookups.push_back(clock_.Monotonic() - last_lookup_end);
     clock_.Advance(kInterval);  // Simulate a slow lookup.
     last_lookup_end = clock_.Monotonic();
     return absl::UnavailableError("no response");
@@ -249,10 +250,10 @@ TEST_F(ControlTest, WaitsFullIntervalAfterSlowLookup) {
   Start({}, std::move(options));
   EXPECT_TRUE(Await(kTimeout, [&] {
     const absl::MutexLock lock(&mutex);
-    return pauses.size() >= 3;
+    return gaps_between_lookups.size() >= 3;
   }));
   control_.reset();  // Stop before the resolver's captures go out of scope.
-  for (const absl::Duration pause : pauses) EXPECT_GE(pause, kInterval);
+  for (const absl::Duration gap : gaps_between_lookups) EXPECT_GE(gap, kInterval);
 }
 
 }  // namespace

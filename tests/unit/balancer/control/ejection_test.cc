@@ -15,76 +15,77 @@ class EjectionTest : public ::testing::Test {
 
   static std::string Address(int i) { return absl::StrCat("10.0.0.", i, ":1"); }
   void AddFailures(int i, uint32_t count) { candidates_[i].stats->consecutive_failures += count; }
-  // Runs a sweep and returns the indexes of the ejected backends as a string of digits.
-  std::string Sweep(absl::Duration now, size_t min_active_backends = 2) {
-    ejection_.Sweep(candidates_, min_active_backends, now);
+  // Updates the detector and returns the indexes of the ejected backends as a string of digits. For
+  // example, "12" means that backends 1 and 2 are ejected.
+  std::string UpdateEjections(absl::Duration now, size_t min_active_backends = 2) {
+    detector_.UpdateEjections(candidates_, min_active_backends, now);
     std::string ejected;
     for (int i = 0; i < 3; ++i) {
-      if (ejection_.IsEjected(Address(i))) absl::StrAppend(&ejected, i);
+      if (detector_.IsEjected(Address(i))) absl::StrAppend(&ejected, i);
     }
     return ejected;
   }
 
   std::vector<OutlierDetector::Candidate> candidates_;
-  OutlierDetector ejection_;
+  OutlierDetector detector_;
 };
 
 TEST_F(EjectionTest, EjectsAfterFiveConsecutiveFailures) {
   AddFailures(1, 4);
-  EXPECT_EQ(Sweep(absl::Seconds(1)), "");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "");
   AddFailures(1, 1);
-  EXPECT_EQ(Sweep(absl::Seconds(2)), "1");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(2)), "1");
 }
 
-TEST_F(EjectionTest, EjectsWorstFirstAndKeepsMinActiveBackends) {
+TEST_F(EjectionTest, EjectsBackendWithMostFailuresFirstAndKeepsMinimumInService) {
   AddFailures(0, 5);
   AddFailures(1, 9);
   AddFailures(2, 7);
-  EXPECT_EQ(Sweep(absl::Seconds(1)), "1");
-  EXPECT_EQ(Sweep(absl::Seconds(2), 3),
-            "1");  // Raising the minimum does not undo an ejection; the router handles that.
-  EXPECT_EQ(Sweep(absl::Seconds(3), 1), "12");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "1");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(2), 3),
+            "1");  // Raising min_active_backends does not end an ejection early.
+  EXPECT_EQ(UpdateEjections(absl::Seconds(3), 1), "12");
 }
 
 TEST_F(EjectionTest, RestoresBackendAfterEjectionTimeAndResetsFailures) {
   AddFailures(0, 5);
-  EXPECT_EQ(Sweep(absl::Seconds(10)), "0");
-  EXPECT_EQ(Sweep(absl::Seconds(14.9)), "0");
-  EXPECT_EQ(Sweep(absl::Seconds(15)), "");
-  EXPECT_EQ(Sweep(absl::Seconds(15.1)), "");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(10)), "0");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(14.9)), "0");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(15)), "");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(15.1)), "");
 }
 
-TEST_F(EjectionTest, DurationGrowsPerEjectionAndDecaysWhileHealthy) {
+TEST_F(EjectionTest, EjectionTimeGrowsWithEachEjectionAndShrinksWhileHealthy) {
   AddFailures(0, 5);
-  EXPECT_EQ(Sweep(absl::Seconds(0)), "0");
-  EXPECT_EQ(Sweep(absl::Seconds(5)), "");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(0)), "0");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(5)), "");
   AddFailures(0, 5);
-  EXPECT_EQ(Sweep(absl::Seconds(6)), "0");
-  EXPECT_EQ(Sweep(absl::Seconds(15.9)), "0");  // The second ejection lasts twice as long.
-  EXPECT_EQ(Sweep(absl::Seconds(16)), "");
-  EXPECT_EQ(Sweep(absl::Seconds(26)), "");  // Ten healthy seconds reduce the multiplier by one.
-  EXPECT_EQ(Sweep(absl::Seconds(36)), "");  // The multiplier is back to zero.
+  EXPECT_EQ(UpdateEjections(absl::Seconds(6)), "0");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(15.9)), "0");  // The second ejection lasts 10 s.
+  EXPECT_EQ(UpdateEjections(absl::Seconds(16)), "");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(26)), "");  // Each 10 s undoes one increase.
+  EXPECT_EQ(UpdateEjections(absl::Seconds(36)), "");  // The next ejection lasts 5 s again.
   AddFailures(0, 5);
-  EXPECT_EQ(Sweep(absl::Seconds(40)), "0");
-  EXPECT_EQ(Sweep(absl::Seconds(45)), "");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(40)), "0");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(45)), "");
 }
 
-TEST_F(EjectionTest, DurationIsCapped) {
+TEST_F(EjectionTest, EjectionTimeIsCapped) {
   absl::Duration now;
   for (int i = 0; i < 100; ++i) {
     AddFailures(0, 5);
-    ASSERT_EQ(Sweep(now), "0");
+    ASSERT_EQ(UpdateEjections(now), "0");
     now += OutlierDetector::kMaxEjectionTime;
-    ASSERT_EQ(Sweep(now), "") << "ejection " << i;
+    ASSERT_EQ(UpdateEjections(now), "") << "ejection " << i;
   }
 }
 
 TEST_F(EjectionTest, DropsStateOfRemovedBackend) {
   AddFailures(0, 5);
-  EXPECT_EQ(Sweep(absl::Seconds(1)), "0");
-  const auto first = candidates_.front();
+  EXPECT_EQ(UpdateEjections(absl::Seconds(1)), "0");
+  const auto removed_candidate = candidates_.front();
   candidates_.erase(candidates_.begin());
-  EXPECT_EQ(Sweep(absl::Seconds(2)), "");
+  EXPECT_EQ(UpdateEjections(absl::Seconds(2)), "");
 }
 
 }  // namespace

@@ -38,7 +38,7 @@ std::string FakeNode::address() const {
 void FakeNode::SetView(const cluster::View& view) {
   const absl::MutexLock lock(&mutex_);
   view_ = view;
-  ++version_;
+  ++view_version_;
 }
 
 void FakeNode::SetServing(bool serving) {
@@ -57,14 +57,14 @@ grpc::Status FakeNode::ClusterService::WatchView(grpc::ServerContext* context,
   while (!context->IsCancelled()) {
     cluster::View view;
     {
-      const auto has_changed = [this, &sent_version]()
-                                   ABSL_EXCLUSIVE_LOCKS_REQUIRED(node_->mutex_) {
-                                     return node_->final_status_ || node_->version_ != sent_version;
-                                   };
+      const auto has_changed = [this,
+                                &sent_version]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(node_->mutex_) {
+        return node_->final_status_ || node_->view_version_ != sent_version;
+      };
       const absl::MutexLock lock(&node_->mutex_);
       node_->mutex_.AwaitWithTimeout(absl::Condition(&has_changed), absl::Milliseconds(50));
       if (node_->final_status_) return *node_->final_status_;
-      sent_version = node_->version_;
+      sent_version = node_->view_version_;
       view = node_->view_;
     }
     if (sent_version != 0 && !writer->Write(view)) break;

@@ -34,10 +34,10 @@ class FakeNode {
   std::string address() const;
   int port() const { return port_; }
 
-  // Sends `view` on every stream immediately and then every 50 ms.
+  // Sends `view` on every WatchView stream immediately, and then resends it every 50 ms.
   void SetView(const synod::cluster::v1::View& view);
   void SetServing(bool serving);
-  // Ends all current and future view streams with `status`.
+  // Ends all current and future WatchView streams with `status`.
   void EndViewStreams(grpc::Status status);
 
  private:
@@ -59,15 +59,16 @@ class FakeNode {
 
   absl::Mutex mutex_;
   synod::cluster::v1::View view_ ABSL_GUARDED_BY(mutex_);
-  uint64_t version_ ABSL_GUARDED_BY(mutex_) = 0;
-  // Ends the view streams if set.
+  uint64_t view_version_ ABSL_GUARDED_BY(mutex_) = 0;
+  // If set, all WatchView streams end with this status.
   std::optional<grpc::Status> final_status_ ABSL_GUARDED_BY(mutex_);
 };
 
 // Starts nodes n1, n2, ... as members of cluster 0xc1. The cluster has no leader yet.
 std::vector<std::unique_ptr<FakeNode>> StartFakeCluster(int count);
 
-// Returns the view of the node at the zero-based `index`. A `leader_id` of 0 means no leader.
+// Returns a view of the cluster as `nodes[index]` would report it. Member IDs start at 1, and a
+// `leader_id` of 0 means that there is no leader. `round` is the round of the leader's ballot.
 synod::cluster::v1::View FakeView(const std::vector<std::unique_ptr<FakeNode>>& nodes, size_t index,
                                   uint64_t leader_id, uint64_t round);
 

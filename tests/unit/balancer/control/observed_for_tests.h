@@ -28,7 +28,8 @@ inline Member MakeMember(uint64_t id) {
   return member;
 }
 
-// Returns the view of member `id` in a three-member cluster led by n2 with ballot 7.
+// Returns the view that member `id` reports. The cluster has three members, and n2 is the leader
+// with ballot round 7.
 inline NodeView MakeNodeView(uint64_t id) {
   NodeView view;
   view.cluster_id = kClusterId;

@@ -17,15 +17,15 @@ std::string ErrorMessage(const absl::Status& status) {
 }
 
 TEST(SettingsTest, ParsesSeedAddressesAndDnsName) {
-  const auto list = ParseSeeds("b:2379, 10.0.0.1:2379,[::1]:1");
-  ASSERT_TRUE(list.ok()) << list.status();
-  EXPECT_THAT(list->addresses, ElementsAre("10.0.0.1:2379", "[::1]:1", "b:2379"));
-  EXPECT_FALSE(list->dns_target);
+  const auto address_seeds = ParseSeeds("b:2379, 10.0.0.1:2379,[::1]:1");
+  ASSERT_TRUE(address_seeds.ok()) << address_seeds.status();
+  EXPECT_THAT(address_seeds->addresses, ElementsAre("10.0.0.1:2379", "[::1]:1", "b:2379"));
+  EXPECT_FALSE(address_seeds->dns_target);
 
-  const auto dns = ParseSeeds("dns:///nodes.example:2379");
-  ASSERT_TRUE(dns.ok()) << dns.status();
-  EXPECT_THAT(dns->addresses, IsEmpty());
-  EXPECT_EQ(dns->dns_target->ToString(), "nodes.example:2379");
+  const auto dns_seeds = ParseSeeds("dns:///nodes.example:2379");
+  ASSERT_TRUE(dns_seeds.ok()) << dns_seeds.status();
+  EXPECT_THAT(dns_seeds->addresses, IsEmpty());
+  EXPECT_EQ(dns_seeds->dns_target->ToString(), "nodes.example:2379");
 }
 
 TEST(SettingsTest, RejectsInvalidSeeds) {
@@ -49,13 +49,13 @@ TEST(SettingsTest, ParsesWeights) {
   EXPECT_THAT(ErrorMessage(ParseWeights("n1=1,n1=2").status()), HasSubstr("duplicate weight"));
 }
 
-TEST(SettingsTest, UnknownWeightNameErrorListsValidBackends) {
+TEST(SettingsTest, ErrorForUnknownBackendInWeightsListsValidBackends) {
   EXPECT_TRUE(CheckWeightNames({{"n1", 1}}, {"n1", "n2"}).ok());
   EXPECT_THAT(ErrorMessage(CheckWeightNames({{"n1", 1}, {"n9", 1}}, {"n1", "n2"})),
               HasSubstr("\"n9\"; valid backends: n1, n2"));
 }
 
-TEST(SettingsTest, FileOverridesOnlyKeysThatItContains) {
+TEST(SettingsTest, ConfigFileOverridesOnlyKeysThatItContains) {
   Settings current{"performance", WriteRouting::kPolicy, {{"n1", 2}}};
   const auto with_policy =
       WithFileValues(current, {{"policy", "random"}, {"listen", "elsewhere:1"}});
@@ -72,7 +72,7 @@ TEST(SettingsTest, FileOverridesOnlyKeysThatItContains) {
   EXPECT_THAT(with_other_keys->weights, ElementsAre(Pair("n2", 7)));
 }
 
-TEST(SettingsTest, RejectsInvalidFileValues) {
+TEST(SettingsTest, RejectsInvalidValuesInConfigFile) {
   const Settings current;
   EXPECT_THAT(ErrorMessage(WithFileValues(current, {{"policy", "fastest"}}).status()),
               HasSubstr("round_robin"));

@@ -27,7 +27,7 @@ class ViewBuilderTest : public ::testing::Test {
     return BuildView(inputs_);
   }
   ObservedBackend& observed(uint64_t id) { return inputs_.observed[AddressOfNode(id)]; }
-  static const Backend& Find(const View& view, absl::string_view name) {
+  static const Backend& FindBackend(const View& view, absl::string_view name) {
     for (const Backend& backend : view.backends) {
       if (backend.name == name || backend.address == name) return backend;
     }
@@ -57,7 +57,9 @@ TEST_F(ViewBuilderTest, HealthyClusterIsReadyWithLeader) {
   EXPECT_EQ(view.cluster_id, kClusterId);
 }
 
-// Writes are still routed to an unconfirmed leader, but it is not reported as the leader.
+// The leader is confirmed as long as a node that is in contact with a quorum reports it. The
+// balancer still routes writes to an unconfirmed leader, but does not report that node as the
+// leader.
 TEST_F(ViewBuilderTest, LeaderIsUnconfirmedWithoutQuorum) {
   EXPECT_EQ(Build().ConfirmedLeader()->name, "n2");
   observed(2).connected = observed(3).connected = false;
@@ -77,16 +79,16 @@ TEST_F(ViewBuilderTest, TakesAlarmsFromMostUpToDateNode) {
   observed(2).view->applied_slot = 101;
   EXPECT_THAT(Build().alarms, ElementsAre("NOSPACE"));
   observed(3).view->applied_slot = 102;
-  EXPECT_THAT(Build().alarms, SizeIs(0)) << "the alarm was disarmed, and n2 lags";
+  EXPECT_THAT(Build().alarms, SizeIs(0)) << "n3 is ahead of n2 and reports no alarm";
 }
 
-TEST_F(ViewBuilderTest, MarksOnlyConnectingBackendAsUnreachable) {
+TEST_F(ViewBuilderTest, MarksBackendUnreachableOnlyInConnectingState) {
   observed(1).unreachable = true;
   EXPECT_FALSE(Build().backends[0].is_unreachable) << "the backend has reconnected";
   observed(1).connected = false;
   EXPECT_TRUE(Build().backends[0].is_unreachable);
   inputs_.desired.drained = {"n1"};
-  EXPECT_FALSE(Build().backends[0].is_unreachable) << "the state is draining";
+  EXPECT_FALSE(Build().backends[0].is_unreachable) << "a drained backend is reported as draining";
 }
 
 TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
@@ -95,7 +97,7 @@ TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
     std::function<void(ViewInputs&, ObservedBackend&)> change;
     BackendState state;
     const char* reason;
-    bool last_resort;
+    bool is_last_resort;
   };
   const Case cases[] = {
       {"disconnected",
@@ -138,15 +140,15 @@ TEST_F(ViewBuilderTest, DerivesBackendStateAndReason) {
     Build();  // Populate the cluster map before the change.
     c.change(inputs_, observed(1));
     const View view = Build();
-    const Backend& backend = Find(view, "n1");
+    const Backend& backend = FindBackend(view, "n1");
     EXPECT_EQ(backend.state, c.state);
     EXPECT_THAT(backend.reason, HasSubstr(c.reason));
-    EXPECT_EQ(backend.is_last_resort, c.last_resort);
-    EXPECT_EQ(Find(view, "n2").state, kReady);
+    EXPECT_EQ(backend.is_last_resort, c.is_last_resort);
+    EXPECT_EQ(FindBackend(view, "n2").state, kReady);
   }
 }
 
-TEST_F(ViewBuilderTest, ListsSeedsBeforeFirstView) {
+TEST_F(ViewBuilderTest, ListsSeedsAsBackendsUntilMembersAreKnown) {
   for (uint64_t id = 1; id <= 3; ++id) observed(id) = ObservedBackend();
   observed(2) = UnreachableBackend();
   observed(3).connected = true;
@@ -160,7 +162,7 @@ TEST_F(ViewBuilderTest, ListsSeedsBeforeFirstView) {
   EXPECT_FALSE(view.leader_index);
 }
 
-TEST_F(ViewBuilderTest, AddsDiscoveredAndDropsRemovedMembers) {
+TEST_F(ViewBuilderTest, AddsDiscoveredMembersAndDropsRemovedOnes) {
   inputs_.desired.seeds = {AddressOfNode(1)};
   inputs_.observed = {{AddressOfNode(1), ReachableBackend(MakeNodeView(1))}};
   EXPECT_THAT(NamesOf(Build()), ElementsAre("n1", "n2", "n3"));
@@ -178,16 +180,16 @@ TEST_F(ViewBuilderTest, ReportsNonVotingRole) {
   observed(1).view->members.push_back(non_voting_member);
   inputs_.observed[AddressOfNode(4)] = ReachableBackend(MakeNodeView(4));
   const View view = Build();
-  EXPECT_EQ(Find(view, "n4").role, BackendRole::kNonVoting);
+  EXPECT_EQ(FindBackend(view, "n4").role, BackendRole::kNonVoting);
   EXPECT_EQ(MinActiveBackends(view), 2);
 }
 
-TEST_F(ViewBuilderTest, ExcludesNodeOfAnotherClusterWithReason) {
+TEST_F(ViewBuilderTest, ExcludesNodeOfAnotherClusterAndExplainsWhy) {
   observed(3).view->cluster_uuid = kOtherUuid;
   observed(3).view->members = {MakeMember(3)};
   inputs_.desired.drained = {AddressOfNode(3)};
   const View view = Build();
-  const Backend& foreign_backend = Find(view, AddressOfNode(3));
+  const Backend& foreign_backend = FindBackend(view, AddressOfNode(3));
   EXPECT_EQ(foreign_backend.state, kUnhealthy);
   EXPECT_THAT(foreign_backend.reason,
               HasSubstr(absl::StrCat("belongs to cluster ", kOtherUuid.ToString(), ", not to ",
@@ -197,17 +199,17 @@ TEST_F(ViewBuilderTest, ExcludesNodeOfAnotherClusterWithReason) {
   inputs_.desired.seeds.push_back("10.9.9.9:2379");
   inputs_.observed["10.9.9.9:2379"] = observed(3);
   const View view_with_extra_seed = Build();
-  EXPECT_EQ(Find(view_with_extra_seed, "10.9.9.9:2379").role, BackendRole::kNonMember);
+  EXPECT_EQ(FindBackend(view_with_extra_seed, "10.9.9.9:2379").role, BackendRole::kNonMember);
   EXPECT_EQ(MinActiveBackends(view_with_extra_seed), 2);
 }
 
-TEST_F(ViewBuilderTest, UsesNoBackendWhileSeedsDisagree) {
+TEST_F(ViewBuilderTest, UsesNoBackendWhileSeedsReportDifferentClusters) {
   observed(1).view->cluster_uuid = kOtherUuid;
   observed(3).view->cluster_uuid = ClusterUuid();
   const View view = Build();
   EXPECT_EQ(view.cluster_uuid, "");
-  EXPECT_THAT(Find(view, "n2").reason, HasSubstr("the seeds report different clusters"));
-  EXPECT_THAT(Find(view, "n3").reason, HasSubstr("has no cluster UUID yet"));
+  EXPECT_THAT(FindBackend(view, "n2").reason, HasSubstr("the seeds report different clusters"));
+  EXPECT_THAT(FindBackend(view, "n3").reason, HasSubstr("has no cluster UUID yet"));
   for (const Backend& backend : view.backends) {
     EXPECT_NE(backend.state, kReady) << backend.name;
     EXPECT_FALSE(backend.is_last_resort) << backend.name;
@@ -221,54 +223,54 @@ TEST_F(ViewBuilderTest, DeduplicatesAddressesOfOneMember) {
   inputs_.observed["localhost:2"] = ReachableBackend(MakeNodeView(2));
   inputs_.observed["localhost:3"] = UnreachableBackend();
   const View view = Build();
-  EXPECT_EQ(Find(view, "n1").address, "localhost:1");
-  EXPECT_EQ(Find(view, "n3").address, AddressOfNode(3));
-  EXPECT_EQ(Find(view, "localhost:3").role, BackendRole::kNonMember);
+  EXPECT_EQ(FindBackend(view, "n1").address, "localhost:1");
+  EXPECT_EQ(FindBackend(view, "n3").address, AddressOfNode(3));
+  EXPECT_EQ(FindBackend(view, "localhost:3").role, BackendRole::kNonMember);
   EXPECT_EQ(MinActiveBackends(view), 2);
   inputs_.observed["localhost:3"] = ReachableBackend(MakeNodeView(3));
   EXPECT_THAT(Build().backends, SizeIs(3));
 }
 
-TEST_F(ViewBuilderTest, UnreachableSeedStandsInForVoterWithoutAddress) {
+TEST_F(ViewBuilderTest, AssumesUnreachableSeedIsVoterWhoseAddressIsUnknown) {
   observed(3) = UnreachableBackend();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();
   const View view = Build();
-  EXPECT_EQ(Find(view, AddressOfNode(3)).role, BackendRole::kVoter);
-  EXPECT_EQ(Find(view, AddressOfNode(3)).state, kConnecting);
+  EXPECT_EQ(FindBackend(view, AddressOfNode(3)).role, BackendRole::kVoter);
+  EXPECT_EQ(FindBackend(view, AddressOfNode(3)).state, kConnecting);
   EXPECT_EQ(MinActiveBackends(view), 2);
   inputs_.desired.seeds.push_back("10.9.9.9:2379");
-  EXPECT_EQ(Find(Build(), "10.9.9.9:2379").role, BackendRole::kNonMember);
+  EXPECT_EQ(FindBackend(Build(), "10.9.9.9:2379").role, BackendRole::kNonMember);
 }
 
 TEST_F(ViewBuilderTest, UsesLoadWeightsOnlyForWeightedPolicy) {
   inputs_.load_weights = {{AddressOfNode(1), 500}, {AddressOfNode(2), 1500}};
-  EXPECT_EQ(Find(Build(), "n1").weight, std::nullopt);
+  EXPECT_EQ(FindBackend(Build(), "n1").weight, std::nullopt);
   inputs_.desired.settings.policy = "weighted";
-  EXPECT_EQ(Find(Build(), "n1").weight, 500);
-  EXPECT_EQ(Find(Build(), "n3").weight, std::nullopt);
+  EXPECT_EQ(FindBackend(Build(), "n1").weight, 500);
+  EXPECT_EQ(FindBackend(Build(), "n3").weight, std::nullopt);
   inputs_.desired.settings.weights = {{"n1", 5}, {AddressOfNode(2), 0}};
-  EXPECT_EQ(Find(Build(), "n1").weight, 5);
-  EXPECT_EQ(Find(Build(), "n2").weight, 0);
-  EXPECT_EQ(Find(Build(), "n3").weight, 1) << "default weight";
+  EXPECT_EQ(FindBackend(Build(), "n1").weight, 5);
+  EXPECT_EQ(FindBackend(Build(), "n2").weight, 0);
+  EXPECT_EQ(FindBackend(Build(), "n3").weight, 1) << "an unlisted backend gets the default weight";
   inputs_.desired.settings.policy = "least_request";
-  EXPECT_EQ(Find(Build(), "n1").weight, 5);
+  EXPECT_EQ(FindBackend(Build(), "n1").weight, 5);
 }
 
-TEST_F(ViewBuilderTest, UnlistedBackendsDefaultToWeightOne) {
+TEST_F(ViewBuilderTest, BackendWithoutConfiguredWeightGetsWeightOne) {
   inputs_.desired.settings.policy = "weighted";
   for (const uint32_t weight : {0, 5}) {
     inputs_.desired.settings.weights = {{"n1", weight}};
     const View view = Build();
-    EXPECT_EQ(Find(view, "n1").weight, weight);
-    EXPECT_EQ(Find(view, "n2").weight, 1);
-    EXPECT_EQ(Find(view, "n3").weight, 1);
+    EXPECT_EQ(FindBackend(view, "n1").weight, weight);
+    EXPECT_EQ(FindBackend(view, "n2").weight, 1);
+    EXPECT_EQ(FindBackend(view, "n3").weight, 1);
   }
 }
 
 TEST_F(ViewBuilderTest, GenericModeUsesEveryReachableSeed) {
   inputs_.generic = true;
   inputs_.observed.clear();
-  observed(1).connected = true;  // No health service, or no health status yet.
+  observed(1).connected = true;  // The health status of this backend is unknown.
   observed(2).connected = true;
   observed(2).health = Health::kNotServing;
   const View view = BuildView(inputs_);
@@ -280,10 +282,10 @@ TEST_F(ViewBuilderTest, GenericModeUsesEveryReachableSeed) {
   EXPECT_TRUE(view.generic);
   observed(3).timed_out = true;
   EXPECT_TRUE(BuildView(inputs_).backends[2].is_last_resort)
-      << "calls may succeed although health checks time out";
+      << "calls may succeed even though health checks time out";
 }
 
-TEST_F(ViewBuilderTest, SameForRoutingIgnoresSlotsAndAges) {
+TEST_F(ViewBuilderTest, HasSameRoutingIgnoresAppliedSlotAndQuorumContactAge) {
   inputs_.stats = {{AddressOfNode(1), std::make_shared<BackendStats>()},
                    {AddressOfNode(2), std::make_shared<BackendStats>()},
                    {AddressOfNode(3), std::make_shared<BackendStats>()}};
@@ -298,14 +300,15 @@ TEST_F(ViewBuilderTest, SameForRoutingIgnoresSlotsAndAges) {
   EXPECT_FALSE(HasSameRouting(before, Build()));
 }
 
-TEST_F(ViewBuilderTest, BackendNamesIncludeNamesAndAddresses) {
+TEST_F(ViewBuilderTest, BackendNamesReturnsMemberNamesAndAddresses) {
   inputs_.desired.seeds = {AddressOfNode(1)};
   inputs_.observed = {{AddressOfNode(1), ReachableBackend(MakeNodeView(1))}};
   EXPECT_THAT(BackendNames(Build()),
               ElementsAre(AddressOfNode(1), AddressOfNode(2), AddressOfNode(3), "n1", "n2", "n3"));
 }
 
-// A node that is down must not prevent the balancer from starting with valid weights.
+// A node that is down must not prevent the balancer from starting just because the node has been
+// given a weight.
 TEST_F(ViewBuilderTest, AllowsWeightForMemberWithoutAddress) {
   observed(3) = UnreachableBackend();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();

@@ -26,9 +26,9 @@ class ViewUpdaterTest : public ::testing::Test {
 TEST_F(ViewUpdaterTest, VersionIncreasesOnlyOnRoutingChange) {
   EXPECT_EQ(Update()->version, 1);
   observed_[AddressOfNode(1)].view->applied_slot = 200;
-  const auto advanced_view = Update();
-  EXPECT_EQ(advanced_view->version, 1);
-  EXPECT_EQ(BackendOf(*advanced_view, 1).applied_slot, 200);
+  const auto view_with_new_slot = Update();
+  EXPECT_EQ(view_with_new_slot->version, 1);
+  EXPECT_EQ(BackendOf(*view_with_new_slot, 1).applied_slot, 200);
   observed_[AddressOfNode(1)] = UnreachableBackend();
   EXPECT_EQ(Update()->version, 2);
   EXPECT_EQ(Update()->version, 2);
@@ -53,11 +53,11 @@ TEST_F(ViewUpdaterTest, StatsAndEjectionsPersistAcrossViews) {
   EXPECT_EQ(view_with_ejection->version, first_view->version + 1);
   now_ += OutlierDetector::kBaseEjectionTime;
   EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kEjected)
-      << "the backend is not restored until the next view";
+      << "the end of the ejection takes effect only in the next view";
   EXPECT_EQ(BackendOf(*Update(), 1).state, BackendState::kReady);
 }
 
-TEST_F(ViewUpdaterTest, ResetsFailuresOnReconnect) {
+TEST_F(ViewUpdaterTest, ResetsFailureCountOnReconnect) {
   Update();
   const ObservedBackend reachable_backend = observed_[AddressOfNode(1)];
   observed_[AddressOfNode(1)] = UnreachableBackend();

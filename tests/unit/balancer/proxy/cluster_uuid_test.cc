@@ -1,4 +1,5 @@
-// Tests that the proxy never forwards a call to a cluster other than the one on which it started.
+// Tests that the proxy never moves a call from one cluster to another. Clusters are identified by
+// their UUIDs.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -12,7 +13,7 @@ TEST(ProxyClusterUuidTest, TagsRequestsWithUuidAndAbortsOnClusterChange) {
   TestProxy proxy({listener.address()}, {}, kClusterMode);
   proxy.SetCluster("first", {listener.address()});
   const auto client = SyncWithProxy(proxy);
-  const int32_t id = client->Request(
+  const int32_t stream_id = client->Request(
       GrpcRequest("/etcdserverpb.Watch/Watch", {{"synod-cluster", "forged"}}), "", /*end=*/false);
   client->Step(0);
   const auto backend = listener.Accept();
@@ -22,32 +23,32 @@ TEST(ProxyClusterUuidTest, TagsRequestsWithUuidAndAbortsOnClusterChange) {
   EXPECT_EQ(backend->stream(1).Header("synod-cluster"), "first");
   backend->Respond(1, GrpcResponse(), /*end=*/false);
   ASSERT_TRUE(test::RunUntil({client.get(), backend.get()},
-                             [&] { return client->stream(id).has_headers; }));
+                             [&] { return client->stream(stream_id).has_headers; }));
 
   proxy.SetCluster("second", {listener.address()});
-  ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
-  EXPECT_EQ(client->stream(id).Trailer("grpc-status"), "14");
-  EXPECT_THAT(client->stream(id).Trailer("grpc-message"),
+  ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(stream_id).ended; }));
+  EXPECT_EQ(client->stream(stream_id).Trailer("grpc-status"), "14");
+  EXPECT_THAT(client->stream(stream_id).Trailer("grpc-message"),
               ::testing::HasSubstr("no longer serves this cluster"));
 }
 
 TEST(ProxyClusterUuidTest, DoesNotRetryInAnotherCluster) {
-  test::RawListener old_member;
-  test::RawListener new_member;
-  TestProxy proxy({old_member.address()}, {}, kClusterMode);
-  proxy.SetCluster("first", {old_member.address()});
+  test::RawListener old_cluster_listener;
+  test::RawListener new_cluster_listener;
+  TestProxy proxy({old_cluster_listener.address()}, {}, kClusterMode);
+  proxy.SetCluster("first", {old_cluster_listener.address()});
   const auto client = SyncWithProxy(proxy);
-  const int32_t id = client->Request(
+  const int32_t stream_id = client->Request(
       GrpcRequest("/etcdserverpb.KV/Put", {{"synod-request-id", "1/x"}}), std::string(5, '\0'));
   client->Step(0);
-  const auto backend = old_member.Accept();
+  const auto backend = old_cluster_listener.Accept();
   ASSERT_NE(backend, nullptr);
   ASSERT_TRUE(
       test::RunUntil({client.get(), backend.get()}, [&] { return backend->stream(1).ended; }));
 
-  proxy.SetCluster("second", {new_member.address()});
-  ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
-  EXPECT_THAT(client->stream(id).Header("grpc-message"),
+  proxy.SetCluster("second", {new_cluster_listener.address()});
+  ASSERT_TRUE(test::RunUntil({client.get()}, [&] { return client->stream(stream_id).ended; }));
+  EXPECT_THAT(client->stream(stream_id).Header("grpc-message"),
               ::testing::HasSubstr("no longer serves this cluster"));
 }
 

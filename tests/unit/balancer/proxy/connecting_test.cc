@@ -18,7 +18,7 @@ using test::RunUntil;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-TEST(ConnectFailureTest, RetryAvoidsClosingConnection) {
+TEST(ConnectFailureTest, RetryUsesNewConnectionAfterConnectionLoss) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {}, kClusterMode);
   auto client = RawPeer::Connect(proxy.port());
@@ -59,7 +59,8 @@ TEST(ConnectFailureTest, RetriesWhenBackendIsDown) {
   EXPECT_EQ(proxy.stats(live_listener.address()).consecutive_failures.load(), 0u);
 }
 
-// For example, localhost may resolve to ::1 first while the backend listens only on IPv4.
+// A name can resolve to several addresses, and the backend may listen on only some of them. For
+// example, localhost may resolve to ::1 first, but the backend may listen only on IPv4.
 TEST(ConnectFailureTest, TriesEveryResolvedAddress) {
   RawListener listener;
   ProxyOptions options;
@@ -119,7 +120,7 @@ TEST(ConnectFailureTest, ReportsEmptyBackendList) {
   EXPECT_THAT(message, HasSubstr("was not executed: safe to retry"));
 }
 
-TEST(ConnectFailureTest, TimesOutWithoutHttp2Settings) {
+TEST(ConnectFailureTest, TimesOutIfBackendSendsNoSettingsFrame) {
   RawListener silent_listener;
   ProxyOptions options;
   options.connect_timeout = absl::Milliseconds(100);
@@ -162,7 +163,8 @@ TEST(ConnectFailureTest, ForwardsRemainingDeadline) {
   auto backend = slow_listener.Accept();
   ASSERT_TRUE(
       RunUntil({client.get(), backend.get()}, [&] { return backend->stream(1).has_headers; }));
-  // In microseconds, an hour would exceed the eight-digit limit, so the unit is milliseconds.
+  // A grpc-timeout value has at most eight digits. An hour in microseconds needs more, so the proxy
+  // uses milliseconds.
   EXPECT_THAT(backend->stream(1).Header("grpc-timeout"), ::testing::MatchesRegex("3[56].....m"));
 }
 
@@ -175,7 +177,7 @@ TEST(StreamLimitTest, OpensConnectionsUpToLimitThenRejects) {
   for (int i = 0; i < 7; ++i) client->Request(GrpcRequest("/a.B/C"), "x");
   client->Step(0);
   std::vector<std::unique_ptr<RawPeer>> backends;
-  const test::RawOptions two_stream_limit{
+  const test::RawOptions two_streams_options{
       .settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 2}}};
   const auto count_requests = [&] {
     size_t sum = 0;
@@ -183,7 +185,7 @@ TEST(StreamLimitTest, OpensConnectionsUpToLimitThenRejects) {
     return sum;
   };
   for (int i = 0; i < 3; ++i) {
-    backends.push_back(listener.Accept(two_stream_limit));
+    backends.push_back(listener.Accept(two_streams_options));
     ASSERT_NE(backends.back(), nullptr);
     std::vector<RawPeer*> peers = {client.get()};
     for (auto& backend : backends) peers.push_back(backend.get());
@@ -195,7 +197,7 @@ TEST(StreamLimitTest, OpensConnectionsUpToLimitThenRejects) {
   EXPECT_EQ(client->stream(13).Header("grpc-status"), "14");
   EXPECT_THAT(client->stream(13).Header("grpc-message"), HasSubstr("MAX_CONCURRENT_STREAMS"));
   for (auto& backend : backends) EXPECT_EQ(backend->streams().size(), 2u);
-  // Once a stream is freed, a new call can use it.
+  // Once a call has finished, the connection has room for a new call.
   ASSERT_TRUE(RunUntil({client.get(), backends[0].get()}, [&] {
     RespondToAll(*backends[0], "ok");
     return proxy->counters().calls.open == 4;
@@ -205,8 +207,9 @@ TEST(StreamLimitTest, OpensConnectionsUpToLimitThenRejects) {
                        [&] { return backends[0]->streams().size() == 3; }));
 }
 
-// The proxy has one backend connection with a limit of six streams. One client holds all six with
-// requests that never end.
+// Tests that clients share the backend's streams fairly. The proxy has one backend connection with
+// a limit of six streams. A greedy client occupies all six streams with requests that never end. To
+// make room for another client, the proxy may preempt (cancel) one of the greedy client's calls.
 class StreamSharesTest : public ::testing::Test {
  protected:
   void SetUp() override {
@@ -221,8 +224,8 @@ class StreamSharesTest : public ::testing::Test {
     return RunUntil({greedy_client_.get(), light_client_.get(), backend_.get()}, done);
   }
 
-  // Starts a call from `client`. Returns true if it reaches the backend and false if it is
-  // rejected.
+  // Starts a call from `client`. Returns true if the call reaches the backend and false if the
+  // proxy rejects it.
   bool TryStartCall(RawPeer& client) {
     const size_t previous_stream_count = backend_->streams().size();
     const int32_t id = client.Request(GrpcRequest("/a.B/C"), "y");
@@ -256,13 +259,13 @@ TEST_F(StreamSharesTest, PreemptsNewestCallOfClientWithMostStreams) {
   EXPECT_EQ(light_client_->stream(1).data, "ok");
 }
 
-TEST_F(StreamSharesTest, DoesNotPreemptForClientWithHalfAsManyStreams) {
+TEST_F(StreamSharesTest, StopsPreemptingOnceClientHasHalfAsManyStreamsAsGreedyClient) {
   EXPECT_TRUE(TryStartCall(*light_client_));  // Greedy client: 5 streams. Light client: 1.
   EXPECT_TRUE(TryStartCall(*light_client_));  // Greedy client: 4 streams. Light client: 2.
   EXPECT_FALSE(TryStartCall(*light_client_));
 }
 
-TEST_F(StreamSharesTest, ExtraConnectionsDoNotIncreaseHostShare) {
+TEST_F(StreamSharesTest, HostCannotGainStreamsByOpeningMoreConnections) {
   std::vector<std::unique_ptr<RawPeer>> clients;
   for (int i = 0; i < 3; ++i)
     clients.push_back(RawPeer::Connect(proxy_.port(), {.source_host_octet = 2}));
@@ -271,7 +274,7 @@ TEST_F(StreamSharesTest, ExtraConnectionsDoNotIncreaseHostShare) {
   EXPECT_FALSE(TryStartCall(*clients[2]));
 }
 
-TEST_F(StreamSharesTest, FinishedCallsDoNotCountTowardShare) {
+TEST_F(StreamSharesTest, FinishedCallsDoNotCountAgainstClient) {
   for (int i = 0; i < 5; ++i) {
     ASSERT_TRUE(TryStartCall(*light_client_)) << i;
     ASSERT_TRUE(Run([&] {
@@ -285,8 +288,8 @@ TEST_F(StreamSharesTest, FinishedCallsDoNotCountTowardShare) {
   }
 }
 
-TEST_F(StreamSharesTest, CancelledCallFreesStreamImmediately) {
-  ASSERT_TRUE(Run([&] { return light_client_->settings_seen(); }));
+TEST_F(StreamSharesTest, CanceledCallFreesStreamImmediately) {
+  ASSERT_TRUE(Run([&] { return light_client_->has_received_settings(); }));
   std::string batch;
   for (const uint32_t id : {1, 3, 5}) {
     batch += test::GrpcRequest(id, "/a.B/C");
@@ -314,14 +317,14 @@ TEST(StreamLimitTest, DoesNotPreemptWhileAnotherBackendHasCapacity) {
   greedy_client->Step(0);
   const auto full_backend =
       listeners[0].Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 2}}});
-  const auto spare_backend = listeners[1].Accept();
+  const auto backend_with_capacity = listeners[1].Accept();
   const auto await_calls = [&](size_t calls) {
-    return RunUntil({greedy_client.get(), full_backend.get(), spare_backend.get()}, [&] {
-      return full_backend->streams().size() + spare_backend->streams().size() == calls;
+    return RunUntil({greedy_client.get(), full_backend.get(), backend_with_capacity.get()}, [&] {
+      return full_backend->streams().size() + backend_with_capacity->streams().size() == calls;
     });
   };
   ASSERT_TRUE(await_calls(4));
-  for (int i = 0; i < 2; ++i) {  // One of the two calls tries the full backend first.
+  for (int i = 0; i < 2; ++i) {  // One of these calls is routed to the full backend first.
     const auto new_client = RawPeer::Connect(proxy.port());
     new_client->Request(GrpcRequest("/a.B/C"), "x");
     new_client->Step(0);
@@ -334,13 +337,13 @@ TEST(StreamLimitTest, DoesNotPreemptWhileAnotherBackendHasCapacity) {
 TEST(StreamLimitTest, DoesNotPreemptOnDrainingConnection) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {.max_connections_per_backend = 1}, kClusterMode);
-  const auto reader = RawPeer::Connect(proxy.port());
+  const auto read_client = RawPeer::Connect(proxy.port());
   const auto greedy_client = RawPeer::Connect(proxy.port());
   const auto third_client = RawPeer::Connect(proxy.port());
-  reader->Request(GrpcRequest(kReadPath), "x");
-  reader->Step(0);
+  read_client->Request(GrpcRequest(kReadPath), "x");
+  read_client->Step(0);
   const auto draining_backend = listener.Accept();
-  ASSERT_TRUE(RunUntil({reader.get(), draining_backend.get()},
+  ASSERT_TRUE(RunUntil({read_client.get(), draining_backend.get()},
                        [&] { return draining_backend->stream(1).ended; }));
   for (int i = 0; i < 2; ++i) greedy_client->Request(GrpcRequest(kWritePath), "x");
   ASSERT_TRUE(RunUntil({greedy_client.get(), draining_backend.get()},
@@ -348,14 +351,14 @@ TEST(StreamLimitTest, DoesNotPreemptOnDrainingConnection) {
   draining_backend->SendGoaway(/*last_stream_id=*/5, NGHTTP2_NO_ERROR);
   draining_backend->SendPing();
   ASSERT_TRUE(
-      RunUntil({draining_backend.get()}, [&] { return draining_backend->ping_acks() == 1; }));
+      RunUntil({draining_backend.get()}, [&] { return draining_backend->ping_ack_count() == 1; }));
   third_client->Request(GrpcRequest(kWritePath), "x");
   third_client->Step(0);
   const auto full_backend =
       listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1}}});
   ASSERT_TRUE(RunUntil({third_client.get(), full_backend.get()},
                        [&] { return full_backend->stream(1).ended; }));
-  draining_backend->Close(/*abort=*/true);  // The read is retried.
+  draining_backend->Close(/*abort=*/true);  // Makes the proxy retry the read.
   ASSERT_TRUE(RunUntil({greedy_client.get()}, [&] { return greedy_client->stream(3).ended; }));
   EXPECT_THAT(greedy_client->stream(3).Header("grpc-message"), HasSubstr(" lost: "));
 }

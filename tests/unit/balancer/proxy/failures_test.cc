@@ -20,7 +20,8 @@ using ::testing::StartsWith;
 constexpr char kStoppingOutcome[] = "unknown;reason=stopping;fault=node";
 constexpr char kNoLeaderOutcome[] = "not-executed;reason=no-leader;fault=cluster";
 
-// Returns a node's trailers-only UNAVAILABLE response.
+// Returns a trailers-only UNAVAILABLE response like the one a node sends. `outcome` becomes the
+// synod-outcome header, which says whether the call was executed and who is at fault.
 test::Headers UnavailableResponse(const std::string& outcome) {
   test::Headers headers = GrpcResponse();
   headers.push_back({"grpc-status", "14"});
@@ -29,7 +30,8 @@ test::Headers UnavailableResponse(const std::string& outcome) {
   return headers;
 }
 
-// Sets up two backends. The policy may pick either one for the first attempt.
+// Sets up two backends. The load-balancing policy may pick either backend for the first attempt of
+// a call.
 class FailuresTest : public ::testing::Test {
  protected:
   // Starts a call and accepts the connection on the backend that the proxy picks.
@@ -55,8 +57,9 @@ class FailuresTest : public ::testing::Test {
                          [&] { return backend_->stream(1).data == "the request"; }));
   }
 
-  // Returns the connection to the other backend, or null if the proxy opens none.
-  std::unique_ptr<RawPeer> AcceptReplay() {
+  // Waits for the proxy to connect to the other backend in order to retry the call. Returns that
+  // connection, or null if the proxy does not connect.
+  std::unique_ptr<RawPeer> AcceptRetryConnection() {
     std::unique_ptr<RawPeer> other_backend;
     for (int i = 0; i < 100 && other_backend == nullptr; ++i) {
       client_->Step(1);
@@ -67,8 +70,8 @@ class FailuresTest : public ::testing::Test {
   }
 
   // Expects the complete request to be resent to the other backend and to succeed there.
-  void ExpectReplay() {
-    const std::unique_ptr<RawPeer> other_backend = AcceptReplay();
+  void ExpectSuccessfulRetry() {
+    const std::unique_ptr<RawPeer> other_backend = AcceptRetryConnection();
     ASSERT_NE(other_backend, nullptr);
     ASSERT_TRUE(RunUntil({client_.get(), backend_.get(), other_backend.get()}, [&] {
       RespondToAll(*other_backend, "response");
@@ -79,7 +82,7 @@ class FailuresTest : public ::testing::Test {
     EXPECT_EQ(client_->stream(1).Trailer("grpc-status"), "0");
   }
 
-  void ExpectUnavailable(const std::string& text) {
+  void ExpectUnavailable(const std::string& expected_message_part) {
     ASSERT_TRUE(
         RunUntil({client_.get(), backend_.get()}, [&] { return client_->stream(1).ended; }));
     const bool trailers_only = client_->stream(1).trailers.empty();
@@ -88,11 +91,11 @@ class FailuresTest : public ::testing::Test {
     const std::string message =
         trailers_only ? stream.Header("grpc-message") : stream.Trailer("grpc-message");
     EXPECT_THAT(message, StartsWith("synod-balancer: "));
-    EXPECT_THAT(message, HasSubstr(text));
+    EXPECT_THAT(message, HasSubstr(expected_message_part));
     EXPECT_THAT(message, HasSubstr(picked_listener_->address()));
   }
 
-  BackendStats& picked_stats() { return proxy_->stats(picked_listener_->address()); }
+  BackendStats& picked_backend_stats() { return proxy_->stats(picked_listener_->address()); }
 
   std::string request_id_;  // Request ID sent with the call, if not empty.
   RawListener first_listener_;
@@ -107,15 +110,15 @@ class FailuresTest : public ::testing::Test {
 TEST_F(FailuresTest, RetriesWriteAfterRefusedStream) {
   StartCall(kWritePath, kClusterMode);
   backend_->Reset(1, NGHTTP2_REFUSED_STREAM);
-  ExpectReplay();
+  ExpectSuccessfulRetry();
   EXPECT_EQ((*proxy_)->counters().calls.replays_total, 1u);
-  EXPECT_EQ(picked_stats().failures_total.load(), 0u);
+  EXPECT_EQ(picked_backend_stats().failures_total.load(), 0u);
 }
 
 TEST_F(FailuresTest, RetriesStreamsAboveGoawayLastStreamId) {
   StartCall(kWritePath, kClusterMode);
   backend_->SendGoaway(0, NGHTTP2_NO_ERROR);
-  ExpectReplay();
+  ExpectSuccessfulRetry();
   EXPECT_EQ((*proxy_)->counters().calls.replays_total, 1u);
 }
 
@@ -143,14 +146,14 @@ TEST_F(FailuresTest, DoesNotRetryPossiblyExecutedWrite) {
   backend_->Close(/*abort=*/true);
   ExpectUnavailable("may or may not have been executed: check whether it took effect");
   EXPECT_EQ(other_listener_->Accept({}, absl::Milliseconds(50)), nullptr);
-  EXPECT_EQ(picked_stats().consecutive_failures.load(), 1u);
+  EXPECT_EQ(picked_backend_stats().consecutive_failures.load(), 1u);
 }
 
 TEST_F(FailuresTest, RetriesWriteWithRequestId) {
   request_id_ = "1/order-17";
   StartCall(kWritePath, kClusterMode);
   backend_->Close(/*abort=*/true);
-  ExpectReplay();
+  ExpectSuccessfulRetry();
 }
 
 TEST_F(FailuresTest, DoesNotRetryMemberChangeWithRequestId) {
@@ -165,7 +168,7 @@ TEST_F(FailuresTest, RetriesUnexecutedWrite) {
   StartCall(kWritePath, kClusterMode);
   backend_->Respond(1, UnavailableResponse("not-executed;reason=stopping;fault=node"),
                     /*end=*/true);
-  ExpectReplay();
+  ExpectSuccessfulRetry();
 }
 
 TEST_F(FailuresTest, OutcomeStaysUnknownWhenNoBackendRemains) {
@@ -181,7 +184,7 @@ TEST_F(FailuresTest, OutcomeStaysUnknownWhenRetryIsRejected) {
   request_id_ = "1/order-17";
   StartCall(kWritePath, kClusterMode);
   backend_->Respond(1, UnavailableResponse(kStoppingOutcome), /*end=*/true);
-  const std::unique_ptr<RawPeer> other_backend = AcceptReplay();
+  const std::unique_ptr<RawPeer> other_backend = AcceptRetryConnection();
   ASSERT_NE(other_backend, nullptr);
   ASSERT_TRUE(RunUntil({other_backend.get()}, [&] { return other_backend->stream(1).ended; }));
   other_backend->Respond(1, UnavailableResponse(kNoLeaderOutcome), /*end=*/true);
@@ -193,12 +196,12 @@ TEST_F(FailuresTest, OutcomeStaysUnknownWhenRetryIsRejected) {
 TEST_F(FailuresTest, RetriesPossiblyExecutedRead) {
   StartCall(kReadPath, kClusterMode);
   backend_->Close(/*abort=*/true);
-  ExpectReplay();
+  ExpectSuccessfulRetry();
   EXPECT_EQ((*proxy_)->counters().calls.retries_total, 1u);
-  EXPECT_EQ(picked_stats().consecutive_failures.load(), 1u);
+  EXPECT_EQ(picked_backend_stats().consecutive_failures.load(), 1u);
 }
 
-TEST_F(FailuresTest, RetriesAllReadsOfCrashedBackend) {
+TEST_F(FailuresTest, RetriesAllInFlightReadsAfterBackendCrash) {
   StartCall(kReadPath, kClusterMode);
   constexpr int kCalls = 60;
   for (int i = 1; i < kCalls; ++i) client_->Request(GrpcRequest(kReadPath), "the request");
@@ -222,7 +225,8 @@ TEST_F(FailuresTest, RetriesAllReadsOfCrashedBackend) {
   for (const auto& [id, stream] : client_->streams()) EXPECT_EQ(stream.data, "response") << id;
 }
 
-// If the read itself crashed the backend, retrying it would crash the next backend too.
+// A read that was running for a long time when its backend crashed may have caused the crash.
+// Retrying such a read could crash the next backend too.
 TEST_F(FailuresTest, DoesNotRetryReadSuspectedOfCrashingBackend) {
   StartCall(kReadPath, kClusterMode);
   proxy_->Advance(absl::Seconds(1));
@@ -251,7 +255,7 @@ TEST_F(FailuresTest, DoesNotRetryAfterResponseHeaders) {
   EXPECT_THAT(client_->stream(1).Trailer("grpc-message"), HasSubstr("lost"));
   EXPECT_EQ(client_->stream(1).data, "some");
   SyncWithProxy(*proxy_);
-  EXPECT_EQ(picked_stats().in_flight(), 0u);
+  EXPECT_EQ(picked_backend_stats().in_flight(), 0u);
 }
 
 TEST_F(FailuresTest, DoesNotRetryRequestLargerThanReplayBuffer) {
@@ -269,7 +273,7 @@ TEST_F(FailuresTest, PingDetectsUnresponsiveBackend) {
   StartCall(kWritePath, kClusterMode, options);
   backend_->ack_pings = false;
   ExpectUnavailable("PING");
-  EXPECT_GE(backend_->pings(), 1);
+  EXPECT_GE(backend_->ping_count(), 1);
 }
 
 TEST_F(FailuresTest, PingAckKeepsIdleCallAlive) {
@@ -277,18 +281,19 @@ TEST_F(FailuresTest, PingAckKeepsIdleCallAlive) {
   options.backend_ping_interval = absl::Milliseconds(20);
   options.backend_ping_timeout = absl::Milliseconds(500);
   StartCall(kWritePath, kClusterMode, options);
-  ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return backend_->pings() >= 3; }));
+  ASSERT_TRUE(
+      RunUntil({client_.get(), backend_.get()}, [&] { return backend_->ping_count() >= 3; }));
   EXPECT_FALSE(client_->stream(1).ended);
 }
 
 TEST_F(FailuresTest, RetriesReadAfterNodeFault) {
   StartCall(kReadPath, kClusterMode);
   backend_->Respond(1, UnavailableResponse(kStoppingOutcome), /*end=*/true);
-  ExpectReplay();
+  ExpectSuccessfulRetry();
   EXPECT_EQ((*proxy_)->counters().calls.retries_total, 1u);
-  EXPECT_EQ(picked_stats().consecutive_failures.load(), 1u);
+  EXPECT_EQ(picked_backend_stats().consecutive_failures.load(), 1u);
   SyncWithProxy(*proxy_);
-  EXPECT_EQ(picked_stats().in_flight(), 0u);
+  EXPECT_EQ(picked_backend_stats().in_flight(), 0u);
 }
 
 // A retry would not help the read, because every node would report that there is no leader. The
@@ -307,14 +312,15 @@ TEST_F(FailuresTest, ForwardsNonRetryableErrors) {
   }
 }
 
-// Without this, calls to a suspended process would hang until the regular PING timeout.
+// When the control plane cannot reach a node, the proxy pings the node with a short timeout.
+// Otherwise, calls to a suspended process would hang until the regular PING timeout.
 TEST_F(FailuresTest, RetriesReadWhenNodeBecomesUnreachable) {
   StartCall(kReadPath, kClusterMode);
   backend_->ack_pings = false;
   proxy_->MarkUnreachable(picked_listener_->address(),
                           {first_listener_.address(), second_listener_.address()});
-  ExpectReplay();
-  EXPECT_EQ(backend_->pings(), 1);
+  ExpectSuccessfulRetry();
+  EXPECT_EQ(backend_->ping_count(), 1);
 }
 
 TEST_F(FailuresTest, FailsWriteWhenNodeBecomesUnreachable) {
@@ -325,14 +331,16 @@ TEST_F(FailuresTest, FailsWriteWhenNodeBecomesUnreachable) {
   ExpectUnavailable("may or may not have been executed: check whether it took effect");
 }
 
-// The calls may still complete normally, for example during a graceful restart of the node.
+// Calls may still complete normally after the control plane has lost its connection to the node,
+// for example during a graceful restart.
 TEST_F(FailuresTest, KeepsCallsWhenOnlyControlPlaneConnectionIsLost) {
   ProxyOptions options;
   options.suspect_ping_timeout = absl::Seconds(30);
   StartCall(kWritePath, kClusterMode, options);
   proxy_->MarkUnreachable(picked_listener_->address(),
                           {first_listener_.address(), second_listener_.address()});
-  ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return backend_->pings() == 1; }));
+  ASSERT_TRUE(
+      RunUntil({client_.get(), backend_.get()}, [&] { return backend_->ping_count() == 1; }));
   SyncWithProxy(*proxy_);
   proxy_->Advance(absl::Seconds(31));
   SyncWithProxy(*proxy_);

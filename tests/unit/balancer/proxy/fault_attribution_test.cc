@@ -1,4 +1,5 @@
-// Tests that client behavior never counts as a backend failure or inflates a backend's latency.
+// Tests that client behavior never counts as a backend failure and never inflates a backend's
+// measured latency.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -13,7 +14,7 @@ namespace {
 
 class FaultAttributionTest : public ::testing::Test {
  protected:
-  // Sends a request and waits until the backend has its headers. Returns the stream's ID.
+  // Sends a request and waits until the backend has received it. Returns the stream ID.
   int32_t Send(const test::Headers& headers, bool end = true) {
     const int32_t id = client_->Request(headers, "x", end);
     client_->Step(0);
@@ -28,8 +29,8 @@ class FaultAttributionTest : public ::testing::Test {
   void AwaitIdle() {
     ASSERT_TRUE(Run([&] { return proxy_->counters().calls.open == 0; }));
   }
-  void Advance(absl::Duration time) {
-    proxy_.Advance(time);
+  void Advance(absl::Duration duration) {
+    proxy_.Advance(duration);
     ASSERT_TRUE(test::SyncWithServer(*client_));
   }
 
@@ -65,18 +66,18 @@ TEST_F(FaultAttributionTest, IgnoresHttpErrorsCausedByRequest) {
   EXPECT_FALSE(HasReadLatency());
 }
 
-TEST_F(FaultAttributionTest, IgnoresResetsOfSlowReaders) {
-  for (const uint32_t code : {NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM}) {
+TEST_F(FaultAttributionTest, IgnoresResetsCausedBySlowReaders) {
+  for (const uint32_t reset_code : {NGHTTP2_CANCEL, NGHTTP2_ENHANCE_YOUR_CALM}) {
     const int32_t id = Send(GrpcRequest(kReadPath));
     backend_->Respond(id, GrpcResponse(), /*end=*/false);
     ASSERT_TRUE(Run([&] { return client_->stream(id).has_headers; }));
-    backend_->Reset(id, code);
+    backend_->Reset(id, reset_code);
     AwaitIdle();
   }
   EXPECT_EQ(stats().failures_total.load(), 0u);
 }
 
-TEST_F(FaultAttributionTest, IncompleteRequestCountsAsNeitherLatencyNorTimeout) {
+TEST_F(FaultAttributionTest, IncompleteRequestAffectsNeitherLatencyNorFailureCount) {
   for (int i = 0; i < 6; ++i) {
     const int32_t id = Send(GrpcRequest(kReadPath, {{"grpc-timeout", "2S"}}), /*end=*/false);
     EXPECT_EQ(stats().ForClass(MethodClass::kRead).awaiting_response.Sum(), 0u);

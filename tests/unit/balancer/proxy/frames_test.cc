@@ -52,17 +52,18 @@ TEST_F(FramesTest, ForwardsRequestHeadersUnchanged) {
   client_->Request(headers, "body");
   AwaitRequest(1);
   EXPECT_EQ(backend_->stream(1).Header("grpc-timeout").back(), 'u');
-  test::Headers actual = backend_->stream(1).headers;
-  std::erase_if(actual, [](const auto& header) { return header.first == "grpc-timeout"; });
-  test::Headers expected = headers;
-  std::erase_if(expected, [](const auto& header) { return header.first == "grpc-timeout"; });
-  EXPECT_EQ(actual, expected);
+  test::Headers actual_headers = backend_->stream(1).headers;
+  std::erase_if(actual_headers, [](const auto& header) { return header.first == "grpc-timeout"; });
+  test::Headers expected_headers = headers;
+  std::erase_if(expected_headers,
+                [](const auto& header) { return header.first == "grpc-timeout"; });
+  EXPECT_EQ(actual_headers, expected_headers);
   ASSERT_TRUE(Run([&] { return backend_->stream(1).ended; }));
   EXPECT_EQ(backend_->stream(1).data, "body");
 }
 
-// Version 3.5.0 of etcd's Go client sends the first :authority value below. Other clients also send
-// unusual values.
+// Some clients send unusual :authority values. For example, version 3.5.0 of etcd's Go client sends
+// the first value below.
 TEST_F(FramesTest, ForwardsAnyAuthorityUnchanged) {
   Connect();
   int32_t id = 1;
@@ -158,7 +159,7 @@ TEST_F(FramesTest, RequestTrailersAreForwarded) {
   EXPECT_EQ(backend_->stream(1).Trailer("x-checksum"), "7");
 }
 
-TEST_F(FramesTest, EarlyResponseResetsRequestWithoutError) {
+TEST_F(FramesTest, ForwardsNoErrorResetAfterEarlyResponse) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"), "part", /*end=*/false);
   AwaitRequest(1);
@@ -189,7 +190,7 @@ TEST_F(FramesTest, ForwardsResetsInBothDirections) {
 }
 
 // A backend sends PROTOCOL_ERROR when, for example, it considers the :authority invalid.
-TEST_F(FramesTest, MalformedRequestIsNotBackendFailure) {
+TEST_F(FramesTest, MalformedRequestDoesNotCountAsBackendFailure) {
   Connect();
   client_->Request(GrpcRequest("/a.B/C"));
   client_->Request(GrpcRequest("/a.B/C"));
@@ -202,7 +203,8 @@ TEST_F(FramesTest, MalformedRequestIsNotBackendFailure) {
   EXPECT_EQ(proxy_->stats(listener_.address()).failures_total.load(), 1u);
 }
 
-// Some clients cancel with NO_ERROR. That is not a normal close while the response is incomplete.
+// Some clients cancel a call by resetting its stream with NO_ERROR. If the response is still
+// incomplete, the proxy must treat such a reset as a cancellation.
 TEST_F(FramesTest, NoErrorResetCancelsIncompleteResponse) {
   Connect();
   client_->Request(GrpcRequest("/a.B/Watch"), "x");
@@ -265,7 +267,8 @@ TEST_F(FramesTest, RejectsOversizedRequestHeaders) {
   EXPECT_EQ((*proxy_)->counters().calls.rejections_total, 1u);
 }
 
-// A stalled reader consumes only its own flow control windows and does not block other streams.
+// A client that stops reading a stream exhausts the flow control windows of that stream only, so
+// other streams keep working.
 TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
   Connect({}, {.auto_window_update = false});
   constexpr size_t kBodyBytes = 10 << 20;
@@ -296,7 +299,8 @@ TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
 
 TEST_F(FramesTest, SlowReadersDoNotStallBackendConnection) {
   Connect({.connection_buffer_bytes = 256 << 10}, {.auto_window_update = false});
-  // Sixteen streams hold 1 MiB, four times the connection's window.
+  // Together, the sixteen streams have 1 MiB of unread responses. This is four times the flow
+  // control window of the backend connection.
   for (int i = 0; i < 16; ++i) client_->Request(GrpcRequest("/a.B/Slow"));
   AwaitRequest(31);
   for (int32_t id = 1; id <= 31; id += 2) {
@@ -342,8 +346,8 @@ TEST_F(FramesTest, BoundsBufferedBytesPerClient) {
     for (int32_t id = 1; id < 2 * kCalls; id += 2) sum += client_->bytes_unsent(id);
     return sum;
   };
-  // The proxy accepts 4 MiB (early_release_bytes), one connection window, and the bytes that fit
-  // into the backend's connection window.
+  // The proxy buffers up to 4 MiB (early_release_bytes) plus one connection-level flow control
+  // window. It also forwards as many bytes as the backend's connection-level window allows.
   constexpr size_t kMaxAcceptedBytes = (4 << 20) + (64 << 10) + 65'535;
   constexpr size_t kTotalBytes = kCalls * (64 << 10);
   ASSERT_TRUE(Run([&] { return unsent_bytes() <= kTotalBytes - (4 << 20); }));
@@ -366,11 +370,11 @@ TEST_F(FramesTest, SlowBackendAppliesBackpressure) {
   }
   EXPECT_GT(client_->bytes_unsent(1), kBodyBytes - 65'535 - (64 << 10) - 1);
   // Once the backend starts reading, it receives the whole body.
-  size_t consumed = 0;
+  size_t consumed_bytes = 0;
   ASSERT_TRUE(Run([&] {
     const size_t size = backend_->stream(1).data.size();
-    backend_->Consume(1, size - consumed);
-    consumed = size;
+    backend_->Consume(1, size - consumed_bytes);
+    consumed_bytes = size;
     return backend_->stream(1).ended;
   }));
   EXPECT_EQ(backend_->stream(1).data.size(), kBodyBytes);

@@ -36,21 +36,21 @@ TEST(GrpcSemanticsTest, ForwardsMetadataUnchanged) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
-  const std::string binary("\x00\xff\x80 raw", 8);
+  const std::string binary_value("\x00\xff\x80 raw", 8);
   grpc::ClientContext context;
   context.AddMetadata("x-text", "some text, with = signs");
-  context.AddMetadata("x-data-bin", binary);
+  context.AddMetadata("x-data-bin", binary_value);
   std::string response;
   ASSERT_TRUE(client.Unary("/test.Echo/Unary", "", &response, &context).ok());
-  const auto initial = context.GetServerInitialMetadata();
-  const auto trailing = context.GetServerTrailingMetadata();
-  for (const auto* metadata : {&initial, &trailing}) {
+  const auto initial_metadata = context.GetServerInitialMetadata();
+  const auto trailing_metadata = context.GetServerTrailingMetadata();
+  for (const auto* metadata : {&initial_metadata, &trailing_metadata}) {
     const auto text = metadata->find("echo-x-text");
     ASSERT_NE(text, metadata->end());
     EXPECT_EQ(std::string(text->second.data(), text->second.size()), "some text, with = signs");
     const auto data = metadata->find("echo-x-data-bin");
     ASSERT_NE(data, metadata->end());
-    EXPECT_EQ(std::string(data->second.data(), data->second.size()), binary);
+    EXPECT_EQ(std::string(data->second.data(), data->second.size()), binary_value);
   }
 }
 
@@ -96,7 +96,7 @@ TEST(GrpcSemanticsTest, ClientStreaming) {
   EXPECT_TRUE(chat.Finish().ok());
 }
 
-TEST(GrpcSemanticsTest, BidiPingPong) {
+TEST(GrpcSemanticsTest, BidirectionalStreaming) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
@@ -112,7 +112,7 @@ TEST(GrpcSemanticsTest, BidiPingPong) {
   EXPECT_TRUE(chat.Finish().ok());
 }
 
-TEST(GrpcSemanticsTest, LargeMessagesBothWays) {
+TEST(GrpcSemanticsTest, ForwardsLargeMessagesInBothDirections) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
@@ -135,7 +135,7 @@ TEST(GrpcSemanticsTest, PropagatesCancellation) {
     chat.context().TryCancel();
     EXPECT_EQ(chat.Finish().error_code(), grpc::StatusCode::CANCELLED);
   }
-  EXPECT_TRUE(server.cancelled_calls().Await(1));
+  EXPECT_TRUE(server.canceled_calls().Await(1));
   SyncWithProxy(proxy);
   EXPECT_EQ(proxy.stats(server.address()).in_flight(), 0u);
   EXPECT_EQ(proxy.stats(server.address()).failures_total.load(), 0u);
@@ -150,21 +150,21 @@ TEST(GrpcSemanticsTest, DeadlineEndsCallOnBothSides) {
   std::string response;
   EXPECT_EQ(client.Unary("/test.Echo/Hang", "x", &response, &context).error_code(),
             grpc::StatusCode::DEADLINE_EXCEEDED);
-  EXPECT_TRUE(server.cancelled_calls().Await(1));
+  EXPECT_TRUE(server.canceled_calls().Await(1));
 }
 
-TEST(GrpcSemanticsTest, SpreadsCallsOfOneConnectionAcrossBackends) {
-  EchoServer a;
-  EchoServer b;
-  TestProxy proxy({a.address(), b.address()});
+TEST(GrpcSemanticsTest, SpreadsCallsFromOneConnectionAcrossBackends) {
+  EchoServer server_a;
+  EchoServer server_b;
+  TestProxy proxy({server_a.address(), server_b.address()});
   EchoClient client(proxy.port());
   std::string response;
   for (int i = 0; i < 20; ++i) ASSERT_TRUE(client.Unary("/test.Echo/Unary", "x", &response).ok());
-  EXPECT_EQ(a.calls().value(), 10u);
-  EXPECT_EQ(b.calls().value(), 10u);
+  EXPECT_EQ(server_a.calls().value(), 10u);
+  EXPECT_EQ(server_b.calls().value(), 10u);
 }
 
-TEST(GrpcSemanticsTest, HandlesThousandConcurrentStreams) {
+TEST(GrpcSemanticsTest, HandlesOneThousandConcurrentStreams) {
   EchoServer server;
   TestProxy proxy({server.address()});
   EchoClient client(proxy.port());
@@ -188,12 +188,12 @@ TEST(GrpcSemanticsTest, HandlesThousandConcurrentStreams) {
   EXPECT_EQ(proxy->counters().calls.open, 0u);
 }
 
-TEST(GrpcSemanticsTest, ViewSwapUnderLoadLosesNoCall) {
-  EchoServer a;
-  EchoServer b;
-  TestProxy proxy({a.address()}, {.threads = 2});
+TEST(GrpcSemanticsTest, NoCallFailsWhenBackendsChangeUnderLoad) {
+  EchoServer server_a;
+  EchoServer server_b;
+  TestProxy proxy({server_a.address()}, {.threads = 2});
   std::atomic<bool> stop{false};
-  std::atomic<int> failures{0};
+  std::atomic<int> failure_count{0};
   testing::EventCount calls;
   std::vector<std::thread> threads;
   for (int i = 0; i < 4; ++i) {
@@ -202,30 +202,30 @@ TEST(GrpcSemanticsTest, ViewSwapUnderLoadLosesNoCall) {
       std::string response;
       while (!stop) {
         calls.Add();
-        if (!client.Unary("/test.Echo/Unary", "x", &response).ok()) ++failures;
+        if (!client.Unary("/test.Echo/Unary", "x", &response).ok()) ++failure_count;
       }
     });
   }
   for (int i = 0; i < 50; ++i) {
-    const uint64_t previous_calls = calls.value();
-    ASSERT_TRUE(calls.Await(previous_calls + 11));
-    if (i % 3 == 0) proxy.SetBackends({a.address()});
-    if (i % 3 == 1) proxy.SetBackends({b.address()});
-    if (i % 3 == 2) proxy.SetBackends({a.address(), b.address()});
+    const uint64_t previous_call_count = calls.value();
+    ASSERT_TRUE(calls.Await(previous_call_count + 11));
+    if (i % 3 == 0) proxy.SetBackends({server_a.address()});
+    if (i % 3 == 1) proxy.SetBackends({server_b.address()});
+    if (i % 3 == 2) proxy.SetBackends({server_a.address(), server_b.address()});
   }
   stop = true;
   for (auto& thread : threads) thread.join();
-  EXPECT_EQ(failures, 0) << "total calls: " << calls.value();
-  EXPECT_GT(a.calls().value(), 0u);
-  EXPECT_GT(b.calls().value(), 0u);
+  EXPECT_EQ(failure_count, 0) << "total calls: " << calls.value();
+  EXPECT_GT(server_a.calls().value(), 0u);
+  EXPECT_GT(server_b.calls().value(), 0u);
 }
 
-TEST(GrpcSemanticsTest, GracefulBackendShutdownLosesNoCall) {
-  auto a = std::make_unique<EchoServer>();
-  EchoServer b;
-  TestProxy proxy({a->address(), b.address()});
+TEST(GrpcSemanticsTest, NoCallFailsDuringGracefulBackendShutdown) {
+  auto server_a = std::make_unique<EchoServer>();
+  EchoServer server_b;
+  TestProxy proxy({server_a->address(), server_b.address()});
   std::atomic<bool> stop{false};
-  std::atomic<int> failures{0};
+  std::atomic<int> failure_count{0};
   testing::EventCount calls;
   std::thread load_thread([&] {
     EchoClient client(proxy.port());
@@ -235,18 +235,18 @@ TEST(GrpcSemanticsTest, GracefulBackendShutdownLosesNoCall) {
       const grpc::Status status = client.Unary("/test.Echo/Unary", "x", &response);
       // The gRPC server itself cancels calls that it accepts during shutdown.
       if (!status.ok() && status.error_code() != grpc::StatusCode::CANCELLED) {
-        ++failures;
+        ++failure_count;
         ADD_FAILURE() << status.error_message();
       }
     }
   });
   ASSERT_TRUE(calls.Await(101));
-  a->ShutdownGracefully();
-  const uint64_t previous_calls = calls.value();
-  ASSERT_TRUE(calls.Await(previous_calls + 101));
+  server_a->ShutdownGracefully();
+  const uint64_t previous_call_count = calls.value();
+  ASSERT_TRUE(calls.Await(previous_call_count + 101));
   stop = true;
   load_thread.join();
-  EXPECT_EQ(failures, 0);
+  EXPECT_EQ(failure_count, 0);
 }
 
 }  // namespace

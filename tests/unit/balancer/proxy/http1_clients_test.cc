@@ -18,7 +18,7 @@ using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-std::unique_ptr<RawPeer> Post(const TestProxy& proxy, const std::string& path) {
+std::unique_ptr<RawPeer> ConnectAndPost(const TestProxy& proxy, const std::string& path) {
   auto client = RawPeer::Connect(proxy.port());
   client->parse_frames = false;
   client->WriteRaw("POST " + path +
@@ -30,29 +30,30 @@ std::unique_ptr<RawPeer> Post(const TestProxy& proxy, const std::string& path) {
 TEST(Http1ClientsTest, ForwardsToBackendOverHttp2) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {}, kClusterMode);
-  const auto client = Post(proxy, "/v3/kv/range");
+  const auto client = ConnectAndPost(proxy, "/v3/kv/range");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
-  const auto run = [&](const std::function<bool()>& done) {
+  const auto run_until = [&](const std::function<bool()>& done) {
     return RunUntil({client.get(), backend.get()}, done);
   };
-  ASSERT_TRUE(run([&] { return backend->stream(1).ended; }));
+  ASSERT_TRUE(run_until([&] { return backend->stream(1).ended; }));
   EXPECT_EQ(backend->stream(1).data, "{}");
-  const test::Headers expected = {{":method", "POST"},
-                                  {":scheme", "http"},
-                                  {":path", "/v3/kv/range"},
-                                  {":authority", "a"},
-                                  {"authorization", "token"},
-                                  {"content-length", "2"},
-                                  {"synod-client", backend->stream(1).Header("synod-client")}};
-  EXPECT_EQ(backend->stream(1).headers, expected);
+  const test::Headers expected_headers = {
+      {":method", "POST"},
+      {":scheme", "http"},
+      {":path", "/v3/kv/range"},
+      {":authority", "a"},
+      {"authorization", "token"},
+      {"content-length", "2"},
+      {"synod-client", backend->stream(1).Header("synod-client")}};
+  EXPECT_EQ(backend->stream(1).headers, expected_headers);
 
   backend->Respond(1, {{":status", "200"}, {"content-type", "application/json"}}, /*end=*/false);
   backend->Send(1, "{\"a\":", /*end=*/false);
-  ASSERT_TRUE(run([&] { return client->raw_input().ends_with("{\"a\":\r\n"); }));
+  ASSERT_TRUE(run_until([&] { return client->raw_input().ends_with("{\"a\":\r\n"); }));
   backend->Send(1, "1}", /*end=*/false);
   backend->SendTrailers(1, {{"grpc-status", "0"}});
-  ASSERT_TRUE(run([&] { return client->raw_input().ends_with("0\r\n\r\n"); }));
+  ASSERT_TRUE(run_until([&] { return client->raw_input().ends_with("0\r\n\r\n"); }));
   EXPECT_EQ(
       client->raw_input(),
       "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ntransfer-encoding: chunked\r\n\r\n"
@@ -60,10 +61,10 @@ TEST(Http1ClientsTest, ForwardsToBackendOverHttp2) {
   EXPECT_FALSE(client->closed());
 }
 
-TEST(Http1ClientsTest, RetriesReadOnUnavailableNode) {
+TEST(Http1ClientsTest, RetriesReadWhenNodeIsUnavailable) {
   RawListener listeners[2];
   TestProxy proxy({listeners[0].address(), listeners[1].address()}, {}, kClusterMode);
-  const auto client = Post(proxy, "/v3/kv/range");
+  const auto client = ConnectAndPost(proxy, "/v3/kv/range");
   std::unique_ptr<RawPeer> first_backend = listeners[0].Accept({}, absl::Milliseconds(300));
   RawListener& other_listener = first_backend == nullptr ? listeners[0] : listeners[1];
   if (first_backend == nullptr) first_backend = listeners[1].Accept();
@@ -90,7 +91,7 @@ TEST(Http1ClientsTest, RetriesReadOnUnavailableNode) {
 TEST(Http1ClientsTest, ClientDisconnectCancelsStream) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {}, kClusterMode);
-  const auto client = Post(proxy, "/v3/watch");
+  const auto client = ConnectAndPost(proxy, "/v3/watch");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
@@ -98,10 +99,10 @@ TEST(Http1ClientsTest, ClientDisconnectCancelsStream) {
   EXPECT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).reset_code.has_value(); }));
 }
 
-TEST(Http1ClientsTest, BrokenStreamClosesConnection) {
+TEST(Http1ClientsTest, BackendFailureDuringResponseClosesClientConnection) {
   RawListener listener;
   TestProxy proxy({listener.address()}, {}, kClusterMode);
-  const auto client = Post(proxy, "/v3/watch");
+  const auto client = ConnectAndPost(proxy, "/v3/watch");
   const auto backend = listener.Accept();
   ASSERT_NE(backend, nullptr);
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
@@ -116,10 +117,11 @@ TEST(Http1ClientsTest, BrokenStreamClosesConnection) {
 
 TEST(Http1ClientsTest, RejectsMalformedRequestsWith4xx) {
   TestProxy proxy({}, {}, kClusterMode);
-  std::string many_fields;
-  for (int i = 0; i < 1000; ++i) many_fields += "a: b\r\n";
+  std::string many_header_fields;
+  for (int i = 0; i < 1000; ++i) many_header_fields += "a: b\r\n";
   const std::pair<std::string, const char*> cases[] = {
-      {many_fields, "HTTP/1.1 431 "}, {"content-type: application/grpc\r\n", "HTTP/1.1 415 "}};
+      {many_header_fields, "HTTP/1.1 431 "},
+      {"content-type: application/grpc\r\n", "HTTP/1.1 415 "}};
   for (const auto& [fields, status_line] : cases) {
     const auto client = RawPeer::Connect(proxy.port());
     client->parse_frames = false;
@@ -132,14 +134,14 @@ TEST(Http1ClientsTest, RejectsMalformedRequestsWith4xx) {
 TEST(HttpClientsTest, OversizedHeadersErrorMatchesClientProtocol) {
   TestProxy proxy({}, {}, kClusterMode);
   const auto client = RawPeer::Connect(proxy.port());
-  for (const auto& [type, status] :
+  for (const auto& [content_type, status] :
        {std::pair("application/json", "431"), std::pair("application/grpc", "200")}) {
     const int32_t id = client->Request({{":method", "POST"},
                                         {":scheme", "http"},
                                         {":path", "/a.B/C"},
                                         {":authority", "a"},
                                         {"cookie", std::string(20'000, 'c')},
-                                        {"content-type", type}});
+                                        {"content-type", content_type}});
     ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
     EXPECT_EQ(client->stream(id).Header(":status"), status);
   }
@@ -147,7 +149,7 @@ TEST(HttpClientsTest, OversizedHeadersErrorMatchesClientProtocol) {
 
 TEST(Http1ClientsTest, ReturnsProxyErrorsAsJson) {
   TestProxy proxy({}, {}, kClusterMode);
-  const auto client = Post(proxy, "/v3/kv/put");
+  const auto client = ConnectAndPost(proxy, "/v3/kv/put");
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->raw_input().ends_with("}"); }));
   EXPECT_THAT(client->raw_input(), StartsWith("HTTP/1.1 503 Service Unavailable\r\n"));
   EXPECT_THAT(client->raw_input(), HasSubstr("{\"error\":\"synod-balancer: "));

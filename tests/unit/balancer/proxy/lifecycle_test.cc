@@ -46,10 +46,10 @@ TEST(StartTest, RejectsInvalidAddresses) {
   }
 }
 
-// Drain() blocks, so it runs on a separate thread.
+// Drains the proxy while a call is in flight. Drain() blocks, so it runs on a separate thread.
 class DrainTest : public ::testing::Test {
  protected:
-  void StartCall(absl::Duration drain_timeout) {
+  void StartCallAndDrain(absl::Duration drain_timeout) {
     ProxyOptions options;
     options.drain_timeout = drain_timeout;
     proxy_ = std::make_unique<TestProxy>(std::vector{listener_.address()}, std::move(options));
@@ -60,8 +60,8 @@ class DrainTest : public ::testing::Test {
     ASSERT_TRUE(
         RunUntil({client_.get(), backend_.get()}, [&] { return backend_->stream(1).ended; }));
     drain_thread_ = std::thread([this] { (*proxy_)->Drain(); });
-    ASSERT_TRUE(RunUntil({client_.get()}, [&] { return client_->goaways() == 2; }));
-    EXPECT_EQ(client_->goaway_last_id(), 1);
+    ASSERT_TRUE(RunUntil({client_.get()}, [&] { return client_->goaway_count() == 2; }));
+    EXPECT_EQ(client_->goaway_last_stream_id(), 1);
     EXPECT_EQ(client_->goaway_code(), NGHTTP2_NO_ERROR);
   }
 
@@ -73,7 +73,7 @@ class DrainTest : public ::testing::Test {
 };
 
 TEST_F(DrainTest, FinishesInFlightCalls) {
-  StartCall(absl::Seconds(30));
+  StartCallAndDrain(absl::Seconds(30));
   backend_->Respond(1, GrpcResponse(), /*end=*/false);
   backend_->Send(1, "response", /*end=*/true);
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->closed(); }));
@@ -83,7 +83,7 @@ TEST_F(DrainTest, FinishesInFlightCalls) {
 }
 
 TEST_F(DrainTest, AbortsCallsAfterTimeout) {
-  StartCall(absl::Milliseconds(100));
+  StartCallAndDrain(absl::Milliseconds(100));
   ASSERT_TRUE(RunUntil({client_.get(), backend_.get()}, [&] { return client_->closed(); }));
   drain_thread_.join();
   EXPECT_EQ(client_->stream(1).Header("grpc-status"), "14");

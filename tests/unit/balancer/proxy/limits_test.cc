@@ -20,29 +20,29 @@ using test::SyncWithServer;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-const absl::Duration kBeyondHeaderTimeout = ProxyOptions().header_timeout + absl::Seconds(1);
+const absl::Duration kLongerThanHeaderTimeout = ProxyOptions().header_timeout + absl::Seconds(1);
 
 TEST(LimitsTest, PingFloodClosesConnection) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
-  for (int i = 0; i < 20'000 && client->goaways() == 0 && !client->closed(); ++i) {
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->has_received_settings(); }));
+  for (int i = 0; i < 20'000 && client->goaway_count() == 0 && !client->closed(); ++i) {
     client->SendPing();
     if (i % 100 == 0) client->Step(0);
   }
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->goaways() > 0; }));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->goaway_count() > 0; }));
   EXPECT_EQ(client->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
   EXPECT_THAT(client->goaway_debug_data(), HasSubstr("PING"));
 }
 
-TEST(LimitsTest, AcksKeepalivePingsWithoutCalls) {
+TEST(LimitsTest, AcksKeepalivePingsOnIdleConnection) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   for (int i = 1; i <= 100; ++i) {
     client->SendPing();
-    ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->ping_acks() == i; }));
+    ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->ping_ack_count() == i; }));
   }
-  EXPECT_EQ(client->goaways(), 0);
+  EXPECT_EQ(client->goaway_count(), 0);
 }
 
 TEST(LimitsTest, IncompletePrefaceTimesOut) {
@@ -51,7 +51,7 @@ TEST(LimitsTest, IncompletePrefaceTimesOut) {
   client->parse_frames = false;
   client->WriteRaw("PRI * HTTP/2.0\r\n\r\nS");
   SyncWithProxy(proxy);
-  proxy.Advance(kBeyondHeaderTimeout);
+  proxy.Advance(kLongerThanHeaderTimeout);
   SyncWithProxy(proxy);
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
   const auto probe = SyncWithProxy(proxy);
@@ -62,11 +62,11 @@ TEST(LimitsTest, IncompleteHeadersTimeOut) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(SyncWithServer(*client));
-  // Send HEADERS on stream 1 with one indexed field and without END_HEADERS. No CONTINUATION
-  // follows.
+  // Send a HEADERS frame on stream 1 that has one indexed field and lacks the END_HEADERS flag. The
+  // required CONTINUATION frame is never sent.
   client->WriteRaw(absl::string_view("\x00\x00\x01\x01\x00\x00\x00\x00\x01\x83", 10));
   SyncWithProxy(proxy);
-  proxy.Advance(kBeyondHeaderTimeout);
+  proxy.Advance(kLongerThanHeaderTimeout);
   SyncWithProxy(proxy);
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
 }
@@ -91,12 +91,12 @@ TEST(LimitsTest, MalformedRequestResetsOnlyItsStream) {
         RunUntil({client.get()}, [&] { return client->stream(id).reset_code.has_value(); }));
     EXPECT_EQ(client->stream(id).reset_code, NGHTTP2_PROTOCOL_ERROR) << id;
   }
-  const int32_t valid_id =
+  const int32_t valid_stream_id =
       client->Request(GrpcRequest("/a.B/C", {{"content-length", "4"}}), "body");
   ASSERT_TRUE(SyncWithServer(*client));
-  EXPECT_FALSE(client->stream(valid_id).closed);
+  EXPECT_FALSE(client->stream(valid_stream_id).closed);
   EXPECT_EQ(proxy->counters().calls.open, 1u) << "only the valid request must remain open";
-  proxy.Advance(kBeyondHeaderTimeout);
+  proxy.Advance(kLongerThanHeaderTimeout);
   EXPECT_TRUE(SyncWithServer(*client));
 }
 
@@ -105,7 +105,7 @@ TEST(LimitsTest, IdleConnectionOutlivesHeaderTimeout) {
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(SyncWithServer(*client));
   for (int i = 0; i < 3; ++i) {
-    proxy.Advance(kBeyondHeaderTimeout);
+    proxy.Advance(kLongerThanHeaderTimeout);
     EXPECT_TRUE(SyncWithServer(*client));
   }
 }
@@ -116,7 +116,7 @@ TEST(LimitsTest, Http1NotFoundResponseMentionsGrpc) {
   client->parse_frames = false;
   client->WriteRaw("GET / HTTP/1.1\r\nhost: a\r\nconnection: close\r\n\r\n");
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  // Any byte before the status line makes curl fail with "Received HTTP/0.9".
+  // The response must start with the status line. Otherwise, curl fails with "Received HTTP/0.9".
   EXPECT_THAT(client->raw_input(), StartsWith("HTTP/1.1 404"));
   EXPECT_THAT(client->raw_input(), HasSubstr("gRPC"));
 }
@@ -136,14 +136,14 @@ class UnreadResponsesTest : public ::testing::Test {
       backend_->Respond(id, GrpcResponse(), /*end=*/false);
       backend_->Send(id, std::string(size_t{128} << 10, 'a'), /*end=*/true);
     }
-    // The client accepts one flow control window of data for the whole connection. The proxy
-    // buffers one window of data per call.
+    // Wait until the proxy's buffers are full. The client accepts only one flow control window of
+    // data for the whole connection, and the proxy buffers one window of data per call.
     ASSERT_TRUE(Run([&] { return backend_->bytes_unsent(last_stream_id_) <= size_t{64} << 10; }));
     SyncWithProxy(proxy_);
   }
 
-  void AdvanceTime(absl::Duration time) {
-    proxy_.Advance(time);
+  void AdvanceTime(absl::Duration duration) {
+    proxy_.Advance(duration);
     SyncWithProxy(proxy_);
     client_->Step(0);
   }
@@ -159,7 +159,7 @@ class UnreadResponsesTest : public ::testing::Test {
   int32_t last_stream_id_ = 0;
 };
 
-TEST_F(UnreadResponsesTest, ResetAfterStallTimeout) {
+TEST_F(UnreadResponsesTest, ResetsStreamsAfterStallTimeout) {
   SendResponses(2);
   AdvanceTime(absl::Seconds(15));
   EXPECT_EQ(proxy_->counters().calls.open, 2u);
@@ -169,8 +169,9 @@ TEST_F(UnreadResponsesTest, ResetAfterStallTimeout) {
   ASSERT_TRUE(Run([&] { return proxy_->counters().calls.open == 0; }));
 }
 
-// Otherwise, a few clients that do not read could make the proxy buffer hundreds of megabytes.
-TEST_F(UnreadResponsesTest, ResetSoonerUnderMemoryPressure) {
+// The proxy resets stalled streams sooner when it is buffering a lot of unread data. Otherwise, a
+// few clients that do not read could make it buffer hundreds of megabytes.
+TEST_F(UnreadResponsesTest, ResetsStreamsSoonerUnderMemoryPressure) {
   SendResponses(600);
   AdvanceTime(absl::Seconds(11));
   EXPECT_TRUE(Run([&] { return proxy_->counters().calls.open <= 512; }));
@@ -183,33 +184,36 @@ TEST(LimitsTest, RejectsConnectionsOverLimit) {
   ASSERT_TRUE(SyncWithServer(*first_client) && SyncWithServer(*second_client));
   ASSERT_EQ(proxy->counters().connections.open, 2u);
   auto third_client = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(RunUntil({third_client.get()}, [&] { return third_client->goaways() == 1; }));
+  ASSERT_TRUE(RunUntil({third_client.get()}, [&] { return third_client->goaway_count() == 1; }));
   EXPECT_EQ(third_client->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
   EXPECT_THAT(third_client->goaway_debug_data(), HasSubstr("(limit 2,"));
   EXPECT_EQ(proxy->counters().connections.rejected_total, 1u);
-  auto curl = RawPeer::Connect(proxy.port());
-  curl->parse_frames = false;
-  curl->WriteRaw("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
-  ASSERT_TRUE(RunUntil({curl.get()}, [&] { return curl->closed(); }));
-  EXPECT_THAT(curl->raw_input(), ::testing::StartsWith("HTTP/1.0 503 "));
-  EXPECT_THAT(curl->raw_input(), HasSubstr("(limit 2,"));
+  auto http1_client = RawPeer::Connect(proxy.port());
+  http1_client->parse_frames = false;
+  http1_client->WriteRaw("GET /health HTTP/1.1\r\nHost: a\r\n\r\n");
+  ASSERT_TRUE(RunUntil({http1_client.get()}, [&] { return http1_client->closed(); }));
+  EXPECT_THAT(http1_client->raw_input(), ::testing::StartsWith("HTTP/1.0 503 "));
+  EXPECT_THAT(http1_client->raw_input(), HasSubstr("(limit 2,"));
   first_client->Close();
   ASSERT_TRUE(SyncWithServer(*second_client));
   ASSERT_EQ(proxy->counters().connections.open, 1u);
   auto fourth_client = RawPeer::Connect(proxy.port());
   fourth_client->SendPing();
-  EXPECT_TRUE(RunUntil({fourth_client.get()}, [&] { return fourth_client->ping_acks() == 1; }));
+  EXPECT_TRUE(
+      RunUntil({fourth_client.get()}, [&] { return fourth_client->ping_ack_count() == 1; }));
 }
 
-TEST(LimitsTest, ReservesTenthOfConnectionsForOtherHosts) {
+TEST(LimitsTest, ReservesTenPercentOfConnectionsForOtherHosts) {
   TestProxy proxy(kUnusedBackends, {.max_client_connections = 10});
   std::vector<std::unique_ptr<RawPeer>> clients;
-  const auto try_connect = [&](uint8_t host) {
+  const auto try_connect = [&](uint8_t host_octet) {
     RawPeer* client =
-        clients.emplace_back(RawPeer::Connect(proxy.port(), {.source_host_octet = host})).get();
+        clients.emplace_back(RawPeer::Connect(proxy.port(), {.source_host_octet = host_octet}))
+            .get();
     client->SendPing();
-    EXPECT_TRUE(RunUntil({client}, [&] { return client->ping_acks() + client->goaways() > 0; }));
-    return client->goaways() == 0;
+    EXPECT_TRUE(
+        RunUntil({client}, [&] { return client->ping_ack_count() + client->goaway_count() > 0; }));
+    return client->goaway_count() == 0;
   };
   for (int i = 0; i < 9; ++i) ASSERT_TRUE(try_connect(1)) << i;
   EXPECT_FALSE(try_connect(1));

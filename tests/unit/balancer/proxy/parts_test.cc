@@ -18,23 +18,23 @@
 namespace synod::balancer {
 namespace {
 
-TEST(ByteQueueTest, MatchesStringModel) {
+TEST(ByteQueueTest, BehavesLikeStringUnderRandomOperations) {
   for (uint64_t seed = 1; seed <= 20; ++seed) {
     Random random(seed);
     ByteQueue queue;
-    std::string text;
+    std::string expected_bytes;
     for (int step = 0; step < 500; ++step) {
-      if (text.size() < 200'000 && random.Chance(0.5)) {
+      if (expected_bytes.size() < 200'000 && random.Chance(0.5)) {
         const std::string bytes(random.Below(random.Chance(0.2) ? 40'000 : 100),
                                 static_cast<char>('a' + step % 26));
         queue.Append(bytes);
-        text += bytes;
+        expected_bytes += bytes;
       } else {
-        const size_t n = random.Below(text.size() + 1);
-        queue.Consume(n);
-        text.erase(0, n);
+        const size_t num_bytes = random.Below(expected_bytes.size() + 1);
+        queue.Consume(num_bytes);
+        expected_bytes.erase(0, num_bytes);
       }
-      ASSERT_EQ(queue.bytes(), text) << "seed " << seed;
+      ASSERT_EQ(queue.bytes(), expected_bytes) << "seed " << seed;
     }
   }
 }
@@ -62,7 +62,7 @@ TEST(GrpcTimeoutTest, ParsesOnlyValidUnits) {
   }
 }
 
-TEST(GrpcTimeoutTest, FormatsFinestUnitThatFits) {
+TEST(GrpcTimeoutTest, FormatsWithSmallestUnitThatFits) {
   EXPECT_EQ(FormatGrpcTimeout(absl::Nanoseconds(99'999'999)), "99999999n");
   EXPECT_EQ(FormatGrpcTimeout(absl::Nanoseconds(100'000'000)), "100000u");
   EXPECT_EQ(FormatGrpcTimeout(absl::Seconds(5)), "5000000u");
@@ -134,10 +134,12 @@ TEST(HeaderListTest, KeepsOrderAndReplacesFirstMatch) {
   EXPECT_EQ(headers.Get("a"), "a longer value");
   EXPECT_EQ(headers.Get("b"), "");
   EXPECT_EQ(headers.Get("c").data(), nullptr);
-  const auto nv = headers.ToNv();
-  ASSERT_EQ(nv.size(), 3u);
-  EXPECT_EQ(absl::string_view(reinterpret_cast<const char*>(nv[2].value), nv[2].valuelen), "2");
-  EXPECT_EQ(nv[2].flags, NGHTTP2_NV_FLAG_NO_INDEX);
+  const auto name_value_pairs = headers.ToNv();
+  ASSERT_EQ(name_value_pairs.size(), 3u);
+  EXPECT_EQ(absl::string_view(reinterpret_cast<const char*>(name_value_pairs[2].value),
+                              name_value_pairs[2].valuelen),
+            "2");
+  EXPECT_EQ(name_value_pairs[2].flags, NGHTTP2_NV_FLAG_NO_INDEX);
 }
 
 TEST(TokenBucketTest, AllowsBurstThenSteadyRate) {
@@ -151,7 +153,7 @@ TEST(TokenBucketTest, AllowsBurstThenSteadyRate) {
   EXPECT_TRUE(bucket.Take(absl::Seconds(101)));
 }
 
-TEST(EventLoopTest, RunsTimersInOrderAndPostedTasks) {
+TEST(EventLoopTest, RunsPostedTasksAndFiresTimersInOrder) {
   const SystemClock clock;
   EventLoop loop(&clock);
   std::vector<int> order;

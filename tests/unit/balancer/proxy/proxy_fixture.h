@@ -22,7 +22,7 @@ inline constexpr bool kClusterMode = false;  // Passed as `generic` to enable et
 inline constexpr char kReadPath[] = "/etcdserverpb.KV/Range";
 inline constexpr char kWritePath[] = "/etcdserverpb.KV/Put";
 
-// Placeholder for tests whose calls never reach a backend.
+// Backend list for tests whose calls never reach a backend.
 inline const std::vector<std::string> kUnusedBackends = {"127.0.0.1:1"};
 
 class TestProxy {
@@ -50,7 +50,8 @@ class TestProxy {
     proxy_->SetView(std::move(view));
   }
 
-  // Publishes a view in which the control plane has lost its connection to `unreachable_address`.
+  // Sets the backends to `addresses` and tells the proxy that the control plane has lost its
+  // connection to `unreachable_address`.
   void MarkUnreachable(const std::string& unreachable_address, std::vector<std::string> addresses) {
     auto view = MakeView(std::move(addresses), /*generic=*/false);
     for (Backend& backend : view->backends) {
@@ -65,7 +66,8 @@ class TestProxy {
     return *stats;
   }
 
-  // Advances the clock. The worker sees the new time on its next event loop iteration.
+  // Advances the clock. The proxy's worker thread sees the new time on its next event loop
+  // iteration.
   void Advance(absl::Duration step) { clock_.Advance(step); }
 
   void Stop() { proxy_.reset(); }
@@ -95,22 +97,23 @@ class TestProxy {
   std::unique_ptr<Proxy> proxy_;
 };
 
-// Waits until the proxy's worker has processed all pending events (see SyncWithServer()). Returns
-// the probe connection used for this, which stays open until it is destroyed.
+// Waits until the proxy's worker thread has processed all pending events (see SyncWithServer()).
+// Opens a probe connection for this purpose and returns it. The connection stays open until the
+// caller destroys the result.
 inline std::unique_ptr<test::RawPeer> SyncWithProxy(TestProxy& proxy) {
   auto probe = test::RawPeer::Connect(proxy.port());
   SYNOD_CHECK(test::SyncWithServer(*probe)) << "the proxy did not acknowledge a ping";
   return probe;
 }
 
-inline test::Headers GrpcRequest(const std::string& path, test::Headers extra = {}) {
+inline test::Headers GrpcRequest(const std::string& path, test::Headers extra_headers = {}) {
   test::Headers headers = {{":method", "POST"},
                            {":scheme", "http"},
                            {":path", path},
                            {":authority", "proxy.test"},
                            {"content-type", "application/grpc"},
                            {"te", "trailers"}};
-  headers.insert(headers.end(), extra.begin(), extra.end());
+  headers.insert(headers.end(), extra_headers.begin(), extra_headers.end());
   return headers;
 }
 

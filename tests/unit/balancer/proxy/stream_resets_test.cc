@@ -1,4 +1,4 @@
-// Tests the limits on stream resets, both from clients and toward backends.
+// Tests the limits on the stream resets that the proxy accepts from clients and sends to backends.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -26,17 +26,17 @@ TEST(StreamResetsTest, RapidResetClosesConnection) {
   RawListener silent_listener;
   TestProxy proxy({silent_listener.address()}, {.log = log.get()});
   auto client = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
-  for (int i = 0; i < 100'000 && client->goaways() == 0 && !client->closed(); ++i) {
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->has_received_settings(); }));
+  for (int i = 0; i < 100'000 && client->goaway_count() == 0 && !client->closed(); ++i) {
     const int32_t id = client->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
     client->Step(0);  // Flush first. Resetting an unsent stream would just discard it locally.
     client->Reset(id, NGHTTP2_CANCEL);
   }
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->goaways() > 0; }));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->goaway_count() > 0; }));
   EXPECT_EQ(client->goaway_code(), NGHTTP2_ENHANCE_YOUR_CALM);
   EXPECT_THAT(client->goaway_debug_data(), HasSubstr("reset"));
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  EXPECT_EQ(client->goaways(), 1) << "a second GOAWAY would hide the reason";
+  EXPECT_EQ(client->goaway_count(), 1) << "a second GOAWAY would hide the reason in the first one";
   SyncWithProxy(proxy);
   EXPECT_EQ(proxy->counters().calls.open, 0u);
   EXPECT_EQ(proxy->counters().connections.closed_for_abuse_total, 1u);
@@ -51,27 +51,29 @@ TEST(StreamResetsTest, RapidResetClosesConnection) {
 TEST(StreamResetsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   RawListener listener;
   TestProxy proxy({listener.address()});
-  auto bystander = RawPeer::Connect(proxy.port());
-  const int32_t bystander_id = bystander->Request(GrpcRequest("/a.B/C"), "unrelated call");
-  bystander->Step(0);
+  auto unrelated_client = RawPeer::Connect(proxy.port());
+  const int32_t unrelated_stream_id =
+      unrelated_client->Request(GrpcRequest("/a.B/C"), "unrelated call");
+  unrelated_client->Step(0);
   auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
-  // The reset budget refills over time, so more calls get through on a slow machine.
+  // Start and reset calls until no more of them reach the backend. The number of allowed resets is
+  // replenished over time, so more calls get through on a slow machine.
   for (size_t previous_stream_count = 0; previous_stream_count < backend->streams().size();) {
     previous_stream_count = backend->streams().size();
     ASSERT_LT(previous_stream_count, 30'000u)
         << "the connection keeps accepting calls that are reset immediately";
     auto client = RawPeer::Connect(proxy.port());
-    std::vector<int32_t> ids;
-    for (int i = 0; i < 200; ++i) ids.push_back(client->Request(GrpcRequest("/a.B/C"), "x"));
+    std::vector<int32_t> stream_ids;
+    for (int i = 0; i < 200; ++i) stream_ids.push_back(client->Request(GrpcRequest("/a.B/C"), "x"));
     ASSERT_TRUE(SyncWithServer(*client));
-    for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
+    for (const int32_t id : stream_ids) client->Reset(id, NGHTTP2_CANCEL);
     ASSERT_TRUE(SyncWithServer(*client) && SyncWithServer(*backend));
   }
   RespondToAll(*backend, "still there");
-  ASSERT_TRUE(RunUntil({bystander.get(), backend.get()},
-                       [&] { return bystander->stream(bystander_id).ended; }));
-  EXPECT_EQ(bystander->stream(bystander_id).data, "still there");
+  ASSERT_TRUE(RunUntil({unrelated_client.get(), backend.get()},
+                       [&] { return unrelated_client->stream(unrelated_stream_id).ended; }));
+  EXPECT_EQ(unrelated_client->stream(unrelated_stream_id).data, "still there");
 }
 
 TEST(StreamResetsTest, BoundsQueuedResetsForStalledBackend) {
@@ -85,12 +87,13 @@ TEST(StreamResetsTest, BoundsQueuedResetsForStalledBackend) {
   ASSERT_TRUE(RunUntil({stalled_backend.get()}, [&] { return stalled_backend->stream(1).ended; }));
   const auto large_headers = GrpcRequest("/a.B/C", {{"fills-the-socket", std::string(7000, '~')}});
   for (uint64_t calls = 1; calls < 9000;) {
-    std::vector<int32_t> ids;
-    for (; ids.size() < 100; ++calls) ids.push_back(client->Request(large_headers, "x"));
+    std::vector<int32_t> stream_ids;
+    for (; stream_ids.size() < 100; ++calls)
+      stream_ids.push_back(client->Request(large_headers, "x"));
     ASSERT_TRUE(RunUntil({client.get()}, [&] { return proxy->counters().calls.total == calls; }));
     proxy.Advance(absl::Milliseconds(50));  // Avoid triggering rapid-reset detection.
     ASSERT_TRUE(SyncWithServer(*client));
-    for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
+    for (const int32_t id : stream_ids) client->Reset(id, NGHTTP2_CANCEL);
   }
   EXPECT_NE(listener.Accept(), nullptr) << "the proxy must replace the stalled connection";
 }
@@ -106,43 +109,44 @@ TEST(StreamResetsTest, AllowsResetsAfterShortDeadlines) {
       listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   const std::vector<RawPeer*> peers = {client.get(), paused_backend.get()};
   for (int round = 0; round < 200; ++round) {
-    std::vector<int32_t> ids;
+    std::vector<int32_t> stream_ids;
     for (int i = 0; i < 100; ++i) {
-      ids.push_back(client->Request(GrpcRequest("/a.B/C", {{"grpc-timeout", "50m"}}), "x"));
+      stream_ids.push_back(client->Request(GrpcRequest("/a.B/C", {{"grpc-timeout", "50m"}}), "x"));
     }
     ASSERT_TRUE(RunUntil(peers, [&] { return proxy->counters().calls.open == 101; })) << round;
     proxy.Advance(absl::Milliseconds(50));
     ASSERT_TRUE(SyncWithServer(*client));
-    for (const int32_t id : ids) client->Reset(id, NGHTTP2_CANCEL);
+    for (const int32_t id : stream_ids) client->Reset(id, NGHTTP2_CANCEL);
     ASSERT_TRUE(RunUntil(peers, [&] { return proxy->counters().calls.open == 1; })) << round;
   }
-  EXPECT_EQ(client->goaways(), 0);
+  EXPECT_EQ(client->goaway_count(), 0);
   EXPECT_FALSE(client->stream(1).closed);
   EXPECT_GE(proxy.stats(listener.address()).consecutive_failures.load(), 5u)
       << "the timeouts must reach the ejection threshold";
 }
 
-// A server that resumes after a pause receives calls and their cancellations at the same time.
-TEST(StreamResetsTest, AllowsBurstOfCancelsAfterPause) {
+// If the proxy's process is paused and then resumes, it reads many calls together with their
+// cancellations. It must not mistake this burst for a rapid reset attack.
+TEST(StreamResetsTest, AllowsBurstOfCancellationsAfterPause) {
   RawListener silent_listener;
   TestProxy proxy({silent_listener.address()});
   auto client = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->has_received_settings(); }));
   for (int i = 0; i < 5000; ++i) {
     const int32_t id = client->Request(GrpcRequest("/a.B/C"), "x");
     client->Step(0);
     client->Reset(id, NGHTTP2_CANCEL);
   }
   ASSERT_TRUE(SyncWithServer(*client));
-  EXPECT_EQ(client->goaways(), 0);
+  EXPECT_EQ(client->goaway_count(), 0);
 }
 
-// During an outage, many calls reach their deadlines and are cancelled at the same time.
-TEST(StreamResetsTest, AllowsMassCancelOfOlderCalls) {
+// During an outage, many calls reach their deadlines and are canceled at the same time.
+TEST(StreamResetsTest, AllowsCancelingManyOlderCallsAtOnce) {
   RawListener silent_listener;
   TestProxy proxy({silent_listener.address()}, {.max_streams_per_client_connection = 2000});
   auto client = RawPeer::Connect(proxy.port());
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->settings_seen(); }));
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->has_received_settings(); }));
   for (int i = 0; i < 1500; ++i) client->Request(GrpcRequest("/a.B/C"), "x", /*end=*/false);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return proxy->counters().calls.open == 1500; }));
   proxy.Advance(absl::Milliseconds(150));
@@ -150,7 +154,7 @@ TEST(StreamResetsTest, AllowsMassCancelOfOlderCalls) {
   for (int32_t id = 1; id < 3000; id += 2) client->Reset(id, NGHTTP2_CANCEL);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return proxy->counters().calls.open == 0; }));
   ASSERT_TRUE(SyncWithServer(*client));
-  EXPECT_EQ(client->goaways(), 0);
+  EXPECT_EQ(client->goaway_count(), 0);
 }
 
 }  // namespace

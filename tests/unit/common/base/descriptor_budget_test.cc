@@ -5,15 +5,17 @@
 namespace synod {
 namespace {
 
-TEST(DescriptorBudgetTest, SharesSumToLessThanLimit) {
-  for (const size_t limit : {512, 1024, 4096, 65'536, 1 << 20}) {
+TEST(DescriptorBudgetTest, AllocationsSumToLessThanDescriptorLimit) {
+  for (const size_t descriptor_limit : {512, 1024, 4096, 65'536, 1 << 20}) {
     for (const int threads : {1, 2, 16}) {
-      const DescriptorBudget budget = DescriptorBudget::Divide(limit, threads);
-      const size_t connections = budget.client_connections + 2 * budget.control_connections;
-      const size_t rejections = connections / kConnectionsPerRejection;
-      EXPECT_LT(connections + rejections + budget.reserved + 4 * threads, limit) << limit;
-      EXPECT_LT(2 * budget.engine_files, budget.reserved) << limit;
-      EXPECT_GE(budget.control_connections, 30u) << limit;
+      const DescriptorBudget budget = DescriptorBudget::Divide(descriptor_limit, threads);
+      const size_t connection_count = budget.client_connections + 2 * budget.control_connections;
+      const size_t rejection_count = connection_count / kConnectionsPerRejection;
+      EXPECT_LT(connection_count + rejection_count + budget.reserved + 4 * threads,
+                descriptor_limit)
+          << descriptor_limit;
+      EXPECT_LT(2 * budget.engine_files, budget.reserved) << descriptor_limit;
+      EXPECT_GE(budget.control_connections, 30u) << descriptor_limit;
     }
   }
 }

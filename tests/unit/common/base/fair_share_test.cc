@@ -12,75 +12,85 @@
 namespace synod {
 namespace {
 
-// Acquires single units for the clients that `client_for` returns until one is rejected.
+// Acquires one unit at a time until a request is rejected, and returns the number of units
+// acquired. The i-th unit is requested for the client `client_for(i)`.
 template <class ClientFor>
-size_t AcquireAll(FairShare& shares, ClientFor client_for) {
+size_t AcquireUntilRejected(FairShare& fair_share, ClientFor client_for) {
   size_t count = 0;
-  while (shares.Acquire(client_for(count))) ++count;
+  while (fair_share.Acquire(client_for(count))) ++count;
   return count;
 }
 
 TEST(FairShareTest, OneConnectionLeavesQuarterOfCapacityFree) {
-  FairShare shares(1600);
-  EXPECT_EQ(AcquireAll(shares, [](uint64_t) { return ClientId{1, 1}; }), 1200u);
-  EXPECT_EQ(shares.HeldBy({1, 1}), 1200u);
-  EXPECT_EQ(AcquireAll(shares, [](uint64_t) { return ClientId{1, 2}; }), 200u);
+  FairShare fair_share(1600);
+  EXPECT_EQ(AcquireUntilRejected(fair_share, [](uint64_t) { return ClientId{1, 1}; }), 1200u);
+  EXPECT_EQ(fair_share.HeldBy({1, 1}), 1200u);
+  EXPECT_EQ(AcquireUntilRejected(fair_share, [](uint64_t) { return ClientId{1, 2}; }), 200u);
 }
 
 TEST(FairShareTest, OnePrincipalCannotStarveOthers) {
-  FairShare shares(1600);
-  EXPECT_EQ(AcquireAll(shares, [](uint64_t i) { return ClientId{1, i}; }), 1500u);
-  EXPECT_EQ(AcquireAll(shares, [](uint64_t i) { return ClientId{2, i}; }), 50u);
-  EXPECT_TRUE(shares.Acquire({3, 1}));
+  FairShare fair_share(1600);
+  EXPECT_EQ(AcquireUntilRejected(fair_share, [](uint64_t i) { return ClientId{1, i}; }), 1500u);
+  EXPECT_EQ(AcquireUntilRejected(fair_share, [](uint64_t i) { return ClientId{2, i}; }), 50u);
+  EXPECT_TRUE(fair_share.Acquire({3, 1}));
 }
 
-TEST(FairShareTest, ForgedProxyMetadataStaysWithinConnectionShare) {
-  FairShare shares(1600);
-  EXPECT_EQ(AcquireAll(shares, [](uint64_t i) { return ClientId{1, 1, i + 1, i}; }), 1450u);
-  EXPECT_TRUE(shares.Acquire({1, 2}));
+TEST(FairShareTest, ForgedProxyMetadataCannotBypassPerConnectionLimit) {
+  FairShare fair_share(1600);
+  EXPECT_EQ(AcquireUntilRejected(fair_share,
+                                 [](uint64_t i) {
+                                   return ClientId{1, 1, i + 1, i};
+                                 }),
+            1450u);
+  EXPECT_TRUE(fair_share.Acquire({1, 2}));
 }
 
 TEST(FairShareTest, OneProxiedHostCannotStarveOthers) {
-  FairShare shares(1600);
-  EXPECT_EQ(AcquireAll(shares, [](uint64_t i) { return ClientId{1, i % 4, 7, i}; }), 1400u);
-  EXPECT_TRUE(shares.Acquire({1, 0, 8, 1}));
+  FairShare fair_share(1600);
+  EXPECT_EQ(AcquireUntilRejected(fair_share,
+                                 [](uint64_t i) {
+                                   return ClientId{1, i % 4, 7, i};
+                                 }),
+            1400u);
+  EXPECT_TRUE(fair_share.Acquire({1, 0, 8, 1}));
 }
 
-TEST(FairShareTest, ReleaseRestoresShare) {
-  FairShare shares(16);
-  ASSERT_TRUE(shares.Acquire({1, 1}, 16));
-  EXPECT_FALSE(shares.Acquire({2, 1}));
-  shares.Release({1, 1}, 16);
-  EXPECT_EQ(shares.free(), 16u);
-  EXPECT_EQ(shares.HeldBy({1, 1}), 0u);
+TEST(FairShareTest, ReleaseReturnsUnitsToPool) {
+  FairShare fair_share(16);
+  ASSERT_TRUE(fair_share.Acquire({1, 1}, 16));
+  EXPECT_FALSE(fair_share.Acquire({2, 1}));
+  fair_share.Release({1, 1}, 16);
+  EXPECT_EQ(fair_share.free(), 16u);
+  EXPECT_EQ(fair_share.HeldBy({1, 1}), 0u);
 }
 
-// A pool whose only thread is blocked until RunAll().
+// Sets up a pool with a single thread. The thread stays blocked until RunAll() is called, so posted
+// tasks accumulate in the queue.
 class FairPoolTest : public ::testing::Test {
  protected:
   FairPoolTest() {
     pool_->Post({}, [this] {
-      blocked_.Notify();
-      released_.WaitForNotification();
+      thread_blocked_.Notify();
+      thread_released_.WaitForNotification();
     });
-    blocked_.WaitForNotification();
+    thread_blocked_.WaitForNotification();
   }
 
   bool Post(const ClientId& client, char name) {
-    return pool_->Post(client, [this, name] { order_ += name; });
+    return pool_->Post(client, [this, name] { execution_order_ += name; });
   }
 
   // Runs all posted tasks and returns their names in execution order.
   std::string RunAll() {
-    released_.Notify();
+    thread_released_.Notify();
     pool_.reset();
-    return order_;
+    return execution_order_;
   }
 
  private:
-  absl::Notification blocked_;
-  absl::Notification released_;
-  std::string order_;
+  absl::Notification thread_blocked_;
+  absl::Notification thread_released_;
+  std::string execution_order_;
   std::optional<FairPool> pool_{std::in_place, 1, 160};
 };
 
@@ -95,7 +105,7 @@ TEST_F(FairPoolTest, RoundRobinsAcrossPrincipals) {
   EXPECT_EQ(RunAll(), "ababaa");
 }
 
-TEST_F(FairPoolTest, NewConnectionDoesNotWaitForEarlierBurst) {
+TEST_F(FairPoolTest, NewConnectionDoesNotWaitBehindBurstOfEarlierTasks) {
   for (uint64_t connection = 0; connection < 100; ++connection) Post({1, connection}, 'a');
   Post({1, 100}, 'b');
   for (uint64_t connection = 101; connection < 104; ++connection) Post({1, connection}, 'a');

@@ -10,20 +10,21 @@ namespace {
 TEST(MemoryBudgetTest, EachClientLeavesMemoryForOthers) {
   MemoryBudget budget(800);
   std::deque<MemoryShare> calls;
-  const auto acquire_all = [&](ClientId client) {
+  const auto acquire_until_rejected = [&](ClientId client) {
     while (calls.emplace_back(&budget, client).Resize(10)) continue;
     return budget.HeldBy(client);
   };
-  EXPECT_EQ(acquire_all(ClientId{1}), 600u);
-  EXPECT_EQ(budget.shortage_count(), 0u) << "a client at its own limit is not a shortage";
-  EXPECT_EQ(acquire_all(ClientId{2}), 100u);
+  EXPECT_EQ(acquire_until_rejected(ClientId{1}), 600u);
+  EXPECT_EQ(budget.shortage_count(), 0u)
+      << "reaching a client's own limit must not count as a memory shortage";
+  EXPECT_EQ(acquire_until_rejected(ClientId{2}), 100u);
   EXPECT_EQ(budget.shortage_count(), 1u)
       << "the second client is denied memory that the first client holds";
   calls.clear();
-  EXPECT_EQ(acquire_all(ClientId{2}), 600u);
+  EXPECT_EQ(acquire_until_rejected(ClientId{2}), 600u);
 }
 
-TEST(MemoryBudgetTest, LargeCallDoesNotStarveSameClient) {
+TEST(MemoryBudgetTest, LargeCallDoesNotStarveOtherCallsOfSameClient) {
   MemoryBudget budget(192);
   MemoryShare large_call(&budget, ClientId{1});
   EXPECT_TRUE(large_call.Resize(128));

@@ -11,7 +11,7 @@ TEST(RandomTest, SameSeedGivesSameNumbers) {
   for (int i = 0; i < 100; ++i) EXPECT_EQ(a.Next(), b.Next());
 }
 
-TEST(RandomTest, BelowIsUniform) {
+TEST(RandomTest, BelowReturnsUniformlyDistributedValues) {
   Random random(1);
   std::array<int, 5> counts{};
   for (int i = 0; i < 50'000; ++i) ++counts.at(random.Below(5));

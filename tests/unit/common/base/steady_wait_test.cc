@@ -12,7 +12,7 @@ namespace {
 
 constexpr absl::Duration kShortTimeout = absl::Milliseconds(20);
 
-TEST(SteadyCondVarTest, WaitsAtLeastForTimeout) {
+TEST(SteadyCondVarTest, DoesNotTimeOutEarly) {
   const SystemClock clock;
   absl::Mutex mutex;
   SteadyCondVar never_signaled;
@@ -26,20 +26,20 @@ TEST(SteadyCondVarTest, WaitsAtLeastForTimeout) {
 
 TEST(SteadyCondVarTest, AcceptsZeroNegativeAndInfiniteTimeouts) {
   absl::Mutex mutex;
-  SteadyCondVar changed;
+  SteadyCondVar condition;
   for (const absl::Duration timeout : {absl::ZeroDuration(), -absl::InfiniteDuration()}) {
     absl::MutexLock lock(&mutex);
-    EXPECT_TRUE(changed.WaitWithTimeout(&mutex, timeout));
+    EXPECT_TRUE(condition.WaitWithTimeout(&mutex, timeout));
   }
   bool is_signaled = false;
   std::thread signaling_thread([&] {
     absl::MutexLock lock(&mutex);
     is_signaled = true;
-    changed.Signal();
+    condition.Signal();
   });
   {
     absl::MutexLock lock(&mutex);
-    while (!is_signaled) EXPECT_FALSE(changed.WaitWithTimeout(&mutex, absl::InfiniteDuration()));
+    while (!is_signaled) EXPECT_FALSE(condition.WaitWithTimeout(&mutex, absl::InfiniteDuration()));
   }
   signaling_thread.join();
 }

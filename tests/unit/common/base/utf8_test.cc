@@ -8,7 +8,7 @@ namespace synod {
 namespace {
 
 TEST(Utf8Test, AcceptsValidSequences) {
-  const std::string texts[] = {
+  const std::string valid_sequences[] = {
       "",
       "3.6.0",
       std::string("\0", 1),
@@ -23,11 +23,11 @@ TEST(Utf8Test, AcceptsValidSequences) {
       "\xf4\x8f\xbf\xbf",
       "a\xc3\xa4\xe2\x82\xac\xf0\x9f\x98\x80z",
   };
-  for (const std::string& text : texts) EXPECT_TRUE(IsUtf8(text)) << text;
+  for (const std::string& text : valid_sequences) EXPECT_TRUE(IsUtf8(text)) << text;
 }
 
 TEST(Utf8Test, RejectsInvalidSequences) {
-  const std::string invalid[] = {
+  const std::string invalid_sequences[] = {
       "\x80",  // missing lead byte
       "\xff",
       "\xf5\x80\x80\x80",
@@ -45,7 +45,7 @@ TEST(Utf8Test, RejectsInvalidSequences) {
       "\xc3\xc3",
       "ok\xfe",
   };
-  for (const std::string& bytes : invalid) EXPECT_FALSE(IsUtf8(bytes));
+  for (const std::string& bytes : invalid_sequences) EXPECT_FALSE(IsUtf8(bytes));
 }
 
 }  // namespace

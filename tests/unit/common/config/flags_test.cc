@@ -19,12 +19,12 @@ class FlagsTest : public ::testing::Test {
     flags_.Add("name", &name_, "a name");
     flags_.Add("verbose", &verbose_, "a switch");
     flags_.Add("threads", &threads_, "a number");
-    flags_.Add("quota-bytes", &quota_, "a big number");
+    flags_.Add("quota-bytes", &quota_bytes_, "a big number");
     flags_.Add("election-timeout", &timeout_, "a duration");
     flags_.AddChoice("policy", &policy_, {"random", "weighted"}, "a choice");
   }
 
-  ~FlagsTest() override { std::remove(file_.c_str()); }
+  ~FlagsTest() override { std::remove(config_path_.c_str()); }
 
   absl::StatusOr<FlagsOutcome> Parse(std::vector<const char*> arguments,
                                      const Environment& environment = {}) {
@@ -40,20 +40,20 @@ class FlagsTest : public ::testing::Test {
   }
 
   const char* WriteConfigFile(const std::string& content) {
-    std::ofstream(file_) << content;
-    return file_.c_str();
+    std::ofstream(config_path_) << content;
+    return config_path_.c_str();
   }
 
   std::string name_ = "default";
   bool verbose_ = false;
   int threads_ = 1;
-  int64_t quota_ = 0;
+  int64_t quota_bytes_ = 0;
   absl::Duration timeout_ = absl::Seconds(1);
   std::string policy_ = "random";
   Flags flags_{"synod-test", "SYNOD_TEST", "A test."};
-  const std::string file_ = ::testing::TempDir() + "flags_test_" +
-                            ::testing::UnitTest::GetInstance()->current_test_info()->name() +
-                            ".json";
+  const std::string config_path_ = ::testing::TempDir() + "flags_test_" +
+                                   ::testing::UnitTest::GetInstance()->current_test_info()->name() +
+                                   ".json";
 };
 
 TEST_F(FlagsTest, KeepsDefaultsWithoutArguments) {
@@ -69,7 +69,7 @@ TEST_F(FlagsTest, AcceptsSpaceAndEqualsSyntax) {
   EXPECT_EQ(name_, "a");
   EXPECT_EQ(threads_, 4);
   EXPECT_TRUE(verbose_);
-  EXPECT_EQ(quota_, 5'000'000'000);
+  EXPECT_EQ(quota_bytes_, 5'000'000'000);
   EXPECT_EQ(timeout_, absl::Milliseconds(1500));
   EXPECT_EQ(policy_, "weighted");
 }
@@ -82,7 +82,7 @@ TEST_F(FlagsTest, MissingValueDoesNotConsumeNextFlag) {
   EXPECT_EQ(ParseError({"--name"}), missing_value_error);
   EXPECT_EQ(ParseError({"--verbose="}), "--verbose: missing value; use --verbose=VALUE");
   ASSERT_TRUE(Parse({"--quota-bytes", "-1", "--name", "a="}).ok());
-  EXPECT_EQ(quota_, -1);
+  EXPECT_EQ(quota_bytes_, -1);
   EXPECT_EQ(name_, "a=");
 }
 
@@ -97,12 +97,12 @@ TEST_F(FlagsTest, UnitlessDurationIsMilliseconds) {
   EXPECT_EQ(timeout_, absl::Milliseconds(250));
 }
 
-TEST_F(FlagsTest, LastRepeatedFlagWins) {
+TEST_F(FlagsTest, LastValueOfRepeatedFlagWins) {
   ASSERT_TRUE(Parse({"--name=a", "--name=b"}).ok());
   EXPECT_EQ(name_, "b");
 }
 
-TEST_F(FlagsTest, PrecedenceIsFlagEnvironmentFileDefault) {
+TEST_F(FlagsTest, PrecedenceIsFlagThenEnvironmentThenFileThenDefault) {
   const char* file = WriteConfigFile(R"({
     // Comments are allowed.
     "name": "file", "threads": 2, "quota-bytes": 7, "verbose": true
@@ -112,7 +112,7 @@ TEST_F(FlagsTest, PrecedenceIsFlagEnvironmentFileDefault) {
                   .ok());
   EXPECT_EQ(name_, "flag");
   EXPECT_EQ(threads_, 3);
-  EXPECT_EQ(quota_, 7);
+  EXPECT_EQ(quota_bytes_, 7);
   EXPECT_TRUE(verbose_);
   EXPECT_EQ(policy_, "random");
 }
@@ -142,11 +142,11 @@ TEST_F(FlagsTest, ReportsFlagsThatOverrideFile) {
   EXPECT_FALSE(flags_.OverridesFile("verbose"));
 }
 
-TEST_F(FlagsTest, CheckConfigIsReported) {
+TEST_F(FlagsTest, CheckConfigFlagReturnsCheckConfigOutcome) {
   EXPECT_EQ(*Parse({"--check-config"}), FlagsOutcome::kCheckConfig);
 }
 
-TEST_F(FlagsTest, HelpAndVersionExit) {
+TEST_F(FlagsTest, HelpAndVersionFlagsPrintAndExit) {
   ::testing::internal::CaptureStdout();
   EXPECT_EQ(*Parse({"--help"}), FlagsOutcome::kExit);
   EXPECT_EQ(*Parse({"--version"}), FlagsOutcome::kExit);
@@ -166,7 +166,7 @@ TEST_F(FlagsTest, RejectsUnknownNamesAndListsAllowedOnes) {
               HasSubstr("unknown key \"nmae\"; allowed: "));
 }
 
-TEST_F(FlagsTest, IgnoresVariablesWithOtherPrefix) {
+TEST_F(FlagsTest, IgnoresEnvironmentVariablesWithOtherPrefix) {
   EXPECT_TRUE(Parse({}, {{"SYNOD_TESTS", "5"}, {"SYNOD_OTHER_NAME", "a"}}).ok());
 }
 

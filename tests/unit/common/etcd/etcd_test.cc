@@ -1,4 +1,5 @@
-// Tests the method table and the outcome metadata of failed calls.
+// Tests the table of etcd methods and the outcome metadata. The outcome tells a client whether a
+// failed call was executed, why it failed, and who is at fault.
 #include <gtest/gtest.h>
 
 #include "absl/strings/str_cat.h"
@@ -39,7 +40,7 @@ TEST(MethodsTest, RequestIdMakesOnlyDeduplicatedWritesIdempotent) {
   EXPECT_FALSE(IsIdempotent(nullptr, true));
 }
 
-TEST(OutcomeTest, AttachesToStatusAndFormats) {
+TEST(OutcomeTest, CanBeAttachedToStatusAndFormatted) {
   const absl::Status status =
       WithOutcome(absl::UnavailableError("text"), Reason::kNoLeader, Execution::kNotExecuted);
   EXPECT_EQ(status.message(), "text");
@@ -48,7 +49,7 @@ TEST(OutcomeTest, AttachesToStatusAndFormats) {
             "unknown;reason=no-leader;fault=cluster");
 }
 
-TEST(OutcomeTest, DefaultsFromStatusCode) {
+TEST(OutcomeTest, DerivesDefaultOutcomeFromStatusCode) {
   EXPECT_EQ(FormatOutcome(OutcomeOf(absl::NotFoundError(""))),
             "not-executed;reason=rejected;fault=client");
   EXPECT_EQ(FormatOutcome(OutcomeOf(absl::UnavailableError(""))),
@@ -56,7 +57,7 @@ TEST(OutcomeTest, DefaultsFromStatusCode) {
   EXPECT_EQ(FormatOutcome(OutcomeOf(absl::UnknownError(""))), "unknown;reason=other;fault=client");
 }
 
-TEST(OutcomeTest, ToleratesNewReasonsAndParameters) {
+TEST(OutcomeTest, ParsingToleratesUnknownReasonsAndParameters) {
   EXPECT_EQ(ParseOutcome("unknown;new=1;reason=new;fault=node"),
             (Outcome{Execution::kUnknown, Reason::kOther, Fault::kNode}));
   for (const char* text : {"", ";", "unknown", "done;reason=limit;fault=node", "unknown;fault=x"}) {

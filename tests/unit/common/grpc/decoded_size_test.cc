@@ -13,18 +13,18 @@ namespace {
 
 constexpr size_t kNoOverheadLimit = 1 << 30;
 
-std::optional<size_t> TxnOverhead(const std::string& wire, size_t limit = kNoOverheadLimit) {
-  return DecodingOverhead(*etcdserverpb::TxnRequest::descriptor(), wire, limit);
+std::optional<size_t> TxnOverhead(const std::string& serialized, size_t limit = kNoOverheadLimit) {
+  return DecodingOverhead(*etcdserverpb::TxnRequest::descriptor(), serialized, limit);
 }
 
 template <class Message>
 void ExpectOverheadIsUpperBound(const Message& original) {
-  const std::string wire = original.SerializeAsString();
+  const std::string serialized = original.SerializeAsString();
   Message parsed;
-  ASSERT_TRUE(parsed.ParseFromString(wire));
-  const auto overhead = DecodingOverhead(*Message::descriptor(), wire, kNoOverheadLimit);
+  ASSERT_TRUE(parsed.ParseFromString(serialized));
+  const auto overhead = DecodingOverhead(*Message::descriptor(), serialized, kNoOverheadLimit);
   ASSERT_TRUE(overhead.has_value());
-  EXPECT_GE(wire.size() + *overhead, parsed.SpaceUsedLong() - sizeof(Message));
+  EXPECT_GE(serialized.size() + *overhead, parsed.SpaceUsedLong() - sizeof(Message));
 }
 
 TEST(DecodingOverheadTest, IsUpperBoundOnParsedMessageMemory) {
@@ -53,7 +53,7 @@ TEST(DecodingOverheadTest, IsIndependentOfValueSize) {
   EXPECT_EQ(TxnOverhead(""), 0u);
 }
 
-TEST(DecodingOverheadTest, StopsAtLimit) {
+TEST(DecodingOverheadTest, StopsCountingOnceOverheadExceedsLimit) {
   etcdserverpb::TxnRequest txn;
   for (int i = 0; i < 1000; ++i) txn.add_compare();
   const size_t overhead = TxnOverhead(txn.SerializeAsString(), 1000).value();
@@ -62,11 +62,11 @@ TEST(DecodingOverheadTest, StopsAtLimit) {
 }
 
 TEST(DecodingOverheadTest, RejectsMalformedAndDeeplyNestedMessages) {
-  for (const std::string& wire :
+  for (const std::string& serialized :
        {std::string("\x0a\x05"), std::string("\x0a\xff\xff\xff\xff\x0f"), std::string(1, '\0'),
         std::string("\x0b"), std::string("\x0c"), std::string("\x0f"), std::string("\x0a\x01\x08"),
         std::string(1000, '\x0b') + std::string(1000, '\x0c')}) {
-    EXPECT_EQ(TxnOverhead(wire), std::nullopt) << ::testing::PrintToString(wire);
+    EXPECT_EQ(TxnOverhead(serialized), std::nullopt) << ::testing::PrintToString(serialized);
   }
 }
 

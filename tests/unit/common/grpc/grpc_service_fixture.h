@@ -21,7 +21,7 @@
 
 namespace synod {
 
-// Returns `message` with the gRPC prefix.
+// Returns `message` preceded by the 5-byte gRPC message prefix (compressed flag and length).
 inline std::string Frame(absl::string_view message, char compressed_flag = 0) {
   std::string framed(5, compressed_flag);
   for (size_t i = 1; i < 5; ++i) framed[i] = static_cast<char>(message.size() >> (32 - 8 * i));
@@ -68,7 +68,7 @@ class GreetCall final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
-// Fails with status details after receiving the whole request.
+// Waits for the whole request, then fails with a status that carries error details.
 class FailWithDetailsCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -84,23 +84,24 @@ class FailWithDetailsCall final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
-// Never responds. On cancellation, finishes the call from another thread.
+// Never responds. When the call is canceled, increments a counter and finishes the call from
+// another thread.
 class HangingCall final : public GrpcCall {
  public:
-  HangingCall(const GrpcCallArgs& args, testing::EventCount* cancelled)
-      : GrpcCall(args), cancelled_(cancelled) {}
-  ~HangingCall() override { finisher_.join(); }
+  HangingCall(const GrpcCallArgs& args, testing::EventCount* cancel_count)
+      : GrpcCall(args), cancel_count_(cancel_count) {}
+  ~HangingCall() override { finish_thread_.join(); }
 
  private:
   void OnMessage(absl::string_view) override {}
   void OnHalfClose() override {}
   void OnCancel() override {
-    cancelled_->Add();
-    finisher_ = std::thread([this] { Finish(absl::CancelledError()); });
+    cancel_count_->Add();
+    finish_thread_ = std::thread([this] { Finish(absl::CancelledError()); });
   }
 
-  testing::EventCount* const cancelled_;
-  std::thread finisher_;
+  testing::EventCount* const cancel_count_;
+  std::thread finish_thread_;
 };
 
 // Responds with a 64 MiB message.
@@ -117,8 +118,8 @@ class LargeResponseCall final : public GrpcCall {
 class GrpcServiceTest : public ::testing::Test {
  protected:
   GrpcServiceTest() {
-    limits_.request_budget = &memory_;
-    limits_.response_budget = &memory_;
+    limits_.request_budget = &memory_budget_;
+    limits_.response_budget = &memory_budget_;
     limits_.shutdown_error = absl::UnavailableError("shut down");
     methods_["/test/Unary"] = [](const GrpcCallArgs& args) {
       return std::make_unique<UnaryCall>(args);
@@ -136,7 +137,7 @@ class GrpcServiceTest : public ::testing::Test {
       return std::make_unique<FailWithDetailsCall>(args);
     };
     methods_["/test/Hang"] = [this](const GrpcCallArgs& args) {
-      return std::make_unique<HangingCall>(args, &cancelled_);
+      return std::make_unique<HangingCall>(args, &cancel_count_);
     };
     auto server = HttpServer::Start(
         {.program = "test", .listen = {"127.0.0.1:0"}}, &clock_,
@@ -155,9 +156,10 @@ class GrpcServiceTest : public ::testing::Test {
     return headers;
   }
 
-  // Makes a call with `body` and returns its status as "CODE message".
-  std::string CallStatus(const std::string& path, const std::string& body,
-                         test::Headers extra_headers = {}) {
+  // Sends `body` to the method at `path`. Returns the numeric gRPC status code and the status
+  // message, separated by a space. A successful call returns "0 ".
+  std::string CallAndGetStatus(const std::string& path, const std::string& body,
+                               test::Headers extra_headers = {}) {
     const auto client = test::RawPeer::Connect(port());
     const test::RawStream& response =
         client->stream(client->Request(RequestHeaders(path, extra_headers), body));
@@ -166,17 +168,17 @@ class GrpcServiceTest : public ::testing::Test {
   }
 
   static std::string StatusOf(const test::RawStream& response) {
-    const bool trailers_only = !response.Header("grpc-status").empty();
+    const bool is_trailers_only = !response.Header("grpc-status").empty();
     const auto trailer = [&](const char* name) {
-      return trailers_only ? response.Header(name) : response.Trailer(name);
+      return is_trailers_only ? response.Header(name) : response.Trailer(name);
     };
     return absl::StrCat(trailer("grpc-status"), " ", trailer("grpc-message"));
   }
 
   testing::SteppedClock clock_;
-  MemoryBudget memory_{1 << 20};
+  MemoryBudget memory_budget_{1 << 20};
   GrpcServerLimits limits_{.max_message_bytes = 4 << 20};
-  testing::EventCount cancelled_;
+  testing::EventCount cancel_count_;
   GrpcMethods methods_;
   std::unique_ptr<HttpServer> server_;
 };

@@ -1,5 +1,5 @@
-// Tests the gRPC protocol of the server in common/grpc with the gRPC library's client and with raw
-// HTTP/2.
+// Tests that the server in common/grpc implements the gRPC protocol correctly. Some tests use the
+// official gRPC client library, and others send raw HTTP/2 frames.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <zlib.h>
@@ -53,14 +53,14 @@ TEST_F(GrpcServiceTest, DecompressesRequests) {
     ASSERT_TRUE(status.ok()) << status.error_message();
     EXPECT_EQ(response, message);
   }
-  const test::Headers gzip = {{"grpc-encoding", "gzip"}};
-  EXPECT_EQ(CallStatus("/test/Unary", Frame("no gzip", 1), gzip),
+  const test::Headers gzip_headers = {{"grpc-encoding", "gzip"}};
+  EXPECT_EQ(CallAndGetStatus("/test/Unary", Frame("no gzip", 1), gzip_headers),
             "3 synod: failed to decompress the request");
-  EXPECT_THAT(CallStatus("/test/Unary", Frame("x", 1)),
+  EXPECT_THAT(CallAndGetStatus("/test/Unary", Frame("x", 1)),
               HasSubstr("3 synod: invalid compressed flag"));
-  EXPECT_THAT(CallStatus("/test/Unary", Frame("x", 1), {{"grpc-encoding", "snappy"}}),
+  EXPECT_THAT(CallAndGetStatus("/test/Unary", Frame("x", 1), {{"grpc-encoding", "snappy"}}),
               HasSubstr("12 unsupported grpc-encoding 'snappy'"));
-  // 8 MiB of zeros compress to a few kilobytes.
+  // The message size limit applies after decompression. 8 MiB of zeros compress to a few kilobytes.
   std::string compressed(64 << 10, '\0');
   const std::string zeros(8 << 20, '\0');
   uLongf size = compressed.size();
@@ -68,7 +68,7 @@ TEST_F(GrpcServiceTest, DecompressesRequests) {
                      reinterpret_cast<const Bytef*>(zeros.data()), zeros.size()),
             Z_OK);
   compressed.resize(size);
-  EXPECT_THAT(CallStatus("/test/Unary", Frame(compressed, 1), {{"grpc-encoding", "deflate"}}),
+  EXPECT_THAT(CallAndGetStatus("/test/Unary", Frame(compressed, 1), {{"grpc-encoding", "deflate"}}),
               HasSubstr("8 grpc: received message larger than max"));
 }
 
@@ -85,7 +85,7 @@ TEST_F(GrpcServiceTest, ReassemblesFragmentedMessages) {
   EXPECT_EQ(StatusOf(client->stream(id)), "0 ");
 }
 
-TEST_F(GrpcServiceTest, SendsInitialMetadataEarly) {
+TEST_F(GrpcServiceTest, SendsInitialMetadataBeforeRequestEnds) {
   const auto client = RawPeer::Connect(port());
   const int32_t id = client->Request(RequestHeaders("/test/Greet"), Frame("x"), /*end=*/false);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).has_headers; }));
@@ -98,12 +98,13 @@ TEST_F(GrpcServiceTest, SendsInitialMetadataEarly) {
 }
 
 TEST_F(GrpcServiceTest, RejectsInvalidRequestsWithReason) {
-  EXPECT_EQ(CallStatus("/test/Nothing", Frame("x")), "12 synod: /test/Nothing is not implemented");
-  EXPECT_EQ(CallStatus("/test/Unary", "\x7f\xff"),
+  EXPECT_EQ(CallAndGetStatus("/test/Nothing", Frame("x")),
+            "12 synod: /test/Nothing is not implemented");
+  EXPECT_EQ(CallAndGetStatus("/test/Unary", "\x7f\xff"),
             "3 synod: the request cannot be parsed: truncated message");
-  EXPECT_EQ(CallStatus("/test/Unary", std::string("\0\x7f\xff\xff\xff", 5)),
+  EXPECT_EQ(CallAndGetStatus("/test/Unary", std::string("\0\x7f\xff\xff\xff", 5)),
             "8 grpc: received message larger than max (2147483647 vs. 4194304)");
-  EXPECT_THAT(CallStatus("/test/Unary", Frame("x"), {{"metadata", std::string(20'000, 'm')}}),
+  EXPECT_THAT(CallAndGetStatus("/test/Unary", Frame("x"), {{"metadata", std::string(20'000, 'm')}}),
               HasSubstr("8 request headers are too large"));
 
   const auto client = RawPeer::Connect(port());
@@ -124,7 +125,9 @@ TEST_F(GrpcServiceTest, SendsStatusDetails) {
   EXPECT_EQ(status.error_details(), "\x1a\x0a\x0a\x05t/Why\x12\x01\xff\x08\x05\x12\x02no");
 }
 
-// The raw client has no deadline timer, so the server must enforce the deadline.
+// The raw client has no deadline timer, so the server must enforce the deadline. A streaming call
+// (/test/Chat) ends exactly at its deadline. For a call that waits for the whole request
+// (/test/Fail), the server checks the deadline only periodically.
 TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
   const auto client = RawPeer::Connect(port());
   for (const auto& [path, detection_delay_seconds] :
@@ -138,7 +141,7 @@ TEST_F(GrpcServiceTest, EndsCallAtDeadline) {
   }
 }
 
-// Version 3.5.0 of etcd's Go client sends the first of these values.
+// Version 3.5.0 of etcd's Go client sends an :authority of the form "#initially=[...]".
 TEST_F(GrpcServiceTest, AcceptsAnyAuthority) {
   for (const char* authority : {"#initially=[127.0.0.1:2379]", "a b", "x/y", ""}) {
     const auto client = RawPeer::Connect(port());
@@ -156,20 +159,20 @@ TEST_F(GrpcServiceTest, PropagatesCancellationToHandler) {
   ASSERT_TRUE(test::SyncWithServer(*client));
   client->Reset(id, NGHTTP2_CANCEL);
   client->Step(0);
-  EXPECT_TRUE(cancelled_.Await(1));
-  EXPECT_EQ(CallStatus("/test/Unary", Frame("x")), "0 ");
+  EXPECT_TRUE(cancel_count_.Await(1));
+  EXPECT_EQ(CallAndGetStatus("/test/Unary", Frame("x")), "0 ");
 }
 
 TEST_F(GrpcServiceTest, ShutdownFailsPendingCalls) {
   const auto client = RawPeer::Connect(port());
   const int32_t id = client->Request(RequestHeaders("/test/Hang"), Frame("x"));
   ASSERT_TRUE(test::SyncWithServer(*client));
-  std::thread drain([this] { server_->Drain(absl::Milliseconds(50)); });
+  std::thread drain_thread([this] { server_->Drain(absl::Milliseconds(50)); });
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
   EXPECT_EQ(StatusOf(client->stream(id)), "14 shut down");
   EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
-  drain.join();
-  EXPECT_EQ(cancelled_.value(), 1u);
+  drain_thread.join();
+  EXPECT_EQ(cancel_count_.value(), 1u);
 }
 
 }  // namespace

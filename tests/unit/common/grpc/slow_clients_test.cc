@@ -1,4 +1,6 @@
-// Tests how the gRPC server limits the time and memory that a slow client can use.
+// Tests how the gRPC server limits the time and memory that a slow client can use. To create memory
+// pressure, the tests try to reserve 2 MiB from the 1 MiB memory budget. The failed reservation
+// makes the server evict slow clients.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -17,57 +19,60 @@ using ::testing::HasSubstr;
 
 using SlowClientsTest = GrpcServiceTest;
 
-// Behind a balancer, a call whose request never arrives would tie up a stream on a connection
-// shared by all clients.
+// Without this timeout, a call whose request never arrives would occupy a stream forever. Behind a
+// balancer, that would affect other clients, because they share the same connection.
 TEST_F(SlowClientsTest, TimesOutUnaryCallWithoutRequest) {
   const auto client = RawPeer::Connect(port());
-  const test::RawStream& unary =
+  const test::RawStream& unary_call =
       client->stream(client->Request(RequestHeaders("/test/Fail"), "", false));
-  const test::RawStream& stream =
+  const test::RawStream& streaming_call =
       client->stream(client->Request(RequestHeaders("/test/Chat"), "", false));
   ASSERT_TRUE(test::SyncWithServer(*client));
   clock_.Advance(absl::Seconds(31));
   ASSERT_TRUE(test::SyncWithServer(*client));
-  EXPECT_THAT(StatusOf(unary), HasSubstr("4 synod: request was not fully received"));
-  EXPECT_FALSE(stream.ended);
+  EXPECT_THAT(StatusOf(unary_call), HasSubstr("4 synod: request was not fully received"));
+  EXPECT_FALSE(streaming_call.ended);
 }
 
-TEST_F(SlowClientsTest, SharesAndReleasesRequestMemory) {
+TEST_F(SlowClientsTest, RejectsLargeRequestUntilMemoryIsReleased) {
   const auto client = RawPeer::Connect(port());
   const std::string large_message = Frame(std::string(600'000, 'x'));
-  const int32_t incomplete_id =
+  const int32_t incomplete_stream_id =
       client->Request(RequestHeaders("/test/Unary"),
                       large_message.substr(0, large_message.size() - 1), /*end=*/false);
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->bytes_unsent(incomplete_id) == 0; }));
+  ASSERT_TRUE(
+      RunUntil({client.get()}, [&] { return client->bytes_unsent(incomplete_stream_id) == 0; }));
   ASSERT_TRUE(test::SyncWithServer(*client));
-  EXPECT_EQ(CallStatus("/test/Unary", large_message), "8 too many requests");
-  EXPECT_EQ(CallStatus("/test/Unary", Frame("small")), "0 ");
-  client->Send(incomplete_id, "x", /*end=*/true);
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(incomplete_id).ended; }));
-  EXPECT_EQ(CallStatus("/test/Unary", large_message), "0 ");
+  EXPECT_EQ(CallAndGetStatus("/test/Unary", large_message), "8 too many requests");
+  EXPECT_EQ(CallAndGetStatus("/test/Unary", Frame("small")), "0 ");
+  client->Send(incomplete_stream_id, "x", /*end=*/true);
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(incomplete_stream_id).ended; }));
+  EXPECT_EQ(CallAndGetStatus("/test/Unary", large_message), "0 ");
 }
 
 TEST_F(SlowClientsTest, ReleasesMemoryOfStalledClients) {
   const auto sender = RawPeer::Connect(port());
   const std::string large_message = Frame(std::string(600'000, 'x'));
-  const int32_t incomplete_id =
+  const int32_t incomplete_stream_id =
       sender->Request(RequestHeaders("/test/Unary"), large_message.substr(0, 500'000), false);
-  ASSERT_TRUE(RunUntil({sender.get()}, [&] { return sender->bytes_unsent(incomplete_id) == 0; }));
+  ASSERT_TRUE(
+      RunUntil({sender.get()}, [&] { return sender->bytes_unsent(incomplete_stream_id) == 0; }));
   const auto reader =
       RawPeer::Connect(port(), {.auto_window_update = false, .source_host_octet = 2});
-  const int32_t unread_id =
+  const int32_t unread_stream_id =
       reader->Request(RequestHeaders("/test/Unary"), Frame(std::string(300'000, 'y')));
-  ASSERT_TRUE(
-      RunUntil({reader.get()}, [&] { return reader->stream(unread_id).data.size() > 60'000; }));
+  ASSERT_TRUE(RunUntil({reader.get()},
+                       [&] { return reader->stream(unread_stream_id).data.size() > 60'000; }));
   ASSERT_TRUE(test::SyncWithServer(*sender) && test::SyncWithServer(*reader));
   for (int i = 0; i < 5; ++i) {
     clock_.Advance(absl::Seconds(11));
     ASSERT_TRUE(test::SyncWithServer(*sender) && test::SyncWithServer(*reader));
   }
-  EXPECT_THAT(StatusOf(sender->stream(incomplete_id)),
+  EXPECT_THAT(StatusOf(sender->stream(incomplete_stream_id)),
               HasSubstr("4 synod: request was not fully received"));
-  EXPECT_TRUE(reader->stream(unread_id).reset_code.has_value());
-  EXPECT_TRUE(MemoryShare(&memory_, ClientId{}).Resize(1 << 20)) << "all memory is released";
+  EXPECT_TRUE(reader->stream(unread_stream_id).reset_code.has_value());
+  EXPECT_TRUE(MemoryShare(&memory_budget_, ClientId{}).Resize(1 << 20))
+      << "all memory should have been released";
 }
 
 TEST_F(SlowClientsTest, ActiveStreamDoesNotTimeOut) {
@@ -88,39 +93,40 @@ TEST_F(SlowClientsTest, ActiveStreamDoesNotTimeOut) {
 TEST_F(SlowClientsTest, EvictsSlowClientsUnderMemoryPressure) {
   const auto sender = RawPeer::Connect(port());
   const std::string large_message = Frame(std::string(300'000, 'x'));
-  const int32_t incomplete_id = sender->Request(RequestHeaders("/test/Unary"),
-                                                large_message.substr(0, 20'000), /*end=*/false);
+  const int32_t incomplete_stream_id = sender->Request(
+      RequestHeaders("/test/Unary"), large_message.substr(0, 20'000), /*end=*/false);
   const auto reader = RawPeer::Connect(port(), {.auto_window_update = false});
-  const int32_t unread_id = reader->Request(RequestHeaders("/test/Unary"), large_message);
+  const int32_t unread_stream_id = reader->Request(RequestHeaders("/test/Unary"), large_message);
   ASSERT_TRUE(RunUntil({sender.get(), reader.get()}, [&] {
-    return sender->bytes_unsent(incomplete_id) == 0 &&
-           reader->stream(unread_id).data.size() > 60'000;
+    return sender->bytes_unsent(incomplete_stream_id) == 0 &&
+           reader->stream(unread_stream_id).data.size() > 60'000;
   }));
   const auto advance_clock = [&] {
     clock_.Advance(absl::Seconds(2));
     return test::SyncWithServer(*sender) && test::SyncWithServer(*reader);
   };
   ASSERT_TRUE(advance_clock() && advance_clock());
-  EXPECT_FALSE(sender->stream(incomplete_id).ended || reader->stream(unread_id).reset_code)
-      << "no memory pressure yet";
-  EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
+  EXPECT_FALSE(sender->stream(incomplete_stream_id).ended ||
+               reader->stream(unread_stream_id).reset_code)
+      << "no call should be evicted without memory pressure";
+  EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
   ASSERT_TRUE(advance_clock() && advance_clock());
-  EXPECT_EQ(StatusOf(sender->stream(incomplete_id)), "8 too many requests");
-  EXPECT_TRUE(reader->stream(unread_id).reset_code.has_value());
+  EXPECT_EQ(StatusOf(sender->stream(incomplete_stream_id)), "8 too many requests");
+  EXPECT_TRUE(reader->stream(unread_stream_id).reset_code.has_value());
 }
 
 TEST_F(SlowClientsTest, UnreadResponseTimesOutRegardlessOfSize) {
   const auto reader = RawPeer::Connect(port(), {.auto_window_update = false});
   const int32_t id = reader->Request(RequestHeaders("/test/Large"), Frame(""));
   ASSERT_TRUE(RunUntil({reader.get()}, [&] { return reader->stream(id).data.size() > 60'000; }));
-  EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
+  EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
   clock_.Advance(absl::Seconds(6));
   ASSERT_TRUE(test::SyncWithServer(*reader));
   EXPECT_EQ(reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
-TEST_F(SlowClientsTest, IgnoresEarlierMemoryPressure) {
-  EXPECT_FALSE(MemoryShare(&memory_, ClientId{}).Resize(2 << 20));
+TEST_F(SlowClientsTest, IgnoresMemoryPressureFromBeforeCallStarted) {
+  EXPECT_FALSE(MemoryShare(&memory_budget_, ClientId{}).Resize(2 << 20));
   const auto client = RawPeer::Connect(port());
   const std::string large_message = Frame(std::string(300'000, 'x'));
   const int32_t id =

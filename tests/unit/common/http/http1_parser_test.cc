@@ -8,16 +8,17 @@
 namespace synod {
 namespace {
 
-constexpr size_t kHeaderLimit = 8 << 10;
+constexpr size_t kMaxHeaderBytes = 8 << 10;
 
-// Feeds `input` to a parser in pieces of `piece_bytes`. Returns the parsed request and the
-// remaining input as text, or the name of the error code.
+// Feeds `input` to a parser in pieces of `piece_bytes`. Returns a string of the form
+// "head|body|remaining input". Returns the name of the status code if parsing fails, or
+// "incomplete" if the input ends before the request does.
 std::string ParseInPieces(absl::string_view input, size_t piece_bytes) {
-  Http1Parser parser(kHeaderLimit);
+  Http1Parser parser(kMaxHeaderBytes);
   std::string parsed;
   size_t consumed = 0;
-  for (size_t available = piece_bytes;;) {
-    const auto step = parser.Parse(input.substr(consumed, available - consumed));
+  for (size_t available_bytes = piece_bytes;;) {
+    const auto step = parser.Parse(input.substr(consumed, available_bytes - consumed));
     if (!step.ok()) return absl::StatusCodeToString(step.status().code());
     consumed += step->consumed;
     if (step->head_ready) {
@@ -30,9 +31,9 @@ std::string ParseInPieces(absl::string_view input, size_t piece_bytes) {
     }
     absl::StrAppend(&parsed, step->body);
     if (step->request_done) return absl::StrCat(parsed, "|", input.substr(consumed));
-    if (step->consumed > 0 && consumed < std::min(available, input.size())) continue;
-    if (available >= input.size()) return "incomplete";
-    available += piece_bytes;
+    if (step->consumed > 0 && consumed < std::min(available_bytes, input.size())) continue;
+    if (available_bytes >= input.size()) return "incomplete";
+    available_bytes += piece_bytes;
   }
 }
 
@@ -64,7 +65,7 @@ TEST(Http1ParserTest, AcceptsEmptyChunkedBody) {
   ExpectParse(absl::StrCat(kChunkedHead, "0\r\n\r\n"), "POST / transfer-encoding=chunked||");
 }
 
-TEST(Http1ParserTest, DoesNotLimitBody) {
+TEST(Http1ParserTest, DoesNotLimitBodySize) {
   const std::string body(4 << 20, 'x');
   const std::string parsed = ParseInPieces(
       absl::StrCat("PUT / HTTP/1.1\r\ncontent-length: ", body.size(), "\r\n\r\n", body), 64 << 10);
@@ -93,10 +94,10 @@ TEST(Http1ParserTest, RejectsMalformedInput) {
   ExpectParse(absl::StrCat(kChunkedHead, "10000000000000000\r\n"), "INVALID_ARGUMENT");
 }
 
-TEST(Http1ParserTest, LimitsEverythingExceptBody) {
-  const std::string filler(2 * kHeaderLimit, 'x');
+TEST(Http1ParserTest, LimitsSizeOfHeadChunkExtensionsAndTrailers) {
+  const std::string filler(2 * kMaxHeaderBytes, 'x');
   std::string many_fields;
-  while (many_fields.size() <= kHeaderLimit) many_fields += "a: b\r\n";
+  while (many_fields.size() <= kMaxHeaderBytes) many_fields += "a: b\r\n";
   for (const std::string& input :
        {"GET /" + filler, "GET / HTTP/1.1\r\na: " + filler,
         "GET / HTTP/1.1\r\n" + many_fields + "\r\n",

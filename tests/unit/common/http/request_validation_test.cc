@@ -17,10 +17,10 @@ HeaderList MakeHeaderList(const Fields& fields) {
   return headers;
 }
 
-const Fields kRequest = {{":method", "POST"}, {":scheme", "http"}, {":path", "/a.B/C"}};
+const Fields kValidPseudoHeaders = {{":method", "POST"}, {":scheme", "http"}, {":path", "/a.B/C"}};
 
 HeaderList RequestWith(const std::string& name, const std::string& value) {
-  Fields fields = kRequest;
+  Fields fields = kValidPseudoHeaders;
   fields.emplace_back(name, value);
   return MakeHeaderList(fields);
 }
@@ -30,7 +30,7 @@ TEST(RequestValidationTest, AllowsAnyAuthority) {
        {"#initially=[127.0.0.1:2379]", "a b", "x/y", "", " ", "h:1,h:2", "\xc3\xa9", "%2Fsocket"}) {
     EXPECT_TRUE(AreValidRequestHeaders(RequestWith(":authority", authority))) << authority;
   }
-  EXPECT_TRUE(AreValidRequestHeaders(MakeHeaderList(kRequest))) << "without :authority";
+  EXPECT_TRUE(AreValidRequestHeaders(MakeHeaderList(kValidPseudoHeaders))) << "without :authority";
 }
 
 TEST(RequestValidationTest, AllowsValidMetadata) {
@@ -72,19 +72,21 @@ TEST(RequestValidationTest, RejectsInvalidFields) {
   EXPECT_FALSE(AreValidRequestTrailers(MakeHeaderList({{":authority", "a"}})));
 }
 
-TEST(RequestValidationTest, RequiresEachPseudoHeaderOnceAndFirst) {
+TEST(RequestValidationTest, RequiresEachPseudoHeaderOnceBeforeRegularHeaders) {
   EXPECT_FALSE(AreValidRequestHeaders(HeaderList()));
-  for (size_t i = 0; i < kRequest.size(); ++i) {
-    Fields fields = kRequest;
-    fields.push_back(kRequest[i]);
-    EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList(fields))) << kRequest[i].first << " twice";
-    fields = kRequest;
-    fields.erase(fields.begin() + static_cast<ptrdiff_t>(i));
-    EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList(fields))) << "without " << kRequest[i].first;
-    fields.emplace_back("x", "a");
-    fields.push_back(kRequest[i]);
+  for (size_t i = 0; i < kValidPseudoHeaders.size(); ++i) {
+    Fields fields = kValidPseudoHeaders;
+    fields.push_back(kValidPseudoHeaders[i]);
     EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList(fields)))
-        << kRequest[i].first << " after a regular header";
+        << kValidPseudoHeaders[i].first << " twice";
+    fields = kValidPseudoHeaders;
+    fields.erase(fields.begin() + static_cast<ptrdiff_t>(i));
+    EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList(fields)))
+        << "without " << kValidPseudoHeaders[i].first;
+    fields.emplace_back("x", "a");
+    fields.push_back(kValidPseudoHeaders[i]);
+    EXPECT_FALSE(AreValidRequestHeaders(MakeHeaderList(fields)))
+        << kValidPseudoHeaders[i].first << " after a regular header";
   }
   for (const char* path : {"", "a", "/a b", "/a\n"}) {
     EXPECT_FALSE(AreValidRequestHeaders(

@@ -57,7 +57,7 @@ TEST(LogTest, JsonLineIsEscaped) {
                                        "\"\xc3\xa9\xef\xbf\xbd\"\\}\n")));
 }
 
-TEST(LogTest, DropsLinesBelowLevel) {
+TEST(LogTest, DropsLinesBelowConfiguredLevel) {
   FakeClock clock;
   LineCollector collector;
   {
@@ -70,21 +70,21 @@ TEST(LogTest, DropsLinesBelowLevel) {
   EXPECT_THAT(collector.lines, ElementsAre(HasSubstr("ERROR loud")));
 }
 
-TEST(LogTest, BlockedSinkDropsLinesWithoutBlockingWriter) {
+TEST(LogTest, DropsLinesInsteadOfBlockingWhenSinkIsBlocked) {
   FakeClock clock;
-  absl::Notification release;
+  absl::Notification unblock_sink;
   std::vector<std::string> lines;
   LogOptions options;
   options.max_queued_lines = 16;
   options.max_lines_per_interval = 1'000'000;
   {
     Logger logger(options, &clock, [&](absl::string_view line) {
-      release.WaitForNotification();
+      unblock_sink.WaitForNotification();
       lines.emplace_back(line);
     });
     for (int i = 0; i < 1000; ++i) logger.Info("line").With("i", i);
     EXPECT_GE(logger.dropped_total(), 1000u - 16 - 2);
-    release.Notify();
+    unblock_sink.Notify();
   }
   EXPECT_LE(lines.size(), 18u);
   EXPECT_THAT(lines.back(), HasSubstr("i=999"));
@@ -96,8 +96,10 @@ TEST(RepeatLimiterTest, SuppressesAndCountsRepeats) {
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(2)), 0);
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(3)), std::nullopt);
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(10)), std::nullopt);
-  EXPECT_EQ(limiter.Admit("b", absl::Seconds(10)), 0) << "events are counted separately";
-  EXPECT_EQ(limiter.Admit("a", absl::Seconds(11)), 2) << "a new interval begins";
+  EXPECT_EQ(limiter.Admit("b", absl::Seconds(10)), 0)
+      << "different events should be counted separately";
+  EXPECT_EQ(limiter.Admit("a", absl::Seconds(11)), 2)
+      << "the first event of a new interval should report the number of suppressed events";
   EXPECT_EQ(limiter.Admit("a", absl::Seconds(11)), 0);
 }
 

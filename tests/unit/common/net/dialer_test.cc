@@ -23,12 +23,13 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-// Replaces name resolution and connect(). Every name except "unknown:1" has two addresses.
+// Uses fakes for name resolution and connect(). Every name except "unknown:1" resolves to two
+// addresses. Connecting succeeds for every address except 10.0.0.9:1.
 class DialerTest : public ::testing::Test {
  protected:
   void CreateDialer(const std::string& host_port, WorkPool* pool = nullptr) {
     DialerOptions options{.host_port = host_port, .resolver_pool = pool};
-    options.resolver = [count = lookups_](const std::string& name) -> NameLookup::Result {
+    options.resolver = [count = lookup_count_](const std::string& name) -> NameLookup::Result {
       ++*count;
       if (name == "unknown:1") return absl::UnavailableError("no such name");
       return std::vector<SocketAddress>{Resolve("10.0.0.1:1", /*numeric_only=*/true)->front(),
@@ -48,7 +49,8 @@ class DialerTest : public ::testing::Test {
     loop_.AddTimer(absl::Seconds(10), [this] { loop_.Stop(); });
   }
 
-  // Runs the loop until the tasks that `pool`, which has one thread, posts to it have run.
+  // Runs the event loop until `pool` has finished its current tasks and the loop has handled their
+  // results. `pool` must have exactly one thread.
   void RunUntilIdle(WorkPool& pool) {
     pool.PostBlocking([this] { loop_.Post([this] { loop_.Stop(); }); });
     loop_.Run();
@@ -57,7 +59,7 @@ class DialerTest : public ::testing::Test {
   const SystemClock clock_;
   EventLoop loop_{&clock_};
   // Shared with the resolver's thread, which may outlive the test.
-  const std::shared_ptr<std::atomic<int>> lookups_ = std::make_shared<std::atomic<int>>(0);
+  const std::shared_ptr<std::atomic<int>> lookup_count_ = std::make_shared<std::atomic<int>>(0);
   std::string last_address_;
   std::vector<std::string> results_;  // The address or the error of each attempt.
   size_t sequential_attempts_ = 0;    // The callback dials again until it has this many results.
@@ -68,7 +70,7 @@ TEST_F(DialerTest, DialsNumericAddressWithoutLookup) {
   CreateDialer("10.0.0.3:1");
   dialer_->Dial();
   EXPECT_THAT(results_, ElementsAre("10.0.0.3:1"));
-  EXPECT_EQ(lookups_->load(), 0);
+  EXPECT_EQ(lookup_count_->load(), 0);
 }
 
 TEST_F(DialerTest, ReportsConnectError) {
@@ -86,13 +88,13 @@ TEST_F(DialerTest, ReportsLookupError) {
   EXPECT_FALSE(dialer_->RecordFailure());
 }
 
-TEST_F(DialerTest, ResolvesAgainAndRotatesAddresses) {
+TEST_F(DialerTest, ResolvesOnEachDialAndRotatesAddresses) {
   CreateDialer("host:1");
   sequential_attempts_ = 3;
   dialer_->Dial();
   loop_.Run();
   EXPECT_THAT(results_, ElementsAre("10.0.0.1:1", "10.0.0.2:1", "10.0.0.1:1"));
-  EXPECT_EQ(lookups_->load(), 3);
+  EXPECT_EQ(lookup_count_->load(), 3);
 }
 
 TEST_F(DialerTest, DialNextAddressReusesLookup) {
@@ -101,10 +103,10 @@ TEST_F(DialerTest, DialNextAddressReusesLookup) {
   loop_.Run();
   dialer_->DialNextAddress();
   EXPECT_THAT(results_, ElementsAre("10.0.0.1:1", "10.0.0.2:1"));
-  EXPECT_EQ(lookups_->load(), 1);
+  EXPECT_EQ(lookup_count_->load(), 1);
 }
 
-TEST_F(DialerTest, CountsOneFailurePerAddress) {
+TEST_F(DialerTest, RecordFailureReturnsFalseOnceAllAddressesHaveFailed) {
   CreateDialer("host:1");
   dialer_->Dial();
   loop_.Run();
@@ -115,7 +117,7 @@ TEST_F(DialerTest, CountsOneFailurePerAddress) {
   EXPECT_TRUE(dialer_->RecordFailure());
 }
 
-TEST_F(DialerTest, AttemptsShareLookupInProgress) {
+TEST_F(DialerTest, ConcurrentAttemptsShareOneLookup) {
   CreateDialer("host:1");
   dialer_->Dial();
   dialer_->Cancel();
@@ -124,10 +126,10 @@ TEST_F(DialerTest, AttemptsShareLookupInProgress) {
   EXPECT_EQ(dialer_->pending_attempts(), 2);
   loop_.Run();
   EXPECT_THAT(results_, ElementsAre("10.0.0.1:1", "10.0.0.2:1"));
-  EXPECT_EQ(lookups_->load(), 1);
+  EXPECT_EQ(lookup_count_->load(), 1);
 }
 
-TEST_F(DialerTest, CancelledAttemptDoesNotConnect) {
+TEST_F(DialerTest, CanceledAttemptDoesNotConnect) {
   WorkPool pool(/*threads=*/1, /*max_tasks=*/1);
   CreateDialer("host:1", &pool);
   dialer_->Dial();
@@ -147,7 +149,7 @@ TEST_F(DialerTest, CanBeDestroyedDuringLookup) {
   EXPECT_THAT(results_, IsEmpty());
 }
 
-TEST_F(DialerTest, FailsImmediatelyWhenPoolIsFull) {
+TEST_F(DialerTest, FailsImmediatelyWhenResolverPoolIsFull) {
   Event unblock;
   WorkPool pool(/*threads=*/1, /*max_tasks=*/1);
   pool.Post([&unblock] { unblock.WaitWithTimeout(absl::InfiniteDuration()); });

@@ -29,9 +29,9 @@ TEST(HostPortTest, DescribesParseErrors) {
       {"::1:2379", "without brackets"},
       {"http://127.0.0.1:1", "is a URL; expected host:port"},
       {"[::1:2379", "unclosed"},
-      {"[abc]:1", "no IPv6 address"},
-      {"[fe80::1%]:1", "no IPv6 address"},
-      {"[eth0%fe80::1]:1", "no IPv6 address"},
+      {"[abc]:1", "invalid IPv6 address"},
+      {"[fe80::1%]:1", "invalid IPv6 address"},
+      {"[eth0%fe80::1]:1", "invalid IPv6 address"},
       {"a b:1", "invalid character"},
       {"", "has no port"},
   };
@@ -65,7 +65,7 @@ TEST(UrlTest, DescribesParseErrors) {
   }
 }
 
-TEST(UrlTest, NormalizesAndLimitsPeerUrls) {
+TEST(UrlTest, NormalizesPeerUrlsAndEnforcesLimits) {
   EXPECT_EQ(*NormalizePeerUrls({"https://b:1", "http://a:01", "https://b:1"}),
             (std::vector<std::string>{"http://a:1", "https://b:1"}));
   EXPECT_FALSE(NormalizePeerUrls({}).ok());
@@ -77,18 +77,18 @@ TEST(UrlTest, NormalizesAndLimitsPeerUrls) {
 TEST(ListenerTest, RejectsConflictingAddresses) {
   const struct {
     HostPort first, second;
-    bool compatible;
+    bool is_compatible;
   } cases[] = {
       {{"127.0.0.1", 1}, {"127.0.0.1", 2}, true}, {{"127.0.0.1", 1}, {"127.0.0.2", 1}, true},
       {{"127.0.0.1", 0}, {"127.0.0.1", 0}, true}, {{"127.0.0.1", 1}, {"127.0.0.1", 1}, false},
       {{"0.0.0.0", 1}, {"127.0.0.1", 1}, false},  {{"127.0.0.1", 1}, {"::", 1}, false},
       {{"0.0.0.0", 1}, {"127.0.0.1", 2}, true},
   };
-  for (const auto& [first, second, compatible] : cases) {
+  for (const auto& [first, second, is_compatible] : cases) {
     EXPECT_EQ(
         CheckNoAddressConflicts({{"listen", first}, {"other", {"127.0.0.1", 9}}, {"admin", second}})
             .ok(),
-        compatible)
+        is_compatible)
         << first.ToString() << " " << second.ToString();
   }
   EXPECT_EQ(CheckNoAddressConflicts({{"listen", {"a", 1}}, {"admin", {"a", 1}}}).message(),

@@ -5,7 +5,7 @@
 namespace synod {
 namespace {
 
-TEST(CertificateExpiryTest, ExpiresSoonWithin30DaysAndLastQuarterOfLifetime) {
+TEST(CertificateExpiryTest, ExpiresSoonThresholdIsShorterOf30DaysAndQuarterOfLifetime) {
   using State = CertificateExpiry::State;
   constexpr absl::Duration kDay = absl::Hours(24);
   const absl::Time not_after = absl::FromUnixSeconds(2'000'000'000);
@@ -18,7 +18,7 @@ TEST(CertificateExpiryTest, ExpiresSoonWithin30DaysAndLastQuarterOfLifetime) {
   EXPECT_EQ(one_day_cert.StateAt(not_after - absl::Hours(5)), State::kExpiresSoon);
 }
 
-TEST(CertificateExpiryTest, RoundTripsAndSkipsOtherLines) {
+TEST(CertificateExpiryTest, TextFormatRoundTripsAndIgnoresUnrelatedLines) {
   const std::vector<CertificateExpiry> expiries = {
       {"peer-cert-file", absl::UnixEpoch(), absl::FromUnixSeconds(86'400)}};
   const std::string text = FormatExpiries(expiries);

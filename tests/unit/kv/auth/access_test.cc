@@ -1,5 +1,6 @@
-// Tests authorization. Covers individual rules, and compares random requests from random users
-// against a reference authorizer that checks one key at a time.
+// Tests authorization. Most tests check a single rule. The randomized test sends random requests as
+// random users and compares each decision with that of a simple reference authorizer, which checks
+// one key at a time.
 #include "services/kv/auth/access.h"
 
 #include <gmock/gmock.h>
@@ -20,7 +21,7 @@
 namespace synod::kv {
 namespace {
 
-// Higher than any auth revision in these tests.
+// Higher than any auth revision in these tests, so credentials with this revision are never stale.
 constexpr uint64_t kFutureAuthRevision = 1'000'000;
 
 // A store with authentication enabled. Auth changes are applied as root.
@@ -41,7 +42,8 @@ class AuthEnabledStore {
     return store.machine().View()->Authorize({user, kFutureAuthRevision}, access,
                                              [] { return false; });
   }
-  // Adds a user and grants it `permissions` through a role of the same name.
+  // Adds a user and a role that are both called `name`. Grants `permissions` to the role and the
+  // role to the user.
   void AddUserWithPermissions(const std::string& name, const std::vector<Permission>& permissions) {
     ChangeAuth(AddUser{name, "hash"});
     ChangeAuth(AddRole{name});
@@ -52,7 +54,7 @@ class AuthEnabledStore {
   Store store;
 };
 
-TEST(AccessTest, RequiresAuthenticationAfterPasswordChange) {
+TEST(AccessTest, RequiresReauthenticationAfterPasswordChange) {
   AuthEnabledStore fixture;
   fixture.AddUserWithPermissions("u", {{PermissionType::kReadWrite, "k"}});
   const PutRequest put{.key = "k"};
@@ -93,11 +95,12 @@ TEST(AccessTest, LeaseAccessRequiresAccessToAttachedKeys) {
   fixture.ApplyAs("root", LeaseGrantRequest{1, 60});
   EXPECT_EQ(fixture.ApplyAs("u", LeaseGrantRequest{2, 60}), Error::kNone);
   EXPECT_EQ(fixture.ApplyAs("u", PutRequest{.key = "a1", .lease = 1}), Error::kNone);
-  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(RenewLease{1})), Error::kNone);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(RenewLeaseAction{1})), Error::kNone);
   fixture.ApplyAs("root", PutRequest{.key = "b", .lease = 1});
   EXPECT_EQ(fixture.ApplyAs("u", PutRequest{.key = "a2", .lease = 1}), Error::kPermissionDenied);
   EXPECT_EQ(fixture.ApplyAs("u", LeaseRevokeRequest{1}), Error::kPermissionDenied);
-  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(RenewLease{1})), Error::kPermissionDenied);
+  EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(RenewLeaseAction{1})),
+            Error::kPermissionDenied);
   EXPECT_EQ(fixture.AuthorizeAs("u", RequiredAccessFor(GetLeaseAction{1, /*keys=*/true})),
             Error::kNone);
   fixture.ApplyAs("root", PutRequest{.key = "c", .lease = 2});
@@ -116,7 +119,7 @@ TEST(AccessTest, RangeWatchRequiresRangePermission) {
   AuthEnabledStore fixture;
   fixture.AddUserWithPermissions("u", {{PermissionType::kRead, "k"}});
   fixture.AddUserWithPermissions("all", {{PermissionType::kRead, NulKey(), NulKey()}});
-  const auto may_watch = [&](const char* user, const WatchKeys& keys) {
+  const auto may_watch = [&](const char* user, const WatchAction& keys) {
     return fixture.AuthorizeAs(user, RequiredAccessFor(keys)) == Error::kNone;
   };
   EXPECT_TRUE(may_watch("u", {"k", ""}));
@@ -127,23 +130,23 @@ TEST(AccessTest, RangeWatchRequiresRangePermission) {
   EXPECT_TRUE(may_watch("all", {"", NulKey()}));
 }
 
-TEST(AccessTest, UsersCanViewOnlyThemselvesAndTheirRoles) {
+TEST(AccessTest, NonRootUsersCanGetOnlyTheirOwnUserAndRoles) {
   AuthEnabledStore fixture;
   fixture.AddUserWithPermissions("u", {});
   fixture.AddUserWithPermissions("v", {});
-  const std::pair<RequiredAccess, std::string> table[] = {
+  const std::pair<RequiredAccess, std::string> cases[] = {
       {RequiredAccessFor(GetUserAction{"u"}), "u root"},
       {RequiredAccessFor(GetRoleAction{"v"}), "v root"},
       {RequiredAccessFor(ListMembersAction()), "u v root"},
       {RequiredAccessFor(AuthStatusAction()), "nobody u v root"},
       {RequiredAccessFor(AdminAction()), "root"},
   };
-  for (const auto& [access, expected] : table) {
-    std::vector<std::string> allowed;
+  for (const auto& [access, expected] : cases) {
+    std::vector<std::string> allowed_users;
     for (const char* user : {"nobody", "u", "v", "root"}) {
-      if (fixture.AuthorizeAs(user, access) == Error::kNone) allowed.emplace_back(user);
+      if (fixture.AuthorizeAs(user, access) == Error::kNone) allowed_users.emplace_back(user);
     }
-    EXPECT_EQ(absl::StrJoin(allowed, " "), expected);
+    EXPECT_EQ(absl::StrJoin(allowed_users, " "), expected);
   }
 }
 
@@ -151,8 +154,8 @@ TEST(AccessTest, UsersCanViewOnlyThemselvesAndTheirRoles) {
 
 // The key ranges that a request accesses, and whether the request requires the root role.
 struct AccessedKeys {
-  bool root_only = false;
-  std::vector<Permission> ranges;  // never kReadWrite
+  bool requires_root = false;
+  std::vector<Permission> ranges;  // The type of each range is kRead or kWrite, never kReadWrite.
 
   void Add(PermissionType type, const std::string& key, const std::string& range_end = "") {
     ranges.push_back({type, key, range_end});
@@ -167,11 +170,11 @@ class ReferenceAuthorizer {
     if (user.empty()) return Error::kUserEmpty;
     const auto found = view_.auth().users().find(user);
     if (found == view_.auth().users().end()) {
-      return accessed.root_only ? Error::kUserNotFound : Error::kPermissionDenied;
+      return accessed.requires_root ? Error::kUserNotFound : Error::kPermissionDenied;
     }
     const std::vector<std::string>& roles = found->second.roles;
     if (std::count(roles.begin(), roles.end(), "root") > 0) return Error::kNone;
-    if (accessed.root_only) return Error::kPermissionDenied;
+    if (accessed.requires_root) return Error::kPermissionDenied;
     for (const Permission& range : accessed.ranges) {
       for (const std::string& key : RepresentativeKeys(range)) {
         if (!IsAllowed(roles, range.type, key)) return Error::kPermissionDenied;
@@ -191,7 +194,7 @@ class ReferenceAuthorizer {
     } else if (const auto* revoke = std::get_if<LeaseRevokeRequest>(&request)) {
       CollectLease(revoke->id, accessed);
     } else {
-      accessed.root_only = !std::holds_alternative<LeaseGrantRequest>(request);
+      accessed.requires_root = !std::holds_alternative<LeaseGrantRequest>(request);
     }
     return accessed;
   }
@@ -230,8 +233,9 @@ class ReferenceAuthorizer {
     return key >= range.key && (range.range_end == NulKey() || key < range.range_end);
   }
 
-  // Returns representative keys of `range`. Access rights are constant between two adjacent
-  // permission bounds, so it is enough to check the first key of each such interval.
+  // Returns the keys that must be checked to authorize all of `range`. Access rights change only at
+  // the start or end of a permission's key range, so it is enough to check those boundaries and the
+  // first key of `range`.
   std::vector<std::string> RepresentativeKeys(const Permission& range) const {
     std::vector<std::string> keys = {range.key};
     for (const auto& [name, role] : view_.auth().roles()) {
@@ -303,8 +307,8 @@ bool IsAuthError(Error error) {
 }
 
 TEST(AccessTest, RandomRequestsMatchReferenceAuthorizer) {
-  int allowed = 0;
-  int denied = 0;
+  int allowed_count = 0;
+  int denied_count = 0;
   for (uint64_t seed = 1; seed <= 40; ++seed) {
     Random random(seed);
     RandomAuthChanges auth_changes(random.Fork());
@@ -319,12 +323,12 @@ TEST(AccessTest, RandomRequestsMatchReferenceAuthorizer) {
       SCOPED_TRACE(absl::StrCat("seed ", seed, " step ", step, " user ", user));
 
       Request request = requests.Command(view->revision());
-      // Use an alarm without a type, which has no effect.
+      // An active alarm would block later requests, so use an alarm request that has no effect.
       if (std::holds_alternative<AlarmRequest>(request)) request = AlarmRequest();
       const Error expected = reference.Authorize(user, reference.KeysAccessedBy(request));
       const Error error = fixture.ApplyAs(user, request);
       EXPECT_EQ(IsAuthError(error) ? error : Error::kNone, expected) << request.index();
-      ++(expected == Error::kNone ? allowed : denied);
+      ++(expected == Error::kNone ? allowed_count : denied_count);
 
       AccessedKeys accessed;
       const RangeRequest range = requests.Range(view->revision());
@@ -339,9 +343,9 @@ TEST(AccessTest, RandomRequestsMatchReferenceAuthorizer) {
                 reference.Authorize(user, accessed));
     }
   }
-  // The test is only meaningful if both outcomes are common.
-  EXPECT_GT(allowed, 1000);
-  EXPECT_GT(denied, 1000);
+  // The test is meaningful only if many requests were allowed and many were denied.
+  EXPECT_GT(allowed_count, 1000);
+  EXPECT_GT(denied_count, 1000);
 }
 
 }  // namespace

@@ -42,7 +42,8 @@ TEST_F(AuthStoreTest, EnableRequiresRootUserWithRootRole) {
   EXPECT_EQ(ChangeAuth(EnableAuth{"secret"}), Error::kRootUserNotFound);
   EXPECT_EQ(ChangeAuth(AddUser{"root", "hash"}), Error::kNone);
   EXPECT_EQ(ChangeAuth(EnableAuth{"secret"}), Error::kRootRoleNotGranted);
-  EXPECT_EQ(ChangeAuth(GrantRole{"root", "root"}), Error::kNone) << "the root role is implicit";
+  EXPECT_EQ(ChangeAuth(GrantRole{"root", "root"}), Error::kNone)
+      << "the root role exists without being added";
   EXPECT_EQ(auth().revision(), 3u);
   EXPECT_EQ(ChangeAuth(EnableAuth{"secret"}), Error::kNone);
   EXPECT_EQ(ChangeAuth(EnableAuth{"another"}), Error::kNone) << "already enabled";
@@ -105,7 +106,7 @@ TEST_F(AuthStoreTest, KeepsRolesSortedAndRevokesDeletedRoles) {
   EXPECT_THAT(auth().FindUser("u")->roles, ElementsAre("z"));
 }
 
-TEST_F(AuthStoreTest, PermissionsAreSortedByKeyAndReplaced) {
+TEST_F(AuthStoreTest, KeepsPermissionsSortedAndReplacesPermissionOnSameRange) {
   const auto grant = [&](PermissionType type, const char* key, const std::string& range_end) {
     return ChangeAuth(GrantPermission{"r", {type, key, range_end}});
   };
@@ -118,7 +119,7 @@ TEST_F(AuthStoreTest, PermissionsAreSortedByKeyAndReplaced) {
   EXPECT_EQ(grant(PermissionType::kReadWrite, "k", "z"), Error::kNone);
   EXPECT_EQ(grant(PermissionType::kWrite, "a", NulKey()), Error::kNone);
   EXPECT_EQ(grant(PermissionType::kRead, "k", "z"), Error::kNone)
-      << "replaces the read-write permission";
+      << "this grant should replace the read-write permission on the same range";
   const Permission write_from_a{PermissionType::kWrite, "a", NulKey()};
   const Permission read_k_to_z{PermissionType::kRead, "k", "z"};
   EXPECT_THAT(auth().roles().at("r"),
@@ -130,7 +131,8 @@ TEST_F(AuthStoreTest, PermissionsAreSortedByKeyAndReplaced) {
   EXPECT_THAT(auth().roles().at("r"), ElementsAre(write_from_a, read_k_to_z));
 }
 
-// A command sees the changes of earlier commands in the same Apply() call. Older views do not.
+// A command sees the auth changes made by earlier commands in the same Apply() call. A read view
+// that was created before the call does not see them.
 TEST_F(AuthStoreTest, ChangesTakeEffectForNextCommand) {
   EnableAuthentication();
   const auto old_view = store.machine().View();
@@ -199,7 +201,7 @@ TEST_F(AuthStoreTest, DetectsCorruptRecord) {
   EXPECT_EQ(load(bytes)->Encode(), bytes);
   for (size_t size = 0; size < bytes.size(); size += 3) {
     const auto loaded = load(bytes.substr(0, size));
-    // A record that is truncated just before the users is still well-formed.
+    // A record that is truncated right before the list of users is still well-formed.
     EXPECT_TRUE(!loaded.ok() || loaded->users().empty()) << size;
   }
   EXPECT_EQ(load(bytes + "x").status().code(), absl::StatusCode::kDataLoss);

@@ -35,7 +35,7 @@ TEST(ApplyCostTest, IsMaximalWhenWorkDependsOnStoreContents) {
       TxnWithCopiesOf(5, RangeRequest{.key = "a"}),
       TxnRequest{.compare = {{.key = "a", .range_end = "b"}}},
       DeleteRangeRequest{.key = "a", .range_end = "b", .prev_kv = true},
-      LeaseRevokeRequest{.id = 1, .large = true},
+      LeaseRevokeRequest{.id = 1, .allow_large = true},
       AuthRequest{AddRole{"r"}},
   };
   for (const Request& request : requests) {

@@ -1,5 +1,5 @@
-// Tests the command encoding. Each request has exactly one encoding, and all other input is
-// rejected.
+// Tests the command encoding. Each request has exactly one valid encoding, and the decoder rejects
+// all other input.
 #include "services/kv/command/command.h"
 
 #include <gtest/gtest.h>
@@ -13,7 +13,8 @@
 namespace synod::kv {
 namespace {
 
-// The encoding is injective, so equal bytes mean equal requests.
+// Checks that `request` survives encoding and decoding. Different requests never have the same
+// encoding, so it is enough to compare the encoded bytes.
 void ExpectRoundTrip(const Request& request) {
   const std::string bytes = EncodeCommand(request);
   const absl::StatusOr<Command> decoded = DecodeCommand(bytes);
@@ -46,8 +47,8 @@ TEST(CommandTest, PutEncodingIsStable) {
 }
 
 TEST(CommandTest, AllFieldsRoundTrip) {
-  const std::string binary("\0\xff\n", 3);
-  const RangeRequest range{.key = binary,
+  const std::string binary_data("\0\xff\n", 3);
+  const RangeRequest range{.key = binary_data,
                            .range_end = "e",
                            .limit = -1,
                            .revision = INT64_MAX,
@@ -63,21 +64,21 @@ TEST(CommandTest, AllFieldsRoundTrip) {
   TxnRequest txn;
   txn.compare.push_back({.result = CompareResult::kNotEqual,
                          .target = CompareTarget::kLease,
-                         .key = binary,
-                         .range_end = binary,
+                         .key = binary_data,
+                         .range_end = binary_data,
                          .number = -7,
-                         .value = binary});
-  txn.success = {range, PutRequest{.key = "p", .value = binary, .prev_kv = true}};
+                         .value = binary_data});
+  txn.success = {range, PutRequest{.key = "p", .value = binary_data, .prev_kv = true}};
   txn.failure = {DeleteRangeRequest{.key = "d", .range_end = "e", .prev_kv = true}, TxnRequest()};
 
   const auto decoded = DecodeCommand(EncodeCommand(txn));
   ASSERT_TRUE(decoded.ok());
   const auto& decoded_txn = std::get<TxnRequest>(decoded->request);
   EXPECT_EQ(decoded_txn.compare[0].number, -7);
-  EXPECT_EQ(decoded_txn.compare[0].value, binary);
+  EXPECT_EQ(decoded_txn.compare[0].value, binary_data);
   EXPECT_EQ(decoded_txn.compare[0].target, CompareTarget::kLease);
   const auto& decoded_range = std::get<RangeRequest>(decoded_txn.success[0]);
-  EXPECT_EQ(decoded_range.key, binary);
+  EXPECT_EQ(decoded_range.key, binary_data);
   EXPECT_EQ(decoded_range.limit, -1);
   EXPECT_EQ(decoded_range.revision, INT64_MAX);
   EXPECT_EQ(decoded_range.min_create_revision, INT64_MIN);
@@ -92,9 +93,10 @@ TEST(CommandTest, AllFieldsRoundTrip) {
 TEST(CommandTest, HeaderPrecedesRequest) {
   const PutRequest put{.key = "k"};
   const std::string without_header = EncodeCommand(put);
-  const std::string with_id = EncodeCommand(put, {.request_id = "id"});
-  EXPECT_EQ(with_id, "\x04" + std::string("\x81\x02\0\0\0id", 7) + without_header.substr(1));
-  EXPECT_EQ(DecodeCommand(with_id)->header.request_id, "id");
+  const std::string with_request_id = EncodeCommand(put, {.request_id = "id"});
+  EXPECT_EQ(with_request_id,
+            "\x04" + std::string("\x81\x02\0\0\0id", 7) + without_header.substr(1));
+  EXPECT_EQ(DecodeCommand(with_request_id)->header.request_id, "id");
   const CommandHeader full_header{.request_id = "id",
                                   .ballot_round = 5,
                                   .ballot_node = NodeId(3),
@@ -104,14 +106,14 @@ TEST(CommandTest, HeaderPrecedesRequest) {
                                   .client_hash = 200};
   EXPECT_EQ(DecodeCommand(EncodeCommand(put, full_header))->header, full_header);
 
-  // An unknown header field from a later release is ignored.
+  // The decoder ignores unknown header fields, which a later release may add.
   const std::string unknown_field("\xff\x01\0\0\0x", 6);
   const auto decoded =
-      DecodeCommand(with_id.substr(0, 8) + unknown_field + without_header.substr(1));
+      DecodeCommand(with_request_id.substr(0, 8) + unknown_field + without_header.substr(1));
   ASSERT_TRUE(decoded.ok());
-  EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), with_id);
+  EXPECT_EQ(EncodeCommand(decoded->request, decoded->header), with_request_id);
 
-  const std::string field = with_id.substr(1, 7);
+  const std::string field = with_request_id.substr(1, 7);
   EXPECT_FALSE(DecodeCommand("\x04" + field + field + without_header.substr(1)).ok())
       << "duplicate field";
   EXPECT_FALSE(DecodeCommand("\x04" + unknown_field + field + without_header.substr(1)).ok())
@@ -122,19 +124,20 @@ TEST(CommandTest, HeaderPrecedesRequest) {
 }
 
 TEST(CommandTest, AllAuthChangesRoundTrip) {
-  const std::string binary("\0\xff\n", 3);
-  const AuthChange changes[] = {EnableAuth{binary},
-                                DisableAuth(),
-                                AddUser{"u", binary, true},
-                                DeleteUser{binary},
-                                ChangePassword{"u", binary},
-                                GrantRole{"u", binary},
-                                RevokeRole{"u", binary},
-                                AddRole{binary},
-                                DeleteRole{binary},
-                                GrantPermission{"r", {PermissionType::kReadWrite, binary, "e"}},
-                                RevokePermission{"r", binary, "e"},
-                                InitTokenKey{binary}};
+  const std::string binary_data("\0\xff\n", 3);
+  const AuthChange changes[] = {
+      EnableAuth{binary_data},
+      DisableAuth(),
+      AddUser{"u", binary_data, true},
+      DeleteUser{binary_data},
+      ChangePassword{"u", binary_data},
+      GrantRole{"u", binary_data},
+      RevokeRole{"u", binary_data},
+      AddRole{binary_data},
+      DeleteRole{binary_data},
+      GrantPermission{"r", {PermissionType::kReadWrite, binary_data, "e"}},
+      RevokePermission{"r", binary_data, "e"},
+      InitTokenKey{binary_data}};
   static_assert(std::size(changes) == std::variant_size_v<AuthChange>);
   for (const AuthChange& change : changes) {
     ExpectRoundTrip(AuthRequest{change});
@@ -154,7 +157,7 @@ TEST(CommandTest, LimitsTxnNestingDepth) {
   EXPECT_FALSE(DecodeCommand(EncodeCommand(NestedTxn(5000))).ok());
 }
 
-TEST(CommandTest, RejectsTruncatedOrTrailingBytes) {
+TEST(CommandTest, RejectsTruncatedInputAndTrailingBytes) {
   for (const std::string& command : RandomCommands(2, 100)) {
     for (size_t size = 0; size < command.size(); ++size) {
       EXPECT_FALSE(DecodeCommand(absl::string_view(command).substr(0, size)).ok());
@@ -165,20 +168,20 @@ TEST(CommandTest, RejectsTruncatedOrTrailingBytes) {
 
 TEST(CommandTest, RejectsNonCanonicalEncodings) {
   const std::string put = EncodeCommand(PutRequest{.key = "k"});
-  const auto decodes_with = [&](size_t offset, char byte) {
+  const auto is_decodable_with_byte = [&](size_t offset, char byte) {
     std::string bytes = put;
     bytes[offset] = byte;
     return DecodeCommand(bytes).ok();
   };
-  EXPECT_TRUE(decodes_with(0, 4));
-  EXPECT_FALSE(decodes_with(0, 3)) << "older format";
-  EXPECT_FALSE(decodes_with(0, 5)) << "newer format";
-  EXPECT_FALSE(decodes_with(1, 0)) << "invalid kind";
-  EXPECT_FALSE(decodes_with(1, 5)) << "a range is not a top-level request";
-  EXPECT_FALSE(decodes_with(1, 11)) << "an auth change is not a top-level request";
-  EXPECT_FALSE(decodes_with(1, 99)) << "unknown kind";
-  EXPECT_FALSE(decodes_with(put.size() - 1, 2)) << "not a boolean";
-  EXPECT_FALSE(decodes_with(2, '\x7f')) << "length exceeds the input";
+  EXPECT_TRUE(is_decodable_with_byte(0, 4));
+  EXPECT_FALSE(is_decodable_with_byte(0, 3)) << "older format";
+  EXPECT_FALSE(is_decodable_with_byte(0, 5)) << "newer format";
+  EXPECT_FALSE(is_decodable_with_byte(1, 0)) << "invalid kind";
+  EXPECT_FALSE(is_decodable_with_byte(1, 5)) << "a range is not a top-level request";
+  EXPECT_FALSE(is_decodable_with_byte(1, 11)) << "an auth change is not a top-level request";
+  EXPECT_FALSE(is_decodable_with_byte(1, 99)) << "unknown kind";
+  EXPECT_FALSE(is_decodable_with_byte(put.size() - 1, 2)) << "not a boolean";
+  EXPECT_FALSE(is_decodable_with_byte(2, '\x7f')) << "length exceeds the input";
   const std::string compact("\x04\x04", 2);
   EXPECT_TRUE(DecodeCommand(compact + std::string("\x05\0", 2)).ok());
   EXPECT_FALSE(DecodeCommand(compact + std::string("\x85\0\0", 3)).ok()) << "overlong varint";
@@ -186,7 +189,7 @@ TEST(CommandTest, RejectsNonCanonicalEncodings) {
       << "more than 64 bits";
 }
 
-TEST(CommandTest, CorruptedCommandIsRejectedOrRoundTrips) {
+TEST(CommandTest, CorruptedCommandEitherFailsToDecodeOrRoundTrips) {
   Random random(3);
   for (const std::string& command : RandomCommands(4, 3000)) {
     std::string bytes = command;
@@ -201,7 +204,7 @@ TEST(CommandTest, CorruptedCommandIsRejectedOrRoundTrips) {
   }
 }
 
-TEST(CommandTest, RandomBytesAreRejectedOrRoundTrip) {
+TEST(CommandTest, RandomInputEitherFailsToDecodeOrRoundTrips) {
   Random random(5);
   for (int i = 0; i < 20000; ++i) {
     std::string bytes("\x04", 1);

@@ -14,7 +14,7 @@ namespace {
 constexpr int kMaxOps = 128;
 const std::string kOpenRangeEnd(1, '\0');
 
-PutRequest Put(const std::string& key) {
+PutRequest PutOp(const std::string& key) {
   return {.key = key};
 }
 DeleteRangeRequest DeleteOp(const std::string& key, const std::string& range_end = "") {
@@ -26,11 +26,11 @@ RangeRequest GetOp(const std::string& key) {
 TxnRequest TxnOf(std::vector<Operation> success) {
   return {.success = std::move(success)};
 }
-TxnRequest ThenElse(std::vector<Operation> success, std::vector<Operation> failure) {
+TxnRequest TxnWithBranches(std::vector<Operation> success, std::vector<Operation> failure) {
   return {.success = std::move(success), .failure = std::move(failure)};
 }
 
-TEST(ValidateTest, Range) {
+TEST(ValidateTest, RangeRequiresKeyAndValidSortOptions) {
   EXPECT_EQ(Validate(GetOp("a")), Error::kNone);
   EXPECT_EQ(Validate(GetOp("")), Error::kEmptyKey);
   RangeRequest range = GetOp("a");
@@ -43,8 +43,8 @@ TEST(ValidateTest, Range) {
   EXPECT_EQ(Validate(range), Error::kEmptyKey) << "the key is checked first";
 }
 
-TEST(ValidateTest, Put) {
-  EXPECT_EQ(Validate(Put("a")), Error::kNone);
+TEST(ValidateTest, PutRequiresKeyAndConsistentIgnoreFlags) {
+  EXPECT_EQ(Validate(PutOp("a")), Error::kNone);
   EXPECT_EQ(Validate(PutRequest{.key = "", .value = "v", .ignore_value = true}), Error::kEmptyKey);
   EXPECT_EQ(Validate(PutRequest{.key = "a", .value = "v", .ignore_value = true}),
             Error::kValueProvided);
@@ -57,44 +57,45 @@ TEST(ValidateTest, Put) {
             Error::kNone);
 }
 
-TEST(ValidateTest, DeleteRange) {
+TEST(ValidateTest, DeleteRangeRequiresKey) {
   EXPECT_EQ(Validate(DeleteOp("a", kOpenRangeEnd)), Error::kNone);
   EXPECT_EQ(Validate(DeleteOp("", "b")), Error::kEmptyKey);
 }
 
 TEST(ValidateTest, TxnChecksComparesAndBothBranches) {
   EXPECT_EQ(Validate(TxnRequest(), kMaxOps), Error::kNone);
-  TxnRequest empty_compare;
-  empty_compare.compare.emplace_back();
-  EXPECT_EQ(Validate(empty_compare, kMaxOps), Error::kEmptyKey);
-  EXPECT_EQ(Validate(TxnOf({Put("")}), kMaxOps), Error::kEmptyKey);
-  EXPECT_EQ(Validate(ThenElse({}, {GetOp("")}), kMaxOps), Error::kEmptyKey);
+  TxnRequest txn_with_empty_compare;
+  txn_with_empty_compare.compare.emplace_back();
+  EXPECT_EQ(Validate(txn_with_empty_compare, kMaxOps), Error::kEmptyKey);
+  EXPECT_EQ(Validate(TxnOf({PutOp("")}), kMaxOps), Error::kEmptyKey);
+  EXPECT_EQ(Validate(TxnWithBranches({}, {GetOp("")}), kMaxOps), Error::kEmptyKey);
   EXPECT_EQ(Validate(TxnOf({TxnOf({DeleteOp("")})}), kMaxOps), Error::kEmptyKey);
   EXPECT_EQ(Validate(TxnOf({PutRequest{.key = "a", .value = "v", .ignore_value = true}}), kMaxOps),
             Error::kValueProvided);
 }
 
-TEST(ValidateTest, ChecksTxnFieldsBeforeOverlaps) {
-  EXPECT_EQ(Validate(ThenElse({Put("a"), Put("a")}, {Put("")}), kMaxOps), Error::kEmptyKey);
+TEST(ValidateTest, ChecksTxnFieldsBeforeOverlappingWrites) {
+  EXPECT_EQ(Validate(TxnWithBranches({PutOp("a"), PutOp("a")}, {PutOp("")}), kMaxOps),
+            Error::kEmptyKey);
 }
 
 TEST(ValidateTest, MaxOpsAppliesSeparatelyToComparesAndEachBranch) {
-  const auto gets = [](int count) {
+  const auto make_get_ops = [](int count) {
     return std::vector<Operation>(static_cast<size_t>(count), GetOp("a"));
   };
-  TxnRequest full_txn = ThenElse(gets(kMaxOps), gets(kMaxOps));
+  TxnRequest full_txn = TxnWithBranches(make_get_ops(kMaxOps), make_get_ops(kMaxOps));
   full_txn.compare.resize(kMaxOps, Compare{.key = "a"});
   EXPECT_EQ(Validate(full_txn, kMaxOps), Error::kNone);
-  EXPECT_EQ(Validate(TxnOf(gets(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
-  EXPECT_EQ(Validate(ThenElse({}, gets(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
+  EXPECT_EQ(Validate(TxnOf(make_get_ops(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
+  EXPECT_EQ(Validate(TxnWithBranches({}, make_get_ops(kMaxOps + 1)), kMaxOps), Error::kTooManyOps);
   full_txn.compare.resize(kMaxOps + 1, Compare{.key = "a"});
   EXPECT_EQ(Validate(full_txn, kMaxOps), Error::kTooManyOps);
 }
 
-TEST(ValidateTest, NestedTxnsShareRemainingOps) {
-  const auto nested_txn = [](size_t inner_ops, size_t compares) {
-    TxnRequest txn = TxnOf({TxnOf(std::vector<Operation>(inner_ops, GetOp("a")))});
-    txn.compare.resize(compares, Compare{.key = "a"});
+TEST(ValidateTest, NestedTxnIsLimitedToOpsNotUsedByParent) {
+  const auto nested_txn = [](size_t inner_op_count, size_t compare_count) {
+    TxnRequest txn = TxnOf({TxnOf(std::vector<Operation>(inner_op_count, GetOp("a")))});
+    txn.compare.resize(compare_count, Compare{.key = "a"});
     return txn;
   };
   EXPECT_EQ(Validate(nested_txn(127, 0), 128), Error::kNone);
@@ -118,38 +119,44 @@ struct OverlapCase {
 
 TEST(ValidateTest, DetectsOverlappingWrites) {
   const std::vector<OverlapCase> cases = {
-      {"two keys", TxnOf({Put("a"), Put("b")}), false},
-      {"put twice", TxnOf({Put("a"), Put("a")}), true},
-      {"put twice in the failure branch", ThenElse({}, {Put("a"), Put("a")}), true},
-      {"put once in each branch", ThenElse({Put("a")}, {Put("a")}), false},
+      {"two keys", TxnOf({PutOp("a"), PutOp("b")}), false},
+      {"put twice", TxnOf({PutOp("a"), PutOp("a")}), true},
+      {"put twice in the failure branch", TxnWithBranches({}, {PutOp("a"), PutOp("a")}), true},
+      {"put once in each branch", TxnWithBranches({PutOp("a")}, {PutOp("a")}), false},
       {"deleted twice", TxnOf({DeleteOp("a"), DeleteOp("a", "c")}), false},
-      {"read and put", TxnOf({GetOp("a"), Put("a"), GetOp("a")}), false},
-      {"put and deleted", TxnOf({Put("a"), DeleteOp("a")}), true},
-      {"deleted and put", TxnOf({DeleteOp("a"), Put("a")}), true},
-      {"adjacent key deleted", TxnOf({DeleteOp("a"), Put(std::string("a\0", 2))}), false},
-      {"deleted range starts at put key", TxnOf({Put("a"), DeleteOp("a", "b")}), true},
-      {"deleted range contains put key", TxnOf({Put("ab"), DeleteOp("a", "b")}), true},
-      {"deleted range ends at put key", TxnOf({Put("b"), DeleteOp("a", "b")}), false},
+      {"read and put", TxnOf({GetOp("a"), PutOp("a"), GetOp("a")}), false},
+      {"put and deleted", TxnOf({PutOp("a"), DeleteOp("a")}), true},
+      {"deleted and put", TxnOf({DeleteOp("a"), PutOp("a")}), true},
+      {"adjacent key deleted", TxnOf({DeleteOp("a"), PutOp(std::string("a\0", 2))}), false},
+      {"deleted range starts at put key", TxnOf({PutOp("a"), DeleteOp("a", "b")}), true},
+      {"deleted range contains put key", TxnOf({PutOp("ab"), DeleteOp("a", "b")}), true},
+      {"deleted range ends at put key", TxnOf({PutOp("b"), DeleteOp("a", "b")}), false},
       {"several deleted ranges",
-       TxnOf({DeleteOp("a", "c"), DeleteOp("x", "z"), DeleteOp("b", "e"), Put("d")}), true},
-      {"put between deleted ranges", TxnOf({DeleteOp("a", "c"), DeleteOp("x", "z"), Put("d")}),
+       TxnOf({DeleteOp("a", "c"), DeleteOp("x", "z"), DeleteOp("b", "e"), PutOp("d")}), true},
+      {"put between deleted ranges", TxnOf({DeleteOp("a", "c"), DeleteOp("x", "z"), PutOp("d")}),
        false},
-      {"inverted range deletes nothing", TxnOf({Put("b"), DeleteOp("b", "a")}), false},
-      // etcd compares a range end of "\0" literally here, so the range counts as inverted.
-      {"open-ended delete", TxnOf({Put("b"), DeleteOp("a", kOpenRangeEnd)}), false},
-      {"outer put, then nested put", TxnOf({Put("a"), TxnOf({Put("a")})}), true},
-      {"nested put, then outer put", TxnOf({ThenElse({}, {Put("a")}), Put("a")}), true},
-      {"put in both nested branches", TxnOf({ThenElse({Put("a")}, {Put("a")})}), false},
-      {"put in two nested txns", TxnOf({TxnOf({Put("a")}), ThenElse({}, {Put("a")})}), true},
-      {"nested put, outer delete", TxnOf({TxnOf({Put("a")}), DeleteOp("a")}), true},
-      {"outer put, nested delete", TxnOf({Put("a"), TxnOf({DeleteOp("a")})}), true},
-      {"nested delete, then nested put", TxnOf({TxnOf({DeleteOp("a")}), TxnOf({Put("a")})}), true},
-      // Nested transactions are checked in order, and earlier puts are not rechecked.
-      {"nested put, then nested delete", TxnOf({TxnOf({Put("a")}), TxnOf({DeleteOp("a")})}), false},
+      {"inverted range deletes nothing", TxnOf({PutOp("b"), DeleteOp("b", "a")}), false},
+      // In this check, etcd does not treat a range end of "\0" as unbounded. The end sorts before
+      // the start, so the range counts as empty.
+      {"open-ended delete", TxnOf({PutOp("b"), DeleteOp("a", kOpenRangeEnd)}), false},
+      {"outer put, then nested put", TxnOf({PutOp("a"), TxnOf({PutOp("a")})}), true},
+      {"nested put, then outer put", TxnOf({TxnWithBranches({}, {PutOp("a")}), PutOp("a")}), true},
+      {"put in both nested branches", TxnOf({TxnWithBranches({PutOp("a")}, {PutOp("a")})}), false},
+      {"put in two nested txns", TxnOf({TxnOf({PutOp("a")}), TxnWithBranches({}, {PutOp("a")})}),
+       true},
+      {"nested put, outer delete", TxnOf({TxnOf({PutOp("a")}), DeleteOp("a")}), true},
+      {"outer put, nested delete", TxnOf({PutOp("a"), TxnOf({DeleteOp("a")})}), true},
+      {"nested delete, then nested put", TxnOf({TxnOf({DeleteOp("a")}), TxnOf({PutOp("a")})}),
+       true},
+      // Nested transactions are checked in order. A put is not checked against the deletes of a
+      // later nested transaction.
+      {"nested put, then nested delete", TxnOf({TxnOf({PutOp("a")}), TxnOf({DeleteOp("a")})}),
+       false},
       {"put and delete in different nested branches",
-       TxnOf({ThenElse({Put("a")}, {DeleteOp("a")})}), false},
-      {"doubly nested put, outer put", TxnOf({TxnOf({TxnOf({Put("a")})}), Put("a")}), true},
-      {"put twice in a nested branch", TxnOf({ThenElse({}, {Put("a"), Put("a")})}), true},
+       TxnOf({TxnWithBranches({PutOp("a")}, {DeleteOp("a")})}), false},
+      {"doubly nested put, outer put", TxnOf({TxnOf({TxnOf({PutOp("a")})}), PutOp("a")}), true},
+      {"put twice in a nested branch", TxnOf({TxnWithBranches({}, {PutOp("a"), PutOp("a")})}),
+       true},
   };
   for (const OverlapCase& test_case : cases) {
     EXPECT_EQ(Validate(test_case.txn, kMaxOps),
@@ -158,32 +165,33 @@ TEST(ValidateTest, DetectsOverlappingWrites) {
   }
 }
 
-TEST(ValidateTest, ReadOnlyChecksBothBranchesAtAnyDepth) {
+TEST(ValidateTest, IsReadOnlyChecksBothBranchesAtAnyDepth) {
   EXPECT_TRUE(IsReadOnly(TxnRequest()));
-  EXPECT_TRUE(IsReadOnly(ThenElse({GetOp("a"), TxnOf({GetOp("b")})}, {GetOp("c")})));
-  EXPECT_FALSE(IsReadOnly(ThenElse({}, {Put("a")})));
+  EXPECT_TRUE(IsReadOnly(TxnWithBranches({GetOp("a"), TxnOf({GetOp("b")})}, {GetOp("c")})));
+  EXPECT_FALSE(IsReadOnly(TxnWithBranches({}, {PutOp("a")})));
   EXPECT_FALSE(IsReadOnly(TxnOf({DeleteOp("a")})));
-  EXPECT_FALSE(IsReadOnly(TxnOf({ThenElse({}, {Put("a")})})));
+  EXPECT_FALSE(IsReadOnly(TxnOf({TxnWithBranches({}, {PutOp("a")})})));
 }
 
-TEST(ValidateTest, SerializableRequiresAllRangesSerializable) {
+TEST(ValidateTest, TxnIsSerializableOnlyIfAllItsRangesAre) {
   RangeRequest serializable = GetOp("a");
   serializable.serializable = true;
   EXPECT_TRUE(IsSerializable(TxnRequest()));
-  EXPECT_TRUE(IsSerializable(ThenElse({serializable, TxnOf({serializable})}, {serializable})));
-  EXPECT_FALSE(IsSerializable(ThenElse({serializable}, {GetOp("a")})));
+  EXPECT_TRUE(
+      IsSerializable(TxnWithBranches({serializable, TxnOf({serializable})}, {serializable})));
+  EXPECT_FALSE(IsSerializable(TxnWithBranches({serializable}, {GetOp("a")})));
   EXPECT_FALSE(IsSerializable(TxnOf({serializable, TxnOf({GetOp("a")})})));
-  EXPECT_FALSE(IsSerializable(TxnOf({Put("a")})));
+  EXPECT_FALSE(IsSerializable(TxnOf({PutOp("a")})));
 }
 
-TEST(ValidateTest, PointReadHasNoRangeEnd) {
+TEST(ValidateTest, IsPointReadAcceptsOnlyFewSingleKeyLookups) {
   RangeRequest range = GetOp("a");
   EXPECT_TRUE(IsPointRead(range));
   range.range_end = "b";
   EXPECT_FALSE(IsPointRead(range));
   EXPECT_TRUE(IsPointRead(TxnRequest()));
-  EXPECT_TRUE(IsPointRead(ThenElse({GetOp("a"), TxnOf({GetOp("b")})}, {GetOp("c")})));
-  EXPECT_FALSE(IsPointRead(ThenElse({GetOp("a")}, {range})));
+  EXPECT_TRUE(IsPointRead(TxnWithBranches({GetOp("a"), TxnOf({GetOp("b")})}, {GetOp("c")})));
+  EXPECT_FALSE(IsPointRead(TxnWithBranches({GetOp("a")}, {range})));
   EXPECT_FALSE(IsPointRead(TxnOf({GetOp("a"), TxnOf({range})})));
   EXPECT_FALSE(IsPointRead(TxnOf(std::vector<Operation>(9, GetOp("a"))))) << "too many lookups";
   EXPECT_FALSE(IsPointRead(TxnRequest{.compare = {{.key = "a", .range_end = "b"}}}));

@@ -1,5 +1,8 @@
 // Tests that the deduplication table is bounded and shared fairly between users, and that eviction
-// never causes a fresh request ID to be rejected.
+// never causes a fresh request ID to be rejected. A request ID has the form "REVISION/NAME", where
+// REVISION is the last revision that the client saw. Entries are evicted in REVISION order, so
+// after several writes that change no key, the store advances the revision anyway. See
+// services/kv/dedup/table.h for details.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -50,7 +53,7 @@ TEST_F(DedupEvictionTest, WriteWithOversizedResponseExecutesOnce) {
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(DedupEvictionTest, AcceptsFreshIdsWhenTableTurnsOverAndNoKeyChanges) {
+TEST_F(DedupEvictionTest, AcceptsFreshIdsAfterManyWritesThatChangeNoKey) {
   Revision seen_revision = 1;
   for (int i = 0; i < 300; ++i) {
     const Result result =
@@ -58,11 +61,11 @@ TEST_F(DedupEvictionTest, AcceptsFreshIdsWhenTableTurnsOverAndNoKeyChanges) {
     ASSERT_EQ(result.error, Error::kNone) << i;
     seen_revision = result.revision;
   }
-  EXPECT_EQ(seen_revision, 101) << "one empty revision for every three writes";
+  EXPECT_EQ(seen_revision, 101) << "the revision should advance once for every three writes";
   EXPECT_LE(store_.CountDedupRecords("id"), 40u);
 }
 
-TEST_F(DedupEvictionTest, StoreWorksAtEmptyRevision) {
+TEST_F(DedupEvictionTest, RevisionWithoutKeyChangesSupportsRestartAndCompaction) {
   store_.Put("a", "old");
   store_.Flood(anonymous_user_, 3, DeleteMissingKey());
   ASSERT_EQ(store_.revision(), 3);
@@ -74,7 +77,7 @@ TEST_F(DedupEvictionTest, StoreWorksAtEmptyRevision) {
   EXPECT_TRUE(store_.machine().Hash().ok());
 }
 
-TEST_F(DedupEvictionTest, FloodEvictsOnlyFromLargestAccount) {
+TEST_F(DedupEvictionTest, EvictsOnlyFromUserWithMostEntries) {
   store_.EnableAuthentication();
   for (int i = 0; i < 15; ++i) store_.Write("alice", absl::StrCat("1/", i), put_);
   store_.Flood("bob", 200, put_);
@@ -85,7 +88,7 @@ TEST_F(DedupEvictionTest, FloodEvictsOnlyFromLargestAccount) {
   EXPECT_EQ(store_.Write("bob", "1/unused", put_).error, Error::kRequestIdTooOld);
 }
 
-TEST_F(DedupEvictionTest, OtherUsersCannotInvalidateIdBuiltFromLatestSeenRevision) {
+TEST_F(DedupEvictionTest, OtherUsersCannotCauseFreshIdToBeRejected) {
   store_.EnableAuthentication();
   store_.Flood("alice", 100, DeleteMissingKey());
   const Revision seen_revision = store_.revision();
@@ -111,7 +114,7 @@ TEST_F(DedupEvictionTest, RecordsOfDeletedUsersAreEvictedFirstAndCompletely) {
     EXPECT_EQ(store_.CountDedupRecords(kind), 0u);
 }
 
-TEST_F(DedupEvictionTest, UserKeepsLargeResponseWhenAnotherFloods) {
+TEST_F(DedupEvictionTest, KeepsLargeResponseWhenAnotherUserFloodsTable) {
   store_.Put("large", std::string(900, 'x'));
   store_.EnableAuthentication();
   const std::string first_result = Text(store_.Write("alice", "2/x", ReadInWriteTxn("large")));
@@ -120,19 +123,20 @@ TEST_F(DedupEvictionTest, UserKeepsLargeResponseWhenAnotherFloods) {
   EXPECT_EQ(Text(store_.Write("alice", "2/x", ReadInWriteTxn("large"))), first_result);
 }
 
-TEST_F(DedupEvictionTest, AnonymousClientKeepsLargeResponseWhenAnotherFloods) {
+TEST_F(DedupEvictionTest, KeepsLargeResponseWhenAnotherAnonymousClientFloodsTable) {
   store_.Put("large", std::string(900, 'x'));
   const auto write = [&](uint8_t client, const std::string& id) {
     return store_.Apply(ReadInWriteTxn("large"), {.request_id = id, .client_hash = client});
   };
   const std::string first_result = Text(write(1, "2/x"));
   for (int i = 0; i < 20; ++i) write(255, store_.NewRequestId(2));
-  EXPECT_EQ(Text(write(3, "2/x")), first_result) << "retried on another connection";
+  EXPECT_EQ(Text(write(3, "2/x")), first_result)
+      << "a retry on another connection should get the stored response";
 }
 
-// Each user builds its request IDs from the revision of its own latest response, however old that
-// response is.
-TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceAndDoNotDependOnBatching) {
+// Each user puts the revision of the last response that it received into its request IDs, even if
+// that revision is far behind the current one.
+TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceRegardlessOfBatching) {
   store_.Put("large", std::string(300, 'x'));
   DedupStore batched_store;
   batched_store.Put("large", std::string(300, 'x'));

@@ -1,5 +1,6 @@
 // Tests that a write with a request ID executes only once, and that each ID identifies one request
-// from one principal.
+// from one user. A request ID has the form "REVISION/NAME", where REVISION is the last revision
+// that the client saw.
 #include <gtest/gtest.h>
 
 #include <vector>
@@ -37,11 +38,11 @@ TEST_F(RequestIdTest, RetryReturnsFirstResultWithoutExecuting) {
 
 TEST_F(RequestIdTest, StoresEveryKindOfResponse) {
   store_.Put("a", "0");
-  const TxnRequest inner{.compare = {{.key = "a", .number = 7}},
-                         .failure = {RangeRequest{.key = "a"}}};
+  const TxnRequest nested_txn{.compare = {{.key = "a", .number = 7}},
+                              .failure = {RangeRequest{.key = "a"}}};
   const std::vector<Request> requests = {
       TxnRequest{.success = {put_, RangeRequest{.key = "a", .range_end = "b"},
-                             DeleteRangeRequest{.key = "a", .prev_kv = true}, inner}},
+                             DeleteRangeRequest{.key = "a", .prev_kv = true}, nested_txn}},
       DeleteRangeRequest{.key = "a", .range_end = "z", .prev_kv = true},
       LeaseGrantRequest{.id = 5, .ttl = 60},
       LeaseRevokeRequest{.id = 5},
@@ -81,8 +82,9 @@ TEST_F(RequestIdTest, RejectsFutureRevision) {
   EXPECT_EQ(Write("2/x", put_).error, Error::kFutureRevision);
 }
 
-// In command format 3, these two requests had the same 64-bit XXH3 hash.
-TEST_F(RequestIdTest, RejectsReusedIdDespiteWeakHashCollision) {
+// Regression test: in version 3 of the command format, these two requests had the same 64-bit XXH3
+// hash, so the second request would have been mistaken for a retry of the first.
+TEST_F(RequestIdTest, RejectsIdReusedByRequestWithSameXxh3Hash) {
   std::string key;
   ASSERT_TRUE(absl::Base64Unescape("YS98AYEs9yGtHN7UbemDkJfb", &key));
   EXPECT_EQ(Write("1/x", PutRequest{.key = key}).error, Error::kNone);
@@ -90,7 +92,7 @@ TEST_F(RequestIdTest, RejectsReusedIdDespiteWeakHashCollision) {
             Error::kRequestIdInUse);
 }
 
-TEST_F(RequestIdTest, ComparesLeaseIdsOnlyIfChosenByClient) {
+TEST_F(RequestIdTest, RetryMustMatchLeaseIdOnlyIfClientChoseIt) {
   EXPECT_EQ(Write("1/x", LeaseGrantRequest{.id = 666, .ttl = 60}).error, Error::kNone);
   EXPECT_EQ(Write("1/x", LeaseGrantRequest{.id = 777, .ttl = 60}).error, Error::kRequestIdInUse);
 
@@ -107,9 +109,9 @@ TEST_F(RequestIdTest, UsersDoNotShareIds) {
   store_.EnableAuthentication();
   const std::string first_result = Text(store_.Write("alice", "1/x", put_));
 
-  const Result same_request = store_.Write("bob", "1/x", put_);
-  EXPECT_FALSE(same_request.is_duplicate);
-  EXPECT_EQ(std::get<PutResponse>(same_request.response).prev_kv->value, "new");
+  const Result bob_result = store_.Write("bob", "1/x", put_);
+  EXPECT_FALSE(bob_result.is_duplicate);
+  EXPECT_EQ(std::get<PutResponse>(bob_result.response).prev_kv->value, "new");
   EXPECT_EQ(store_.Write("root", "1/x", PutRequest{.key = "other"}).error, Error::kNone);
   EXPECT_EQ(Text(store_.Write("alice", "1/x", put_)), first_result);
 }
@@ -147,7 +149,7 @@ TEST_F(RequestIdTest, RetryIsRecognizedAfterAuthenticationIsEnabledOrDisabled) {
   EXPECT_EQ(store_.Get("a")[0].version, 3);
 }
 
-TEST_F(RequestIdTest, RetryReportsSizeOfLargeResponse) {
+TEST_F(RequestIdTest, RetryDropsStoredResponseThatExceedsMemoryLimit) {
   store_.Put("a", std::string(500, 'x'));
   const std::string command = EncodeCommand(ReadInWriteTxn("a"), {.request_id = "1/x"});
   store_.ApplyEncoded({command});
@@ -157,7 +159,7 @@ TEST_F(RequestIdTest, RetryReportsSizeOfLargeResponse) {
   EXPECT_EQ(results->front().error, Error::kResponseDropped);
 }
 
-TEST(ResponseCodecTest, RejectsResponseOfAnotherKind) {
+TEST(ResponseCodecTest, RejectsResponseThatDoesNotMatchRequestType) {
   const std::string bytes = EncodeResponse(PutResponse());
   EXPECT_TRUE(DecodeResponseTo(PutRequest(), bytes).has_value());
   EXPECT_FALSE(DecodeResponseTo(DeleteRangeRequest(), bytes).has_value());

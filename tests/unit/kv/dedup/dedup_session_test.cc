@@ -1,5 +1,6 @@
-// Tests that a write in a session executes only once, and that the session stores only the results
-// of writes that the client may still retry.
+// Tests client sessions, which deduplicate writes by sequence number. A write in a session must
+// execute only once. Each write also carries the lowest sequence number that the client may still
+// retry (first_incomplete_sequence), and the session discards the results of earlier writes.
 #include <gtest/gtest.h>
 
 #include <string>
@@ -18,7 +19,7 @@ class SessionTest : public ::testing::Test {
     int64_t secret = 0;
   };
 
-  Session Open(const std::string& user = DedupStore::kAnonymous) {
+  Session OpenSession(const std::string& user = DedupStore::kAnonymous) {
     constexpr int64_t kSecret = 0x5ec7e7;
     const Result result =
         store_.Apply(OpenSessionRequest{kSecret}, {.principal = DedupStore::PrincipalFor(user)});
@@ -35,8 +36,8 @@ class SessionTest : public ::testing::Test {
   DedupStore store_;
 };
 
-TEST_F(SessionTest, WritesInAnyOrderExecuteOnce) {
-  const Session session = Open();
+TEST_F(SessionTest, OutOfOrderWritesExecuteOnce) {
+  const Session session = OpenSession();
   const std::string second_result = Text(Write(session, 1, 0));
   const std::string first_result = Text(Write(session, 0, 0));
   ASSERT_TRUE(store_.engine().Flush().ok());
@@ -48,7 +49,7 @@ TEST_F(SessionTest, WritesInAnyOrderExecuteOnce) {
 }
 
 TEST_F(SessionTest, RejectsDelayedAttemptBelowFirstIncompleteSequence) {
-  const Session session = Open();
+  const Session session = OpenSession();
   Write(session, 0, 0);
   Write(session, 2, 2);
   EXPECT_EQ(Write(session, 0, 0).error, Error::kRequestIdTooOld);
@@ -57,27 +58,28 @@ TEST_F(SessionTest, RejectsDelayedAttemptBelowFirstIncompleteSequence) {
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(SessionTest, ReleasedResultsTakeNoSpace) {
+TEST_F(SessionTest, DiscardsResultsOfCompletedWrites) {
   store_.Put("large", std::string(500, 'x'));
-  const Session session = Open();
+  const Session session = OpenSession();
   for (int i = 0; i < 200; ++i) {
     ASSERT_EQ(Write(session, i, i, ReadInWriteTxn("large")).error, Error::kNone) << i;
   }
   EXPECT_EQ(store_.CountDedupRecords("session"), 1u);
   EXPECT_EQ(store_.CountDedupRecords("response"), 1u);
   EXPECT_EQ(store_.CountDedupRecords("id"), 0u);
-  EXPECT_EQ(store_.revision(), 2) << "sessions need no empty revisions";
+  EXPECT_EQ(store_.revision(), 2)
+      << "session writes that change no key should not advance the revision";
 }
 
-TEST_F(SessionTest, RejectsSequenceBeyondWindow) {
-  const Session session = Open();
+TEST_F(SessionTest, RejectsSequenceTooFarAheadOfFirstIncompleteWrite) {
+  const Session session = OpenSession();
   EXPECT_EQ(Write(session, kSessionWindow, 0).error, Error::kSessionWindowFull);
   EXPECT_EQ(Write(session, INT64_MAX, INT64_MIN).error, Error::kSessionWindowFull);
   EXPECT_EQ(Write(session, kSessionWindow, 1).error, Error::kNone);
 }
 
 TEST_F(SessionTest, DelayedAttemptOfRejectedWriteDoesNotExecute) {
-  const Session session = Open();
+  const Session session = OpenSession();
   const PutRequest leased_put{.key = "a", .lease = 9};
   EXPECT_EQ(Write(session, 0, 0, leased_put).error, Error::kLeaseNotFound);
   store_.Apply(LeaseGrantRequest{.id = 9, .ttl = 60});
@@ -87,17 +89,17 @@ TEST_F(SessionTest, DelayedAttemptOfRejectedWriteDoesNotExecute) {
 
 TEST_F(SessionTest, RequiresMatchingPrincipalAndSecret) {
   store_.EnableAuthentication();
-  const Session alice = Open("alice");
-  Open("bob");
+  const Session alice = OpenSession("alice");
+  OpenSession("bob");
   EXPECT_EQ(Write({"bob", alice.id, alice.secret}, 0, 0).error, Error::kSessionNotFound);
   EXPECT_EQ(Write({"alice", alice.id, alice.secret + 1}, 0, 0).error, Error::kSessionNotFound);
   EXPECT_EQ(store_.Apply(OpenSessionRequest()).error, Error::kUserEmpty);
   EXPECT_EQ(store_.revision(), 1);
 }
 
-TEST_F(SessionTest, AuthorizesWriteAtExecution) {
+TEST_F(SessionTest, ChecksPermissionsOnlyWhenWriteFirstExecutes) {
   store_.EnableAuthentication();
-  const Session session = Open("alice");
+  const Session session = OpenSession("alice");
   const std::string first_result = Text(Write(session, 0, 0));
   store_.ChangeAuth(RevokeRole{"alice", "root"});
   EXPECT_EQ(Write(session, 1, 0).error, Error::kPermissionDenied);
@@ -105,29 +107,30 @@ TEST_F(SessionTest, AuthorizesWriteAtExecution) {
 }
 
 TEST_F(SessionTest, EvictsLeastRecentlyUsedSessionPermanently) {
-  const Session active = Open();
-  const Session idle = Open();
-  Write(idle, 0, 0);
-  Open();
-  Write(active, 0, 0);
-  EXPECT_NE(Open().id, idle.id) << "session IDs are not reused, even with the same secret";
-  EXPECT_EQ(Write(idle, 0, 0).error, Error::kSessionNotFound);
-  EXPECT_TRUE(Write(active, 0, 0).is_duplicate);
+  const Session active_session = OpenSession();
+  const Session idle_session = OpenSession();
+  Write(idle_session, 0, 0);
+  OpenSession();
+  Write(active_session, 0, 0);
+  EXPECT_NE(OpenSession().id, idle_session.id)
+      << "session IDs are not reused, even with the same secret";
+  EXPECT_EQ(Write(idle_session, 0, 0).error, Error::kSessionNotFound);
+  EXPECT_TRUE(Write(active_session, 0, 0).is_duplicate);
   EXPECT_EQ(store_.Get("a")[0].version, 2);
 }
 
-TEST_F(SessionTest, SurvivesRequestIdFloodAndOtherUsersSessionFlood) {
+TEST_F(SessionTest, IsNotEvictedByRequestIdsOrByOtherUsersSessions) {
   store_.EnableAuthentication();
-  const Session session = Open("alice");
+  const Session session = OpenSession("alice");
   Write(session, 0, 0);
   store_.Flood("alice", 100, DeleteMissingKey());
   for (int i = 0; i < 10; ++i) {
-    const Session flooding_session = Open("bob");
+    const Session flooding_session = OpenSession("bob");
     for (int sequence = 0; sequence < 30; ++sequence) Write(flooding_session, sequence, 0);
   }
   EXPECT_TRUE(Write(session, 0, 0).is_duplicate);
   EXPECT_LE(store_.CountDedupRecords("session"), 2u)
-      << "results in sessions count toward the limit";
+      << "results stored in sessions should count toward the table's entry limit";
 }
 
 }  // namespace

@@ -1,5 +1,6 @@
-// Tests leases with many keys. Covers the cost of permission checks and revocations, and what
-// readers observe after a bulk revocation, which does not write a tombstone per key.
+// Tests leases with many keys. Such a lease is revoked in bulk, without writing a tombstone for
+// each key. The tests check the cost of permission checks and revocations, and what readers see
+// after a bulk revocation.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -26,7 +27,7 @@ std::string NumberedKey(int number) {
   return absl::StrFormat("k/%06d", number);
 }
 
-// Even keys are attached to lease 1 and odd keys to lease 2.
+// Attaches the even-numbered keys to lease 1 and the odd-numbered keys to lease 2.
 class LargeLeasesTest : public ::testing::Test {
  protected:
   LargeLeasesTest() {
@@ -52,7 +53,7 @@ class LargeLeasesTest : public ::testing::Test {
   }
 
   // Adds the user "u" with write permission on `ranges`.
-  void AddWriter(const std::vector<Span>& ranges) {
+  void AddUserWithWriteAccess(const std::vector<Span>& ranges) {
     store_.Apply(AuthRequest{AddUser{"u", "hash"}});
     store_.Apply(AuthRequest{AddRole{"r"}});
     store_.Apply(AuthRequest{GrantRole{"u", "r"}});
@@ -61,26 +62,28 @@ class LargeLeasesTest : public ::testing::Test {
           AuthRequest{GrantPermission{"r", {PermissionType::kWrite, range.lower, range.upper}}});
     }
   }
-  // Returns whether "u" may renew the lease, and counts the seeks in `seeks_`.
+  // Returns whether the user "u" may renew the lease. Stores the number of lease index seeks that
+  // the permission check performed in `seek_count_`.
   bool CanRenew(int64_t lease) {
-    seeks_ = 0;
-    const auto count_seek = [this] { return ++seeks_ < 0; };
+    seek_count_ = 0;
+    const auto count_seek = [this] { return ++seek_count_ < 0; };
     const auto view = store_.machine().View();
     const Principal user{"u", view->auth().revision()};
-    return view->Authorize(user, RequiredAccessFor(RenewLease{lease}), count_seek) == Error::kNone;
+    return view->Authorize(user, RequiredAccessFor(RenewLeaseAction{lease}), count_seek) ==
+           Error::kNone;
   }
 
   Store store_;
-  int seeks_ = 0;
+  int seek_count_ = 0;
 };
 
 TEST_F(LargeLeasesTest, PermissionCheckSeeksOncePerForbiddenRange) {
-  AddWriter({{"k/", "k0"}});
+  AddUserWithWriteAccess({{"k/", "k0"}});
   EXPECT_TRUE(CanRenew(1));
-  EXPECT_EQ(seeks_, 2);
+  EXPECT_EQ(seek_count_, 2);
   store_.Apply(PutRequest{.key = "k0", .lease = 1});
   EXPECT_FALSE(CanRenew(1));
-  EXPECT_EQ(seeks_, 2);
+  EXPECT_EQ(seek_count_, 2);
 }
 
 TEST_F(LargeLeasesTest, PermissionCheckNeverSearchesAllowedRanges) {
@@ -88,40 +91,40 @@ TEST_F(LargeLeasesTest, PermissionCheckNeverSearchesAllowedRanges) {
   for (int i = 0; i < 100; ++i) {
     ranges.push_back({absl::StrFormat("r%03d/", i), absl::StrFormat("r%03d0", i)});
   }
-  AddWriter(ranges);
+  AddUserWithWriteAccess(ranges);
   store_.Apply(PutRequest{.key = "r050/a", .lease = 1});
   EXPECT_TRUE(CanRenew(1));
-  EXPECT_EQ(seeks_, 102);
+  EXPECT_EQ(seek_count_, 102);
   store_.Apply(PutRequest{.key = "r070", .lease = 1});
   EXPECT_FALSE(CanRenew(1));
 }
 
 TEST_F(LargeLeasesTest, PermissionCheckSkipsDeletedKeys) {
-  AddWriter({{"a", "b"}});
+  AddUserWithWriteAccess({{"a", "b"}});
   EXPECT_FALSE(CanRenew(1));
-  Revoke({.id = 1, .large = true});
+  Revoke({.id = 1, .allow_large = true});
   store_.Apply(LeaseGrantRequest{1, 60});
   EXPECT_TRUE(CanRenew(1));
-  EXPECT_EQ(seeks_, 2) << "keys of an earlier grant are skipped";
+  EXPECT_EQ(seek_count_, 2) << "keys of an earlier lease with the same ID should be skipped";
   store_.Delete("k/", "k0");
   EXPECT_TRUE(CanRenew(2));
-  EXPECT_LE(seeks_, 3) << "keys in a deleted range are skipped";
+  EXPECT_LE(seek_count_, 3) << "keys in a deleted range should be skipped";
 }
 
-TEST_F(LargeLeasesTest, RevocationWithoutLargeFlagOnlyReturnsGrantId) {
+TEST_F(LargeLeasesTest, RevocationWithoutAllowLargeDeletesNothingAndReturnsGrantId) {
   const Revision revision_before = store_.revision();
   const LeaseRevokeResponse response = Revoke({.id = 2});
   EXPECT_TRUE(response.more);
-  EXPECT_EQ(response.grant, 2);
+  EXPECT_EQ(response.grant_id, 2);
   EXPECT_EQ(store_.revision(), revision_before);
   EXPECT_THAT(KeysOfLease(2), SizeIs(kKeysPerLease));
 }
 
 TEST_F(LargeLeasesTest, RevocationWritesNoPerKeyRecords) {
-  const size_t history_records = store_.CountRecords(storage::Column::kHistory);
+  const size_t history_record_count = store_.CountRecords(storage::Column::kHistory);
   const Revision revision_before = store_.revision();
-  EXPECT_EQ(Revoke({.id = 1, .large = true}).keys, kKeysPerLease);
-  EXPECT_LT(store_.CountRecords(storage::Column::kHistory), history_records + 10);
+  EXPECT_EQ(Revoke({.id = 1, .allow_large = true}).keys, kKeysPerLease);
+  EXPECT_LT(store_.CountRecords(storage::Column::kHistory), history_record_count + 10);
 
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
@@ -152,7 +155,7 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
     ASSERT_THAT(list.changes, SizeIs(expected.size()));
     for (size_t i = 0; i < expected.size(); ++i) ASSERT_EQ(list.changes[i], Text(expected[i]));
   };
-  Revoke({.id = 1, .large = true});
+  Revoke({.id = 1, .allow_large = true});
   expect_changes();
 
   store_.Compact(revision);
@@ -162,7 +165,7 @@ TEST_F(LargeLeasesTest, WatchersSeeEveryDeletedKeyOnce) {
   expect_changes();
 }
 
-TEST_F(LargeLeasesTest, LeaseAboveLimitsIsRevokedInBatches) {
+TEST_F(LargeLeasesTest, LeaseThatExceedsRevocationLimitsIsRevokedInBatches) {
   const std::atomic<Revision> dropped_revision{-1};
   Buckets buckets = *Buckets::Load(store_.engine());
   const EngineVersions stored_versions(store_.engine(), buckets, dropped_revision, {});
@@ -170,36 +173,40 @@ TEST_F(LargeLeasesTest, LeaseAboveLimitsIsRevokedInBatches) {
   Revision revision = store_.revision();
   const auto revoke = [&](RevocationLimits limits) {
     Mutation mutation(writes, {.revision = revision++});
-    return **RevokeLease(writes, mutation, {.id = 1, .large = true}, limits);
+    return **RevokeLease(writes, mutation, {.id = 1, .allow_large = true}, limits);
   };
   RequestBudget budget(kMaxResultBytes);
-  const auto count = [&] { return *CountLiveKeys(writes, {"k/", "k0"}, kNewest, budget); };
+  const auto count_live_keys = [&] {
+    return *CountLiveKeys(writes, {"k/", "k0"}, kNewest, budget);
+  };
 
   EXPECT_TRUE(revoke({.max_keys = 1111}).more);
-  EXPECT_EQ(count(), 2 * kKeysPerLease - 1111);
+  EXPECT_EQ(count_live_keys(), 2 * kKeysPerLease - 1111);
   EXPECT_EQ(revoke({.max_key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
   // A key attached to the lease after one batch and before the next may sort before the remaining
   // keys.
   Mutation put(writes, {.revision = revision++});
   ASSERT_TRUE(put.Put({.key = NumberedKey(0), .lease = 1}, budget).ok());
   EXPECT_FALSE(revoke({}).more);
-  EXPECT_EQ(count(), kKeysPerLease);
+  EXPECT_EQ(count_live_keys(), kKeysPerLease);
   EXPECT_FALSE(FindLease(writes, 1)->has_value());
 }
 
-// Small buckets and a `large_value_threshold` of zero make one replica delete the keys of every
-// lease in bulk, while the other replica writes a tombstone per key.
+// The options of `bulk_store` make it delete the keys of every revoked lease in bulk.
+// `per_key_store` uses the defaults and writes a tombstone for each key. The two stores must return
+// the same results.
 TEST(BulkRevocationTest, MatchesPerKeyRevocation) {
   Store bulk_store({.max_bucket_keys = 8, .large_value_threshold = 0});
   Store per_key_store;
   Random random(1);
-  const auto key = [&] { return NumberedKey(static_cast<int>(random.Below(100))); };
-  const auto lease = [&] { return static_cast<int64_t>(random.Between(1, 3)); };
+  const auto random_key = [&] { return NumberedKey(static_cast<int>(random.Below(100))); };
+  const auto random_lease = [&] { return static_cast<int64_t>(random.Between(1, 3)); };
   const auto random_request = [&]() -> Request {
-    if (random.Chance(0.8)) return PutRequest{.key = key(), .lease = lease()};
-    if (random.Chance(0.6)) return LeaseGrantRequest{lease(), 60};
-    if (random.Chance(0.6)) return LeaseRevokeRequest{.id = lease(), .large = true};
-    if (random.Chance(0.5)) return DeleteRangeRequest{.key = key(), .range_end = key()};
+    if (random.Chance(0.8)) return PutRequest{.key = random_key(), .lease = random_lease()};
+    if (random.Chance(0.6)) return LeaseGrantRequest{random_lease(), 60};
+    if (random.Chance(0.6)) return LeaseRevokeRequest{.id = random_lease(), .allow_large = true};
+    if (random.Chance(0.5))
+      return DeleteRangeRequest{.key = random_key(), .range_end = random_key()};
     return CompactRequest{per_key_store.revision() - 10};
   };
   for (int step = 0; step < 2000; ++step) {
@@ -209,8 +216,10 @@ TEST(BulkRevocationTest, MatchesPerKeyRevocation) {
     if (step % 20 != 0) continue;
     bulk_store.SweepAll();
     ASSERT_EQ(*bulk_store.machine().Hash(), *per_key_store.machine().Hash()) << "step " << step;
-    const RangeRequest page{
-        .key = key(), .range_end = "k0", .limit = 1, .revision = per_key_store.revision() - 5};
+    const RangeRequest page{.key = random_key(),
+                            .range_end = "k0",
+                            .limit = 1,
+                            .revision = per_key_store.revision() - 5};
     ASSERT_EQ(Text(bulk_store.TryRange(page)), Text(per_key_store.TryRange(page)))
         << "step " << step;
   }

@@ -1,4 +1,6 @@
 // Tests lease grants, revocations and checkpoints in the state machine, including crash recovery.
+// Besides its ID, each lease has a grant ID: a sequence number that distinguishes it from earlier
+// leases with the same ID.
 #include "services/kv/lease/leases.h"
 
 #include <gmock/gmock.h>
@@ -16,8 +18,8 @@ namespace {
 using ::testing::ElementsAre;
 using ::testing::IsEmpty;
 
-const CommandHeader kFirstLeader{.ballot_round = 3, .ballot_node = NodeId(1)};
-const CommandHeader kNextLeader{.ballot_round = 3, .ballot_node = NodeId(2)};
+const CommandHeader kFirstLeaderHeader{.ballot_round = 3, .ballot_node = NodeId(1)};
+const CommandHeader kNextLeaderHeader{.ballot_round = 3, .ballot_node = NodeId(2)};
 
 class LeasesTest : public ::testing::Test {
  protected:
@@ -27,7 +29,9 @@ class LeasesTest : public ::testing::Test {
   Error Put(const std::string& key, int64_t lease) {
     return store_.Apply(PutRequest{.key = key, .value = "v", .lease = lease}).error;
   }
-  Result Revoke(int64_t id) { return store_.Apply(LeaseRevokeRequest{.id = id, .large = true}); }
+  Result Revoke(int64_t id) {
+    return store_.Apply(LeaseRevokeRequest{.id = id, .allow_large = true});
+  }
 
   // Applies `request` as an internal command proposed by `leader`.
   Result ApplyAsLeader(const CommandHeader& leader, const Request& request) {
@@ -39,8 +43,8 @@ class LeasesTest : public ::testing::Test {
   std::vector<std::string> KeysOfLease(int64_t lease) {
     return store_.machine().View()->KeysOfLease(lease, {[] { return false; }}).response;
   }
-  size_t CountIndexRecords(int64_t lease, int64_t grant = 1) {
-    return store_.CountRecords(storage::Column::kMeta, LeaseIndexKey(lease, grant));
+  size_t CountIndexRecords(int64_t lease, int64_t grant_id = 1) {
+    return store_.CountRecords(storage::Column::kMeta, LeaseIndexKey(lease, grant_id));
   }
 
   Store store_;
@@ -82,12 +86,12 @@ TEST_F(LeasesTest, RevokeDeletesAllKeysInOneRevision) {
       << "revoking an empty lease does not advance the revision";
 }
 
-// See etcd#9294.
+// Revokes a lease with a very large number of keys (see etcd#9294).
 TEST_F(LeasesTest, RevokeDeletesHundredThousandKeysInOneRevision) {
-  constexpr int kLeasedKeys = 100'000;
+  constexpr int kLeasedKeyCount = 100'000;
   Grant(7);
   store_.Put("free", "v");
-  for (int batch_start = 0; batch_start < kLeasedKeys; batch_start += 1000) {
+  for (int batch_start = 0; batch_start < kLeasedKeyCount; batch_start += 1000) {
     std::vector<std::string> puts;
     for (int i = batch_start; i < batch_start + 1000; ++i) {
       puts.push_back(EncodeCommand(PutRequest{.key = absl::StrCat("k", i), .lease = 7}));
@@ -97,18 +101,18 @@ TEST_F(LeasesTest, RevokeDeletesHundredThousandKeysInOneRevision) {
   const Revision revision_before = store_.revision();
   const Result result = Revoke(7);
   EXPECT_EQ(result.revision, revision_before + 1);
-  EXPECT_EQ(std::get<LeaseRevokeResponse>(result.response).keys, kLeasedKeys);
+  EXPECT_EQ(std::get<LeaseRevokeResponse>(result.response).keys, kLeasedKeyCount);
   EXPECT_EQ(store_.Range({.key = NulKey(), .range_end = NulKey()}).count, 1);
 }
 
-TEST_F(LeasesTest, RevokeKeepsInterleavedUnleasedKey) {
+TEST_F(LeasesTest, RevokeKeepsUnleasedKeyBetweenLeasedKeys) {
   Grant(7);
   for (int i = 0; i < 2000; ++i) Put(absl::StrCat("k", i), i == 500 ? 0 : 7);
   EXPECT_EQ(std::get<LeaseRevokeResponse>(Revoke(7).response).keys, 1999);
   EXPECT_EQ(store_.Range({.key = NulKey(), .range_end = NulKey()}).count, 1);
 }
 
-TEST_F(LeasesTest, KeyBelongsToLeaseOfNewestVersion) {
+TEST_F(LeasesTest, KeyIsAttachedOnlyToLeaseOfItsLatestPut) {
   Grant(7);
   Grant(8);
   for (const char* key : {"moved", "freed", "deleted", "kept"}) Put(key, 7);
@@ -145,7 +149,7 @@ TEST_F(LeasesTest, BulkDeletedKeysAreDetached) {
   const Revision revision_before = store_.revision();
   EXPECT_EQ(Revoke(7).revision, revision_before);
   Grant(7);
-  EXPECT_EQ(CountIndexRecords(7, /*grant=*/2), 0u);
+  EXPECT_EQ(CountIndexRecords(7, /*grant_id=*/2), 0u);
   store_.Put("k1", "free");
   Put("k2", 7);
   EXPECT_THAT(KeysOfLease(7), ElementsAre("k2"));
@@ -153,7 +157,7 @@ TEST_F(LeasesTest, BulkDeletedKeysAreDetached) {
   EXPECT_EQ(store_.Range({.key = NulKey(), .range_end = NulKey()}).count, 1);
 }
 
-TEST_F(LeasesTest, SweepRemovesIndexRecordsOfBulkDeletedKeys) {
+TEST_F(LeasesTest, GarbageCollectionRemovesIndexRecordsOfBulkDeletedKeys) {
   Grant(7);
   for (int i = 0; i < 3000; ++i) Put(absl::StrCat("k", i), 7);
   store_.Delete("k", "l");
@@ -162,7 +166,7 @@ TEST_F(LeasesTest, SweepRemovesIndexRecordsOfBulkDeletedKeys) {
   EXPECT_EQ(CountIndexRecords(7), 0u);
 }
 
-TEST_F(LeasesTest, RecoversToLastFlushedSlot) {
+TEST_F(LeasesTest, RestartRestoresLeasesAsOfLastFlush) {
   Grant(7);
   Put("a", 7);
   ASSERT_TRUE(store_.engine().Flush().ok());
@@ -175,47 +179,50 @@ TEST_F(LeasesTest, RecoversToLastFlushedSlot) {
   EXPECT_THAT(store_.Get("a"), IsEmpty());
 }
 
-TEST_F(LeasesTest, NewLeaderFencesOffPreviousLeader) {
+TEST_F(LeasesTest, RejectsCommandsFromPreviousLeader) {
   Grant(7);
   Grant(8);
-  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kLeaderChanged)
-      << "the leader has not taken over the leases yet";
-  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest()).error, Error::kNone);
-  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{7}).error, Error::kNone);
+  EXPECT_EQ(ApplyAsLeader(kFirstLeaderHeader, LeaseRevokeRequest{7}).error, Error::kLeaderChanged)
+      << "a leader cannot revoke leases until its first checkpoint has been applied";
+  EXPECT_EQ(ApplyAsLeader(kFirstLeaderHeader, LeaseCheckpointRequest()).error, Error::kNone);
+  EXPECT_EQ(ApplyAsLeader(kFirstLeaderHeader, LeaseRevokeRequest{7}).error, Error::kNone);
 
   // Delayed commands from the previous leader must be rejected, because a client may have renewed
   // the lease with the new leader.
-  EXPECT_EQ(ApplyAsLeader(kNextLeader, LeaseCheckpointRequest()).error, Error::kNone);
-  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{8}).error, Error::kLeaderChanged);
-  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{8, 2, 5000}}}).error,
+  EXPECT_EQ(ApplyAsLeader(kNextLeaderHeader, LeaseCheckpointRequest()).error, Error::kNone);
+  EXPECT_EQ(ApplyAsLeader(kFirstLeaderHeader, LeaseRevokeRequest{8}).error, Error::kLeaderChanged);
+  EXPECT_EQ(ApplyAsLeader(kFirstLeaderHeader, LeaseCheckpointRequest{{{8, 2, 5000}}}).error,
             Error::kLeaderChanged);
   EXPECT_THAT(Leases(), ElementsAre(Lease{8, 60, 0, 2}));
-  EXPECT_EQ(Revoke(8).error, Error::kNone) << "client revocations are never fenced";
+  EXPECT_EQ(Revoke(8).error, Error::kNone)
+      << "a leader change must not affect revocations requested by clients";
 }
 
 TEST_F(LeasesTest, CheckpointedTtlDecreasesAsLeaseClockAdvances) {
   Grant(7);
   Grant(8);
-  ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{7, 1, 25'000}, {9, 3, 5'000}}});
+  ApplyAsLeader(kFirstLeaderHeader, LeaseCheckpointRequest{{{7, 1, 25'000}, {9, 3, 5'000}}});
   EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 25, 1}, Lease{8, 60, 0, 2}));
-  ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{.time_ms = 10'900});
-  EXPECT_EQ(Leases()[0].remaining_ttl, 15) << "rounded up";
-  const Result takeover = ApplyAsLeader(kNextLeader, LeaseCheckpointRequest());
-  EXPECT_EQ(std::get<LeaseCheckpointResponse>(takeover.response).time_ms, 10'900);
-  ApplyAsLeader(kNextLeader, LeaseCheckpointRequest{.time_ms = 99'000});
-  EXPECT_EQ(Leases()[0].remaining_ttl, 1) << "zero would mean the full TTL";
-  ApplyAsLeader(kNextLeader, LeaseCheckpointRequest{{{7, 1, 0}}});
+  ApplyAsLeader(kFirstLeaderHeader, LeaseCheckpointRequest{.time_ms = 10'900});
+  EXPECT_EQ(Leases()[0].remaining_ttl, 15) << "the remaining TTL should be rounded up";
+  const Result takeover_result = ApplyAsLeader(kNextLeaderHeader, LeaseCheckpointRequest());
+  EXPECT_EQ(std::get<LeaseCheckpointResponse>(takeover_result.response).time_ms, 10'900);
+  ApplyAsLeader(kNextLeaderHeader, LeaseCheckpointRequest{.time_ms = 99'000});
+  EXPECT_EQ(Leases()[0].remaining_ttl, 1)
+      << "an expired lease should report 1, because 0 stands for the full TTL";
+  ApplyAsLeader(kNextLeaderHeader, LeaseCheckpointRequest{{{7, 1, 0}}});
   EXPECT_THAT(Leases(), ElementsAre(Lease{7, 60, 0, 1}, Lease{8, 60, 0, 2}));
 }
 
-TEST_F(LeasesTest, CommandsForEarlierGrantDoNotAffectReusedId) {
-  ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest());
+TEST_F(LeasesTest, CommandsForRevokedLeaseDoNotAffectNewLeaseWithSameId) {
+  ApplyAsLeader(kFirstLeaderHeader, LeaseCheckpointRequest());
   Grant(500, 2);
   Revoke(500);
   Grant(500, 600);
   Put("a", 500);
-  ApplyAsLeader(kFirstLeader, LeaseCheckpointRequest{{{.id = 500, .grant = 1, .time_ms = 1000}}});
-  EXPECT_EQ(ApplyAsLeader(kFirstLeader, LeaseRevokeRequest{.id = 500, .grant = 1}).error,
+  ApplyAsLeader(kFirstLeaderHeader,
+                LeaseCheckpointRequest{{{.id = 500, .grant_id = 1, .time_ms = 1000}}});
+  EXPECT_EQ(ApplyAsLeader(kFirstLeaderHeader, LeaseRevokeRequest{.id = 500, .grant_id = 1}).error,
             Error::kNone);
   EXPECT_THAT(Leases(), ElementsAre(Lease{500, 600, 0, 2}));
   EXPECT_THAT(KeysOfLease(500), ElementsAre("a"));

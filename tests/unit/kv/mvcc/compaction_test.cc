@@ -1,4 +1,6 @@
-// Tests which revisions stay readable after a compaction, and when space is reclaimed.
+// Tests which revisions stay readable after a compaction, and when space is reclaimed. Space is
+// reclaimed in two ways: DurableAppliedSlot() drops old history once the compaction is durable, and
+// Sweep() garbage-collects the records of deleted keys.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -68,7 +70,8 @@ TEST(CompactionTest, DropsHistoryOnlyAfterCompactionIsDurable) {
   ASSERT_EQ(store.Compact(5), Error::kNone);
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
-  EXPECT_EQ(count_history_records(), 5u) << "watches may start at the compact revision";
+  EXPECT_EQ(count_history_records(), 5u)
+      << "history at the compaction revision must be kept for watches";
   for (Revision revision = 5; revision <= 9; ++revision)
     EXPECT_EQ(store.Get("a", revision)[0].value, absl::StrCat(revision));
 }
@@ -87,11 +90,11 @@ TEST(CompactionTest, RetainsOnlyHistoryRecordAtCompactRevision) {
   EXPECT_EQ(Text(store.Get("a", 3)[0]), "a=2@3/c2/v2/l0");
 }
 
-TEST(CompactionTest, SweepsDeletedKeysIncrementallyWithoutAffectingReads) {
-  constexpr int kKeys = 5000;
+TEST(CompactionTest, GarbageCollectsDeletedKeysInBatchesWithoutAffectingReads) {
+  constexpr int kKeyCount = 5000;
   Store store;
   TxnRequest puts;
-  for (int i = 0; i < kKeys; ++i) {
+  for (int i = 0; i < kKeyCount; ++i) {
     puts.success.emplace_back(PutRequest{.key = absl::StrCat("k", i), .value = "v"});
   }
   store.Apply(puts);
@@ -100,24 +103,25 @@ TEST(CompactionTest, SweepsDeletedKeysIncrementallyWithoutAffectingReads) {
   ASSERT_EQ(store.Compact(2), Error::kNone);
   store.SweepAll();
   EXPECT_EQ(count_current_records(), 5000u)
-      << "keys deleted after the compact revision are still needed";
-  EXPECT_EQ(store.Range({.key = "k", .range_end = "l", .revision = 2}).count, kKeys);
+      << "keys deleted after the compaction revision are still needed";
+  EXPECT_EQ(store.Range({.key = "k", .range_end = "l", .revision = 2}).count, kKeyCount);
 
   ASSERT_EQ(store.Compact(3), Error::kNone);
   const uint32_t hash = *store.machine().Hash();
   const auto view = store.machine().View();
-  for (size_t remaining = count_current_records(); remaining > 0;
-       remaining = count_current_records()) {
+  for (size_t remaining_record_count = count_current_records(); remaining_record_count > 0;
+       remaining_record_count = count_current_records()) {
     ASSERT_TRUE(store.machine().Sweep().ok());
-    ASSERT_LT(count_current_records(), remaining);
-    ASSERT_LE(remaining - count_current_records(), 1024u);
+    ASSERT_LT(count_current_records(), remaining_record_count);
+    ASSERT_LE(remaining_record_count - count_current_records(), 1024u);
     ASSERT_EQ(*store.machine().Hash(), hash);
     ASSERT_EQ(store.Range({.key = "k", .range_end = "l"}).count, 0);
   }
-  EXPECT_NE(view, store.machine().View()) << "a stale view would pin the erased records";
+  EXPECT_NE(view, store.machine().View())
+      << "the view must be replaced, or it would keep the erased records alive";
 }
 
-TEST(CompactionTest, DoesNotSweepRecreatedKey) {
+TEST(CompactionTest, DoesNotGarbageCollectRecreatedKey) {
   Store store;
   store.Put("a", "1");
   store.Delete("a");
@@ -127,7 +131,7 @@ TEST(CompactionTest, DoesNotSweepRecreatedKey) {
   EXPECT_EQ(Text(store.Get("a")[0]), "a=2@4/c4/v1/l0");
 }
 
-TEST(CompactionTest, SweepsKeyThatIsPutDeletedAndCompactedInOneSlot) {
+TEST(CompactionTest, GarbageCollectsKeyCreatedDeletedAndCompactedInOneSlot) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const std::string del = EncodeCommand(DeleteRangeRequest{.key = "a"});
@@ -140,8 +144,8 @@ TEST(CompactionTest, SweepsKeyThatIsPutDeletedAndCompactedInOneSlot) {
 TEST(CompactionTest, OldViewReturnsCompactedAfterHistoryIsDropped) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
-  // Simulate RocksDB, where dropping files also removes records from existing snapshots. The
-  // in-memory engine does not behave this way.
+  // In RocksDB, dropping history files also removes their records from existing snapshots. The
+  // in-memory engine does not do that, so simulate it by deleting a history record directly.
   auto batch = store.engine().NewBatch();
   batch->Delete(storage::Column::kHistory, HistoryKey({7, 0}, "a"));
   ASSERT_TRUE(store.engine().Write(*batch).ok());

@@ -1,5 +1,7 @@
-// Tests counting and deleting large ranges. The cost must be proportional to the number of buckets
-// rather than keys, and the results must match those of per-key processing.
+// Tests counting and deleting large ranges. The store groups adjacent keys into buckets (see
+// services/kv/mvcc/buckets.h), and a bulk delete removes a whole bucket at a time. The cost of a
+// count or a delete must be proportional to the number of buckets rather than the number of keys.
+// The results must be the same as if each key had been processed individually.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -17,11 +19,11 @@ namespace {
 using storage::Column;
 using ::testing::IsEmpty;
 
-constexpr int kKeys = 20'000;
-constexpr uint32_t kBucketKeys = 64;
+constexpr int kKeyCount = 20'000;
+constexpr uint32_t kMaxKeysPerBucket = 64;
 // Upper bound on the number of keys in the partially covered buckets at both ends of a range. These
 // keys are processed individually.
-constexpr int kEdgeKeys = 2 * kBucketKeys;
+constexpr int kMaxKeysInEdgeBuckets = 2 * kMaxKeysPerBucket;
 
 std::string KeyOf(int i) {
   return absl::StrFormat("k/%05d", i);
@@ -29,12 +31,13 @@ std::string KeyOf(int i) {
 
 class LargeRangesTest : public ::testing::Test {
  protected:
-  // Writes kKeys keys, plus one key on each side of them, at revision 2.
+  // Writes kKeyCount keys, plus one key before them and one key after them. All of them are written
+  // at revision 2.
   LargeRangesTest() { Fill("old"); }
 
   void Fill(const std::string& value) {
     TxnRequest txn{.success = {PutRequest{.key = "a"}, PutRequest{.key = "z"}}};
-    for (int i = 0; i < kKeys; ++i) {
+    for (int i = 0; i < kKeyCount; ++i) {
       txn.success.emplace_back(PutRequest{.key = KeyOf(i), .value = value});
     }
     SYNOD_CHECK(store_.Apply(txn).error == Error::kNone);
@@ -44,7 +47,7 @@ class LargeRangesTest : public ::testing::Test {
     return store_.Range({.key = "k/", .range_end = "k0", .revision = revision});
   }
 
-  Store store_{{.max_bucket_keys = kBucketKeys}};
+  Store store_{{.max_bucket_keys = kMaxKeysPerBucket}};
 };
 
 // A read checks for cancellation every 256 records, so the number of checks indicates how many
@@ -56,15 +59,16 @@ TEST_F(LargeRangesTest, PagedAndCountOnlyReadsScanFewKeys) {
   const RangeRequest page{.key = KeyOf(100), .range_end = "k0", .limit = 100};
   const auto result = view->Range(page, {count_checks});
   ASSERT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.response.count, kKeys - 100);
+  EXPECT_EQ(result.response.count, kKeyCount - 100);
   EXPECT_EQ(result.response.kvs.size(), 100u);
   EXPECT_TRUE(result.response.more);
   cancellation_checks = 0;
-  const RangeRequest count{.key = KeyOf(1), .range_end = KeyOf(kKeys - 1), .count_only = true};
-  EXPECT_EQ(view->Range(count, {count_checks}).response.count, kKeys - 2);
+  const RangeRequest count{.key = KeyOf(1), .range_end = KeyOf(kKeyCount - 1), .count_only = true};
+  EXPECT_EQ(view->Range(count, {count_checks}).response.count, kKeyCount - 2);
 }
 
-// A paginated list reads all pages at the revision of the first page while other clients write.
+// A client that lists a range page by page reads every page at the revision of the first page,
+// while other clients continue to write.
 TEST_F(LargeRangesTest, PagedReadAtRecentRevisionScansFewKeys) {
   store_.Delete(KeyOf(1));
   store_.Put(KeyOf(2), "new");
@@ -75,22 +79,23 @@ TEST_F(LargeRangesTest, PagedReadAtRecentRevisionScansFewKeys) {
   const auto result =
       store_.machine().View()->Range(page, {[&] { return ++cancellation_checks > 5; }});
   ASSERT_EQ(result.error, Error::kNone);
-  EXPECT_EQ(result.response.count, kKeys - 3);
+  EXPECT_EQ(result.response.count, kKeyCount - 3);
 }
 
-TEST_F(LargeRangesTest, DeleteUsesOneRevisionAndFewRecords) {
-  const size_t history_records = store_.CountRecords(Column::kHistory);
-  EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeys - 1)).deleted, kKeys - 2);
+TEST_F(LargeRangesTest, DeleteUsesOneRevisionAndWritesFewRecords) {
+  const size_t history_records_before = store_.CountRecords(Column::kHistory);
+  EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeyCount - 1)).deleted, kKeyCount - 2);
   EXPECT_EQ(store_.revision(), 3);
-  EXPECT_LE(store_.CountRecords(Column::kHistory) - history_records, kEdgeKeys + 1);
+  EXPECT_LE(store_.CountRecords(Column::kHistory) - history_records_before,
+            kMaxKeysInEdgeBuckets + 1);
   EXPECT_EQ(ReadAll().count, 2);
-  EXPECT_EQ(ReadAll(2).count, kKeys);
+  EXPECT_EQ(ReadAll(2).count, kKeyCount);
   EXPECT_EQ(ReadAll(2).kvs[77].value, "old");
-  EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeys - 1)).deleted, 0);
+  EXPECT_EQ(store_.Delete(KeyOf(1), KeyOf(kKeyCount - 1)).deleted, 0);
   EXPECT_EQ(store_.revision(), 3);
 }
 
-TEST_F(LargeRangesTest, RecreatingKeyLeavesOthersDeleted) {
+TEST_F(LargeRangesTest, RecreatingKeyLeavesOtherKeysDeleted) {
   store_.Delete("k/", "k0");
   store_.Put(KeyOf(500), "new");  // revision 4
   EXPECT_EQ(Text(store_.Get(KeyOf(500))[0]), KeyOf(500) + "=new@4/c4/v1/l0");
@@ -102,13 +107,14 @@ TEST_F(LargeRangesTest, RecreatingKeyLeavesOthersDeleted) {
 }
 
 // Deletes and refills a range repeatedly without a compaction.
-TEST_F(LargeRangesTest, RepeatedDeletesPreserveEveryRevision) {
+TEST_F(LargeRangesTest, EveryRevisionIsReadableAfterRepeatedDeletes) {
   for (int round = 0; round < 4; ++round) {
-    EXPECT_EQ(store_.Delete("k/", "k0").deleted, round == 0 ? kKeys : round);
+    EXPECT_EQ(store_.Delete("k/", "k0").deleted, round == 0 ? kKeyCount : round);
     for (int i = 0; i <= round; ++i) store_.Put(KeyOf(100 * i), absl::StrCat(round));
   }
-  // Revision 2 fills the range. Revisions 3, 5, 8 and 12 delete it, and all others are puts.
-  const int counts[] = {0, kKeys, 0, 1, 0, 1, 2, 0, 1, 2, 3, 0, 1, 2, 3, 4};
+  // Revision 2 fills the range. Revisions 3, 5, 8 and 12 delete it, and all other revisions are
+  // puts.
+  const int counts[] = {0, kKeyCount, 0, 1, 0, 1, 2, 0, 1, 2, 3, 0, 1, 2, 3, 4};
   for (Revision revision = 1; revision <= store_.revision(); ++revision) {
     EXPECT_EQ(ReadAll(revision).count, counts[revision - 1]) << "at revision " << revision;
   }
@@ -123,9 +129,9 @@ TEST_F(LargeRangesTest, TxnSeesOwnBulkDelete) {
   const Result result = store_.Apply(txn);
   EXPECT_EQ(result.revision, 3);
   const auto& responses = std::get<TxnResponse>(result.response).responses;
-  EXPECT_EQ(std::get<DeleteRangeResponse>(responses[0]).deleted, kKeys + 1);  // Includes "z".
+  EXPECT_EQ(std::get<DeleteRangeResponse>(responses[0]).deleted, kKeyCount + 1);  // Includes "z".
   EXPECT_EQ(std::get<RangeResponse>(responses[2]).count, 2);
-  EXPECT_EQ(std::get<RangeResponse>(responses[3]).count, kKeys);
+  EXPECT_EQ(std::get<RangeResponse>(responses[3]).count, kKeyCount);
 }
 
 TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
@@ -135,10 +141,10 @@ TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
   txn.success.insert(txn.success.end(), 20, RangeRequest{.key = "a"});
   EXPECT_EQ(store_.Apply(txn).error, Error::kResponseTooLarge);
   EXPECT_EQ(*store_.machine().Hash(), hash);
-  EXPECT_EQ(store_.Delete("k/", "k0").deleted, kKeys);
+  EXPECT_EQ(store_.Delete("k/", "k0").deleted, kKeyCount);
 }
 
-TEST_F(LargeRangesTest, FailedComparesAreChargedForValuesRead) {
+TEST_F(LargeRangesTest, ValuesReadByFailedComparesCountTowardKeyLimit) {
   store_.Put("large", std::string(1'400'000, 'x'));
   const TxnRequest failing_txn{.compare = {{.target = CompareTarget::kValue, .key = "large"}}};
   TxnRequest txn{.success = {PutRequest{.key = "a"}}};
@@ -146,41 +152,45 @@ TEST_F(LargeRangesTest, FailedComparesAreChargedForValuesRead) {
   EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
 }
 
-// Without a limit, a 130-byte command could block all writes for minutes, on every replica and on
-// every replay.
+// Without a limit on scanned keys, a 130-byte command could block all writes for minutes. It would
+// do so on every replica, and again whenever the log is replayed.
 TEST_F(LargeRangesTest, LimitsKeysScannedPerCommand) {
-  const RangeRequest unmatched_range{.key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
-  const Compare true_compare{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
-  TxnRequest filtered_txn{.success = {PutRequest{.key = "a"}, unmatched_range, unmatched_range}};
+  const RangeRequest range_without_matches{
+      .key = "k/", .range_end = "k0", .min_mod_revision = 1'000'000};
+  const Compare passing_compare{.result = CompareResult::kGreater, .key = "k/", .range_end = "k0"};
+  TxnRequest filtered_txn{
+      .success = {PutRequest{.key = "a"}, range_without_matches, range_without_matches}};
   EXPECT_EQ(store_.Apply(filtered_txn).error, Error::kNone);
   const Revision revision_before = store_.revision();
-  filtered_txn.success.insert(filtered_txn.success.end(), 100, unmatched_range);
+  filtered_txn.success.insert(filtered_txn.success.end(), 100, range_without_matches);
   EXPECT_EQ(store_.Apply(filtered_txn).error, Error::kTooManyKeys);
-  TxnRequest compare_txn{.compare = {true_compare, true_compare},
+  TxnRequest compare_txn{.compare = {passing_compare, passing_compare},
                          .success = {PutRequest{.key = "a"}}};
   EXPECT_EQ(store_.Apply(compare_txn).error, Error::kNone);
-  compare_txn.compare.insert(compare_txn.compare.end(), 100, true_compare);
+  compare_txn.compare.insert(compare_txn.compare.end(), 100, passing_compare);
   EXPECT_EQ(store_.Apply(compare_txn).error, Error::kTooManyKeys);
   // The range is empty at the requested revision, but each current key must still be looked up.
   store_.Delete("k/", "k0");
   Fill("new");
-  const RangeRequest historical{.key = "k/", .range_end = "k0", .revision = store_.revision() - 1};
-  RangeRequest count = historical;
+  const RangeRequest historical_range{
+      .key = "k/", .range_end = "k0", .revision = store_.revision() - 1};
+  RangeRequest count = historical_range;
   count.count_only = true;
-  for (const RangeRequest& range : {historical, count}) {
+  for (const RangeRequest& range : {historical_range, count}) {
     TxnRequest txn{.success = {PutRequest{.key = "a"}}};
     txn.success.insert(txn.success.end(), 20, range);
     EXPECT_EQ(store_.Apply(txn).error, Error::kTooManyKeys);
   }
   EXPECT_EQ(store_.revision(), revision_before + 3);
-  EXPECT_EQ(store_.machine().View()->Txn({.success = {100, unmatched_range}}).error, Error::kNone)
+  EXPECT_EQ(store_.machine().View()->Txn({.success = {100, range_without_matches}}).error,
+            Error::kNone)
       << "read-only transactions have no key limit";
 }
 
 TEST_F(LargeRangesTest, CompactionFreesKeysAndBuckets) {
   store_.Delete("k/", "k0");
   store_.Put(KeyOf(5), "new");
-  EXPECT_GT(store_.CountRecords(Column::kMeta, "kv.bucket."), kKeys / kBucketKeys);
+  EXPECT_GT(store_.CountRecords(Column::kMeta, "kv.bucket."), kKeyCount / kMaxKeysPerBucket);
   ASSERT_EQ(store_.Compact(3), Error::kNone);
   const uint32_t hash = *store_.machine().Hash();
   store_.SweepAll();
@@ -197,25 +207,25 @@ TEST_F(LargeRangesTest, BulkDeleteSurvivesRestart) {
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Delete("k/", "k0");
   store_.Reopen();  // Discards the unflushed delete.
-  EXPECT_EQ(ReadAll().count, kKeys);
+  EXPECT_EQ(ReadAll().count, kKeyCount);
   store_.Delete("k/", "k0");
   ASSERT_TRUE(store_.engine().Flush().ok());
   store_.Reopen();
   EXPECT_EQ(ReadAll().count, 0);
-  EXPECT_EQ(ReadAll(2).count, kKeys);
+  EXPECT_EQ(ReadAll(2).count, kKeyCount);
 }
 
-// A transaction with many deletes, each smaller than a bucket, must not copy all deleted values
-// into the history.
+// Runs a transaction with many deletes that each cover less than a bucket. The transaction must not
+// copy all deleted values into the history.
 TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
-  constexpr int kRanges = 120;
+  constexpr int kRangeCount = 120;
   constexpr int kKeysPerRange = 50;
   const std::string value(4000, 'v');
   Store store;
-  for (int i = 0; i < kRanges * kKeysPerRange; ++i) store.Put(KeyOf(i), value);
+  for (int i = 0; i < kRangeCount * kKeysPerRange; ++i) store.Put(KeyOf(i), value);
   const Revision revision_before = store.revision();
   TxnRequest deletes;
-  for (int i = 0; i < kRanges * kKeysPerRange; i += kKeysPerRange) {
+  for (int i = 0; i < kRangeCount * kKeysPerRange; i += kKeysPerRange) {
     deletes.success.emplace_back(
         DeleteRangeRequest{.key = KeyOf(i + 1), .range_end = KeyOf(i + kKeysPerRange)});
   }
@@ -225,20 +235,20 @@ TEST(ManyDeletesTest, CopiesFewValuesAndRollsBack) {
   rejected_txn.success.emplace_back(all);
   ASSERT_EQ(store.Apply(rejected_txn).error, Error::kResponseTooLarge);
   EXPECT_EQ(store.Range({.key = "k/", .range_end = "k0", .limit = 1}).count,
-            kRanges * kKeysPerRange);
+            kRangeCount * kKeysPerRange);
 
   ASSERT_EQ(store.Apply(deletes).error, Error::kNone);
-  const size_t records = store.CountRecords(Column::kHistory) - kRanges * kKeysPerRange;
+  const size_t records = store.CountRecords(Column::kHistory) - kRangeCount * kKeysPerRange;
   EXPECT_LT(records * value.size(), 5u << 20);
   ASSERT_TRUE(store.engine().Flush().ok());
   store.Reopen();
-  EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges * kKeysPerRange);
+  EXPECT_EQ(std::ssize(store.Range(all).kvs), kRangeCount * kKeysPerRange);
   all.revision = 0;
-  EXPECT_EQ(std::ssize(store.Range(all).kvs), kRanges);
+  EXPECT_EQ(std::ssize(store.Range(all).kvs), kRangeCount);
 }
 
-// The number of keys that a command is charged for must not depend on the storage layout of a
-// replica. Otherwise the replicas would diverge.
+// A command is rejected if it scans too many keys. The count of scanned keys must not depend on a
+// replica's storage layout, or one replica could reject a command that another replica accepts.
 TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   constexpr int kKeysPerFill = 3000;
   Store replicas[] = {
@@ -268,23 +278,24 @@ TEST(KeyBudgetTest, ReplicasRejectAtSameThreshold) {
   for (int i = 0; i < 50; ++i) apply(DeleteRangeRequest{.key = KeyOf(kKeysPerFill + 7 * i)});
 
   const RangeRequest all{.key = "k/", .range_end = "k0", .limit = 1};
-  RangeRequest filtered = all;
-  filtered.min_create_revision = 1'000'000;
-  RangeRequest historical = all;
-  historical.revision = old_revision;
-  RangeRequest historical_count = historical;
+  RangeRequest filtered_range = all;
+  filtered_range.min_create_revision = 1'000'000;
+  RangeRequest historical_range = all;
+  historical_range.revision = old_revision;
+  RangeRequest historical_count = historical_range;
   historical_count.count_only = true;
-  for (const RangeRequest& range_request : {filtered, historical, historical_count}) {
-    size_t max_accepted = 0;
-    size_t min_rejected = 0;
-    while (min_rejected != max_accepted + 1) {
-      const size_t range_count =
-          min_rejected == 0 ? 2 * max_accepted + 1 : (max_accepted + min_rejected) / 2;
+  for (const RangeRequest& range_request : {filtered_range, historical_range, historical_count}) {
+    size_t max_accepted_ranges = 0;
+    size_t min_rejected_ranges = 0;
+    while (min_rejected_ranges != max_accepted_ranges + 1) {
+      const size_t range_count = min_rejected_ranges == 0
+                                     ? 2 * max_accepted_ranges + 1
+                                     : (max_accepted_ranges + min_rejected_ranges) / 2;
       TxnRequest txn{.success = {PutRequest{.key = "a"}}};
       txn.success.insert(txn.success.end(), range_count, range_request);
       const Error error = apply(txn).error;
       ASSERT_TRUE(error == Error::kNone || error == Error::kTooManyKeys);
-      (error == Error::kNone ? max_accepted : min_rejected) = range_count;
+      (error == Error::kNone ? max_accepted_ranges : min_rejected_ranges) = range_count;
     }
   }
   EXPECT_EQ(*replicas[0].machine().Hash(), *replicas[1].machine().Hash());

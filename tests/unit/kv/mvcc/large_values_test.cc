@@ -1,5 +1,5 @@
-// Large values are stored out of line. Tests that they are written once, never copied, and removed
-// when they become unreachable.
+// Tests large values, which are stored in a column of their own, separately from their keys. A
+// large value must be written once, never copied, and removed when it becomes unreachable.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -37,9 +37,9 @@ size_t BytesInOtherColumns(Store& store) {
   return bytes;
 }
 
-// If values were copied, a 20-byte command could copy a megabyte on every replica and on every
-// replay.
-TEST(LargeValuesTest, OverwriteDeleteAndIgnoreValueDoNotCopy) {
+// If values were copied, a 20-byte command could make every replica copy a megabyte, and copy it
+// again whenever the log is replayed.
+TEST(LargeValuesTest, OverwriteDeleteAndIgnoreValueDoNotCopyValue) {
   Store store;
   for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), LargeValue('x'));  // revision 11
   for (int i = 0; i < 20; ++i) {
@@ -57,7 +57,7 @@ TEST(LargeValuesTest, OverwriteDeleteAndIgnoreValueDoNotCopy) {
   EXPECT_THAT(store.Get("big/3"), IsEmpty());
 }
 
-TEST(LargeValuesTest, AreReadLikeInlineValues) {
+TEST(LargeValuesTest, ReadsTreatLargeValuesLikeSmallValues) {
   Store store;
   store.Put("a", LargeValue('a'));
   store.Put("b", LargeValue('b'));
@@ -82,7 +82,7 @@ TEST(LargeValuesTest, AreReadLikeInlineValues) {
   EXPECT_EQ(delete_response.prev_kvs[1].value, LargeValue('b'));
 }
 
-TEST(LargeValuesTest, ReplacedValueIsSweptAfterCompaction) {
+TEST(LargeValuesTest, ReplacedValueIsGarbageCollectedAfterCompaction) {
   Store store;
   store.Put("a", LargeValue('1'));  // revision 2
   store.Apply(PutRequest{.key = "a", .ignore_value = true});
@@ -98,7 +98,7 @@ TEST(LargeValuesTest, ReplacedValueIsSweptAfterCompaction) {
   EXPECT_EQ(view->Range({.key = "a", .revision = 3}).response.kvs[0].value, LargeValue('1'));
 }
 
-TEST(LargeValuesTest, RejectedCommandLeavesNoValue) {
+TEST(LargeValuesTest, RejectedCommandDoesNotStoreItsValue) {
   Store store;
   store.Put("a", LargeValue('1'));
   TxnRequest txn{.success = {PutRequest{.key = "a", .value = LargeValue('2')}}};
@@ -110,7 +110,8 @@ TEST(LargeValuesTest, RejectedCommandLeavesNoValue) {
   EXPECT_EQ(store.Get("a")[0].value, LargeValue('1'));
 }
 
-// After any history, including crashes, exactly the reachable values must remain.
+// After any sequence of commands and crashes, garbage collection must keep every reachable value
+// and remove all other values.
 TEST(LargeValuesTest, RandomHistoriesNeitherLoseNorLeakValues) {
   for (uint64_t seed = 1; seed <= 100; ++seed) {
     Store store({.cache_bytes = 500, .max_bucket_keys = 3, .large_value_threshold = 0});
@@ -126,11 +127,11 @@ TEST(LargeValuesTest, RandomHistoriesNeitherLoseNorLeakValues) {
     store.Put("last", "");
     ASSERT_EQ(store.Compact(store.revision()), Error::kNone) << "seed " << seed;
     store.SweepAll();
-    size_t live_values = 0;
+    size_t live_value_count = 0;
     for (const KeyValue& kv : store.Range({.key = NulKey(), .range_end = NulKey()}).kvs) {
-      live_values += kv.value.empty() ? 0 : 1;
+      live_value_count += kv.value.empty() ? 0 : 1;
     }
-    ASSERT_EQ(CountValueRecords(store), live_values) << "seed " << seed;
+    ASSERT_EQ(CountValueRecords(store), live_value_count) << "seed " << seed;
     ASSERT_EQ(store.CountRecords(Column::kMeta, "kv.replaced."), 0u) << "seed " << seed;
   }
 }

@@ -9,46 +9,47 @@ namespace {
 
 constexpr Revision kNotCompacted = -1;
 
-// Returns a vector whose element i is the jump target of the record at revision i. Revisions start
-// at 1.
-std::vector<Revision> JumpTargets(Revision records, Revision compact_revision = kNotCompacted) {
-  std::vector<Revision> jumps = {0};
+// Adds one record per revision, starting at revision 1, and returns their skip pointers. Element i
+// of the result is the revision that the record at revision i points to.
+std::vector<Revision> SkipTargets(Revision record_count,
+                                  Revision compact_revision = kNotCompacted) {
+  std::vector<Revision> skip_targets = {0};
   SkipPath path;
-  for (Revision revision = 1; revision <= records; ++revision) {
+  for (Revision revision = 1; revision <= record_count; ++revision) {
     path.Push({revision, 0}, compact_revision);
-    jumps.push_back(path.skip_pointer().revision);
+    skip_targets.push_back(path.skip_pointer().revision);
   }
-  return jumps;
+  return skip_targets;
 }
 
 // Returns the number of records that a read visits to reach the oldest record after revision
 // `target`.
-int CountSteps(const std::vector<Revision>& jumps, Revision target) {
+int CountSteps(const std::vector<Revision>& skip_targets, Revision target) {
   int steps = 1;
-  Revision revision = static_cast<Revision>(jumps.size()) - 1;
+  Revision revision = static_cast<Revision>(skip_targets.size()) - 1;
   while (revision - 1 > target) {
-    const Revision jump = jumps[static_cast<size_t>(revision)];
-    revision = jump > target ? jump : revision - 1;
+    const Revision skip_target = skip_targets[static_cast<size_t>(revision)];
+    revision = skip_target > target ? skip_target : revision - 1;
     ++steps;
   }
   return steps;
 }
 
-TEST(SkipPathTest, JumpTargetsOfFirstRecords) {
+TEST(SkipPathTest, SkipPointersOfFirstRecords) {
   // Eleven records form trees of sizes 7, 3 and 1, rooted at records 7, 10 and 11.
-  EXPECT_EQ(JumpTargets(11), (std::vector<Revision>{0, 0, 1, 0, 3, 4, 3, 0, 7, 8, 7, 10}));
+  EXPECT_EQ(SkipTargets(11), (std::vector<Revision>{0, 0, 1, 0, 3, 4, 3, 0, 7, 8, 7, 10}));
 }
 
-TEST(SkipPathTest, StepsGrowLogarithmically) {
-  for (const Revision records : {1, 2, 10, 100, 1000, 100000}) {
-    const std::vector<Revision> jumps = JumpTargets(records);
+TEST(SkipPathTest, StepCountGrowsLogarithmically) {
+  for (const Revision record_count : {1, 2, 10, 100, 1000, 100000}) {
+    const std::vector<Revision> skip_targets = SkipTargets(record_count);
     int max_steps = 0;
-    for (Revision target = 0; target < records; target += 1 + records / 1000) {
-      max_steps = std::max(max_steps, CountSteps(jumps, target));
+    for (Revision target = 0; target < record_count; target += 1 + record_count / 1000) {
+      max_steps = std::max(max_steps, CountSteps(skip_targets, target));
     }
     int log2_records = 1;
-    for (Revision remaining = records; remaining > 1; remaining /= 2) ++log2_records;
-    EXPECT_LE(max_steps, 3 * log2_records) << records << " records";
+    for (Revision remaining = record_count; remaining > 1; remaining /= 2) ++log2_records;
+    EXPECT_LE(max_steps, 3 * log2_records) << record_count << " records";
   }
 }
 
@@ -71,7 +72,7 @@ TEST(SkipPathTest, DropsRootsAtOrBelowCompactRevision) {
   EXPECT_EQ(path.skip_pointer(), Position());
 }
 
-TEST(SkipPathTest, RoundTripsAndRejectsPartialEncoding) {
+TEST(SkipPathTest, RoundTripsAndRejectsTruncatedEncoding) {
   SkipPath path;
   for (uint32_t sub = 0; sub < 9; ++sub) path.Push({5, sub}, kNotCompacted);
   std::string bytes;

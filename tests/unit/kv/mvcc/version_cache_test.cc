@@ -30,7 +30,7 @@ TEST(VersionCacheTest, ReturnsLatestValue) {
   EXPECT_EQ(cache.size_bytes(), 0u);
 }
 
-TEST(VersionCacheTest, HidesEntriesOfLaterBatches) {
+TEST(VersionCacheTest, HidesEntriesWrittenByLaterBatches) {
   VersionCache cache(10000);
   cache.Insert("a", 2, "2");
   EXPECT_EQ(Find(cache, "a", 1), std::nullopt);
@@ -51,18 +51,18 @@ TEST(VersionCacheTest, RetainsFrequentlyWrittenKey) {
 TEST(VersionCacheTest, StaysWithinCapacityAndNeverReturnsStaleValue) {
   Random random(1);
   VersionCache cache(5000);
-  std::map<std::string, std::optional<std::string>> written;
+  std::map<std::string, std::optional<std::string>> latest_values;
   for (uint64_t batch = 1; batch <= 2000; ++batch) {
     const std::string key = absl::StrCat("k", random.Below(20));
     if (random.Chance(0.2)) {
       cache.Erase(key);
-      written[key].reset();
+      latest_values[key].reset();
     } else {
-      written[key] = absl::StrCat(batch, std::string(random.Chance(0.1) ? 6000 : 100, 'v'));
-      cache.Insert(key, batch, *written[key]);
+      latest_values[key] = absl::StrCat(batch, std::string(random.Chance(0.1) ? 6000 : 100, 'v'));
+      cache.Insert(key, batch, *latest_values[key]);
     }
     ASSERT_LE(cache.size_bytes(), 5000u);
-    for (const auto& [written_key, bytes] : written) {
+    for (const auto& [written_key, bytes] : latest_values) {
       const std::optional<std::string> found = Find(cache, written_key, batch);
       ASSERT_TRUE(!found || found == bytes) << written_key << " after batch " << batch;
     }

@@ -1,5 +1,5 @@
-// Tests reading the change history for watches. reference_model_test.cc also compares the history
-// against the reference model.
+// Tests reading the change history for watches. reference_model_test.cc additionally checks the
+// change history against the reference model.
 #include "services/kv/read/changes.h"
 
 #include <gmock/gmock.h>
@@ -48,14 +48,14 @@ TEST_F(ChangesTest, ReportsPutsAndDeletes) {
   EXPECT_THAT(ChangesFrom(2),
               ElementsAre("put a=1@2/c2/v1/l0", "put a=2@3/c2/v2/l0 was a=1@2/c2/v1/l0",
                           "delete a=@4/c0/v0/l0 was a=2@3/c2/v2/l0"));
-  ChangeList without_previous;
-  without_previous.wants_previous = false;
-  EXPECT_THAT(ChangesFrom(3, without_previous),
+  ChangeList without_prev_kv;
+  without_prev_kv.wants_prev_kv = false;
+  EXPECT_THAT(ChangesFrom(3, without_prev_kv),
               ElementsAre("put a=2@3/c2/v2/l0", "delete a=@4/c0/v0/l0"));
   EXPECT_THAT(ChangesFrom(5), IsEmpty());
 }
 
-TEST_F(ChangesTest, BulkDeleteIsExpandedOrSkipped) {
+TEST_F(ChangesTest, BulkDeleteIsReportedPerKeyOnlyIfRequested) {
   TxnRequest puts;
   for (char key = 'a'; key <= 'z'; ++key) {
     puts.success.emplace_back(PutRequest{.key = std::string(1, key), .value = "v"});
@@ -63,7 +63,7 @@ TEST_F(ChangesTest, BulkDeleteIsExpandedOrSkipped) {
   store_.Apply(puts);
   store_.Delete("b", "y");  // revision 3
   ChangeList with_bulk_deletes;
-  with_bulk_deletes.wants_previous = false;
+  with_bulk_deletes.wants_prev_kv = false;
   const std::vector<std::string> deletes = ChangesFrom(3, with_bulk_deletes);
   ASSERT_EQ(deletes.size(), 23u);
   EXPECT_EQ(deletes.front(), "delete b=@3/c0/v0/l0");
@@ -74,8 +74,8 @@ TEST_F(ChangesTest, BulkDeleteIsExpandedOrSkipped) {
       << "only keys in partially covered buckets are reported";
 }
 
-// Regression test for etcd#18089. A delete at the compact revision must be delivered before the put
-// that follows it.
+// Regression test for etcd#18089. A delete at the compaction revision must be delivered before the
+// put that follows it.
 TEST_F(ChangesTest, KeepsChangesAtCompactRevision) {
   store_.Put("k", "1");
   store_.Put("k", "2");
@@ -110,7 +110,7 @@ TEST_F(ChangesTest, CompactedHistoryIsReadableUntilDropped) {
   EXPECT_THAT(ChangesFrom(2), ElementsAre("put k=1@2/c2/v1/l0", "put k=2@3/c2/v2/l0"));
 }
 
-TEST_F(ChangesTest, SweptHistoryReturnsCompacted) {
+TEST_F(ChangesTest, GarbageCollectedHistoryReturnsCompactedError) {
   store_.Put("k", "1");
   store_.Delete("k");
   ASSERT_EQ(store_.Compact(3), Error::kNone);

@@ -15,12 +15,12 @@
 namespace synod::kv {
 namespace {
 
-bool NeverCancelled() {
+bool NeverCanceled() {
   return false;
 }
 
 ReadResult<HashResponse> TryHash(Store& store, Revision revision = 0) {
-  return store.machine().View()->Hash(revision, NeverCancelled);
+  return store.machine().View()->Hash(revision, NeverCanceled);
 }
 
 uint32_t HashOf(Store& store, Revision revision = 0) {
@@ -47,7 +47,7 @@ TEST(HashTest, ReportsRevisionAndCompactRevision) {
   EXPECT_EQ(latest_hash.compact_revision, 3);
   EXPECT_EQ(TryHash(store, 4).response.revision, 4);
   EXPECT_EQ(TryHash(store, 2).error, Error::kCompacted);
-  EXPECT_EQ(TryHash(store, 3).error, Error::kNone) << "the compact revision is readable";
+  EXPECT_EQ(TryHash(store, 3).error, Error::kNone) << "the compaction revision is readable";
   EXPECT_EQ(TryHash(store, 7).error, Error::kFutureRevision);
 }
 
@@ -65,19 +65,20 @@ TEST(HashTest, IsUnaffectedByLaterRevisions) {
   EXPECT_NE(HashOf(long_history), HashOf(short_history));
 }
 
-// A replica that applies the log with its own random batching, flushes and history cleanup.
+// A replica that applies the log in batches of random size. It flushes and drops compacted history
+// at random times.
 class RandomlyPacedReplica {
  public:
   RandomlyPacedReplica(const std::vector<std::string>& log, uint64_t seed)
       : log_(log), random_(seed) {}
 
-  bool done() const { return next_ == log_.size(); }
+  bool done() const { return next_index_ == log_.size(); }
 
   void Step() {
     std::vector<SlotCommands> slots;
     for (uint64_t slots_left = random_.Between(1, 20); slots_left > 0 && !done(); --slots_left) {
-      slots.push_back({Slot(next_ + 1), {log_[next_]}});
-      ++next_;
+      slots.push_back({Slot(next_index_ + 1), {log_[next_index_]}});
+      ++next_index_;
     }
     const auto results = store_.machine().Apply(slots);
     SYNOD_CHECK(results.ok()) << results.status();
@@ -91,25 +92,25 @@ class RandomlyPacedReplica {
   const std::vector<std::string>& log_;
   Random random_;
   Store store_;
-  size_t next_ = 0;
+  size_t next_index_ = 0;
 };
 
 // A mismatch between healthy replicas would make the corruption check report false positives.
-TEST(HashTest, MatchesAcrossReplicasOfSameLog) {
-  constexpr int kLogs = 20;
-  constexpr int kCommands = 500;
-  int comparisons = 0;
-  for (uint64_t seed = 1; seed <= kLogs; ++seed) {
+TEST(HashTest, MatchesAcrossReplicasThatApplySameLog) {
+  constexpr int kLogCount = 20;
+  constexpr int kCommandsPerLog = 500;
+  int comparison_count = 0;
+  for (uint64_t seed = 1; seed <= kLogCount; ++seed) {
     Store reference;
     RandomRequests requests{Random(seed)};
     std::vector<std::string> log;
-    for (int i = 0; i < kCommands; ++i) {
+    for (int i = 0; i < kCommandsPerLog; ++i) {
       const Request request = requests.Command(reference.revision());
       log.push_back(EncodeCommand(request));
       reference.Apply(request);
     }
     RandomlyPacedReplica a(log, seed);
-    RandomlyPacedReplica b(log, seed + kLogs);
+    RandomlyPacedReplica b(log, seed + kLogCount);
     Random random(seed);
     while (!a.done() || !b.done()) {
       RandomlyPacedReplica& replica = random.Below(2) == 0 ? a : b;
@@ -121,10 +122,10 @@ TEST(HashTest, MatchesAcrossReplicasOfSameLog) {
       if (hash_a.response.compact_revision != hash_b.response.compact_revision) continue;
       ASSERT_EQ(hash_a.response.hash, hash_b.response.hash)
           << "seed " << seed << " at " << revision;
-      ++comparisons;
+      ++comparison_count;
     }
   }
-  EXPECT_GT(comparisons, 10 * kLogs);
+  EXPECT_GT(comparison_count, 10 * kLogCount);
 }
 
 TEST(HashTest, DetectsEveryObservableDifference) {
@@ -172,7 +173,7 @@ TEST(HashTest, DetectsEveryObservableDifference) {
   }
 }
 
-// Flips one bit in a historical version.
+// Flips one bit in an old version of a key.
 TEST(HashTest, DetectsCorruptedVersion) {
   Store store;
   WriteHistory(store);
@@ -195,20 +196,19 @@ TEST(HashTest, ReturnsCompactedErrorAfterConcurrentCompaction) {
   WriteHistory(store);
   const auto view = store.machine().View();
   ASSERT_EQ(store.Compact(5), Error::kNone);
-  EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kNone)
-      << "history has not been dropped yet";
+  EXPECT_EQ(view->Hash(0, NeverCanceled).error, Error::kNone) << "history has not been dropped yet";
   ASSERT_TRUE(store.engine().Flush().ok());
   ASSERT_TRUE(store.machine().DurableAppliedSlot().ok());
-  EXPECT_EQ(view->Hash(0, NeverCancelled).error, Error::kCompacted);
+  EXPECT_EQ(view->Hash(0, NeverCanceled).error, Error::kCompacted);
   EXPECT_EQ(TryHash(store).error, Error::kNone);
 }
 
-TEST(HashTest, StopsWhenCancelled) {
-  Store many_keys;
-  for (int i = 0; i < 300; ++i) many_keys.Put(absl::StrCat("k", i), "v");
-  Store many_versions;
-  for (int i = 0; i < 300; ++i) many_versions.Put("k", absl::StrCat(i));
-  for (Store* store : {&many_keys, &many_versions}) {
+TEST(HashTest, StopsWhenCanceled) {
+  Store store_with_many_keys;
+  for (int i = 0; i < 300; ++i) store_with_many_keys.Put(absl::StrCat("k", i), "v");
+  Store store_with_many_versions;
+  for (int i = 0; i < 300; ++i) store_with_many_versions.Put("k", absl::StrCat(i));
+  for (Store* store : {&store_with_many_keys, &store_with_many_versions}) {
     EXPECT_EQ(store->machine().View()->Hash(0, [] { return true; }).error, Error::kCancelled);
   }
 }

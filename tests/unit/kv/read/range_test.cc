@@ -1,4 +1,5 @@
-// Tests all Range options, individually and in combination. The expected results match etcd.
+// Tests all Range options, individually and in combination. The expected results are the same as in
+// etcd.
 #include "services/kv/read/range.h"
 
 #include <gmock/gmock.h>
@@ -102,7 +103,7 @@ TEST_F(RangeTest, KeysOnlyCanStillSortByValue) {
   EXPECT_EQ(response.kvs[0].value, "");
 }
 
-TEST_F(RangeTest, SortsByEveryTarget) {
+TEST_F(RangeTest, SupportsEverySortTarget) {
   const auto keys = [&](SortTarget target, SortOrder order) {
     RangeRequest range = AllKeysRequest();
     range.sort_target = target;
@@ -134,7 +135,7 @@ TEST_F(RangeTest, SortsBeforeApplyingLimit) {
 }
 
 TEST_F(RangeTest, SortTargetWithoutOrderSortsAfterLimit) {
-  // As in etcd, limit + 1 pairs are fetched in key order, sorted, and then truncated to the limit.
+  // As in etcd, limit + 1 keys are fetched in key order, sorted, and then truncated to the limit.
   RangeRequest range = AllKeysRequest();
   range.limit = 1;
   range.sort_target = SortTarget::kValue;
@@ -202,7 +203,7 @@ TEST_F(RangeTest, RejectsCompactedAndFutureRevisions) {
   EXPECT_EQ(store_.TryRange(range).response.count, 3);
 }
 
-// Counts the history reads on the underlying Versions.
+// Wraps a Versions object and counts the history records that are read through it.
 class CountingVersions final : public Versions {
  public:
   explicit CountingVersions(const Versions& base) : base_(base) {}
@@ -242,11 +243,11 @@ class CountingVersions final : public Versions {
   mutable int history_reads_ = 0;
 };
 
-TEST(RangeCostTest, HistoryReadsOfHotKeyAreLogarithmic) {
-  constexpr Revision kVersions = 20000;
+TEST(RangeCostTest, ReadingOldVersionTakesLogarithmicNumberOfLookups) {
+  constexpr Revision kVersionCount = 20000;
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "hot", .value = "v"});
-  for (Revision i = 0; i < kVersions; i += 100) {
+  for (Revision i = 0; i < kVersionCount; i += 100) {
     store.ApplyEncoded(std::vector<absl::string_view>(100, put));
   }
   const std::atomic<Revision> dropped_revision{-1};
@@ -264,21 +265,22 @@ TEST(RangeCostTest, HistoryReadsOfHotKeyAreLogarithmic) {
     ASSERT_EQ(revision == 1 ? revision : response->kvs[0].mod_revision, revision);
     max_history_reads = std::max(max_history_reads, counting_versions.TakeHistoryReads());
   }
-  EXPECT_LE(max_history_reads, 45) << "versions: " << kVersions;
+  EXPECT_LE(max_history_reads, 45) << "versions: " << kVersionCount;
   ASSERT_TRUE(
       ExecuteRange(counting_versions, {.key = "a", .range_end = NulKey()}, latest_revision, budget)
           .ok());
   EXPECT_EQ(counting_versions.TakeHistoryReads(), 0);
 }
 
-// Tests that a read checks for cancellation periodically, counting all keys that it scans.
+// Tests that a read checks for cancellation periodically. Every key that the read scans counts
+// toward the next check.
 class CancelledReadTest : public ::testing::Test {
  protected:
-  static constexpr int kKeys = 5000;
+  static constexpr int kKeyCount = 5000;
 
   CancelledReadTest() {
     std::vector<std::string> puts;
-    for (int i = 0; i < kKeys; ++i) {
+    for (int i = 0; i < kKeyCount; ++i) {
       puts.push_back(EncodeCommand(PutRequest{.key = absl::StrCat("k", i), .value = "v"}));
     }
     store_.ApplyEncoded({puts.begin(), puts.end()});
@@ -287,40 +289,40 @@ class CancelledReadTest : public ::testing::Test {
 
   // Returns a callback that reports cancellation on its n-th call, counting from 1.
   auto CancelOnCheck(int n) {
-    return [this, n] { return ++checks_ == n; };
+    return [this, n] { return ++check_count_ == n; };
   }
 
   Store store_;
-  int checks_ = 0;
+  int check_count_ = 0;
 };
 
 TEST_F(CancelledReadTest, ChecksPeriodicallyAndStopsImmediately) {
   const auto view = store_.machine().View();
   RangeRequest request{.key = "k", .range_end = "l"};
   EXPECT_EQ(view->Range(request, {CancelOnCheck(2)}).error, Error::kCancelled);
-  EXPECT_EQ(checks_, 2);
+  EXPECT_EQ(check_count_, 2);
 
-  checks_ = 0;
+  check_count_ = 0;
   request.limit = 1;
-  request.revision = 1 + kKeys;  // Forces a history lookup for every key.
+  request.revision = 1 + kKeyCount;  // Forces a history lookup for every key.
   EXPECT_EQ(view->Range(request, {CancelOnCheck(3)}).error, Error::kCancelled);
-  EXPECT_EQ(checks_, 3);
+  EXPECT_EQ(check_count_, 3);
 
-  checks_ = 0;
-  const auto completed_read = view->Range(request, {CancelOnCheck(kKeys)});
+  check_count_ = 0;
+  const auto completed_read = view->Range(request, {CancelOnCheck(kKeyCount)});
   EXPECT_EQ(completed_read.error, Error::kNone);
-  EXPECT_EQ(completed_read.response.count, kKeys);
-  EXPECT_GE(checks_, kKeys / 500);
+  EXPECT_EQ(completed_read.response.count, kKeyCount);
+  EXPECT_GE(check_count_, kKeyCount / 500);
 }
 
-TEST_F(CancelledReadTest, CountsKeysAcrossTxnRanges) {
+TEST_F(CancelledReadTest, KeysOfAllTxnRangesCountTowardNextCheck) {
   const auto view = store_.machine().View();
   TxnRequest txn;
   const Operation range = RangeRequest{.key = "k1", .range_end = "k11"};
   txn.success.assign(50, range);
   EXPECT_EQ(view->Txn(txn, {CancelOnCheck(2)}).error, Error::kCancelled);
 
-  checks_ = 0;
+  check_count_ = 0;
   const TxnRequest compares{
       .compare = {{.target = CompareTarget::kVersion, .key = "k", .range_end = "l", .number = 2}}};
   EXPECT_EQ(view->Txn(compares, {CancelOnCheck(1)}).error, Error::kCancelled);

@@ -18,7 +18,7 @@ struct ChangeList final : public ChangeReader {
     if (!absl::StartsWith(key, prefix)) return Interest::kNone;
     if (remaining_changes == 0) return Interest::kStop;
     --remaining_changes;
-    return wants_previous ? Interest::kChangeWithPrevKv : Interest::kChange;
+    return wants_prev_kv ? Interest::kChangeWithPrevKv : Interest::kChange;
   }
   bool WantsBulkDelete(Revision, absl::string_view, absl::string_view) override {
     ++bulk_delete_count;
@@ -27,7 +27,7 @@ struct ChangeList final : public ChangeReader {
   void OnChange(Change change) override { changes.push_back(Text(change)); }
 
   std::string prefix{};
-  bool wants_previous = true;
+  bool wants_prev_kv = true;
   bool wants_bulk_deletes = true;
   uint64_t remaining_changes = std::numeric_limits<uint64_t>::max();
   int bulk_delete_count = 0;

@@ -1,4 +1,5 @@
-// A Store with a very small deduplication table, and helpers for writing as a given user.
+// Defines a Store that has a very small deduplication table and helpers for writing as a given
+// user.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_DEDUP_STORE_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_DEDUP_STORE_H_
 
@@ -37,7 +38,8 @@ class DedupStore : public Store {
     return absl::StrCat(seen_revision, "/new-", ++id_counter_);
   }
 
-  // Sends `count` successful writes, each with a new ID built from the current revision.
+  // Sends `request` `count` times and expects every write to succeed. Each write has a new request
+  // ID that embeds the current revision.
   void Flood(const std::string& user, int count, const Request& request) {
     for (int i = 0; i < count; ++i) {
       ASSERT_EQ(Write(user, NewRequestId(revision()), request).error, Error::kNone) << i;

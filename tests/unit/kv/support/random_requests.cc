@@ -60,7 +60,8 @@ PutRequest RandomRequests::Put() {
 }
 
 DeleteRangeRequest RandomRequests::DeleteRange() {
-  // Delete an open-ended range to cover entire buckets. A put may follow in the same transaction.
+  // Sometimes delete an open-ended range, so that the delete covers entire buckets (see
+  // services/kv/mvcc/buckets.h). A put may follow in the same transaction.
   if (random_.Chance(0.3)) {
     return {.key = random_.Chance(0.5) ? std::string(1, '\0') : Key(),
             .range_end = std::string(1, '\0'),

@@ -15,8 +15,8 @@ class RandomRequests {
 
   explicit RandomRequests(Random random) : random_(random) {}
 
-  // The revisions in generated requests may fall slightly outside the range that is valid at
-  // `current_revision`.
+  // `current_revision` is the store's revision. Some generated requests deliberately use an invalid
+  // revision, such as one slightly above `current_revision`.
   Request Command(Revision current_revision);
   RangeRequest Range(Revision current_revision);
   TxnRequest ReadOnlyTxn(Revision current_revision);

@@ -1,4 +1,5 @@
-// A state machine on an in-memory engine. By default, each command is applied in its own slot.
+// A state machine backed by an in-memory storage engine. By default, each command is applied in its
+// own slot.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_STORE_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_STORE_H_
 
@@ -50,7 +51,8 @@ class Store {
     SYNOD_CHECK(result.error == Error::kNone);
     return std::get<DeleteRangeResponse>(result.response);
   }
-  // Sweeps until no compacted data remains. Returns the number of batches.
+  // Runs garbage collection until no compacted data remains. Returns the number of batches that it
+  // took.
   int SweepAll() {
     int batches = 0;
     for (absl::StatusOr<bool> has_more = true; *has_more; ++batches) {

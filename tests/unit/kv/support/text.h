@@ -1,4 +1,4 @@
-// Formats responses as text, for comparisons with readable failure messages.
+// Formats responses as text, so that tests can compare them and print readable failure messages.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_TEXT_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_TEXT_H_
 

@@ -47,7 +47,7 @@ class AcceptorLogTest : public ::testing::Test {
     ASSERT_TRUE(log_->Append(records).ok());
     ASSERT_TRUE(log_->Sync().ok());
   }
-  // Fills slots first..last with values of about 4 KiB. A segment holds about a dozen of them.
+  // Fills slots first..last with values of about 4 KiB. A segment holds about a dozen such values.
   void WriteSlots(uint64_t first, uint64_t last) {
     for (uint64_t slot = first; slot <= last; ++slot) {
       Write({Accepted(slot, 1, ValueOf(slot, 4000))});

@@ -1,4 +1,5 @@
-// Test fixture with a multi-segment log to corrupt, and checks of the invariants after recovery.
+// A test fixture that writes a multi-segment log for a test to corrupt. It also provides checks of
+// the invariants that must hold after recovery.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_DAMAGED_LOG_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_DAMAGED_LOG_H_
 
@@ -46,8 +47,9 @@ struct RecoveryOutcome {
 
 class DamagedLogTest : public testing::Test {
  protected:
-  // Writes three segments with votes, higher-ballot votes for some of the same slots, and learned
-  // values, in both single-record and multi-record batches. The last batch is large.
+  // Writes three segments. They contain votes, newer votes with higher ballots in some of the same
+  // slots, and learned values. Some batches have one record and others have several. The last batch
+  // is large.
   DamagedLogTest() {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     Write(*log, {Promise(3)});
@@ -65,7 +67,8 @@ class DamagedLogTest : public testing::Test {
       Write(*log, {Accepted(slot, 6, ValueOf(slot, 700), 14)});
     }
     Write(*log, {Accepted(21, 6, ValueOf(21, 2000), 15)});
-    EXPECT_EQ(env_.Paths().size(), 3 + 2 * 4) << "three segments and the reserve";
+    EXPECT_EQ(env_.Paths().size(), 3 + 2 * 4)
+        << "expected three used segments and one preallocated segment";
   }
 
   void Write(AcceptorLog& log, const std::vector<paxos::Record>& records) {
@@ -105,10 +108,10 @@ class DamagedLogTest : public testing::Test {
                              it->second.value == newest.value;
       if (is_intact) continue;
       outcome.intact = false;
-      const paxos::Ballot highest_vote = HighestVote(slot);
+      const paxos::Ballot highest_vote_ballot = HighestVoteBallot(slot);
       const bool votes_reported =
-          (it != recovered.end() && it->second.ballot == highest_vote) ||
-          (unknown_bounds.contains(slot) && unknown_bounds[slot] >= highest_vote);
+          (it != recovered.end() && it->second.ballot == highest_vote_ballot) ||
+          (unknown_bounds.contains(slot) && unknown_bounds[slot] >= highest_vote_ballot);
       EXPECT_TRUE((unknown_bounds.contains(slot) && votes_reported) ||
                   state.lost_through == expected.promised)
           << "slot " << slot << " was silently lost";
@@ -126,7 +129,7 @@ class DamagedLogTest : public testing::Test {
     return outcome;
   }
 
-  paxos::Ballot HighestVote(Slot slot) const {
+  paxos::Ballot HighestVoteBallot(Slot slot) const {
     paxos::Ballot highest;
     for (const paxos::Record& record : model_.records) {
       const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record);
@@ -145,8 +148,9 @@ class DamagedLogTest : public testing::Test {
     return false;
   }
 
-  // Simulates a repair by accepting or learning every unknown slot again and appending a repair
-  // record. Then verifies that the log accepts writes and reports no loss after restarts.
+  // Simulates a repair by writing a new vote or a learned value in every slot that was reported as
+  // lost, followed by a repair record. Then verifies that the log accepts writes and reports no
+  // loss after restarts.
   void RepairAndVerify(FaultEnv& env, const std::string& label) {
     SCOPED_TRACE(label);
     LogModel model = model_;

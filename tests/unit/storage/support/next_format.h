@@ -13,8 +13,8 @@
 
 namespace synod::storage {
 
-// Increments the format version of the sealed block at the start of `file`, keeping its checksum
-// valid. `location` holds the values that seed the checksum.
+// Increments the format version of the checksummed block (see services/storage/sealed.h) at the
+// start of `file`, and updates the checksum. `location` holds the values that seed the checksum.
 inline void BumpFormatVersion(std::string& file, const std::vector<uint64_t>& location = {}) {
   std::string magic = file.substr(0, 8);
   ++magic[7];

@@ -28,9 +28,9 @@ using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// Responds with the requested key. The value is the caller's token, or `limit` bytes if a limit is
-// set. Fails if the call has synod-client metadata. Omits the last byte of the response if the call
-// has "truncate" metadata.
+// A fake Range handler that responds with the requested key. The value is the caller's auth token,
+// or a string of `limit` bytes if the request sets a limit. The call fails if it has synod-client
+// metadata. If it has "truncate" metadata, the handler omits the last byte of the response.
 class RangeCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -55,11 +55,12 @@ class RangeCall final : public GrpcCall {
   etcdserverpb::RangeRequest request_;
 };
 
-// Responds to each create request immediately. A cancel request ends the call with UNAVAILABLE.
+// A fake Watch handler that responds to each create request immediately. A cancel request ends the
+// call with UNAVAILABLE.
 class WatchCall final : public GrpcCall {
  public:
-  WatchCall(const GrpcCallArgs& args, testing::EventCount* cancelled)
-      : GrpcCall(args), cancelled_(cancelled) {}
+  WatchCall(const GrpcCallArgs& args, testing::EventCount* canceled_calls)
+      : GrpcCall(args), canceled_calls_(canceled_calls) {}
 
  private:
   void OnMessage(absl::string_view bytes) override {
@@ -73,11 +74,11 @@ class WatchCall final : public GrpcCall {
   }
   void OnHalfClose() override {}
   void OnCancel() override {
-    cancelled_->Add();
+    canceled_calls_->Add();
     Finish(absl::CancelledError());
   }
 
-  testing::EventCount* const cancelled_;
+  testing::EventCount* const canceled_calls_;
 };
 
 class JsonGatewayTest : public ::testing::Test {
@@ -99,7 +100,7 @@ class JsonGatewayTest : public ::testing::Test {
       return std::make_unique<RangeCall>(args);
     };
     methods_["/etcdserverpb.Watch/Watch"] = [this](const GrpcCallArgs& args) {
-      return std::make_unique<WatchCall>(args, &cancelled_);
+      return std::make_unique<WatchCall>(args, &canceled_calls_);
     };
     auto server = HttpServer::Start({.program = "test", .listen = {"127.0.0.1:0"}}, &clock_,
                                     [this](EventLoop*) { return std::make_unique<Service>(this); });
@@ -142,7 +143,7 @@ class JsonGatewayTest : public ::testing::Test {
   const GrpcServerLimits limits_{.max_message_bytes = 1 << 20,
                                  .request_budget = &request_budget_,
                                  .response_budget = &response_budget_};
-  testing::EventCount cancelled_;
+  testing::EventCount canceled_calls_;
   GrpcMethods methods_;
   JsonGateway gateway_{&limits_};
   std::unique_ptr<HttpServer> server_;
@@ -180,7 +181,7 @@ TEST_F(JsonGatewayTest, ServesHttp2) {
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).closed; }));
   EXPECT_EQ(client->stream(id).Header(":status"), "200");
   EXPECT_EQ(client->stream(id).data, R"({"kvs":[{"key":"Zm9v"}]})");
-  // A proxy uses this trailer to classify the call.
+  // A proxy uses this trailer to tell whether the call succeeded.
   EXPECT_EQ(client->stream(id).Trailer("grpc-status"), "0");
 }
 
@@ -200,7 +201,7 @@ TEST_F(JsonGatewayTest, ReportsFailureInResponseHeaders) {
   EXPECT_EQ(response.trailers, status);
 }
 
-TEST_F(JsonGatewayTest, UsesFirstObjectAsRequest) {
+TEST_F(JsonGatewayTest, IgnoresInputAfterFirstJsonObject) {
   const std::string expected = R"({"kvs":[{"key":"Zm9v"}]})";
   EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"key":"Zm9v"} and more)"), EndsWith(expected));
   EXPECT_THAT(RoundTrip("/v3/kv/range", R"({"key":"Zm9v"}{"key":"Zg=="})"), EndsWith(expected));
@@ -214,8 +215,9 @@ TEST_F(JsonGatewayTest, ReadsTokenFromHeader) {
               EndsWith(expected));
 }
 
-// The balancer overwrites Synod-Client but not Grpc-Metadata-Synod-Client, so a client could forge
-// the latter.
+// The Synod-Client header identifies a client behind the balancer. The balancer overwrites that
+// header, but it passes Grpc-Metadata-Synod-Client through. The gateway must ignore the prefixed
+// header, because a client could use it to forge its identity.
 TEST_F(JsonGatewayTest, IgnoresClientIdInPrefixedMetadata) {
   const std::string key = R"({"key":"Zm9v"})";
   EXPECT_THAT(RoundTrip("/v3/kv/range", key, "Synod-Client: 7\r\n"), HasSubstr("has client ID"));
@@ -239,11 +241,12 @@ TEST_F(JsonGatewayTest, FormatsErrorsLikeEtcd) {
       {"/v3/watch", R"({"cancel_request":{}})", "503", R"({"error":{"code":14,"message":"over"}})"},
       {"/v3/watch", "[", "400", "expected an object\"}}"},
   };
-  for (const auto& c : kCases) {
-    const std::string response = RoundTrip(c.path, c.body);
-    EXPECT_THAT(response, StartsWith(absl::StrCat("HTTP/1.1 ", c.status))) << c.body;
+  for (const auto& test_case : kCases) {
+    const std::string response = RoundTrip(test_case.path, test_case.body);
+    EXPECT_THAT(response, StartsWith(absl::StrCat("HTTP/1.1 ", test_case.status)))
+        << test_case.body;
     EXPECT_THAT(response, HasSubstr("content-type: application/json\r\n"));
-    EXPECT_THAT(response, HasSubstr(c.response)) << c.body;
+    EXPECT_THAT(response, HasSubstr(test_case.response)) << test_case.body;
   }
 }
 
@@ -258,9 +261,9 @@ TEST_F(JsonGatewayTest, StreamsOneLinePerResponse) {
                                                   R"(","cancel_reason":"x"}})", "\n")));
   }
   EXPECT_THAT(client->raw_input(), HasSubstr("transfer-encoding: chunked\r\n"));
-  EXPECT_EQ(cancelled_.value(), 0u);
+  EXPECT_EQ(canceled_calls_.value(), 0u);
   client->Close();
-  EXPECT_TRUE(cancelled_.Await(1));
+  EXPECT_TRUE(canceled_calls_.Await(1));
 }
 
 TEST_F(JsonGatewayTest, RejectsTruncatedLastRequestOfStream) {
@@ -275,14 +278,14 @@ TEST_F(JsonGatewayTest, RejectsTruncatedLastRequestOfStream) {
   EXPECT_THAT(response.data, StartsWith(R"({"result":{"watch_id":"1"}})"));
   EXPECT_THAT(response.data,
               HasSubstr(R"({"code":3,"message":"invalid JSON: unexpected end of input"})"));
-  EXPECT_TRUE(cancelled_.Await(1));
+  EXPECT_TRUE(canceled_calls_.Await(1));
 }
 
 TEST_F(JsonGatewayTest, AllowsWhitespaceAfterLastRequestOfStream) {
   const auto client = Connect();
   client->WriteRaw(MakePostRequest("/v3/watch", "{\"create_request\":{\"watch_id\":1}} \r\n"));
   EXPECT_TRUE(WaitForText(*client, R"({"result":{"watch_id":"1"}})"));
-  EXPECT_EQ(cancelled_.value(), 0u);
+  EXPECT_EQ(canceled_calls_.value(), 0u);
 }
 
 TEST_F(JsonGatewayTest, ReportsTruncatedResponse) {
@@ -295,7 +298,7 @@ TEST_F(JsonGatewayTest, ChargesAndReleasesMemoryForLargeMessages) {
   const std::string key(300'000, 'k');
   const std::string request =
       absl::StrCat(R"({"limit":1000000,"key":")", absl::Base64Escape(key), "\"}");
-  for (int i = 0; i < 8; ++i) {  // The total exceeds the budgets unless memory is released.
+  for (int i = 0; i < 8; ++i) {  // Eight calls would exceed the memory budgets if memory leaked.
     const std::string response = RoundTrip("/v3/kv/range", request);
     EXPECT_THAT(response.substr(0, 17), "HTTP/1.1 200 OK\r\n");
     EXPECT_GT(response.size(), 1'600'000u);
@@ -316,26 +319,27 @@ TEST_F(JsonGatewayTest, EvictsUnreadResponseUnderMemoryPressure) {
       slow_reader->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
                            R"({"limit":2500000,"key":"Zm9v"})");
   ASSERT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).has_headers; }));
-  int rejections = 0;
+  int rejection_count = 0;
   while (!absl::StartsWith(RoundTrip("/v3/kv/range", R"({"limit":1000000,"key":"Zm9v"})"),
                            "HTTP/1.1 200")) {
-    ASSERT_LT(++rejections, 10);
+    ASSERT_LT(++rejection_count, 10);
     clock_.Advance(absl::Seconds(1));
   }
-  EXPECT_GT(rejections, 1);
+  EXPECT_GT(rejection_count, 1);
   EXPECT_TRUE(RunUntil({slow_reader.get()}, [&] { return slow_reader->stream(id).closed; }));
   EXPECT_EQ(slow_reader->stream(id).reset_code, NGHTTP2_ENHANCE_YOUR_CALM);
 }
 
 TEST_F(JsonGatewayTest, IncompleteRequestsDoNotStarveOtherClients) {
-  const auto hog = RawPeer::Connect(server_->ports().front());
+  const auto greedy_client = RawPeer::Connect(server_->ports().front());
   for (int i = 0; i < 50; ++i) {
-    const int32_t id =
-        hog->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
-                     '{' + std::string(50'000, ' '), /*end=*/false);
-    ASSERT_TRUE(RunUntil({hog.get()}, [&] { return hog->bytes_unsent(id) == 0; }));
+    const int32_t id = greedy_client->Request(
+        {{":method", "POST"}, {":scheme", "http"}, {":path", "/v3/kv/range"}},
+        '{' + std::string(50'000, ' '), /*end=*/false);
+    ASSERT_TRUE(
+        RunUntil({greedy_client.get()}, [&] { return greedy_client->bytes_unsent(id) == 0; }));
   }
-  ASSERT_TRUE(test::SyncWithServer(*hog));
+  ASSERT_TRUE(test::SyncWithServer(*greedy_client));
   const std::string request = absl::StrCat(R"({"key":")", std::string(100'000, 'k'), "\"}");
   EXPECT_THAT(RoundTrip("/v3/kv/range", request).substr(0, 100), StartsWith("HTTP/1.1 200 "));
 }

@@ -30,7 +30,7 @@ TEST(JsonCodecTest, ParsesLikeEtcd) {
     const char* message;
   } kCases[] = {
       {R"({"key":"Zm9v"})", R"(key: "foo")"},
-      {R"({"key":"Zm8"})", R"(key: "fo")"},  // without padding
+      {R"({"key":"Zm8"})", R"(key: "fo")"},  // Base64 without padding.
       {R"({"key":"_-_-"})", R"(key: "\377\357\376")"},
       {R"({"keys_only":true})", "keys_only: true"},
       {R"({"keysOnly":true})", "keys_only: true"},
@@ -43,7 +43,8 @@ TEST(JsonCodecTest, ParsesLikeEtcd) {
       {R"({"sort_order":"NOPE"})", ""},
       {R"({"nothing":{"a":[1]},"key":"Zm9v"})", R"(key: "foo")"},
   };
-  for (const auto& c : kCases) EXPECT_EQ(ParseRangeRequest(c.json), c.message) << c.json;
+  for (const auto& test_case : kCases)
+    EXPECT_EQ(ParseRangeRequest(test_case.json), test_case.message) << test_case.json;
 }
 
 TEST(JsonCodecTest, DescribesParseErrors) {
@@ -58,9 +59,9 @@ TEST(JsonCodecTest, DescribesParseErrors) {
       {R"({"key")", "Expected"},
       {"[]", "must be a message"},
   };
-  for (const auto& c : kCases) {
-    EXPECT_THAT(ParseRangeRequest(c.json), StartsWith("invalid JSON: ")) << c.json;
-    EXPECT_THAT(ParseRangeRequest(c.json), HasSubstr(c.error));
+  for (const auto& test_case : kCases) {
+    EXPECT_THAT(ParseRangeRequest(test_case.json), StartsWith("invalid JSON: ")) << test_case.json;
+    EXPECT_THAT(ParseRangeRequest(test_case.json), HasSubstr(test_case.error));
   }
 }
 
@@ -81,7 +82,7 @@ TEST(JsonCodecTest, PrintsLikeEtcd) {
                   R"("watch_id":"-1","events":[{"kv":{"key":"YTxi/w=="}},{"type":"DELETE"}]})");
 }
 
-TEST(JsonCodecTest, PrintRespectsMemoryBudget) {
+TEST(JsonCodecTest, PrintingRespectsMemoryBudget) {
   etcdserverpb::RangeResponse response;
   for (int i = 0; i < 10'000; ++i) response.add_kvs()->set_mod_revision(i + 1);
   const std::string bytes = response.SerializeAsString();
@@ -104,20 +105,21 @@ TEST(JsonCodecTest, PrintRespectsMemoryBudget) {
 TEST(JsonObjectSplitterTest, SplitsAtObjectBoundaries) {
   const std::string text = R"( {"a":"}\"{","b":[{}]} {}
       {"c":"\\"}  )";
-  const std::vector<std::string> expected = {R"({"a":"}\"{","b":[{}]})", "{}", R"({"c":"\\"})"};
+  const std::vector<std::string> expected_objects = {R"({"a":"}\"{","b":[{}]})", "{}",
+                                                     R"({"c":"\\"})"};
   for (size_t chunk_size = 1; chunk_size <= text.size(); ++chunk_size) {
     JsonObjectSplitter splitter;
-    std::vector<std::string> actual;
+    std::vector<std::string> actual_objects;
     for (size_t offset = 0; offset < text.size(); offset += chunk_size) {
       splitter.Add(absl::string_view(text).substr(offset, chunk_size));
       while (true) {
         const auto next = splitter.Next();
         ASSERT_TRUE(next.ok()) << next.status();
         if (!next->has_value()) break;
-        actual.push_back(**next);
+        actual_objects.push_back(**next);
       }
     }
-    EXPECT_EQ(actual, expected) << chunk_size;
+    EXPECT_EQ(actual_objects, expected_objects) << chunk_size;
     EXPECT_EQ(splitter.buffered_bytes(), 0u);
   }
 }

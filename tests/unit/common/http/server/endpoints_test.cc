@@ -106,19 +106,19 @@ TEST_F(EndpointsTest, ServesPipelinedRequests) {
                                        "HTTP/1.1 405[^}]*HTTP/1.1 503[^{]*\\{\\}HTTP/1.1 400"));
 }
 
-// The server must not reset the stream right away, because curl discards a response that is
-// followed by RST_STREAM.
+// After it responds to an unfinished request, the server must not reset the stream right away,
+// because curl discards a response that is followed by RST_STREAM.
 TEST_F(EndpointsTest, RespondsOverHttp2BeforeRequestEnds) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {
       {":method", "POST"}, {":scheme", "http"}, {":path", "/"}, {":authority", "localhost"}};
-  const int32_t id = client->Request(headers, "half", /*end=*/false);
-  const int32_t unfinished_id = client->Request(headers, "half", /*end=*/false);
-  const test::RawStream& response = client->stream(id);
+  const int32_t stream_id = client->Request(headers, "half", /*end=*/false);
+  const int32_t unfinished_stream_id = client->Request(headers, "half", /*end=*/false);
+  const test::RawStream& response = client->stream(stream_id);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.ended; }));
   ASSERT_TRUE(test::SyncWithServer(*client));
   EXPECT_EQ(response.Header(":status"), "405");
-  client->Send(id, "the other half", /*end=*/true);
+  client->Send(stream_id, "the other half", /*end=*/true);
   ASSERT_TRUE(RunUntil({client.get()}, [&] { return response.closed; }));
   EXPECT_FALSE(response.reset_code.has_value());
 
@@ -126,17 +126,18 @@ TEST_F(EndpointsTest, RespondsOverHttp2BeforeRequestEnds) {
     clock_.Advance(absl::Seconds(11));
     ASSERT_TRUE(test::SyncWithServer(*client));
   }
-  EXPECT_TRUE(client->stream(unfinished_id).reset_code.has_value());
+  EXPECT_TRUE(client->stream(unfinished_stream_id).reset_code.has_value());
 }
 
 TEST_F(EndpointsTest, RespondsOnceDespiteOversizedTrailers) {
   const auto client = RawPeer::Connect(server_->ports().front());
-  const int32_t id = client->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/"}}, "",
-                                     /*end=*/false);
-  client->SendTrailers(id, {{"large", std::string(20'000, 'x')}});
-  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(id).ended; }));
-  EXPECT_EQ(client->stream(id).Header(":status"), "405");
-  EXPECT_TRUE(client->stream(id).trailers.empty());
+  const int32_t stream_id =
+      client->Request({{":method", "POST"}, {":scheme", "http"}, {":path", "/"}}, "",
+                      /*end=*/false);
+  client->SendTrailers(stream_id, {{"large", std::string(20'000, 'x')}});
+  ASSERT_TRUE(RunUntil({client.get()}, [&] { return client->stream(stream_id).ended; }));
+  EXPECT_EQ(client->stream(stream_id).Header(":status"), "405");
+  EXPECT_TRUE(client->stream(stream_id).trailers.empty());
 }
 
 TEST_F(EndpointsTest, IdleConnectionsDoNotBlockRequests) {
@@ -154,7 +155,8 @@ TEST_F(EndpointsTest, IdleConnectionsDoNotBlockRequests) {
     EXPECT_TRUE(RunUntil({client.get()}, [&] { return client->closed(); }));
 }
 
-// The timeouts are set to an hour, so the test hangs if Drain() waits for the idle connection.
+// The header timeout and the drain timeout are both one hour, so the test hangs if Drain() waits
+// for the idle connection.
 TEST(HttpServerTest, IdleConnectionDoesNotDelayDrain) {
   const SystemClock clock;
   const auto server =

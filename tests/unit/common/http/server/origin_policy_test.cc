@@ -8,7 +8,8 @@
 namespace synod {
 namespace {
 
-// Returns a plaintext POST request to localhost:2379, with `fields` added or overridden.
+// Returns the headers of a plaintext POST request to localhost:2379. The entries of `fields` are
+// added to the default headers and take precedence over them.
 HeaderList BrowserRequest(std::map<std::string, std::string> fields) {
   fields.insert({{":method", "POST"}, {":scheme", "http"}, {":authority", "localhost:2379"}});
   HeaderList request;
@@ -24,8 +25,8 @@ TEST(AllowedHostsTest, AllowsOnlyListedHostsOnAnyPort) {
   for (const char* host : {"", "evil.test", "localhost.evil.test:2379", "[::2]:2379"}) {
     EXPECT_FALSE(hosts.Allows(BrowserRequest({{":authority", host}}))) << host;
   }
-  for (const char* list : {"", "*", "a,*"}) {
-    EXPECT_TRUE(AllowedHosts(list).Allows(BrowserRequest({}))) << list;
+  for (const char* allowed_list : {"", "*", "a,*"}) {
+    EXPECT_TRUE(AllowedHosts(allowed_list).Allows(BrowserRequest({}))) << allowed_list;
   }
 }
 

@@ -1,4 +1,6 @@
-// Tests how the HTTP server shares connections and memory among clients.
+// Tests how the HTTP server divides its connection limit and its buffer memory among clients. A
+// control listener serves a peer, metrics or admin port and is the default. A client listener
+// serves the client port. An exchange is one request and its response.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -30,7 +32,8 @@ class ServerLimitsTest : public ::testing::Test {
     return test::RawPeer::Connect(server_->ports().front(), std::move(options));
   }
 
-  // Returns the status of the response, or an empty string if the request was rejected.
+  // Sends a GET request. Returns the HTTP status of the response, or an empty string if the server
+  // closed the stream or the connection without responding.
   static std::string Get(test::RawPeer& client, const test::Headers& extra_headers = {}) {
     test::Headers headers = {
         {":method", "GET"}, {":scheme", "http"}, {":path", "/"}, {":authority", "a"}};
@@ -41,10 +44,11 @@ class ServerLimitsTest : public ::testing::Test {
     return stream.Header(":status");
   }
 
-  // Returns options for a client with a zero flow control window, which never receives a response
-  // body.
-  static test::RawOptions ZeroWindowOptions(uint8_t host = 1) {
-    return {.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 0}}, .source_host_octet = host};
+  // Returns options for a client whose flow control window is zero, so the server has to buffer
+  // every response body. `host_octet` is the last octet of the client's source address.
+  static test::RawOptions ZeroWindowOptions(uint8_t host_octet = 1) {
+    return {.settings = {{NGHTTP2_SETTINGS_INITIAL_WINDOW_SIZE, 0}},
+            .source_host_octet = host_octet};
   }
 
   const SystemClock clock_;
@@ -84,9 +88,10 @@ TEST_F(ServerLimitsTest, FullClientListenerEvictsOnlyNonHttp2Connections) {
 
 TEST_F(ServerLimitsTest, BoundsUnreadResponsesAndLargeHeadersPerClient) {
   Start({.exchange_memory_bytes = 200'000});
-  const auto hog = Connect(ZeroWindowOptions());
+  const auto greedy_client = Connect(ZeroWindowOptions());
   std::vector<std::string> statuses;
-  for (int i = 0; i < 50; ++i) statuses.push_back(Get(*hog, {{"x", std::string(3'000, 'x')}}));
+  for (int i = 0; i < 50; ++i)
+    statuses.push_back(Get(*greedy_client, {{"x", std::string(3'000, 'x')}}));
   EXPECT_LT(std::count(statuses.begin(), statuses.end(), "200"), 10);
   EXPECT_EQ(statuses.back(), "");
   EXPECT_EQ(Get(*Connect()), "200");
@@ -94,12 +99,12 @@ TEST_F(ServerLimitsTest, BoundsUnreadResponsesAndLargeHeadersPerClient) {
 
 TEST_F(ServerLimitsTest, OneHostCannotExhaustExchangeMemory) {
   Start({.exchange_memory_bytes = 2'000'000});
-  std::vector<std::unique_ptr<test::RawPeer>> hogs;
+  std::vector<std::unique_ptr<test::RawPeer>> greedy_clients;
   for (int i = 0; i < 40; ++i) {
-    hogs.push_back(Connect(ZeroWindowOptions()));
-    while (Get(*hogs.back()) == "200") continue;
+    greedy_clients.push_back(Connect(ZeroWindowOptions()));
+    while (Get(*greedy_clients.back()) == "200") continue;
   }
-  const auto other_host_client = Connect(ZeroWindowOptions(/*host=*/2));
+  const auto other_host_client = Connect(ZeroWindowOptions(/*host_octet=*/2));
   for (int i = 0; i < 5; ++i) EXPECT_EQ(Get(*other_host_client), "200") << i;
 }
 
