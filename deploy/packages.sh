@@ -5,6 +5,7 @@
 #   deploy/packages.sh build      build and runtime dependencies (called by up.sh)
 #   deploy/packages.sh test       build and test dependencies (called by tests/run.sh)
 #   deploy/packages.sh bench      build and benchmark dependencies (for tests/bench/compare.sh)
+#   deploy/packages.sh analysis   build dependencies and the tools for static analysis and coverage
 #   deploy/packages.sh list       print all packages and why they are needed
 #
 # Requires root or sudo only if a package is missing. Prints nothing if all packages are installed.
@@ -55,6 +56,11 @@ test_packages=(
 packages_to_unpack=(
   "etcd-server etcd            reference server for compatibility tests"
   "kubernetes-client kubectl   renders the manifests in deploy/kubernetes"
+)
+
+analysis_packages=(
+  "clang-tidy-16               static analysis, for tests/lint/tidy.sh"
+  "gcovr                       coverage reports, for tests/coverage.sh"
 )
 
 bench_packages=(
@@ -143,9 +149,13 @@ case "${1:-}" in
     install_missing
     unpack_packages
     ;;
+  analysis)
+    build_packages+=("${analysis_packages[@]}")
+    install_missing
+    ;;
   list)
     printf '%s\n' "${build_packages[@]}" "${test_packages[@]}" "${packages_to_unpack[@]}" \
-      "${bench_packages[@]}" "${bench_packages_to_unpack[@]}"
+      "${analysis_packages[@]}" "${bench_packages[@]}" "${bench_packages_to_unpack[@]}"
     ;;
-  *) fail "expected one of: build, test, bench, list" ;;
+  *) fail "expected one of: build, test, bench, analysis, list" ;;
 esac

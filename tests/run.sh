@@ -9,9 +9,12 @@
 #
 #   tests/run.sh -R paxos    tests whose names contain "paxos"
 #   tests/run.sh -L e2e -V   tests labeled e2e, with verbose output
+#
+# SYNOD_PRESET selects another CMake preset, for example asan. The default is release.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
+preset=${SYNOD_PRESET:-release}
 tier=
 implied_tier=default
 arguments=()
@@ -29,18 +32,18 @@ case ${tier:-$implied_tier} in
 esac
 
 deploy/packages.sh test
-deploy/build.sh release build.ninja
+deploy/build.sh "$preset" build.ninja
 
 # Every test has a build target of the same name (cmake/SynodTesting.cmake).
-listing=$(ctest --test-dir build/release --show-only "${arguments[@]}" 2> /dev/null)
+listing=$(ctest --test-dir "build/$preset" --show-only "${arguments[@]}" 2> /dev/null)
 mapfile -t tests < <(sed -n 's/^ *Test *#[0-9]*: //p' <<< "$listing")
 if [ ${#tests[@]} = 0 ]; then
-  echo "run.sh: no test matches '$*'; list them with: ctest --test-dir build/release -N" >&2
+  echo "run.sh: no test matches '$*'; list them with: ctest --test-dir build/$preset -N" >&2
   exit 1
 fi
 # A full run builds all targets, to check that even the programs that have no tests still compile.
 [ "$tier:$implied_tier" != full:default ] || tests=(all)
-deploy/build.sh release "${tests[@]}"
+deploy/build.sh "$preset" "${tests[@]}"
 
 PATH=$PATH:$PWD/build/peers/usr/bin \
-  exec ctest --test-dir build/release --output-on-failure -j "$(nproc)" "${arguments[@]}"
+  exec ctest --test-dir "build/$preset" --output-on-failure -j "$(nproc)" "${arguments[@]}"

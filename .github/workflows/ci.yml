@@ -40,6 +40,14 @@ jobs:
             build/release.log
             build/release/e2e-logs
 
+  tidy:
+    runs-on: ubuntu-24.04
+    container: debian:12
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v4
+      - run: tests/lint/tidy.sh
+
   nightly:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     name: nightly (${{ matrix.name }})
@@ -51,7 +59,7 @@ jobs:
       matrix:
         include:
           - name: asan
-            command: deploy/build.sh asan && ctest --test-dir build/asan -L '^unit$' --output-on-failure
+            command: SYNOD_PRESET=asan tests/run.sh --quick
           - name: tsan
             command: apt-get install -y --no-install-recommends dpkg-dev && tests/tsan.sh
           - name: fuzz
