@@ -2,8 +2,8 @@
 // admin listeners, and then waits for signals.
 //
 // On SIGTERM or SIGINT, the process sets its health status to NOT_SERVING, drains the in-flight
-// calls and exits with status 0. It exits immediately if it receives a second signal, or if the
-// first signal arrives while it is still waiting for the nodes at startup.
+// calls and exits with status 0. It exits immediately on a second signal, or on the first signal if
+// it is still waiting for the nodes at startup.
 //
 // On SIGHUP, the process reloads the "policy", "weights" and "write-routing" keys from the
 // configuration file, except for keys that are overridden by a flag or an environment variable. If
@@ -43,9 +43,9 @@
 namespace synod::balancer {
 namespace {
 
-// Startup timeouts. The balancer first waits until it has learned the node names, which it needs to
-// validate --weights. It then waits for a backend to become ready, so that it does not reject the
-// clients that reconnect right after a restart.
+// Startup timeouts. The balancer needs the node names to validate --weights, so it waits for them
+// first. It then waits for a backend to become ready. Otherwise, it would reject clients that
+// reconnect right after a restart.
 constexpr absl::Duration kNodeDiscoveryTimeout = absl::Seconds(5);
 constexpr absl::Duration kBackendReadyTimeout = absl::Seconds(2);
 

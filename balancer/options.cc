@@ -58,7 +58,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
             "Static weights by node name or address (n1=5,n2=3), for the weighted and "
             "least_request policies");
   flags.AddChoice("write-routing", &values->write_routing, {"leader", "policy"},
-                  "Route writes to the leader, or according to --policy");
+                  "Whether writes go to the leader or are balanced by --policy");
   flags.Add("generic", &values->generic,
             "Balance any gRPC service: disable member discovery and route all calls according to "
             "--policy");
@@ -67,7 +67,7 @@ void AddFlags(Flags& flags, FlagValues* values) {
   flags.Add("admin-grpc-listen", &values->admin_grpc_listen,
             "host:port for the gRPC admin service (synod.balancer.v1.Admin)");
   flags.Add("host-whitelist", &values->host_whitelist,
-            "Comma-separated host names allowed in HTTP requests without TLS; * allows all");
+            "Comma-separated host names allowed in plaintext HTTP requests; * allows all");
   flags.Add("threads", &values->threads, "Number of proxy worker threads; 0 means one per core");
   flags.Add("drain-timeout", &values->drain_timeout,
             "Maximum time to wait for in-flight calls after SIGTERM");

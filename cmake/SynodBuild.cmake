@@ -39,9 +39,9 @@ endif()
 # translation unit, so names in anonymous namespaces must be unique within a target.
 set(CMAKE_UNITY_BUILD_BATCH_SIZE 0)
 
-# Raises the inlining limit for a target on the request path. GCC limits how much inlining may grow
-# a large translation unit, so in a unity build it would stop inlining even string moves and
-# comparisons.
+# Raises the inlining limit for a performance-critical target. GCC stops inlining once a large
+# translation unit has grown by a certain percentage. In a unity build, the default limit prevents
+# it from inlining even string moves and comparisons.
 function(synod_inline_more target)
   target_compile_options(${target} PRIVATE $<$<CXX_COMPILER_ID:GNU>:--param=inline-unit-growth=100>)
 endfunction()

@@ -1,5 +1,5 @@
 # Functions that define tests. Every test has a build target of the same name, so that tests/run.sh
-# can build only the tests that it runs.
+# does not have to build tests that it will not run.
 #
 # tests/run.sh has three tiers. Each tier runs the tests that have one of these labels:
 #   quick     unit
@@ -7,9 +7,9 @@
 #   full      the default labels, plus bugs and clients
 find_package(GTest REQUIRED)
 
-# Tests spend most of their time in production code, so optimizing test code only slows the build.
-# -pthread is always passed, because some libraries add it and a precompiled header must be compiled
-# with the same flags as the files that use it.
+# Tests spend most of their time in production code, so optimizing test code only slows the build. A
+# precompiled header needs the same flags as the files that use it. Some libraries add -pthread, so
+# all test code is compiled with it.
 set(SYNOD_TEST_OPTIONS ${SYNOD_WARNINGS} -O0 -pthread)
 
 add_library(synod_test_main OBJECT ${CMAKE_SOURCE_DIR}/tests/support/test_main.cc)

@@ -5,9 +5,9 @@
 #   deploy/build.sh PRESET [target ...]      for example: deploy/build.sh release synod-node
 #
 # The number of jobs is limited by the number of cores and by free memory. Each job is assumed to
-# need 1.5 GB, which is what it takes to compile the largest files that include gRPC. SYNOD_JOBS
-# overrides both limits. SYNOD_WERROR=ON treats compiler warnings as errors (.ci/run sets it). The
-# build directory remembers this setting.
+# need 1.5 GB, enough to compile the largest files that include gRPC headers. SYNOD_JOBS overrides
+# both limits. SYNOD_WERROR=ON treats compiler warnings as errors (.ci/run sets it). The build
+# directory remembers this setting.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

@@ -5,9 +5,9 @@
 #   tests/fuzz.sh                              all targets, 60 seconds each
 #   tests/fuzz.sh --seconds 600 etcd_requests  selected targets, 600 seconds each
 #
-# The corpus of each target is kept in build/fuzz/corpus, and the next run starts from it. If an
-# input triggers a failure, the script prints the input's path and a command that reproduces the
-# failure, and exits with an error.
+# Each target's corpus is kept in build/fuzz/corpus and reused by the next run. If an input triggers
+# a failure, the script prints the input's path and a command to reproduce the failure. The exit
+# status is then nonzero.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 

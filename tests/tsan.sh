@@ -5,7 +5,7 @@
 #
 # Debian's Abseil is built without sanitizer annotations, so every access to a mutex-guarded field
 # would be reported as a race. This script builds an instrumented Abseil from source. At run time,
-# Synod and the Debian libraries that use Abseil mutexes load it instead of Debian's build.
+# this build replaces Debian's, both in Synod and in the Debian libraries that use Abseil.
 # tsan_grpc.cc provides the equivalent annotations for gRPC's atomics.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."

@@ -1,5 +1,6 @@
 // Annotates gRPC for ThreadSanitizer. gRPC guarantees that the start of an operation happens before
-// its callback, but implements this with atomics that are not instrumented in Debian's build.
+// its callback. ThreadSanitizer cannot see this ordering because Debian's build of gRPC is not
+// instrumented.
 //
 // tsan.sh preloads this library into every process, including those built without the sanitizer.
 #include <dlfcn.h>

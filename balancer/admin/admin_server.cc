@@ -96,8 +96,8 @@ absl::StatusOr<int> ConnectViaSocketPair(grpc::Server* server) {
   return fds[0];
 }
 
-// Returns the routing view for the admin proxy, whose only backend is the admin service. The
-// address is a placeholder that is never dialed.
+// Admin connections pass through a proxy whose only backend is the admin service. Returns the
+// routing view for that proxy. The backend's address is a placeholder and is never dialed.
 std::shared_ptr<const View> MakeAdminServiceView() {
   auto view = std::make_shared<View>();
   view->generic = true;

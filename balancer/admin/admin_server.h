@@ -1,7 +1,7 @@
 // The gRPC admin listener. It serves synod.balancer.v1.Admin and the standard health, reflection
 // (v1alpha) and channelz services.
 //
-// Any client that can connect can reconfigure the balancer, so the listener binds to the loopback
+// Any connected client can reconfigure the balancer, so the listener binds to the loopback
 // interface by default.
 //
 // The gRPC server does not listen on the port itself, because it cannot limit the number of

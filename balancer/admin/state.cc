@@ -113,7 +113,8 @@ std::string StateJson(const View& view, const ProxyCounters& counters, absl::Dur
         {"connections_punished_total", counters.connections.closed_for_abuse_total}}},
       {"backends", std::move(backends)},
   };
-  // Names come from the backends, so replace invalid UTF-8 instead of throwing.
+  // Backends report their own names, which may be invalid UTF-8. Replace invalid bytes instead of
+  // throwing.
   return state.dump(2, ' ', false, nlohmann::json::error_handler_t::replace) + "\n";
 }
 

@@ -49,7 +49,7 @@ constexpr absl::string_view kStatusPageHtml = R"html(<!doctype html>
 <tbody id="backends"></tbody>
 </table></div>
 <p id="error"></p>
-<footer>The read and write columns show the latency estimates of the performance policy, which decay while a backend is
+<footer>The read and write columns show the latency estimates used by the "performance" policy. They decay while a backend is
 idle. Weights are used only by the weighted and least_request policies.
 See also: <a href="/state">/state</a> <a href="/metrics">/metrics</a> <a href="/readyz">/readyz</a></footer>
 <noscript>This page requires JavaScript. The same data is available at <a href="/state">/state</a>.</noscript>
@@ -156,9 +156,8 @@ HttpResponse ReadinessResponse(const View& view, bool draining) {
   return response;
 }
 
-// Reports whether the cluster can serve linearizable reads. If the query asks for a serializable
-// check, reports whether it can serve serializable reads instead. The format matches a node's
-// /health response.
+// Reports whether the cluster can serve linearizable reads, or serializable reads if the query asks
+// for that. The format matches a node's /health response.
 HttpResponse ClusterHealthResponse(const View& view, const HttpQuery& query) {
   return MakeHealthResponse(query, view.alarms, [&](bool serializable) -> std::string {
     if (std::none_of(view.backends.begin(), view.backends.end(), CanServe)) {

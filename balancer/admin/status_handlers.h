@@ -24,7 +24,7 @@ struct StateSource {
 //   /metrics           Prometheus metrics.
 //   /healthz, /livez   200 as long as the process is running.
 //   /readyz            200 if `is_draining` returns false and at least one backend is available.
-//                      A quorum is not required. Otherwise 503 with the reason.
+//                      Otherwise 503 with the reason. A quorum is not required.
 //   /health, /version  Same format as on a node. /health reports the health of the cluster.
 //
 // `clock` and the objects referenced by `source` must outlive the handlers.

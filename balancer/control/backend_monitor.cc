@@ -30,8 +30,8 @@ std::shared_ptr<grpc::Channel> CreateBackendChannel(
     arguments.SetSslTargetNameOverride(TlsServerName(address, dns_name));
   }
   // Keep the backoff short so that a restarted node is detected within a second. Use a local
-  // subchannel pool so that two monitors of the same node do not share a connection and fail
-  // together.
+  // subchannel pool so that two monitors of the same node use separate connections and fail
+  // independently.
   arguments.SetInt(GRPC_ARG_INITIAL_RECONNECT_BACKOFF_MS, 100);
   arguments.SetInt(GRPC_ARG_MIN_RECONNECT_BACKOFF_MS, 1000);
   arguments.SetInt(GRPC_ARG_MAX_RECONNECT_BACKOFF_MS, 1000);
@@ -188,7 +188,8 @@ class GrpcBackendMonitor final : public BackendMonitor {
         },
         options_.health_check_timeout,
         [this](const grpc::Status& status, const health::HealthCheckResponse& response) {
-          // Except in generic mode, only the view stream resets the idle timeout.
+          // Health checks reset the idle timeout only in generic mode. Otherwise, the view stream
+          // resets it.
           if (options_.generic && status.error_code() != grpc::StatusCode::DEADLINE_EXCEEDED) {
             received_since_tick_ = true;
           }

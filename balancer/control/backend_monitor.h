@@ -4,9 +4,9 @@
 // the backend does not implement Health.Watch, the monitor calls Health.Check once per second. A
 // backend that implements neither Watch nor Check is considered healthy as long as it responds.
 //
-// The monitor reconnects if it receives no view within the idle timeout. In generic mode, it waits
-// for health check responses instead of views. The monitor cannot use keepalive pings, because by
-// default gRPC servers treat more than one ping every five minutes as abuse.
+// The monitor reconnects if it receives no view within the idle timeout. In generic mode, the
+// timeout applies to health check responses instead. The monitor cannot use keepalive pings,
+// because by default gRPC servers treat more than one ping every five minutes as abuse.
 //
 // Thread safety: Tick() and the destructor must be called from the same thread. That thread must
 // not hold any lock that the UpdateCallback acquires.

@@ -124,11 +124,11 @@ class LoopControl final : public Control {
 
   // Blocks until the loop has published a view that reflects all changes up to `generation`.
   void AwaitGeneration(uint64_t generation) const {
-    const auto is_built = [this, generation]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
-      return built_generation_ >= generation || stopping_;
+    const auto is_processed = [this, generation]() ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_) {
+      return processed_generation_ >= generation || stopping_;
     };
     const absl::MutexLock lock(&mutex_);
-    mutex_.Await(absl::Condition(&is_built));
+    mutex_.Await(absl::Condition(&is_processed));
   }
 
   template <class F>
@@ -158,8 +158,8 @@ class LoopControl final : public Control {
                                             absl::StrJoin(BackendNames(*current_view), ", ")));
   }
 
-  // Periodically resolves the DNS name of the backends, if --backends specifies one. Resolution
-  // blocks, so it runs on a separate thread.
+  // If --backends is a DNS name, resolves it periodically to get the seeds (the initial backend
+  // addresses). A lookup can block, so it runs on a separate thread.
   void ResolveSeeds(absl::Duration now) {
     const absl::MutexLock lock(&mutex_);
     if (!options_.seeds.dns_target || now < next_resolve_time_) return;
@@ -171,8 +171,8 @@ class LoopControl final : public Control {
   // does not remove the backends.
   void OnResolved(absl::StatusOr<std::vector<std::string>> addresses) {
     {
-      // Measure the interval from the end of the lookup, because a lookup that times out can take
-      // longer than the interval.
+      // Start the interval when the lookup ends, because a slow lookup can take longer than the
+      // interval itself.
       const absl::MutexLock lock(&mutex_);
       next_resolve_time_ = clock_->Monotonic() + options_.resolve_interval;
     }
@@ -194,7 +194,7 @@ class LoopControl final : public Control {
     for (;;) {
       {
         const absl::MutexLock lock(&mutex_);
-        if (built_generation_ == desired_generation_)
+        if (processed_generation_ == desired_generation_)
           inputs_changed_.WaitWithTimeout(&mutex_, options_.tick_interval);
         if (stopping_) return;
       }
@@ -232,14 +232,14 @@ class LoopControl final : public Control {
     if (routing_changed) published_view_ = view;
     const absl::MutexLock lock(&mutex_);
     latest_view_ = std::move(view);
-    built_generation_ = generation;
+    processed_generation_ = generation;
     step_done_.SignalAll();
   }
 
   void SyncMonitors(const std::set<std::string>& addresses) {
     const auto is_obsolete = [&](const auto& entry) { return !addresses.contains(entry.first); };
-    // Destroy the monitors without holding mutex_. A monitor's destructor waits for any running
-    // UpdateObservedBackend() call, and that call acquires mutex_.
+    // Destroy the monitors without holding mutex_. A monitor's destructor may wait for
+    // UpdateObservedBackend(), which acquires mutex_.
     std::erase_if(monitors_, is_obsolete);
     {
       const absl::MutexLock lock(&mutex_);
@@ -292,7 +292,7 @@ class LoopControl final : public Control {
   absl::Duration next_resolve_time_ ABSL_GUARDED_BY(mutex_) = -absl::InfiniteDuration();
   PublishCallback publish_callback_ ABSL_GUARDED_BY(mutex_);
   uint64_t desired_generation_ ABSL_GUARDED_BY(mutex_) = 0;
-  uint64_t built_generation_ ABSL_GUARDED_BY(mutex_) = 0;
+  uint64_t processed_generation_ ABSL_GUARDED_BY(mutex_) = 0;
   bool stopping_ ABSL_GUARDED_BY(mutex_) = false;
   std::shared_ptr<const View> latest_view_ ABSL_GUARDED_BY(mutex_);
 

@@ -1,9 +1,9 @@
 // The balancer's control loop. It monitors the backends and publishes the result as a View, the
 // immutable snapshot that the proxy uses to route calls.
 //
-// One thread owns the cluster map, the backend monitors and the outlier detection state. Updates
-// from the monitors and changes to the settings wake that thread, which computes a new view with
-// BuildView() and then publishes it.
+// One thread owns the cluster map, the backend monitors and the outlier detection state. That
+// thread wakes up when a monitor reports an update or a setting changes. It then computes a new
+// view with BuildView() and publishes it.
 //
 // Thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CONTROL_H_
@@ -62,9 +62,9 @@ class Control {
   // runs on the loop thread. This method must be called at most once.
   virtual void SetPublishCallback(PublishCallback publish) = 0;
 
-  // Returns the latest View. Unlike in the last published View, the fields that do not affect
-  // routing, such as each backend's applied slot, are up to date. The version changes only when the
-  // routing changes.
+  // Returns the latest View. It can be newer than the last published View, but only in fields that
+  // do not affect routing, such as each backend's applied slot. A View's version changes only when
+  // the routing changes.
   virtual std::shared_ptr<const View> view() const = 0;
   virtual Settings settings() const = 0;
 
@@ -80,8 +80,7 @@ class Control {
   virtual absl::Status SetDrained(absl::string_view backend, bool drained) = 0;
 
   // Switches to the cluster with this UUID and terminates all calls to the previous cluster. If no
-  // backend reports `uuid`, returns a NotFound error that lists the UUIDs that the backends do
-  // report.
+  // backend reports `uuid`, returns a NotFound error that lists the reported UUIDs.
   virtual absl::Status AdoptCluster(absl::string_view uuid) = 0;
 
   // Waits until a backend is ready. Returns false on timeout.

@@ -61,7 +61,7 @@ NodeView FromProto(const cluster::v1::View& message) {
 }
 
 bool IndicatesUnreachable(const grpc::Status& status) {
-  // A server that shuts down cancels its streams.
+  // CANCELLED is normal, because a server cancels its streams when it shuts down.
   const bool closed_normally = status.ok() || status.error_code() == grpc::StatusCode::CANCELLED;
   return !closed_normally && !RootCause(status).empty();
 }

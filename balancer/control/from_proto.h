@@ -14,14 +14,14 @@
 
 namespace synod::balancer {
 
-// Converts a view message, skipping invalid client URLs.
+// Converts a node's view of the cluster, skipping invalid client URLs.
 NodeView FromProto(const cluster::v1::View& message);
 
-// Returns true if a call ended because the node cannot be reached. Returns false if the node closed
+// Returns true if an RPC ended because the node cannot be reached. Returns false if the node closed
 // the connection normally or if the error message in `status` does not give a cause.
 bool IndicatesUnreachable(const grpc::Status& status);
 
-// Returns a human-readable reason why a call to a node ended unexpectedly.
+// Returns a human-readable reason why an RPC to a node ended unexpectedly.
 std::string DescribeError(const grpc::Status& status);
 
 }  // namespace synod::balancer

@@ -25,7 +25,7 @@ class BackendErrorLog {
 
  private:
   std::map<std::string, std::vector<std::string>>
-      logged_errors_;  // Keyed by address, oldest first.
+      logged_errors_;  // Keyed by address. Each list starts with the oldest error.
 };
 
 }  // namespace synod::balancer

@@ -1,4 +1,4 @@
-// Selects the backend with the lowest cost. Used by the performance and least_request policies.
+// Selects the backend with the lowest cost. Used by the `performance` and `least_request` policies.
 #ifndef SYNOD_BALANCER_POLICIES_CHOOSE_H_
 #define SYNOD_BALANCER_POLICIES_CHOOSE_H_
 
@@ -8,8 +8,8 @@
 
 namespace synod::balancer {
 
-// With at most this many candidates, comparing all of them is cheaper and more accurate than
-// sampling two at random.
+// Up to this number of candidates, a full scan is cheaper and more accurate than sampling two
+// candidates at random.
 inline constexpr size_t kFullScanLimit = 5;
 
 // Returns the index of the candidate with the lowest cost(candidate). Compares all candidates if

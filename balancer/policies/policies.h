@@ -8,27 +8,27 @@
 
 namespace synod::balancer {
 
-// Picks the least recently used candidate. Unlike an index into the list, this order is not
-// disturbed when a backend is added or removed. Each worker starts with a random order, so that
-// workers do not all begin with the same backend.
+// Picks the least recently used candidate. Unlike cycling through list indices, this keeps the
+// rotation intact when a backend is added or removed. Each worker thread starts with a random
+// order, so that the workers do not all begin with the same backend.
 std::unique_ptr<Policy> MakeRoundRobin();
 
 // Picks a candidate uniformly at random.
 std::unique_ptr<Policy> MakeRandom();
 
 // Smooth weighted round robin, as in nginx's ngx_http_upstream_round_robin. Weights a=5, b=1, c=1
-// yield the sequence "aabacaa", and any run of a + b + c consecutive picks matches the weights
-// exactly. An unknown weight counts as the mean of the known weights. A candidate with weight 0
+// yield the sequence "aabacaa", and any seven consecutive picks match the weights exactly. A
+// candidate whose weight is unknown gets the mean of the known weights. A candidate with weight 0
 // receives no calls unless all weights are 0. nginx also lowers a backend's weight after failures.
 // This policy does not, because outlier detection already ejects failing backends.
 std::unique_ptr<Policy> MakeWeighted();
 
 // Picks the candidate with the lowest cost, defined as latency * (calls in flight + 1). Both values
-// are tracked per method class (read, write, etc.). The latency is the larger of the peak EWMA
-// estimate and the mean age of the pending calls, so a hung backend is detected before any call
-// completes. As in Finagle, an idle backend without latency samples has cost 0, so that it receives
-// one probe call. Its cost is then very high until that call returns. Streams have no meaningful
-// latency and go to the backend with the fewest open streams.
+// are tracked per method class (read, write, etc.). The latency is the peak EWMA estimate or the
+// mean age of the calls in flight, whichever is larger. Using the age reveals a hung backend before
+// any call completes. As in Finagle, an idle backend without latency samples has cost 0, so that it
+// receives one probe call. The backend's cost is then very high until the probe returns. Streaming
+// calls have no meaningful latency, so they go to the backend with the fewest open streams.
 std::unique_ptr<Policy> MakePerformance();
 
 // Picks the candidate with the fewest in-flight calls of the same method class. If the weights

@@ -2,9 +2,9 @@
 // Router decides which backends are eligible, based on health, draining, leadership and voting
 // status.
 //
-// Each worker thread has its own instance, which is replaced only when the configured policy
-// changes. A policy keys its state, such as the round-robin order, by backend address, so that a
-// new View does not reset that state.
+// Each worker thread has its own Policy object, which is replaced only when the configured policy
+// changes. A policy's state, such as the round-robin order, refers to backends by address. The
+// state therefore stays valid when a new View (a snapshot of the backends) is published.
 //
 // Not thread-safe. Policies are deterministic and take the current time and the random number
 // generator from the PickContext.

@@ -37,10 +37,10 @@ class RetryBudget {
   double tokens_ = kMaxTokens;
 };
 
-// If a backend dies after working on a read for this long, the read may have exhausted its memory,
-// and a retry could crash the next backend too. Such a read is not retried. The rule applies only
-// if the backend closed the connection. A backend that stops responding may just be partitioned, so
-// its reads must still be retried.
+// If a backend dies after working on a read for this long, the read may have exhausted the
+// backend's memory. A retry could crash the next backend too, so such a read is not retried. The
+// rule applies only if the backend closed the connection. A backend that stops responding may just
+// be partitioned, so reads sent to it must still be retried.
 inline constexpr absl::Duration kSuspectedCrashThreshold = absl::Milliseconds(500);
 
 // An attempt that failed before any part of its response was forwarded.
@@ -53,8 +53,7 @@ struct FailedAttempt {
   };
   Kind kind;
   bool request_buffered = true;  // The whole request is buffered and the client is still waiting.
-  absl::Duration
-      time_until_close{};  // Duration of the attempt, if the backend closed the connection.
+  absl::Duration time_until_close{};  // Attempt duration, if the backend closed the connection.
 };
 
 // Retry state of one call.
@@ -78,9 +77,9 @@ class RetryState {
   // been executed is retried only if the call is idempotent.
   //
   // Retries are charged to `budget`, with two exceptions. Retrying an unprocessed attempt is free
-  // (gRFC A6, "transparent retries"). So is the retry after a call's first lost connection, because
-  // all calls to a dead backend fail at once and would exhaust the budget. One free retry per call
-  // cannot cause a retry storm.
+  // (gRFC A6, "transparent retries"). The retry after a call's first lost connection is also free,
+  // because all calls to a dead backend fail at once and would exhaust the budget. One free retry
+  // per call cannot cause a retry storm.
   Verdict OnFailure(const FailedAttempt& attempt, const Route& route, RetryBudget& budget);
 
   bool idempotent() const { return idempotent_; }

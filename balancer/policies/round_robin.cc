@@ -30,7 +30,7 @@ class RoundRobinPolicy final : public Policy {
  private:
   struct Rotation {
     BackendStateMap<uint64_t> last_picks;
-    uint64_t sequence = uint64_t{1} << 32;  // Starts above the values of new backends.
+    uint64_t sequence = uint64_t{1} << 32;  // See LastPickOf() for the initial value.
   };
 
   // Returns the sequence number of the last pick of `backend`. A new backend gets a random number

@@ -102,7 +102,7 @@ Route Router::Pick(const Attempt& attempt, absl::Duration now) {
   return route;
 }
 
-// Fills candidates_ from the first of these groups that contains an untried voter:
+// Fills candidates_ from the first group below that has a voter not yet tried for this call:
 // 1. Ready backends, plus ejected backends if fewer than MinActiveBackends() are ready.
 // 2. Ejected backends.
 // 3. Last-resort backends (see Backend::is_last_resort), unless the call is a write.

@@ -1,5 +1,5 @@
 // Routes a call to a backend. The router classifies the method, determines the eligible backends
-// and lets the policy pick one. The data plane calls it once per attempt.
+// and lets the policy pick one. The data plane consults the router once per attempt.
 //
 // Not thread-safe. Each worker thread has its own Router.
 #ifndef SYNOD_BALANCER_POLICIES_ROUTER_H_
@@ -43,16 +43,16 @@ class Router {
 
   // Picks the backend for an attempt.
   //
-  // The candidates are the ready voters that the call has not tried. If fewer than
+  // The candidates are the ready voters that have not yet been tried for this call. If fewer than
   // MinActiveBackends() voters are ready, ejected backends are included. If there are still no
-  // candidates, calls other than writes may go to backends without quorum contact, so that
-  // serializable reads keep working.
+  // candidates, any call except a write may go to a backend that has lost contact with the quorum,
+  // so that serializable reads keep working.
   //
   // If the leader is a candidate, it receives writes (unless --write-routing=policy is set) and
   // member-specific calls (MethodClass::kMember). If the leader is not a candidate, member-specific
   // calls go to the candidate with the lowest address. Snapshot calls go to the leader only if it
-  // is the only candidate. The policy decides all other cases. In generic mode, every call is
-  // treated as kRead.
+  // is the only candidate. The policy decides all other cases. In generic mode (see View::generic),
+  // every call is treated as kRead.
   Route Pick(const Attempt& attempt, absl::Duration now);
 
   const View& view() const { return *view_; }

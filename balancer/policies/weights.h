@@ -1,5 +1,5 @@
-// Computes the weights that the policies use for a set of candidate backends. An unknown weight
-// counts as the mean of the known weights.
+// Computes the weight of each candidate backend for the balancing policies. A backend whose weight
+// is unknown gets the mean of the known weights.
 #ifndef SYNOD_BALANCER_POLICIES_WEIGHTS_H_
 #define SYNOD_BALANCER_POLICIES_WEIGHTS_H_
 

@@ -19,8 +19,8 @@ namespace {
 constexpr absl::Duration kInitialBackoff = absl::Milliseconds(50);
 constexpr absl::Duration kMaxBackoff = absl::Seconds(1);
 
-// Divides seven eighths of the file descriptors that are reserved for backend connections among the
-// workers. The rest are left for the control plane.
+// The workers share 7/8 of the file descriptors reserved for backend connections. The rest are left
+// for the control plane.
 size_t MaxConnectionsPerWorker(int threads) {
   return DescriptorBudget::ForProcess(threads).reserved / 8 * 7 / static_cast<size_t>(threads);
 }
@@ -78,7 +78,7 @@ class BackendPool::ConnectionGroup final : public ClientConnection::Observer {
   void PreemptOrReject(Waiter* waiter);
   ClientConnection* FindLeastLoaded() const;
   int ConnectingCount() const;      // Returns the number of connections being established.
-  int LiveConnectionCount() const;  // Returns the number of opening or ready connections.
+  int LiveConnectionCount() const;  // Counts connections that are connecting or ready.
   bool CanOpenConnection() const;
   bool OpenConnection();  // Opens another connection. Returns false if that fails immediately.
   void OnDialed(Dialer::Result transport);

@@ -1,11 +1,11 @@
 // One worker's pool of backend connections. Connections are opened on demand and kept open. The
 // pool adds connections when the existing ones reach their stream limit.
 //
-// A call is queued only while a connection is being established. It waits for at most
-// connect_timeout, and at most kMaxWaitingCalls calls wait for one backend. If all streams are in
-// use and no more connections can be opened, the request for a stream fails immediately. As a last
-// resort, a call that has tried all backends may take a stream from a client that holds a
-// disproportionate number of them (see stream_shares.h).
+// A call is queued only while a connection is being established. The wait is limited to
+// connect_timeout, and each backend's queue holds at most kMaxWaitingCalls calls. If all streams
+// are in use and no more connections can be opened, the request for a stream fails immediately. As
+// a last resort, a call that has tried all backends may take a stream from a client that holds a
+// disproportionate number of streams (see stream_shares.h).
 //
 // Long-lived streams do not share connections with unary calls, so that bulk reads cannot starve a
 // watch.
@@ -51,16 +51,16 @@ class BackendPool {
   BackendPool(EventLoop* loop, WorkPool* resolver, const ProxyOptions& options);
   ~BackendPool();
 
-  // Requests a stream to `address`. Invokes exactly one of the callbacks of `waiter`, possibly
-  // before returning.
+  // Requests a stream to `address`. Invokes either OnConnection() or OnNoConnection() on `waiter`,
+  // possibly before returning.
   void RequestStream(const std::string& address, TrafficClass traffic_class, Waiter* waiter);
-  // Cancels a pending request.
+  // Cancels a pending request for a stream.
   void CancelRequest(const std::string& address, TrafficClass traffic_class, Waiter* waiter);
 
-  // Applies a new view. Connections to removed backends are retired: they accept no new streams and
-  // close after the last stream ends. Connections to nodes that the control plane cannot reach are
-  // pinged, so that calls do not stay stuck on a dead connection. If the view is of a different
-  // cluster, all connections are closed.
+  // Applies a new view of the cluster. Connections to removed backends are retired: they accept no
+  // new streams and close after the last stream ends. If the control plane cannot reach a node, the
+  // pool pings its connections to that node, so that calls do not stay stuck on a dead connection.
+  // If the view describes a different cluster, all connections are closed.
   void SetView(const View& view);
 
  private:

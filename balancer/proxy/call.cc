@@ -13,13 +13,13 @@
 namespace synod::balancer {
 namespace {
 
-// While a worker buffers more unread response bytes than this, calls whose clients have stopped
-// reading are reset sooner, after kHighWatermarkStallTimeout.
+// A call is reset if its client stops reading for too long. If a worker holds more unread response
+// bytes than this watermark, the timeout is shortened to kHighWatermarkStallTimeout.
 constexpr size_t kUnreadBytesHighWatermark = 32 << 20;
 constexpr absl::Duration kHighWatermarkStallTimeout = absl::Seconds(1);
 
-// Error messages are truncated to this size. They may quote a very long request path, and clients
-// reject oversized headers.
+// Error messages are truncated to this size. A message may contain a very long request path, and
+// clients reject oversized headers.
 constexpr size_t kMaxErrorMessageBytes = 4 << 10;
 
 // Tells the node which cluster the request is meant for. A node may restart as a member of another
@@ -58,9 +58,9 @@ void Call::Abort(absl::string_view reason) {
   Fail(absl::StatusCode::kUnavailable, reason);
 }
 
-// Ends the call if the backend is still reading the request long after responding, or if the client
-// has stopped reading the response. Each stalled call holds little memory, but a single client may
-// have a thousand stalled calls.
+// Ends the call if it has stalled: either the backend responded long ago but is still reading the
+// request, or the client has stopped reading the response. Each stalled call holds little memory,
+// but a single client may have a thousand stalled calls.
 void Call::CheckStall(absl::Duration stall_timeout) {
   const absl::Duration now = worker_->loop.now();
   if (client_stream_closed_) {
@@ -91,8 +91,8 @@ void Call::StartAttempt() {
                         : absl::StrCat(route_.error, "; previous attempt: ", last_failure_)));
   }
   SetExpectedCluster(route_.view->cluster_uuid, request_headers_);
-  // Use shared_ptr's aliasing constructor to share the reference count of this worker's copy of the
-  // view. This avoids contention between workers.
+  // Each worker has its own copy of the view. Use that copy's reference count (via shared_ptr's
+  // aliasing constructor), so that workers do not contend for a shared counter.
   attempt_stats_ = ActiveCall({route_.view, route_.backend->stats.get()}, route_.method_class);
   StartLatencyTimer();
   awaiting_connection_ = true;

@@ -13,8 +13,8 @@
 namespace synod::balancer {
 namespace {
 
-// Adds a header that identifies the client. A node divides its memory fairly among clients. Without
-// this header, it could not tell apart the clients that share one connection from the balancer.
+// Adds a header that identifies the client. A node needs this header to divide its memory fairly
+// among clients, because the balancer forwards the calls of many clients over one connection.
 void SetClientId(const ServerConnection* client, HeaderList& headers) {
   const absl::string_view path = headers.Get(":path");
   if (!absl::StartsWith(path, "/etcdserverpb.") && !absl::StartsWith(path, "/v3")) return;
@@ -101,8 +101,8 @@ void Call::ClientStream::OnSent(size_t n) {
 }
 
 void Call::ClientStream::OnSendComplete() {
-  // If the client is still sending a request that will be discarded, reset the stream with NO_ERROR
-  // to make it stop (RFC 9113, section 8.1).
+  // If the rest of the request would be discarded, tell the client to stop sending by resetting the
+  // stream with NO_ERROR (RFC 9113, section 8.1).
   call_->response_sent_ = true;
   if (call_->discarding_request_ && !call_->backend_stream_.body.ended()) {
     call_->client_session_->Reset(this, NGHTTP2_NO_ERROR);
@@ -123,7 +123,7 @@ void Call::ClientStream::OnClose(const StreamEnd& end) {
 
 void Call::BackendStream::OnHeaders(HeaderList&& headers, bool end_stream) {
   Call& call = *call_;
-  // Trailers-only responses and gateway responses carry their error in the headers.
+  // Trailers-only responses and JSON gateway responses carry their error in the headers.
   const CallResult result = ClassifyResult(headers);
   if (result == CallResult::kFailed && call.MaybeRetry(headers)) return;
   call.CommitToAttempt();

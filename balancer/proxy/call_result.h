@@ -1,5 +1,6 @@
-// Classifies the result of an attempt for the backend's statistics. A failure that is not the
-// backend's fault must neither eject the backend nor inflate its latency estimate.
+// Classifies the result of sending a call to a backend. The classification goes into the backend's
+// statistics. If a failure is not the backend's fault, it must not cause an ejection or inflate the
+// backend's latency estimate.
 //
 // Thread-safe.
 #ifndef SYNOD_BALANCER_PROXY_CALL_RESULT_H_
@@ -18,9 +19,9 @@ namespace synod::balancer {
 // Returns nullopt if the entry is missing or malformed.
 std::optional<etcd::Outcome> FindOutcome(const HeaderList& headers);
 
-// Classifies a response according to whose fault its synod-outcome entry reports. Servers other
-// than Synod do not send that entry. For them, only UNAVAILABLE and HTTP 502 to 504 count as
-// failures. INTERNAL, 500 and 501 do not count, because a malformed request can also cause them.
+// Classifies a response by its synod-outcome entry, which says who is at fault. Servers other than
+// Synod do not send that entry. For them, only UNAVAILABLE and HTTP 502 to 504 count as failures.
+// INTERNAL, 500 and 501 do not count, because a malformed request can also cause them.
 CallResult ClassifyResult(const HeaderList& headers);
 
 // Classifies a stream that was closed before its response was complete.

@@ -1,7 +1,7 @@
 // The data plane: a thread-per-core HTTP/2 proxy that forwards frames without parsing messages.
 //
-// The proxy reads the state of the backends from the View and records its measurements in their
-// BackendStats.
+// The proxy reads the state of the backends from the View. It records what it measures in each
+// backend's BackendStats.
 #ifndef SYNOD_BALANCER_PROXY_PROXY_H_
 #define SYNOD_BALANCER_PROXY_PROXY_H_
 
@@ -32,8 +32,9 @@ struct ProxyOptions {
   // The host name if the backends are specified as dns:///name, and otherwise empty. A backend that
   // is dialed by IP address must present a certificate for this name.
   std::string backend_dns_name = {};
-  // True if the balancer presents a client certificate to the backends. Calls then carry the
-  // synod-forwarded metadata, so that nodes do not treat the certificate as the client's identity.
+  // True if the balancer presents a client certificate to the backends. The proxy then adds a
+  // `synod-forwarded` header to each call, so that nodes do not treat the certificate as the
+  // client's identity.
   bool has_backend_client_cert = false;
   std::shared_ptr<HttpEndpoints> endpoints = {};  // HTTP GET endpoints on the same port.
   int threads = 1;                                // At least 1.
@@ -54,8 +55,8 @@ struct ProxyOptions {
   // - stream_buffer_bytes of unread response per stream (63 MiB in total by default)
   //
   // max_streams_per_client_connection is high because a client may open many watches on one
-  // connection. A call is reset if its client does not read the response for 30 seconds, or for one
-  // second if the worker is buffering a lot of unread data.
+  // connection. A call is reset if its client does not read the response for 30 seconds. This
+  // timeout drops to one second while the worker is buffering a lot of unread data.
   // HttpServerOptions::exchange_memory_bytes limits the total buffer memory of all connections.
   size_t max_client_connections = 10'000;
   uint32_t max_streams_per_client_connection = 1'000;

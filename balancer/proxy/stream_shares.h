@@ -1,11 +1,11 @@
-// Tracks how many streams to one backend each client holds, and selects a call to preempt when all
-// streams are in use. Clients are not limited while streams are available.
+// Tracks how the streams to one backend are divided among clients. When all streams are in use, it
+// selects a call to preempt. Clients are not limited while streams are available.
 //
-// Client hosts are compared first. The victim is a call from the host with the most streams, but
-// only if that host has at least twice as many streams as the requester's host would have
-// afterward. Otherwise, the same rule is applied among the connections of the requester's own host.
-// A host therefore cannot obtain more streams by opening more connections. This is the "longest
-// queue drop" policy (Suter, Lakshman, Stiliadis and Choudhury, "Design considerations for
+// Client hosts are compared first. The victim is a call from the host with the most streams. That
+// host must have at least twice as many streams as the requester's host would have after the
+// preemption. If it does not, the same rule is applied among the connections of the requester's own
+// host. A host therefore cannot obtain more streams by opening more connections. This is the
+// "longest queue drop" policy (Suter, Lakshman, Stiliadis and Choudhury, "Design considerations for
 // supporting TCP with per-flow queueing", 1998).
 //
 // Not thread-safe.

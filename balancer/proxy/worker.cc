@@ -9,8 +9,8 @@
 namespace synod::balancer {
 namespace {
 
-// Each call holds a reference to its view. Copy the view so that workers do not contend on the
-// reference count.
+// Every proxied call holds a shared_ptr to the view. Each worker gets its own copy of the view, so
+// that workers do not contend on the reference count.
 std::shared_ptr<const View> CopyViewForWorker(const View& view) {
   return std::make_shared<View>(view);
 }
@@ -34,7 +34,8 @@ void Worker::SetView(std::shared_ptr<const View> view) {
 }
 
 std::unique_ptr<Exchange> Worker::Begin(const HeaderList& headers, ServerConnection* client) {
-  // Nodes respond with JSON on gateway paths, regardless of the content type.
+  // On the paths of the JSON gateway, nodes respond with JSON regardless of the request's content
+  // type.
   const bool is_gateway_path = !router.view().generic && etcd::IsGatewayPath(headers.Get(":path"));
   const bool is_grpc =
       IsGrpcContentType(headers.Get("content-type")) && !is_gateway_path && !client->uses_http1();

@@ -17,20 +17,20 @@ uint64_t PackWaitingCall(absl::Duration start_time) {
          static_cast<uint64_t>(absl::ToInt64Milliseconds(start_time));
 }
 
-// Sets `word` to 0. All workers share the word and it is usually 0 already, so checking first
-// avoids cache-line contention.
+// Sets `value` to 0. It is shared by all workers and is usually 0 already, so checking first avoids
+// cache-line contention.
 template <class Number>
-void ClearIfNonzero(std::atomic<Number>& word) {
-  if (word.load(std::memory_order_relaxed) != 0) word.store(0, std::memory_order_relaxed);
+void ClearIfNonzero(std::atomic<Number>& value) {
+  if (value.load(std::memory_order_relaxed) != 0) value.store(0, std::memory_order_relaxed);
 }
 
 }  // namespace
 
 absl::Duration MethodClassStats::MeanWait(absl::Duration now) const {
-  const uint64_t word = awaiting_response.Sum();
-  const uint64_t count = word >> kStartTimeSumBits;
+  const uint64_t value = awaiting_response.Sum();
+  const uint64_t count = value >> kStartTimeSumBits;
   if (count == 0) return absl::ZeroDuration();
-  const uint64_t mean_start_ms = (word & ((uint64_t{1} << kStartTimeSumBits) - 1)) / count;
+  const uint64_t mean_start_ms = (value & ((uint64_t{1} << kStartTimeSumBits) - 1)) / count;
   // Start times are rounded down by up to 1 ms. Add 1 ms so that the rounding does not make healthy
   // calls appear slow.
   const absl::Duration age = now - absl::Milliseconds(mean_start_ms + 1);
@@ -122,8 +122,8 @@ void ActiveCall::Finish(CallResult result, absl::Duration now) {
   stats_.reset();
 }
 
-// Only reads and writes count. Streams may be idle for a long time, and calls to a specific member,
-// such as Defragment, may be slow even on a healthy backend.
+// Only timeouts of reads and writes are recorded. Streams may be idle for a long time, and
+// member-specific calls such as Defragment may be slow even on a healthy backend.
 void ActiveCall::RecordTimeout(absl::Duration now) {
   if (method_class_ != MethodClass::kRead && method_class_ != MethodClass::kWrite) return;
   const int64_t start_ms = std::max<int64_t>(1, absl::ToInt64Milliseconds(start_time_));

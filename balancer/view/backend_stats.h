@@ -2,7 +2,7 @@
 // view that contains the backend, so they survive view changes.
 //
 // The data plane updates them only through ActiveCall objects, one for each attempt. Counters that
-// every call updates are sharded by worker. The other fields are written only on failures and
+// change on every call are sharded by worker. The other fields are written only on failures and
 // latency peaks, or at most once per millisecond.
 //
 // Thread-safe. All fields are relaxed atomics, so readers may see slightly inconsistent values.
@@ -31,10 +31,10 @@ struct MethodClassStats {
   ShardedCounter in_flight;
   PeakEwma latency;  // Time from the end of the request to the response headers.
 
-  // In-flight calls that have not received response headers. Packs their count (high 16 bits) and
-  // the sum of their start times in milliseconds (low 48 bits) into one word, so that both are read
-  // together. The mean age of these calls reveals a hung backend before any call completes. nginx's
-  // `least_time inflight` uses the same idea.
+  // In-flight calls that have not received response headers. The high 16 bits hold their count, and
+  // the low 48 bits hold the sum of their start times in milliseconds. Sharing one word lets both
+  // be read together. The mean age of these calls reveals a hung backend before any call completes.
+  // nginx's `least_time inflight` uses the same idea.
   ShardedCounter awaiting_response;
 
   // Upper bound on MeanWait().
@@ -58,8 +58,8 @@ struct BackendStats {
   // A timed-out call counts as a failure only if it waited at least this long, so that very short
   // deadlines cannot eject a backend.
   static constexpr absl::Duration kMinCountedTimeout = absl::Milliseconds(50);
-  // Start time of the first call that has timed out since the backend last responded, or 0 if no
-  // call has timed out since then.
+  // Start time of the first call that timed out after the backend's last response, or 0 if there is
+  // no such call.
   std::atomic<int64_t> unresponsive_since_ms{0};
 
   MethodClassStats& ForClass(MethodClass method_class) {
@@ -70,16 +70,17 @@ struct BackendStats {
 };
 
 enum class CallResult : uint8_t {
-  kCompleted,         // Success, or an error that does not indicate whose fault it is.
-  kClientError,       // Client fault. Does not affect the backend's health or latency.
-  kFailed,            // Backend fault, including a failed or lost connection.
-  kCancelled,         // Canceled by the balancer, or failed due to a cluster fault.
+  kCompleted,         // Success, or an error of unknown origin.
+  kClientError,       // The client's fault. Ignored for backend health and latency.
+  kFailed,            // The backend's fault, including a failed or lost connection.
+  kCancelled,         // Canceled by the balancer, or failed due to a cluster-wide problem.
   kClientCancelled,   // The client canceled the call or disconnected.
   kDeadlineExceeded,  // The client canceled the call because its deadline expired.
 };
 
 // Records one attempt in a backend's statistics. If the object is destroyed before Finish() is
-// called, the attempt is recorded as kCancelled, at the last `now` that was passed in.
+// called, the attempt is recorded as kCancelled. The most recent `now` argument is used as its end
+// time.
 //
 // Not thread-safe, but different instances may be used from different threads.
 class ActiveCall {
@@ -93,15 +94,15 @@ class ActiveCall {
   ActiveCall& operator=(ActiveCall&& other) noexcept;
   ~ActiveCall();
 
-  // Starts measuring latency. Call this when the request is complete, at most once, and never after
-  // OnResponseStarted(). Does nothing after Finish().
+  // Starts measuring latency. Use this method once the request is complete. It may be invoked at
+  // most once, and never after OnResponseStarted(). Does nothing after Finish().
   void StartLatencyTimer(absl::Duration now);
 
   // Records the arrival of the response headers. For a trailers-only response, calling Finish() is
   // sufficient.
   void OnResponseStarted(absl::Duration now);
 
-  // Records the result and unregisters the call. Subsequent calls do nothing.
+  // Records the result and unregisters the call. Only the first Finish() has any effect.
   void Finish(CallResult result, absl::Duration now);
 
  private:

@@ -27,8 +27,8 @@ uint32_t ToTimestampMs(absl::Duration now) {
 }
 
 // Returns the fraction of the old estimate that remains at `now_ms`. Timestamps wrap around after
-// 50 days, so only their difference is used. There is no decay if the caller's clock reading is
-// slightly older than the last sample.
+// 50 days, so only their difference is used. If `now_ms` is slightly earlier than the last sample,
+// there is no decay.
 float DecayFactor(Sample last_sample, uint32_t now_ms, absl::Duration tau) {
   const auto age_ms = static_cast<int32_t>(now_ms - last_sample.timestamp_ms);
   if (age_ms <= 0) return 1;

@@ -6,12 +6,12 @@
 // stored value toward zero in the same way, so the estimate falls while there is no traffic. A slow
 // backend therefore eventually receives another call, which shows whether it has recovered.
 //
-// Based on Finagle's PeakEwma (tau = 10 s) and tower's load::PeakEwma (tau = 1 s). We use 1 s, so
-// if one replica takes 20 ms and the others take 0.5 ms, the slow replica is tried again after 3.7
-// s instead of 37 s.
+// Based on Finagle's PeakEwma (tau = 10 s) and tower's load::PeakEwma (tau = 1 s). We use 1 s.
+// Suppose that one backend takes 20 ms and the others take 0.5 ms. The slow backend is then tried
+// again after 3.7 s, compared with 37 s for Finagle's tau.
 //
-// The estimate does not account for load. The "performance" balancing policy multiplies it by the
-// number of calls in flight.
+// The estimate does not account for load. The "performance" balancing policy therefore multiplies
+// the estimate by the number of calls in flight.
 //
 // Thread-safe. The state is a single 64-bit word updated by compare-and-swap. Time has a resolution
 // of 1 ms. A sample that arrives in the same millisecond as the previous sample is ignored unless

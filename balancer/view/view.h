@@ -33,11 +33,11 @@ struct Backend {
   std::string reason;             // Why the backend is not ready.
   std::string cluster_uuid = {};  // UUID reported by the backend, or empty.
   BackendRole role = BackendRole::kVoter;
-  // True if the backend is not ready but is worth trying when no other backend is. This applies to
-  // a reachable node that is not serving or has lost contact with a quorum. Such a node may still
-  // serve serializable reads, and the balancer cannot tell them apart from linearizable reads. In
-  // generic mode, it applies to a backend whose health checks time out, because other calls may
-  // still succeed.
+  // True if the backend is not ready but is worth trying when no other backend is. This flag is set
+  // for a reachable node that is unhealthy, for example because it has lost contact with a quorum.
+  // Such a node may still serve serializable reads, and the balancer cannot tell which reads are
+  // serializable. In generic mode (see View::generic), the flag is set for a backend whose health
+  // checks time out, because other calls may still succeed.
   bool is_last_resort = false;
   // True if the state is kConnecting because the backend cannot be reached. Not used for routing.
   bool is_unreachable = false;
@@ -57,9 +57,9 @@ struct View {
   std::vector<std::string> members_without_address;  // Member names.
   // Index into `backends` of the leader with the highest ballot seen.
   std::optional<size_t> leader_index;
-  // True if a node that is in contact with a quorum currently reports this leader. If false,
-  // `leader_index` is only the last known leader. It is still the best target for writes, but the
-  // balancer does not report it as the leader.
+  // True if this leader is currently confirmed by a node that is in contact with a quorum. If
+  // false, `leader_index` is only the last known leader. That backend is still the best target for
+  // writes, but the balancer does not report it as the leader.
   bool leader_confirmed = false;
   uint64_t leader_ballot_round = 0;
   uint64_t cluster_id = 0;  // 0 in generic mode.

@@ -1,5 +1,6 @@
-// The unique identity of a cluster. Cluster and member IDs are derived from flags, so two clusters
-// bootstrapped with the same flags have the same IDs but different UUIDs.
+// The unique identity of a cluster. The cluster ID and the member IDs are not unique, because they
+// are derived from command-line flags. Two clusters that are bootstrapped with the same flags have
+// the same IDs but different UUIDs.
 //
 // Thread safety: immutable.
 #ifndef SYNOD_COMMON_BASE_CLUSTER_UUID_H_

@@ -40,8 +40,8 @@ std::string HexId(Id<Tag> id) {
 // votes under the same ID again.
 using NodeId = Id<struct NodeIdTag>;
 
-// etcd's "cluster ID". It is derived from flags, so two clusters may have the same ID. See
-// ClusterUuid for a unique identifier.
+// etcd's "cluster ID". It is derived from command-line flags, so two clusters may have the same ID.
+// See ClusterUuid for a unique identifier.
 using ClusterId = Id<struct ClusterIdTag>;
 
 // An index into the replicated log. Each slot is decided by one instance of Paxos. The first slot

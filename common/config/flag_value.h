@@ -18,8 +18,8 @@ namespace synod {
 using FlagTarget = std::variant<std::string*, bool*, int*, int64_t*, absl::Duration*>;
 
 // Parses `text` into `target`. On error, leaves `target` unchanged and returns InvalidArgument with
-// a message that describes the expected format but does not name the flag. If `allowed` is not
-// empty, `text` must be one of its elements.
+// a message that describes the expected format. The message does not name the flag. If `allowed` is
+// not empty, `text` must be one of its elements.
 absl::Status SetFlagValue(absl::string_view text, const std::vector<std::string>& allowed,
                           FlagTarget target);
 

@@ -142,7 +142,8 @@ absl::StatusOr<Flags::Values> Flags::ReadFile() const {
   return values;
 }
 
-// Rejects a flag whose value is missing. CLI11 would otherwise consume the next flag as the value.
+// Rejects a flag whose value is missing. The CLI11 parser would otherwise consume the next flag as
+// the value.
 absl::Status Flags::CheckNoMissingValues(int argc, const char* const* argv) const {
   for (int i = 1; i < argc; ++i) {
     absl::string_view name = argv[i];

@@ -5,11 +5,11 @@
 //   flags.Add("name", &options.name, "Human-readable name of this member");
 //   if (auto parsed = flags.Parse(argc, argv, environment); !parsed.ok()) ...
 //
-// `--data-dir X`, `--data-dir=X`, SYNOD_NODE_DATA_DIR=X, and {"data-dir": "X"} in the --config-file
-// are equivalent. The file may contain comments. Parse() returns InvalidArgument for an invalid
-// value, an unknown flag, an unknown key in the file, or an unknown environment variable that has
-// the program's prefix. The error names the offending input and says what is allowed. --help,
-// --version, and --check-config are always defined.
+// These forms are equivalent: `--data-dir X`, `--data-dir=X`, SYNOD_NODE_DATA_DIR=X, and
+// {"data-dir": "X"} in the --config-file. The file may contain comments. Parse() returns
+// InvalidArgument for an invalid value, an unknown flag, an unknown key in the file, or an unknown
+// environment variable that has the program's prefix. The error names the offending input and says
+// what is allowed. --help, --version, and --check-config are always defined.
 #ifndef SYNOD_COMMON_CONFIG_FLAGS_H_
 #define SYNOD_COMMON_CONFIG_FLAGS_H_
 
@@ -72,8 +72,8 @@ class Flags {
   absl::StatusOr<FlagsOutcome> ParseCommandLine(int argc, const char* const* argv,
                                                 Values& values) const;
   absl::StatusOr<Values> ParseEnvironment(const Values& environment) const;
-  // Applies `values`. `describe_source` maps a flag name to a description of its source for error
-  // messages.
+  // Applies `values`. Error messages use `describe_source(name)` to say where a flag's value came
+  // from.
   template <class DescribeSource>
   absl::Status SetAll(const Values& values, DescribeSource describe_source);
   std::string EnvironmentVariableName(absl::string_view name) const;

@@ -1,4 +1,4 @@
-// Names of the gRPC metadata that clients, balancers and nodes exchange.
+// The gRPC metadata keys used by clients, balancers and nodes.
 #ifndef SYNOD_COMMON_ETCD_METADATA_H_
 #define SYNOD_COMMON_ETCD_METADATA_H_
 
@@ -16,14 +16,15 @@ inline constexpr char kRequestIdKey[] = "synod-request-id";
 inline constexpr char kMinRevisionKey[] = "synod-min-revision";
 // Set by a balancer so that the node can distinguish clients that share the balancer's connection.
 inline constexpr char kClientKey[] = "synod-client";
-// Set by a balancer so that the node does not authenticate the call with the balancer's client
-// certificate.
+// Set by a balancer so that the node does not treat the balancer's client certificate as the
+// caller's identity.
 inline constexpr char kForwardedKey[] = "synod-forwarded";
-// Set by a balancer to the UUID of the cluster that it serves. A node of any other cluster resets
-// the stream with REFUSED_STREAM.
+// A balancer sets this to the UUID of its cluster. A node that belongs to a different cluster
+// resets the stream with REFUSED_STREAM.
 inline constexpr char kClusterKey[] = "synod-cluster";
 
-// Response metadata: the responding member, its revision, and the outcome of a failure (outcome.h).
+// Response metadata: the responding member, its revision, and whether a failed call may have taken
+// effect (see outcome.h).
 inline constexpr char kMemberKey[] = "synod-member";
 inline constexpr char kRevisionKey[] = "synod-revision";
 inline constexpr char kOutcomeKey[] = "synod-outcome";

@@ -73,11 +73,11 @@ enum class Method : uint8_t {
 enum class MethodKind : uint8_t {
   kRead,    // Any member can serve the call.
   kWrite,   // The call goes through the leader.
-  kStream,  // Streaming or blocking call, whose latency is not meaningful.
+  kStream,  // The call streams or blocks, so its latency is not meaningful.
   kMember,  // The call applies to the member that serves it.
 };
 
-// Whether a call may be retried after an attempt that may have been executed.
+// Whether a call can be retried if an earlier attempt might have been executed.
 enum class ReplayPolicy : uint8_t {
   kAlways,         // The call has no side effects.
   kWithRequestId,  // Nodes deduplicate the call if it carries a request ID.

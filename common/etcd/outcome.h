@@ -1,5 +1,5 @@
 // Structured outcome of a failed call: whether it was executed, why it failed, and which party is
-// at fault. Synod's own code makes decisions based on the outcome and never parses error messages,
+// at fault. Synod's own code bases its decisions on the outcome. It never parses error messages,
 // which are meant for users and etcd clients.
 //
 // Within a process, an outcome is a payload of the absl::Status. On the wire, it is gRPC metadata:
@@ -69,7 +69,7 @@ absl::Status WithOutcome(absl::Status status, Reason reason, Execution execution
 absl::Status WithExecution(absl::Status status, Execution execution);
 
 // Returns the outcome attached to `status`. If there is none, derives an outcome from the status
-// code. Codes that reject a request (such as INVALID_ARGUMENT and UNIMPLEMENTED) map to
+// code. Codes that indicate a rejected request (such as INVALID_ARGUMENT and UNIMPLEMENTED) map to
 // kNotExecuted, and all other codes map to kUnknown. Only UNAVAILABLE and INTERNAL count as node
 // faults. Precondition: !status.ok().
 Outcome OutcomeOf(const absl::Status& status);

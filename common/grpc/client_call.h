@@ -23,10 +23,9 @@ class GrpcClientCall : private Http2Stream {
  public:
   explicit GrpcClientCall(size_t max_message_bytes) : reader_(max_message_bytes) {}
 
-  // Starts a call to `path` ("/package.Service/Method") on the server named by `authority`. May be
-  // called only once. If it returns true, OnDone() is eventually called. Returns false if the
-  // connection is not accepting new calls. Precondition: `connection` is ready and outlives the
-  // call.
+  // Starts a call to `path` ("/package.Service/Method") on the server named by `authority`. Returns
+  // false if the connection is not accepting new calls. Otherwise, OnDone() eventually runs. Each
+  // object may be started only once. Precondition: `connection` is ready and outlives the call.
   bool Start(ClientConnection* connection, absl::string_view authority, absl::string_view path);
 
   // Sends a message framed by GrpcFrame(). Does nothing once the call is done.
@@ -46,7 +45,7 @@ class GrpcClientCall : private Http2Stream {
   // Called when some buffered bytes have been written to the connection.
   virtual void OnWritable() {}
   // Called with the server's status, or with Unavailable if the connection was lost first. May
-  // delete the call.
+  // delete this object.
   virtual void OnDone(const absl::Status& status) = 0;
 
  private:

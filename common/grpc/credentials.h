@@ -1,5 +1,5 @@
-// TLS credentials for channels of the gRPC C++ library. The certificate and key files are reloaded
-// when they change.
+// TLS credentials for gRPC C++ client channels. The certificate and key files are reloaded when
+// they change.
 #ifndef SYNOD_COMMON_GRPC_CREDENTIALS_H_
 #define SYNOD_COMMON_GRPC_CREDENTIALS_H_
 

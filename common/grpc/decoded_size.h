@@ -19,10 +19,10 @@ namespace synod {
 // Number of bytes that DecodingOverhead() adds for each field, known or unknown.
 inline constexpr size_t kFieldOverheadBytes = 64;
 
-// Returns a conservative estimate of the extra memory, beyond wire.size() bytes, that is needed to
-// parse `wire` as `type`. Returns early, with a partial estimate, as soon as the estimate exceeds
-// `limit`. Returns nullopt if the message is malformed or nested more deeply than the protobuf
-// parser allows.
+// Returns a conservative estimate of the memory needed to parse `wire` as `type`, minus
+// wire.size(). Returns early, with a partial estimate, as soon as the estimate exceeds `limit`.
+// Returns nullopt if the message is malformed or nested more deeply than the protobuf parser
+// allows.
 std::optional<size_t> DecodingOverhead(const google::protobuf::Descriptor& type,
                                        absl::string_view wire, size_t limit);
 

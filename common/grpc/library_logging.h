@@ -14,8 +14,8 @@ inline void DisableProtobufLogging() {
   google::protobuf::SetLogHandler(nullptr);
 }
 
-// Also disables protobuf logging. gRPC's log is redundant, because callers receive its errors as a
-// status.
+// Disables both gRPC and protobuf logging. gRPC's log is redundant, because gRPC also returns its
+// errors to the caller.
 inline void DisableGrpcLogging() {
   gpr_set_log_function([](gpr_log_func_args*) {});
   DisableProtobufLogging();

@@ -22,8 +22,9 @@ class GrpcMessageReader {
  public:
   explicit GrpcMessageReader(size_t max_message_bytes) : max_message_bytes_(max_message_bytes) {}
 
-  // Sets the encoding of compressed messages from the grpc-encoding header. Returns false if the
-  // encoding is not supported. The supported encodings are identity, gzip, and deflate.
+  // Sets the compression algorithm. `encoding` is the value of the grpc-encoding header. Returns
+  // false if the encoding is not supported. The supported encodings are identity, gzip, and
+  // deflate.
   bool SetEncoding(absl::string_view encoding);
 
   // Consumes `bytes` and calls `on_message` for each complete message. The callback's argument is
@@ -57,8 +58,8 @@ class GrpcMessageReader {
 // Serializes `message` with the gRPC prefix (compressed flag and length).
 std::string GrpcFrame(const google::protobuf::MessageLite& message);
 
-// Like the function above, but for a message with some fields that are already serialized.
-// `encoded_fields` must contain kGrpcPrefixBytes of space for the prefix, followed by those fields.
+// Like the function above, but also includes fields that are already serialized. `encoded_fields`
+// must start with kGrpcPrefixBytes of space for the prefix, followed by those fields.
 std::string GrpcFrame(const google::protobuf::MessageLite& message, std::string encoded_fields);
 inline constexpr size_t kGrpcPrefixBytes = 5;
 

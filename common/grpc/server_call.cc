@@ -29,14 +29,14 @@ const HeaderList& ResponseHeaders() {
   return headers;
 }
 
-// Error messages are truncated to this size. They may quote very long client input, and clients
-// reject oversized headers.
+// Error messages are truncated to this size, because clients reject oversized headers. An error
+// message can be very long if it quotes the client's input.
 constexpr size_t kMaxStatusMessageBytes = 4 << 10;
 
 // Many responses share one connection, so one response may make little progress even though the
-// client is reading quickly. A client that reads from the connection at least this fast is
-// therefore exempt from being evicted as slow. The exemption expires, so that a client cannot keep
-// one response in memory forever by reading only the other responses.
+// client is reading quickly. A call is therefore exempt from eviction if its client reads from the
+// connection at least this fast. The exemption expires eventually. Otherwise, a client could keep
+// one response in memory forever by reading only the others.
 constexpr size_t kFastReaderBytesPerSecond = 16 << 20;
 constexpr absl::Duration kMaxFastReaderExemption = absl::Seconds(10);
 
@@ -103,14 +103,15 @@ GrpcCall::~GrpcCall() {
 }
 
 void GrpcCall::Finish(const absl::Status& status, HeaderList trailers, std::string message) {
-  // Trust the handler's outcome only if the handler has received the whole request. A streaming
-  // handler may have acted on earlier messages before it failed.
+  // An error states whether the call was executed. Trust the handler on this point only if it
+  // waited for the whole request. A streaming handler may have acted on earlier messages before it
+  // failed.
   const bool use_handler_outcome = status.ok() || (dispatched() && AwaitsWholeRequest());
-  AddStatus(use_handler_outcome ? status : WithExecutionFromDispatchState(status), trailers);
+  AddStatus(use_handler_outcome ? status : WithInferredOutcome(status), trailers);
   EnqueueOutput(std::move(message), std::move(trailers));
 }
 
-absl::Status GrpcCall::WithExecutionFromDispatchState(const absl::Status& status) const {
+absl::Status GrpcCall::WithInferredOutcome(const absl::Status& status) const {
   return etcd::WithExecution(
       status, dispatched() ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted);
 }
@@ -149,7 +150,7 @@ void GrpcCall::FlushOutbox() {
   finished_ = is_final;
   if (!stream_closed_ && !trailers_sent_)
     Respond(std::move(pending_output.messages), std::move(pending_output.trailers));
-  // Defer deletion, because this code may be running inside one of the call's own methods.
+  // Defer deletion, because another method of this object may still be on the stack.
   if (is_final && stream_closed_) connection_->loop().Post([this] { connection_->End(this); });
 }
 
@@ -181,7 +182,7 @@ void GrpcCall::Respond(std::string messages, std::optional<HeaderList> trailers)
 
 void GrpcCall::AbortWithStatus(const absl::Status& status, HeaderList trailers) {
   if (!trailers_sent_ && !stream_closed_) {
-    AddStatus(WithExecutionFromDispatchState(status), trailers);
+    AddStatus(WithInferredOutcome(status), trailers);
     Respond(std::string(), std::move(trailers));
   }
   Cancel();
@@ -228,7 +229,7 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
   const std::optional<size_t> overhead =
       DecodingOverhead(*message.GetDescriptor(), bytes, limits_.max_decoding_overhead);
   if (overhead.has_value()) {
-    if (*overhead > limits_.max_decoding_overhead) return TooManyFields();
+    if (*overhead > limits_.max_decoding_overhead) return TooManyFieldsError();
     const size_t total_bytes = bytes.size() + *overhead;
     // If the handler retains its messages, retained_bytes_ already includes the size of `bytes`.
     const size_t needed_bytes = AwaitsWholeRequest() ? retained_bytes_ + *overhead : total_bytes;
@@ -239,7 +240,7 @@ absl::StatusOr<size_t> GrpcCall::Decode(absl::string_view bytes,
   return absl::InvalidArgumentError("synod: the request cannot be parsed");
 }
 
-absl::Status GrpcCall::TooManyFields() const {
+absl::Status GrpcCall::TooManyFieldsError() const {
   return absl::InvalidArgumentError(
       absl::StrCat("synod: the request has too many fields; decoding it would take more than ",
                    limits_.max_decoding_overhead >> 20, " MiB"));

@@ -1,5 +1,5 @@
-// Server side of a gRPC call. Each RPC method is implemented by a subclass of GrpcCall, called its
-// handler. A handler receives request messages and responds with messages and a status.
+// Server side of a gRPC call. Each RPC method is implemented by a handler, which is a subclass of
+// GrpcCall. A handler receives request messages and responds with messages and a status.
 //
 // A call belongs to the event loop of its connection, and its virtual functions run there. Output
 // from other threads is queued, so that the loop can process the output of many calls in a single
@@ -51,15 +51,15 @@ struct GrpcServerLimits {
   MemoryBudget* request_budget = nullptr;
   // Memory budget for large responses. Handlers reserve from it. Must outlive the server.
   MemoryBudget* response_budget = nullptr;
-  // The errors to return when a memory budget is exhausted and when the server shuts down before
-  // responding, respectively.
+  // Calls fail with the first error if a memory budget is exhausted, and with the second if the
+  // server shuts down before responding.
   absl::Status out_of_memory_error = absl::ResourceExhaustedError("too many requests");
   absl::Status shutdown_error = absl::UnavailableError("the server has shut down");
 };
 
-// Identifies an anonymous caller by its IP address and connection. A proxy identifies the original
-// client with the metadata "synod-client: HOST/CONNECTION", where HOST and CONNECTION are opaque
-// strings.
+// Identifies an anonymous caller by its IP address and connection. A proxy can identify the
+// original client by sending the metadata "synod-client: HOST/CONNECTION", where HOST and
+// CONNECTION are opaque strings.
 ClientId IdentifyClient(const HeaderList& headers, const ServerConnection* connection);
 
 // Arguments for constructing a GrpcCall.
@@ -79,9 +79,9 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Sends a message framed by GrpcFrame().
   void Send(std::string message) { EnqueueOutput(std::move(message), std::nullopt); }
   // Ends the call after all previously sent messages and the optional final `message`. `trailers`
-  // holds method-specific metadata. Each payload of `status` is a serialized message keyed by its
-  // type URL and is sent as an error detail. For an error, the trailers also report whether the
-  // call was executed (see common/etcd/outcome.h).
+  // holds method-specific metadata. The payloads of `status` are sent as error details. Each must
+  // be a serialized message keyed by its type URL. For an error, the trailers also report whether
+  // the call was executed (see common/etcd/outcome.h).
   void Finish(const absl::Status& status, HeaderList trailers = {}, std::string message = {});
 
   // Returns the client that the call's resource usage is charged to.
@@ -115,7 +115,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
 
   // Defers OnMessage(), OnHalfClose(), and OnCancel() until ResumeRequest(). In the meantime, input
   // is buffered and charged to the request budget. The call is aborted if the buffered input
-  // exceeds max_message_bytes(). Call this from OnStart(), and do not call Finish() while paused.
+  // exceeds max_message_bytes(). Use this only from OnStart(). Finish() must not be called while
+  // the request is paused.
   void PauseRequest() { paused_ = true; }
   // Ends the pause, runs `on_resume` unless the call was canceled, and delivers the deferred
   // events.
@@ -124,12 +125,12 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   // Sets the client that the call's memory is charged to. Must be called before the first message.
   void ChargeTo(const ClientId& client) { request_memory_.Reassign(client); }
 
-  // Parses the `bytes` passed to OnMessage() into `message`. The memory needed for parsing is
-  // reserved up front, and stays reserved for as long as the memory of `bytes` does. Returns the
-  // size of `bytes` plus the estimated parsing overhead. Fails with InvalidArgument,
-  // TooManyFields(), or GrpcServerLimits::out_of_memory_error.
+  // Parses `bytes`, the argument of OnMessage(), into `message`. The memory needed for parsing is
+  // reserved up front. It is released together with the reservation for `bytes`. Returns the size
+  // of `bytes` plus the estimated parsing overhead. Fails with InvalidArgument,
+  // TooManyFieldsError(), or GrpcServerLimits::out_of_memory_error.
   absl::StatusOr<size_t> Decode(absl::string_view bytes, google::protobuf::Message& message);
-  virtual absl::Status TooManyFields() const;
+  virtual absl::Status TooManyFieldsError() const;
 
   // Responds with `status` and cancels the call. The handler must still call Finish().
   void AbortWithStatus(const absl::Status& status, HeaderList trailers = {});
@@ -138,17 +139,17 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   virtual void OnStart() {}
   virtual void OnMessage(absl::string_view bytes) = 0;
   // Returns true if the handler waits for the whole request before acting, as a unary method does.
-  // In that case, the client has a limited time to finish sending, and messages passed to
+  // In that case, the client has a limited time to finish sending. In addition, messages passed to
   // OnMessage() count against the request budget until the call ends. Such a handler must enforce
-  // the deadline itself, which lets it report why the call timed out. GrpcCall checks the deadline
+  // the deadline itself, so that it can report why the call timed out. GrpcCall checks the deadline
   // only every few seconds, as a fallback.
   virtual bool AwaitsWholeRequest() const { return false; }
   // Called when the client has finished sending.
   virtual void OnHalfClose() = 0;
   // Called when all sent messages have been written to the connection.
   virtual void OnAllSent() {}
-  // Returns whether the client may be arbitrarily slow to read messages sent before Finish(). If
-  // false, a call whose client stops reading is reset.
+  // Returns whether the client may take arbitrarily long to read the messages sent before Finish().
+  // If false, the stream is reset when the client stops reading.
   virtual bool AllowsSlowReader() const { return false; }
   // Called before OnCancel() if the connection closes before Finish() is called.
   virtual void OnConnectionLost(absl::string_view /*reason*/) {}
@@ -175,8 +176,8 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   void OnSendComplete() final;
   void OnClose(const StreamEnd& end) final;
 
-  // SlowClientTimer::Delegate implementation. The pending transfer is the request until the
-  // trailers have been submitted, and the response afterward.
+  // SlowClientTimer::Delegate implementation. Before the trailers are submitted, PendingTransfer()
+  // describes the request. Afterward, it describes the response.
   SlowClientTimer::Transfer PendingTransfer() const final;
   void EvictSlowClient() final;
 
@@ -189,7 +190,7 @@ class GrpcCall : public Exchange, private Http2Stream, private SlowClientTimer::
   bool dispatched() const { return dispatched_.load(std::memory_order_relaxed); }
   // Returns `status` with its outcome set to "unknown" if dispatched() is true, and to "not
   // executed" otherwise.
-  absl::Status WithExecutionFromDispatchState(const absl::Status& status) const;
+  absl::Status WithInferredOutcome(const absl::Status& status) const;
 
   ServerConnection* const connection_;
   HttpSession* session_;

@@ -1,6 +1,7 @@
-// Dispatches requests to the methods of a gRPC server by path.
+// Dispatches each request to the gRPC method that matches its path.
 //
-// Thread safety: immutable. The calls that it creates are not thread-safe.
+// Thread safety: GrpcService is immutable. The GrpcCall objects that it creates are not
+// thread-safe.
 #ifndef SYNOD_COMMON_GRPC_SERVICE_H_
 #define SYNOD_COMMON_GRPC_SERVICE_H_
 
@@ -18,8 +19,8 @@ namespace synod {
 using GrpcMethods =
     absl::flat_hash_map<std::string, std::function<std::unique_ptr<GrpcCall>(const GrpcCallArgs&)>>;
 
-// Returns an exchange that rejects a request with a plain HTTP response and reports the outcome
-// "not executed" in its headers.
+// Returns an Exchange that rejects a request by sending `response` as plain HTTP. A response header
+// tells the client that the request was not executed.
 std::unique_ptr<Exchange> RejectRequest(ServerConnection* connection, HttpResponse response);
 
 class GrpcService final : public HttpService {

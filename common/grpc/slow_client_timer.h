@@ -1,5 +1,5 @@
-// Measures how long a call has been waiting for its client, and evicts the call if the client is
-// slow while other clients are short of memory. gRPC calls and JSON calls both use this timer.
+// Measures how long a call has been waiting for its client. If the client is slow and the server is
+// short of memory, the timer evicts the call. gRPC calls and JSON calls both use this timer.
 //
 // While a call has memory reserved from a MemoryBudget, the timer checks the call once per second.
 // It evicts the call if two conditions hold: the budget has run short since the previous check, and
@@ -37,8 +37,8 @@ class SlowClientTimer {
     virtual ~Delegate() = default;
     // Returns the transfer that the call is waiting for. Called at each check.
     virtual Transfer PendingTransfer() const = 0;
-    // Ends the call to release its memory. The timer has already stopped checking, so this method
-    // may destroy it.
+    // Ends the call so that its memory is released. This method may destroy the timer, which has
+    // already stopped.
     virtual void EvictSlowClient() = 0;
   };
 
@@ -52,14 +52,14 @@ class SlowClientTimer {
     if (next_check_) loop_->CancelTimer(*next_check_);
   }
 
-  // Resets elapsed() to zero. Call this when the call starts waiting for the client to send a
+  // Resets elapsed() to zero. Use this when the call starts waiting for the client to send a
   // message or read a response.
   void RestartWait() { wait_start_time_ = loop_->now(); }
   // Returns the time since the wait started.
   absl::Duration elapsed() const { return loop_->now() - wait_start_time_; }
 
-  // Starts or restarts the periodic checks. Memory shortages that occurred before this call are
-  // ignored. If `budget` is null, stops the checks instead.
+  // Starts or restarts the periodic checks. Earlier memory shortages are ignored. If `budget` is
+  // null, stops the checks instead.
   void Monitor(const MemoryBudget* budget);
   bool is_monitoring() const { return next_check_.has_value(); }
 

@@ -18,9 +18,9 @@ inline absl::Duration TransferTimeout(size_t bytes, absl::Duration base_timeout)
   return base_timeout + absl::Seconds(bytes / (64 << 10));
 }
 
-// Returns the size to use when computing a response's timeout: the bytes already sent plus at most
-// 8 MiB of the unsent bytes. The timeout of a large response therefore grows only as long as the
-// client keeps reading.
+// Returns the size to pass to TransferTimeout() for a response. It counts all bytes already sent,
+// but at most 8 MiB of unsent bytes. The timeout of a large response therefore grows only as long
+// as the client keeps reading.
 inline size_t BytesForTimeout(size_t response_bytes, size_t unsent_bytes) {
   constexpr size_t kMaxCountedUnsentBytes = 8 << 20;
   return response_bytes - std::min(response_bytes, unsent_bytes) +

@@ -9,9 +9,9 @@ synod_library(http
     synod::etcd synod::net synod::log absl::flat_hash_map absl::inlined_vector absl::span
     absl::synchronization PkgConfig::nghttp2
   PRIVATE_DEPS absl::cleanup absl::memory Boost::headers)
-# Exclude the parser from the unity build to keep Boost's headers and macros out of the other
-# sources. Disable Boost's assertions, because an assertion in Beast 1.81 fails on a valid request
-# if an empty chunked body arrives one byte at a time.
+# Exclude the HTTP/1.1 parser from the unity build to keep Boost's headers and macros out of the
+# other sources. Disable Boost's assertions, because an assertion in Beast 1.81 fails on a valid
+# request if an empty chunked body arrives one byte at a time.
 set_source_files_properties(http1_parser.cc PROPERTIES
   SKIP_UNITY_BUILD_INCLUSION ON COMPILE_DEFINITIONS BOOST_DISABLE_ASSERTS)
 synod_inline_more(synod_http)

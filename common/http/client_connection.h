@@ -1,11 +1,11 @@
-// Client side of an HTTP/2 connection. Handles connection setup, stream capacity, keepalive pings,
-// and retirement. A retired connection accepts no new streams and closes after its last stream
-// ends.
+// Client side of an HTTP/2 connection. It handles connection setup, stream capacity, keepalive
+// pings, and retirement. A retired connection accepts no new streams and closes after its last
+// stream ends.
 //
 // The connection becomes ready when the server's SETTINGS arrive. The server's limit on concurrent
-// streams is known from then on, so a submitted stream is never queued behind other streams. A
-// server closes a connection that resets too many streams, which would fail all of its calls. To
-// prevent that, the connection retires itself before it reaches the server's limit.
+// streams is known from then on, so a submitted stream is never queued behind other streams. If a
+// client resets too many streams, the server closes the connection, and all calls on it fail. To
+// prevent that, the connection retires itself before it has reset that many streams.
 //
 // Not thread-safe. Use it only on its event loop.
 #ifndef SYNOD_COMMON_HTTP_CLIENT_CONNECTION_H_
@@ -29,8 +29,8 @@ struct ClientConnectionOptions {
   SessionOptions session = {};
   absl::Duration connect_timeout = absl::Seconds(2);  // Includes waiting for SETTINGS.
   // A PING is sent after the connection has been idle for ping_interval, and the server must
-  // respond within ping_timeout. An infinite interval disables pings, for servers that do not
-  // tolerate them.
+  // respond within ping_timeout. If the server does not tolerate pings, disable them with an
+  // infinite interval.
   absl::Duration ping_interval = absl::InfiniteDuration();
   absl::Duration ping_timeout = absl::Seconds(5);
   // PING timeout used by CheckLiveness().
@@ -61,8 +61,8 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
 
   bool uses_tls() const { return uses_tls_; }
 
-  // Returns kClosed as soon as the session ends, even while its streams are still being notified. A
-  // call that is retried from such a notification therefore never picks this connection again.
+  // Returns kClosed as soon as the session ends, even while its streams are still being notified.
+  // If a notification triggers a retry, the retry therefore never picks this connection.
   State state() const { return session_->closed() ? State::kClosed : state_; }
   // Returns whether the HTTP/2 handshake ever completed, even if the connection is now retired or
   // closed.
@@ -81,7 +81,7 @@ class ClientConnection final : public Http2Session::Owner, public EventLoop::Han
   void Retire();
 
   // Sends a PING immediately and closes the connection unless the server responds within
-  // liveness_check_timeout. Call this when other evidence suggests that the server is down. Does
+  // liveness_check_timeout. Use this when other evidence suggests that the server is down. Does
   // nothing if pings are disabled.
   void CheckLiveness();
 

@@ -21,9 +21,8 @@ namespace synod {
 
 class HeaderList {
  public:
-  // Appends a field. `never_index` is the HPACK flag that tells encoders, including those of
-  // proxies, not to add the field to their compression tables. The flag is preserved when the field
-  // is forwarded.
+  // Appends a field. `never_index` is the HPACK flag that keeps the field out of compression
+  // tables. The flag is preserved when the field is forwarded.
   void Add(absl::string_view name, absl::string_view value, bool never_index = false);
 
   // Appends all fields of `other`.
@@ -48,8 +47,8 @@ class HeaderList {
 
   void Clear();
 
-  // The fields in the form that nghttp2's submit functions take. The entries point into this list
-  // and are valid until the list is modified.
+  // The fields in the format required by nghttp2's submit functions. The entries point into this
+  // list and are valid until the list is modified.
   using NvArray = absl::InlinedVector<nghttp2_nv, 24>;
   NvArray ToNv() const;
 

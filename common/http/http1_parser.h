@@ -32,19 +32,19 @@ class Http1Parser {
   // The outcome of one call to Parse().
   struct Step {
     size_t consumed = 0;        // Bytes consumed. Zero if the parser needs more input.
-    bool head_ready = false;    // This call completed the head. See head().
+    bool head_ready = false;    // Set when head() becomes available.
     absl::string_view body;     // The next part of the body. Points into the input.
     bool request_done = false;  // The request is complete. Do not call Parse() again.
   };
 
-  // `max_header_bytes` limits the size of the request head. It also applies separately to each
-  // chunk header and to the trailers.
+  // `max_header_bytes` limits the size of the request head. The same limit applies separately to
+  // each chunk header and to the trailers.
   explicit Http1Parser(size_t max_header_bytes);
   ~Http1Parser();
 
-  // Parses a prefix of `input`, which must begin with the bytes that the previous call did not
-  // consume. Returns ResourceExhausted if `max_header_bytes` is exceeded, and InvalidArgument if
-  // the request is malformed. The parser must not be used after an error.
+  // Parses a prefix of `input`. Any bytes that the previous call did not consume must be passed
+  // again at the start of `input`. Returns ResourceExhausted if `max_header_bytes` is exceeded, and
+  // InvalidArgument if the request is malformed. The parser must not be used after an error.
   absl::StatusOr<Step> Parse(absl::string_view input);
 
   const Http1RequestHead& head() const;

@@ -5,7 +5,7 @@
 // the connection, because HTTP/1.1 has no other way to abort a response.
 //
 // Invariants:
-//  1. Only OnFlush() and Close() close a stream. It is never closed during one of its callbacks.
+//  1. Only OnFlush() and Close() close a stream, and never during one of the stream's callbacks.
 //  2. When the session closes, the stream is notified before the owner. The owner is notified once.
 //
 // Thread safety: must be used only on its event loop.
@@ -59,12 +59,12 @@ class Http1Session final : public HttpSession, public EventLoop::Handler {
   void OnFlush() override;
 
  private:
-  // The request that is being read or responded to.
+  // The current request and its response.
   struct Request {
     std::unique_ptr<Http1Parser> parser;  // Null until the request's first byte arrives.
     bool headers_complete = false;
     bool body_complete = false;     // The whole body has been read.
-    Http2Stream* stream = nullptr;  // Set from the end of the headers until the response is sent.
+    Http2Stream* stream = nullptr;  // Null before the headers end and after the response is sent.
     size_t unreleased_bytes = 0;    // Body bytes delivered but not yet passed to Release().
 
     std::optional<HeaderList> response_headers;

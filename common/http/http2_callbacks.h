@@ -1,5 +1,5 @@
 // The nghttp2 callbacks of Http2Session. They forward events from the C API to the session's
-// streams and owner. Included only by http2_session.cc.
+// streams and to its owner. Included only by http2_session.cc.
 #ifndef SYNOD_COMMON_HTTP_HTTP2_CALLBACKS_H_
 #define SYNOD_COMMON_HTTP_HTTP2_CALLBACKS_H_
 
@@ -78,8 +78,8 @@ struct Http2Session::Callbacks {
 
   static int OnStreamClose(nghttp2_session*, int32_t id, uint32_t code, void* user_data) {
     Http2Session* self = Self(user_data);
-    // Stop waiting for the stream's headers. A header section never completes if it is invalid or
-    // its stream is reset.
+    // Stop waiting for the rest of the stream's headers. They never arrive if a header was invalid
+    // or the stream was reset.
     if (id == self->headers_stream_id_) self->headers_stream_id_ = 0;
     Http2Stream* stream = self->Find(id);
     if (stream != nullptr) {

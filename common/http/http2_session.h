@@ -9,7 +9,7 @@
 //  1. nghttp2 is driven only from OnEvents(), OnFlush(), and Start(). Callbacks only submit frames.
 //  2. When the session ends, streams are notified before the owner. The owner is notified once.
 //
-// Thread safety: none; one event loop owns it.
+// Thread safety: none; one event loop owns the session.
 #ifndef SYNOD_COMMON_HTTP_HTTP2_SESSION_H_
 #define SYNOD_COMMON_HTTP_HTTP2_SESSION_H_
 
@@ -97,7 +97,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   // Returns the number of streams that are neither closed nor detached.
   size_t attached_stream_count() const { return streams_.size(); }
   void Release(Http2Stream* stream, size_t n) override;
-  // Returns `n` bytes to the connection's flow-control window. Unlike Release(), this does not
+  // Adds `n` bytes back to the connection's flow-control window. Unlike Release(), this does not
   // require the stream to still exist.
   void ReleaseConnectionWindow(size_t n);
 
@@ -177,7 +177,7 @@ class Http2Session final : public HttpSession, public EventLoop::Handler {
   absl::Duration last_write_time_;
   bool close_when_written_ = false;
   bool terminated_ = false;         // Further input is ignored.
-  std::string peer_goaway_reason_;  // " after <code> <text>" if the peer sent an error GOAWAY.
+  std::string peer_goaway_reason_;  // Appended to the close reason after an error GOAWAY.
   int32_t headers_stream_id_ = 0;   // Stream whose headers are being received, or 0.
   absl::Duration headers_start_time_;
   HeaderList headers_;  // The header section being received. Sections cannot interleave.

@@ -35,8 +35,9 @@ void Http2Session::DropOversizedHeader(absl::string_view name, absl::string_view
 
 int Http2Session::ReceiveFrame(const nghttp2_frame& frame) {
   owner_->OnFrame(frame, /*sent=*/false);
-  // Once the session has been terminated, skip the rest of the input. Otherwise the GOAWAY would be
-  // queued after the responses to that input and be lost when the socket closes.
+  // Once the session has been terminated, skip the rest of the input. Otherwise the responses to
+  // that input would be sent ahead of the GOAWAY, and the socket could close before the GOAWAY is
+  // sent.
   if (terminated_) return NGHTTP2_ERR_CALLBACK_FAILURE;
   const bool end_stream = (frame.hd.flags & NGHTTP2_FLAG_END_STREAM) != 0;
   if (frame.hd.type == NGHTTP2_HEADERS) {
@@ -79,8 +80,8 @@ void Http2Session::ReceiveHeaders(const nghttp2_frame& frame) {
   }
 }
 
-// Validates the header section just received. It must be either the request headers or trailers
-// that end the stream.
+// Validates the header section just received. It must either open the stream (request headers) or
+// end it (trailers).
 bool Http2Session::IsWellFormed(bool opens_stream, bool ends_stream) const {
   if (headers_too_large_) return opens_stream || ends_stream;
   return opens_stream ? AreValidRequestHeaders(headers_)

@@ -102,8 +102,8 @@ class Http2Stream {
   virtual ~Http2Stream() = default;
 
   // Called with the first header section, excluding interim (1xx) responses. To keep the headers,
-  // move them out of `headers`; otherwise the session reuses their memory. The same applies to the
-  // trailers passed to OnEnd().
+  // move them out of `headers`; otherwise the session reuses their memory. The trailers passed to
+  // OnEnd() work the same way.
   virtual void OnHeaders(HeaderList&& headers, bool end_stream) = 0;
   virtual void OnData(absl::string_view bytes) = 0;
   // Called when the peer has finished sending. `trailers` may be empty.

@@ -1,4 +1,4 @@
-// The interface through which request handlers send responses. It is implemented by the HTTP/2 and
+// Request handlers use this interface to send responses. It is implemented by the HTTP/2 and
 // HTTP/1.1 sessions and by the JSON gateway (common/grpc/gateway/json_gateway.h).
 //
 // Thread safety: none; one event loop owns it.
@@ -30,7 +30,7 @@ class HttpSession {
   // Reports that the stream has consumed `n` of the bytes delivered by OnData(), so that flow
   // control lets the peer send more.
   virtual void Release(Http2Stream* stream, size_t n) = 0;
-  // Called when the stream resumes a request paused by GrpcCall::PauseRequest().
+  // Called when the stream resumes reading its request after GrpcCall::PauseRequest().
   virtual void OnRequestResumed() {}
 
   virtual bool closed() const = 0;

@@ -1,4 +1,4 @@
-// Identifies the client that a request's resource usage is charged to (see fair_share.h).
+// Identifies the client that is charged for a request's resource usage (see fair_share.h).
 #ifndef SYNOD_COMMON_LIMITS_CLIENT_ID_H_
 #define SYNOD_COMMON_LIMITS_CLIENT_ID_H_
 
@@ -10,13 +10,13 @@
 namespace synod {
 
 // A client is identified by the nested groups that it belongs to, from its user or IP address down
-// to its own connection. Each field is a hash that differs from one process to another. A proposer
-// may put a value derived from these hashes in a replicated command, but replicas must not compute
-// such a value themselves, because their results would differ.
+// to its own connection. Each field is a hash that differs from one process to another. Replicas
+// must therefore not compute these hashes when they apply a command. The proposer may, however,
+// derive a value from them and put that value in the command.
 //
-// The server verifies the first two fields. The last two come from metadata that a proxy adds and
-// that any client can forge. Those two fields only subdivide the resources allowed to the
-// connection, so a client cannot obtain more resources by forging them.
+// The server verifies the first two fields. The last two come from metadata added by a proxy, so
+// any client can forge them. Forging them gains the client nothing, because they only subdivide the
+// connection's share of the resources.
 struct ClientId {
   static constexpr size_t kLevels = 4;
   using Groups = std::array<uint64_t, kLevels>;
@@ -29,8 +29,8 @@ struct ClientId {
   uint64_t proxied_connection = 0;
 
   // Returns the key of the client's group at each level, from the widest group down to the client
-  // itself. All requests from a proxied host belong to the same host group, regardless of which of
-  // the proxy's connections they arrive on.
+  // itself. All requests from a proxied host belong to the same host group, even if they arrive on
+  // different connections from the proxy.
   Groups groups() const {
     const uint64_t connection_group = Combine(principal, connection);
     return {principal, connection_group,

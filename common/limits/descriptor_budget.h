@@ -12,8 +12,8 @@
 
 namespace synod {
 
-// A rejected connection stays open until the error has been sent to it. A listener may have one
-// such connection for every kConnectionsPerRejection connections in its limit.
+// A rejected connection stays open until the error has been sent to it. The number of such
+// connections on a listener is limited to the listener's connection limit divided by this value.
 inline constexpr size_t kConnectionsPerRejection = 16;
 
 struct DescriptorBudget {

@@ -1,4 +1,5 @@
-// A thread pool that serves clients round-robin, so a client with a long queue delays only itself.
+// A thread pool that serves clients round-robin. A client that queues many tasks delays only
+// itself.
 //
 // A FairQueue determines the order in which tasks run, and a FairShare divides the queue's capacity
 // among the clients.

@@ -63,8 +63,8 @@ class FairQueue {
   using RotationIterator = std::list<uint64_t>::iterator;
 
   // Alternates between the subgroup at the front of the rotation and a recently added subgroup,
-  // which is served out of order. With plain round-robin, a burst from many connections of one
-  // principal would delay a connection that arrives later until the whole burst had been served.
+  // which is served out of order. This matters when one principal sends a burst over many
+  // connections. With plain round-robin, a new connection would have to wait for the whole burst.
   RotationIterator SelectNextSubgroup() {
     served_out_of_order_ = out_of_order_subgroup_.has_value() && !served_out_of_order_;
     const RotationIterator position =
@@ -83,7 +83,7 @@ class FairQueue {
   // The next subgroup to be served out of order. Starts at the most recently added subgroup and
   // moves toward the front.
   std::optional<RotationIterator> out_of_order_subgroup_;
-  bool served_out_of_order_ = false;  // Describes the previous Pop().
+  bool served_out_of_order_ = false;  // Whether the previous Pop() was out of order.
 };
 
 }  // namespace synod

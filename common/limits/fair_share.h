@@ -1,12 +1,13 @@
-// Divides a limited resource, such as bytes or slots, among clients without fixed quotas.
+// Divides a limited resource, such as memory or queue capacity, among clients. There are no fixed
+// quotas.
 //
 // A request is granted only if it leaves enough of the resource free for other clients. The amount
-// left free must be at least as large as what the client already holds for its other requests, or
-// at least as large as a fixed reserve. The same rule applies, with a smaller reserve, to each
-// group that the client belongs to (see client_id.h). With the default reserves, one connection can
-// take at most 3/4 of the capacity and one principal (user or IP address) can take at most 15/16.
-// The next client can then take at most half of the remainder. A single request may still take the
-// entire capacity.
+// that must remain free is the smaller of two values: a fixed reserve, and the total held by the
+// client's other requests. The same rule applies, with a smaller reserve, to each group that the
+// client belongs to (see client_id.h). With the default reserves, one connection can take at most
+// 3/4 of the capacity and one principal (user or IP address) can take at most 15/16. The next
+// client can then take at most half of the remainder. A single request may still take the entire
+// capacity.
 //
 // Source: Choudhury and Hahne, "Dynamic Queue Length Thresholds for Shared-Memory Packet Switches",
 // 1998.

@@ -49,8 +49,8 @@ class MemoryBudget {
 // Thread safety: one thread at a time.
 class MemoryShare {
  public:
-  // A null `budget` is unlimited. Reservations smaller than `min_charged_bytes` are not charged,
-  // because their total is already bounded by the limit on the number of calls.
+  // A null `budget` is unlimited. Reservations smaller than `min_charged_bytes` are not charged to
+  // the budget, because the limit on concurrent calls already bounds their total size.
   MemoryShare(MemoryBudget* budget, const ClientId& client, size_t min_charged_bytes = 0)
       : budget_(budget), client_(client), min_charged_bytes_(min_charged_bytes) {}
   MemoryShare(const MemoryShare&) = delete;

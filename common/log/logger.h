@@ -5,7 +5,7 @@
 //
 // The line is emitted at the end of the statement. Logging never blocks. Lines are passed to a
 // background thread through a bounded queue. If the sink cannot keep up, the oldest lines are
-// dropped and counted. Repeated events, including errors, are rate-limited, and the `left_out`
+// dropped and counted. Repeated events are rate-limited, even at the error level. The `left_out`
 // field reports the number of suppressed lines.
 //
 // Use consistent field names such as node, peer, ballot, slot, and error. Do not log individual

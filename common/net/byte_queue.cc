@@ -17,8 +17,8 @@ void ByteQueue::Consume(size_t n) {
   consumed_bytes_ = 0;
 }
 
-// Grows the buffer manually, because std::string's geometric growth could use twice as much memory
-// as flow control allows.
+// Grows the buffer manually, because std::string's geometric growth could double the memory use
+// that flow control is meant to limit.
 void ByteQueue::Grow(size_t needed_bytes) {
   std::string new_buffer;
   new_buffer.reserve(needed_bytes + std::min(needed_bytes, max_spare_bytes_));

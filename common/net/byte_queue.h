@@ -1,7 +1,7 @@
 // A FIFO buffer of bytes waiting to be sent.
 //
-// The bytes are stored contiguously. The capacity is at most `max_spare_bytes` more than the peak
-// size since the queue was last empty.
+// The bytes are stored contiguously. The capacity exceeds the peak size by at most
+// `max_spare_bytes`. The peak is measured from when the queue was last empty.
 //
 // Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_BYTE_QUEUE_H_
@@ -31,7 +31,7 @@ class ByteQueue {
     if (buffer_.size() + bytes.size() > buffer_.capacity()) Grow(size() + bytes.size());
     buffer_.append(bytes.data(), bytes.size());
   }
-  // Takes over the string's buffer without copying if the queue is empty.
+  // If the queue is empty, takes over the string's buffer instead of copying it.
   void Append(std::string&& bytes) {
     if (!empty()) return Append(absl::string_view(bytes));
     buffer_ = std::move(bytes);

@@ -1,9 +1,9 @@
 // Opens outgoing connections to one host:port without blocking the event loop.
 //
-// An attempt resolves the name, starts connecting to the next of its addresses, and passes the
-// transport to the owner of the dialer. The owner runs its protocol's handshake, so only the owner
-// learns whether the attempt has succeeded. The owner also decides when to dial again, using
-// Backoff (backoff.h).
+// Each attempt resolves the host name, starts connecting to the next address in the list, and
+// passes the resulting Transport to the dialer's owner. The owner runs its protocol's handshake, so
+// only the owner learns whether the attempt has succeeded. The owner also decides when to dial
+// again, using Backoff (backoff.h).
 //
 // A dialer runs at most one lookup at a time, so a hung resolver blocks at most one thread per
 // dialer. Attempts that start during a lookup share its result.
@@ -61,7 +61,7 @@ class Dialer {
 
   // Records that an attempt has failed, either in the dialer or in the owner's handshake. Returns
   // true if another address is left to try. Returns false once every address has failed; the owner
-  // should then back off. The next failure starts a new round of the addresses.
+  // should then back off. Later attempts go through all of the addresses again.
   bool RecordFailure();
   // Records that a handshake has succeeded and resets the failure count.
   void RecordSuccess() { consecutive_failures_ = 0; }
@@ -74,7 +74,8 @@ class Dialer {
 
  private:
   void OnLookupDone(const NameLookup::Result& addresses);
-  // Ends one attempt, either with the lookup's error or by connecting to one of `addresses`.
+  // Finishes one attempt. Reports the error if the lookup failed, and otherwise starts connecting
+  // to one of `addresses`.
   void FinishAttempt(const NameLookup::Result& addresses);
 
   const DialerOptions options_;

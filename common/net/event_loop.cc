@@ -23,8 +23,8 @@ EventLoop::EventLoop(const Clock* clock)
 }
 
 EventLoop::~EventLoop() {
-  // Wait for any Post() call that is still using wake_fd_. A task may run, and the loop may be
-  // destroyed, before the Post() call that queued the task returns.
+  // Wait for any Post() call that is still using wake_fd_. A posted task may run and cause the loop
+  // to be destroyed before Post() has returned.
   while (wakeups_in_progress_.load() != 0) std::this_thread::yield();
   close(wake_fd_);
   close(epoll_fd_);

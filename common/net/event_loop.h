@@ -1,6 +1,6 @@
-// A single-threaded epoll event loop with timers and tasks posted from other threads. Each
-// iteration ends with a flush phase, in which a handler can send the output from many events in a
-// single write.
+// A single-threaded epoll event loop. It also runs timers and accepts tasks from other threads.
+// Each iteration ends with a flush phase, so that a handler can combine the output for many events
+// into a single write.
 //
 // Each iteration waits for events, dispatches them, runs expired timers and posted tasks, flushes
 // handlers, and finally deletes the handlers passed to DeleteLater(). Because deletion is deferred,
@@ -68,7 +68,7 @@ class EventLoop {
   void DeleteLater(std::unique_ptr<Handler> handler);
 
   // Runs `task` on the loop's thread. Tasks run in FIFO order. Tasks that are still queued when the
-  // loop stops are destroyed with the loop.
+  // loop stops never run and are destroyed with the loop.
   void Post(std::function<void()> task);
 
   void Run();

@@ -1,8 +1,8 @@
 // Resolves host names, one at a time, without blocking the event loop. Dialer uses this class.
 //
-// getaddrinfo cannot be interrupted, so by default each lookup runs on its own detached thread. A
-// lookup that hangs therefore delays neither other lookups nor shutdown. A program that resolves
-// many names can bound the number of threads with a pool instead.
+// getaddrinfo cannot be interrupted, so by default each lookup runs on its own detached thread. As
+// a result, a hung lookup does not delay other lookups or shutdown. A program that resolves many
+// names can bound the number of threads with a pool instead.
 //
 // Thread safety: none; one event loop owns it.
 #ifndef SYNOD_COMMON_NET_NAME_LOOKUP_H_

@@ -21,8 +21,8 @@ void SetOption(int fd, int level, int name, int value) {
 }
 
 // Returns the reason why listening on `address` would fail, or an empty string if it would succeed.
-// If a name has several addresses, those that are not local are ignored as long as at least one
-// address can be bound.
+// A host name may resolve to several addresses. If at least one can be bound, the non-local ones
+// are ignored.
 std::string ProbeListenError(const std::string& address) {
   const auto name = ParseHostPort(address);
   if (!name.ok()) return std::string(name.status().message());
@@ -114,14 +114,14 @@ absl::StatusOr<std::vector<int>> ListenAll(const std::string& host_port, int cou
     sockets.push_back(fd);
     SetOption(fd, SOL_SOCKET, SO_REUSEADDR, 1);
     // Bind the first socket without SO_REUSEPORT, so that bind() fails if the port is already in
-    // use. Enable the option on it afterward so that the remaining sockets can share the port.
+    // use. Then enable the option on that socket, so that the remaining sockets can share the port.
     if (i > 0) SetOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
     if (bind(fd, reinterpret_cast<sockaddr*>(&address.storage), address.size) != 0) {
       return CannotListen(host_port, std::strerror(errno));
     }
     if (i == 0) {
       SetOption(fd, SOL_SOCKET, SO_REUSEPORT, 1);
-      // If the port is 0, the remaining sockets bind to the port assigned to the first.
+      // If port 0 was requested, the remaining sockets must use the port that this socket received.
       getsockname(fd, reinterpret_cast<sockaddr*>(&address.storage), &address.size);
     }
   }

@@ -26,9 +26,9 @@ struct SocketAddress {
 // Returns InvalidArgument for a malformed address and Unavailable if the name cannot be resolved.
 absl::StatusOr<std::vector<SocketAddress>> Resolve(absl::string_view host_port, bool numeric_only);
 
-// Returns the name to verify the server's certificate against. `resolved_from` is the DNS name that
-// `host_port` was resolved from, if any. Returns that name if it is not empty and the host is an IP
-// address. Otherwise returns the host part of `host_port`.
+// Returns the name that the server's certificate must match. This is normally the host part of
+// `host_port`. If the host is an IP address that came from a DNS lookup, pass the DNS name as
+// `resolved_from`, and that name is returned instead.
 std::string TlsServerName(absl::string_view host_port, absl::string_view resolved_from);
 
 // Returns `count` sockets listening on the same address. The kernel distributes connections among

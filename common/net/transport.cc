@@ -56,8 +56,8 @@ Transport::~Transport() {
   // Send close_notify. The result is ignored because there is no need to wait for the peer's reply.
   if (tls_ != nullptr && SSL_is_init_finished(tls_.get()) == 1) SSL_shutdown(tls_.get());
   ERR_clear_error();
-  // Discard unread input first. Otherwise close() sends a RST, and the peer may lose the last data
-  // written.
+  // Discard unread input first. Otherwise close() sends a TCP reset, and the peer may lose the data
+  // that was sent last.
   shutdown(fd_, SHUT_WR);
   for (int i = 0; i < 16 && recv(fd_, nullptr, 1 << 20, MSG_TRUNC | MSG_DONTWAIT) > 0; ++i) {
   }
@@ -82,7 +82,7 @@ IoResult Transport::Read(absl::Span<char> buffer) {
   return ToIoResult(n);
 }
 
-// Reads TLS records as long as the buffer has room for another full record.
+// Reads TLS records until the buffer has no room for another full record.
 IoResult Transport::ReadTls(absl::Span<char> buffer) {
   size_t bytes_read = 0;
   while (buffer.size() - bytes_read >= kMinReadBufferBytes) {

@@ -51,7 +51,7 @@ class Transport {
   // The result of Open(), which advances connection setup. Setup consists of the TCP connect (for
   // clients) and the TLS handshake.
   struct OpenResult {
-    uint32_t wait_events = 0;  // epoll events to await before retrying. 0 when done or failed.
+    uint32_t wait_events = 0;  // epoll events to await before retrying, or 0 if setup has ended.
     std::string error = {};    // Not empty if setup failed.
     bool tls_failed = false;   // True for a TLS error, as opposed to a closed connection.
   };

@@ -1,6 +1,6 @@
-# Links jemalloc into a program. It is meant for programs that allocate memory on one thread and
-# free it on another, because glibc's allocator handles that pattern slowly. Sanitizer builds use
-# the sanitizer's allocator instead.
+# Links jemalloc into a program. Use this library if the program allocates memory on one thread and
+# frees it on another. glibc's allocator handles that pattern slowly. Sanitizer builds use the
+# sanitizer's allocator instead.
 synod_library(allocator)
 if(NOT SYNOD_SANITIZER)
   target_sources(synod_allocator INTERFACE allocator.cc)

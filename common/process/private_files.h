@@ -6,8 +6,8 @@
 
 namespace synod {
 
-// Makes the process create directories with mode 0700 and files with mode 0600. This uses the umask
-// because RocksDB has no option that covers all the files that it creates.
+// Makes the process create directories with mode 0700 and files with mode 0600. The umask is needed
+// because RocksDB has no option to set the mode of all its files.
 inline void SetPrivateUmask() {
   umask(S_IRWXG | S_IRWXO);
 }

@@ -1,4 +1,4 @@
-// Turns a callback-based call into a blocking call. Example:
+// Makes an asynchronous, callback-based operation blocking. Example:
 //   const Failure failure = AwaitResult<Failure>([&](auto done) { node.Read(deadline, done); });
 // Do not use it on threads that must not block.
 #ifndef SYNOD_COMMON_SYNC_AWAIT_RESULT_H_

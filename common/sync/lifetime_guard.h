@@ -1,5 +1,5 @@
-// Keeps a callback on another thread from using an object after the object has been destroyed. The
-// object holds the guard, and the callback holds a Token.
+// Prevents callbacks on other threads from using an object that has been destroyed. The object
+// holds the guard, and each callback holds a Token.
 //
 // Thread safety: thread-safe.
 #ifndef SYNOD_COMMON_SYNC_LIFETIME_GUARD_H_

@@ -54,9 +54,10 @@ struct TlsFlagGroup {
   TlsFiles files;
 };
 
-// Used by --check-config. Returns InvalidArgument if the process's own certificate has expired.
-// Adds a line to `warnings` for each certificate that expires soon. An expired certificate in a CA
-// file is also only a warning, because the file may hold other CAs that are still valid.
+// Implements the expiry checks of --check-config. Returns InvalidArgument if the process's own
+// certificate has expired. Adds a line to `warnings` for each certificate that expires soon. An
+// expired CA certificate causes only a warning, because its file may hold other CAs that are still
+// valid.
 absl::Status CheckExpiries(const std::vector<TlsFlagGroup>& groups, absl::Time now,
                            std::vector<std::string>& warnings);
 
@@ -69,8 +70,8 @@ class CertificateMonitor {
   CertificateMonitor(std::vector<TlsFlagGroup> groups, const Clock* clock, Logger* logger);
 
   // Rereads the files. If the files are inconsistent, for example during a rotation, the previous
-  // state is kept, as in TlsContext. A certificate that has expired or expires soon is logged when
-  // it enters that state and hourly after that. Call this every kPollInterval.
+  // state is kept, as in TlsContext. Logs a message as soon as a certificate has expired or is
+  // about to expire, and repeats the message hourly. Call this every kPollInterval.
   void Poll();
 
   // Returns the validity periods as of the last Poll().

@@ -96,7 +96,7 @@ int VerifyPeer(X509_STORE_CTX* store, void* rules) {
 }
 
 // Returns the ex_data index under which an SSL_CTX stores its PeerRules. The SSL_CTX must own the
-// rules, because existing sessions keep using it after a reload.
+// rules, because existing sessions keep using the old SSL_CTX after the certificates are reloaded.
 int RulesExDataIndex() {
   static const int index = SSL_CTX_get_ex_new_index(
       0, nullptr, nullptr, nullptr,

@@ -1,5 +1,5 @@
-// Checks that are applied to the peer's certificate after its chain has been verified: the
-// certificate must not be revoked, and it must have an allowed name.
+// Additional rules for the peer's certificate: it must not be revoked, and it must have an allowed
+// name. The rules are checked after the certificate chain has been verified.
 //
 // Thread safety: the rules are immutable once installed.
 #ifndef SYNOD_COMMON_TLS_PEER_RULES_H_
@@ -17,12 +17,12 @@ namespace synod {
 
 // Configures `context` to enforce the certificate revocation list (CRL) and the allowed names from
 // `files` in every handshake. If the peer violates a rule, verification fails with
-// X509_V_ERR_CERT_REVOKED or X509_V_ERR_APPLICATION_VERIFICATION. Returns InvalidArgument, naming
-// the file, if the CRL cannot be parsed.
+// X509_V_ERR_CERT_REVOKED or X509_V_ERR_APPLICATION_VERIFICATION. If the CRL cannot be parsed,
+// returns an InvalidArgument error that names the file.
 absl::Status InstallPeerRules(ssl_ctx_st* context, const TlsFiles& files);
 
 // Returns the subject's common name, or an empty string if there is none. If there are several,
-// returns the last one, as Go and therefore etcd do.
+// returns the last one, as etcd does.
 std::string CommonNameOf(const x509_st* certificate);
 
 }  // namespace synod

@@ -70,7 +70,7 @@ absl::Status ApplyPolicy(SSL_CTX* context, const TlsPolicy& policy) {
     }
     if (absl::StrContains(suite, "_anon_") || absl::StrContains(suite, "_NULL_")) {
       return absl::InvalidArgumentError(absl::StrCat(
-          "--cipher-suites: '", suite, "' provides no encryption or no authentication; remove it"));
+          "--cipher-suites: '", suite, "' lacks encryption or authentication; remove it"));
     }
     absl::StrAppend(&ciphers, cipher, ":");
   }

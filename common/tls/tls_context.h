@@ -25,12 +25,12 @@ class TlsContext {
  public:
   enum class Side { kServer, kClient };
 
-  // Validates `files` as Load() would. Call this before startup and before passing the files to the
-  // gRPC library.
+  // Validates `files` as Load() would. Use this to validate flags, and before passing the files to
+  // the gRPC library.
   static absl::Status Check(const TlsFiles& files);
 
-  // Loads `files`. Returns InvalidArgument, naming the file, if a file is unreadable or invalid.
-  // Reloads are logged to `logger`. `clock` and `logger` must outlive the context.
+  // Loads `files`. If a file is unreadable or invalid, returns an InvalidArgument error that names
+  // the file. Reloads are logged to `logger`. `clock` and `logger` must outlive the context.
   static absl::StatusOr<std::shared_ptr<TlsContext>> Load(Side side, const TlsFiles& files,
                                                           const Clock* clock, Logger* logger);
   virtual ~TlsContext() = default;

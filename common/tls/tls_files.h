@@ -31,8 +31,8 @@ struct TlsFiles {
 
   TlsPolicy policy = {};
 
-  // Additional checks on the peer's certificate, for both servers and clients. Connections made
-  // through the gRPC library do not enforce these checks.
+  // Additional checks on the peer's certificate, for both servers and clients. Connections that use
+  // the gRPC library skip these checks.
   std::string crl = {};                   // Certificate revocation list file (PEM or DER).
   std::string allowed_common_names = {};  // Comma-separated. If empty, any name is allowed.
   std::string allowed_hostnames = {};     // Likewise, for subject alternative names.
@@ -51,9 +51,9 @@ struct ServerTlsFlags {
   // Registers the flags. `clients` names the connecting party in the help text, e.g. "clients".
   void AddTo(Flags& flags, absl::string_view clients);
 
-  // Returns InvalidArgument, naming the flags, if their combination is invalid. `required_reason`
-  // explains why a certificate is required, for example "--listen-client-urls has an https URL". It
-  // is empty if the certificate is optional.
+  // If the combination of flags is invalid, returns an InvalidArgument error that names the flags.
+  // `required_reason` explains why a certificate is required, for example "--listen-client-urls has
+  // an https URL". It is empty if the certificate is optional.
   absl::Status Check(absl::string_view required_reason) const;
 };
 

@@ -4,7 +4,7 @@
 #
 # Clients inside the Kubernetes cluster connect to synod.synod.svc:2379. Use overlays to set the
 # image, the storage class and the resources. After the first start, changing the replica count does
-# not resize the cluster, because the membership is part of the replicated state.
+# not resize the Synod cluster, because the membership is part of the replicated state.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: synod

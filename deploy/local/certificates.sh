@@ -8,8 +8,8 @@
 # Each certificate is valid for localhost, 127.0.0.1 and ::1, and can authenticate both a server and
 # a client.
 #
-# Every DIR has its own CA. Use separate CAs for clients and peers, because a node treats any holder
-# of a certificate from its peer CA as a member:
+# Every DIR has its own CA. Use separate CAs for clients and peers, because anyone who has a
+# certificate from the peer CA is treated as a cluster member:
 #
 #   deploy/local/certificates.sh tls node balancer client
 #   deploy/local/certificates.sh tls/peer node

@@ -28,8 +28,8 @@ namespace {
 // too large" error. As in etcd, larger requests fail with RESOURCE_EXHAUSTED without being read.
 constexpr size_t kGrpcOverheadBytes = 512 << 10;
 
-// HTTP/2 flow-control windows. The server does not need to buffer a full window, because it stores
-// only incomplete messages.
+// HTTP/2 flow-control windows. The server buffers only incomplete messages, so it does not need
+// memory for a full window.
 constexpr size_t kStreamWindowBytes = 1 << 20;
 constexpr size_t kConnectionWindowBytes = 4 << 20;
 
@@ -37,9 +37,9 @@ constexpr size_t kConnectionWindowBytes = 4 << 20;
 // limit of the same size.
 constexpr size_t kJsonResponseBudgetBytes = 192 << 20;
 
-// The memory limit for decoding a request is this value times --max-txn-ops. With nesting, a
-// transaction may contain 64 times --max-txn-ops operations (see etcd_codec.cc), and decoding each
-// operation takes up to 1 KiB.
+// The memory limit for decoding a request is this value times --max-txn-ops. Including nested
+// operations, a transaction may contain up to 64 * --max-txn-ops operations (see etcd_codec.cc).
+// Decoding one operation takes up to 1 KiB.
 constexpr size_t kDecodingBytesPerTxnOp = 64 << 10;
 
 constexpr absl::Duration kHealthPollInterval = absl::Milliseconds(200);
@@ -94,8 +94,8 @@ class LoopService final : public HttpService {
   }
 
  private:
-  // Returns false if the request is addressed to a different cluster. This happens when a balancer
-  // has not yet noticed that a node of another cluster has taken over this address.
+  // Returns false if the request is addressed to a different cluster. This happens if this node has
+  // taken over the address of another cluster's node and a balancer has not noticed yet.
   bool IsForThisCluster(const HeaderList& headers) {
     const absl::string_view expected_uuid = headers.Get(etcd::kClusterKey);
     if (expected_uuid.empty()) return true;

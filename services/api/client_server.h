@@ -1,5 +1,5 @@
 // The gRPC server on a node's client port. Serves the etcd API (including the JSON gateway), the
-// cluster view, health checking and reflection.
+// WatchView stream, health checks and reflection.
 #ifndef SYNOD_SERVICES_API_CLIENT_SERVER_H_
 #define SYNOD_SERVICES_API_CLIENT_SERVER_H_
 
@@ -29,9 +29,9 @@ class ClientServer {
 
   // Sets the health status to NOT_SERVING and closes all streams. In-flight calls may run for up to
   // `grace_period` and are then canceled. Blocks until all calls have finished. A canceled call
-  // cannot finish until the backend has responded to it, so the backend should fail its pending
-  // requests with kStopped by the end of the grace period. The destructor shuts the server down
-  // without a grace period.
+  // cannot finish until the backend has responded to it. By the end of the grace period, the
+  // backend should therefore have completed its pending requests with kStopped. The destructor
+  // shuts the server down without a grace period.
   virtual void Shutdown(absl::Duration grace_period) = 0;
 };
 

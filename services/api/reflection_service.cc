@@ -20,7 +20,7 @@ using google::protobuf::DescriptorPool;
 using google::protobuf::FieldDescriptor;
 using google::protobuf::FileDescriptor;
 
-// A stream is closed if a request arrives while more than this many response bytes are unsent.
+// If a request arrives while the unsent responses exceed this size, the stream is closed.
 constexpr size_t kMaxUnsentBytes = 64 << 10;
 constexpr size_t kMaxRequestBytes = 4 << 10;  // A response may contain two copies of the request.
 
@@ -100,7 +100,8 @@ class ReflectionStream final : public GrpcCall {
     AddFile(*file, /*is_requested=*/true);
   }
 
-  // Adds `file` and its transitive imports to the response. Each import is sent once per stream.
+  // Adds `file` and its transitive imports to the response. Skips imports that were already sent on
+  // this stream.
   void AddFile(const FileDescriptor& file, bool is_requested) {
     const bool is_new = sent_files_.insert(&file).second;
     if (!is_new && !is_requested) return;

@@ -7,8 +7,8 @@
 
 namespace synod::api {
 
-// Registers the v1 and v1alpha reflection methods. The list of services that they report is derived
-// from `methods`, so `methods` must outlive all reflection RPCs.
+// Registers the v1 and v1alpha reflection methods. They list the services found in `methods`, which
+// must therefore outlive all reflection RPCs.
 void RegisterReflectionService(GrpcMethods& methods);
 
 }  // namespace synod::api

@@ -217,7 +217,7 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
   auto bytes = static_cast<uint64_t>(file_stat.st_size);
   const bool has_hash = bytes % kSectorBytes == Sha256::kDigestBytes;
   if (has_hash) bytes -= Sha256::kDigestBytes;
-  // Parse the file before checking the hash, to get a clearer error if it is not a snapshot at all.
+  // Parse before checking the hash, to get a clearer error if the file is not a snapshot at all.
   absl::StatusOr<BoltFile> backup = BoltFile::Open(read, bytes);
   if (!backup.ok() || check == HashCheck::kSkipped) return backup;
   if (!has_hash && check == HashCheck::kRequired) {

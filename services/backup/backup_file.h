@@ -1,6 +1,6 @@
 // Inspects and imports a backup file, which is an etcd snapshot written by either etcd or Synod.
 //
-// These functions pass on any error from BoltFile. They return DataLoss if the file contains data
+// These functions propagate any error from BoltFile. They return DataLoss if the file contains data
 // that neither etcd nor Synod would write. Error messages do not include the file path, so the
 // caller should add it.
 //
@@ -24,8 +24,8 @@ namespace synod::backup {
 // How to treat the snapshot's SHA-256 trailer. A copy of a member's database file has no trailer.
 enum class HashCheck { kRequired, kIfPresent, kSkipped };
 
-// Progress callback that receives the size of each read. The file is read once to verify the hash
-// and again to process its contents.
+// Called with the number of bytes after each read from the file. The file is read once to verify
+// the hash and again to process its contents.
 using ReadProgressCallback = std::function<void(uint64_t bytes)>;
 
 // Opens a backup. The file stays open as long as the returned BoltFile exists. Returns
@@ -36,8 +36,9 @@ absl::StatusOr<BoltFile> OpenBackup(const std::string& path, HashCheck check,
 // Returns the CRC-32C of all records.
 absl::StatusOr<uint32_t> HashRecords(const BoltFile& backup);
 
-// The information reported by `etcdutl snapshot status`, except that placeholder records with an
-// empty key are not counted as keys. GetBackupStatus() uses about 16 bytes of memory per key.
+// The information reported by `etcdutl snapshot status`. Unlike etcdutl, Synod does not count
+// placeholder records, which have an empty key. GetBackupStatus() uses about 16 bytes of memory per
+// key.
 struct BackupStatus {
   uint32_t hash = 0;          // See HashRecords().
   kv::Revision revision = 1;  // An empty store is at revision 1.

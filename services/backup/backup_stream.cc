@@ -168,8 +168,7 @@ absl::Status BackupStream::CopyRecords(const kv::ReadView& view, kv::IsCancelled
   return copier.status();
 }
 
-// The file header contains the page count, so the pages are first generated in a dry run to count
-// them.
+// Generates all pages in a dry run to count them, because the file header contains the page count.
 absl::Status BackupStream::ComputeSize(kv::IsCancelled is_cancelled) {
   PageGenerator generator(records_);
   for (;;) {

@@ -38,7 +38,7 @@ class BackupStream {
   // bytes. After that, returns an empty string.
   absl::StatusOr<std::string> Next();
 
-  // Returns the number of bytes of the bbolt file that Next() has not returned yet.
+  // Returns how many bytes of the bbolt file remain to be streamed.
   uint64_t bytes_left() const { return bytes_left_; }
 
  private:

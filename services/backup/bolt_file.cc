@@ -18,7 +18,7 @@ constexpr uint32_t kMaxPageBytes = 1 << 16;
 // etcd would accept in practice.
 constexpr uint64_t kMaxNodeBytes = 1 << 30;
 
-// Even with only two children per branch, a deeper tree would need more pages than can exist.
+// A deeper tree would run out of 64-bit page IDs, even with only two children per branch.
 constexpr int kMaxTreeDepth = 64;
 constexpr size_t kMaxBuckets = 1 << 10;
 
@@ -31,8 +31,8 @@ bool IsValidPageSize(uint32_t bytes) {
 }
 
 // Returns the valid meta page with the highest transaction ID. The two meta pages are the first two
-// pages of the file. If the first is corrupt, the page size is unknown, so the search for the
-// second tries every possible page size.
+// pages of the file. If the first one is corrupt, the page size is unknown. This function therefore
+// tries every possible page size to find the second one.
 absl::StatusOr<std::optional<Meta>> FindMeta(const BoltFile::ReadAtFunction& read) {
   std::optional<Meta> found;
   for (uint32_t offset = 0; offset <= kMaxPageBytes;

@@ -1,9 +1,9 @@
 // Reads an untrusted bbolt file. Every offset and length is validated before use, and the cost of a
 // traversal is bounded by the file size.
 //
-// Methods return DataLoss if the file is corrupt, with the location of the corruption in the
-// message. They return InvalidArgument if it is not a bbolt file, and they pass on any error from
-// the ReadAtFunction.
+// Methods return InvalidArgument if the file is not a bbolt file, and DataLoss if it is corrupt.
+// The DataLoss message gives the location of the corruption. Errors from the ReadAtFunction are
+// passed on.
 //
 // Thread-safe if the ReadAtFunction is thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_FILE_H_
@@ -31,7 +31,7 @@ class BoltFile {
   // `file_bytes` is the size of the file.
   static absl::StatusOr<BoltFile> Open(ReadAtFunction read, uint64_t file_bytes);
 
-  // Returns the buckets, keyed by the name to pass to Walk(). The values are opaque to callers.
+  // Returns a map whose keys are the bucket names that Walk() accepts. The values are opaque.
   const std::map<std::string, std::string>& buckets() const { return buckets_; }
 
   // Walk() visits the records of a bucket in key order and stops if `visit` returns an error. A

@@ -11,8 +11,8 @@
 // inline bucket, whose only page directly follows the bucket header. Of the two meta pages, the one
 // with the higher transaction ID is current.
 //
-// Integers are little-endian. Each bucket is a B+tree. Meta::root_page is the root page of the root
-// bucket, which contains all other buckets.
+// Integers are little-endian. Each bucket is a B+tree. One top-level bucket contains all other
+// buckets, and Meta::root_page points to its tree.
 //
 // Source: etcd-io/bbolt, internal/common.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_PAGE_H_

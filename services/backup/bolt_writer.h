@@ -1,8 +1,8 @@
-// Builds a bbolt file from sorted records in a single pass with bounded memory. A page is emitted
-// as soon as the next record does not fit, so only one page per tree level is buffered.
+// Builds a bbolt file from sorted records in a single pass with bounded memory. A page is written
+// out as soon as it is full, so only one page per tree level is buffered.
 //
-// The file header contains the total page count. A caller that cannot seek in its output must run
-// the writer twice, using the first run to count the pages.
+// The file header contains the total page count. If the output is not seekable, the caller must run
+// the writer twice and use the first run to count the pages.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_BACKUP_BOLT_WRITER_H_
@@ -54,7 +54,8 @@ class BoltWriter {
 
   void AddToLevel(size_t level, const Element& element, absl::string_view key,
                   absl::string_view value);
-  // Moves the first `element_count` buffered elements of `level` to a new page, and returns its ID.
+  // Moves the first `element_count` buffered elements of `level` to a new page. Returns the page
+  // ID.
   uint64_t WritePage(size_t level, size_t element_count);
   // Like WritePage(), but also adds the page to its parent.
   void WritePageAndLinkToParent(size_t level, size_t element_count);

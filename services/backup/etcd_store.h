@@ -1,4 +1,4 @@
-// The parts of etcd's bucket schema that backups use.
+// The parts of etcd's bucket schema that are needed for backups.
 //
 //   bucket  key                                      value
 //   key     revision key                             mvccpb.KeyValue

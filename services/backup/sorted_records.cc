@@ -97,7 +97,7 @@ absl::Status SortedRecords::Write(absl::string_view bytes) {
   return absl::OkStatus();
 }
 
-// Reads one sorted run, record by record.
+// Reads one run (a sorted batch in the temporary file), record by record.
 class SortedRecords::Reader::RunReader {
  public:
   RunReader(int file, Range range, size_t read_chunk_bytes)

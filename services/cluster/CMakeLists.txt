@@ -1,5 +1,5 @@
-# The logic of a cluster member, on which the API layer is built. Threads, the clock, the disk and
-# the network are injected, so that the simulator can run the same code.
+# The logic of a cluster member. The API layer is built on top of it. Threads, the clock, the disk
+# and the network are injected, so that the simulator can run the same code.
 #
 #   local_member.h   connects the parts below to the replication group
 #   membership/      member IDs, the current member list and membership changes

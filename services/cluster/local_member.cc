@@ -171,8 +171,8 @@ void LocalMember::ConnectToMembers(const paxos::ConfigurationHistory& configurat
 }
 
 void LocalMember::FetchSnapshot(const paxos::SnapshotFetch& request) {
-  // The snapshot must include the slot that added this member. An older snapshot does not list this
-  // member, so the member would conclude that it has been removed.
+  // The snapshot must include the slot that added this member. Otherwise, the member would be
+  // missing from the snapshot and would conclude that it has been removed.
   paxos::SnapshotFetch fetch = request;
   fetch.min_slot = std::max(request.min_slot, deps_.membership->join_slot());
   snapshot_receiver_.Fetch(fetch);

@@ -1,6 +1,6 @@
 // The cluster member that this process runs. It combines the replication group (services/group)
-// with membership changes, leases, maintenance and snapshot transfer, and implements the backend of
-// the etcd API.
+// with membership changes, leases, maintenance and snapshot transfer, and implements the Backend
+// interface that the etcd API uses.
 //
 // Threads, the clock, the disk and the network are injected, so that synod-node and the simulator
 // can run the same code.
@@ -72,7 +72,8 @@ class LocalMember final : public Backend, private group::Host {
   // Starts the workers and connects to the other members.
   void Start();
 
-  // Fails all pending and future client requests with kStopped, and cancels snapshot downloads.
+  // Makes all pending and future client requests fail with kStopped, and cancels snapshot
+  // downloads.
   void RejectClients();
 
   // Calls RejectClients() and stops the workers. If the workers are real threads rather than
@@ -80,7 +81,8 @@ class LocalMember final : public Backend, private group::Host {
   void Stop();
 
   // Transfers leadership if this member is the leader and a successor is available. Runs `done`
-  // afterward, no later than `deadline`.
+  // when the transfer ends, or at `deadline` at the latest. If there is no transfer, runs `done`
+  // immediately.
   void Resign(absl::Duration deadline, std::function<void()> done) {
     member_changes_.Resign(deadline, std::move(done));
   }

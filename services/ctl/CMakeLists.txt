@@ -38,8 +38,8 @@ synod_library(ctl
     synod::backup synod::grpc_credentials synod::membership synod::net synod::rocksdb_engine
     synod::storage synod::url absl::str_format CLI11::CLI11 nlohmann_json::nlohmann_json)
 target_compile_definitions(synod_ctl PRIVATE SYNOD_VERSION="${PROJECT_VERSION}")
-# Every command includes CLI11, which is header-only and slow to compile, so this library always
-# uses a unity build. The code is network-bound, so it is not worth optimizing.
+# Most files in commands/ include CLI11, which is header-only and slow to compile, so this library
+# always uses a unity build. Compiler optimization is off, because the code is network-bound.
 set_target_properties(synod_ctl PROPERTIES UNITY_BUILD ON)
 target_compile_options(synod_ctl PRIVATE -O0)
 synod_binary(synodctl SOURCES main.cc DEPS synod::ctl)

@@ -115,9 +115,9 @@ void AddHelpCommand(CLI::App& app, Action& action) {
   });
 }
 
-// The lock and watch commands take a child command to run after "--". For those two commands,
-// removes "--" and the child command from `words` and returns the child command. It must be hidden
-// from CLI11, because CLI11 would parse an argument such as "[a,b]" as a list.
+// The lock and watch commands take a child command to run after "--". For those two commands, this
+// function removes "--" and the child command from `words` and returns the child command. CLI11
+// must not see it, because CLI11 would parse an argument such as "[a,b]" as a list.
 std::vector<std::string> ExtractChildCommand(const CLI::App& app,
                                              absl::Span<const char* const>& words) {
   const auto separator = std::find(words.begin(), words.end(), absl::string_view("--"));

@@ -1,6 +1,6 @@
 # The replication pipeline. Threads, the clock, the disk and the network are injected, so the
-# simulator runs the same code as production. The thread-based workers that production uses are in
-# node/threads.h.
+# simulator runs the same code as production. In production, the workers run on threads (see
+# node/threads.h).
 #
 #   group.h     connects the stages of the pipeline
 #   pipeline/   the stages: inbox, driver, log writer, applier, catch-up sender and leader tasks

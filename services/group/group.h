@@ -7,8 +7,8 @@
 //                                           +--chosen--> applier --> completion pool --> clients
 //
 // Each arrow is a queue, and each stage has its own workers (threads in production; see
-// runtime/worker.h). The driver rejects excess load at the start of the pipeline, because later
-// stages cannot reject work.
+// runtime/worker.h). The driver is the stage that runs the consensus core. It rejects excess load
+// at the start of the pipeline, because later stages cannot reject work.
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_GROUP_H_
@@ -45,13 +45,13 @@ class Group final {
     NodeId self;
     Driver::Options driver;
     Applier::Options applier;
-    // First sequence number for command IDs. Must be greater than every sequence number that this
-    // node used before it restarted.
+    // First sequence number for command IDs. Pass a random value, so that the node does not reuse
+    // IDs after a restart.
     uint64_t first_sequence = 1;
     size_t completion_worker_count = 1;
     absl::Duration disk_full_retry_interval = absl::Seconds(1);  // See LogWriter.
     // Returns whether the state machine can decode a request. The group never proposes an
-    // undecodable request, because it would stop every replica once it was chosen.
+    // undecodable request, because every replica would halt when it tried to apply that request.
     bool (*is_decodable)(absl::string_view request) = kv::IsDecodable;
   };
 
@@ -109,8 +109,8 @@ class Group final {
   Applier& applier() { return applier_; }
   const Applier& applier() const { return applier_; }
 
-  // Returns how long the current log write or the current apply operation has been running,
-  // whichever is longer.
+  // Returns the elapsed time of the current log write or of the current apply operation, whichever
+  // is longer.
   absl::Duration stalled_for() const {
     return std::max(log_writer_.stalled_for(), applier_.stalled_for());
   }

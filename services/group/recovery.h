@@ -18,14 +18,14 @@ namespace synod::group {
 // configuration history as of that slot. `values` holds the log's values after `applied`, in
 // ascending order.
 //
-// Values up to LogState::chosen_hint, the highest slot that the log records as chosen, are
-// recovered as chosen. There are two exceptions, both caused by log corruption: a newer value for
-// the slot may have been lost, or this node may have voted in the slot again after losing its
-// chosen value. All other values are recovered as accepted. The engine may lag behind the log's
-// truncation point, in which case the replica waits for a snapshot.
+// LogState::chosen_hint is the highest slot that the log knows to be chosen. Values up to that slot
+// are recovered as chosen. Log corruption causes two exceptions: slots in which a newer value may
+// have been lost, and slots in which this node voted again after losing the chosen value. All other
+// values are recovered as accepted. The engine may lag behind the log's truncation point, in which
+// case the replica waits for a snapshot.
 //
-// This function cannot fail. `log` already describes any lost records, and a log that is too
-// damaged for the node to vote safely would have failed to open.
+// This function cannot fail. `log` already describes any lost records. If the damage had made
+// voting unsafe, opening the log would have failed.
 paxos::RecoveredState Recover(const storage::LogState& log, uint64_t incarnation, Slot applied,
                               paxos::ConfigurationHistory configurations,
                               std::vector<paxos::AcceptedValue> values);

@@ -1,5 +1,5 @@
-// The alarms that members have raised, and the requests that an active alarm blocks. The rules
-// follow etcd's applierV3Capped and applierV3Corrupt (etcdserver/apply).
+// Tracks the alarms that members have raised, and decides which requests are blocked by them. The
+// rules follow etcd's applierV3Capped and applierV3Corrupt (etcdserver/apply).
 //
 // Alarms are replicated state outside the key space. They have no revision and are excluded from
 // the store hash, but they are stored in the engine and are therefore part of every snapshot.
@@ -28,8 +28,8 @@ struct ActiveAlarms {
 class Alarms {
  public:
   // Maximum number of stored alarms. A limit is needed because a client can raise an alarm for any
-  // member ID. Alarms beyond the limit are ignored. One alarm of a type blocks the same requests as
-  // many alarms of that type.
+  // member ID. Alarms beyond the limit are ignored. A second alarm of the same type blocks nothing
+  // that the first one allows.
   static constexpr size_t kMaxAlarms = 1024;
 
   // Activate() returns the alarm if it is active after the call. Deactivate() returns the alarm if
@@ -56,8 +56,8 @@ class Alarms {
 // Returns an error if an active alarm blocks `request`, or kNone otherwise.
 //
 // NOSPACE rejects puts, lease grants, and transactions with a put in either branch at any depth
-// (etcd does not check nested transactions). Reads and requests that free space are allowed.
-// CORRUPT rejects all writes. Alarm requests and InitTokenKey are always allowed.
+// (etcd does not check nested transactions). It allows reads, as well as requests that free up
+// space. CORRUPT rejects all writes. Alarm requests and InitTokenKey requests are always allowed.
 Error CheckAlarms(ActiveAlarms active, const Request& request);
 
 }  // namespace synod::kv

@@ -26,7 +26,8 @@ std::string PasswordHashOf(const AuthChange& change) {
 absl::StatusOr<Result> CommandRunner::Run(absl::string_view command) {
   const absl::StatusOr<Command> decoded = DecodeCommand(command);
   if (!decoded.ok()) {
-    // Skipping the command would make this replica silently diverge from those that can decode it.
+    // If this replica skipped the command, it would silently diverge from the replicas that can
+    // decode the command.
     return absl::FailedPreconditionError(absl::StrCat(
         "cannot decode a command of ", command.size(), " bytes in slot ",
         state_.applied.next().value(), "; if a newer release wrote it, upgrade this member"));
@@ -119,7 +120,7 @@ absl::StatusOr<Result> CommandRunner::Handle(const TxnRequest& request) {
   return Finish(mutation, RunTxn(mutation, request, *path, budget), budget);
 }
 
-// `request.physical` is ignored here because it affects only when the response is sent. Compaction
+// `request.physical` is ignored here because it affects only the timing of the response. Compaction
 // rewrites no data, and history below the compaction revision becomes unreadable immediately.
 absl::StatusOr<Result> CommandRunner::Handle(const CompactRequest& request) {
   if (request.revision <= state_.compact_revision) return Reject(Error::kCompacted);
@@ -169,9 +170,9 @@ absl::StatusOr<Result> CommandRunner::Handle(const LeaseGrantRequest& request) {
 }
 
 absl::StatusOr<Result> CommandRunner::Handle(const LeaseRevokeRequest& request) {
-  const absl::StatusOr<bool> owns_leases = OwnsLeases(writes_, header_);
-  if (!owns_leases.ok()) return owns_leases.status();
-  if (!*owns_leases) return Reject(Error::kLeaderChanged);
+  const absl::StatusOr<bool> is_from_lease_leader = IsFromLeaseLeader(writes_, header_);
+  if (!is_from_lease_leader.ok()) return is_from_lease_leader.status();
+  if (!*is_from_lease_leader) return Reject(Error::kLeaderChanged);
   Mutation mutation(writes_, bounds());
   const auto revoke_response = RevokeLease(writes_, mutation, request);
   if (!revoke_response.ok()) return revoke_response.status();

@@ -47,7 +47,7 @@ class CommandRunner {
   // unchanged.
   absl::StatusOr<Result> Run(absl::string_view command);
 
-  // Returns the size of the key-value pairs in the last response, in bytes.
+  // Returns the total size, in bytes, of the key-value pairs in the most recent response.
   size_t response_bytes() const { return response_bytes_; }
 
  private:

@@ -30,7 +30,7 @@ struct ReadResult {
 };
 
 // A callback that returns true if the read has been canceled. The read then fails with kCancelled.
-// It is called on the reading thread every few hundred keys.
+// The callback runs on the reading thread every few hundred keys.
 using IsCancelled = absl::FunctionRef<bool()>;
 
 struct ReadLimits {
@@ -39,8 +39,8 @@ struct ReadLimits {
       std::numeric_limits<size_t>::max();  // A larger response fails with kResponseTooLarge.
 };
 
-// An immutable view of the store as of one call to StateMachine::Apply(). A view prevents the
-// engine from deleting obsolete files, so it should be held only for the duration of a request.
+// An immutable view of the store as it was after one call to StateMachine::Apply(). Hold a view
+// only for the duration of a request, because it prevents the engine from deleting obsolete files.
 class ReadView {
  public:
   virtual ~ReadView() = default;
@@ -80,7 +80,7 @@ class ReadView {
   virtual Error Walk(KeyValueVisitor visit, IsCancelled is_cancelled) const = 0;
 
   // Runs WalkChanges() (changes.h) up to revision(). History below compact_revision() may remain
-  // readable for a while. Returns kCompacted once it has been dropped.
+  // readable for a while. Once that history has been dropped, this method returns kCompacted.
   virtual ReadResult<ChangeCursor> Changes(const ChangeCursor& from,
                                            ChangeReader& reader) const = 0;
 
@@ -90,8 +90,8 @@ class ReadView {
   // Returns the users and roles.
   virtual const AuthStore& auth() const = 0;
   // Returns kNone if `principal` has the required access, or the authorization error otherwise.
-  // Assumes that authentication is enabled. The engine is read only to check the keys attached to
-  // leases. `is_cancelled` is called before each seek.
+  // Assumes that authentication is enabled. Reads from the engine only if it has to check the keys
+  // attached to a lease. `is_cancelled` is called before each seek.
   virtual Error Authorize(const Principal& principal, const RequiredAccess& access,
                           IsCancelled is_cancelled) const = 0;
 

@@ -111,9 +111,9 @@ class MvccStateMachine final : public StateMachine {
   }
 
  private:
-  // Applies as many slots as fit in one engine write and removes them from the front of `slots`.
-  // The batch is limited by the bytes written rather than by the size of the commands, because a
-  // small command can write a lot of data.
+  // Applies as many slots as possible in one engine batch, and removes them from the front of
+  // `slots`. The batch is limited by the bytes written rather than by the size of the commands,
+  // because a small command can write a lot of data.
   absl::Status ApplyBatch(absl::Span<const SlotCommands>& slots, ResponseFilter should_keep,
                           std::vector<Result>& results) {
     State state = state_;
@@ -153,8 +153,8 @@ class MvccStateMachine final : public StateMachine {
     return absl::OkStatus();
   }
 
-  // Commits `writes` and `state` to the engine. A view that is opened concurrently may show the
-  // state before or after the write, so the buckets of both states must be available.
+  // Commits `writes` and `state` to the engine. A view that is opened concurrently may show either
+  // the old or the new state, so the buckets of both states must be available.
   absl::Status Write(WriteSet& writes, State state) {
     ++state.batch_number;
     const bool buckets_changed = buckets_.has_changes();
@@ -180,9 +180,9 @@ class MvccStateMachine final : public StateMachine {
   }
 
   // Deletes the history below the compaction revision. The compaction must already be durable.
-  // Otherwise the node could restart from a state before the compaction, and reads and replayed
-  // transactions would need the dropped records. The changes made at the compaction revision are
-  // kept, because a watch may start there.
+  // Otherwise the node could restart from a state before the compaction. Reads and replayed
+  // transactions would then need the dropped records. The changes made at the compaction revision
+  // are kept, because a watch may start there.
   absl::Status DropHistory(Revision durable_compact_revision) {
     if (durable_compact_revision < 0) return absl::OkStatus();
     dropped_revision_->store(durable_compact_revision - 1);
@@ -193,8 +193,8 @@ class MvccStateMachine final : public StateMachine {
 
   storage::Engine& engine_;
   // Highest revision whose history may have been dropped. Must be raised before the records are
-  // dropped. After a restart it is unknown how much was dropped, so assume that everything below
-  // the compaction revision was dropped.
+  // dropped. A restarted node does not know how much was dropped, so it assumes that everything
+  // below the compaction revision was dropped.
   const std::shared_ptr<std::atomic<Revision>> dropped_revision_;
   const Options options_;
   Buckets buckets_;
@@ -215,7 +215,7 @@ class MvccStateMachine final : public StateMachine {
   mutable std::shared_ptr<const ReadView> view_ ABSL_GUARDED_BY(mutex_);  // null if stale
 };
 
-// Reads the format and state records. Writes them first if the engine is empty.
+// Reads the format record and the state record, or creates them if the engine is empty.
 absl::StatusOr<State> LoadState(storage::Engine* engine) {
   std::string format_bytes;
   std::string state_bytes;

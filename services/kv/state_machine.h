@@ -3,7 +3,7 @@
 // replica.
 //
 // Invariants:
-//   1. Each atomic engine write contains the effects of whole log slots and updates applied().
+//   1. Each atomic engine write covers whole log slots and includes the new value of applied().
 //   2. A view shows the state after such a write, never an intermediate state.
 //   3. Applying a slot at or below applied() is a no-op, so replay after a crash is safe.
 //
@@ -48,7 +48,7 @@ class StateMachine {
     // These options affect only performance.
     size_t cache_bytes = 16 << 20;   // capacity of the cache of recently written versions
     uint32_t max_bucket_keys = 512;  // maximum number of keys per bucket (buckets.h)
-    // Values larger than this many bytes are stored in separate records, so that they are written
+    // A value that exceeds this size in bytes is stored in a separate record, so that it is written
     // only once and never copied to the history.
     size_t large_value_threshold = 4096;
 
@@ -93,13 +93,13 @@ class StateMachine {
 
   virtual std::shared_ptr<const ReadView> View() const = 0;
 
-  // Returns the error that `request` would get if it were applied now, considering only active
-  // alarms and missing credentials (kUserEmpty). Otherwise returns kNone. This check is cheap, and
-  // lets the caller reject such writes before they are added to the log.
+  // Returns an error if an active alarm blocks `request` or if credentials are missing
+  // (kUserEmpty). Otherwise returns kNone. This check is cheap, and lets the caller reject such
+  // writes before they are added to the log.
   virtual Error Precheck(const Request& request, const CommandHeader& header) const = 0;
 
   // Returns the last applied slot that would survive a crash. Also drops the history below the
-  // durable compaction revision. Call periodically from the apply thread.
+  // compaction revision that is stored on disk. Call periodically from the apply thread.
   virtual absl::StatusOr<Slot> DurableAppliedSlot() = 0;
 
   // Garbage-collects one batch of the data that compaction has made unreachable. Returns true if

@@ -13,7 +13,8 @@ namespace {
 constexpr size_t kImportBatchBytes = 4 << 20;
 constexpr size_t kRecordOverheadBytes = 128;  // per record, in addition to its key and value
 
-// Imported leases have distinct lease IDs, so they can all use the same grant ID (leases.h).
+// A grant ID distinguishes successive leases that have the same lease ID (see leases.h). Imported
+// leases have distinct lease IDs, so they can share one grant ID.
 constexpr int64_t kImportedGrantId = 1;
 
 }  // namespace

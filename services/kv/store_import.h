@@ -1,6 +1,6 @@
 // Builds a store in an empty engine, for example when restoring a backup. It imports the leases,
-// the users and roles, and the newest version of each key with its original revisions. Older
-// versions are discarded, so the store starts as if it had just been compacted.
+// the users and roles, and the newest version of each key. Keys retain their create and mod
+// revisions. Older versions are discarded, so the store starts as if it had just been compacted.
 //
 // Errors come from the engine unless noted otherwise. Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_STORE_IMPORT_H_

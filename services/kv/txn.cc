@@ -8,7 +8,7 @@
 namespace synod::kv {
 namespace {
 
-// Yields the branch that was chosen for each nested transaction, in the order of a TxnPath.
+// Iterates over a TxnPath, which records the branch chosen for each nested transaction.
 class BranchCursor {
  public:
   explicit BranchCursor(const TxnPath& path) : next_(path.begin()) {}
@@ -61,9 +61,9 @@ class TxnChecker {
     return Error::kNone;
   }
 
-  // etcd checks a put only against the state before the transaction. Validate() allows an
-  // open-ended delete to precede a put of a key in its range. If that put sets ignore_value or
-  // ignore_lease, the etcd server panics. Synod returns kKeyNotFound instead.
+  // etcd checks a put only against the state before the transaction. However, Validate() lets a
+  // transaction delete an open-ended range and then put a key in that range. If that put sets
+  // ignore_value or ignore_lease, the etcd server panics. Synod returns kKeyNotFound instead.
   absl::StatusOr<Error> operator()(const PutRequest& request) {
     absl::StatusOr<Error> error = CheckPut(versions_, request);
     if (!error.ok() || *error != Error::kNone) return error;

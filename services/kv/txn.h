@@ -17,13 +17,14 @@
 
 namespace synod::kv {
 
-// Checks that the lease of a put exists, and that the key exists if `ignore_value` or
-// `ignore_lease` is set.
+// Checks that the requested lease exists. If `ignore_value` or `ignore_lease` is set, also checks
+// that the key exists.
 absl::StatusOr<Error> CheckPut(const Versions& versions, const PutRequest& request);
 
-// A TxnPath records whether the comparisons succeeded for a transaction and for each nested
-// transaction that will run, in preorder. ChooseBranches() evaluates all comparisons against the
-// state before the outermost transaction. Its result is invalid if `budget` is exceeded.
+// A TxnPath has one entry for the outermost transaction and one for each nested transaction that
+// will run, in preorder. An entry is true if that transaction's comparisons succeeded.
+// ChooseBranches() evaluates all comparisons against the state before any writes. Its result is
+// invalid if `budget` is exceeded.
 using TxnPath = std::vector<bool>;
 absl::StatusOr<TxnPath> ChooseBranches(const Versions& versions, const TxnRequest& request,
                                        RequestBudget& budget);

@@ -44,7 +44,7 @@ RunningCluster ToRunningCluster(const cluster::JoinResult& result) {
 // Result of querying every member once.
 struct DiscoveryRound {
   std::optional<cluster::JoinResult> newest_result;
-  std::set<std::string> cluster_uuids;  // UUIDs of the clusters that list this node.
+  std::set<std::string> cluster_uuids;  // Clusters that have this node as a member.
   bool member_not_found = false;        // At least one member returned NotFound.
   absl::Status last_error = absl::UnavailableError("--initial-cluster lists no other member");
 };

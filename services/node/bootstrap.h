@@ -38,8 +38,8 @@ struct RunningCluster {
 
 // Callbacks used to query the members of a running cluster.
 struct JoinCallbacks {
-  // Asks the member at `url` to look up the member whose peer URLs are `peer_urls`, like
-  // peers::RequestJoin(). Must be thread-safe.
+  // Asks the node at `url` which member has the given `peer_urls`. See peers::RequestJoin(). Must
+  // be thread-safe.
   std::function<absl::StatusOr<cluster::JoinResult>(const Url& url,
                                                     const std::vector<std::string>& peer_urls)>
       request_join;
@@ -50,9 +50,9 @@ struct JoinCallbacks {
   std::function<bool()> stop_requested;
 };
 
-// Returns callbacks that use the network. They keep retrying until 20 seconds after this call,
-// because the other members may still be starting. `clock` must outlive the callbacks. `tls` is
-// used for https URLs and may be null.
+// Returns callbacks that use the network. They keep retrying for up to 20 seconds from now, because
+// the other members may still be starting. `clock` must outlive the callbacks. `tls` is used for
+// https URLs and may be null.
 JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> stop_requested,
                                    std::shared_ptr<TlsContext> tls);
 
@@ -62,7 +62,7 @@ JoinCallbacks NetworkJoinCallbacks(const Clock* clock, std::function<bool()> sto
 // no member responds before the retries are exhausted, and Cancelled on shutdown.
 //
 // If `expected_uuid` is not nil, responses from other clusters are ignored. If it is nil and the
-// responses come from different clusters, returns FailedPrecondition.
+// responses come from more than one cluster, returns FailedPrecondition.
 absl::StatusOr<RunningCluster> DiscoverCluster(const NodeOptions& options,
                                                const JoinCallbacks& callbacks,
                                                ClusterUuid expected_uuid = {});

@@ -16,9 +16,7 @@ namespace synod::node {
 //   is healthy if it has a leader and can serve a linearizable read within one second. With
 //   ?serializable=true, it only has to serve a local read.
 // - /livez checks that the node can serve a local read. Restart the node if this check fails.
-// - /readyz checks that the node can serve a linearizable read, as /health does. Do not route
-// clients
-//   to the node if this check fails.
+// - /readyz checks that the node can serve a linearizable read. If not, route clients elsewhere.
 std::map<std::string, HttpHandler> NodeEndpoints(Node* node);
 
 }  // namespace synod::node

@@ -91,7 +91,7 @@ void ExitOnFatalError(absl::string_view operation, const absl::Status& reason) {
 }
 
 // The signal used to tell the main thread that this member was removed from the cluster. Unlike
-// SIGTERM, this signal stays blocked, so it cannot kill a process that is already shutting down.
+// SIGTERM, this signal stays blocked during shutdown, so it cannot terminate the process early.
 const int kRemovedSignal = SIGRTMIN;
 
 sigset_t MakeSignalSet(std::initializer_list<int> signal_numbers) {
@@ -172,8 +172,8 @@ api::ClientServerOptions MakeClientServerOptions(const NodeOptions& options) {
   client_options.quorum_contact_timeout = 3 * options.election_timeout;
   client_options.leaderless_timeout = options.election_timeout;
   client_options.stall_timeout = client_options.quorum_contact_timeout;
-  // A backup requires free disk space of twice --disk-reserve-bytes, so that it cannot trigger the
-  // NOSPACE alarm.
+  // A backup must not trigger the NOSPACE alarm, so it requires twice as much free disk space as
+  // --disk-reserve-bytes.
   client_options.backups = {options.data_dir,
                             2 * static_cast<uint64_t>(options.disk_reserve_bytes)};
   client_options.serving_threads =

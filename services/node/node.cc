@@ -17,16 +17,16 @@ namespace {
 // How long a client request waits for a leader, as a multiple of the election timeout.
 constexpr int kNoLeaderTimeoutFactor = 3;
 
-// Interval between disk space checks. It is short because a fast disk can write tens of MiB even in
-// this time.
+// Interval between disk space checks. It must be short because a fast disk can write tens of MiB
+// between two checks.
 constexpr absl::Duration kMaintenanceInterval = absl::Milliseconds(250);
 
 int CpuCoreCount() {
   return std::max(1, static_cast<int>(std::thread::hardware_concurrency()));
 }
 
-// Fetches the member list from the running cluster. This is needed when a member still has its log
-// but has no database, which normally stores the member list.
+// Fetches the member list from the running cluster. The list is normally stored in the database, so
+// this is needed only if the member has its log but no database.
 absl::StatusOr<RunningCluster> RediscoverCluster(const NodeOptions& options,
                                                  const JoinCallbacks& callbacks,
                                                  const NodeIdentity& identity, ClusterUuid uuid) {
@@ -77,9 +77,9 @@ cluster::MembershipTracker::Options MakeMembershipOptions(const NodeIdentity& id
   return options;
 }
 
-absl::Status WipedError(const std::string& data_dir, NodeId self) {
+absl::Status DataDirWipedError(const std::string& data_dir, NodeId self) {
   return absl::FailedPreconditionError(absl::StrCat(
-      "this member's log is not the one that the other members know: --data-dir ", data_dir,
+      "the other members remember a different log for this member: --data-dir ", data_dir,
       " was wiped or replaced, so its Paxos state is lost. If this node is still a member, remove "
       "it "
       "(synodctl member remove ",
@@ -94,14 +94,17 @@ absl::Status DuplicateClusterError(NodeId self, NodeId peer, ClusterUuid existin
       "this node started with an empty data directory to bootstrap a new cluster, but member ",
       HexId(peer), " of the existing cluster ", existing_uuid.ToString(),
       " still lists it as a member. To rejoin, run 'synodctl member remove ", HexId(self),
-      "' and 'synodctl member add' there, empty the data directory, and start this node with "
+      "' and 'synodctl member add' in that cluster, empty the data directory, and start this node "
+      "with "
       "--initial-cluster-state=existing"));
 }
 
 cluster::MembershipTracker::Callbacks MakeStopCallbacks(const std::string& data_dir, NodeId self,
                                                         Logger* logger,
                                                         const Node::Callbacks& callbacks) {
-  const auto on_wiped = [=] { callbacks.fatal("joining the cluster", WipedError(data_dir, self)); };
+  const auto on_wiped = [=] {
+    callbacks.fatal("joining the cluster", DataDirWipedError(data_dir, self));
+  };
   const auto on_duplicate_cluster = [=](NodeId peer, ClusterUuid existing_uuid) {
     const absl::Status error = DuplicateClusterError(self, peer, existing_uuid);
     const absl::Status marker_status =
@@ -125,8 +128,8 @@ absl::StatusOr<std::unique_ptr<Node>> Node::Start(const NodeOptions& options, Lo
     if (!tls_context.ok()) return tls_context.status();
     client_tls = *std::move(tls_context);
   }
-  // The join timeout starts when the callbacks are created. Create them anew for each use, because
-  // opening the data directory in between may take minutes.
+  // The timeout for joining the cluster starts when the callbacks are created. Create new callbacks
+  // for each use, because opening the data directory may take minutes.
   const auto make_join_callbacks = [&] {
     return NetworkJoinCallbacks(clock, callbacks.stop_requested, client_tls);
   };

@@ -62,7 +62,7 @@ class Node {
   // Refreshes the metrics that are computed on demand, and returns all metrics.
   std::vector<prometheus::MetricFamily> metrics();
 
-  // Returns the observer that the client server uses to record call metrics.
+  // Returns the observer that api::ClientServer uses to record RPC metrics.
   api::CallObserver* call_observer() { return &metrics_.calls; }
 
  private:

@@ -232,7 +232,8 @@ absl::Status ValidateNumericOptions(NodeOptions& options) {
   if (options.disk_reserve_bytes < 0) {
     return FlagError("disk-reserve-bytes", "must not be negative");
   }
-  // The limit must allow for two log segments, because truncation removes only whole segments.
+  // The limit must be at least the size of two log segments, because truncation removes only whole
+  // segments.
   constexpr int64_t kMinLogBytes = 128 << 20;
   if (options.max_log_bytes < kMinLogBytes) {
     return FlagError("max-log-bytes", absl::StrCat("must be at least ", kMinLogBytes));

@@ -32,7 +32,7 @@ struct NodeOptions {
   TlsFiles client_tls;            // Used for client and metrics URLs with the https scheme.
   bool client_cert_auth = false;  // Authenticate users by their client certificates.
   TlsFiles peer_tls;              // Used for both incoming and outgoing peer connections.
-  bool may_dial_tls = false;      // Whether outgoing peer connections may use TLS (peer_tls).
+  bool may_dial_tls = false;      // Whether this node may use TLS to connect to peers.
 
   std::vector<ClusterMember> initial_cluster;  // Includes this node.
   std::string initial_cluster_token = kDefaultClusterToken;
@@ -44,8 +44,8 @@ struct NodeOptions {
   // timeout is randomized between two-thirds of this value and the full value.
   absl::Duration election_timeout = absl::Seconds(1);
 
-  // Maximum number of slots (log entries) applied between two flushes of the storage engine.
-  // Flushing allows the log to be truncated and limits how much of it is replayed after a restart.
+  // Maximum number of slots (log entries) applied between two flushes of the storage engine. A
+  // flush allows the log to be truncated and shortens the log replay after a restart.
   int64_t snapshot_count = 100'000;
 
   // Database size at which the member raises the NOSPACE alarm. Zero means no limit. (etcd's
@@ -53,12 +53,12 @@ struct NodeOptions {
   int64_t quota_backend_bytes = 0;
 
   // The member also raises NOSPACE when free space in the data directory falls below this size.
-  // Zero disables the check. The default leaves room for two log segments, one storage engine flush
-  // and the resulting compactions, and the data written between two free space checks.
+  // Zero disables the check. The default leaves room for two log segments and for one storage
+  // engine flush with its compactions. It also covers the data written before the next check.
   int64_t disk_reserve_bytes = 512 << 20;
 
-  // A log that exceeds this size is truncated to half this size, even if an unavailable member
-  // still needs the truncated slots. That member then catches up from a snapshot.
+  // When the log exceeds this limit, it is truncated to half the limit, even if an unavailable
+  // member still needs the truncated slots. That member then catches up from a snapshot.
   int64_t max_log_bytes = 1 << 30;
 
   // Interval between corruption checks (cluster/maintenance/corruption_checker.h). Zero disables
@@ -94,8 +94,8 @@ struct ParsedOptions {
 };
 
 // Parses the flags, the environment (SYNOD_NODE_...) and the configuration file. Returns
-// InvalidArgument, with a one-line actionable message, for unknown, malformed or conflicting
-// options. It also rejects etcd flags that Synod does not support.
+// InvalidArgument for unknown, malformed or conflicting options, and for etcd flags that Synod does
+// not support. The error message is one line and says how to fix the problem.
 absl::StatusOr<ParsedOptions> ParseNodeOptions(
     int argc, const char* const* argv, const std::map<std::string, std::string>& environment);
 

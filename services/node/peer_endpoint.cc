@@ -14,7 +14,8 @@ absl::Status NotServingError() {
   return absl::UnavailableError("this node is starting or stopping");
 }
 
-// Sets the transport callbacks that do not depend on the member and can run before it starts.
+// Sets the transport callbacks that do not need the LocalMember. They can run before the member has
+// started.
 void SetHandshakeHandlers(peers::PeerTransportOptions& transport, const PeerEndpoint::Deps& deps) {
   using cluster::MembershipTracker;
   MembershipTracker* const membership = deps.membership;

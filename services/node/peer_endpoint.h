@@ -1,7 +1,7 @@
 // The peer port of a node. It owns the transport, passes incoming messages and requests to the
 // local member, and serves snapshots of the member's state.
 //
-// The transport starts before the member, because the member's consensus core runs on the
+// The transport starts before the member does, because the member's consensus core runs on the
 // transport's event loop. Until Serve() is called, the endpoint accepts connections but drops
 // messages and rejects requests.
 //
@@ -47,7 +47,7 @@ class PeerEndpoint {
   // Starts passing messages and requests to `member`, which must outlive the endpoint.
   void Serve(cluster::LocalMember* member) { member_.store(member); }
 
-  // Cancels all in-progress calls that hash a store or forward a membership change. Paxos messages
+  // Cancels all hash requests and forwarded membership changes that are in progress. Paxos messages
   // are still delivered.
   void CancelCalls();
 

@@ -26,9 +26,10 @@ class ThreadWorker final : public group::Worker {
   // If a wakeup is already pending, this method costs only one atomic exchange.
   void Wake() override {
     if (woken_.exchange(true)) return;
-    // The empty critical section prevents a lost wakeup. After it, the worker is either waiting on
-    // the condition variable or certain to see `woken_`. Notify without holding the mutex, because
-    // the worker often preempts this thread and would then immediately block on the mutex.
+    // The empty critical section prevents a lost wakeup. Once this thread has acquired the mutex,
+    // the worker is either waiting on the condition variable or certain to see `woken_`. Notify
+    // without holding the mutex, because the worker often preempts this thread and would then
+    // immediately block on the mutex.
     { const std::lock_guard lock(mutex_); }
     wake_condition_.notify_one();
   }
@@ -84,8 +85,8 @@ class LoopWorker final : public group::Worker, private EventLoop::Handler {
     if (woken_.exchange(true)) return;
     absl::MutexLock lock(&mutex_);
     if (stopped_) return;
-    // On the loop thread, schedule the worker directly. The exception is a worker that wakes
-    // itself. Its next iteration is posted, so that the loop polls its sockets first.
+    // On the loop thread, schedule the worker directly. If the worker is waking itself, however,
+    // use Post(), so that the loop polls its sockets before the worker runs again.
     if (loop_->IsInLoopThread() && !running_) return loop_->ScheduleFlush(this);
     loop_->Post([this] { loop_->ScheduleFlush(this); });
   }

@@ -8,8 +8,8 @@
 namespace synod::paxos {
 namespace {
 
-// Maximum number of entries in Promise::withheld, the slot ranges whose votes a promise omits. The
-// limit keeps that list small compared with the accepted values in the same message.
+// Promise::withheld lists the slot ranges whose votes are omitted from a promise. This limit keeps
+// the list small compared with the accepted values in the same message.
 constexpr size_t kMaxWithheldRanges = 1024;
 
 std::vector<WithheldVotes> ToWithheldRanges(const std::map<Slot, Ballot>& slots) {
@@ -20,8 +20,8 @@ std::vector<WithheldVotes> ToWithheldRanges(const std::map<Slot, Ballot>& slots)
     } else if (ranges.size() < kMaxWithheldRanges) {
       ranges.push_back({slot, slot, bound});
     } else {
-      // There are too many ranges, so extend the last one. It is always safe to declare more votes
-      // as withheld than actually are.
+      // There are too many ranges, so extend the last one. It is always safe to overstate which
+      // votes are withheld.
       ranges.back().last = slot;
       ranges.back().bound = std::max(ranges.back().bound, bound);
     }
@@ -50,7 +50,7 @@ void Acceptor::SetLostVotes(std::vector<UnknownVote> lost_votes, Ballot lost_thr
 Acceptor::PrepareResult Acceptor::OnPrepare(const Prepare& prepare, Slot chosen_through,
                                             const std::map<Slot, Value>& known_chosen,
                                             size_t max_bytes) {
-  if (prepare.ballot < promised_) return {Reject{prepare.ballot, promised_}, std::nullopt};
+  if (prepare.ballot < promised_) return {BallotRejected{prepare.ballot, promised_}, std::nullopt};
   std::optional<PromiseRecord> record;
   if (prepare.ballot > promised_) {
     promised_ = prepare.ballot;
@@ -92,7 +92,7 @@ std::optional<Acceptor::AcceptResult> Acceptor::OnAccept(const Accept& accept,
                                                          Slot chosen_through) {
   // Accept the proposal unless a higher ballot was promised (P1a in Paxos Made Simple).
   if (accept.ballot < promised_) {
-    return AcceptResult{Reject{accept.ballot, promised_}, std::nullopt};
+    return AcceptResult{BallotRejected{accept.ballot, promised_}, std::nullopt};
   }
   if (accept.slot <= chosen_through || accept.slot - chosen_through > max_slots_ahead_) {
     return std::nullopt;

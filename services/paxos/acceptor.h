@@ -1,16 +1,16 @@
 // The Paxos acceptor, which makes promises and casts votes (Paxos Made Simple, section 2.2). To
-// vote is to accept a proposal. The chosen watermark, `chosen_through`, is the slot through which
-// this node knows all chosen values.
+// vote is to accept a proposal. The chosen watermark, `chosen_through`, is the highest slot N such
+// that this node knows the chosen value of every slot up to N.
 //
 // Invariants:
 //   1. promised() never decreases, even across restarts, provided that the caller makes each
 //      returned record durable before sending the accompanying reply. No proposal below the
-//      promised ballot is accepted (P1a).
+//      promised ballot is accepted (P1a in the paper).
 //   2. For every slot above the chosen watermark, the acceptor keeps the accepted value with the
 //      highest ballot. At or below the watermark, the chosen value is known and the acceptor never
 //      votes again.
-//   3. If votes were lost to log corruption, every promise says so until a later vote or the chosen
-//      value supersedes them (see UnknownVote and Promise::lost_through).
+//   3. If votes were lost to log corruption, every promise reports the loss until a later vote or
+//   the chosen value supersedes the lost votes (see UnknownVote and Promise::lost_through).
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_ACCEPTOR_H_
@@ -43,26 +43,27 @@ class Acceptor {
   // The reply, and the record that must be durable before the reply is sent. There is no record for
   // a duplicate or rejected request.
   struct PrepareResult {
-    std::variant<Promise, Reject> reply;
+    std::variant<Promise, BallotRejected> reply;
     std::optional<PromiseRecord> record;
   };
-  // Handles a Prepare. The accepted values in the promise are limited to roughly `max_bytes`, but
-  // at least one is included if there are any. `known_chosen` holds the chosen values that the
+  // Handles a Prepare. The promise includes up to roughly `max_bytes` of accepted values. The first
+  // value is included regardless of its size. `known_chosen` holds the chosen values that the
   // learner has buffered because an earlier slot is missing. If this acceptor has not voted in one
   // of those slots, the promise lists the slot in Promise::withheld.
   PrepareResult OnPrepare(const Prepare& prepare, Slot chosen_through,
                           const std::map<Slot, Value>& known_chosen, size_t max_bytes);
 
   struct AcceptResult {
-    std::variant<Accepted, Reject> reply;
+    std::variant<Accepted, BallotRejected> reply;
     std::optional<AcceptedRecord> record;
   };
   // Handles an Accept. Returns nullopt if the ballot is acceptable but the slot is already chosen
-  // or is more than `max_slots_ahead` past the watermark. No reply is sent in that case, which is
-  // always safe.
+  // or is more than `max_slots_ahead` past the watermark. No reply is sent in that case. Ignoring a
+  // message is always safe in Paxos.
   std::optional<AcceptResult> OnAccept(const Accept& accept, Slot chosen_through);
 
-  // Discards the state of all slots through `chosen_through`, whose chosen values must be known.
+  // Discards the state of all slots up to and including `chosen_through`. Their chosen values must
+  // be known.
   void DiscardThrough(Slot chosen_through);
 
   // Returns the vote in `slot`, or null if there is none or it has been discarded.
@@ -72,8 +73,8 @@ class Acceptor {
   // the log is corrupt.
   bool IsVoteUnreliable(Slot slot) const;
 
-  // If votes in unknown slots were lost to log corruption, returns the highest ballot that those
-  // votes may have had. Otherwise, returns Ballot().
+  // Log corruption can destroy votes without revealing which slots they were in. Returns the
+  // highest ballot that such a vote may have had, or Ballot() if there is no such loss.
   Ballot lost_through() const { return lost_through_; }
   void MarkRepaired() { lost_through_ = Ballot(); }
 

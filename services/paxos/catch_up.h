@@ -23,7 +23,7 @@ class CatchUp {
   // Sets the peers that may be queried.
   void SetPeers(std::vector<NodeId> peers) { peers_ = std::move(peers); }
 
-  // Records that `peer` knows the chosen values of all slots through `chosen_through`.
+  // Records that `peer` knows the chosen value of every slot up to `chosen_through`.
   void ObservePeer(NodeId peer, Slot chosen_through);
 
   // Returns the peer to query for the slots above `chosen_through`, or nullopt if no request is due

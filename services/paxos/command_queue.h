@@ -20,8 +20,9 @@ class CommandQueue {
   // Appends `command`. Returns false if the queue would exceed its size limit.
   bool Push(Command command);
 
-  // Removes and returns the first command, plus subsequent commands of the same kind that fit in
-  // `max_bytes`. A configuration change is never batched. Precondition: !empty().
+  // Removes and returns a batch that starts with the first command. Subsequent commands of the same
+  // kind are added as long as the batch fits in `max_bytes`. A configuration change is never
+  // batched. Precondition: !empty().
   std::vector<Command> Take(size_t max_bytes);
 
   // Drops all commands that did not originate at `origin`. A leader that steps down uses this to

@@ -1,6 +1,6 @@
-// Cluster membership and reconfiguration. The configuration chosen in slot i takes effect at slot i
-// + α, where α is ReplicaOptions::window (Paxos Made Simple, section 3; Lampson 1996, section 5). A
-// configuration "governs" a slot if its voters decide the value of that slot.
+// Cluster membership and reconfiguration. A configuration takes effect α slots after the slot in
+// which it is chosen, where α is ReplicaOptions::window (Paxos Made Simple, section 3; Lampson
+// 1996, section 5). A configuration "governs" a slot if its voters decide the value of that slot.
 #ifndef SYNOD_SERVICES_PAXOS_CONFIGURATION_H_
 #define SYNOD_SERVICES_PAXOS_CONFIGURATION_H_
 
@@ -89,8 +89,8 @@ class Tally {
 };
 
 // The recent configurations, oldest first. The history holds every configuration that can still
-// govern an unchosen slot, and the one configuration before those. It is part of the replicated
-// state, so all replicas that have processed the same slots have the same history.
+// govern an unchosen slot, plus the configuration that precedes them. The history is part of the
+// replicated state, so all replicas that have processed the same slots have the same history.
 //
 // Not thread-safe. Copies are independent.
 class ConfigurationHistory {
@@ -112,8 +112,8 @@ class ConfigurationHistory {
   // This method and the lookups below require !empty().
   const Epoch& latest() const { return epochs_.back(); }
 
-  // Returns the configuration that governs `slot`. Preconditions: all slots through slot - α are
-  // chosen and have been passed to Choose(), and `slot` itself has not been passed to Choose().
+  // Returns the configuration that governs `slot`. Precondition: Choose() has been called for every
+  // slot up to `slot - α`, but not yet for `slot` itself.
   const Configuration& At(Slot slot) const;
 
   // Returns true if `tally` includes a quorum of every configuration that may govern a slot above

@@ -2,8 +2,7 @@
 //
 // Safety does not depend on this class. A single leader (the "distinguished proposer") is needed
 // only for progress (Paxos Made Simple, section 2.4). Rules:
-//   1. A candidate sends Prepare only after a quorum has granted its pre-vote, so it cannot disrupt
-//      nodes that are in contact with a live leader.
+//   1. A candidate must win a pre-vote before sending Prepare, so it cannot disrupt a live leader.
 //   2. Each attempt uses a new random timeout from a seeded generator, so that dueling proposers do
 //      not livelock.
 //
@@ -32,8 +31,8 @@ class Election {
   Role role() const { return role_; }
   // Returns the current leader's ballot, or Ballot() if no leader is known.
   Ballot leader_ballot() const { return leader_ballot_; }
-  // Returns the number of ticks since the last contact with the leader, or with a candidate whose
-  // ballot this node promised.
+  // Returns the number of ticks since this node last heard from the leader or promised a
+  // candidate's ballot.
   int ticks_since_contact() const { return ticks_since_contact_; }
 
   // Returns true if this node is the leader or had recent contact with the leader. Pre-votes are

@@ -21,16 +21,16 @@ std::vector<NodeId> Incarnations::UnacknowledgedVoters(
 Greeting Incarnations::MakeGreeting(NodeId peer, bool response_wanted) const {
   Greeting greeting{incarnation_, may_vote_, 0, response_wanted};
   const auto entry = incarnations_.find(peer);
-  if (entry != incarnations_.end()) greeting.your_incarnation = entry->second;
+  if (entry != incarnations_.end()) greeting.receiver_incarnation = entry->second;
   return greeting;
 }
 
 std::optional<PeerIncarnationsRecord> Incarnations::OnGreeting(NodeId from,
                                                                const Greeting& greeting) {
   if (may_vote_) return std::nullopt;
-  if (greeting.your_incarnation == incarnation_) {
+  if (greeting.receiver_incarnation == incarnation_) {
     acknowledged_by_.insert(from);
-  } else if (greeting.your_incarnation != 0) {
+  } else if (greeting.receiver_incarnation != 0) {
     wiped_ = true;
     return std::nullopt;
   }

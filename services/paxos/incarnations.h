@@ -4,28 +4,29 @@
 // requires stable storage (Paxos Made Simple, section 2.5).
 //
 // Every log has an incarnation, a random number generated when the log is created. A node with a
-// new log may not vote at first. It gains that right permanently under either of two rules:
+// new log does not yet have the right to vote. It gains that right permanently under either of two
+// rules:
 //   1. During cluster bootstrap, every other voter of the initial configuration acknowledges this
 //      log's incarnation.
 //   2. The node learns a configuration that lists it as a voter with this incarnation. This happens
 //      when a non-voting member is promoted, or when the cluster's first leader records all
 //      incarnations (see ConfigurationWithIncarnations()).
 //
-// Each node stores the first incarnation that it receives from each voter, even if the node itself
-// may not vote yet. It persists the incarnation before acknowledging it (PeerIncarnationsRecord)
-// and never accepts a different one for that voter.
+// Each node stores the first incarnation that it receives from each voter, even before the node
+// itself is allowed to vote. It persists the incarnation before acknowledging it
+// (PeerIncarnationsRecord) and never accepts a different one for that voter.
 //
 // Why rule 1 is safe: suppose that this node was allowed to vote with an earlier log. If it gained
 // that right under rule 1, every other voter has stored the earlier incarnation. If it gained the
-// right under rule 2, a leader recorded the earlier incarnation in a configuration, and the quorum
-// that chose that configuration has stored it. In both cases, some voter rejects the new
-// incarnation. (If all of those voters were wiped as well, the replacement would go undetected, but
-// no protocol can survive that without data loss.)
+// right under rule 2, a leader recorded the earlier incarnation in a configuration, and a quorum
+// has stored that configuration. In both cases, some voter rejects the new incarnation. (If all of
+// those voters were wiped as well, the replacement would go undetected, but no protocol can survive
+// that without data loss.)
 //
-// Why rule 2 is safe: a leader records incarnations only if it may vote and knows the incarnation
-// of every log. If this node had voted with an earlier log, the leader would have stored and
-// recorded the earlier incarnation. Promoting a non-voting member is safe because such a member has
-// never voted.
+// Why rule 2 is safe: a leader records incarnations only if it is allowed to vote and knows the
+// incarnation of every log. If this node had voted with an earlier log, the leader would have
+// stored and recorded the earlier incarnation. Promoting a non-voting member is safe because such a
+// member has never voted.
 //
 // Limitation: if a node's disk is replaced after its peers have stored its incarnation, the node is
 // rejected even if bootstrap has not finished. No data exists at that point, so the cluster can be
@@ -68,7 +69,7 @@ class Incarnations {
   uint64_t local_incarnation() const { return incarnation_; }
 
   // Returns the voters that have not yet acknowledged this log's incarnation. The result is empty
-  // if this node may already vote or if rule 1 above does not apply.
+  // if this node is already allowed to vote or if rule 1 above does not apply.
   std::vector<NodeId> UnacknowledgedVoters(const ConfigurationHistory& configurations) const;
 
   Greeting MakeGreeting(NodeId peer, bool response_wanted) const;
@@ -77,8 +78,8 @@ class Incarnations {
   std::optional<PeerIncarnationsRecord> OnGreeting(NodeId from, const Greeting& greeting);
 
   // Returns the initial configuration with the incarnations of all members filled in. The leader
-  // proposes this configuration so that a node that missed some Greeting messages can still gain
-  // the right to vote. Returns nullopt if the incarnations are already recorded or if any of them
+  // proposes this configuration so that nodes can gain the right to vote even if they missed some
+  // Greeting messages. Returns nullopt if the incarnations are already recorded or if any of them
   // is unknown.
   std::optional<Configuration> ConfigurationWithIncarnations(
       const ConfigurationHistory& configurations) const;

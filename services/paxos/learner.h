@@ -1,7 +1,6 @@
 // The Paxos learner, which tracks chosen values and delivers them in slot order without gaps.
 //
-// Invariant: chosen_through() never decreases, and the value of each slot through chosen_through()
-// is delivered only once.
+// Invariant: chosen_through() never decreases, and no slot is delivered more than once.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_LEARNER_H_
@@ -27,19 +26,19 @@ class Learner {
   // buffered values. It relies on the proposer's limit on in-flight slots.
   void Choose(Slot slot, Value value);
 
-  // Handles an announcement by the leader of `ballot` that all slots through `watermark` are
-  // chosen. A value that this node accepted at exactly that ballot is then the chosen value. This
+  // Called when the leader of `ballot` announces that all slots up to `watermark` are chosen. If
+  // this node accepted a value for such a slot at exactly that ballot, it is the chosen value. This
   // holds because a leader proposes only one value per slot at its ballot, and must repropose any
   // value that was chosen at a lower ballot (Paxos Made Simple, section 2.2, P2b). A value accepted
-  // at another ballot may not be the chosen one, so the value of that slot must be fetched from a
+  // at another ballot might differ from the chosen one, so that slot's value must be fetched from a
   // peer (see catch_up.h).
   void OnWatermark(Slot watermark, const Ballot& ballot, const Acceptor& acceptor);
 
   // Returns the newly chosen values, which are contiguous with those returned earlier.
   std::vector<ChosenValue> TakeChosen();
 
-  // Advances chosen_through() to `slot` after a snapshot has been installed. Values through `slot`
-  // are no longer delivered. Does nothing if `slot` is at or below chosen_through().
+  // Advances chosen_through() to `slot` after a snapshot has been installed. Values at or below
+  // `slot` are no longer delivered. Does nothing if `slot` is at or below chosen_through().
   void JumpTo(Slot slot);
 
   // Returns the chosen values that are buffered because an earlier slot is missing.

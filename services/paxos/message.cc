@@ -22,7 +22,7 @@ size_t SizeOf(const Message& message) {
     size += SizeOfValues(learned->values);
   } else if (const auto* forward = std::get_if<Forward>(&message.body)) {
     for (const Command& command : forward->commands) size += SizeOf(command);
-  } else if (const auto* rejection = std::get_if<Rejection>(&message.body)) {
+  } else if (const auto* rejection = std::get_if<CommandsRejected>(&message.body)) {
     size += sizeof(uint64_t) * rejection->sequences.size();
   }
   return size;

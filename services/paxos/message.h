@@ -1,8 +1,9 @@
 // The messages exchanged between replicas, with one plain struct per message type.
 //
 // Messages may be lost, duplicated, delayed or reordered arbitrarily. In every message,
-// `chosen_through` is the sender's chosen watermark: the sender knows the chosen values of all
-// slots through that one. A vote is an acceptor's acceptance of a proposal.
+// `chosen_through` is the sender's chosen watermark: the sender knows the chosen value of every
+// slot up to and including that slot. When an acceptor accepts a proposal, it is said to vote for
+// it.
 #ifndef SYNOD_SERVICES_PAXOS_MESSAGE_H_
 #define SYNOD_SERVICES_PAXOS_MESSAGE_H_
 
@@ -37,9 +38,9 @@ struct UnknownVote {
   Ballot bound;
 };
 
-// Checks whether the receiver would support an election at this ballot. It changes no acceptor
-// state. A candidate sends it before Prepare so that a node that cannot win does not disrupt the
-// cluster.
+// Asks whether the receiver would support an election at this ballot, without changing the
+// receiver's acceptor state. A candidate sends PreVote before Prepare to avoid disrupting the
+// cluster with an election that it cannot win.
 struct PreVote {
   Ballot ballot;
   Slot chosen_through;
@@ -67,15 +68,15 @@ struct WithheldVotes {
   Ballot bound;
 };
 
-// Phase 1b. `accepted` holds the acceptor's votes in the slots above both its own watermark and the
-// watermark in the Prepare, in slot order. The candidate already knows or will learn the chosen
-// values of the lower slots.
+// Phase 1b. `accepted` holds the acceptor's votes in slot order. It covers only the slots that are
+// above both the acceptor's watermark and the watermark in the Prepare. The candidate already knows
+// or will learn the chosen values of the lower slots.
 //
 // A promise must declare every vote that it omits, so that the candidate never concludes that the
 // acceptor did not vote (Alagappan et al. 2018, section 3.4). There are three kinds of omission:
 //   - Votes lost to log corruption.
 //   - Votes that do not fit in the message. The candidate requests them with another Prepare.
-//   - Slots after a gap, if the sender knows their chosen values but did not vote. Their bound is
+//   - Chosen values that the sender learned beyond a gap in its log, without voting. The bound is
 //     Ballot::Max(). The candidate can fetch these values once the sender has filled the gap.
 struct Promise {
   Ballot ballot;
@@ -88,7 +89,7 @@ struct Promise {
 
 // The response to a Prepare, Accept or Heartbeat whose ballot is below the promised ballot. Sending
 // it is an optimization and is not required for safety (Paxos Made Simple, section 2.5).
-struct Reject {
+struct BallotRejected {
   Ballot ballot;    // The rejected ballot.
   Ballot promised;  // The higher ballot that the sender has promised.
 };
@@ -107,18 +108,19 @@ struct Accepted {
   Slot slot;
 };
 
-// Signals that the leader is alive. It also announces the watermark when there is no Accept to
-// carry it, and asks the followers to confirm the leadership for linearizable reads (see
-// read_index.h).
+// Signals that the leader is alive. A heartbeat also announces the watermark if no Accept is being
+// sent. For linearizable reads, it asks the followers to confirm that the sender is still the
+// leader (see read_index.h).
 struct Heartbeat {
   Ballot ballot;
   Slot chosen_through;
   uint64_t read_round = 0;  // 0 if the heartbeat only carries the watermark and needs no reply.
-  Slot truncated_through;   // No member needs the log entries through this slot anymore.
+  Slot truncated_through;   // No member still needs the log entries up to this slot.
   bool recovery_complete = false;  // See Proposer::IsRecoveryComplete().
   // The slot in which the latest configuration was chosen, or Slot() if that configuration is not
-  // sealed yet. A configuration is sealed once the cluster no longer needs any removed member.
-  Slot sealed = {};
+  // sealed yet. A configuration is sealed once the cluster no longer needs any of the members that
+  // it removed.
+  Slot sealed_slot = {};
   // True during a leadership transfer. Followers should stop forwarding commands and keep them for
   // the next leader.
   bool transferring = false;
@@ -132,14 +134,14 @@ struct HeartbeatReply {
   uint64_t incarnation = 0;  // Incarnation of the sender's log (see incarnations.h).
   // The chosen watermark that the sender would recover after a crash.
   Slot durable_chosen = {};
-  // See Promise::lost_through. The sender keeps reporting its lost votes until a leader with a
-  // higher ballot has completed recovery and the sender has caught up with that leader.
+  // See Promise::lost_through. The sender keeps reporting its lost votes until it has caught up
+  // with a leader that completed recovery at a higher ballot.
   Ballot lost_through = {};
   // Echoes Heartbeat::transferring. If true, the sender has stopped forwarding to this leader.
-  bool holds_commands = false;
+  bool forwarding_paused = false;
 };
 
-// Sent by a follower to ask which slot it must apply before it can serve a linearizable read.
+// Asks the leader which slot the follower must have applied before serving a linearizable read.
 struct ReadRequest {
   Ballot ballot;  // Ballot of the sender's current leader.
   uint64_t read_id = 0;
@@ -152,10 +154,10 @@ struct ReadReply {
   Slot slot;  // The read is linearizable once this slot is applied.
 };
 
-// Carries commands from a follower to its leader. The receiver ignores the message unless it is the
-// leader at exactly this ballot and `number` is higher than any number that it has seen with this
-// `boot_id`. A duplicate is therefore never proposed twice, and an out-of-order message is treated
-// as lost.
+// Carries commands from a follower to its leader. The receiver must be the leader at exactly this
+// ballot, and `number` must be higher than any earlier number with this `boot_id`. Otherwise, the
+// message is ignored. A duplicate is therefore never proposed twice, and an out-of-order message is
+// treated as lost.
 struct Forward {
   Ballot ballot;
   uint64_t boot_id = 0;  // Random ID that changes each time the sender restarts.
@@ -163,11 +165,11 @@ struct Forward {
   std::vector<Command> commands;
 };
 
-// Sent by an overloaded leader to report that it dropped some commands of a Forward. These commands
-// will never be proposed, because the leader ignores any duplicate of that Forward and the follower
-// never forwards a command twice. The follower can therefore tell its clients that the commands
-// definitely failed.
-struct Rejection {
+// Sent by an overloaded leader to report that it dropped some of the commands in a Forward message.
+// These commands will never be proposed, because the leader ignores any duplicate of that Forward
+// and the follower never forwards a command twice. The follower can therefore tell its clients that
+// the commands definitely failed.
+struct CommandsRejected {
   std::vector<uint64_t> sequences;  // CommandId::sequence of each rejected command.
 };
 
@@ -194,19 +196,19 @@ struct TakeOver {
   Ballot ballot;  // The current leader's ballot.
 };
 
-// Exchanges log incarnations, the random log IDs that determine whether a node may vote (see
-// incarnations.h).
+// Used to exchange incarnations. An incarnation is the random ID of a node's log, and it determines
+// whether the node may vote (see incarnations.h).
 struct Greeting {
-  uint64_t incarnation = 0;       // Incarnation of the sender's log.
-  bool may_vote = false;          // Whether the sender may vote.
-  uint64_t your_incarnation = 0;  // Receiver's incarnation as persisted by the sender, or 0.
+  uint64_t incarnation = 0;           // Incarnation of the sender's log.
+  bool may_vote = false;              // Whether the sender may vote.
+  uint64_t receiver_incarnation = 0;  // As recorded by the sender, or 0 if unknown.
   bool response_wanted = false;
 };
 
 using MessageBody =
-    std::variant<PreVote, PreVoteReply, Prepare, Promise, Reject, Accept, Accepted, Heartbeat,
-                 HeartbeatReply, ReadRequest, ReadReply, Forward, Rejection, LearnRequest, Learned,
-                 SnapshotOffer, TakeOver, Greeting>;
+    std::variant<PreVote, PreVoteReply, Prepare, Promise, BallotRejected, Accept, Accepted,
+                 Heartbeat, HeartbeatReply, ReadRequest, ReadReply, Forward, CommandsRejected,
+                 LearnRequest, Learned, SnapshotOffer, TakeOver, Greeting>;
 
 struct Message {
   NodeId from;

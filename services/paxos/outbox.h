@@ -2,7 +2,8 @@
 // durable.
 //
 // Invariant: a message passed to SendAfterSync() is sent only after all previously added records
-// are durable. A self-addressed message is returned by TakeSelfMessage() under the same condition.
+// are durable. Likewise, TakeSelfMessage() returns a self-addressed message only after those
+// records are durable.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_OUTBOX_H_
@@ -26,8 +27,8 @@ class Outbox {
   // Precondition: `to` is another node.
   void Send(NodeId to, MessageBody body);
   // Sends a message once all earlier records are durable. If `to` is this node, IsSyncing() must be
-  // true. A node sends itself only new votes and promises, and each of those comes with a new
-  // record.
+  // true. This holds because a node sends itself only new votes and promises, which always require
+  // a new record.
   void SendAfterSync(NodeId to, MessageBody body);
   // Queues a record. Returns a token that can be passed to IsDurable().
   PersistToken Persist(Record record);
@@ -37,8 +38,8 @@ class Outbox {
     return !ready_.records.empty() || last_persisted_token_ < last_issued_token_;
   }
   bool IsDurable(PersistToken token) const { return token <= last_persisted_token_; }
-  // Returns the tick at which the oldest unfinished sync was requested through Take(), or nullopt
-  // if all requested syncs have finished.
+  // Returns the tick at which Take() requested the oldest unfinished sync, or nullopt if all syncs
+  // have finished.
   std::optional<uint64_t> OldestPendingSyncTick() const;
 
   void OnPersisted(PersistToken token);

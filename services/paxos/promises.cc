@@ -10,16 +10,16 @@ void Promises::Add(NodeId from, const Promise& promise) {
     auto [it, inserted] = highest_votes_.try_emplace(vote.slot, vote);
     if (!inserted && it->second.ballot < vote.ballot) it->second = vote;
   }
-  // All promises from one node at one ballot describe the same set of votes, because the node can
-  // no longer vote at lower ballots. Any one of these promises is therefore an accurate account of
-  // what it omits, and it does not matter in which order they arrive.
+  // A node that has promised a ballot can no longer vote at lower ballots, so all of its promises
+  // for that ballot describe the same votes. Each promise states accurately which votes it omits.
+  // It is therefore safe to keep only the omissions of the promise that arrived last.
   withheld_.erase(from);
   if (!promise.withheld.empty()) withheld_[from] = promise.withheld;
   lost_through_.erase(from);
   if (promise.lost_through) lost_through_[from] = promise.lost_through;
-  // A promise reports votes only in the slots above the sender's and the candidate's
-  // `chosen_through`. Track the highest value that any sender reported, because only the slots
-  // above it are covered by every promise.
+  // A promise reports only the votes above both the sender's and the candidate's `chosen_through`.
+  // Track the highest `chosen_through` of any sender, because only the slots above it are covered
+  // by every promise.
   max_chosen_through_ = std::max(max_chosen_through_, promise.chosen_through);
   DiscardThrough(max_chosen_through_);
 }

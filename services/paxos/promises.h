@@ -2,11 +2,11 @@
 // P2c (Paxos Made Simple, section 2.2) for all slots at once (section 3).
 //
 // A promise may omit votes that were lost or did not fit in the message (see Promise in message.h).
-// It is "complete" for a slot if it omits no relevant vote in that slot, and only then does it
-// count toward the quorum for that slot. This follows Alagappan et al. 2018, section 3.4, where an
-// unreadable entry is discarded only if a majority reports that it never had the entry. An omitted
-// vote becomes irrelevant once a vote with the same or a higher ballot is known in that slot. An
-// equal ballot implies the same value, and a vote with a lower ballot does not affect the outcome.
+// A promise counts toward a slot's quorum only if it is "complete" for that slot, meaning that it
+// omits no relevant vote there. An omitted vote is relevant until a vote with the same or a higher
+// ballot is known in that slot. The known vote then either has the same value or takes precedence.
+// This follows Alagappan et al. 2018, section 3.4, where an unreadable entry is discarded only if a
+// majority of nodes report that they never had it.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_PROMISES_H_
@@ -31,8 +31,8 @@ class Promises {
 
   const Tally& promised_by() const { return promised_by_; }
 
-  // Returns the highest Promise::chosen_through received so far. Values that this node is missing
-  // at or below this slot must be fetched from a peer (see catch_up.h).
+  // Returns the highest Promise::chosen_through received so far. If this node lacks any values up
+  // to that slot, it must fetch them from a peer (see catch_up.h).
   Slot max_chosen_through() const { return max_chosen_through_; }
 
   // Returns true if the promise from `node` may omit votes in `slot`.
@@ -44,8 +44,8 @@ class Promises {
   // Slot() if there is none. Promise::lost_through is not considered.
   Slot last_voted_slot() const;
 
-  // Returns true if a quorum of `configuration` has promised without omitting a relevant vote in
-  // `slot`. Precondition: slot > max_chosen_through().
+  // Returns true if a quorum of `configuration` has sent promises that are complete for `slot`.
+  // Precondition: slot > max_chosen_through().
   bool HasQuorumOfCompletePromises(const Configuration& configuration, Slot slot) const;
 
   // Returns true if none of the promises reports withheld or lost votes.
@@ -54,7 +54,8 @@ class Promises {
   // Returns the value of the highest-ballot vote in `slot`, or null if no vote was reported.
   const Value* ValueToPropose(Slot slot) const;
 
-  // Discards the state of all slots through `slot`. They must not be queried afterward.
+  // Discards the state of all slots up to and including `slot`. Those slots must not be queried
+  // afterward.
   void DiscardThrough(Slot slot);
 
  private:

@@ -34,9 +34,9 @@ bool Proposer::OnPromise(NodeId from, const Promise& promise, Slot chosen_throug
   SkipTo(std::max(max_chosen_through, chosen_through).next());
   promises_.DiscardThrough(Slot(next_slot_.value() - 1));
   const Slot barrier = std::max(max_chosen_through, promises_.last_voted_slot()).next();
-  // The barrier (see proposer.h) must be a slot proposed at this ballot, even if `chosen_through`
-  // has advanced since the Prepare. A later promise moves the barrier only if it has votes in slots
-  // not yet proposed.
+  // The barrier (see proposer.h) must be proposed at this ballot, even if `chosen_through` has
+  // advanced since the Prepare. Once this node is the leader, a promise moves the barrier only if
+  // it reports votes in slots that have not been proposed yet.
   if (was_candidate || barrier > next_slot_) barrier_ = std::max({barrier_, barrier, next_slot_});
   return was_candidate;
 }
@@ -70,9 +70,9 @@ bool Proposer::IsRecoveryComplete(Slot chosen_through) const {
 }
 
 bool Proposer::CanPropose(Slot chosen_through) const {
-  // The pipelining window starts at this node's `chosen_through`, not at the highest one reported
-  // in the promises. While this node is catching up, its own acceptor would not vote that far
-  // ahead, and every value that it proposes must be in its own log.
+  // The pipelining window starts at this node's `chosen_through`, even if a promise reported a
+  // higher one. Every value that this node proposes must be in its own log, and its acceptor does
+  // not vote far beyond its own `chosen_through`.
   return is_leader_ && next_slot_ <= chosen_through + window_ && in_flight_bytes_ < window_bytes_ &&
          HasQuorumForNextSlot();
 }
@@ -120,9 +120,9 @@ void Proposer::DiscardThrough(Slot chosen_through) {
   promises_.DiscardThrough(chosen_through);
 }
 
-// Skips the slots before `next`, which are already chosen. If the barrier is among them and has not
-// been proposed yet, it was chosen at another ballot, and later slots may have been chosen too.
-// (This can happen only if a promise reported lost votes.) The barrier then moves to `next`,
+// Skips the slots before `next`, which are already chosen. They may include the barrier before this
+// leader has proposed it, but only if a promise reported lost votes. In that case, another leader
+// has used the barrier's slot and possibly later slots too. The barrier then moves to `next`,
 // because it must be proposed at this ballot, with a quorum of complete promises for its slot.
 void Proposer::SkipTo(Slot next) {
   if (next <= next_slot_) return;

@@ -1,10 +1,11 @@
 // The proposer for a single ballot. It runs phase 1 once for all slots and then pipelines phase 2
 // within a window (Paxos Made Simple, sections 2.2 and 3). Each new ballot gets a new Proposer. In
-// all methods, `chosen_through` is the slot through which this node knows all chosen values.
+// all methods, `chosen_through` is the highest slot N such that this node knows the chosen value of
+// every slot up to N.
 //
 // Invariants:
-//   1. At most one value is proposed per slot, and only after a quorum of the slot's configuration
-//      has sent complete promises, which omit no relevant vote in that slot (see promises.h).
+//   1. At most one value is proposed per slot. It is proposed only after a quorum of the slot's
+//      configuration has sent complete promises, which omit no relevant vote (see promises.h).
 //   2. In a slot with reported votes, the value with the highest ballot is proposed. Gaps below the
 //      last such slot are filled with no-ops (section 3). One more no-op, the "barrier", follows
 //      that slot.
@@ -35,10 +36,11 @@ class Proposer {
   Proposer(const ConfigurationHistory* configurations, Ballot ballot, uint64_t window,
            size_t window_bytes);
 
-  // Handles a phase 1b message. Returns true if this promise makes the proposer the leader, which
-  // requires a quorum of every configuration that may apply to a slot above `chosen_through`. Later
-  // promises are used only if the earlier ones are insufficient, either because a new configuration
-  // has been chosen or because votes were withheld or lost.
+  // Handles a phase 1b message. Returns true if this promise makes the proposer the leader. To
+  // become the leader, it needs a quorum of every configuration that may apply to a slot above
+  // `chosen_through`. Promises that arrive after that are used only if the earlier ones are
+  // insufficient. This happens when a new configuration is chosen, or when the earlier promises
+  // omit votes that were withheld or lost.
   bool OnPromise(NodeId from, const Promise& promise, Slot chosen_through);
   bool is_leader() const { return is_leader_; }
   // Returns the voters that need a Prepare, because their promise is missing or is incomplete for
@@ -47,16 +49,17 @@ class Proposer {
   // Returns true if a quorum has sent promises that are complete for the next slot.
   bool HasQuorumForNextSlot() const;
 
-  // Returns the barrier, the first slot after all those that earlier leaders may have used. The new
-  // leader proposes a no-op in this slot. The result is valid only after phase 1. Once the barrier
-  // is chosen and all lower slots are applied, this node has every previously chosen value and may
-  // serve requests. The barrier moves to a later slot if its slot turns out to have been chosen at
-  // another ballot. That can happen only if a promise reported lost votes.
+  // Returns the barrier. This is the slot after the highest slot that an earlier leader may have
+  // used. The new leader proposes a no-op in this slot. The result is valid only after phase 1.
+  // Once the barrier is chosen and all lower slots are applied, this node has every previously
+  // chosen value and may serve requests. If the barrier's slot turns out to have been chosen at
+  // another ballot, the barrier moves to a later slot. That can happen only if a promise reported
+  // lost votes.
   Slot barrier() const { return barrier_; }
 
-  // Returns true if all values that were chosen at lower ballots, in any configuration, are known
-  // to be in slots through `chosen_through`. This holds once `chosen_through` has reached the
-  // barrier and every configuration has a quorum of complete promises.
+  // Returns true if no slot above `chosen_through` can have been chosen at a lower ballot, in any
+  // configuration. This holds once `chosen_through` has reached the barrier and every configuration
+  // has a quorum of complete promises.
   bool IsRecoveryComplete(Slot chosen_through) const;
 
   Slot max_chosen_through() const { return promises_.max_chosen_through(); }
@@ -80,8 +83,8 @@ class Proposer {
   // vote completes the slot's quorum.
   std::optional<ChosenValue> OnAccepted(NodeId from, Slot slot);
 
-  // Discards the state of all slots through `chosen_through`. They may have been chosen at any
-  // ballot.
+  // Discards the state of all slots up to and including `chosen_through`, regardless of the ballot
+  // at which they were chosen.
   void DiscardThrough(Slot chosen_through);
 
   struct Resend {

@@ -1,14 +1,14 @@
-// Linearizable reads without a log write. The leader notes the slot through which all values are
-// chosen (the read slot), and a quorum then confirms that it is still the leader. This is Raft's
-// ReadIndex (Ongaro 2014, section 6.4), with ballots in place of terms.
+// Linearizable reads without a log write. The leader records the read slot, which is the last slot
+// of the chosen prefix of the log. It then asks a quorum to confirm that it is still the leader.
+// This is Raft's ReadIndex (Ongaro 2014, section 6.4), with ballots in place of terms.
 //
 // Invariants:
 //   1. The confirmation round starts after the read arrives. A reply to an earlier heartbeat does
 //      not rule out a leader elected since then.
 //   2. The read slot is recorded when the round starts, before any acknowledgment is processed.
 //
-// If the leader and one follower form a quorum, that follower's ReadRequest itself confirms the
-// leader, and no round is needed (see the ReadRequest handler in Replica::Core).
+// If the leader and one follower form a quorum, a ReadRequest from that follower is confirmation
+// enough, and no round is needed (see the ReadRequest handler in Replica::Core).
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_READ_INDEX_H_
@@ -47,8 +47,8 @@ class ReadRounds {
   bool ShouldStart() const { return !in_progress_ && !waiting_readers_.empty(); }
 
   // Starts a round at `slot` for all waiting reads. The caller must then send heartbeats.
-  // `configuration` must be the one in effect at slot + 1, because a newer leader could not have
-  // chosen that slot without a quorum of that configuration. Precondition: ShouldStart().
+  // `configuration` must be the one in effect at slot + 1, because a newer leader would need a
+  // quorum of this configuration to choose a value there. Precondition: ShouldStart().
   void Start(Slot slot, std::shared_ptr<const Configuration> configuration);
 
   // Records that a voter, possibly the leader itself, has acknowledged `round`. Returns the

@@ -8,7 +8,7 @@
 //   4. Serve each read in `reads` once its slot is applied.
 //   5. Fail the local commands listed in `rejected_sequences`. The leader has dropped them.
 //   6. For each entry in `learn_replies`, read the values from the log and send them in a Learned
-//      message. Read only after the records of this and all earlier Readys are written. Until then,
+//      message. Before reading, wait until all `records` received so far are written. Until then,
 //      the log may still hold an accepted value that differs from the chosen one. If first_slot has
 //      been truncated from the log or is Slot(), send a SnapshotOffer instead.
 //   7. Run `snapshot_fetch` in the background.
@@ -37,16 +37,16 @@ struct ConfirmedRead {
   Slot slot;  // The read is linearizable once this slot is applied.
 };
 
-// Instructs the driver to send the chosen values from first_slot through last_slot to `to`, or as
-// many of them as fit in one message.
+// Instructs the driver to send chosen values to the node `to`. The driver sends the slots
+// [first_slot, last_slot], or as many of them as fit in one message.
 struct LearnReply {
   NodeId to;
   Slot first_slot;
   Slot last_slot;
 };
 
-// Instructs the driver to fetch a snapshot at `min_slot` or later from the node `from` and install
-// it. The driver reports the result with Replica::OnSnapshotInstalled() or
+// Instructs the driver to fetch a snapshot from the node `from` and install it. The snapshot's slot
+// must be at least `min_slot`. The driver reports the result with Replica::OnSnapshotInstalled() or
 // Replica::OnSnapshotFetchFailed(). At most one fetch is in progress at a time.
 struct SnapshotFetch {
   NodeId from;

@@ -21,9 +21,9 @@ struct PromiseRecord {
   Ballot ballot;
 };
 
-// A vote for `value` at `ballot` (phase 2b), which implies a promise of that ballot.
-// `chosen_through` is the slot through which this node knew all chosen values when it voted. It is
-// only a hint for recovery and may be out of date.
+// A vote for `value` at `ballot` (phase 2b), which implies a promise of that ballot. When this node
+// voted, it knew the chosen value of every slot up to `chosen_through`. That field is only a hint
+// for recovery and may be out of date.
 struct AcceptedRecord {
   Slot slot;
   Ballot ballot;
@@ -33,26 +33,26 @@ struct AcceptedRecord {
 
 // A chosen value learned from a peer. It replaces any value accepted in the slot. The record is
 // written only when the chosen values of all earlier slots are known. It therefore proves that the
-// logged values of all slots through `slot` are chosen.
+// logged values of `slot` and all earlier slots are chosen.
 struct LearnedRecord {
   Slot slot;
   Value value;
 };
 
 // The known incarnations (random log IDs, see incarnations.h) of the other voters. A node persists
-// them before acknowledging them, even if it may not vote yet.
+// an incarnation before acknowledging it, even if the node is not yet allowed to vote.
 struct PeerIncarnationsRecord {
   std::map<NodeId, uint64_t> incarnations;
 };
 
-// Records that the node may vote with this log (see incarnations.h). `incarnations` holds the known
-// incarnations of the other voters. A voter that later presents a different incarnation has lost
-// its log.
+// Indicates that the node is allowed to vote with this log (see incarnations.h). `incarnations`
+// holds the known incarnations of the other voters. A voter that later presents a different
+// incarnation has lost its log.
 struct MayVoteRecord {
   std::map<NodeId, uint64_t> incarnations;
 };
 
-// Records that the votes that were lost to log corruption no longer matter. Clears
+// Indicates that any votes lost to log corruption no longer matter. Clears
 // RecoveredState::lost_through.
 struct RepairedRecord {};
 
@@ -66,19 +66,19 @@ struct RecoveredState {
   // Highest slot durably applied to the storage engine at startup.
   Slot applied;
 
-  // The log has discarded its votes through this slot because all of these slots are chosen. If the
-  // storage engine's state was lost, this slot is higher than `applied`, and the node needs a
-  // snapshot.
+  // All slots up to this one are chosen, and the log has discarded their votes. If the storage
+  // engine's state was lost, this slot is higher than `applied`, and the node needs a snapshot.
   Slot votes_discarded_through;
 
   // Values above `applied` that are known to be chosen, in slot order. Corruption may leave gaps,
   // which must be filled with values fetched from peers.
   std::vector<ChosenValue> chosen;
 
-  // The highest-ballot vote in each remaining slot above `applied`, in slot order.
+  // The highest-ballot vote in each slot above `applied` that is not in `chosen`, in slot order.
   std::vector<AcceptedValue> accepted;
 
-  // Votes lost to log corruption (see message.h).
+  // Votes lost to log corruption. `lost_votes` lists those whose slots are known. For the others,
+  // `lost_through` is the highest ballot that they may have had.
   std::vector<UnknownVote> lost_votes;
   Ballot lost_through;
 

@@ -3,8 +3,8 @@
 // randomness. The same code runs in production and in the simulator.
 //
 // Usage: supply inputs (Step, Tick, Propose, Read, OnPersisted, OnApplied), then call TakeReady()
-// and process the result as described in ready.h. The code that does this is called the driver. New
-// inputs may be supplied while earlier Readys are still being processed.
+// and process the result as described in ready.h. The code that does this is known as the driver.
+// New inputs may be supplied while earlier Readys are still being processed.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_PAXOS_REPLICA_H_
@@ -35,9 +35,8 @@ struct ReplicaOptions {
   int log_stall_ticks = 20;  // A leader steps down if a log sync takes longer than this.
 
   // The pipelining window (α in Paxos Made Simple). The leader proposes at most this many slots
-  // beyond the point through which all slots are chosen. The window is also the number of slots
-  // after which a chosen configuration takes effect. It must be the same on all members and must
-  // never change.
+  // beyond the chosen prefix of the log. A configuration chosen in slot N takes effect in slot N +
+  // window. The window must be the same on all members and must never change.
   size_t window = 128;
   size_t window_bytes = 32 << 20;       // Limit on the total size of in-flight values.
   size_t max_promise_bytes = 8 << 20;   // Limit on the size of the values in one Promise.
@@ -90,14 +89,14 @@ struct MemberProgress {
 
 class Replica {
  public:
-  // Creates a replica. The first Ready delivers the values in `recovered.chosen` again, stopping at
-  // the first missing slot.
+  // Creates a replica. The first Ready redelivers the values in `recovered.chosen`, up to the first
+  // missing slot.
   static std::unique_ptr<Replica> New(ReplicaOptions options, RecoveredState recovered);
 
   virtual ~Replica() = default;
 
-  // Processes a message addressed to this node. The sender may be unknown to this replica, since
-  // it may have joined recently. Only votes from members are counted.
+  // Processes a message addressed to this node. A sender that joined recently may still be unknown
+  // to this replica. Only members' votes are counted.
   virtual void Step(Message message) = 0;
 
   // Advances the logical clock by one tick.
@@ -107,24 +106,24 @@ class Replica {
   // command appears in a chosen value. If the leader fails, an admitted command may be lost or may
   // still be chosen later.
   //
-  // Configuration changes are proposed like any other command. Whether a change is valid is
-  // determined when it is chosen (see ConfigurationHistory::Choose). The leader then fills the
-  // window with no-ops so that the change takes effect promptly. A leader that is not a voter in
-  // the new configuration transfers its leadership.
+  // Configuration changes are proposed like any other command. A change is validated when it is
+  // chosen (see ConfigurationHistory::Choose). The leader then fills the window with no-ops so that
+  // the change takes effect promptly. A leader that is not a voter in the new configuration
+  // transfers its leadership.
   virtual Admission Propose(Command command) = 0;
 
   // Sets whether new commands, including forwarded ones, are rejected with kOverloaded.
   virtual void SetRejectCommands(bool reject) = 0;
 
   // Transfers leadership to `to`. All members stop accepting commands for up to one election
-  // timeout. To avoid losing commands, the leader sends TakeOver only after all earlier commands
-  // are chosen, or after half of that timeout has elapsed. Does nothing unless this node is the
-  // leader and `to` is another voter.
+  // timeout. To avoid losing commands, the leader waits for all earlier commands to be chosen
+  // before it sends TakeOver. It waits at most half an election timeout. Does nothing unless this
+  // node is the leader and `to` is another voter.
   virtual void TransferLeadership(NodeId to) = 0;
 
   // Starts a linearizable read (the read index of Ongaro 2014, section 6.4, adapted to ballots).
   // Ready::reads later reports the slot that must be applied before the read is served. Without a
-  // quorum, that may never happen, so the driver can abandon the read with CancelReads().
+  // quorum, the report may never arrive. The driver can then abandon the read with CancelReads().
   virtual Admission Read(uint64_t read_id) = 0;
 
   // Cancels all outstanding reads.
@@ -138,10 +137,10 @@ class Replica {
 
   // These methods complete a Ready::snapshot_fetch.
   //
-  // OnSnapshotInstalled() reports that the storage engine durably holds the state through `slot`,
-  // and `configurations` is the configuration history as of that slot. The log must have been
-  // durably truncated through `slot` before the engine was modified. OnSnapshotFetchFailed() allows
-  // the replica to accept another SnapshotOffer.
+  // OnSnapshotInstalled() reports that the storage engine durably holds the state as of `slot`.
+  // `configurations` is the configuration history as of that slot. The log must have been durably
+  // truncated through `slot` before the engine was modified. OnSnapshotFetchFailed() allows the
+  // replica to accept another SnapshotOffer.
   virtual void OnSnapshotInstalled(Slot slot, ConfigurationHistory configurations) = 0;
   virtual void OnSnapshotFetchFailed() = 0;
 
@@ -153,7 +152,7 @@ class Replica {
   virtual std::vector<MemberProgress> progress() const = 0;
 
   // Returns the highest slot known to be durably applied on every member. The log may be truncated
-  // through this slot. Returns Slot() until all members have reported.
+  // through this slot. Returns Slot() until all members have reported their progress.
   virtual Slot truncated_through() const = 0;
 
  protected:

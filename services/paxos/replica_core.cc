@@ -13,8 +13,8 @@ namespace {
 // ReplicaOptions::window. A node that lags the leader by up to three windows can therefore still
 // vote on all of the leader's proposals.
 constexpr uint64_t kMaxVoteWindowsAhead = 4;
-// Maximum number of slots retransmitted per tick. This limits the work that an unresponsive
-// follower causes.
+// Maximum number of slots retransmitted per tick. This limits the work caused by an unresponsive
+// follower.
 constexpr size_t kMaxResendSlotsPerTick = 16;
 
 }  // namespace
@@ -54,8 +54,9 @@ Replica::Core::Core(ReplicaOptions options, RecoveredState recovered)
 
 void Replica::Core::Step(Message message) {
   if (message.to != options_.self || message.from == options_.self) return;
-  // Without a configuration, only a snapshot offer can be processed. Remember the sender as a
-  // snapshot source, because the initial contacts may all have been replaced.
+  // A node without a configuration ignores all messages except snapshot offers. It still remembers
+  // the sender as a possible snapshot source, because its initial contacts may all have left the
+  // cluster.
   if (history_.empty() && !std::holds_alternative<SnapshotOffer>(message.body)) {
     const bool is_known_contact = std::count(contacts_.begin(), contacts_.end(), message.from) != 0;
     if (!is_known_contact) contacts_.push_back(message.from);
@@ -164,7 +165,7 @@ bool Replica::Core::HasValuesToApply() const {
 std::vector<ChosenValue> Replica::Core::TakeValuesToApply() {
   std::vector<ChosenValue> values;
   while (!undelivered_values_.empty()) {
-    // A slot without a token was already in the log at startup.
+    // A slot that has no persist token was already in the log at startup.
     const auto token_entry = persist_tokens_.find(undelivered_values_.front().slot);
     if (token_entry != persist_tokens_.end()) {
       if (!outbox_.IsDurable(token_entry->second)) break;
@@ -194,8 +195,8 @@ ReplicaStatus Replica::Core::status() const {
   status.configuration = history_.latest().configuration;
   status.sealed_slot =
       is_leader() && leadership_->sealed ? history_.latest().chosen_at : sealed_slot_;
-  // The two slots must be equal. If the sealed configuration is newer than the latest one that this
-  // node knows, this node may be a member of it.
+  // This node counts as removed only if its latest known configuration is the sealed one. If a
+  // newer configuration was sealed, that configuration might include this node.
   status.removed = status.sealed_slot && status.sealed_slot == status.configuration_slot &&
                    !status.configuration->Contains(options_.self);
   return status;
@@ -206,8 +207,8 @@ bool Replica::Core::is_serving() const {
 }
 
 // Reads must wait until the leader has completed recovery. If the leader has just learned of a new
-// configuration, the members of that configuration may have acknowledged writes that the leader has
-// not seen yet.
+// configuration, that configuration's members may already have completed client writes that the
+// leader has not seen.
 bool Replica::Core::ShouldStartReadRound() const {
   return leadership_->reads.ShouldStart() &&
          leadership_->proposer.IsRecoveryComplete(learner_.chosen_through());
@@ -236,7 +237,7 @@ void Replica::Core::TickLeader() {
   if (now_ % resend_ticks == 0) SendPrepare();
   for (Proposer::Resend& resend : leadership_->proposer.TakeOverdueAccepts(
            now_, resend_ticks, kMaxResendSlotsPerTick, learner_.chosen_through())) {
-    // The local vote arrives when the log sync completes, so a retransmission would not help.
+    // The leader's own vote is only waiting for the log sync, so a retransmission would not help.
     if (resend.to != options_.self) outbox_.Send(resend.to, std::move(resend.accept));
   }
 }
@@ -291,27 +292,27 @@ bool Replica::Core::MayProposeBatch() const {
   if (!proposer.CanPropose(learner_.chosen_through())) return false;
   if (proposer.MustRepropose() || leadership_->incarnations_proposal || MustProposeNoOp())
     return true;
-  // Stop proposing once TakeOver has been sent, because a new proposal might reach the successor
-  // only after it has started its election.
+  // Stop proposing once TakeOver has been sent. The successor might start its election before a new
+  // proposal arrives.
   if (queue_.empty() || (!AcceptsCommands() && !leadership_->successor)) return false;
   if (queue_.next_kind() == CommandKind::kConfiguration && !MayChangeConfiguration()) return false;
-  // Propose immediately if the log is idle. During a sync, wait unless a full batch is available.
+  // Propose immediately if the log is idle. While the log is syncing, propose only full batches.
   return !outbox_.IsSyncing() || queue_.bytes() >= options_.max_batch_bytes;
 }
 
-// Returns true if the leader should propose a no-op to move a configuration change along. The next
-// change must wait until the latest configuration is in effect and sealed (see replica_core.h), and
-// both steps require more slots to be chosen. No-ops are unnecessary if a regular command is next
-// in the queue. See Paxos Made Simple, section 3, on filling slots with no-ops.
+// Returns true if the leader should propose a no-op to complete a configuration change. The next
+// change must wait until the latest configuration is in effect and sealed (see replica_core.h).
+// Neither can happen until more slots are chosen. No-ops are unnecessary if a regular command is
+// next in the queue. See Paxos Made Simple, section 3, on filling slots with no-ops.
 bool Replica::Core::MustProposeNoOp() const {
   if (!queue_.empty() && queue_.next_kind() != CommandKind::kConfiguration) return false;
   return leadership_->needs_seal_no_op ||
          leadership_->proposer.next_slot() < history_.latest().effective_from;
 }
 
-// The initial members' incarnations must be recorded before any other configuration change. They
-// cannot be recorded afterward, and without them a node that missed the initial Greeting messages
-// would never be able to vote.
+// The first configuration change must record the initial members' log IDs (see incarnations.h),
+// because no later change can do so. Without that record, a node that missed the initial Greeting
+// messages would never be allowed to vote.
 bool Replica::Core::MayChangeConfiguration() const {
   return history_.latest().chosen_at ? leadership_->sealed
                                      : !incarnations_.ConfigurationWithIncarnations(history_);

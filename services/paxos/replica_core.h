@@ -1,8 +1,9 @@
-// The implementation of Replica, which dispatches inputs to the Paxos roles and acts on the
-// results. Inputs and outputs are handled in replica_core.cc, messages in replica_messages.cc, and
+// The implementation of Replica. It dispatches inputs to the Paxos roles and acts on the results.
+// Inputs and outputs are handled in replica_core.cc, messages in replica_messages.cc, and
 // membership changes and snapshots in replica_membership.cc. These files use two terms from
-// docs/protocol.md. A node's "watermark" is the slot through which it knows all chosen values. A
-// configuration is "sealed" once the cluster no longer needs the members that it removed.
+// docs/protocol.md. A node's "watermark" is the highest slot N such that the node knows the chosen
+// value of every slot up to N. A configuration change is "sealed" once the cluster no longer needs
+// the removed members.
 #ifndef SYNOD_SERVICES_PAXOS_REPLICA_CORE_H_
 #define SYNOD_SERVICES_PAXOS_REPLICA_CORE_H_
 
@@ -71,11 +72,11 @@ class Replica::Core final : public Replica {
     ReadRounds reads;
     uint64_t elected_at_tick = 0;
     std::map<NodeId, Peer> peers;
-    // Last Forward number seen for each (node, boot ID).
+    // Sequence number of the last Forward message from each (node, boot ID).
     std::map<std::pair<NodeId, uint64_t>, uint64_t> last_forward_numbers;
-    uint64_t transfer_deadline = 0;         // Tick until which a transfer blocks new commands.
+    uint64_t transfer_deadline = 0;         // A transfer blocks new commands until this tick.
     NodeId successor;                       // Transfer target, until TakeOver is sent.
-    Tally paused_forwarders;                // Members that stopped forwarding for the transfer.
+    Tally paused_forwarders;                // Members that have paused command forwarding.
     std::set<NodeId> attempted_successors;  // Transfer targets already tried.
     bool incarnations_proposed = false;
     std::optional<Value> incarnations_proposal;  // Proposed before any other new value.
@@ -91,7 +92,7 @@ class Replica::Core final : public Replica {
   void On(NodeId from, const PreVoteReply& reply);
   void On(NodeId from, const Prepare& prepare);
   void On(NodeId from, const Promise& promise);
-  void On(NodeId from, const Reject& reject);
+  void On(NodeId from, const BallotRejected& reject);
   void On(NodeId from, const Accept& accept);
   void On(NodeId from, const Accepted& accepted);
   void On(NodeId from, const Heartbeat& heartbeat);
@@ -99,14 +100,14 @@ class Replica::Core final : public Replica {
   void On(NodeId from, const ReadRequest& request);
   void On(NodeId from, const ReadReply& reply);
   void On(NodeId from, Forward& forward);
-  void On(NodeId from, const Rejection& rejection);
+  void On(NodeId from, const CommandsRejected& rejection);
   void On(NodeId from, const LearnRequest& request);
   void On(NodeId from, const Learned& learned);
   void On(NodeId from, const SnapshotOffer& offer);
   void On(NodeId from, const TakeOver& take_over);
   void On(NodeId from, const Greeting& greeting);
 
-  // Returns true if a proposer's message was not sent by the node that owns its ballot.
+  // Returns true if the sender does not own the ballot in `message`.
   template <class ProposerMessage>
   static bool HasWrongSender(NodeId from, const ProposerMessage& message) {
     return message.ballot.node != from;
@@ -122,8 +123,8 @@ class Replica::Core final : public Replica {
   // Returns true if this node is allowed to vote (see incarnations.h).
   bool may_vote() const { return incarnations_.may_vote(); }
   bool MayLead() const;
-  // Returns the slot through which this node no longer votes. These slots are either known to be
-  // chosen or truncated from the log.
+  // Returns the highest slot that is closed to voting on this node. Every slot up to it is known to
+  // be chosen or has been truncated from the log.
   Slot voting_closed_through() const {
     return std::max(learner_.chosen_through(), votes_discarded_through_);
   }
@@ -169,8 +170,8 @@ class Replica::Core final : public Replica {
   void ResendReadRequests();
   void SendReadRequest(uint64_t wire_id);
 
-  // Queues the log record for `slot` and remembers its token. `watermark_hint` is the chosen
-  // watermark that recovery can derive from the record.
+  // Queues the log record for `slot` and remembers its token. `watermark_hint` is the watermark
+  // that can be recovered from the record after a crash.
   void PersistSlotRecord(Slot slot, Slot watermark_hint, Record record) {
     persist_tokens_[slot] = outbox_.Persist(std::move(record));
     watermark_hints_.push_back({persist_tokens_[slot], watermark_hint});
@@ -194,7 +195,8 @@ class Replica::Core final : public Replica {
   Incarnations incarnations_;
   Acceptor acceptor_;
   Slot votes_discarded_through_;
-  // Votes lost to log corruption no longer matter once the local watermark reaches this slot.
+  // Once the local watermark reaches this slot, any votes that were lost to log corruption no
+  // longer matter.
   std::optional<Slot> repaired_at_slot_;
   Learner learner_;
   CatchUp catch_up_;
@@ -208,16 +210,17 @@ class Replica::Core final : public Replica {
 
   // The applied state must never become durable ahead of the log. Otherwise, after a crash, the log
   // could hold a stale value for an applied slot, and this node could send that value to a peer
-  // that is catching up. A value is therefore delivered only after its record is durable.
-  std::map<Slot, PersistToken> persist_tokens_;  // Tokens of undelivered slots.
+  // that is catching up. A value is therefore delivered to the state machine only after its record
+  // is durable.
+  std::map<Slot, PersistToken> persist_tokens_;  // Tokens of the undelivered values' records.
   std::deque<ChosenValue> undelivered_values_;   // Undelivered values, in slot order.
 
   uint64_t boot_id_;
   uint64_t forward_number_ = 0;
   bool is_fetching_snapshot_ = false;
   Slot durable_applied_;
-  // The chosen watermark that this node would recover after a crash. `watermark_hints_` holds the
-  // values that it will take as pending log records become durable.
+  // The watermark that this node would recover after a crash. Whenever a pending log record becomes
+  // durable, this watermark advances to the record's entry in `watermark_hints_`.
   Slot durable_chosen_;
   std::deque<std::pair<PersistToken, Slot>> watermark_hints_;
   Slot sealed_slot_;

@@ -7,8 +7,8 @@
 
 namespace synod::paxos {
 
-// Moves newly chosen values from the learner to the delivery queue. The configuration history is
-// updated here, so it can be ahead of the state that the driver has applied.
+// Moves newly chosen values from the learner to the delivery queue. Also updates the configuration
+// history, which can therefore be ahead of the state machine.
 void Replica::Core::CollectChosenValues() {
   bool configuration_changed = false;
   for (ChosenValue& chosen : learner_.TakeChosen()) {
@@ -29,7 +29,7 @@ void Replica::Core::OnConfigurationChanged() {
   catch_up_.SetPeers(other_members_);
   MaybeEnableVoting();
   if (leadership_) leadership_->sealed = false;
-  // New voters must promise before they are sent proposals to vote on.
+  // Ask the new voters for a promise before sending them proposals.
   if (leadership_) SendPrepare();
 }
 
@@ -42,7 +42,8 @@ void Replica::Core::MaybeEnableVoting() {
 void Replica::Core::MaybeSendGreetings() {
   if (now_ % static_cast<uint64_t>(options_.heartbeat_ticks) != 0) return;
   for (const NodeId peer : incarnations_.UnacknowledgedVoters(history_)) {
-    // A greeting may acknowledge an incarnation only after that incarnation is durable.
+    // A greeting acknowledges the peer's incarnation, so this node's record of that incarnation
+    // must be durable first.
     outbox_.SendAfterSync(peer, incarnations_.MakeGreeting(peer, /*response_wanted=*/true));
   }
 }
@@ -59,10 +60,10 @@ void Replica::Core::On(NodeId from, const Greeting& greeting) {
   }
 }
 
-// Marks the log as repaired once the votes that it lost to corruption no longer matter. After a
-// leader with a higher ballot has completed recovery, those votes can matter only in the slots that
-// the leader knew to be chosen at that time. The log is therefore repaired when this node has
-// learned all of those slots too.
+// Marks the log as repaired once the votes that were lost to corruption no longer matter. First, a
+// leader with a higher ballot than the lost votes must complete recovery. The lost votes can then
+// matter only in the slots that this leader knew to be chosen at that time. Second, this node must
+// learn the values of all those slots.
 void Replica::Core::MaybeMarkRepaired() {
   if (!acceptor_.lost_through()) return;
   const Slot watermark = learner_.chosen_through();
@@ -90,20 +91,20 @@ void Replica::Core::MaybeProposeIncarnations() {
 }
 
 // Seals the latest configuration once a quorum of its voters has durably recorded that all slots of
-// the earlier configurations are chosen. Removed members may shut down only after that. Otherwise,
-// a crash could leave those slots unresolved, and only a quorum of the old configuration could
+// the earlier configurations are chosen. Removed members must keep running until then. A crash
+// could still leave those slots unresolved, and only a quorum of the old configuration could
 // recover them.
 void Replica::Core::MaybeSealConfiguration() {
   const ConfigurationHistory::Epoch& latest = history_.latest();
   if (leadership_->sealed || !latest.chosen_at || !is_serving()) return;
   const Slot last_old_slot(latest.effective_from.value() - 1);
   if (learner_.chosen_through() < last_old_slot) return;
-  Tally durable_members;
-  if (durable_chosen_ >= last_old_slot) durable_members.Add(options_.self);
+  Tally members_with_durable_record;
+  if (durable_chosen_ >= last_old_slot) members_with_durable_record.Add(options_.self);
   for (const auto& [node, peer] : leadership_->peers) {
-    if (peer.durable_chosen >= last_old_slot) durable_members.Add(node);
+    if (peer.durable_chosen >= last_old_slot) members_with_durable_record.Add(node);
   }
-  leadership_->sealed = durable_members.IsQuorum(*latest.configuration);
+  leadership_->sealed = members_with_durable_record.IsQuorum(*latest.configuration);
   // If there is no quorum yet, propose a no-op. Each member persists its current watermark when it
   // logs its vote for the no-op.
   leadership_->needs_seal_no_op = !leadership_->sealed;
@@ -141,8 +142,8 @@ void Replica::Core::TransferLeadershipIfNotVoter() {
   const uint64_t deadline = leadership_->transfer_deadline;
   // Wait one election timeout between attempts, so that writes can proceed if the transfer fails.
   if (deadline != 0 && now_ < deadline + timeout_ticks) return;
-  // Prefer the most up-to-date voter. Do not retry a voter until all others have been tried,
-  // because it may be down or unable to become the leader.
+  // Prefer the most up-to-date voter. If a transfer has failed, its target may be down or unable to
+  // become the leader, so try all other voters before trying that one again.
   const std::pair<const NodeId, Leadership::Peer>* best_peer = nullptr;
   for (const auto& peer : leadership_->peers) {
     if (!latest.IsVoter(peer.first) || now_ - peer.second.last_contact_tick > timeout_ticks ||
@@ -191,7 +192,7 @@ void Replica::Core::OnSnapshotInstalled(Slot slot, ConfigurationHistory configur
   durable_applied_ = std::max(durable_applied_, slot);
   durable_chosen_ = std::max(durable_chosen_, slot);
   votes_discarded_through_ = std::max(votes_discarded_through_, slot);
-  // The snapshot already contains the undelivered values through `slot`, so drop them. Later values
+  // The snapshot already contains the undelivered values up to `slot`, so drop them. Later values
   // are still delivered once their log records are durable.
   while (!undelivered_values_.empty() && undelivered_values_.front().slot <= slot)
     undelivered_values_.pop_front();

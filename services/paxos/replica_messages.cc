@@ -1,5 +1,5 @@
-// The replica's message handlers. Self-addressed messages go through the same handlers once their
-// records are durable. See replica_core.h for the term "watermark".
+// The replica's message handlers. They also handle the messages that the replica sends to itself,
+// once the corresponding log records are durable. See replica_core.h for the term "watermark".
 #include <algorithm>
 #include <limits>
 #include <utility>
@@ -10,8 +10,8 @@
 namespace synod::paxos {
 namespace {
 
-// Maximum number of (node, boot ID) pairs for which a leader remembers the last Forward number.
-// Each peer restart adds one pair, so the limit is not reached in practice.
+// Maximum number of (node, boot ID) pairs for which a leader remembers the number of the last
+// Forward message. Each peer restart adds one pair, so the limit is not reached in practice.
 constexpr size_t kMaxForwardBootIds = 1024;
 
 }  // namespace
@@ -62,9 +62,9 @@ void Replica::Core::SendPrepare() {
   }
 }
 
-// A Promise message may be too small to hold all of an acceptor's votes. Once the slots reported so
-// far are chosen, request the remaining votes immediately, because the leader cannot serve requests
-// until it has reproposed all of those values.
+// A Promise message may be too small to hold all of an acceptor's votes. The leader cannot serve
+// requests until it has seen all votes and reproposed their values. It therefore asks for the
+// remaining votes as soon as the slots reported so far are chosen.
 void Replica::Core::MaybeRequestMoreVotes() {
   const Slot watermark = learner_.chosen_through();
   if (is_leader() && leadership_->prepare_watermark != watermark &&
@@ -89,7 +89,7 @@ void Replica::Core::On(NodeId from, const Prepare& prepare) {
   if (auto* promise = std::get_if<Promise>(&result.reply)) {
     outbox_.SendAfterSync(from, std::move(*promise));
   } else if (from != options_.self) {
-    outbox_.Send(from, std::get<Reject>(result.reply));
+    outbox_.Send(from, std::get<BallotRejected>(result.reply));
   }
 }
 
@@ -110,7 +110,7 @@ void Replica::Core::OnElected() {
   }
 }
 
-void Replica::Core::On(NodeId /*from*/, const Reject& reject) {
+void Replica::Core::On(NodeId /*from*/, const BallotRejected& reject) {
   election_.ObserveBallot(reject.promised);
   if (LeadershipFor(reject.ballot) != nullptr) StepDown();
 }
@@ -140,11 +140,11 @@ void Replica::Core::On(NodeId from, const Accept& accept) {
     const Slot watermark_hint = result->record->chosen_through;
     PersistSlotRecord(accept.slot, watermark_hint, std::move(*result->record));
   }
-  if (result && std::holds_alternative<Reject>(result->reply)) {
-    if (from != options_.self) outbox_.Send(from, std::get<Reject>(result->reply));
+  if (result && std::holds_alternative<BallotRejected>(result->reply)) {
+    if (from != options_.self) outbox_.Send(from, std::get<BallotRejected>(result->reply));
     return;
   }
-  // A node that may not vote logs the value but must not acknowledge it.
+  // If this node is not allowed to vote, it logs the value but must not acknowledge it.
   if (result && may_vote()) outbox_.SendAfterSync(from, std::get<Accepted>(result->reply));
   if (from != options_.self && accept.ballot >= acceptor_.promised()) {
     FollowLeader(accept.ballot, accept.chosen_through);
@@ -164,7 +164,7 @@ void Replica::Core::On(NodeId from, const Accepted& accepted) {
 void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
   if (HasWrongSender(from, heartbeat)) return;
   if (heartbeat.ballot < acceptor_.promised()) {
-    outbox_.Send(from, Reject{heartbeat.ballot, acceptor_.promised()});
+    outbox_.Send(from, BallotRejected{heartbeat.ballot, acceptor_.promised()});
     return;
   }
   FollowLeader(heartbeat.ballot, heartbeat.chosen_through);
@@ -175,11 +175,11 @@ void Replica::Core::On(NodeId from, const Heartbeat& heartbeat) {
     repaired_at_slot_ = heartbeat.chosen_through;
   }
   MaybeMarkRepaired();
-  sealed_slot_ = std::max(sealed_slot_, heartbeat.sealed);
+  sealed_slot_ = std::max(sealed_slot_, heartbeat.sealed_slot);
   transferring_ballot_ = heartbeat.transferring ? heartbeat.ballot : Ballot();
   if (heartbeat.read_round == 0) return;
-  // A node that may not vote replies with round 0, which does not confirm any read. Such a node
-  // could have made a promise to a newer leader and then lost it along with an earlier log.
+  // If this node is not allowed to vote, it replies with round 0, which does not confirm any read.
+  // The node may have lost an earlier log that contained a promise to a newer leader.
   const uint64_t confirmed_round = may_vote() ? heartbeat.read_round : 0;
   outbox_.Send(from,
                HeartbeatReply{heartbeat.ballot, confirmed_round, learner_.chosen_through(),
@@ -231,7 +231,7 @@ void Replica::Core::On(NodeId from, const HeartbeatReply& reply) {
   UpdateTruncationPoint();
   ConfirmRead(from, reply.read_round);
   peer.is_log_intact = !reply.lost_through;
-  if (reply.holds_commands) leadership->paused_forwarders.Add(from);
+  if (reply.forwarding_paused) leadership->paused_forwarders.Add(from);
   if (reply.lost_through >= reply.ballot) MaybeRaiseBallot();
 }
 
@@ -286,9 +286,9 @@ void Replica::Core::On(NodeId from, const Learned& learned) {
 void Replica::Core::On(NodeId from, const ReadRequest& request) {
   if (!is_leader()) return;
   const Slot watermark = learner_.chosen_through();
-  // The follower sent the request after its read began, so for this read the request confirms the
-  // leadership just as a heartbeat reply would. It cannot be used for other nodes' reads, because
-  // they may have begun later.
+  // The follower sent this request after its read began, so the request confirms the leadership
+  // just as a heartbeat reply would. This holds only for the follower's read, because other nodes'
+  // reads may have begun later.
   if (request.confirms_leader && LeadershipFor(request.ballot) != nullptr &&
       leadership_->proposer.IsRecoveryComplete(watermark)) {
     Tally acks;
@@ -339,7 +339,7 @@ void Replica::Core::On(NodeId from, Forward& forward) {
   uint64_t& last_number = leadership->last_forward_numbers[{from, forward.boot_id}];
   if (forward.number <= last_number) return;
   last_number = forward.number;
-  Rejection rejection;
+  CommandsRejected rejection;
   for (Command& command : forward.commands) {
     const uint64_t sequence = command.id.sequence;
     if (reject_commands_ || !queue_.Push(std::move(command))) {
@@ -349,7 +349,7 @@ void Replica::Core::On(NodeId from, Forward& forward) {
   if (!rejection.sequences.empty()) outbox_.Send(from, std::move(rejection));
 }
 
-void Replica::Core::On(NodeId /*from*/, const Rejection& rejection) {
+void Replica::Core::On(NodeId /*from*/, const CommandsRejected& rejection) {
   outbox_.AddRejectedSequences(rejection.sequences);
 }
 

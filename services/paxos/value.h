@@ -23,9 +23,9 @@
 
 namespace synod::paxos {
 
-// Uniquely identifies a command. The origin is the node that submitted the command. It does not
-// reuse a sequence number even after a restart, because each process starts counting from a random
-// 64-bit number.
+// Uniquely identifies a command. The origin is the node that submitted the command. A node never
+// reuses a sequence number, because after each restart it counts up from a new random 64-bit
+// number.
 struct CommandId {
   NodeId origin;
   uint64_t sequence = 0;

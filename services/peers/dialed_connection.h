@@ -21,7 +21,7 @@ namespace synod::peers {
 // the URL is https and `tls` is null, every connection attempt fails with Unavailable.
 DialerOptions PeerPortDialerOptions(const Url& url, TlsContext* tls);
 
-// Starts an HTTP/2 connection to a peer port. `transport` is the result of a Dialer.
+// Starts an HTTP/2 connection to a peer port. `transport` must come from a Dialer.
 std::unique_ptr<ClientConnection> StartPeerPortConnection(EventLoop* loop,
                                                           std::unique_ptr<Transport> transport,
                                                           ClientConnection::Observer* observer);

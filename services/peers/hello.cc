@@ -18,7 +18,7 @@ absl::Status CheckHelloIdentity(const PeerTransportOptions& options,
                                 const paxos::v1::Hello& hello) {
   const NodeId sender(hello.from());
   const std::optional<ClusterUuid> uuid = ClusterUuid::Parse(hello.cluster_uuid());
-  if (!uuid) return absl::InvalidArgumentError("the hello has a malformed cluster UUID");
+  if (!uuid) return absl::InvalidArgumentError("the Hello has a malformed cluster UUID");
   if (!options.accept_identity(sender,
                                {*uuid, hello.incarnation(), hello.receiver_incarnation()})) {
     const auto describe = [](ClusterUuid id) { return id ? id.ToString() : "not chosen yet"; };
@@ -72,7 +72,7 @@ absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::He
         "--initial-cluster-state=existing");
   }
   if (NodeId(hello.to()) != self) {
-    return HelloRejectedError(self, "the hello is meant for node ", absl::Hex(hello.to()),
+    return HelloRejectedError(self, "the connection is meant for node ", absl::Hex(hello.to()),
                               "; check the peer URLs in --initial-cluster");
   }
   return CheckHelloIdentity(options, hello);

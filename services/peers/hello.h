@@ -1,7 +1,7 @@
-// Builds and validates the hello, which is the first message that each side sends on a peer
+// Builds and validates the hello message. It is the first message that each side sends on a peer
 // connection.
 //
-// Thread safety: the functions are pure, except that they invoke callbacks in the options.
+// Thread safety: the functions are pure, except that they invoke the callbacks in `options`.
 #ifndef SYNOD_SERVICES_PEERS_HELLO_H_
 #define SYNOD_SERVICES_PEERS_HELLO_H_
 
@@ -30,10 +30,9 @@ absl::Status CheckProtocolVersion(NodeId self, uint32_t version);
 // cluster, or if the hello is addressed to another node. Both sides of a connection run this check.
 absl::Status CheckHello(const PeerTransportOptions& options, const paxos::v1::Hello& hello);
 
-// Returns the error for rejecting a hello from an unknown peer. NotFound means that the sender has
-// been removed from the cluster, and causes the sender to shut down. `configuration_version` is the
-// version of the cluster membership known to this node, or nullopt while this node is starting or
-// stopping.
+// Returns the error to send in response to a hello from an unknown peer. NotFound tells the peer
+// that it has been removed from the cluster, and the peer then shuts down. `configuration_version`
+// is the version of this node's member list, or nullopt while this node is starting or stopping.
 absl::Status UnknownPeerError(NodeId self, std::optional<uint64_t> configuration_version,
                               const paxos::v1::Hello& hello);
 

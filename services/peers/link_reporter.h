@@ -1,6 +1,5 @@
-// Decides which status changes of a peer link to report. It reports every transition between up and
-// down, and every new failure reason. It suppresses failures that repeat on each connection
-// attempt.
+// Reports the status of a peer link. It reports every transition between up and down, and every new
+// failure reason. It suppresses failures that repeat on each connection attempt.
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_LINK_REPORTER_H_

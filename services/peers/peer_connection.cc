@@ -23,10 +23,10 @@ PeerConnection::Channel ChannelOf(const paxos::v1::Request& request) {
 }
 
 absl::Status StatusOf(const paxos::v1::Response& response) {
-  if (response.code() > static_cast<uint32_t>(absl::StatusCode::kUnauthenticated)) {
-    return absl::UnknownError(response.error());
+  if (response.status_code() > static_cast<uint32_t>(absl::StatusCode::kUnauthenticated)) {
+    return absl::UnknownError(response.error_message());
   }
-  return {static_cast<absl::StatusCode>(response.code()), response.error()};
+  return {static_cast<absl::StatusCode>(response.status_code()), response.error_message()};
 }
 
 }  // namespace
@@ -89,7 +89,7 @@ void PeerConnection::CancelCall(uint64_t id) {
   const auto call = outgoing_calls_.extract(id);
   if (call.empty()) return;
   paxos::v1::Envelope envelope;
-  envelope.set_cancel(id);
+  envelope.set_canceled_request_id(id);
   Write(call.mapped().channel, GrpcFrame(envelope));
 }
 
@@ -110,7 +110,7 @@ absl::Status PeerConnection::Dispatch(Channel channel, paxos::v1::Envelope& enve
   if (envelope.has_request()) return Serve(channel, envelope.request());
   if (envelope.has_response()) {
     CompleteCall(envelope.response());
-  } else if (const auto call = incoming_calls_.find(envelope.cancel());
+  } else if (const auto call = incoming_calls_.find(envelope.canceled_request_id());
              call != incoming_calls_.end()) {
     call->second->canceled.store(true);
   }
@@ -139,7 +139,8 @@ absl::Status PeerConnection::Serve(Channel channel, const paxos::v1::Request& re
   size_t& unsent_bytes = unsent_response_bytes_[channel];
   unsent_bytes = std::min(unsent_bytes, UnsentBytes(channel));
   if (unsent_bytes > kMaxUnsentResponseBytes) {
-    return absl::ResourceExhaustedError("the caller sends requests but does not read responses");
+    return absl::ResourceExhaustedError(
+        "the caller keeps sending requests without reading the responses");
   }
   if (state_ == State::kRetired) {
     Respond(channel, id, absl::FailedPreconditionError("the caller is no longer a member"));
@@ -167,8 +168,8 @@ void PeerConnection::Respond(Channel channel, uint64_t id,
   if (result.ok()) {
     response = *std::move(result);
   } else {
-    response.set_code(static_cast<uint32_t>(result.status().code()));
-    response.set_error(std::string(result.status().message()));
+    response.set_status_code(static_cast<uint32_t>(result.status().code()));
+    response.set_error_message(std::string(result.status().message()));
   }
   response.set_id(id);
   std::string frame = GrpcFrame(envelope);
@@ -179,7 +180,7 @@ void PeerConnection::Respond(Channel channel, uint64_t id,
 void PeerConnection::CompleteCall(const paxos::v1::Response& response) {
   const auto call = outgoing_calls_.extract(response.id());
   if (call.empty()) return;  // The call was canceled.
-  if (response.code() != 0) return call.mapped().done(StatusOf(response));
+  if (response.status_code() != 0) return call.mapped().done(StatusOf(response));
   call.mapped().done(response);
 }
 

@@ -1,7 +1,7 @@
 // Base class for inbound and outbound peer connections. A connection carries Paxos messages and
-// RPCs ("calls") in both directions. It has two gRPC streams, called channels: Snapshots carries
-// snapshot transfers, and Exchange carries everything else. The subclasses provide the streams and
-// the handshake (dialed_connection.h, peer_server.h).
+// RPCs ("calls") in both directions. It has two gRPC streams, also known as channels. The Snapshots
+// stream carries snapshot transfers, and the Exchange stream carries everything else. The
+// subclasses provide the streams and the handshake (dialed_connection.h, peer_server.h).
 //
 //   handshake --Open()--> open --Close()--> closed
 //
@@ -107,8 +107,8 @@ class PeerConnection : public EventLoop::Handler {
 
   // Sends this node's hello message (see hello.h).
   void SendHello();
-  // Passes the name and client URLs in the peer's hello to `on_peer_introduced`. The hello must
-  // have been validated.
+  // Reports the peer's name and client URLs to PeerTransportOptions::on_peer_introduced. `hello`
+  // must have been validated.
   void ReportPeerIntroduction(const paxos::v1::Hello& hello);
   // Completes the handshake. Both streams must exist.
   void Open();
@@ -141,7 +141,7 @@ class PeerConnection : public EventLoop::Handler {
     paxos::v1::Envelope& Reset();
 
    private:
-    alignas(8) std::array<char, 4096> initial_block_;  // Fits the envelopes of an idle cluster.
+    alignas(8) std::array<char, 4096> initial_block_;  // Enough for an idle cluster's envelopes.
     google::protobuf::Arena arena_{initial_block_.data(), initial_block_.size()};
   };
 

@@ -54,8 +54,8 @@ void PeerDialer::Cancel() {
 }
 
 void PeerDialer::Dial() {
-  // Do not move on to the next URL while the DNS lookup for this URL is still running. A hung
-  // resolver then blocks at most one thread per peer.
+  // Do not move on to the next URL while the DNS lookup for this URL is still running. This way, a
+  // hung resolver ties up at most one thread per peer.
   const bool is_first_attempt = backoff_.delay() == absl::ZeroDuration();
   if (!is_first_attempt && !dialers_[url_index_]->is_resolving()) {
     url_index_ = (url_index_ + 1) % urls_.size();

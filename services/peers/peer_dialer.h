@@ -1,8 +1,8 @@
 // Schedules connection attempts to one peer. Waits for a jittered backoff before each attempt, and
 // rotates through the peer's URLs. Each URL has its own Dialer (common/net/dialer.h), which
-// resolves the host name and rotates through its addresses.
+// resolves the host name and tries the host's addresses in turn.
 //
-// Thread safety: not thread-safe. The event loop owns the dialer.
+// Thread safety: not thread-safe. Use it only on the event loop's thread.
 #ifndef SYNOD_SERVICES_PEERS_PEER_DIALER_H_
 #define SYNOD_SERVICES_PEERS_PEER_DIALER_H_
 
@@ -29,8 +29,8 @@ class PeerDialer {
     // Called with the new transport. The callback should start the handshake. If the handshake
     // fails, the owner must call Schedule() again.
     std::function<void(DialedTransport dialed)> on_dialed;
-    // Called when name resolution fails or is slow, and when connecting fails immediately. The
-    // dialer keeps trying.
+    // Called when a DNS lookup fails or is slow, or when a connection attempt fails immediately.
+    // The PeerDialer keeps trying.
     std::function<void(const absl::Status& reason)> on_failed;
   };
 
@@ -61,8 +61,8 @@ class PeerDialer {
   size_t url_index_ = 0;
   Backoff backoff_;  // The delay is zero before the first attempt.
   Random random_;
-  // Set while an attempt is pending. It first times the backoff delay, and then detects a slow DNS
-  // lookup.
+  // Set while an attempt is pending. The timer is used first for the backoff delay and then to
+  // detect a slow DNS lookup.
   std::optional<EventLoop::TimerId> timer_;
 };
 

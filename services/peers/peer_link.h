@@ -1,10 +1,10 @@
 // The link to one peer. It keeps one connection open and queues Paxos messages for the peer. Either
 // side may have dialed the connection.
 //
-// Both members dial while they have no connection. A connection that completes its handshake
-// replaces all others, because the peer would not have dialed if its old connection still worked.
-// If both dial at once, the member with the higher ID abandons its attempt when it receives the
-// other member's hello.
+// While there is no connection, both members keep dialing. A connection that completes its
+// handshake replaces all others, because the peer would not have dialed if its old connection still
+// worked. If both dial at once, the member with the higher ID abandons its attempt when it receives
+// the other member's Hello message.
 //
 // Messages are dropped while there is no connection, because they would be stale by the time the
 // peer reconnects.
@@ -41,8 +41,8 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   // Sets the URLs to dial, and starts dialing unless a connection is open.
   void SetUrls(std::vector<Url> urls);
 
-  // Takes ownership of an inbound connection. Its hello must have been accepted, and its observer
-  // must be this link.
+  // Takes ownership of an inbound connection. The peer's Hello message must have been accepted, and
+  // the connection's observer must be this link.
   void Accept(std::unique_ptr<PeerConnection> connection);
 
   // Returns the open connection, or null if there is none.
@@ -54,8 +54,8 @@ class PeerLink final : public EventLoop::Handler, public PeerConnection::Observe
   void Flush();
 
   // Called when the peer is no longer a member. The link stops dialing and stops reporting status
-  // changes. The connection stays open to deliver outstanding responses, such as the response to
-  // the peer's own removal request.
+  // changes. The connection stays open to deliver outstanding responses, for example if the peer
+  // requested its own removal.
   void Retire();
   // Closes all connections without reporting a status change. The caller must then delete the link
   // with EventLoop::DeleteLater.

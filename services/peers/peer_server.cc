@@ -51,8 +51,8 @@ class AcceptedConnection final : public PeerConnection {
   void Write(Channel channel, std::string frame) override;
   size_t UnsentBytes(Channel channel) const override;
   void EndStreams(const absl::Status& reason) override;
-  // The server keeps `http_connection_` alive until the end of the event loop iteration in which
-  // the streams end.
+  // After the streams end, the server keeps `http_connection_` alive for the rest of that event
+  // loop iteration.
   void CloseSocket() override { http_connection_->Close("closed by this node"); }
 
   ServerState* const server_;

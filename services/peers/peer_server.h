@@ -1,7 +1,7 @@
 // Serves the peer port. Runs the server side of the handshake and responds to joining nodes.
 //
-// A connection is untrusted until its hello has been accepted. Until then, it is limited to a few
-// streams, messages of at most kMaxHelloBytes, and a lifetime of kHandshakeTimeout.
+// A connection is untrusted until its Hello message has been accepted. Until then, it is limited to
+// a few streams, messages of at most kMaxHelloBytes, and a lifetime of kHandshakeTimeout.
 //
 // Thread safety: the server and all of its callbacks run on one event loop.
 #ifndef SYNOD_SERVICES_PEERS_PEER_SERVER_H_
@@ -20,7 +20,7 @@
 
 namespace synod::peers {
 
-// Returns the PeerLink for the sender of `hello`, or an error to reject the connection. The hello
+// Returns the PeerLink for the sender of `hello`, or an error to reject the connection. The message
 // has already passed CheckHello().
 using LinkFinder = std::function<absl::StatusOr<PeerLink*>(const paxos::v1::Hello& hello)>;
 

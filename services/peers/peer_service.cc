@@ -16,8 +16,8 @@ namespace {
 constexpr size_t kMaxSnapshotRequests = 128;
 constexpr size_t kMaxHashRequests = 2;
 
-// Upper limit on the timeout that a peer may request. The client request timeout grows with the
-// election timeout, and this limit is above its largest possible value.
+// Upper limit on the timeout that a peer may request. Peers pass on the timeouts of client
+// requests, so this limit must exceed the longest possible client request timeout.
 constexpr uint64_t kMaxTimeoutMs = 300'000;
 
 absl::Duration TimeoutOf(const paxos::v1::Request& request) {
@@ -35,7 +35,7 @@ void PeerService::Serve(const std::shared_ptr<IncomingCall>& call) {
   switch (call->request.body_case()) {
     case paxos::v1::Request::kChangeMembers:
       return ChangeMembers(*call);
-    case paxos::v1::Request::kLeases:
+    case paxos::v1::Request::kQueryLeases:
       return QueryLeases(*call);
     case paxos::v1::Request::kHashStore:
       return RunOnPool(hash_pool_, &PeerService::HashStore, call);
@@ -65,7 +65,7 @@ void PeerService::ChangeMembers(const IncomingCall& call) const {
 }
 
 void PeerService::QueryLeases(const IncomingCall& call) const {
-  const auto& encoded_queries = call.request.leases().queries();
+  const auto& encoded_queries = call.request.query_leases().queries();
   if (static_cast<size_t>(encoded_queries.size()) > kMaxLeaseQueries) {
     return call.respond(
         absl::InvalidArgumentError(absl::StrCat("the request contains ", encoded_queries.size(),
@@ -73,14 +73,14 @@ void PeerService::QueryLeases(const IncomingCall& call) const {
   }
   std::vector<cluster::LeaseQuery> queries;
   for (const paxos::v1::LeaseQuery& query : encoded_queries) {
-    queries.push_back({static_cast<int64_t>(query.id()), query.renew(), query.grant()});
+    queries.push_back({static_cast<int64_t>(query.id()), query.renew(), query.grant_id()});
   }
   const auto done = [respond = call.respond](const std::vector<cluster::LeaseResult>& results) {
     paxos::v1::Response response;
     for (const cluster::LeaseResult& result : results) {
-      paxos::v1::LeaseResult& out = *response.mutable_leases()->add_results();
+      paxos::v1::LeaseResult& out = *response.mutable_query_leases()->add_results();
       out.set_kind(static_cast<uint32_t>(result.kind));
-      out.set_seconds(static_cast<uint64_t>(result.ttl_seconds));
+      out.set_ttl_seconds(static_cast<uint64_t>(result.ttl_seconds));
     }
     respond(std::move(response));
   };
@@ -96,10 +96,10 @@ void PeerService::RunOnPool(WorkPool& pool, BlockingMethod method,
 
 PeerService::Result PeerService::HashStore(const IncomingCall& call) const {
   const paxos::v1::HashStoreRequest& request = call.request.hash_store();
-  if (request.form() != kv::kHashVersion) {
+  if (request.hash_version() != kv::kHashVersion) {
     return absl::FailedPreconditionError(absl::StrCat(
-        "hash format mismatch: requested version ", request.form(), ", this node uses version ",
-        kv::kHashVersion, "; run the same release on all nodes"));
+        "hash format mismatch: requested version ", request.hash_version(),
+        ", this node uses version ", kv::kHashVersion, "; run the same release on all nodes"));
   }
   const auto hash = options_.hash_store(request.revision(), [&] { return call.canceled.load(); });
   if (!hash.ok()) return hash.status();
@@ -113,7 +113,7 @@ PeerService::Result PeerService::OpenSnapshot(const IncomingCall& call) const {
   call.snapshot_cursor->source.reset();
   if (call.canceled.load()) return absl::CancelledError();
   const paxos::v1::OpenSnapshotRequest& request = call.request.open_snapshot();
-  const auto open_result = options_.open_snapshot(Slot(request.at_least()), request.snapshot());
+  const auto open_result = options_.open_snapshot(Slot(request.min_slot()), request.snapshot_id());
   if (!open_result.ok()) return open_result.status();
   const group::SnapshotSource& source = **open_result;
   if (request.file() > source.file_count() ||
@@ -121,7 +121,7 @@ PeerService::Result PeerService::OpenSnapshot(const IncomingCall& call) const {
        request.offset() > source.FileBytes(request.file()))) {
     return absl::OutOfRangeError("the position is beyond the end of the snapshot");
   }
-  *call.snapshot_cursor = {*open_result, {request.snapshot(), request.file(), request.offset()}};
+  *call.snapshot_cursor = {*open_result, {request.snapshot_id(), request.file(), request.offset()}};
   paxos::v1::Response response;
   response.set_snapshot_descriptor(source.descriptor());
   return response;

@@ -19,8 +19,8 @@
 namespace synod::peers {
 namespace {
 
-// The link to a removed member is "retired": it stays open until that member's requests have
-// completed. Retired links are checked for completion at this interval.
+// Interval between checks for retired links that can be closed. A link is "retired" when its peer
+// is removed from the cluster. It stays open until that peer's requests have completed.
 constexpr absl::Duration kRetiredLinkPollInterval = absl::Milliseconds(20);
 
 class LoopPeerTransport final : public PeerTransport {
@@ -148,8 +148,8 @@ class LoopPeerTransport final : public PeerTransport {
   }
 
   void CloseLinks() {
-    // Clear the version first. Otherwise a peer that connects during shutdown could be told that it
-    // has been removed from the cluster.
+    // Clear the configuration version first. Otherwise a peer that connects during shutdown could
+    // be told that it has been removed from the cluster.
     configuration_version_.reset();
     const absl::Status reason = absl::UnavailableError("the peer has shut down");
     for (auto& [peer, link] : ReplaceLinks({})) DeleteLink(std::move(link), reason);

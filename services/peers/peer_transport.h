@@ -1,9 +1,10 @@
-// Connects this node to the other members. Each pair of members shares one connection, which either
-// member may have dialed. The connection carries all of their traffic, including Paxos messages,
-// lease keep-alives, membership changes, store hashes and snapshots (synod/paxos/v1/peer.proto).
+// Connects this node to the other members. Each pair of members shares one connection, and either
+// side can open it. The connection carries all of their traffic, including Paxos messages, lease
+// keep-alives, membership changes, store hashes and snapshots (synod/paxos/v1/peer.proto).
 //
-// Paxos messages are dropped while a peer is unreachable or its queue is full. A lost connection is
-// redialed indefinitely with jittered backoff. See calls/peer_calls.h for typed calls to a peer.
+// Paxos messages are dropped while a peer is unreachable or its queue is full. If a connection is
+// lost, the transport keeps redialing with jittered backoff. See calls/peer_calls.h for typed calls
+// to a peer.
 //
 // Thread safety: all methods are thread-safe, but calls to SetPeers() must not overlap. Unless
 // noted otherwise, callbacks run on the transport's event loop and must not block.
@@ -60,7 +61,7 @@ struct PeerTransportOptions {
 
   NameLookup::Resolver resolver = NameLookup::SystemResolver;
 
-  cluster::PeerIntroduction introduction;  // Sent to peers in the hello (see hello.h).
+  cluster::PeerIntroduction introduction;  // Sent in the hello message (see hello.h).
 
   // Returns the version of the newest cluster configuration (membership) that includes this node.
   // The version is sent to peers in the hello.
@@ -89,8 +90,9 @@ struct PeerTransportOptions {
   std::function<absl::StatusOr<cluster::JoinResult>(const std::vector<std::string>& peer_urls)>
       join;
 
-  // Opens a snapshot of the state at `min_slot` or later. If `id` is nonzero, opens exactly that
-  // snapshot or returns NotFound if it no longer exists. Runs on a worker thread and may block.
+  // Opens a snapshot of the state at `min_slot` or later. If `id` is nonzero, opens the snapshot
+  // with that ID, or returns NotFound if it no longer exists. Runs on a worker thread and may
+  // block.
   std::function<absl::StatusOr<std::shared_ptr<const group::SnapshotSource>>(Slot min_slot,
                                                                              uint64_t id)>
       open_snapshot;
@@ -134,9 +136,9 @@ class PeerTransport {
   virtual EventLoop* loop() = 0;
 
   // Replaces the set of peers. `configuration_version` identifies the cluster configuration that
-  // `peers` comes from. `peers` must not contain this node. An open connection survives a change of
-  // its peer's URLs. Blocks until the change is in effect, so it must not be called from a
-  // callback.
+  // `peers` comes from. `peers` must not contain this node. A connection stays open even if the
+  // peer's URLs change. This method blocks until the new set is in effect, so it must not be called
+  // from a callback.
   virtual void SetPeers(cluster::PeerUrls peers, uint64_t configuration_version) = 0;
 
   // Sends the messages without blocking. Messages to unknown peers are dropped.

@@ -45,9 +45,9 @@ class Env {
   // Opens an existing file. Returns NotFound if the file does not exist.
   virtual absl::StatusOr<std::unique_ptr<File>> Open(const std::string& path) = 0;
 
-  // Creates a file of `size` zero bytes. Its blocks are allocated and written so that later syncs
-  // have no metadata to flush. Returns AlreadyExists if the path exists. The file is not durable
-  // until Sync() and SyncDir() have been called.
+  // Creates a file of `size` bytes, filled with zeros. Its blocks are allocated and written up
+  // front, so that later syncs have no metadata to flush. Returns AlreadyExists if the path exists.
+  // The file is not durable until Sync() and SyncDir() have been called.
   virtual absl::StatusOr<std::unique_ptr<File>> CreateZeroed(const std::string& path,
                                                              uint64_t size) = 0;
 

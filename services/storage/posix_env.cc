@@ -49,7 +49,7 @@ class PosixFile final : public File {
       const absl::string_view block = absl::string_view(zeros).substr(0, size - offset);
       if (absl::Status status = Write(offset, block); !status.ok()) return status;
       constexpr unsigned kWriteAndWait = SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
-      // A device error reported here is not reported again by fdatasync, so it must be returned. If
+      // A device error must be returned now, because fdatasync will not report it again. If
       // sync_file_range is unsupported, the final Sync() does all the writeback.
       if (::sync_file_range(fd_, static_cast<off_t>(offset), static_cast<off_t>(block.size()),
                             kWriteAndWait) != 0 &&
@@ -91,9 +91,9 @@ class PosixFile final : public File {
   }
 
  private:
-  // A partial write to an uncached page makes the kernel read that page first, and a segment
-  // created long ago may not be cached at all. Prefetch the pages ahead of the writer to avoid that
-  // stall.
+  // Prefetches the pages ahead of the write position. A partial write to an uncached page stalls
+  // while the kernel reads that page, and a log segment that was created long ago may not be cached
+  // at all.
   void ReadAhead(uint64_t begin, uint64_t end) {
     if (begin / kReadAheadBytes == end / kReadAheadBytes) return;
     ::posix_fadvise(fd_, static_cast<off_t>(end), 2 * kReadAheadBytes, POSIX_FADV_WILLNEED);
@@ -129,8 +129,8 @@ class PosixEnv final : public Env {
     const int fd = ::open(path.c_str(), O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (fd < 0) return ErrnoError("create", path, errno);
     auto file = std::make_unique<PosixFile>(path, fd);
-    // Allocate all space up front so that, if there is not enough, creation fails immediately
-    // instead of filling up the disk first. Filesystems without fallocate support return
+    // Allocate all space up front. If there is not enough, the allocation fails immediately,
+    // whereas writing would first fill up the disk. Filesystems without fallocate support return
     // EOPNOTSUPP.
     if (size > 0 && ::fallocate(fd, 0, 0, static_cast<off_t>(size)) != 0 && errno != EOPNOTSUPP &&
         errno != EINTR) {

@@ -193,8 +193,8 @@ void Hub::PromoteCaughtUpWatchers(Lane& lane) {
       unsynced.next_revision() <
           synced_group_.next_revision() + (synced_group_.is_mid_revision() ? 1 : 0))
     return;
-  // Do not promote throttled watchers that are ahead of the synced group. That group would spend
-  // time visiting them for revisions that they have already read.
+  // Do not promote throttled watchers that are ahead of the synced group. The synced group would
+  // waste time matching them against revisions that they have already read.
   if (&lane == &throttled_lane_ && unsynced.next_revision() > synced_group_.next_revision()) return;
   std::vector<Watcher*> caught_up_watchers;
   unsynced.VisitAll([&](Watcher* watcher) { caught_up_watchers.push_back(watcher); });
@@ -234,8 +234,8 @@ void Hub::ThrottleMostExpensiveWatchers(WatcherGroup& group) {
 }
 
 bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
-  // Only unsynced watchers are canceled up front. The synced group may briefly read below the
-  // compaction revision while it catches up.
+  // Only unsynced watchers are canceled up front. The synced group is allowed to fall briefly
+  // behind the compaction revision.
   const kv::Revision compact_revision = view.compact_revision();
   if (&group != &synced_group_ && !group.is_mid_revision() &&
       group.next_revision() < compact_revision) {
@@ -244,8 +244,8 @@ bool Hub::ReadPage(WatcherGroup& group, const kv::ReadView& view) {
   if (group.size() == 0) return true;
   const kv::Error error = group.Read(view);
   if (error == kv::Error::kCompacted) {
-    // If the group is not below the view's compaction revision, the compaction happened after the
-    // view was taken, and the next view will reflect it.
+    // If the group has reached `compact_revision`, the error comes from a compaction that is newer
+    // than this view. The next view will reflect that compaction.
     if (group.next_revision() < compact_revision) CancelCompactedWatchers(group, compact_revision);
     return true;
   }

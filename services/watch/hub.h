@@ -6,15 +6,15 @@
 //   waiting   needs a revision that the unsynced group has already read; joins the next group
 //   blocked   belongs to a stream whose buffer is full
 //
-// A slow watcher, or one that starts at an old revision, buffers no events and does not delay other
-// watchers. It only remembers the next revision that it needs. The cost of a change is proportional
-// to the number of matching watchers.
+// A watcher that is slow or starts at an old revision does not delay other watchers. The hub
+// buffers no events for it and only remembers the next revision that it needs. The cost of a change
+// is proportional to the number of matching watchers.
 //
 // History is read in batches called pages (see watcher_group.h). Unsynced watchers catch up in one
-// of two lanes, normal or throttled, and each lane has its own group. If the watchers of one
-// principal (a user or IP address) make a page too expensive to dispatch
-// (PageLimits::max_page_visits), those watchers move to the throttled lane until they have caught
-// up. Each RunOnce() call reads one page for the synced group and one for each lane.
+// of two lanes, normal or throttled, and each lane has its own group. PageLimits::max_page_visits
+// limits the cost of dispatching a page. If one principal (a user or IP address) causes a page to
+// reach that limit, the principal's watchers move to the throttled lane until they have caught up.
+// Each RunOnce() call reads one page for the synced group and one for each lane.
 //
 // Invariants: a watcher receives each matching change exactly once and in order, or is canceled
 // with a reason. All of its events for one revision are delivered together. A progress notification
@@ -73,14 +73,14 @@ class Hub {
   //
   // RequestProgress() sends one notification for the whole stream once all of its watchers are
   // synced. The request is dropped if any watcher starts at a future revision. OnProgressTimer()
-  // notifies each synced watcher that enabled progress notifications and has received no events
-  // since the timer last fired.
+  // notifies each synced watcher that has asked for progress notifications and has received no
+  // events since the timer last fired.
   void RequestProgress(Stream* stream);
   void OnProgressTimer(Stream* stream);
 
   enum class RunResult : uint8_t { kIdle, kMore, kUnreadable };
   // Reads one page for the synced group and one for each lane. `view` must not be older than the
-  // view in the previous call. Returns:
+  // view passed last time. Returns:
   //   - kMore if there is more to read.
   //   - kIdle if there is no work until the store changes or one of the methods above is called.
   //   - kUnreadable if the store cannot be read. No further events will be delivered.
@@ -110,7 +110,7 @@ class Hub {
   // on its next revision.
   void AssignToGroup(Watcher* watcher);
   void AddUnsynced(Watcher* watcher);
-  // Adds the watcher to the synced group. If that group was empty, it continues reading at
+  // Adds the watcher to the synced group. If the group was empty, its next page starts at
   // `next_revision`. The watcher must have received all events below `next_revision`.
   void AddSynced(Watcher* watcher, kv::Revision next_revision);
   void RemoveFromGroup(Watcher* watcher);
@@ -121,7 +121,7 @@ class Hub {
   bool ReadPage(WatcherGroup& group, const kv::ReadView& view);
   void Deliver(WatcherGroup& group);
   // Delivers the watcher's events from the current page. If the stream is full, marks the watcher
-  // for eviction from its group, so that it later resumes at the first of these events.
+  // for eviction from its group instead. The watcher later resumes at the first of these events.
   void DeliverTo(Watcher* watcher, const WatcherGroup& group);
   void HandleEviction(Watcher* watcher);
   void CancelCompactedWatchers(WatcherGroup& group, kv::Revision compact_revision);

@@ -1,4 +1,5 @@
-// An index of key ranges. It finds the ranges that contain a given key without a full scan.
+// An index of key ranges. Given a key, it finds the ranges that contain the key without scanning
+// all ranges.
 //
 // The index is an interval tree (Cormen et al., Introduction to Algorithms, section 14.3), balanced
 // as a treap. The priorities are unpredictable, so a client cannot choose keys that make the tree
@@ -39,7 +40,7 @@ class IndexedRange {
   const std::string lower_;
   const std::string upper_;
   uint64_t sequence_ = 0;  // Insertion sequence number.
-  uint64_t priority_ = 0;  // Treap priority. Never lower than those of the children.
+  uint64_t priority_ = 0;  // Treap priority. At least as high as the priority of each child.
   IndexedRange* left_ = nullptr;
   IndexedRange* right_ = nullptr;
   const IndexedRange* max_upper_ = nullptr;  // Range with the highest upper bound in this subtree.
@@ -51,7 +52,7 @@ class RangeIndex {
 
   size_t size() const { return size_; }
 
-  // Adds `range` without taking ownership. The caller must remove it before destroying it.
+  // Adds `range` without taking ownership. The range must be removed before it is destroyed.
   void Add(IndexedRange* range);
   // Precondition: `range` is in this index.
   void Remove(IndexedRange* range);

@@ -67,19 +67,20 @@ class Watcher final : public IndexedRange {
   Stream* const stream;
   const WatchRequest request;
 
-  // The watcher has received all matching events below this revision, as well as those below its
-  // group's first_undelivered_revision().
+  // The watcher has received all matching events below this revision. It has also received those
+  // below first_undelivered_revision() of its WatcherGroup.
   kv::Revision next_revision;
 
-  // The remaining members are managed by WatcherGroup and Hub (see hub.h). An evicted watcher
-  // leaves its group after the current page of history. It then catches up in an unsynced group
-  // (kDeferred), catches up alone (kIsolated), or is canceled (kCompacted, kTooLarge).
+  // The remaining members are managed by WatcherGroup and Hub (see hub.h). A group reads history in
+  // pages, and an evicted watcher leaves its group at the end of the current page. It then catches
+  // up in an unsynced group (kDeferred), catches up alone (kIsolated), or is canceled (kCompacted,
+  // kTooLarge).
   enum class State : uint8_t { kSynced, kUnsynced, kWaiting, kBlocked };
   enum class Eviction : uint8_t { kNone, kDeferred, kIsolated, kCompacted, kTooLarge };
 
   State state = State::kWaiting;
   bool isolated = false;                       // Must catch up in a group of its own.
-  bool throttled = false;                      // Catches up in the lane for expensive watchers.
+  bool throttled = false;                      // Catches up with other expensive watchers.
   Eviction eviction_reason = Eviction::kNone;  // Why the watcher must leave its group.
   kv::Revision eviction_revision = kNever;     // First revision that the group will not deliver.
   size_t pending_index = 0;                    // 1-based index in the group's pending list, or 0.
@@ -94,13 +95,13 @@ class Stream {
  public:
   virtual ~Stream() = default;
 
-  // Returns the client whose memory quota this stream's watchers count against. The result must not
-  // change while the stream has watchers.
+  // Returns the client that is charged for the memory of this stream's watchers. The result must
+  // not change while the stream has watchers.
   virtual ClientId memory_owner() const { return {}; }
 
-  // Delivers events to a watcher. A revision is never split across calls. Returns false without
-  // consuming any event if the stream is full. All watchers of the stream are then blocked until
-  // Hub::Resume(), so that none of them falls behind the others.
+  // Delivers events to a watcher. The events of one revision always arrive together. If the stream
+  // is full, returns false without consuming any event. All watchers of the stream are then blocked
+  // until Hub::Resume(), so that none of them falls behind the others.
   virtual bool Deliver(const Watcher& watcher, absl::Span<const Event* const> events) = 0;
 
   // Reports that `watcher` has received all events through `revision`. If `watcher` is null, the

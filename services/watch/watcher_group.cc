@@ -188,8 +188,8 @@ void WatcherGroup::Evict(Watcher* watcher, Watcher::Eviction reason, kv::Revisio
 }
 
 // Drops the events of an oversized revision and evicts the matching watchers. Synced watchers retry
-// in an unsynced group, and unsynced watchers retry in isolation. A watcher that was already alone
-// in its unsynced group is canceled.
+// in an unsynced group, and each unsynced watcher retries in a group of its own. If an unsynced
+// watcher was already alone, it is canceled.
 void WatcherGroup::DropRevision(kv::Revision revision) {
   using enum Watcher::Eviction;
   const Watcher::Eviction reason = kind_ == Kind::kSynced ? kDeferred

@@ -37,9 +37,9 @@ struct PageLimits {
   // In an unsynced group, a page ends after this many changes, even in the middle of a revision.
   // Only large deletes reach this limit.
   size_t max_page_changes = 4096;
-  // A page also ends after this many (change, watcher) pairs have been examined, even in the middle
-  // of a revision. The other limits do not bound this work, because changes that watchers filter
-  // out produce no events.
+  // A page also ends after this many visits, even in the middle of a revision. A visit checks one
+  // change against one watcher. The other limits do not bound this work, because a visit produces
+  // no event if the watcher filters out the change.
   size_t max_page_visits = 64 << 10;
   // Maximum total size of the events of a single revision. These events are buffered because they
   // must be delivered together.
@@ -50,8 +50,8 @@ struct PageLimits {
 class WatcherGroup final : private kv::ChangeReader {
  public:
   enum class Kind : uint8_t {
-    kSynced,    // Must never stall. Evicts watchers that match a very large revision.
-    kUnsynced,  // May spend several pages on a large revision.
+    kSynced,    // Up to date. Must never stall, so it evicts watchers of a very large revision.
+    kUnsynced,  // Catching up. May read a large revision in several pages.
   };
 
   WatcherGroup(Kind kind, EventEncoder encode, const PageLimits& limits)
@@ -64,7 +64,7 @@ class WatcherGroup final : private kv::ChangeReader {
   kv::Revision next_revision() const { return cursor_.position.revision; }
   // Returns true if next_revision() has been read partially.
   bool is_mid_revision() const { return mid_revision_; }
-  // Returns the revision below which all events have been delivered. Any later events that have
+  // All events before the returned revision have been delivered. Later events that have already
   // been read are buffered until the current revision is complete.
   kv::Revision first_undelivered_revision() const {
     return mid_revision_ ? page_start_revision_ : next_revision();
@@ -72,8 +72,8 @@ class WatcherGroup final : private kv::ChangeReader {
   // Moves the cursor to `revision`. Precondition: no watcher needs any of the skipped revisions.
   void SkipTo(kv::Revision revision);
 
-  // Precondition: the watcher needs no revision below next_revision(), and does not need
-  // next_revision() itself if is_mid_revision() is true.
+  // Precondition: the first revision that the watcher needs is at least next_revision(). If
+  // is_mid_revision() is true, it must be greater than next_revision().
   void Add(Watcher* watcher) { index_.Add(watcher); }
   // Removes the watcher and discards its pending events.
   void Remove(Watcher* watcher);
@@ -83,16 +83,16 @@ class WatcherGroup final : private kv::ChangeReader {
   kv::Error Read(const kv::ReadView& view);
 
   // If the last page reached PageLimits::max_page_visits, returns the most expensive watchers.
-  // Otherwise, returns an empty vector. To find these watchers, it takes the most-watched key in
-  // the page, groups that key's watchers by principal (user or IP address), and picks the largest
-  // group.
+  // Otherwise, returns an empty vector. To find these watchers, the method takes the most-watched
+  // key in the page, groups that key's watchers by principal (user or IP address), and picks the
+  // largest group.
   std::vector<Watcher*> TakeMostExpensiveWatchers();
 
   // Returns the watchers that have pending events or were evicted, and clears the pending list.
   // Precondition: !is_mid_revision().
   std::vector<Watcher*> TakePendingWatchers();
-  // Stores the watcher's events in `events`, in order, or only the first event if `first_only` is
-  // set. The pointers are valid until ClearEvents() is called.
+  // Stores the watcher's events in `events`, in order. If `first_only` is set, stores only the
+  // first event. The pointers are valid until ClearEvents() is called.
   void FindEvents(const Watcher& watcher, bool first_only, std::vector<const Event*>& events) const;
   void ClearEvents() { events_.clear(), event_bytes_ = 0; }
 

@@ -107,7 +107,7 @@ END
 }
 
 nginx_configuration() { # nginx_configuration PORT HOST:PORT...
-  local port=$1 address place
+  local port=$1 address kind
   shift
   cat << END
 daemon off;
@@ -117,7 +117,7 @@ error_log $work/nginx/errors;
 events { worker_connections 8192; }
 http {
   access_log off;
-$(for place in client_body proxy fastcgi uwsgi scgi; do echo "  ${place}_temp_path $work/nginx;"; done)
+$(for kind in client_body proxy fastcgi uwsgi scgi; do echo "  ${kind}_temp_path $work/nginx;"; done)
   upstream members {
 $(for address in "$@"; do echo "    server $address;"; done)
     keepalive 1024;

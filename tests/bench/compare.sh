@@ -58,8 +58,8 @@ numbers_to_json() { # numbers_to_json NUMBER...: prints a JSON array.
 }
 
 # measure LOAD SIDE CLUSTER X ENDPOINTS FLAG...: runs synod-bench and appends one line to $results.
-# CLUSTER is the cluster that serves the workload named LOAD. X is the round number or the value of
-# the scaling parameter.
+# LOAD is the name of the workload. SIDE is the system or proxy under test, and CLUSTER is the
+# cluster that serves the requests. X is the round number or the value of the scaling parameter.
 measure() {
   local load=$1 side=$2 cluster=$3 x=$4 endpoints=$5 out=$work/out.json processes
   shift 5
@@ -143,13 +143,13 @@ run_tls_round() { # run_tls_round NUMBER
   done
 }
 
-growth() { # growth PARAMETER X FLAG...: measures gets and puts at one value of PARAMETER.
-  local with=$1 x=$2 side round operation fill=true
+measure_growth() { # measure_growth PARAMETER X FLAG...: runs gets and puts with PARAMETER = X.
+  local parameter=$1 x=$2 side round operation fill=true
   shift 2
   for ((round = 1; round <= growth_rounds; round++)); do
     for operation in get put; do
       for side in synod etcd; do
-        measure "growth-$with-$operation" $side $side "$x" "${addresses[$side]}" \
+        measure "growth-$parameter-$operation" $side $side "$x" "${addresses[$side]}" \
           "--duration=${growth_seconds}s" "--fill=$fill" "--operation=$operation" "$@"
       done
       fill=false
@@ -157,8 +157,9 @@ growth() { # growth PARAMETER X FLAG...: measures gets and puts at one value of 
   done
 }
 
-# memory LOAD KEYS SIDE...: records each member's RSS in bytes, with and without mapped files.
-memory() {
+# record_memory LOAD KEYS SIDE...: records each member's RSS in bytes, with and without mapped
+# files.
+record_memory() {
   local side process
   for side in "${@:3}"; do
     for process in ${members[$side]}; do
@@ -169,16 +170,16 @@ memory() {
   done
 }
 
-# watchers SIDE ROUND: runs watch-bench against a new single-member cluster, so that one process
-# does all the work.
-watchers() {
+# measure_watchers SIDE ROUND: runs watch-bench against a new single-member cluster, so that one
+# process does all the work.
+measure_watchers() {
   start_cluster "$1" 1
   timeout 600 "$bin/watch-bench" "${addresses[$1]}" "${members[$1]}" "$max_keys" |
     jq -cR --arg side "$1" --argjson x "$2" \
       'split("\t") | {load: "watch \(.[0])", $side, $x, figure: (.[1] | tonumber)}' >> "$results"
 }
 
-busy() { # Prints the machine's CPU utilization over two seconds, in percent.
+cpu_utilization() { # Prints the machine's CPU utilization over two seconds, in percent.
   { grep '^cpu ' /proc/stat && sleep 2 && grep '^cpu ' /proc/stat; } |
     awk '{ all = 0; for (i = 2; i <= 9; i++) all += $i; idle = $5 + $6 }
       NR == 1 { all1 = all; idle1 = idle } END { printf "%.0f", 100 - 100 * (idle - idle1) / (all - all1) }'
@@ -187,7 +188,7 @@ busy() { # Prints the machine's CPU utilization over two seconds, in percent.
 log() { echo "$(date +%T) $*" >&2; }
 
 etcd_version=$("$etcd" --version | awk 'NR == 1 { print $3 }')
-busy_before=$(busy)
+busy_before=$(cpu_utilization)
 log "starting three-member clusters of Synod and etcd $etcd_version"
 start_cluster synod 3
 start_cluster etcd 3
@@ -206,18 +207,18 @@ stop ${proxies[synod-balancer]} ${proxies[haproxy]} ${proxies[nginx]%% *} ${prox
 {
   log "scaling with connection count"
   for count in 1 8 64 256; do
-    growth connections $count "--connections=$count" "--in-flight=$((256 / count))"
+    measure_growth connections $count "--connections=$count" "--in-flight=$((256 / count))"
   done
   log "scaling with value size"
   for bytes in $value_sizes; do
-    growth bytes $bytes "--value-bytes=$bytes" --keys=1000 --first-key=200000 $many
+    measure_growth bytes $bytes "--value-bytes=$bytes" --keys=1000 --first-key=200000 $many
   done
   log "scaling with member count"
-  growth members 3 $many
+  measure_growth members 3 $many
   for count in $member_counts; do
     start_cluster synod $count
     start_cluster etcd $count
-    growth members $count $many
+    measure_growth members $count $many
   done
 }
 start_cluster synod 3
@@ -225,18 +226,18 @@ start_cluster etcd 3
 for ((keys = 1000; keys <= max_keys; keys *= 10)); do
   log "scaling with key count: $keys"
   # shellcheck disable=SC2086
-  growth keys $keys "--keys=$keys" --value-bytes=256 $many
+  measure_growth keys $keys "--keys=$keys" --value-bytes=256 $many
 done
-memory memory "$max_keys" synod etcd
+record_memory memory "$max_keys" synod etcd
 log "measuring memory with ten times as many keys"
 timeout 1800 "$bin/synod-bench" "--endpoints=${addresses[synod]}" "--keys=$((10 * max_keys))" \
   --value-bytes=256 --operation=get "--duration=${seconds}s" > /dev/null
-memory more-memory $((10 * max_keys)) synod
+record_memory more-memory $((10 * max_keys)) synod
 
 for ((round = 1; round <= growth_rounds; round++)); do
   log "watchers, round $round of $growth_rounds"
-  watchers synod "$round"
-  watchers etcd "$round"
+  measure_watchers synod "$round"
+  measure_watchers etcd "$round"
 done
 
 enable_tls
@@ -251,7 +252,7 @@ for ((round = 1; round <= rounds; round++)); do
 done
 
 stop "${!running[@]}"
-busy_after=$(busy)
+busy_after=$(cpu_utilization)
 jq -cn --arg etcd "$etcd_version" \
   --arg haproxy "$(haproxy -v | awk 'NR == 1 { sub(/-.*/, "", $3); print $3 }')" \
   --arg nginx "$(nginx -v 2>&1 | sed 's|.*/||')" --arg date "$(date -u +%F)" --argjson cores "$(nproc)" \

@@ -90,7 +90,7 @@ absl::Status ResolveSettings(Settings& settings) {
   return ValidateNumericFlags(load);
 }
 
-// Updates the progress line on the terminal in place.
+// Redraws the progress line on the terminal.
 void ShowProgress(const LoadOptions& load, const Progress& progress, uint64_t& previous_calls) {
   std::fprintf(stderr, "\r\033[K%.0f of %.0f s%s: %llu calls/s, %llu failed",
                absl::ToDoubleSeconds(progress.elapsed),

@@ -165,8 +165,8 @@ TEST_P(BackupClientsTest, MigratesFromEtcdAndBack) {
 INSTANTIATE_TEST_SUITE_P(Releases, BackupClientsTest, ::testing::Values("debian", "newest"),
                          [](const auto& param_info) { return std::string(param_info.param); });
 
-// Writes consecutive numbers. Each transaction puts the number under one of ten keys, in rotation,
-// and under "k/last". A consistent snapshot therefore contains exactly the last ten numbers.
+// Writes consecutive numbers, one per transaction. Number N is stored under both "k/<N mod 10>" and
+// "k/last". A consistent snapshot therefore contains exactly the last ten numbers.
 class CounterWriter {
  public:
   explicit CounterWriter(const std::string& address) : thread_([this, address] { Run(address); }) {}

@@ -1,5 +1,5 @@
 #!/bin/bash
-# Tests the HTTP endpoints that curl and health probes use on a gRPC port.
+# Uses curl to test the HTTP endpoints of a gRPC port, such as /health and /metrics.
 #
 #   curl.sh PROGRAM ENDPOINT CA_FILE     CA_FILE is '' for an http:// endpoint
 set -euo pipefail

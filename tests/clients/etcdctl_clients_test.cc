@@ -27,7 +27,7 @@ using nlohmann::json;
 
 const char kInstallHint[] = " not found; install it with 'deploy/packages.sh test'";
 
-// The order matters. Each step depends on the state left by earlier steps, including revisions.
+// The order matters. Each step depends on the keys and revisions created by earlier steps.
 std::vector<Step> KvSteps() {
   return {
       {{"get", "missing"}, ""},
@@ -120,7 +120,7 @@ std::vector<Step> StepsWithLeases() {
   };
 }
 
-// These steps check which requests an active alarm blocks, and then disarm the alarm.
+// These steps check which requests are blocked by an active alarm. Then they disarm the alarm.
 std::vector<Step> StepsWithActiveAlarm() {
   return {
       {{"alarm", "list"}, ""},
@@ -201,8 +201,7 @@ TEST_P(EtcdctlComparisonTest, SynodctlOutputMatchesEtcdctl) {
   for (const Step& step : KvSteps()) {
     // Only etcdctl supports this output format.
     if (!step.arguments.empty() && step.arguments.back() == "fields") continue;
-    // synodctl labels transaction responses the way etcdctl 3.7 does, which differs from older
-    // versions.
+    // synodctl follows etcdctl 3.7 here. Older versions label transaction responses differently.
     if (GetParam().is_older_than_v3_6 && step.arguments.size() > 1 && step.arguments[0] == "txn")
       continue;
     const testing::ProcessResult expected = RunStep(GetParam().etcdctl, etcd_->address(), step);
@@ -235,7 +234,7 @@ TEST_P(EtcdctlComparisonTest, LeaseCommandsMatchEtcd) {
     SCOPED_TRACE(absl::StrJoin(step.arguments, " "));
     EXPECT_EQ(mask_remaining_ttl(RunEtcdctl(cluster_->balancer_address(), step)), expected);
     if (step.arguments.front() != "lease" || step.arguments.back() == "no number") continue;
-    if (step.arguments[1] == "revoke") continue;  // The lease has already been revoked.
+    if (step.arguments[1] == "revoke") continue;  // etcdctl has already revoked the lease.
     EXPECT_EQ(mask_remaining_ttl(RunSynodctl(cluster_->balancer_address(), step.arguments)),
               expected);
   }

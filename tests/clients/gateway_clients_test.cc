@@ -139,9 +139,9 @@ const Step kSteps[] = {
     {"auth/disable", R"({})", 0, kNewestOnly, "root"},
 };
 
-// Removes the fields that differ between clusters and releases. These are the cluster ID, member ID
-// and Raft term, the text of JSON parse errors, and `error`, which duplicates `message` in older
-// etcd releases.
+// Removes the fields that differ between clusters and releases. These are the cluster ID, the
+// member ID, the Raft term and the text of JSON parse errors. Also removes the `error` field, which
+// duplicates `message` in older etcd releases.
 void Normalize(json& value) {
   if (!value.is_structured()) return;
   if (value.is_object()) {
@@ -188,8 +188,9 @@ std::string SendRequest(const std::string& address, const Step& step) {
   return response;
 }
 
-// Sends each step to the etcd binary `program` and to Synod node number `node`, and compares the
-// responses. If `node` is 0, the requests to Synod go through the balancer.
+// Sends each request in kSteps to both etcd and Synod, and compares the responses. `program` is the
+// etcd binary, and `node` is the number of the Synod node. If `node` is 0, the requests to Synod go
+// through the balancer.
 void ExpectSameResponsesAsEtcd(const std::string& program, Release release, int node) {
   const e2e::Etcd etcd({.program = program});
   const e2e::Cluster cluster({});

@@ -28,12 +28,12 @@ TEST_F(GoClientsTest, SupportsClientv3EtcdctlAndGrpcurl) {
 }
 
 TEST_F(GoClientsTest, Clientv3SurvivesFaults) {
-  ExpectToSurviveFaults({go_ + "/etcd_client"});
-  ExpectToSurviveFaults({go_ + "/etcd_client-3.5.0"});
+  ExpectClientSurvivesFaults({go_ + "/etcd_client"});
+  ExpectClientSurvivesFaults({go_ + "/etcd_client-3.5.0"});
 }
 
 TEST_F(GoClientsTest, KubernetesSurvivesFaults) {
-  ExpectToSurviveFaults({go_ + "/kubernetes"});
+  ExpectClientSurvivesFaults({go_ + "/kubernetes"});
 }
 
 // Uses the interop client of grpc-go.

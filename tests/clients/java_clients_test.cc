@@ -21,7 +21,7 @@ TEST_F(JavaClientsTest, SupportsJetcd) {
 }
 
 TEST_F(JavaClientsTest, JetcdSurvivesFaults) {
-  ExpectToSurviveFaults(JavaProgram("EtcdClient"));
+  ExpectClientSurvivesFaults(JavaProgram("EtcdClient"));
 }
 
 // Uses the interop client of grpc-java. TLS targets are skipped because the client does not accept

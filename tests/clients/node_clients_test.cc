@@ -10,7 +10,7 @@ TEST(NodeClientsTest, Etcd3WorksAndSurvivesFaults) {
   if (InstallDir("node").empty()) GTEST_SKIP() << "npm is missing";
   const Argv client = NodeProgram("etcd_client.js");
   EtcdClusters().ExpectClientPasses(client);
-  ExpectToSurviveFaults(client);
+  ExpectClientSurvivesFaults(client);
 }
 
 }  // namespace

@@ -22,8 +22,8 @@ TEST_F(PythonClientsTest, SupportsEtcd3AndPatroni) {
 }
 
 TEST_F(PythonClientsTest, Etcd3AndPatroniSurviveFaults) {
-  ExpectToSurviveFaults(PythonProgram("etcd_client.py"));
-  ExpectToSurviveFaults(PythonProgram("patroni_client.py"));
+  ExpectClientSurvivesFaults(PythonProgram("etcd_client.py"));
+  ExpectClientSurvivesFaults(PythonProgram("patroni_client.py"));
 }
 
 // grpcio does not ship an interop client, so python/interop_client.py implements the cases.

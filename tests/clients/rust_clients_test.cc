@@ -10,7 +10,7 @@ TEST(RustClientsTest, EtcdClientWorksAndSurvivesFaults) {
   if (InstallDir("rust").empty()) GTEST_SKIP() << "Cargo is missing";
   const Argv client = {InstallDir("rust") + "/etcd_client"};
   EtcdClusters().ExpectClientPasses(client);
-  ExpectToSurviveFaults(client);
+  ExpectClientSurvivesFaults(client);
 }
 
 }  // namespace

@@ -14,8 +14,8 @@
 namespace synod::fuzz {
 namespace {
 
-// The number of steps (event loop iterations) for which the remote end stays connected after it has
-// sent all data. At one second per step, that is longer than every timeout in the code under test.
+// After sending all of its data, the remote end may stay connected for this many steps (event loop
+// iterations). At one second per step, that is longer than every timeout in the code under test.
 constexpr int kLingerSteps = 60;
 
 // This limit is high enough for the longest input to be sent at one byte per step.

@@ -24,7 +24,7 @@ struct RemoteBehavior {
 
   size_t bytes_per_step = 0;
   bool reads_responses = true;
-  bool stays_connected = false;  // whether to delay the close after all data has been sent
+  bool stays_connected = false;  // whether to linger after sending all data
   absl::Duration step_duration;
 };
 
@@ -34,8 +34,8 @@ class SteppedLoop {
 
   EventLoop& loop() { return loop_; }
 
-  // Runs the loop until `is_done` returns true. May be called only once. CHECK-fails if that takes
-  // too many steps.
+  // Runs the loop until `is_done` returns true. CHECK-fails if that takes too many steps. May be
+  // called only once.
   void RunUntil(std::function<bool()> is_done);
 
  private:

@@ -2,8 +2,8 @@
 //
 //   synod-fuzz --target=NAME [--seeds=DIR] [libFuzzer flags] [FILE | CORPUS ...]
 //
-// If a FILE is given, the target runs on that input only. Otherwise, it is fuzzed starting from the
-// given corpora. --seeds writes the target's seed inputs to DIR first.
+// If a FILE is given, the target runs on that input only. Otherwise, fuzzing starts from the given
+// corpora. --seeds writes the target's seed inputs to DIR first.
 #include <cstddef>
 #include <cstdint>
 #include <cstdlib>

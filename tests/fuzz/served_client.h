@@ -1,5 +1,5 @@
-// Feeds fuzz input to the HTTP server that nodes use on their client port, as the bytes of a single
-// client connection.
+// Fuzzes the HTTP server on a node's client port. The input is sent over a single client
+// connection.
 #ifndef SYNOD_TESTS_FUZZ_SERVED_CLIENT_H_
 #define SYNOD_TESTS_FUZZ_SERVED_CLIENT_H_
 

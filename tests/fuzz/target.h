@@ -1,5 +1,5 @@
-// A fuzz target runs a parser of untrusted input (from peers, disks or users) and checks invariants
-// that must hold for any input. Each target has its own file in targets/.
+// A fuzz target tests a parser that handles untrusted data from peers, disks or users. The target
+// checks invariants that must hold for any input. Each target has its own file in targets/.
 //
 // tests/fuzz.sh runs the targets under libFuzzer. Failing inputs are kept in regressions/ and
 // replayed in every test run (replay_test.cc).

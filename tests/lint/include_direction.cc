@@ -86,7 +86,8 @@ const std::vector<RestrictedLibrary>& RestrictedLibraries() {
   return libraries;
 }
 
-// Directories whose code must be deterministic, because the simulator replays it from a seed.
+// Directories whose code must be deterministic, because simulator runs must be reproducible from a
+// seed.
 const std::vector<std::string>& DeterministicDirectories() {
   static const auto& directories = *new std::vector<std::string>{
       "services/paxos",   "services/kv",   "services/watch",   "services/group",

@@ -1,9 +1,9 @@
 // Checks the #include lines of the sources against the layering rules.
 //
 // Most layering violations already cause a link error, because each directory is a separate build
-// target. This check also catches header-only dependencies, third-party libraries used outside
-// their designated directories (such as RocksDB outside storage/), and clock, thread or file
-// headers in directories whose code must be deterministic.
+// target. This check also catches header-only dependencies, as well as third-party libraries used
+// in the wrong place (such as RocksDB outside storage/). It also keeps the headers for clocks,
+// threads and files out of code that must be deterministic.
 #ifndef SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 #define SYNOD_TESTS_LINT_INCLUDE_DIRECTION_H_
 

@@ -1,4 +1,4 @@
-// Checks that the source tree has no forbidden includes and that the checker detects violations in
+// Checks that the source tree has no forbidden includes. Also tests the checker itself on small
 // synthetic trees.
 #include "tests/lint/include_direction.h"
 

@@ -11,8 +11,8 @@ cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 headers=$(grep -rlE 'ABSL_(GUARDED_BY|[A-Z_]+LOCKS_REQUIRED)' --include='*.h' common services balancer)
 sources=$(grep -rlF -e MutexLock -f <(echo "$headers") --include='*.cc' common services balancer)
 
-# Combine the sources of each component into one translation unit, because most of the time is spent
-# parsing shared headers.
+# Combine the sources of each component into one translation unit, because parsing the shared
+# headers dominates the run time.
 units=$(mktemp -d)
 trap 'rm -r "$units"' EXIT
 for source in $sources; do

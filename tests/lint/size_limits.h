@@ -11,12 +11,12 @@
 
 namespace synod::lint {
 
-// Returns one message for each directory that directly contains more than 22 files of any type,
-// sorted by path. services/paxos is exempt because it covers a single topic. Example:
+// Returns one message, in path order, for each directory that directly contains more than 22 files.
+// services/paxos is exempt because it covers a single topic. Example:
 //   common/base: 23 files (limit 22); split the directory by topic
 std::vector<std::string> OversizedDirectories(const SourceTree& tree);
 
-// Returns one message for each .h or .cc file with more than 400 lines, sorted by path. Example:
+// Returns one message, in path order, for each .h or .cc file with more than 400 lines. Example:
 //   common/base/random.cc: 401 lines (limit 400); split the file by topic
 std::vector<std::string> OversizedFiles(const SourceTree& tree);
 

@@ -1,5 +1,5 @@
-// Checks that the source tree is within the size limits and that the checker detects violations in
-// synthetic trees.
+// Checks that the source tree is within the size limits. Also tests the checker itself on synthetic
+// trees.
 #include "tests/lint/size_limits.h"
 
 #include "gmock/gmock.h"

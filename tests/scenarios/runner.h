@@ -21,8 +21,9 @@ absl::StatusOr<Script> Run(const Script& script);
 std::string FormatDifferences(const std::string& path, const Script& recorded,
                               const Script& actual);
 
-// Runs the scenario file at `path`. Returns OK if the output matches the recorded output, Aborted
-// with the diff if it does not, or another error if the file is unreadable or invalid.
+// Runs the scenario file at `path`. Returns OK if the actual output matches the recorded output. If
+// they differ, returns Aborted with the diff. Any other error means that the file is unreadable or
+// invalid.
 absl::Status Check(const std::string& path);
 
 // Runs the scenario file at `path` and overwrites its recorded output with the actual output.

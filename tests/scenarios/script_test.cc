@@ -65,7 +65,7 @@ TEST(RunnerTest, ReportsFileLineAndDiff) {
             path +
                 ":3: > status  (- expected, + got)\n"
                 "- n1 is down\n"
-                "+ n1 has no leader, promised none, chosen through 0, applied nothing\n");
+                "+ n1 has no leader, promised none, chosen through 0, applied no commands\n");
 }
 
 TEST(RunnerTest, RewriteChangesOnlyRecordedOutput) {

@@ -45,8 +45,7 @@ synod_test(sim_linearizer_test SOURCES checks/linearizer_test.cc DEPS synod::sim
 synod_test(sim_schedule_test SOURCES schedule_test.cc DEPS synod::sim LABELS sim)
 synod_test(sim_test SOURCES sim_test.cc DEPS synod::sim LABELS sim TIMEOUT 300)
 
-# This test is expected to fail. It verifies that the simulator exits with an error when it detects
-# an injected bug.
+# Verifies that the simulator exits with an error when it detects an injected bug.
 synod_sim_test(sim_canary synod-sim --seeds 1-20 --bug hide-votes PROPERTIES WILL_FAIL TRUE)
 
 # Uses a different range of seeds on every run and prints that range.
@@ -61,13 +60,13 @@ synod_sim_test(sim_sweep synod-sim --seeds 10001-10500 --coverage)
 #     were lost with that segment
 #   3835: the checker expects a node to complete a write before that node has become a voter
 #   3393: the ID of a former member is reused for a new member
-#   1709: the checker starts timing the election while a slow disk is still syncing
-#   4845: an unreadable, zeroed sector passes the log scan, but a later read of it fails
-#   3539: the checker expects a leader although too few initial members will ever be able to vote
+#   1709: the checker starts its election timer while a slow disk is still syncing
+#   4845: the log scan mistakes an unreadable sector for zeros, and a later read of it fails
+#   3539: the checker expects a leader, but too few of the initial members can ever vote
 #   756356893171: same as 3539, and one of the members that can vote has a corrupt log
-#   132967858082: a pending membership change turns the healed majority into a minority
-#   451308266856: the watch checker applies an old leader's lease command that the nodes ignore
-#   590175265011: a misdirected read returns the bytes that a misdirected write overwrote
+#   132967858082: a pending membership change turns the repaired nodes into a minority
+#   451308266856: the nodes ignore an old leader's lease command, but the watch checker applies it
+#   590175265011: a misdirected read returns old bytes that a misdirected write had replaced
 #   765381153167, 765381155919: a delayed cluster view makes a balancer treat a dead node as alive
 #   765381176914: a new leader must fetch about 50 votes, and only one or two fit in each
 #     Promise message
@@ -96,16 +95,15 @@ synod_sim_test(sim_schedule_late-view synod-sim --seed 765381155919
 
 # Every injected bug must be caught. bug_seeds.txt records the first seed that catches each bug, so
 # a test normally runs a single seed. If that seed no longer fails, the test tries subsequent seeds,
-# which takes longer. To update the recorded seeds, run `synod-sim --bugs >
-# tests/sim/bug_seeds.txt`.
+# which takes longer. To update the file, overwrite it with the output of `synod-sim --bugs`.
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS bug_seeds.txt)
 file(STRINGS bug_seeds.txt rows)
 foreach(row IN LISTS rows)
   string(REPLACE " " ";" row ${row})
   list(GET row 0 bug)
   list(GET row 1 first_seed)
-  # A bug that was caught within the first 100 seeds is easy to catch. Try fewer seeds for such a
-  # bug, so that the test fails if the bug becomes much harder to catch.
+  # If one of the first 100 seeds caught the bug, try fewer seeds. The test then fails if this easy
+  # bug becomes much harder to catch.
   if(first_seed LESS 100)
     math(EXPR last_seed "${first_seed} + 300")
   else()

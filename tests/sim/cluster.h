@@ -37,8 +37,8 @@ class Cluster {
  private:
   void MakeNodes();
   void MakeBalancers(Random random);
-  // Runs until `done` returns true, `duration` elapses, or a rule is violated. Returns true only if
-  // `done` was satisfied.
+  // Runs until `done` returns true, `duration` elapses, or a rule is violated. Returns true only in
+  // the first case.
   template <class Done>
   bool RunUntil(absl::Duration duration, Done done);
   void RunFor(absl::Duration duration);
@@ -49,20 +49,20 @@ class Cluster {
   absl::Duration TimePerPromisePart() const;
   // Returns the time within which a healed cluster must make progress. It is long enough for
   // delayed messages to arrive, a slow sync to finish, and a few elections to complete. It also
-  // allows a node that never flushed its state to reapply the whole log.
+  // includes time to reapply the whole log, in case a node never flushed its state.
   absl::Duration ProgressTimeout() const;
   // Permanently stops members that were removed from the cluster but have not learned of their
   // removal. An operator would do the same.
   void RetireRemovedMembers();
   void HealMajority(NodeSet healed_nodes);
-  // A balancer that starts after all of its seed nodes were removed cannot discover the cluster.
+  // A starting balancer cannot discover the cluster if all of its seed nodes have been removed.
   // This method adds the current voters as seeds, as an operator would.
   void ReseedBalancers(NodeSet healed_nodes);
-  // Returns true if every node in `expected_nodes` that is still a healthy voter has completed its
-  // probe write (see clients/barriers.h).
+  // Returns true if every node in `expected_nodes` that is still a healthy voter has passed its
+  // barrier, which is a probe write (see clients/barriers.h).
   bool AllNodeBarriersPassed(NodeSet expected_nodes) const;
   bool AllBalancerBarriersPassed() const;
-  // Returns the time by which all messages delayed during the fault phase will have arrived and all
+  // Returns the time by which all delayed messages from the fault phase will have arrived and all
   // slow syncs will have finished.
   absl::Duration QuiescentAt(NodeSet healed_nodes) const;
   // Waits for a leader and checks that it was elected in time (rule L3 in docs/testing.md). Returns

@@ -1,5 +1,5 @@
-// Decides what progress the liveness checks can expect, and from which nodes, after part or all of
-// the cluster has been healed.
+// Tells the liveness checks what progress to expect from each node after some or all of the nodes
+// have been healed.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_LIVENESS_ORACLE_H_
@@ -30,7 +30,8 @@ class LivenessOracle {
                  const NodeSet& faulty_disks)
       : observer_(observer), nodes_(nodes), faulty_disks_(faulty_disks) {}
 
-  // A healthy voter is a voter in the latest configuration whose disk is not faulty.
+  // A node is a healthy voter if it is a voter in the latest configuration and its disk is not
+  // faulty.
   bool IsHealthyVoter(NodeId node) const;
   std::vector<uint64_t> HealthyVoters() const;
 
@@ -47,16 +48,16 @@ class LivenessOracle {
 
   bool HasServingLeader(NodeSet healed_nodes) const;
 
-  // Returns true if the cluster can never elect a leader and must be recreated. During bootstrap, a
-  // node may vote only after all other initial members have acknowledged its log's incarnation (a
-  // random ID, see paxos/incarnations.h) or after a leader has recorded that incarnation. If a
+  // Returns true if the cluster can never elect a leader and must be recreated. Each log has a
+  // random ID, its incarnation (paxos/incarnations.h). During bootstrap, a node may vote only after
+  // all other initial members have acknowledged its incarnation or a leader has recorded it. If a
   // member loses its disk before then, the nodes that are still waiting are never allowed to vote.
   // If another node also has a corrupt log, too few voters may remain for a quorum.
   bool HasBootstrapFailed() const;
 
   // Returns true if `healed_nodes` cannot form a quorum until some of its voters have finished
-  // fetching a snapshot. Those voters do not count yet, because a node cannot vote in slots far
-  // beyond the slots that it knows to be chosen (paxos/configuration.h).
+  // fetching a snapshot. Those voters do not count yet, because a node cannot vote far ahead of the
+  // last slot that it knows to be chosen (paxos/configuration.h).
   bool IsWaitingForSnapshots(NodeSet healed_nodes) const;
 
  private:

@@ -103,9 +103,9 @@ void PrintTotals(const synod::sim::SweepTotals& totals, double wall_seconds, int
       "trace_hash %016x\n"
       "%d operations, %d succeeded; "
       "the linearizability search verified %d histories and gave up on %d\n"
-      "runs exempt from liveness checks because initial members were wiped during bootstrap: "
+      "runs exempt from liveness checks because members lost their disks during bootstrap: "
       "%d\n"
-      "worst case after healing a majority: %.1f election timeouts to elect a leader (seed %d), "
+      "worst case once a majority is healthy: %.1f election timeouts to elect a leader (seed %d), "
       "%.1f to complete a write on every node (seed %d); %d runs needed extra time for snapshots "
       "or for promises split across messages\n",
       totals.runs, totals.failures, totals.repeated_runs, simulated_seconds, wall_seconds,

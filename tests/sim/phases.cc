@@ -1,5 +1,5 @@
-// The phases of a run (run.h), and the liveness and consistency checks at the end of each phase.
-// docs/testing.md explains the labels in the failure messages, such as L1.
+// The phases of a simulation run (see run.h), and the liveness and consistency checks at the end of
+// each phase. docs/testing.md explains the labels in the failure messages, such as L1.
 #include <algorithm>
 #include <utility>
 
@@ -10,8 +10,8 @@
 namespace synod::sim {
 namespace {
 
-// A run that executes more events than this is assumed to be in a livelock, in which virtual time
-// no longer advances.
+// If a run executes more events than this, the simulator assumes that a livelock is keeping virtual
+// time from advancing.
 constexpr uint64_t kMaxEvents = 20'000'000;
 
 // A connected majority must elect a leader within this many election timeouts.
@@ -100,8 +100,8 @@ void Cluster::HealMajority(NodeSet healed_nodes) {
   }
   ReseedBalancers(healed_nodes);
   // Stop the clients, because their load could keep a slow replica from ever catching up. From now
-  // on, progress is tested with barriers, which are writes that are retried until they succeed
-  // (clients/barriers.h).
+  // on, the simulator tests progress with barriers. A barrier is a write that is retried until it
+  // succeeds (see clients/barriers.h).
   for (const auto& client : clients_) client->Stop();
   for (const auto& holder : lease_holders_) holder->Stop();
 }
@@ -140,8 +140,9 @@ absl::Duration Cluster::QuiescentAt(NodeSet healed_nodes) const {
 
 bool Cluster::ExpectLeader(NodeSet healed_nodes) {
   const absl::Duration quiescent_time = QuiescentAt(healed_nodes);
-  absl::Duration adjusted_start = quiescent_time;  // Moved forward to exclude time from check L3.
-  uint64_t previous_num_parts = world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
+  absl::Duration adjusted_start = quiescent_time;  // Moves forward to skip exempt time (see L3).
+  uint64_t previous_num_promise_parts =
+      world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
   absl::Duration promise_part_start = quiescent_time;
   const auto has_serving_leader = [&] {
     const absl::Duration now = world_.loop.now();
@@ -149,7 +150,7 @@ bool Cluster::ExpectLeader(NodeSet healed_nodes) {
       adjusted_start = promise_part_start = std::max(adjusted_start, now);
     const uint64_t num_promise_parts =
         world_.coverage.Count(CoveragePoint::kPromiseRemainderRequested);
-    if (std::exchange(previous_num_parts, num_promise_parts) != num_promise_parts &&
+    if (std::exchange(previous_num_promise_parts, num_promise_parts) != num_promise_parts &&
         now > promise_part_start) {
       adjusted_start += std::min(now - promise_part_start, TimePerPromisePart());
       promise_part_start = now;
@@ -210,8 +211,8 @@ bool Cluster::HasConverged() const {
   for (const auto& client : clients_) {
     if (!client->idle()) return false;
   }
-  // Determine anew on each call which nodes must converge, because a configuration change may still
-  // be chosen this late in the run.
+  // The set of nodes that must converge is not fixed, because the membership can still change this
+  // late in the run.
   for (const auto& node : nodes_) {
     const bool is_behind = node->applied().value() != observer_.chosen_slots();
     if (is_behind && oracle_.MustConverge(*node)) return false;
@@ -268,7 +269,7 @@ void Cluster::VerifyHistory() {
     world_.verdict.Fail(std::move(error));
   }
   if (lease_checker_.has_value()) return;  // The search below does not model lease expiry.
-  if (small_dedup_limits_) return;         // Nor does it model revisions that change no key.
+  if (small_dedup_limits_) return;         // Nor does it model revisions without key changes.
   result_.search_outcome = SearchLinearization(history_, SearchLimits());
   if (result_.search_outcome == SearchOutcome::kNotLinearizable) {
     world_.verdict.Fail("W5: the history is not linearizable");

@@ -16,8 +16,8 @@ constexpr uint64_t kWatcherSalt = 0x3a7c4;
 
 constexpr int kNumLeaseHolders = 4;
 
-// Runs with leases must not have clock jumps, because the leader can expire leases correctly only
-// if its clock measures elapsed time correctly.
+// A simulation that uses leases must not have clock jumps, because the leader relies on its clock
+// to expire leases.
 void RemoveClockJumps(RunOptions& options) {
   std::erase_if(options.schedule,
                 [](const PlannedFault& fault) { return fault.fault == Fault::kClockJump; });
@@ -100,8 +100,8 @@ void Cluster::MakeNodes() {
                                Node::Deps{network_, observer_, coverage_tracker_, nodes_,
                                           lease_checker_.has_value() ? &*lease_checker_ : nullptr},
                                std::move(node), random_.Fork()));
-    // These contacts stand in for the peers on a real node's command line. The node asks them for a
-    // snapshot if it has lost its state and its log is already truncated.
+    // These contacts correspond to the peers on a real node's command line. The node asks them for
+    // a snapshot if it has lost its state and cannot rebuild it from its truncated log.
     std::vector<NodeId> peer_ids = voters;
     std::erase(peer_ids, NodeId(static_cast<uint64_t>(i)));
     nodes_.back()->SetContacts(std::move(peer_ids));

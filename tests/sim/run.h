@@ -1,9 +1,9 @@
-// A run builds a cluster from a seed, injects faults, heals the cluster, and checks the result.
+// Each simulation run builds a cluster from a seed, injects faults, heals the cluster, and checks
+// the result.
 //
 //   1. Safety phase: clients send requests while faults are injected (faults/nemesis.h).
-//   2. The clients stop. A majority is selected and healed, and the other nodes stay down or
-//      partitioned. Every node in the majority and every balancer must complete a write within a
-//      bounded time.
+//   2. The clients stop, and a majority of the nodes is healed. The rest stay down or partitioned.
+//      Every node in the majority and every balancer must complete a write within a bounded time.
 //   3. All nodes are healed. Every node must apply every chosen slot.
 //   4. All states must be equal, and the client history must be linearizable.
 #ifndef SYNOD_TESTS_SIM_RUN_H_
@@ -44,14 +44,14 @@ struct RunResult {
   uint64_t operations = 0;
   uint64_t successful_operations = 0;
   bool bootstrap_failed = false;  // If true, no quorum could form and liveness was not checked.
-  // True if the election deadline (check L3 in docs/testing.md) was met only after excluding the
-  // time spent waiting for snapshots and for promises that were split across messages.
+  // True if the election met its deadline only because it was allowed extra time for snapshot
+  // downloads or multi-message promises. See check L3 in docs/testing.md.
   bool election_time_adjusted = false;
   // Result of the linearizability search. A violation is also reported in `failure`.
   SearchOutcome search_outcome = SearchOutcome::kHistoryTooLong;
   // These two times are measured in election timeouts, starting when a majority is healed. The
-  // first ends when the majority has a leader that serves requests. The second ends when each of
-  // its nodes has completed a write.
+  // first ends when a leader is ready to serve requests. The second ends when every node in the
+  // majority has completed a write.
   double timeouts_until_leader = 0;
   double timeouts_until_recovery = 0;
 };

@@ -25,7 +25,7 @@ Schedule OneFaultPerSecond(int count) {
   return schedule;
 }
 
-TEST(ScheduleTest, FormatThenParseReturnsSameSchedule) {
+TEST(ScheduleTest, SurvivesFormatAndParseRoundTrip) {
   const Schedule original = ScheduleOf(11);
   ASSERT_GT(original.size(), 5);
   const auto parsed = ParseSchedule("# by hand\n\n" + FormatSchedule(original));
@@ -77,8 +77,7 @@ TEST(ShrinkTest, ExtractsRuleLabelFromFailureMessage) {
   EXPECT_EQ(ViolatedRuleOf("something else"), "");
 }
 
-// An end-to-end test: finds a seed that fails with an injected bug, and shrinks the fault schedule
-// of that seed.
+// Injects a bug, finds a seed that exposes it, and shrinks that seed's fault schedule.
 TEST(ShrinkTest, ShrinksScheduleThatExposesInjectedBug) {
   const RunSpec spec{1, Bug::kForgetPromise, std::nullopt};
   uint64_t seed = 1;

@@ -13,13 +13,13 @@
 
 namespace synod::sim {
 
-// Returns the rule label in a failure message, such as "O1" (see docs/testing.md), or an empty
-// string if there is none.
+// Extracts the label of the violated rule, such as "O1" (see docs/testing.md), from a failure
+// message. Returns an empty string if the message has no label.
 std::string ViolatedRuleOf(absl::string_view failure);
 
-// RunInSubprocess() executes the run in a child process. It returns the label of the violated rule,
-// kCrashLabel if a signal killed the child (for example after a failed CHECK), or an empty string
-// on success. The caller must be single-threaded.
+// RunInSubprocess() runs the simulation in a child process. It returns the label of the violated
+// rule, kCrashLabel if a signal killed the child (for example after a failed CHECK), or an empty
+// string on success. The caller must be single-threaded.
 inline constexpr absl::string_view kCrashLabel = "crash";
 std::string RunInSubprocess(const RunSpec& spec);
 

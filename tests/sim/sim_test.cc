@@ -1,5 +1,6 @@
 // Tests that the simulator exercises the cluster and that the same seed always produces the same
-// run. CMakeLists.txt defines separate tests that run large ranges of seeds and that inject bugs.
+// run. CMakeLists.txt defines the other simulator tests, which run large ranges of seeds or inject
+// bugs.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 

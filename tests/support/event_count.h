@@ -1,4 +1,4 @@
-// A counter of events. Other threads increment it, and a test can wait for it to reach a value.
+// An event counter. A test can wait until other threads have incremented it to a given value.
 //
 // Thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_EVENT_COUNT_H_

@@ -1,6 +1,6 @@
 // Durable storage for the in-memory engine. A MemoryDisk outlives its engines and holds one image
-// (the complete contents of an engine) per directory name. An image takes the place of a RocksDB
-// data directory.
+// per directory name. An image is the complete contents of an engine and takes the place of a
+// RocksDB data directory.
 //
 // If an Env is provided, checkpoints are written as files in that Env, so they can be transferred
 // and installed like RocksDB checkpoints. If Open() finds new files in a directory, it loads the
@@ -41,10 +41,9 @@ class MemoryDisk {
   // If `env` is null, checkpoints are stored as images on this disk.
   explicit MemoryDisk(Env* env = nullptr) : env_(env) {}
 
-  // Returns the initial image for an engine opened in `dir`. The image is loaded from the
-  // directory's files if they have not been loaded before. Otherwise, the stored image is returned,
-  // or an empty image if there is none. If the files are corrupt, returns DataLoss and discards the
-  // stored image.
+  // Returns the initial image for an engine opened in `dir`. If the directory contains new files,
+  // the image is loaded from them. Otherwise, returns the stored image, or an empty image if none
+  // is stored. If the files are corrupt, returns DataLoss and discards the stored image.
   absl::StatusOr<MemoryImage> Open(const std::string& dir);
 
   // Returns the image most recently stored for `dir`.

@@ -22,8 +22,8 @@ bool HasVoter(const std::vector<Member>& members) {
 }
 
 // Adds the node that sent `view` to `members`, or updates its entry. `view` must be a restricted
-// view, which has no member list. Also removes all placeholder entries (ID 0), and any other member
-// that was previously known at `address`.
+// view, which has no member list. Also removes any other member that has `address`, and all
+// placeholders (entries with ID 0 that stand for unidentified members).
 void UpsertMember(const NodeView& view, const std::string& address, std::vector<Member>& members) {
   std::erase_if(members, [&](const Member& member) {
     return member.id == 0 || (member.id != view.member_id &&
@@ -165,8 +165,8 @@ void ClusterMap::InferMembers(const ObservedBackends& observed) {
     return members_.resize(std::max(members_.size(), previous_member_count));
   }
   max_restricted_version_ = newest_view->configuration_version;
-  // A removed member shuts down and cannot report its removal. Once all remaining members have
-  // responded, any member that has not responded must have been removed.
+  // A removed member shuts down and cannot report its removal. Once `member_count` members have
+  // responded, any other member in the list must have been removed.
   const size_t member_count = newest_view->restriction->member_count;
   if (responding_ids.size() >= member_count) {
     std::erase_if(members_,

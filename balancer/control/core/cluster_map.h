@@ -1,19 +1,19 @@
-// Determines the cluster's identity, member list and leader by merging the views (NodeView) that
-// the individual nodes report.
+// Determines the cluster's identity, member list and leader from the reports of the individual
+// nodes. Each report is called a view (NodeView).
 //
 // Invariants:
-// 1. Only the views of one cluster, identified by its UUID, are used. When the cluster changes, all
+// 1. All merged views have the same cluster UUID. When the balancer switches clusters, all
 //    state from the previous cluster is discarded.
 // 2. The configuration version never decreases, and an empty member list is never applied.
 // 3. The leader's ballot never decreases. The highest ballot reported by any node wins, so a
 //    partitioned node cannot reinstate an old leader.
 //
-// The seeds are the addresses given by --backends. They determine which cluster is served:
-// - If a majority of the seeds report the same UUID, that UUID is pinned.
-// - Until then, a cluster is served only if every seed has responded or failed and all reported
-//   UUIDs agree. Once the seeds have reported two different UUIDs, neither cluster is served.
-// - A pinned UUID is replaced only by Adopt(), or when the addresses of a majority of its members
-//   report the same new UUID, as they do after a restore.
+// The seeds are the addresses given by --backends. They determine which cluster is selected:
+// - If a majority of the seeds report the same UUID, that UUID is selected and pinned.
+// - Without a majority, a UUID is selected only after every seed has responded or failed.
+// - After the seeds have reported two different UUIDs, only a pinned UUID can be selected.
+// - A pinned UUID is replaced only by Adopt() or by a successor, which appears after a restore.
+// - A successor is a new UUID that is reported from a majority of the members' addresses.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_CLUSTER_MAP_H_
@@ -39,11 +39,11 @@ class ClusterMap {
   // Pins `uuid`, which must not be nil.
   void Adopt(ClusterUuid uuid);
 
-  // Returns nil if no cluster is served.
+  // Returns nil if no cluster is selected.
   ClusterUuid uuid() const { return uuid_; }
-  // Returns true if no cluster is served because the seeds report different clusters.
+  // Returns true if no cluster is selected because the seeds report different clusters.
   bool seeds_disagree() const { return selection_ == Selection::kSeedsDisagree; }
-  // Returns 0 if no cluster is served.
+  // Returns 0 if no cluster is selected.
   uint64_t cluster_id() const { return cluster_id_; }
   bool IsFromCluster(const NodeView& view) const { return uuid_ && view.cluster_uuid == uuid_; }
 
@@ -67,9 +67,9 @@ class ClusterMap {
   enum class Selection { kUnpinned, kSeedsDisagree, kPinned };
 
   void SelectFromSeeds(const ObservedBackends& observed, const std::vector<std::string>& seeds);
-  // Returns the new cluster UUID that a majority of the members' addresses now report, or nil.
+  // Returns the new UUID reported by the nodes at a majority of the members' addresses, or nil.
   ClusterUuid FindSuccessorCluster(const ObservedBackends& observed) const;
-  // Returns the backend that reports a different cluster at `member`'s address, or null.
+  // Returns the backend at `member`'s address if it belongs to a different cluster, or else null.
   const ObservedBackends::value_type* FindReplacementBackend(
       const Member& member, const ObservedBackends& observed) const;
   void MergeView(const NodeView& view);

@@ -1,4 +1,5 @@
-// Outlier detection. Temporarily ejects a backend that appears healthy but fails consecutive calls.
+// Outlier detection. Temporarily ejects a backend that appears healthy but fails several calls in a
+// row.
 //
 // This class implements the parts of gRPC's outlier detection (gRFC A50) that are suitable for
 // three to five replicas. The ejection time grows with each ejection and shrinks while the backend
@@ -6,8 +7,8 @@
 //
 // A50's success rate algorithm is omitted. A single outlier among n backends is always sqrt(n-1)
 // standard deviations from the mean, so the algorithm would never eject the outlier among three or
-// four backends, and would always eject it among five. A50 ejects at most 10% of the backends.
-// Here, the limit is given by MinActiveBackends() instead.
+// four backends, and would always eject it among five. A50's limit of ejecting at most 10% of the
+// backends is also omitted. Instead, at least MinActiveBackends() stay in service.
 //
 // Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_EJECTION_H_

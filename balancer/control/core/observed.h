@@ -29,7 +29,7 @@ struct LeaderBallot {
   friend auto operator<=>(const LeaderBallot&, const LeaderBallot&) = default;
 };
 
-// One node's view of the cluster, as reported in a message of its WatchView stream.
+// One node's view of the cluster, as reported on the node's WatchView stream.
 struct NodeView {
   uint64_t cluster_id = 0;
   ClusterUuid cluster_uuid = {};  // Nil if the node has not learned it yet.

@@ -26,7 +26,7 @@ using WeightMap = std::map<std::string, uint32_t>;
 struct Settings {
   std::string policy = "round_robin";
   WriteRouting write_routing = WriteRouting::kLeader;
-  WeightMap weights;  // If empty, the weighted policy uses the load that nodes report.
+  WeightMap weights;  // If empty, the weighted policy uses each node's reported load.
 };
 
 // Starting points for discovery: either fixed addresses or a periodically resolved DNS name.
@@ -54,8 +54,8 @@ absl::Status CheckWeightNames(const WeightMap& weights,
 // Returns InvalidArgument if the policy is unknown or a weight is out of range.
 absl::Status CheckSettings(const Settings& settings);
 
-// Returns a copy of `current` with the "policy", "weights" and "write-routing" values from the
-// configuration file applied. Other keys are ignored, because changing them requires a restart.
+// Applies the configuration file's `values` to a copy of `current`. Only "policy", "weights" and
+// "write-routing" are used. Other keys are ignored, because changing them requires a restart.
 absl::StatusOr<Settings> WithFileValues(Settings current,
                                         const std::map<std::string, std::string>& values);
 

@@ -51,9 +51,9 @@ class ViewBuilder {
   }
 
   // Adds the seeds (the addresses from --backends) that are not members, so that the operator can
-  // see why they are unused. Skips a seed that is merely another address of a known member. If some
-  // voter's address is still unknown, a seed that has never responded may be that voter, so the
-  // seed is listed as a voter.
+  // see why they are unused. Skips a seed that is merely another address of a known member. A seed
+  // that has never responded is listed as a voter if it could be a voter whose address is still
+  // unknown.
   void AddNonMembers(View& view) {
     for (const std::string& seed : inputs_.desired.seeds) {
       const bool already_listed = std::any_of(view.backends.begin(), view.backends.end(),
@@ -105,9 +105,9 @@ class ViewBuilder {
     return backend;
   }
 
-  // If there are static weights, unlisted backends default to 1, so that setting a single weight
-  // has an effect. Load-based weights are used only with the weighted policy, because they would
-  // add noise to least_request.
+  // If any static weight is configured, the other backends get weight 1. Otherwise, setting a
+  // single weight would have no effect. Load-based weights are used only with the weighted policy,
+  // because they would add noise to the least_request policy.
   std::optional<uint32_t> WeightOf(const Backend& backend) const {
     const WeightMap& weights = inputs_.desired.settings.weights;
     for (const std::string& key : {backend.name, backend.address}) {
@@ -164,7 +164,8 @@ class ViewBuilder {
     return {kReady, ""};
   }
 
-  // Returns the state of a connected node that does not report the UUID of the served cluster.
+  // Returns the state of a connected node that reports either no cluster UUID or one that the
+  // balancer has not selected.
   std::pair<BackendState, std::string> StateOutsideCluster(const ObservedBackend& observed) const {
     using enum BackendState;
     const std::string uuid = observed.view->cluster_uuid.ToString();
@@ -174,9 +175,9 @@ class ViewBuilder {
     if (!inputs_.cluster.uuid() && !inputs_.cluster.seeds_disagree()) {
       return {kConnecting, "waiting for the other seeds to respond"};
     }
-    const std::string conflict = inputs_.cluster.uuid()
-                                     ? absl::StrCat("not to ", inputs_.cluster.uuid().ToString())
-                                     : "but the seeds report different clusters without a majority";
+    const std::string conflict =
+        inputs_.cluster.uuid() ? absl::StrCat("not to ", inputs_.cluster.uuid().ToString())
+                               : "but the seeds report different clusters, and none has a majority";
     return {kUnhealthy, absl::StrCat("belongs to cluster ", uuid, ", ", conflict,
                                      "; stop it, or switch to its cluster with synodctl lb adopt")};
   }

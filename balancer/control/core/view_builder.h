@@ -43,25 +43,26 @@ struct ViewInputs {
 // Determines the backends and their states:
 // - In generic mode, every seed is a backend. It is ready if it responds and does not report
 //   NOT_SERVING.
-// - Until the members are known, every seed is a backend. It is ready once it has sent a view.
+// - Until the members are known, every seed is a backend. It is ready once it has sent its status.
 // - Otherwise there is one backend per member. Non-voting members and seeds that are not members
 //   are listed but never receive calls.
 //
-// A drained backend is always reported as draining, unless it does not belong to the served
-// cluster. A backend is reported as ejected only if it would otherwise be ready. The returned view
-// has version 0. Backends that are missing from `inputs.stats` get new, empty statistics.
+// A drained backend is always reported as draining, unless its cluster UUID is missing or does not
+// match. A backend is reported as ejected only if it would otherwise be ready. The returned view
+// has version
+// 0. Backends that are missing from `inputs.stats` get new, empty statistics.
 View BuildView(const ViewInputs& inputs);
 
 // Returns true if `a` and `b` differ only in fields that do not affect routing, such as
 // Backend::applied_slot and Backend::quorum_contact_age.
 bool HasSameRouting(const View& a, const View& b);
 
-// Returns the sorted, unique names and addresses that identify a backend in a drain request.
+// Returns all backend names and addresses that a drain request may use, sorted and deduplicated.
 std::vector<std::string> BackendNames(const View& view);
 
 // Returns the names that may be given a weight. These are BackendNames() plus the names of the
-// members whose address is unknown. A member's address is unknown if the member has been down ever
-// since the other members started.
+// members whose address is unknown. A member's address is unknown if that member has been down for
+// as long as the others have been running.
 std::vector<std::string> ValidWeightNames(const View& view);
 
 }  // namespace synod::balancer

@@ -56,7 +56,8 @@ void ViewUpdater::ResetFailuresOnReconnect(const View& view) {
   }
 }
 
-// Runs outlier detection on the voters. Any change takes effect in the next iteration's view.
+// Runs outlier detection on the voters. Any change takes effect in the view that the next Update()
+// builds.
 void ViewUpdater::UpdateEjections(const View& view, absl::Duration now) {
   std::vector<OutlierDetector::Candidate> candidates;
   for (const Backend& backend : view.backends) {

@@ -1,6 +1,6 @@
-// Holds the state of the control loop. In each iteration of the loop, it computes a new routing
-// View from the observed state, the desired state and the current time. All I/O (streams, health
-// checks and publishing) is in control.cc.
+// Holds the state of the control loop. In each iteration of the loop, this class computes a new
+// routing View from the observed state, the desired state and the current time. All I/O (streams,
+// health checks and publishing) is in control.cc.
 //
 // This class is deterministic, so the simulator can run it unmodified. Not thread-safe.
 #ifndef SYNOD_BALANCER_CONTROL_CORE_VIEW_UPDATER_H_
@@ -25,8 +25,8 @@ class ViewUpdater {
   explicit ViewUpdater(bool generic) { inputs_.generic = generic; }
 
   // Runs one iteration and returns the new View. The version starts at 1 and is incremented
-  // whenever routing changes. If this call ejects a failing backend, the ejection appears only in
-  // the next call's View.
+  // whenever routing changes. If this iteration ejects a failing backend, the ejection does not
+  // appear in the View until the next iteration.
   std::shared_ptr<const View> Update(const DesiredState& desired, const ObservedBackends& observed,
                                      absl::Duration now);
 

@@ -15,8 +15,8 @@ namespace synod {
 int HttpStatusFor(absl::StatusCode code);
 
 // Returns the JSON response body for a failed call. etcd 3.7 sends `code` and `message`, and older
-// versions also send the message as `error`. Clients may read either `message` or `error`, so the
-// body includes both.
+// versions also repeat the message in an `error` field. Clients may read either `message` or
+// `error`, so the body includes both.
 std::string GatewayError(const absl::Status& status);
 // Like GatewayError(), but formatted as the last line of a streaming response.
 std::string GatewayStreamError(const absl::Status& status);

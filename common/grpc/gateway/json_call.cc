@@ -33,8 +33,8 @@ HeaderList MakeInnerCallHeaders(absl::string_view method, const HeaderList& head
   for (size_t i = 0; i < headers.size(); ++i) {
     absl::string_view name = headers.name(i);
     if (name == "grpc-encoding") continue;  // The inner call never gets compressed messages.
-    // Only a proxy may set the client identity header (kClientKey). Ignore it if the client
-    // passes it as metadata.
+    // Only a proxy may set the client identity header (kClientKey), so drop any such header that
+    // the client passes as metadata.
     if (absl::ConsumePrefix(&name, kMetadataPrefix) && name == etcd::kClientKey) continue;
     result.Add(name, name == ":path" ? method : headers.value(i));
   }
@@ -193,7 +193,7 @@ void JsonCall::ScheduleProcessing() {
 void JsonCall::ProcessResponse() {
   while (!conversion_offloaded_ && !finished_ && body.unsent_size() == 0) {
     OutgoingBody& response = inner_stream_->body;
-    if (method_.server_streaming() && converted_bytes_ > 0) {  // Their JSON has been sent.
+    if (method_.server_streaming() && converted_bytes_ > 0) {  // The JSON has been sent.
       const size_t sent_bytes = std::exchange(converted_bytes_, 0);
       response.MarkSent(sent_bytes);
       response_memory_.Resize(0);
@@ -244,7 +244,7 @@ void JsonCall::SendJson(size_t frame_bytes) {
 
 void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
   finished_ = true;
-  CloseInnerCall();  // Free the inner call's memory without waiting for the client to read.
+  CloseInnerCall();  // Free its memory now, because the client may be slow to read.
   if (!status.ok()) {
     response_json_ = method_.server_streaming() ? GatewayStreamError(status) : GatewayError(status);
     response_memory_.Resize(response_json_.size());
@@ -258,8 +258,8 @@ void JsonCall::Finish(const absl::Status& status, HeaderList trailers) {
         may_have_executed ? etcd::Execution::kUnknown : etcd::Execution::kNotExecuted;
     trailers.Add(etcd::kOutcomeKey, etcd::FormatOutcome(outcome));
   }
-  // On failure, copy the trailers into the response headers, so that a proxy can retry on another
-  // server before it forwards anything.
+  // On failure, copy the trailers into the response headers. A proxy then sees the failure before
+  // it has forwarded anything to the client, and can retry on another server.
   const HeaderList failure_headers = status.ok() ? HeaderList() : trailers;
   body.Append(std::exchange(response_json_, {}));
   body.End(std::move(trailers));

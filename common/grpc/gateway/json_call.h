@@ -2,8 +2,8 @@
 // roles: to the client's connection it is an Http2Stream, and to the inner call it is the
 // HttpSession.
 //
-// The inner call (server_call.h) is owned by the connection like any other call. A streaming inner
-// call keeps its responses buffered until the client has read them, so the inner call can still
+// The inner call (server_call.h) is owned by the connection like any other call. The responses of a
+// streaming inner call stay in its buffer until the client has read them. This lets the inner call
 // detect a client that reads too slowly.
 //
 // Not thread-safe. Use it only on the connection's event loop.
@@ -84,7 +84,7 @@ class JsonCall final : public Exchange,
   void Parse(absl::string_view json);
   void DeliverMessage();
   void EndRequest();
-  // Makes this call charge its memory to the same client as the inner call.
+  // Charges the memory of this JsonCall to the client that the inner call has identified.
   void SyncClientIdentity();
   // Reserves memory for the buffered request. Fails the call if a limit is exceeded.
   void ChargeRequestMemory();
@@ -104,8 +104,8 @@ class JsonCall final : public Exchange,
   SlowClientTimer::Transfer PendingTransfer() const override;
   void EvictSlowClient() override;
   bool has_pending_response() const { return finished_ || body.unsent_size() > 0; }
-  // Returns the memory budget that the pending transfer is charged to, or null if nothing is
-  // charged.
+  // Returns the budget from which the pending transfer has reserved memory, or null if it has
+  // reserved none.
   const MemoryBudget* monitored_budget() const;
 
   // Runs `work` and then `continuation`. If `bytes` is large, `work` runs on the conversion pool.
@@ -129,7 +129,7 @@ class JsonCall final : public Exchange,
   JsonObjectSplitter splitter_;
   MemoryShare request_memory_;
   absl::StatusOr<std::string> parsed_message_;  // Result of parsing the last JSON object.
-  size_t unreleased_bytes_ = 0;                 // Still count against the flow-control window.
+  size_t unreleased_bytes_ = 0;                 // Not yet returned to the flow-control window.
   bool message_delivered_ = false;              // The inner call has received a message.
   bool client_half_closed_ = false;             // The client has finished sending.
   bool half_close_delivered_ = false;           // The inner call has seen the half-close.

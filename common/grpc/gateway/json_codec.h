@@ -31,8 +31,9 @@ class JsonCodec {
   absl::StatusOr<std::string> Parse(const google::protobuf::Descriptor& type,
                                     absl::string_view json) const;
 
-  // Appends the JSON form of the serialized `message` to `out` and resizes the reservation in
-  // `memory` to the size of `out`. Returns ResourceExhausted if the memory cannot be reserved.
+  // Converts the serialized `message` to JSON and appends it to `out`. Resizes the `memory`
+  // reservation to match the size of `out`. Returns ResourceExhausted if the memory cannot be
+  // reserved.
   absl::Status Print(const google::protobuf::Descriptor& type, absl::string_view message,
                      MemoryShare& memory, std::string& out) const;
 

@@ -6,7 +6,7 @@
 // Request headers become metadata, and the `authorization` header supplies the auth token. A
 // streaming response is a sequence of {"result":...} lines.
 //
-// Thread safety: thread-safe. The exchanges that it creates are not.
+// Thread safety: the gateway is thread-safe, but the Exchange objects that it creates are not.
 #ifndef SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
 #define SYNOD_COMMON_GRPC_GATEWAY_JSON_GATEWAY_H_
 
@@ -25,11 +25,13 @@ class JsonGateway {
  public:
   // `limits` must outlive the gateway, and the gateway must outlive the server. JSON response text
   // is charged to limits->response_budget. The method handlers must use a different response
-  // budget. Otherwise, a large response could wait forever for memory that its own gRPC form is
-  // holding. A browser request is rejected with status 403 unless `origins` allows its origin.
+  // budget. Otherwise, a large protobuf response could hold the memory needed to convert it to
+  // JSON, causing a deadlock. A browser request is rejected with status 403 unless `origins` allows
+  // its origin.
   explicit JsonGateway(const GrpcServerLimits* limits, AllowedOrigins origins = {});
 
-  // Returns the exchange for a request on a gateway path. `methods` must outlive the exchange.
+  // Returns the Exchange that handles a request for one of the gateway's URL paths. `methods` must
+  // outlive the Exchange.
   std::unique_ptr<Exchange> Begin(const HeaderList& headers, ServerConnection* connection,
                                   const GrpcMethods& methods);
 

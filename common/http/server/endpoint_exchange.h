@@ -1,7 +1,7 @@
 // Serves a plain HTTP request, such as one from a browser or curl. The response is either produced
 // by an endpoint handler or passed to the constructor.
 //
-// Thread safety: none; the connection's event loop owns it.
+// Not thread-safe. Used only on the connection's event loop.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ENDPOINT_EXCHANGE_H_
 #define SYNOD_COMMON_HTTP_SERVER_ENDPOINT_EXCHANGE_H_
 

@@ -1,9 +1,9 @@
 // Keeps web pages from using a visitor's browser to reach a server on the visitor's network.
 //
-// A page can send a POST to any address, even though it cannot read the response. AllowedOrigins
-// rejects such requests. A page can also make its own host name resolve to the server's address
-// (DNS rebinding) so that its requests appear to be same-origin. AllowedHosts rejects those
-// requests.
+// A page can send a cross-origin POST to any address, even though it cannot read the response.
+// AllowedOrigins rejects such requests. A page can also make its own host name resolve to the
+// server's address (DNS rebinding) so that its requests appear to be same-origin. AllowedHosts
+// rejects those requests.
 //
 // Thread safety: both classes are immutable.
 #ifndef SYNOD_COMMON_HTTP_SERVER_ORIGIN_POLICY_H_
@@ -27,8 +27,9 @@ class AllowedHosts {
   explicit AllowedHosts(absl::string_view list);
 
   // Requests over TLS are always allowed, because the browser has verified the host name. gRPC
-  // calls that do not come from a browser are also allowed, because their authority is often not a
-  // host name. Only the headers are consulted, so the result is the same behind a proxy.
+  // calls that do not come from a browser are also allowed, because their :authority header is
+  // often not a host name. Only the headers are consulted, so the result is the same behind a
+  // proxy.
   bool Allows(const HeaderList& request) const {
     return hosts_.empty() || IsListedOrExempt(request);
   }

@@ -31,8 +31,8 @@ class HttpServerThread;
 
 class HttpServer {
  public:
-  // Called once per thread before any thread starts. While a server thread is running, its service
-  // is not used or deleted by any other thread. The event loop outlives the service.
+  // Called once per thread before any thread starts. While a server thread is running, no other
+  // thread uses or deletes its service. The event loop outlives the service.
   using ServiceFactory = std::function<std::unique_ptr<HttpService>(EventLoop*)>;
 
   // Binds the listen addresses and starts the threads. Returns InvalidArgument for a malformed

@@ -13,16 +13,16 @@ namespace {
 
 // Rate limit for rapid resets (CVE-2023-44487) and invalid frames. Handling one takes a few
 // microseconds, so the limit keeps an attacker below a few percent of a core. The limit cannot be
-// much lower, because calls whose deadlines expired while this process was paused also appear as
-// rapid resets. After such a pause, thousands of calls and their cancellations may arrive at once
-// on a connection from a proxy.
+// much lower, because a pause of this process has the same effect as an attack. Thousands of calls
+// from a proxy may time out during the pause. They then arrive together with their cancellations
+// and look like rapid resets.
 constexpr double kMisuseBurst = 10'000;
 constexpr double kMisusesPerSecond = 1000;
 
-// Returns the number of bytes that `headers` count against the memory limit. Unusually large
-// headers count for more than their size, so that the limit bounds CPU time as well as memory. With
-// HPACK, a few bytes on the wire can expand to kilobytes of headers, and a proxy has to re-encode
-// all of them for its backend to decode.
+// Returns the number of bytes to charge against the memory limit for `headers`. Unusually large
+// headers are charged more than their size, so that the limit bounds CPU time as well as memory.
+// With HPACK, a few bytes on the wire can expand to kilobytes of headers, and a proxy has to
+// re-encode all of them for its backend to decode.
 size_t BytesToChargeForHeaders(const HeaderList& headers) {
   constexpr size_t kTypicalBytes = 2 << 10;
   constexpr size_t kExcessFactor = 8;
@@ -187,8 +187,8 @@ void ServerConnection::OnFrame(const nghttp2_frame& frame, bool sent) {
     if (frame.hd.type == NGHTTP2_GOAWAY && frame.goaway.error_code != NGHTTP2_NO_ERROR) {
       RecordAbuse(GoawayReason(frame.goaway));
     }
-    // Send the PING after the first GOAWAY, so that its acknowledgment proves that the client has
-    // read both.
+    // Send the PING after the first GOAWAY, so that the PING acknowledgment proves that the client
+    // has read the GOAWAY.
     if (frame.hd.type == NGHTTP2_GOAWAY && drain_state_ == DrainState::kAnnounced) session_->Ping();
   } else if (IsControlFrame(frame)) {
     if (frame.hd.type == NGHTTP2_SETTINGS) settings_received_ = true;

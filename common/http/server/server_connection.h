@@ -26,8 +26,8 @@ namespace synod {
 
 class ServerConnection;
 
-// The server's handling of one request. An exchange exists until it calls ServerConnection::End().
-// It must do so after its stream has closed and any pending work has completed.
+// The server's handling of one request. Once its stream has closed and any pending work has
+// completed, an exchange must call ServerConnection::End(), which deletes it.
 class Exchange {
  public:
   virtual ~Exchange() = default;
@@ -40,8 +40,8 @@ class Exchange {
   // Called every few seconds. Ends the exchange if it has been waiting for its client for longer
   // than `limit`.
   virtual void CheckStall(absl::Duration limit) = 0;
-  // Returns whether the server has no work in progress for this exchange, so that only the client
-  // can keep it from finishing.
+  // Returns true if the server has no work in progress for this exchange, which means that only the
+  // client can delay its completion.
   virtual bool IsWaitingOnlyForClient() const { return false; }
 
  private:
@@ -55,10 +55,10 @@ class Exchange {
 class HttpService {
  public:
   virtual ~HttpService() = default;
-  // Returns the exchange for a new request. The headers are then delivered to its stream. If the
-  // headers were too large, only content-type is present and the stream gets OnHeadersTooLarge()
-  // instead. Returning null rejects the request as unprocessed, with REFUSED_STREAM in HTTP/2 and
-  // status 503 in HTTP/1.1.
+  // Returns the exchange for a new request. The headers are then delivered to the exchange's
+  // stream. If the headers were too large, only content-type is present and the stream gets
+  // OnHeadersTooLarge() instead. If this method returns null, the request is refused with
+  // REFUSED_STREAM (HTTP/2) or status 503 (HTTP/1.1).
   virtual std::unique_ptr<Exchange> Begin(const HeaderList& headers,
                                           ServerConnection* connection) = 0;
 };
@@ -89,9 +89,9 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
 
   void Start();
 
-  // Shuts down gracefully and closes the connection after the last exchange. Sends an advisory
-  // GOAWAY first and delays the final GOAWAY to give the client time to see it, so that in-flight
-  // streams are not rejected. Idempotent.
+  // Shuts down gracefully and closes the connection after the last exchange. First sends an
+  // advisory GOAWAY. The final GOAWAY follows after a delay, so that streams that are already in
+  // flight are not rejected. Idempotent.
   void Drain();
   // Aborts the remaining exchanges and closes the connection once their responses are written.
   void Abort(absl::string_view reason);
@@ -115,7 +115,7 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   HttpSession& session() const;
   // Takes ownership of an inner exchange, such as the gRPC call behind a JSON request.
   void Adopt(std::unique_ptr<Exchange> exchange);
-  // Records that the exchange's buffers now hold `bytes` bytes. If this would exceed the
+  // Updates the memory charged for the exchange's buffers to `bytes`. If this would exceed the
   // connection's share of HttpServerOptions::exchange_memory_bytes, returns false and changes
   // nothing.
   bool ChargeBuffer(Exchange* exchange, size_t bytes) {
@@ -162,8 +162,8 @@ class ServerConnection final : public EventLoop::Handler, public Http2Session::O
   // Notifies the owner and logs that the connection is being closed for client misbehavior. Only
   // the first call has any effect.
   void RecordAbuse(absl::string_view reason);
-  // TerminateForAbuse() sends a GOAWAY with the reason. CloseForAbuse() closes immediately and is
-  // for clients that would not read the GOAWAY.
+  // TerminateForAbuse() sends a GOAWAY with the reason. CloseForAbuse() closes the connection
+  // immediately. Use it for clients that would not read the GOAWAY.
   void TerminateForAbuse(absl::string_view reason);
   void CloseForAbuse(absl::string_view reason);
   void CheckTimeouts();

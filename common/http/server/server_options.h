@@ -16,9 +16,9 @@
 
 namespace synod {
 
-// Determines how many file descriptors a server may use (common/limits/descriptor_budget.h). It
-// also determines which connections the server may evict to admit a new one when it runs out of
-// descriptors.
+// Determines how many file descriptors a server may use (common/limits/descriptor_budget.h). The
+// role also determines which connections may be evicted to make room for a new connection when the
+// descriptors run out.
 enum class ListenerRole : uint8_t {
   // For the peer, metrics, and admin ports. May evict any connection without an active request.
   kControl,
@@ -31,7 +31,7 @@ struct HttpServerOptions {
   std::shared_ptr<TlsContext> tls = {};           // Required for https:// addresses.
   int threads = 1;                                // Must be at least 1.
   std::shared_ptr<HttpEndpoints> endpoints = {};  // Serves GET. If null, every path returns 404.
-  // Logs connections that are closed for client misbehavior. May be null.
+  // Logs connections that are closed because the client misbehaved. May be null.
   Logger* logger = nullptr;
   ListenerRole role = ListenerRole::kControl;
   AllowedHosts allowed_hosts = {};  // Requests for any other host get status 421.
@@ -40,7 +40,7 @@ struct HttpServerOptions {
   size_t max_connections = 10'000;  // Capped by the file descriptors available to `role`.
   // Per-thread memory limit for the headers and buffers of requests in progress (exchanges). Once
   // it is exceeded, connections that use more than their fair share cannot open new streams. The
-  // fair share is computed by dividing the limit equally among hosts, and then among the
+  // fair share is computed by dividing the limit equally among the client hosts, and then among the
   // connections of each host.
   size_t exchange_memory_bytes = 128 << 20;
   uint32_t max_streams_per_connection = 1'000;
@@ -52,8 +52,8 @@ struct HttpServerOptions {
   size_t early_release_bytes = 4 << 20;
   // Time limit for receiving the preface, the SETTINGS frame, and each header section.
   absl::Duration header_timeout = absl::Seconds(10);
-  // Maximum time that writes to a client may be blocked, or that an exchange may wait for its
-  // client.
+  // Maximum time that a write to a client may stay blocked. Also limits how long an exchange may
+  // wait for its client.
   absl::Duration stall_timeout = absl::Seconds(30);
 
   // The timeouts below are checked once every header_timeout.

@@ -20,12 +20,13 @@ constexpr int kMaxAcceptsPerIteration = 64;
 // Maximum number of connections examined when choosing one to evict. During a connection flood,
 // this search runs for every new connection.
 constexpr size_t kMaxEvictionCandidates = 256;
-// Memory that every connection may use for its exchanges, regardless of how much other connections
-// are using.
+// Memory that every connection may use for its exchanges (requests in progress), regardless of how
+// much other connections are using.
 constexpr size_t kGuaranteedExchangeBytes = 32 << 10;
 constexpr absl::Duration kAcceptPauseDuration = absl::Milliseconds(100);
 
-// Time allowed for writing the final responses of exchanges aborted after the grace period.
+// When the grace period of a drain ends, the remaining exchanges are aborted. This is the time
+// allowed for writing their final responses.
 constexpr absl::Duration kFinalWriteTimeout = absl::Milliseconds(500);
 
 std::string RejectionMessage(const HttpServerOptions& options) {
@@ -168,8 +169,9 @@ bool HttpServerThread::ChargeMemory(const ServerConnection& connection, size_t o
     const size_t host_share = budget / usage_by_host_.size();
     if (new_bytes > host_share / host.connections) return false;
     // Each connection's share shrinks as connections are added, but existing connections keep the
-    // memory that they already have, so the total can exceed the budget. Cap the total at twice the
-    // budget, or at 1.5 times the budget if the requesting host already exceeds its share.
+    // memory that they already have. The total can therefore exceed the budget. Cap the total at
+    // twice the budget, or at 1.5 times the budget if the requesting host already exceeds its
+    // share.
     if (total > (host.exchange_bytes > host_share ? budget + budget / 2 : 2 * budget)) return false;
   }
   host.exchange_bytes = host.exchange_bytes - old_bytes + new_bytes;

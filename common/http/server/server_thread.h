@@ -1,9 +1,9 @@
 // One thread of an HttpServer. It owns an event loop, a listening socket for each address, and a
 // subset of the connections.
 //
-// A new connection is assigned to the thread with the fewest connections, regardless of which
-// socket accepted it. The kernel assigns connections to sockets by hashing their addresses, and
-// that would spread the load unevenly when there are few clients.
+// The kernel picks the socket for a new connection by hashing the connection's addresses, which
+// spreads the load unevenly when there are few clients. Each accepted connection is therefore
+// handed to the thread with the fewest connections.
 //
 // Thread safety: the public functions may be called from any thread.
 #ifndef SYNOD_COMMON_HTTP_SERVER_SERVER_THREAD_H_
@@ -46,8 +46,8 @@ class HttpServerThread final : public ServerConnection::Owner {
   // stay alive while this thread runs.
   void Start(absl::Span<const std::unique_ptr<HttpServerThread>> all_threads);
 
-  // Starts draining. The thread exits when the last connection has closed, or after `grace_period`
-  // plus the time needed to abort the remaining exchanges.
+  // Starts draining. The thread exits when the last connection has closed. After `grace_period`, it
+  // aborts any unfinished exchanges and closes their connections.
   void Drain(absl::Duration grace_period);
   void Join();
 
@@ -63,8 +63,8 @@ class HttpServerThread final : public ServerConnection::Owner {
 
   void Accept(const Listener& listener);
   // Makes room for a new connection from `host` by closing the least recently used evictable
-  // connection. Only connections from `host`, or from a host with more connections than `host`, are
-  // considered. Returns false if no such connection is found on this thread.
+  // connection. That connection must come from `host` itself or from a host that has more
+  // connections. Returns false if no such connection is found on this thread.
   bool EvictConnectionFor(const std::string& host);
   void PauseAccepting();
   void Adopt(std::unique_ptr<Transport> transport, std::string host);

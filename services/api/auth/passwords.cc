@@ -51,8 +51,8 @@ std::string DummyPasswordHash(const std::string& password, int cost) {
 }
 
 bool VerifyPassword(const std::string& password, const std::string& hash, int dummy_cost) {
-  // Accept only bcrypt. A client can store an arbitrary hash, and some of libcrypt's other
-  // algorithms would let that hash demand unbounded memory.
+  // Accept only bcrypt. A client can store an arbitrary hash. With some of libcrypt's other
+  // algorithms, verifying a crafted hash could use unbounded memory.
   if (!absl::StartsWith(hash, "$2") || password.find('\0') != std::string::npos) {
     DummyPasswordHash(password, dummy_cost);
     return false;

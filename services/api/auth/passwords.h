@@ -1,7 +1,7 @@
 // Password hashing with libcrypt's bcrypt. The hashes are interchangeable with etcd's.
 //
-// Hashing takes about 50 ms at cost 10, and the time doubles with each increment of the cost.
-// Callers should therefore hash on dedicated threads.
+// Hashing takes about 50 ms at cost 10, so callers should use dedicated threads. The time doubles
+// with each increment of the cost.
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_AUTH_PASSWORDS_H_
@@ -24,10 +24,10 @@ absl::StatusOr<std::string> HashPassword(const std::string& password, int cost);
 // password at the same cost. Unlike HashPassword(), this function accepts any password.
 std::string DummyPasswordHash(const std::string& password, int cost);
 
-// Returns whether `password` matches `hash`. If `hash` is not a bcrypt hash (such as the empty hash
-// for an unknown user), computes a dummy hash at `dummy_cost` and returns false. `dummy_cost`
-// should be the cost used for real passwords, so that the response time does not reveal whether a
-// user exists.
+// Returns whether `password` matches `hash`. If `hash` is not a bcrypt hash, computes a dummy hash
+// at `dummy_cost` and returns false. This happens for an unknown user, whose hash is empty.
+// `dummy_cost` should be the cost used for real passwords, so that the response time does not
+// reveal whether a user exists.
 bool VerifyPassword(const std::string& password, const std::string& hash, int dummy_cost);
 
 // Securely erases `password`.

@@ -1,5 +1,6 @@
 // Rechecks the credentials of an event loop's long-lived calls whenever users or roles change. This
-// ensures that even an idle stream is closed when its user is deleted or the password changes.
+// ensures that even an idle stream is closed when its user is deleted or the user's password
+// changes.
 //
 // The monitor polls, so it detects a change only after a delay. Calls must therefore also check
 // their credentials before they send new data.
@@ -23,8 +24,8 @@ class RevocationMonitor {
   class Call {
    public:
     virtual ~Call() = default;
-    // Ends the call if its credentials are no longer valid. Authentication must be enabled in
-    // `auth_store`.
+    // Ends the call if its credentials are no longer valid. Precondition: authentication is enabled
+    // in `auth_store`.
     virtual void CheckCredentials(const kv::AuthStore& auth_store) = 0;
   };
 

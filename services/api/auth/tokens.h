@@ -27,9 +27,9 @@
 namespace synod::api {
 
 // Default TTL of simple tokens. In etcd, a simple token expires after it has been unused for five
-// minutes. A Synod member cannot tell whether a token is being used on other members, so tokens
-// expire a fixed time after they are issued. The TTL must therefore be long enough for clients that
-// authenticate only once.
+// minutes. A Synod member cannot tell whether a token is being used on other members, so Synod's
+// tokens expire a fixed time after they are issued. The TTL must therefore be long enough for
+// clients that authenticate only once.
 inline constexpr absl::Duration kDefaultTokenTtl = absl::Hours(24);
 
 // Generates a 256-bit key for signing simple tokens, using OpenSSL's secure random number
@@ -63,7 +63,8 @@ class TokenProvider {
   std::string Sign(const std::string& user, const kv::AuthStore& auth_store) const;
 
   // Returns the principal that `token` identifies. Returns nullopt if the token is invalid, expired
-  // or revoked, or if its user is not in `auth_store` (which may be stale).
+  // or revoked. Also returns nullopt if the token's user is not in `auth_store`, which may be
+  // stale.
   std::optional<kv::Principal> Authenticate(absl::string_view token,
                                             const kv::AuthStore& auth_store) const;
 
@@ -84,7 +85,7 @@ class TokenProvider {
   const absl::Duration ttl_;
   const Clock* const clock_;
 
-  // The provider caches the auth store's most recent key. It also caches verified tokens, because
+  // The provider caches the auth store's most recent key. Verified tokens are also cached, because
   // clients send the same token with every call.
   mutable absl::Mutex mutex_;
   mutable std::string cached_secret_ ABSL_GUARDED_BY(mutex_);

@@ -15,14 +15,14 @@ constexpr size_t kMaxQueuedLargeReads = 1'024;
 constexpr size_t kMaxQueuedFullScans = 16;
 constexpr size_t kMaxQueuedPasswordHashes = 1'024;
 
-// Memory limits shared by all calls. A request counts against its limit until the call completes. A
-// response counts until it has been sent.
+// Memory budgets shared by all calls. A request counts against the request budget until its call
+// completes. A response counts against the response budget until it has been sent.
 constexpr size_t kRequestBudgetBytes = 128 << 20;
 constexpr size_t kResponseBudgetBytes = 192 << 20;
 constexpr size_t kResponseBytesPerClient = 32 << 20;
 
-// Limits on concurrent backups. The reserves (see common/limits/fair_share.h) allow at most two
-// backups per connection and three per principal.
+// Limits on concurrent backups. kBackupReserves (see common/limits/fair_share.h) is chosen so that
+// a connection can run at most two backups, and a principal at most three.
 constexpr size_t kMaxBackups = 4;
 constexpr FairShare::Reserves kBackupReserves = {1, 2, 2, 2};
 

@@ -1,4 +1,4 @@
-// The state that calls share: options, resource limits, thread pools and the backend.
+// The state shared by RPCs: options, resource limits, thread pools and the backend.
 //
 // Thread safety: a CallEnvironment may be used from any thread. The read gate and the revocation
 // monitor of a LoopEnvironment may be used only on its event loop.

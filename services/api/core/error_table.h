@@ -14,8 +14,9 @@
 
 namespace synod::api {
 
-// These functions return OK for kNone. The message for kResponseTooLarge states the response size
-// limit that applies to writes. Reads use ResponseTooLargeError() with their own limit.
+// These functions return OK for kNone. The message for kResponseTooLarge mentions the size limit
+// for write responses. Read responses have a different limit, so use ResponseTooLargeError() for
+// them.
 absl::Status ToStatus(kv::Error error);
 absl::Status ToStatus(cluster::MemberRejection rejection);
 absl::Status ToStatus(group::Failure failure);

@@ -1,7 +1,7 @@
-// Runs reads with large responses one at a time, in round-robin order across clients. Responses
-// count against a per-client memory limit until the client has received them. A client that has
-// reached its limit is skipped until it receives some of its responses, so a slow client does not
-// delay the others.
+// Schedules reads that have large responses. They run one at a time, in round-robin order across
+// clients. Responses count against a per-client memory limit until the client has received them. A
+// client that has reached its limit is skipped until it receives some of its responses, so a slow
+// client does not delay the others.
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_CORE_LARGE_READS_H_
 #define SYNOD_SERVICES_API_CORE_LARGE_READS_H_
@@ -35,7 +35,7 @@ class LargeReadScheduler {
   // Queues `read` for the client. Returns false and drops `read` if the queue is full.
   bool Post(ClientId id, std::function<void()> read);
 
-  // Must be called when the client has released response memory.
+  // Must be called when some of the client's response memory has been released.
   void OnMemoryReleased(ClientId id);
   // Returns whether the client is below its memory limit.
   bool HasCapacity(ClientId id) const {

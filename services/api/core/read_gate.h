@@ -1,6 +1,6 @@
 // Batches the linearizable reads of one event loop. Reads that arrive in the same loop iteration
-// share one AwaitReadable() call and resume together on the loop. Batching amortizes the cost of
-// switching threads and allows the responses to be sent in a single socket write.
+// share one call to Backend::AwaitReadable() and resume together on the loop. Batching amortizes
+// the cost of switching threads and allows the responses to be sent in a single socket write.
 //
 // Thread safety: not thread-safe. Owned by the event loop. Must not be destroyed while reads are
 // pending.
@@ -35,9 +35,9 @@ class ReadGate final : public EventLoop::Handler {
   // `backend` and `loop` must outlive the gate.
   ReadGate(cluster::Backend* backend, EventLoop* loop) : backend_(backend), loop_(loop) {}
 
-  // Runs `done` once the backend's view reflects every write acknowledged by any member before this
-  // call. If the view is not ready by `deadline` (on the backend's clock), `done` receives a
-  // failure shortly afterward. If `client` has too many pending reads, `done` immediately receives
+  // Runs `done` once the backend's view reflects every write that any member has acknowledged so
+  // far. If the view is not ready by `deadline` (on the backend's clock), `done` receives a failure
+  // shortly afterward. If `client` has too many pending reads, `done` immediately receives
   // kOverloaded.
   void Await(const ClientId& client, absl::Duration deadline, Callback done);
 

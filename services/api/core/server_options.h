@@ -31,7 +31,7 @@ struct ClientServerOptions {
   int max_txn_ops = 128;
   int64_t min_lease_ttl_seconds = 2;                  // Shorter TTLs are rounded up.
   uint32_t max_concurrent_streams = 1'000;            // Per connection.
-  size_t max_long_lived_calls = 128 << 10;            // Counts streams and lock waiters.
+  size_t max_long_lived_calls = 128 << 10;            // Streams plus lock waiters.
   absl::Duration request_timeout = absl::Seconds(7);  // As in etcd: 5 s + 2 election timeouts.
 
   // The node reports NOT_SERVING after this long without contact with a quorum.
@@ -71,7 +71,7 @@ struct ClientServerOptions {
   int serving_threads = 1;
   // Number of threads for range reads.
   int read_threads = 2;
-  // A range read that takes longer than this is restarted on the thread for large reads (see
+  // A range read that takes longer than this is restarted on a dedicated thread (see
   // large_reads.h), so that it does not block other reads.
   absl::Duration max_small_read_duration = absl::Milliseconds(500);
 

@@ -4,11 +4,11 @@
 // The log is applied in order, so a write waits for everything that was proposed before it.
 // Fairness therefore has to be enforced before proposing:
 //   1. The total cost of a client's in-flight writes is at most kv::kMaxApplyCost.
-//   2. The total cost of all in-flight writes is at most four times that maximum. Waiting clients
+//   2. The total cost of all in-flight writes is at most 4 * kv::kMaxApplyCost. Waiting clients
 //      are served round-robin (see FairQueue). A user cannot get a larger share by using more
-//      connections or more client identities behind a proxy.
+//      connections or by posing as several clients behind a proxy.
 //   3. If applying a write takes longer than expected, its client is paused for three times the
-//      excess. Through each member, a client can thus use about a quarter of the applier's time.
+//      extra time. Each member thus limits a client to about a quarter of the applier's time.
 //
 // A write whose cost cannot be predicted is charged kv::kMaxApplyCost, so a client can run only one
 // such write at a time. The writes of one client start in the order in which they were added.

@@ -8,10 +8,10 @@ namespace {
 
 constexpr size_t kMaxWaitingWrites = 32'768;
 
-// How often the scheduler checks for expired writes and for clients whose pause has ended.
+// How often the scheduler checks for expired writes and for paused clients that may resume.
 constexpr absl::Duration kWritePollInterval = absl::Milliseconds(10);
 
-// Maximum time that a write counts as in flight after its deadline.
+// A write that has timed out still counts as in flight, for at most this long.
 constexpr absl::Duration kMaxInFlightTimeAfterDeadline = absl::Seconds(3);
 
 }  // namespace

@@ -1,6 +1,6 @@
-// Decides when writes are proposed. Cheap writes are proposed immediately as long as few of them
-// are in flight. All other writes wait in a WriteQueue, so that no single client can flood the
-// replication pipeline.
+// Decides when writes are proposed. A cheap write is proposed immediately unless too many cheap
+// writes are already in flight. All other writes wait in a WriteQueue, so that no single client can
+// flood the replication pipeline.
 //
 // Thread safety: all methods may be called from any thread. Callbacks run with no lock held, on the
 // scheduler's thread or on a thread that calls Submit().
@@ -48,15 +48,15 @@ class WriteScheduler {
   bool Submit(WriteQueue::Write write);
 
   // Reports the outcome of a started write. A write that timed out may still be waiting in the log
-  // to be applied, so it counts as in flight until a subsequent linearizable read has completed.
-  // Otherwise a client could use short deadlines to fill the log with slow writes.
+  // to be applied. It therefore remains in flight until the scheduler has completed a linearizable
+  // read. Otherwise a client could use short deadlines to fill the log with slow writes.
   void Finish(const WriteQueue::Charge& charge, const group::ProposeOutcome& outcome);
   void FinishUnqueued(int64_t cost, const group::ProposeOutcome& outcome);
 
  private:
   void Release(const WriteQueue::Charge& charge, absl::Duration apply_time);
-  // Performs a linearizable read and then calls `release` with the time that the read spent waiting
-  // for the log to be applied. `release` is not called if the scheduler has been destroyed by then.
+  // Performs a linearizable read and then calls `release` with the time spent waiting for the log
+  // to be applied. `release` is not called if the scheduler has been destroyed by then.
   void RunAfterApplierCatchesUp(std::function<void(absl::Duration)> release);
   void Run();
 

@@ -193,8 +193,8 @@ kv::AuthChange ToAuthChange(const pb::AuthUserChangePasswordRequest& request,
 }
 
 // Handles UserAdd and UserChangePassword. Hashing is expensive, so the caller is authorized first.
-// This check can use possibly stale local state, because the state machine checks permissions
-// again.
+// That check uses local state, which may be stale. This is safe because the state machine checks
+// permissions again.
 template <class Request, class Response>
 class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashingCall> {
  public:
@@ -222,8 +222,9 @@ class SetPasswordCall final : public UnaryCall<Request, Response, PasswordHashin
   }
 
   // If the request ID is a duplicate, verify here that both attempts used the same password. The
-  // state machine cannot do that, because the two hashes have different salts. Adding a fast
-  // unsalted hash to the log would expose the password to guessing attacks.
+  // state machine cannot do that, because the two hashes have different salts. It could compare
+  // fast, unsalted hashes, but storing those in the log would expose the password to guessing
+  // attacks.
   void OnApplied(kv::Result result) override {
     auto* const stored_response = std::get_if<kv::AuthResponse>(&result.response);
     if (!result.is_duplicate || stored_response == nullptr) return this->Reply(result.revision);

@@ -63,7 +63,7 @@ absl::Status Translate(const pb::Compare& in, kv::Compare& out) {
   out.target = static_cast<kv::CompareTarget>(in.target());
   out.key = in.key();
   out.range_end = in.range_end();
-  // As in etcd, a value that does not match the comparison's target is treated as unset.
+  // As in etcd, only the operand field that corresponds to the target is read.
   switch (out.target) {
     case kv::CompareTarget::kVersion:
       out.number = in.version();

@@ -1,8 +1,8 @@
 // Conversions between etcd's protobuf messages and the state machine's requests and responses.
 //
 // Validation is left to kv/command/validate.h. Unknown enum values are converted to values that
-// fail validation. The exception is a transaction that cannot be converted. It is rejected here,
-// and the checks run in the same order as in etcd.
+// fail validation. Transactions are the exception: they are partly validated during conversion (see
+// below).
 //
 // Thread safety: all functions are stateless.
 #ifndef SYNOD_SERVICES_API_ETCD_ETCD_CODEC_H_
@@ -22,10 +22,10 @@ kv::DeleteRangeRequest FromProto(const etcdserverpb::DeleteRangeRequest& in);
 
 // Converts a transaction. Returns the first error found. The order of the checks and the error
 // messages match etcd's (checkTxnRequest in v3rpc/key.go). A transaction with more than `max_ops`
-// operations is rejected before memory is allocated for them. Empty operations and operations that
-// fail kv::Validate() are also rejected. An unknown kind of comparison results in InvalidArgument,
-// whereas etcd evaluates it as true. To detect overlapping writes, the caller must pass the result
-// to kv::Validate().
+// operations is rejected before any memory is allocated for its operations. Empty operations and
+// operations that fail kv::Validate() are also rejected. An unknown kind of comparison results in
+// InvalidArgument, whereas etcd evaluates it as true. To detect overlapping writes, the caller must
+// pass the result to kv::Validate().
 absl::Status FromProto(const etcdserverpb::TxnRequest& in, int max_ops, kv::TxnRequest& out);
 
 // These functions move the strings out of `in`. They do not set the top-level response header.

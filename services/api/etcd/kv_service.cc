@@ -17,8 +17,8 @@ namespace {
 namespace pb = etcdserverpb;
 
 // Size of the envelope that etcd adds to a proposal and counts toward the size limit. The envelope
-// consists of a field tag and a length prefix (4 bytes for requests of up to 2 MiB) and a header
-// with the request ID (14 bytes).
+// has two parts. The field tag and length prefix take 4 bytes for requests of up to 2 MiB. The
+// header with the request ID takes 14 bytes.
 constexpr size_t kEnvelopeBytes = 4 + 14;
 
 template <class Request, class Response>
@@ -207,7 +207,7 @@ class TxnCall final : public KvCall<pb::TxnRequest, pb::TxnResponse> {
     Reply(view.revision());
   }
   kv::RequiredAccess RequiredAccess() const override { return kv::RequiredAccessFor(txn_); }
-  absl::Status TooManyFields() const override { return ToStatus(kv::Error::kTooManyOps); }
+  absl::Status TooManyFieldsError() const override { return ToStatus(kv::Error::kTooManyOps); }
 
   void OnApplied(kv::Result result) override {
     ToProto(std::get<kv::TxnResponse>(std::move(result.response)), result.revision, response_);

@@ -60,10 +60,10 @@ class LeaseRevokeCall final : public UnaryCall<pb::LeaseRevokeRequest, pb::Lease
   void OnApplied(kv::Result result) override {
     const auto* revoke_response = std::get_if<kv::LeaseRevokeResponse>(&result.response);
     if (revoke_response == nullptr || !revoke_response->more) return Reply(result.revision);
-    // The lease still has keys, so propose the rest of the revocation. The follow-up is idempotent
-    // and needs no request ID, because it includes the grant ID, which distinguishes this lease
-    // from a later one with the same lease ID. If the client retries with the same request ID, the
-    // stored result contains the same grant ID.
+    // The lease still has keys, so propose the rest of the revocation. The grant ID distinguishes
+    // this lease from a later one with the same lease ID. It makes the follow-up write idempotent,
+    // so that write needs no request ID. If the client retries the revocation, the stored result
+    // supplies the same grant ID.
     ProposeFollowUp(kv::LeaseRevokeRequest{
         .id = revoke_response->id, .grant_id = revoke_response->grant_id, .allow_large = true});
   }
@@ -156,7 +156,7 @@ class LeaseLeasesCall final : public UnaryCall<pb::LeaseLeasesRequest, pb::Lease
 };
 
 // A LeaseKeepAlive stream. As in etcd, responses are sent in request order. Renewals are processed
-// concurrently because a client with thousands of leases sends them all at once.
+// concurrently, because a client may renew thousands of leases at once.
 //
 // The call runs on its event loop, and backend results are posted to that loop. It finishes only
 // when no renewals are outstanding.
@@ -177,7 +177,7 @@ class LeaseKeepAliveCall final : public AdmittedCall {
   // Approximate memory use of a pending renewal.
   static constexpr size_t kBytesPerRenewal = 256;
 
-  // A permission check that needs more storage seeks than this is moved to a thread pool.
+  // If a permission check needs more than this many storage seeks, it is moved to a thread pool.
   static constexpr int kMaxSeeksOnLoop = 8;
   static constexpr uint64_t kRenewalsPerBatch = 64;
 
@@ -210,8 +210,8 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     }
     Renewal& renewal = renewals_.emplace_back();
     renewal.response.set_id(request.id());
-    // As in etcd, fill the header before renewing, so that the lease existed at the reported
-    // revision.
+    // As in etcd, fill in the header before renewing. A successful renewal then implies that the
+    // lease had not been revoked at the header's revision.
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     FillHeader(server_, view->revision(), renewal.response.mutable_header());
     ++outstanding_renewal_count_;
@@ -258,9 +258,9 @@ class LeaseKeepAliveCall final : public AdmittedCall {
     return server_.backend->Now() + server_.options.request_timeout;
   }
 
-  // Checks that the client may write all keys of the lease. Returns the lease's grant ID, which
-  // distinguishes it from other leases that reuse the same ID, or zero if the lease does not exist
-  // locally. May be called from any thread.
+  // Checks that the client may write all keys of the lease. Returns the lease's grant ID, or zero
+  // if the lease does not exist locally. The grant ID distinguishes leases that have the same lease
+  // ID. May be called from any thread.
   absl::StatusOr<int64_t> AuthorizeRenewal(int64_t id, kv::IsCancelled is_cancelled) const {
     const std::shared_ptr<const kv::ReadView> view = server_.backend->View();
     const absl::Status status = authorizer().Authorize(

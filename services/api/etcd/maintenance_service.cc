@@ -33,17 +33,17 @@ class StatusCall final : public UnaryCall<pb::StatusRequest, pb::StatusResponse>
  public:
   using UnaryCall::UnaryCall;
 
-  // Status must work even without a leader, so it skips ParseMetadata() and uses the local state.
-  // It runs on the thread pool for range reads, because computing the database size requires
-  // inspecting all files.
+  // The Status RPC must work even without a leader, so it skips ParseMetadata() and uses the local
+  // state. It runs on the same thread pool as range reads, because computing the database size
+  // requires inspecting all files.
   void Begin() override {
     if (!environment().startup_gate.is_open()) return ReplyWhileStarting();
     BeginRead(/*linearizable=*/false, ReadKind::kRange);
   }
 
  private:
-  // The caller cannot be authorized yet, so the response reveals nothing about the data or other
-  // members.
+  // The node cannot check the caller's permissions yet, so the response reveals nothing about the
+  // data or other members.
   void ReplyWhileStarting() {
     const cluster::NodeStatus status = backend().Status();
     response_.set_version(kEtcdVersion);

@@ -24,7 +24,7 @@ namespace synod::api {
 namespace {
 
 // A backup starts with a linearizable read so that it includes all acknowledged writes. If the read
-// fails or times out, the member sends its local state anyway, because it may hold the only
+// fails or times out, the member sends its local state anyway, because that state may be the only
 // surviving copy of the data.
 constexpr absl::Duration kBackupReadTimeout = absl::Seconds(2);
 
@@ -84,7 +84,7 @@ class SnapshotCall final : public AdmittedCall {
     if (TryStartWork()) Post(environment_.range_read_pool, [this] { End(ClientCancelledError()); });
   }
 
-  // Marks the call as working. Returns false if a worker is already active or the call has ended.
+  // Enters the kWorking phase. Returns false if a worker is already active or the call has ended.
   bool TryStartWork() {
     absl::MutexLock lock(&mutex_);
     if (phase_ != Phase::kWaiting) return false;

@@ -17,14 +17,15 @@ namespace {
 constexpr int64_t kDefaultSessionTtlSeconds = 60;
 
 // These constants are used to estimate the size of the transaction that creates a candidate's key.
-// The transaction contains several copies of the name and the value. The suffix consists of the
-// slash and the lease ID that are appended to the name.
+// The transaction contains several copies of the name and the value. The key is the name plus a
+// suffix, which consists of a slash and the lease ID.
 constexpr size_t kNameCopies = 5;
 constexpr size_t kValueCopies = 3;
 constexpr size_t kLeaseSuffixBytes = 18;
 
 // A candidate withdraws from the queue by deleting its key. If the deletion fails, for example
-// because the cluster has no leader, it is retried. Most leases expire before the last attempt.
+// because the cluster has no leader, it is retried. By the last attempt, the key's lease has
+// usually expired anyway.
 constexpr int kMaxWithdrawAttempts = 60;
 constexpr absl::Duration kWithdrawRetryInterval = absl::Seconds(1);
 
@@ -59,8 +60,8 @@ kv::TxnRequest CandidateCall::BuildEnqueueTxn() {
   const kv::PutRequest put{.key = key_, .value = value_.value_or(""), .lease = lease_};
   kv::TxnRequest txn = TxnIfCreatedAt(0, key_, put);
   txn.failure.emplace_back(kv::RangeRequest{.key = key_, .keys_only = true});
-  // If the key already exists, overwrite it. This changes its mod revision, so an earlier call with
-  // the same key can no longer delete it when that call withdraws.
+  // If the key already exists, overwrite it. An earlier call may still be using the key. The new
+  // mod revision prevents that call from deleting the key when it withdraws.
   kv::PutRequest overwrite = put;
   overwrite.ignore_value = !value_.has_value();
   txn.failure.emplace_back(std::move(overwrite));

@@ -8,7 +8,7 @@
 //      would block the other candidates. If the cluster is unreachable, the key is deleted when its
 //      lease expires.
 //   3. As an exception, a key is never deleted if another call with the same lease may be using it.
-//      This is the case if a later call has overwritten the key, or if an earlier call created the
+//      That is possible if a later call has overwritten the key, or if an earlier call created the
 //      key and the key is now first in the queue.
 //
 // Thread safety: same as WaitingCall.
@@ -70,7 +70,7 @@ class CandidateCall : public WaitingCall {
   kv::Revision enqueue_revision_ = 0;
   kv::Revision create_revision_ = 0;         // 0 if this call has no key to delete.
   std::optional<kv::KeyValue> predecessor_;  // The candidate ahead in the queue, as last read.
-  std::optional<absl::Status> failure_;      // Status to return after withdrawing.
+  std::optional<absl::Status> failure_;      // Status to return after leaving the queue.
   int withdraw_attempts_ = 0;
 };
 

@@ -41,7 +41,7 @@ CandidateResult FindHolder(const kv::ReadView& view, const CandidateRange& candi
 // A candidate's position in the queue. The candidate holds the lock if its key exists and has no
 // predecessor.
 struct QueuePosition {
-  bool own_key_exists = false;  // False if the key was deleted, such as by lease expiry.
+  bool own_key_exists = false;  // False if the key was deleted or its lease expired.
   // The key directly ahead in the queue, without its value. To avoid a thundering herd, each
   // candidate waits only for its predecessor to be deleted.
   std::optional<kv::KeyValue> predecessor{};

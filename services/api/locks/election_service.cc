@@ -117,8 +117,8 @@ class LeaderCall final
   }
 };
 
-// Streams the leader's current value and each subsequent change. If the client reads slowly, the
-// call does not queue further changes. It only remembers the next revision to send.
+// Streams the leader's current value and each subsequent change. Changes are not queued for a slow
+// client. Instead, the call remembers the next revision to send.
 class ObserveCall final
     : public UnaryCall<v3electionpb::LeaderRequest, v3electionpb::LeaderResponse, WaitingCall> {
  public:

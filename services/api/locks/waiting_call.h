@@ -38,9 +38,9 @@ class WaitingCall : public Call {
   void AwaitChange(std::vector<watch::WatchRequest> watch_requests);
   virtual void OnChanged(const std::string& events);
 
-  // etcd implements these services on top of an internal client that drops status codes, so it
-  // reports rejected requests as UNKNOWN. For compatibility, this method also uses UNKNOWN, except
-  // for transient and internal errors.
+  // etcd implements Lock and Election on top of an internal client that drops status codes. As a
+  // result, etcd reports rejected requests as UNKNOWN. For compatibility, this method also uses
+  // UNKNOWN, except for transient and internal errors.
   void Fail(const absl::Status& status) override;
 
   void OnAbandon() override;

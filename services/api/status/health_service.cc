@@ -87,9 +87,9 @@ void HealthService::OnDestroyed(Watch* watch) {
 }
 
 HealthService::Response HealthService::CurrentStatus() const {
-  Response response_message;
-  response_message.set_status(serving_ ? Response::SERVING : Response::NOT_SERVING);
-  return response_message;
+  Response health_response;
+  health_response.set_status(serving_ ? Response::SERVING : Response::NOT_SERVING);
+  return health_response;
 }
 
 void HealthService::Publish() {

@@ -1,8 +1,8 @@
 // Implements grpc.health.v1.Health. Reports SERVING while the node can serve writes and
 // linearizable reads.
 //
-// All services share one status with the server as a whole, whose service name is "". Any other
-// name is reported as unknown.
+// The service name "" stands for the server as a whole. All known services have the same status as
+// the server. Any other name is reported as unknown.
 //
 // Thread safety: SetServing() and Shutdown() may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_HEALTH_SERVICE_H_
@@ -51,7 +51,7 @@ class HealthService final : public LatestValueStream<grpc::health::v1::HealthChe
   absl::Mutex mutex_;
   bool serving_ ABSL_GUARDED_BY(mutex_) = false;
   bool shut_down_ ABSL_GUARDED_BY(mutex_) = false;
-  // Maps each stream to whether its service is known.
+  // The value is true if the stream watches a known service.
   std::map<Watch*, bool> watches_ ABSL_GUARDED_BY(mutex_);
 };
 

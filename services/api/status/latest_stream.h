@@ -1,6 +1,6 @@
-// A server-streaming call for which only the latest value matters. While a send is in progress,
-// each new value replaces the pending one. The server therefore buffers at most two values for a
-// slow client, and the client always receives the latest value eventually.
+// A server-streaming call for which only the latest value matters. While one value is being sent,
+// at most one more can be pending, and a newer value replaces it. The server therefore buffers at
+// most two values for a slow client, and the client always receives the latest value eventually.
 //
 // Thread safety: Publish() and End() may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_LATEST_STREAM_H_
@@ -93,7 +93,7 @@ class LatestValueStream final : public GrpcCall {
   const ServerConnection* const connection_;
   Owner* const owner_;
   const std::string certificate_name_;
-  std::optional<std::string> request_;  // Stored in encoded form to bound its memory use.
+  std::optional<std::string> request_;  // Kept in serialized form to limit memory use.
   absl::Mutex mutex_;
   std::optional<Value> pending_value_ ABSL_GUARDED_BY(mutex_);
   bool sending_ ABSL_GUARDED_BY(mutex_) = false;

@@ -47,7 +47,7 @@ wire::View BuildFullView(const cluster::Backend& backend) {
   return view;
 }
 
-// Removes the fields that a client could otherwise get only from the MemberList and Status RPCs.
+// Removes the fields that only authorized clients may see, as in the MemberList and Status RPCs.
 // The node's own ID and name are kept because they are not secret: every response carries them,
 // even the response to AuthStatus, which requires no authentication.
 wire::View ToRestrictedView(wire::View view, bool starting) {
@@ -74,7 +74,8 @@ struct ViewService::Views {
         state(environment.backend->View()) {}
 
   // True until the node has completed its first linearizable read. Must be initialized before
-  // `state`, so that `state` is at least as recent as that read whenever `starting` is false.
+  // `state`. This order guarantees that if `starting` is false, `state` is at least as recent as
+  // that read.
   const bool starting;
   const wire::View full;
   const wire::View restricted;

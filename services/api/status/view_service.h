@@ -1,10 +1,9 @@
 // Implements synod.cluster.v1.Cluster, which streams the node's view of the cluster to balancers
 // and tools.
 //
-// The member list is visible to callers with a valid token or a verified client certificate, and to
-// all callers while authentication is disabled. Other callers get a restricted view without the
-// member list. That is still enough for a balancer to route requests to the addresses that it
-// already knows.
+// While authentication is enabled, only callers with a valid token or a verified client certificate
+// see the member list. Other callers get a restricted view that omits the list. With that view, a
+// balancer can still route requests to the addresses that it already knows.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_STATUS_VIEW_SERVICE_H_

@@ -1,4 +1,4 @@
-// Lets RPCs such as Lock and Campaign wait for a key to change. Each wait registers one or two
+// Allows RPCs such as Lock and Campaign to wait for a key to change. Each wait registers one or two
 // watchers with watch::Hub, which manages all watchers on the node.
 //
 // Not thread-safe. Used only on the watch thread.
@@ -25,8 +25,8 @@ class ChangeWaitRegistry {
  public:
   // Called exactly once, when the wait ends. Must return quickly. An OK status means that a key
   // changed, and `events` holds the first batch of matching events, encoded as a WatchResponse.
-  // `events` is empty if the events were compacted or did not fit in memory, in which case the keys
-  // must be read again. Any other status means that the wait ended without a change.
+  // `events` is empty if the events were compacted or did not fit in memory. The caller must then
+  // read the keys again. Any other status means that the wait ended without a change.
   using Callback = std::function<void(const absl::Status&, std::string events)>;
 
   // Large events are charged to `event_memory`. Both arguments must outlive this object.

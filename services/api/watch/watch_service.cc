@@ -103,8 +103,9 @@ void WatchService::CancelWait(uint64_t wait_id) {
 
 void WatchService::Poll(bool connected) {
   if (stream_and_wait_count_.load(std::memory_order_relaxed) > 0) {
-    thread_.Post(
-        [this, connected] { connected ? SendDueProgressNotifications() : EndAllOnIsolation(); });
+    thread_.Post([this, connected] {
+      connected ? SendDueProgressNotifications() : EndAllAfterLosingContact();
+    });
   }
 }
 
@@ -265,10 +266,10 @@ void WatchService::RecheckPermissions(const kv::ReadView& view) {
   }
 }
 
-void WatchService::EndAllOnIsolation() {
+void WatchService::EndAllAfterLosingContact() {
   const absl::Status no_leader_error = ToStatus(group::Failure::kNoLeader);
-  // etcd clients pass the "no leader" error on to the application, so only streams that require a
-  // leader get that error. All other streams get the error below, which makes clients reconnect
+  // Send the "no leader" error only on streams that require a leader, because etcd clients pass it
+  // on to the application. All other streams get the error below, which makes clients reconnect
   // automatically.
   const absl::Status isolation_error = absl::UnavailableError(
       "synod: member lost contact with the cluster; resume the watch on another endpoint");
@@ -317,8 +318,8 @@ void WatchService::Wake() {
 void WatchService::RunOnce() {
   run_scheduled_ = false;
   if (hub_.size() == 0) return;
-  // Set the flag before fetching the view, so that this thread wakes up again if an entry is
-  // applied after the view was fetched.
+  // Set the flag before fetching the view. Otherwise, an entry that is applied between these two
+  // steps would not wake this thread.
   awaiting_apply_.store(true);
   const std::shared_ptr<const kv::ReadView> view = environment_.backend->View();
   RecheckPermissions(*view);

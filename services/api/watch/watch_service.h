@@ -2,8 +2,8 @@
 // them.
 //
 // The watch thread owns the watch::Hub, which holds all watchers on the node. The thread wakes up
-// after the state machine applies entries, reads the changes from the latest view, and passes the
-// events to the event loops. Watchers therefore block neither writes nor the event loops.
+// after the state machine has applied entries. It reads the changes from the latest view and passes
+// the watch events to the event loops. Watchers therefore block neither writes nor the event loops.
 //
 // When authentication is enabled, watchers are checked against the current permissions. Unlike in
 // etcd, a watcher is canceled when its permission is revoked. A stream is closed when its user is
@@ -11,8 +11,7 @@
 //   - RevocationMonitor periodically rechecks the user who opened the stream, as it does for every
 //     long-lived call. This check also covers streams that have no watchers.
 //   - Before delivering events, the watch thread rechecks the user who created the watchers, so no
-//     event is sent between a revocation and the next periodic check. For a stream that was opened
-//     without authentication, this is the only check.
+//     events leak after a revocation. Streams opened without authentication get only this check.
 //
 // Thread safety: all methods may be called from any thread.
 #ifndef SYNOD_SERVICES_API_WATCH_WATCH_SERVICE_H_
@@ -75,8 +74,8 @@ class WatchService final : private WatchStream::Owner {
     absl::Duration next_progress_time;  // On the backend's clock.
     // The principal that created the watchers. Empty if authentication is disabled.
     kv::Principal creator{};
-    // If the stream's token was rejected, the version of the auth store at that time. This avoids
-    // verifying the signature of a rejected token again for every request.
+    // Set to the auth store's version when the stream's token is rejected. Without this, every
+    // request would verify the rejected token's signature again.
     std::optional<AuthVersion> token_rejected_at_version{};
     // Requests that have not been handled yet. Clients expect responses in request order, so while
     // one request waits for a linearizable read, all later requests must wait too.
@@ -103,11 +102,11 @@ class WatchService final : private WatchStream::Owner {
                         bool caught_up);
   bool TryCreateWatcher(WatchStream& stream, const etcdserverpb::WatchCreateRequest& request,
                         bool caught_up);
-  // Ends the streams whose creator's credentials have been revoked, and cancels the watchers whose
-  // creator no longer has permission to read the watched keys.
+  // Checks the `creator` of each stream. Ends the stream if that user's credentials have been
+  // revoked. Cancels a watcher if that user may no longer read the watched keys.
   void RecheckPermissions(const kv::ReadView& view);
   void SendDueProgressNotifications();
-  void EndAllOnIsolation();
+  void EndAllAfterLosingContact();
   void End(WatchStream& stream, const absl::Status& status);
   void EndAll(const absl::Status& status);
   absl::Duration NextProgressTime();
@@ -115,7 +114,7 @@ class WatchService final : private WatchStream::Owner {
   void RunOnce();
 
   const CallEnvironment& environment_;
-  MemoryBudget large_event_memory_;  // Budget for large events that slow clients have not read.
+  MemoryBudget large_event_memory_;  // Budget for large events queued for slow clients.
   watch::Hub hub_;
   ChangeWaitRegistry change_waits_{&hub_, &large_event_memory_};
   std::map<uint64_t, StreamState> streams_;

@@ -18,8 +18,8 @@ namespace pb = etcdserverpb;
 
 // Event delivery pauses when this many bytes are buffered for the client.
 constexpr size_t kMaxBufferedEventBytes = 256 << 10;
-// The stream is closed when more than this many bytes of control responses (responses without
-// events) are buffered.
+// A control response is a response without events. The stream is closed if its buffered control
+// responses exceed this size.
 constexpr size_t kMaxBufferedControlBytes = 4 << 20;
 
 // Per-stream limits on the total size of requests waiting to be handled. They do not apply to a
@@ -118,8 +118,8 @@ void WatchStream::OnAllSent() {
   owner_->OnWritable(id_);
 }
 
-// A client may read as slowly as it likes, unless its unread events use memory from the budget that
-// all streams share.
+// A client may read as slowly as it likes, unless its unread events are charged to the memory
+// budget shared by all streams.
 bool WatchStream::AllowsSlowReader() const {
   absl::MutexLock lock(&mutex_);
   return large_event_memory_.charged_bytes() == 0;

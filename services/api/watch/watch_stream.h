@@ -1,8 +1,8 @@
 // A client's Watch stream. Forwards requests to the service and buffers responses for the client.
 //
-// The buffer is bounded. Deliver() returns false while it is full, and the owner is notified when
-// space becomes available. Large events count against a memory budget that all streams share. A
-// client is disconnected if it stops reading while its events use part of this budget.
+// The buffer is bounded. While it is full, Deliver() returns false. The stream's Owner is notified
+// when space becomes available. Large events count against a memory budget that all streams share.
+// A client that holds part of this budget is disconnected if it stops reading.
 //
 // Thread safety: same as GrpcCall. The watch::Stream methods, SendResponse() and End() are called
 // on the watch thread.
@@ -39,8 +39,8 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
     size_t bytes = 0;  // Memory reserved for the request until OnRequestHandled() is called.
   };
 
-  // Receives notifications from the stream on the event loop. The methods must not block. The owner
-  // must outlive the stream.
+  // Receives notifications from the stream. The methods run on the event loop and must not block.
+  // The owner must outlive the stream.
   class Owner {
    public:
     virtual ~Owner() = default;
@@ -69,9 +69,9 @@ class WatchStream final : public AdmittedCall, public watch::Stream {
   void OnRequestHandled(const Request& request);
   // Finishes the call. The stream may be destroyed by the time this returns.
   void End(const absl::Status& status);
-  // Returns true if Deliver() failed because other streams had used up the shared memory budget,
-  // and resets this condition. The owner must poll this method, because OnWritable() is not called
-  // when that memory becomes available.
+  // Returns true if Deliver() failed because other streams had used up the shared memory budget.
+  // Each failure is reported only once. The owner must poll this method, because OnWritable() is
+  // not called when that memory becomes available.
   bool CheckAndClearOutOfMemory();
 
   bool Deliver(const watch::Watcher& watcher,

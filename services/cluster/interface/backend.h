@@ -2,7 +2,7 @@
 // in tests.
 //
 // Thread safety: all methods may be called from any thread. Each `done` callback runs exactly once,
-// on the node's thread pool for completion callbacks. It may read from the store as long as the
+// on the node's thread pool for completion callbacks. A callback may read from the store if the
 // read is quick.
 #ifndef SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
 #define SYNOD_SERVICES_CLUSTER_INTERFACE_BACKEND_H_
@@ -50,7 +50,8 @@ class Backend {
   virtual void Propose(kv::Command command, absl::Duration deadline,
                        group::ProposeCallback done) = 0;
 
-  // Runs `done` once View() reflects every write acknowledged by any member before this call.
+  // Runs `done` once View() reflects every write that any member acknowledged before
+  // AwaitReadable() was called.
   virtual void AwaitReadable(absl::Duration deadline, group::ReadCallback done) = 0;
 
   // Queries or renews a lease on the leader. `done` runs no later than `deadline`.
@@ -83,7 +84,7 @@ class Backend {
 
   virtual NodeStatus Status() const = 0;
 
-  // Returns the database size. This call is expensive, because the storage engine inspects all of
+  // Returns the database size. This method is expensive, because the storage engine inspects all of
   // its files.
   virtual DatabaseSize Size() const = 0;
 

@@ -52,7 +52,7 @@ enum class MemberRejection : uint8_t {
   kIsVoter = 3,
   kNotReady = 4,          // The member is too far behind or has never connected.
   kTooManyNonVoting = 5,  // The limit on non-voting members or on cluster size was reached.
-  kNotEnoughStarted = 6,  // The started members would no longer form a majority.
+  kNotEnoughStarted = 6,  // The members that have started would not form a majority.
   kUnhealthy = 7,         // Too few members are connected for the change to be safe.
 };
 

@@ -1,5 +1,5 @@
-// The interface through which a member sends messages and requests to the other members. It is
-// implemented by services/peers and by the simulator.
+// A member uses this interface to send messages and requests to the other members. The
+// implementations are in services/peers and in the simulator.
 //
 // Thread safety: PeerClient is thread-safe, and none of its methods block. Each `done` callback
 // runs exactly once, on any thread, possibly before the method returns.
@@ -78,8 +78,8 @@ class PeerClient {
   virtual void Send(std::vector<paxos::Message> messages) = 0;
 
   // Forwards a membership change to the leader. `deadline` is a monotonic time. A
-  // FailedPrecondition error guarantees that the membership has not changed. It is returned, for
-  // example, if `leader` is no longer the leader. After any other error, the outcome is unknown.
+  // FailedPrecondition error guarantees that the membership has not changed. One cause of this
+  // error is that `leader` is no longer the leader. After any other error, the outcome is unknown.
   // Cancelled means that this member is stopping.
   virtual void ForwardMemberChange(NodeId leader, MemberChange change, absl::Duration deadline,
                                    ForwardedChangeCallback done) = 0;
@@ -93,8 +93,8 @@ class PeerClient {
   virtual void FetchHash(HashQuery query, HashCallback done) = 0;
 
   // Starts a snapshot transfer from `sender`. The transfer has no timeout. `on_ready` runs whenever
-  // a new message may be available from Poll(). It may still run shortly after the stream has been
-  // destroyed.
+  // a new message may be available from Poll(). `on_ready` may still run shortly after the stream
+  // has been destroyed.
   virtual std::unique_ptr<SnapshotStream> OpenSnapshot(NodeId sender,
                                                        const SnapshotRequest& request,
                                                        std::function<void()> on_ready) = 0;

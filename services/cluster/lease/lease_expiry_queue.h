@@ -1,5 +1,5 @@
-// Tracks lease expiration times, which are kept in the leader's memory and are not replicated. The
-// caller supplies the current time.
+// Tracks lease deadlines in the leader's memory. They are replicated only through checkpoints (see
+// below). The caller supplies the current time.
 //
 // A lease is either active or expired. An expired lease can no longer be renewed. It stays in the
 // queue until its revocation has been applied.
@@ -73,14 +73,14 @@ class LeaseExpiryQueue {
   // checkpoint is due
   //   - immediately for a lease that was taken over,
   //   - two seconds after a grant, and
-  //   - after a renewal, once half the TTL has passed, but within five minutes.
+  //   - half the TTL or five minutes after a renewal, whichever is sooner.
   struct CheckpointPage {
     struct DueLease {
       GrantRef ref;
       absl::Duration expiry;
     };
     std::vector<DueLease> due_leases;
-    // Earliest expiry among the leases in the page that already have a checkpoint.
+    // Earliest expiry among this page's leases that already have a checkpoint.
     std::optional<absl::Duration> earliest_expiry;
     std::optional<int64_t> next_page_first_id;  // Unset on the last page.
   };

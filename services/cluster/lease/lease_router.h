@@ -1,4 +1,4 @@
-// Routes lease renewals and TTL queries from this member's clients to the Lessor on the leader.
+// Forwards clients' lease renewals and TTL queries to the Lessor on the leader.
 //
 // Thread safety: Query() is thread-safe and never blocks. `done` may run before Query() returns.
 #ifndef SYNOD_SERVICES_CLUSTER_LEASE_LEASE_ROUTER_H_

@@ -14,20 +14,19 @@ namespace {
 constexpr absl::Duration kExpiryPollInterval = absl::Milliseconds(200);
 // Minimum interval between two checkpoints.
 constexpr absl::Duration kCheckpointInterval = absl::Seconds(1);
-// After a leader change, leases are extended by the time that had passed since the last checkpoint.
-// To limit this extension, the leader writes a checkpoint at least every T / kCheckpointLagDivisor.
-// T is the time since this member became the leader or the shortest remaining TTL, whichever is
-// less. A stable leader with long-lived leases therefore rarely writes checkpoints.
+// A leader change extends checkpointed leases by the age of the last checkpoint. To limit this
+// extension, the leader writes a checkpoint at least every T / kCheckpointLagDivisor. T is the
+// smaller of two durations: the shortest remaining TTL, and the time since this member became the
+// leader. A stable leader with long-lived leases therefore rarely writes checkpoints.
 constexpr int kCheckpointLagDivisor = 16;
 
-// Maximum number of in-flight revocations of leases with few keys.
+// Maximum number of small revocations in flight. A revocation is small if its lease has few keys.
 constexpr size_t kMaxSmallRevocationsInFlight = 64;
 
 // Delay before a failed revocation is retried.
 constexpr absl::Duration kRevokeRetryDelay = absl::Seconds(1);
 
-// Number of leases loaded per step. Applying log entries may have to wait while a page is being
-// loaded.
+// Number of leases loaded per page. Loading a page may block the thread that applies log entries.
 constexpr size_t kLeaseLoadPageSize = 1000;
 
 bool Succeeded(const group::ProposeOutcome& outcome) {
@@ -88,8 +87,8 @@ void Lessor::TakeOver(const paxos::Ballot& ballot, DoneCallback done) {
 void Lessor::LoadLeases(const paxos::Ballot& ballot, int64_t after_id, DoneCallback done) {
   size_t lease_count = 0;
   {
-    // Hold the mutex while reading the page, to avoid adding back a lease that OnApplied() removes
-    // concurrently.
+    // Hold the mutex while reading the page. Otherwise, the loop below could add back a lease that
+    // OnApplied() has just removed.
     absl::MutexLock lock(&mutex_);
     if (!IsActiveAt(ballot)) return done();
     const auto page = deps_.state->View()->Leases(after_id, kLeaseLoadPageSize);
@@ -262,9 +261,9 @@ void Lessor::Query(std::vector<LeaseQuery> queries, absl::Duration deadline,
     paxos::Ballot ballot;
     {
       absl::MutexLock lock(&mutex_);
-      // The read confirms that this member was still the leader after `requested_at`. A new leader
-      // extends leases by only one election timeout, so the confirmation is not safe to rely on
-      // once more time than that has passed.
+      // AwaitReadable() confirms that this member was still the leader after `requested_at`. The
+      // confirmation is valid for only one election timeout, because a new leader extends leases by
+      // only that much.
       const bool leadership_confirmed =
           failure == group::Failure::kNone && Now() - requested_at <= options_.election_timeout;
       if (leadership_confirmed && expiry_queue_.has_value() &&

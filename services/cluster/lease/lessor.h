@@ -16,7 +16,7 @@
 //      across leader changes. After a takeover, lease commands from earlier leaders are rejected
 //      by the state machine. The extra election timeout covers any renewal that the previous
 //      leader acknowledges late.
-//   2. The log never holds an earlier deadline than an acknowledged renewal promised. The first
+//   2. A logged deadline is never earlier than one promised by an acknowledged renewal. The first
 //      renewal after a checkpoint therefore goes through the log, as in etcd.
 //   3. Every proposal includes the lease's grant ID (kv::Lease::grant_id), because the lease can
 //      be revoked and its ID reused while the proposal is in flight.
@@ -64,7 +64,7 @@ class Lessor {
   // State that is reset on each takeover.
   struct TakeoverState {
     absl::Duration start_time{};            // Monotonic time of the takeover.
-    absl::Duration lease_clock_origin{};    // Monotonic time at which the lease clock is zero.
+    absl::Duration lease_clock_origin{};    // Monotonic time when the replicated clock was 0.
     absl::Duration last_checkpoint_time{};  // Monotonic time of the last checkpoint.
     size_t small_revocations_in_flight = 0;
     bool large_revocation_active = false;  // Also true during the pause after a revocation.
@@ -85,8 +85,8 @@ class Lessor {
   // Precondition: the checkpoint state of the leases in `request` is kPending.
   void ProposeCheckpoint(const paxos::Ballot& ballot, const kv::LeaseCheckpointRequest& request,
                          DoneCallback done);
-  // Evaluates one query. If the lease has a checkpoint that must be cleared before it can be
-  // renewed, adds the lease to `checkpoints_to_clear`.
+  // Evaluates one query. If a renewal requires clearing the lease's checkpoint first, adds the
+  // lease to `checkpoints_to_clear`.
   LeaseResult Evaluate(const LeaseQuery& query, const kv::ReadView& view,
                        Deadlines& checkpoints_to_clear) ABSL_EXCLUSIVE_LOCKS_REQUIRED(mutex_);
 

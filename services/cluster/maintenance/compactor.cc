@@ -56,8 +56,8 @@ kv::Revision Compactor::NextCompactRevision() const {
 
 void Compactor::Compact(const paxos::Ballot& ballot, kv::Revision revision,
                         std::function<void()> done) {
-  // The ballot marks the command as coming from the leader. Without it, the command would be
-  // treated as a client request and require authentication.
+  // The ballot marks the command as coming from the leader. Otherwise, the command would be treated
+  // as a client request and would require authentication.
   const kv::CommandHeader header{.ballot_round = ballot.round, .ballot_node = ballot.node};
   group_->Propose(
       paxos::CommandKind::kRequest,

@@ -3,12 +3,12 @@
 //
 // The check compares hashes at a fixed revision (kv::ReadView::Hash), so members can be queried
 // sequentially while the cluster keeps serving. It detects errors that checksums cannot, such as
-// values that were corrupted before they were stored or log entries that two members applied
+// values that were corrupted before being stored, or log entries that two members applied
 // differently. A member that does not respond or cannot read its own store is skipped, because
 // neither failure is evidence of divergence.
 //
 // The check runs only on the leader and is canceled if this member loses leadership. If a mismatch
-// has already been found, the alarm is still raised, by forwarding the proposal to the new leader.
+// has already been found, this member still raises the alarm through the new leader.
 //
 // Thread safety: runs on the group's workers and on the threads that complete hash requests.
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_CORRUPTION_CHECKER_H_
@@ -54,7 +54,7 @@ class CorruptionChecker {
   void FetchNextHash(const std::shared_ptr<CheckRound>& round);
   void CompareHashes(const CheckRound& round);
   // `ballot` is the ballot at which the mismatch was found. The number of attempts is limited
-  // because a much later alarm could name a member that has since been replaced.
+  // because the member may eventually be replaced, and a late alarm would then be wrong.
   void RaiseAlarm(NodeId member, const paxos::Ballot& ballot, int attempts_left);
 
   group::Group* const group_;

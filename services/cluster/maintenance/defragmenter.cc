@@ -35,10 +35,9 @@ absl::Duration Defragmenter::RunOnce() {
     if (!request_) return absl::InfiniteDuration();
     request = std::move(*request_);
   }
-  // Drop the history below the compaction revision, so that the space freed by a recent compaction
-  // is reclaimed. History can only be dropped one whole file at a time. Drop it before
-  // defragmenting to avoid rewriting obsolete files, and again afterward in case newly written
-  // files are obsolete too.
+  // Reclaim the space of compacted history. DropHistory() can delete only whole files, so it runs
+  // twice. The first call avoids rewriting obsolete files, and the second deletes any obsolete
+  // files that the defragmentation has produced.
   absl::Status status = group_->applier().DropHistory();
   if (status.ok()) status = group_->deps().state->Get()->engine->Defragment(request.cancel.get());
   if (status.ok()) status = group_->applier().DropHistory();

@@ -1,4 +1,5 @@
-// Reclaims the disk space used by deleted data in this member's database, on a dedicated worker.
+// Reclaims the disk space used by deleted data in this member's database. Runs on a dedicated
+// worker.
 //
 // Thread safety: Defragment() is thread-safe and never blocks.
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_DEFRAGMENTER_H_

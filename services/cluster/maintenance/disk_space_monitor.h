@@ -1,10 +1,10 @@
-// Monitors disk space and raises etcd's NOSPACE alarm for this member while there is still enough
-// space for log writes, compactions, deletes and flushes.
+// Monitors disk space and raises etcd's NOSPACE alarm for this member when space runs low. The
+// alarm is raised early enough to leave room for log writes, compactions, deletes and flushes.
 //
 // The monitor never disarms the alarm. As in etcd, the operator does so after freeing space. An
 // alarm that is disarmed too early is raised again by the next poll.
 //
-// Thread safety: not thread-safe.
+// Not thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_
 #define SYNOD_SERVICES_CLUSTER_MAINTENANCE_DISK_SPACE_MONITOR_H_
 
@@ -36,8 +36,8 @@ class DiskSpaceMonitor {
   DiskSpaceMonitor(Limits limits, Probes probes, Backend* backend, Logger* logger);
 
   // Raises the alarm if space is low and the alarm is not already active. Blocks for at most a few
-  // seconds. If the cluster does not respond, the next call retries. Call this frequently, because
-  // writes can keep filling the disk between two calls.
+  // seconds. If the cluster does not respond, the next poll tries again. Poll frequently, because
+  // writes keep filling the disk between polls.
   void Poll();
 
  private:

@@ -44,7 +44,7 @@ class AppliedMembers {
     return history_;
   }
 
-  // Returns the version of the latest known configuration that includes this node.
+  // Returns the version of the latest configuration that is known to include this node.
   uint64_t version() const { return version_.load(std::memory_order_relaxed); }
 
  private:

@@ -30,8 +30,9 @@ namespace synod::cluster {
 
 class ClusterIdentity {
  public:
-  // How long a cluster is considered new. Only a new cluster can be shut down as a duplicate. This
-  // prevents a leftover member of a previous cluster from causing an outage later.
+  // How long a cluster is considered new. Only members of a new cluster can get the
+  // kDuplicateCluster verdict. Otherwise, a leftover member of a previous cluster could shut down a
+  // cluster that has been in use for a long time.
   static constexpr absl::Duration kNewClusterPeriod = absl::Hours(1);
 
   struct Options {
@@ -48,12 +49,12 @@ class ClusterIdentity {
     kSameCluster,
     // Reject the peer and keep running.
     kOtherCluster,
-    // This node must stop because its data directory was wiped: it has no cluster UUID, and the
-    // peer remembers it with a different log incarnation.
+    // This node must stop because its data directory was wiped. The node has no cluster UUID, and
+    // its log incarnation differs from the one that the peer has recorded.
     kWiped,
     // This node must stop permanently. It was restarted with its original flags and is
-    // bootstrapping, or has just bootstrapped, a second cluster. Meanwhile, the peer's cluster has
-    // added members and still lists this node as a member.
+    // bootstrapping, or has just bootstrapped, a second cluster. The peer belongs to the original
+    // cluster, which has grown since it was bootstrapped and still lists this node as a member.
     kDuplicateCluster,
   };
 

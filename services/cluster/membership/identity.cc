@@ -14,8 +14,8 @@
 namespace synod::cluster {
 namespace {
 
-// Selects the bits of a restored cluster's ID that depend on the backup's contents. The other bits
-// depend only on the command-line flags.
+// In a restored cluster's ID, these bits depend on the backup's contents. The other bits depend
+// only on the command-line flags.
 constexpr uint64_t kBackupHashMask = 0xffff'ffff;
 
 uint64_t Sha1Prefix(const std::string& bytes) {

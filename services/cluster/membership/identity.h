@@ -1,9 +1,10 @@
 // Derives the cluster and member IDs. Every member computes the same IDs from the same flags.
 //
 // The algorithm matches etcd (server/etcdserver/api/membership), so a cluster that is migrated from
-// etcd keeps its IDs. A member ID is the first 64 bits, big-endian, of the SHA-1 hash of the
-// member's sorted peer URLs followed by the cluster token. The cluster ID is computed in the same
-// way from the sorted member IDs, each encoded as eight big-endian bytes.
+// etcd keeps its IDs. To compute a member ID, concatenate the member's sorted peer URLs and the
+// cluster token, hash them with SHA-1, and read the first 64 bits as a big-endian number. The
+// cluster ID is computed in the same way from the sorted member IDs, each encoded as eight
+// big-endian bytes.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_IDENTITY_H_
 #define SYNOD_SERVICES_CLUSTER_MEMBERSHIP_IDENTITY_H_
 
@@ -37,9 +38,9 @@ Identity DeriveIdentity(absl::string_view name, const std::vector<ClusterMember>
 // Returns the first configuration of a new cluster, in which all members are voters.
 paxos::Configuration InitialConfiguration(const Identity& identity);
 
-// Returns the cluster token to use after a restore from a backup. It differs from `token` so that
-// nodes with the same flags but an empty or old data directory cannot join the restored cluster.
-// Otherwise, those nodes could form a quorum without the restored data.
+// Returns the cluster token to use after a restore from a backup. It differs from `token` to keep
+// out nodes that have the same flags but an empty or old data directory. Those nodes could
+// otherwise join the restored cluster and form a quorum without the restored data.
 std::string RestoredClusterToken(absl::string_view token);
 
 // Returns the ID of a restored cluster. `derived_id` is the cluster ID that DeriveIdentity()

@@ -1,5 +1,4 @@
-// Defines the attributes that a cluster configuration stores for each member, and helper functions
-// that read them.
+// The per-member attributes in a cluster configuration, and helper functions to read them.
 //
 // Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBER_ATTRIBUTES_H_
@@ -43,7 +42,8 @@ std::vector<Url> ParsePeerUrls(const std::vector<std::string>& url_strings);
 // Returns the most recent peer URLs of every member that appears anywhere in `history`.
 PeerUrls PeerUrlsOf(const paxos::ConfigurationHistory& history);
 
-// Returns the member with exactly these peer URLs, in any order, or NodeId() if there is none.
+// Returns the member that has exactly these peer URLs, or NodeId() if there is none. The order of
+// the URLs does not matter.
 NodeId FindByPeerUrls(const paxos::Configuration& configuration,
                       std::vector<std::string> peer_urls);
 

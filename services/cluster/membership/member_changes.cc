@@ -41,8 +41,8 @@ struct MemberChanges::Call final : LeaderCall {
   void RunAsLeader() override { owner->AttemptAsLeader(SharedFromThis<Call>()); }
 
   void ForwardTo(NodeId leader) override {
-    // Never forward a change a second time. The member that originally forwarded it will retry with
-    // the new leader.
+    // Never forward a change a second time. The member that originally forwarded it will resend it
+    // to the new leader.
     if (forwarded) return Fail(Failure::kNoLeader);
     owner->ForwardToLeader(leader, SharedFromThis<Call>());
   }
@@ -53,7 +53,7 @@ struct MemberChanges::Call final : LeaderCall {
   MemberChange change;
   bool forwarded = false;
   MemberChangeCallback done;
-  bool transfer_attempted = false;  // Set once a leader that is being removed tries to step down.
+  bool transfer_attempted = false;  // Set when the leader tries to step down before its removal.
 };
 
 MemberChanges::MemberChanges(Options options, Deps deps, Callbacks callbacks)

@@ -40,7 +40,7 @@ class MemberChanges {
   struct Options {
     NodeId self;
     absl::Duration election_timeout;
-    int max_silent_ticks = 0;  // A member counts as disconnected after this many silent ticks.
+    int max_silent_ticks = 0;  // A member silent for longer than this counts as disconnected.
   };
 
   // All dependencies must outlive this object.
@@ -71,7 +71,7 @@ class MemberChanges {
   MemberChanges(Options options, Deps deps, Callbacks callbacks);
 
   // These two methods implement Backend::ChangeMembers() and Backend::MoveLeader(). `forwarded` is
-  // true if another node forwarded the change because it considers this node the leader.
+  // true if the change came from another node, which believes that this node is the leader.
   void Change(MemberChange change, absl::Duration deadline, bool forwarded,
               MemberChangeCallback done);
   void MoveLeader(NodeId to, absl::Duration deadline, Backend::TransferCallback done);
@@ -91,8 +91,8 @@ class MemberChanges {
 
   // Returns the most up-to-date connected voter, or NodeId() if there is none.
   NodeId ChooseSuccessor(const paxos::Configuration& configuration) const;
-  // Asks `to` to take over. Runs `done` as soon as another member is the leader, or when `deadline`
-  // or one election timeout has passed.
+  // Asks `to` to take over. Runs `done` as soon as another member is the leader. Stops waiting and
+  // runs `done` anyway at `deadline` or after one election timeout, whichever is sooner.
   void TransferLeadership(NodeId to, absl::Duration deadline, std::function<void()> done);
   void AwaitSuccessor(absl::Duration deadline, std::function<void()> done);
   ObservedMembers ObserveMembers() const;

@@ -14,8 +14,8 @@ using paxos::Configuration;
 // etcd's default for --max-learners.
 constexpr int kMaxNonVotingMembers = 1;
 
-// A member can be promoted only after it has replicated at least 90% of the chosen slots.
-// Otherwise, it could stall the cluster while it catches up.
+// A member can be promoted only after it has replicated at least 90% of the chosen slots. A voter
+// that is further behind could stall the cluster while it catches up.
 constexpr uint64_t kMinProgressNumerator = 9;
 constexpr uint64_t kMinProgressDenominator = 10;
 

@@ -2,8 +2,9 @@
 // api/membership/cluster.go) with --strict-reconfig-check always enabled.
 //
 // Unlike in etcd, a new member starts as non-voting and is promoted automatically once it has
-// caught up, so adding a member never causes a loss of quorum (see MemberAttributes::auto_promote).
-// The quorum checks adopted from etcd count such a member as a voter even before its promotion.
+// caught up (see MemberAttributes::auto_promote). Adding a member therefore never causes a loss of
+// quorum. The quorum checks, which come from etcd, treat such a member as a voter even before its
+// promotion.
 //
 // Thread safety: all functions are pure.
 #ifndef SYNOD_SERVICES_CLUSTER_MEMBERSHIP_MEMBERSHIP_RULES_H_

@@ -52,17 +52,18 @@ class MembershipTracker {
     // This member was removed from the cluster. Runs at most once.
     std::function<void()> on_removed;
     // This member's data directory was wiped, so it has lost its Paxos promises. The other members
-    // still remember its previous log.
+    // still remember that it had a different log.
     std::function<void()> on_wiped;
-    // This member has bootstrapped a second cluster by reusing the flags that created an existing
-    // cluster. `existing_uuid` identifies that cluster, and `peer` is one of its members.
+    // This member was started with the bootstrap flags of an existing cluster and has formed a
+    // second cluster. `existing_uuid` identifies the existing cluster, and `peer` is one of its
+    // members.
     std::function<void(NodeId peer, ClusterUuid existing_uuid)> on_duplicate_cluster;
   };
 
   MembershipTracker(Options options, const Deps& deps, Callbacks callbacks);
 
-  // Publishes the applied configuration history, which must not be empty. Returns DataLoss if the
-  // history belongs to another cluster.
+  // Updates the membership from the history of applied configurations, which must not be empty.
+  // Returns DataLoss if the history belongs to another cluster.
   absl::Status Update(const paxos::ConfigurationHistory& configurations);
 
   // Returns the other members that this member must connect to. Until a configuration has been
@@ -76,8 +77,8 @@ class MembershipTracker {
   // means that, according to the peer, this member was removed from the cluster.
   void OnLinkChanged(NodeId peer, const absl::Status& status);
 
-  // Looks up the member with these peer URLs for a node that wants to join. Returns NotFound if
-  // there is no such member, and Unavailable if this member does not know the membership yet.
+  // Handles a node's join request by looking up the member that has `peer_urls`. Returns NotFound
+  // if there is no such member, and Unavailable if this member does not know the membership yet.
   absl::StatusOr<JoinResult> HandleJoin(const std::vector<std::string>& peer_urls) const;
 
   // Handlers for the group::Host notifications with the same names.

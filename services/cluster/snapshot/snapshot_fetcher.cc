@@ -8,8 +8,8 @@
 namespace synod::cluster {
 namespace {
 
-// Maximum number of download attempts from one member. After that, the fetch fails and the replica
-// tries another member.
+// Maximum number of attempts to download a snapshot from one member. After that, the fetch fails
+// and the replica tries another member.
 constexpr int kMaxDownloadAttempts = 5;
 
 }  // namespace
@@ -33,8 +33,8 @@ absl::Duration SnapshotFetcher::RunOnce() {
   } else {
     EndAttempt(OnEnd(std::get<SnapshotEnd>(*message)));
   }
-  // Restart the stall timeout only now, so that a slow local disk is not mistaken for a stalled
-  // sender.
+  // Restart the stall timeout after the message has been handled, so that a slow local disk is not
+  // mistaken for a stalled sender.
   stall_deadline_ = deps_.clock->Monotonic() + kStallTimeout;
   return absl::ZeroDuration();
 }

@@ -43,7 +43,8 @@ class SnapshotFetcher {
   SnapshotFetcher(const paxos::SnapshotFetch& fetch, Deps deps);
 
   // Processes at most one message from the sender. May block on disk I/O. Returns how long the
-  // caller may wait before calling it again. The caller must stop waiting early if `on_ready` runs.
+  // caller may wait before the next RunOnce(). The caller must stop waiting early if `on_ready`
+  // runs.
   // Precondition: result() is nullopt.
   absl::Duration RunOnce();
 
@@ -55,7 +56,7 @@ class SnapshotFetcher {
 
  private:
   void StartAttempt();
-  // Closes the stream. Sets the result unless `status` is an error that another attempt may fix.
+  // Closes the stream. Sets the result unless `status` is a retryable error.
   void EndAttempt(const absl::Status& status);
   absl::Status StartDownload(const storage::SnapshotDescriptor& descriptor);
   absl::Status OnBegin(const SnapshotBegin& begin);

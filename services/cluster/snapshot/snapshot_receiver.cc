@@ -101,8 +101,8 @@ absl::Duration SnapshotReceiver::Download() {
 
 absl::Status SnapshotReceiver::VerifyAndPauseApplier() {
   const storage::StateDirectories& directories = *deps_.state_storage.directories;
-  // Verify every database block, because the checksums of the transfer cannot detect data that was
-  // already corrupt on the sender's disk.
+  // Verify every database block, because the checksums used during the transfer cannot detect
+  // corruption on the sender's disk.
   auto state = deps_.state_storage.store->OpenVerified(directories.incoming_dir(),
                                                        [this] { return cancelled_.load(); });
   if (!state.ok()) return state.status();

@@ -1,10 +1,10 @@
 // Fetches a snapshot from another member and installs it as this member's state. The receiver runs
 // on its own worker and goes through the steps listed in Step.
 //
-// If the member crashes before the log is truncated, it restarts with its old state. If it crashes
-// after that, the log no longer has the slots that follow the old state, so the installation is
-// completed at the next startup (state_recovery.h). If the snapshot is rejected, the log is left
-// intact, because it may hold the only durable copy of recently applied slots.
+// If the member crashes before the log is truncated, it restarts with its old state. After the
+// truncation, the log can no longer bring the old state up to date. If the member crashes then, it
+// completes the installation at the next startup (state_recovery.h). If the snapshot is rejected,
+// the log is left intact, because it may hold the only durable copy of recently applied slots.
 //
 // Thread safety: all methods except Start() and Stop() are thread-safe.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_SNAPSHOT_RECEIVER_H_
@@ -43,12 +43,12 @@ class SnapshotReceiver {
     // not spread. Then pause the applier.
     kVerify,
     // Wait until the log is durably truncated through the snapshot's slot. The values that this
-    // member accepted for those slots may differ from the chosen values, so they must not be sent
-    // to other members.
+    // member accepted in the truncated slots may differ from the chosen values, so they must not be
+    // sent to other members.
     kTruncateLog,
-    // Replace the state. Reads continue throughout, first on the old state and then on the new one.
+    // Switch to the new state without interrupting reads.
     kReplaceState,
-    // Wait for the reads of the old state to finish, and swap the directories with a single rename.
+    // Wait until the old state has no readers, and swap the directories with a single rename.
     kSwapDirectories,
     // Report the result.
     kFinish,

@@ -1,7 +1,7 @@
 // Recovers a member's state at startup and completes any interrupted snapshot installation
 // (snapshot_receiver.h).
 //
-// Thread safety: these functions keep no state of their own. They block on disk I/O.
+// Thread safety: these functions share no data between calls. They block on disk I/O.
 #ifndef SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_
 #define SYNOD_SERVICES_CLUSTER_SNAPSHOT_STATE_RECOVERY_H_
 
@@ -19,9 +19,10 @@
 
 namespace synod::cluster {
 
-// Opens the current state. If the state is corrupt, moves it aside and starts with an empty state.
-// The member later rebuilds the state from its log or from a peer. If a fully downloaded snapshot
-// is newer than the state, verifies the snapshot, truncates `log` and installs the snapshot.
+// Opens the member's key-value state. If the state is corrupt, moves it aside and starts with an
+// empty state. The member later rebuilds the state from its log or from a peer. If a fully
+// downloaded snapshot is newer than the state, verifies the snapshot, truncates `log` and installs
+// the snapshot.
 //
 // Appends one line to `warnings` for each problem that was handled. Returns absl::CancelledError if
 // `stop_requested` returns true while a snapshot is being verified.
@@ -30,9 +31,9 @@ absl::StatusOr<std::shared_ptr<group::State>> RecoverState(const StateStorage& s
                                                            std::function<bool()> stop_requested,
                                                            std::vector<std::string>& warnings);
 
-// Returns the state from which the consensus core restarts. `initial_configuration` is the first
-// configuration of the cluster, if known. The resulting configuration history is empty if the
-// membership must be obtained from another member.
+// Returns the Paxos state that the consensus core needs in order to restart.
+// `initial_configuration` is the first configuration of the cluster, if known. The resulting
+// configuration history is empty if the membership must be obtained from another member.
 absl::StatusOr<paxos::RecoveredState> RecoverReplica(
     const storage::AcceptorLog& log, const kv::StateMachine& machine,
     const std::optional<paxos::Configuration>& initial_configuration);

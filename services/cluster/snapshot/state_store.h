@@ -33,9 +33,9 @@ class StateStore {
   virtual absl::StatusOr<std::shared_ptr<group::State>> OpenVerified(
       const std::string& dir, std::function<bool()> is_cancelled) = 0;
 
-  // Durably marks the state in `dir` as corrupt, so that the next startup rebuilds it. This is
-  // needed when corruption is found at run time, because Open() does not read every block and might
-  // miss it.
+  // Durably marks the state in `dir` as corrupt, so that the next startup rebuilds it. Use this
+  // when corruption is found at run time. Open() does not read every block, so it might not find
+  // the corruption by itself.
   virtual absl::Status MarkCorrupt(const std::string& dir, absl::string_view reason) = 0;
 
   // Durably moves the corrupt state in `dir` aside for inspection, and returns its new location.

@@ -1,6 +1,6 @@
-// The base class for a client request that only the leader can execute. The call runs locally if
-// this member is the leader, and is forwarded to the leader otherwise. It is retried until its
-// deadline, so clients see a leader change only as a delay.
+// The base class for a client call that only the leader can execute. The call runs locally if this
+// member is the leader, and is forwarded to the leader otherwise. It is retried until its deadline,
+// so clients see a leader change only as a delay.
 //
 // Thread safety: the steps of a call run one after another, on any thread, and must not block.
 #ifndef SYNOD_SERVICES_CLUSTER_STATUS_LEADER_CALL_H_
@@ -35,11 +35,11 @@ class LeaderCall : public std::enable_shared_from_this<LeaderCall> {
       : deps_(deps), deadline_(deadline), max_retry_delay_(max_retry_delay) {}
   virtual ~LeaderCall() = default;
 
-  // Calls RunAsLeader() or ForwardTo(). If no leader is known, calls RetryLater(kNoLeader).
+  // Invokes RunAsLeader() or ForwardTo(). If no leader is known, invokes RetryLater(kNoLeader).
   void Attempt();
 
-  // Schedules another attempt. If the deadline has passed, calls Fail(failure) instead. If the
-  // member is stopping, calls Fail(kStopped).
+  // Schedules another attempt. If the deadline has passed, invokes Fail(failure) instead. If the
+  // member is stopping, invokes Fail(kStopped).
   void RetryLater(group::Failure failure);
 
   absl::Duration deadline() const { return deadline_; }

@@ -33,8 +33,8 @@ class StatusCache {
   // callback.
   void SetMembers(uint64_t configuration_version, std::vector<Member> members);
 
-  // Sets the replica status, and runs the change callback if the leader has changed or this node
-  // has started or stopped serving as the leader. `last_contact` is the monotonic time of the last
+  // Sets the replica status. Runs the change callback if the leader has changed, or if this node
+  // has become or stopped being the active leader. `last_contact` is the monotonic time of the last
   // contact with a quorum (on the leader) or with the leader (on a follower).
   void Publish(const paxos::ReplicaStatus& status, absl::Duration last_contact);
 
@@ -58,8 +58,8 @@ class StatusCache {
   // Returns the names received through SetIntroduction() since startup.
   std::map<NodeId, std::string> names() const;
 
-  // Returns the latest status. The applied slot, the stall time, the storage sizes and the load are
-  // not cached, so the caller must fill them in.
+  // Returns the latest status. The caller must fill in the fields that are not cached: the applied
+  // slot, the stall duration, the storage sizes and the load.
   NodeStatus Read(absl::Duration now) const;
 
   uint64_t ballot_round() const { return ballot_round_.load(std::memory_order_relaxed); }

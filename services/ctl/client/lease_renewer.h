@@ -1,6 +1,6 @@
-// Renews a lease for the lock, elect and lease keep-alive commands. LeaseRenewer decides when and
-// where to send each renewal. The caller is responsible for sleeping between renewals, so it can
-// handle signals in the meantime.
+// Renews a lease for the `lock`, `elect` and `lease keep-alive` commands. LeaseRenewer decides when
+// and where to send each renewal. It never sleeps between renewals. The caller does, and can handle
+// signals while it waits.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_CTL_CLIENT_LEASE_RENEWER_H_
@@ -24,8 +24,7 @@ class LeaseRenewer {
   LeaseRenewer(const Session* session, int64_t lease, absl::Duration ttl);
 
   // Sends one keep-alive request, and refreshes the auth token if necessary. The TTL in the
-  // response is 0 if the lease no longer exists. Renewals go to the same endpoint until one of them
-  // fails.
+  // response is 0 if the lease no longer exists. The same endpoint is used until a renewal fails.
   absl::StatusOr<etcdserverpb::LeaseKeepAliveResponse> Renew();
 
   // Returns the time to wait before the next renewal: a third of the TTL, or less after a failure.

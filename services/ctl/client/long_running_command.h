@@ -42,7 +42,7 @@ class LongRunningCommand {
   ExitReason Wait();
 
   // Call() runs `method` without a deadline and retries it while it fails with Unavailable. Returns
-  // absl::CancelledError if a signal arrives or the lease expires before the call completes.
+  // absl::CancelledError if a signal arrives or the lease expires before the RPC completes.
   using Method =
       absl::FunctionRef<grpc::Status(const std::shared_ptr<grpc::Channel>&, grpc::ClientContext*)>;
   absl::Status Call(Method method);
@@ -55,7 +55,8 @@ class LongRunningCommand {
 
   void Run();
   void SetExitReason(ExitReason reason);
-  // Registers the RPC to cancel when a signal arrives or the lease expires. `context` may be null.
+  // Sets the RPC that will be canceled when a signal arrives or the lease expires. `context` may be
+  // null.
   void SetActiveContext(grpc::ClientContext* context);
 
   const Session& session_;

@@ -180,7 +180,7 @@ absl::Status Session::CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>&
 absl::StatusOr<std::shared_ptr<grpc::Channel>> Session::Dial(const std::string& endpoint) const {
   grpc::ChannelArguments arguments;
   arguments.SetMaxReceiveMessageSize(-1);
-  // By default, gRPC uses the proxy from the environment even for localhost.
+  // By default, gRPC honors the proxy environment variables even for localhost.
   arguments.SetInt(GRPC_ARG_ENABLE_HTTP_PROXY, 0);
   arguments.SetInt(GRPC_ARG_SERVICE_CONFIG_DISABLE_RESOLUTION, 1);
   // Use keepalive pings to detect a server that disappears without closing the connection. etcd

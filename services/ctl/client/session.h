@@ -22,7 +22,7 @@
 
 namespace synod::ctl {
 
-// Exit codes match etcdctl, so that scripts work with either tool.
+// The exit codes match those of etcdctl, so that scripts work with either tool.
 enum ExitCode : int {
   kOk = 0,
   kError = 1,
@@ -98,7 +98,7 @@ class Session {
 
   // Runs `attempt` on `channel`. If the server rejects the auth token, for example because the
   // token has expired, obtains a new token and runs `attempt` once more. Returns the status of the
-  // last attempt, or an authentication error as described for Connect().
+  // last attempt. If obtaining the token fails, returns the same errors as Connect().
   absl::Status CallWithTokenRefresh(const std::shared_ptr<grpc::Channel>& channel,
                                     Attempt attempt) const;
 

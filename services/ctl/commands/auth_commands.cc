@@ -1,4 +1,4 @@
-// The auth enable, disable and status commands. The output matches etcdctl.
+// The "auth enable", "auth disable" and "auth status" commands. The output matches etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 

@@ -1,5 +1,5 @@
-// The member list command and the endpoint status, health and hashkv commands. The output matches
-// etcdctl.
+// The commands `member list`, `endpoint status`, `endpoint health` and `endpoint hashkv`. The
+// output matches etcdctl.
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <chrono>

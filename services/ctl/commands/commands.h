@@ -1,6 +1,6 @@
 // The command groups of synodctl. Each Add...() function registers subcommands with the
 // command-line parser. The parser stores the action of the selected subcommand in `action`. Run()
-// in program.h then invokes that action with the session.
+// in program.h then invokes that action.
 #ifndef SYNOD_SERVICES_CTL_COMMANDS_COMMANDS_H_
 #define SYNOD_SERVICES_CTL_COMMANDS_COMMANDS_H_
 
@@ -19,34 +19,34 @@ namespace synod::ctl {
 
 using Action = std::function<ExitCode(const Session&)>;
 
-// Adds get, put, del, txn and compaction.
+// Adds `get`, `put`, `del`, `txn` and `compaction`.
 void AddKvCommands(CLI::App& app, Action& action);
-// Adds lease grant, revoke, timetolive, list and keep-alive.
+// Adds `lease {grant,revoke,timetolive,list,keep-alive}`.
 void AddLeaseCommands(CLI::App& app, Action& action);
-// Adds watch. Before parsing the command line, the caller must store the arguments that follow "--"
-// in `program`.
+// Adds the watch command. `program` must hold the arguments that follow "--" by the time the
+// command line is parsed.
 void AddWatchCommand(CLI::App& app, const std::vector<std::string>& program, Action& action);
-// Adds lock and elect. `program` is the same as for AddWatchCommand().
+// Adds the lock and elect commands. `program` is the same as for AddWatchCommand().
 void AddLockCommands(CLI::App& app, const std::vector<std::string>& program, Action& action);
-// Adds the member commands, move-leader, and endpoint status, health and hashkv.
+// Adds the member commands, `move-leader` and `endpoint {status,health,hashkv}`.
 void AddClusterCommands(CLI::App& app, Action& action);
-// Adds alarm list, alarm disarm, defrag and downgrade.
+// Adds `alarm {list,disarm}`, `defrag` and `downgrade`.
 void AddMaintenanceCommands(CLI::App& app, Action& action);
-// Adds snapshot save, status and restore.
+// Adds `snapshot {save,status,restore}`.
 void AddSnapshotCommands(CLI::App& app, Action& action);
-// Adds auth enable, disable and status.
+// Adds `auth {enable,disable,status}`.
 void AddAuthCommands(CLI::App& app, Action& action);
-// Adds user add, delete, get, list, passwd, grant-role and revoke-role.
+// Adds `user {add,delete,get,list,passwd,grant-role,revoke-role}`.
 void AddUserCommands(CLI::App& app, Action& action);
-// Adds role add, delete, get, list, grant-permission and revoke-permission.
+// Adds `role {add,delete,get,list,grant-permission,revoke-permission}`.
 void AddRoleCommands(CLI::App& app, Action& action);
-// Adds the add, remove, update and promote subcommands to `member`, and move-leader to `app`.
+// Adds `member {add,remove,update,promote}` and `move-leader`.
 void AddMemberCommands(CLI::App& app, CLI::App& member, Action& action);
-// Adds lb status, policy, weights, drain, undrain and adopt.
+// Adds `lb {status,policy,weights,drain,undrain,adopt}`.
 void AddBalancerCommands(CLI::App& app, Action& action);
-// Adds paxos status and doctor.
+// Adds `paxos status` and `doctor`.
 void AddNodeCommands(CLI::App& app, Action& action);
-// Adds completion bash, zsh and fish.
+// Adds `completion {bash,zsh,fish}`.
 void AddCompletionCommand(CLI::App& app, Action& action);
 
 // Returns the command selected by the partial command line `words`, or null if `words` ends with a

@@ -1,6 +1,5 @@
-// The completion command, which prints scripts for bash, zsh and fish. To get the possible
-// completions, the scripts call `synodctl __complete`. They therefore need no update when commands
-// or flags change.
+// The completion command, which prints scripts for bash, zsh and fish. The scripts get their
+// completions from `synodctl __complete`, so they stay up to date when commands or flags change.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <map>

@@ -1,5 +1,5 @@
-// The lease grant, revoke, timetolive, list and keep-alive commands. Flags and output match
-// etcdctl.
+// Implements the `lease` subcommands: grant, revoke, timetolive, list and keep-alive. Their flags
+// and output match etcdctl's.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -36,7 +36,7 @@ std::string LeaseLabel(int64_t id) {
   return absl::StrFormat("lease %016x", id);
 }
 
-// Wraps an error from a lease RPC in the same message as etcdctl does.
+// Formats an error from a lease RPC the way etcdctl does.
 absl::Status WrapLeaseError(const absl::Status& status, absl::string_view verb) {
   return {status.code(), absl::StrCat("failed to ", verb, " lease (", status.message(), ")")};
 }

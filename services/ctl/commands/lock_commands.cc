@@ -36,8 +36,7 @@ ExitCode FailUsage(absl::string_view message) {
   return kBadArguments;
 }
 
-// Prints the key that represents the lock holder or the elected leader, in the same format as
-// `get`.
+// Prints the key of the lock holder or the elected leader. The format matches the `get` command.
 absl::Status PrintOwnerKey(const Session& session, const std::string& key) {
   pb::RangeRequest request;
   request.set_key(key);
@@ -120,8 +119,8 @@ ExitCode Campaign(const Session& session, const ElectFlags& flags) {
   return HoldUntilSignal(session, **command, response.leader().key(), "elect: session expired");
 }
 
-// Prints each new leader and the value that it campaigned with. Nothing is printed twice, even if
-// the stream fails over to another server.
+// Prints each new leader's key and value. Nothing is printed twice, even if the stream fails over
+// to another server.
 ExitCode Observe(const Session& session, const std::string& name) {
   if (const auto channel = session.Connect(); !channel.ok()) {
     return Session::Fail(channel.status());

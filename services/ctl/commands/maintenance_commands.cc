@@ -1,4 +1,4 @@
-// The alarm list, alarm disarm, defrag and downgrade commands, modeled on etcdctl.
+// The `alarm list`, `alarm disarm`, `defrag` and `downgrade` commands, modeled on etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>

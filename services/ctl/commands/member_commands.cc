@@ -1,4 +1,4 @@
-// The member add, remove, update and promote commands, and the move-leader command.
+// Implements `member add`, `member remove`, `member update`, `member promote` and `move-leader`.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>
@@ -76,8 +76,8 @@ ExitCode MemberAdd(const Session& session, const MemberArguments& arguments) {
       [&](const pb::MemberAddResponse& response) { PrintStartupFlags(arguments, response); });
 }
 
-// Calls `method` for the member given in `arguments` and prints "Member ID `verb` cluster ID". An
-// example of `verb` is "removed from".
+// Calls `method` for the member given in `arguments` and prints a confirmation such as "Member 1a
+// removed from cluster 2b", where `verb` is "removed from".
 template <class Request, class Response>
 ExitCode ChangeMember(const Session& session, const MemberArguments& arguments,
                       UnaryMethod<pb::Cluster, Request, Response> method, Request request,

@@ -1,4 +1,4 @@
-// The paxos status and doctor commands, which report each node's view of the cluster.
+// The "paxos status" and "doctor" commands, which report each node's view of the cluster.
 #include <CLI/CLI.hpp>
 #include <cstdint>
 #include <iostream>
@@ -25,8 +25,8 @@
 namespace synod::ctl {
 namespace {
 
-// Returns the node's current view of the cluster. The view is the first message of the WatchView
-// stream that balancers also use.
+// Returns the node's current view of the cluster. The view is the first message of a WatchView
+// stream. Balancers use the same RPC.
 absl::StatusOr<cluster::v1::View> FetchView(const Session& session, const std::string& endpoint) {
   const auto channel = session.ConnectTo(endpoint);
   if (!channel.ok()) return channel.status();
@@ -88,8 +88,8 @@ std::string EndpointOf(const cluster::v1::Member& member) {
   return std::string(absl::StripPrefix(member.client_urls(0), "http://"));
 }
 
-// Implements the doctor command. Checks each endpoint, and then each member in the member lists
-// that the endpoints return. Prints each problem with a suggested fix.
+// Implements the doctor command. Checks each endpoint and asks it for the member list, and then
+// checks each member. Prints each problem with a suggested fix.
 class ClusterDoctor {
  public:
   explicit ClusterDoctor(const Session& session) : session_(session) {}

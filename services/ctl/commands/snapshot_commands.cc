@@ -1,5 +1,5 @@
-// The snapshot save, status and restore commands. Backups use etcd's snapshot format. The status
-// and restore commands work offline.
+// The `snapshot save`, `snapshot status` and `snapshot restore` commands. Backups use etcd's
+// snapshot format. Only `snapshot save` connects to a server.
 #include <fcntl.h>
 #include <unistd.h>
 
@@ -104,7 +104,7 @@ class AtomicFileWriter {
       return absl::InvalidArgumentError(
           absl::StrCat(path_, " exists and is not a regular file; choose another path"));
     }
-    unlink(temp_path_.c_str());  // Do not reuse a leftover file with other permissions.
+    unlink(temp_path_.c_str());  // A leftover file's permissions may be too broad.
     fd_ = open(temp_path_.c_str(), O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     return fd_ >= 0 ? absl::OkStatus() : IoError("create");
   }

@@ -1,10 +1,10 @@
 // Parser for etcdctl's transaction syntax. The input has three sections, each terminated by an
 // empty line or the end of input:
 //
-//   mod("key") > "0"        compares (targets: mod, create, version, value, lease;
+//   mod("key") > "0"        conditions (targets: mod, create, version, value, lease;
 //                           operators: =, !=, <, >; lease IDs are hexadecimal)
 //
-//   put "key" "value"       requests to run if all compares succeed
+//   put "key" "value"       requests to run if all conditions hold
 //   get key --prefix
 //
 //   del key                 requests to run otherwise
@@ -31,11 +31,11 @@ absl::StatusOr<etcdserverpb::TxnRequest> ReadTxn(std::istream& input);
 // Splits `line` at whitespace. A double-quoted word may contain whitespace and C escape sequences.
 absl::StatusOr<std::vector<std::string>> SplitWords(absl::string_view line);
 
-// Returns the start key of the range of all keys with `prefix`. For an empty prefix, this is the
+// Returns the start of the key range that `prefix` covers. For an empty prefix, this is the
 // smallest possible key.
 std::string PrefixStart(std::string prefix);
 
-// Returns the exclusive end of the range of all keys with `prefix`, or "\0" if the range has no
+// Returns the exclusive end of the key range that `prefix` covers, or "\0" if the range has no
 // upper bound.
 std::string PrefixEnd(std::string prefix);
 

@@ -1,5 +1,5 @@
-// The user add, delete, get, list, passwd, grant-role and revoke-role commands. Flags and output
-// match etcdctl.
+// The subcommands of `user`: add, delete, get, list, passwd, grant-role and revoke-role. Flags and
+// output match etcdctl.
 #include <CLI/CLI.hpp>
 #include <iostream>
 #include <memory>

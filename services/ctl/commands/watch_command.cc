@@ -112,7 +112,7 @@ bool RunProgramForEachEvent(const std::vector<std::string>& program,
          });
 }
 
-// Returns an error that explains why the server canceled a watch. The code is kUnauthenticated if
+// Returns a status that explains why the server canceled a watch. The code is kUnauthenticated if
 // the server rejected the auth token, and kCancelled otherwise.
 absl::Status CancellationStatus(const pb::WatchResponse& response) {
   if (response.compact_revision() != 0) {

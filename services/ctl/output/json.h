@@ -1,5 +1,5 @@
-// Converts protobuf messages to etcdctl's JSON format. Keys are proto field names, bytes are
-// base64-encoded, 64-bit integers and enums are numbers, and default values are omitted.
+// Converts protobuf messages to etcdctl's JSON format. Keys are proto field names, and byte strings
+// are base64-encoded. Enums and 64-bit integers are written as numbers. Default values are omitted.
 #ifndef SYNOD_SERVICES_CTL_OUTPUT_JSON_H_
 #define SYNOD_SERVICES_CTL_OUTPUT_JSON_H_
 

@@ -78,11 +78,11 @@ void Applier::Apply(const std::vector<paxos::ChosenValue>& slots) {
   kv::StateMachine& machine = *deps_.state->Get()->machine;
   const Slot last_applied = machine.applied();
   std::vector<kv::SlotCommands> batch;
-  std::vector<paxos::CommandId> command_ids;  // IDs of the requests, one per result.
+  std::vector<paxos::CommandId> command_ids;  // One per command in `batch`.
   Results results;
   size_t bytes = 0;
-  // The encoded configuration history after each slot that changes it. Every version is needed,
-  // because the state machine may write to the engine after any slot of the batch.
+  // Whenever a slot changes the configuration history, an encoded copy is added here. Every copy is
+  // needed, because the state machine may write to the engine after any slot of the batch.
   std::list<std::string> configurations;
   batch.reserve(slots.size());
   for (const paxos::ChosenValue& chosen : slots) {
@@ -243,8 +243,8 @@ void Applier::CheckDurableSlot(absl::Duration now) {
 absl::Duration Applier::Flush() {
   if (!flush_due_.exchange(false)) return absl::InfiniteDuration();
   const absl::Duration start = deps_.clock->Monotonic();
-  // Hold a reference to the state, so that a flush failure is attributed to the right state even if
-  // a snapshot replaces it in the meantime.
+  // A snapshot may replace the state during the flush. Hold a reference, so that a failure is
+  // attributed to the state that was being flushed.
   const std::shared_ptr<State> state = deps_.state->Get();
   if (auto status = state->engine->Flush(); !status.ok()) {
     deps_.host->OnStateFailure(*state, "flushing the state engine", status);

@@ -72,7 +72,7 @@ class Applier {
   // Queues slots to be applied. They must directly follow the previously posted slots.
   void Post(std::vector<paxos::ChosenValue> chosen);
 
-  // Stops applying slots until Replace() or Resume() is called, and returns the last applied slot.
+  // Returns the last applied slot, and applies no more slots until Replace() or Resume() is called.
   // Reads are not affected. Call this before installing a snapshot. Queued slots that the snapshot
   // already covers are skipped.
   Slot Pause();
@@ -85,8 +85,8 @@ class Applier {
   // Copies the durable state to `dir`, which must not exist. Returns the applied slot of the copy.
   absl::StatusOr<Slot> Checkpoint(const std::string& dir);
 
-  // Flushes the applied state and deletes the key history below the compaction revision. Until the
-  // flush, that history is retained for crash recovery. Blocks until done.
+  // Flushes the applied state, and then deletes the key history below the compaction revision. The
+  // flush comes first because crash recovery may otherwise need that history. Blocks until done.
   absl::Status DropHistory();
 
   // Returns the size of the values that have been posted but not yet applied.

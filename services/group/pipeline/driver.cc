@@ -126,7 +126,7 @@ void Driver::ProcessReady() {
     }
     if (!ready.rejected_sequences.empty())
       deps_.pending->Fail(ready.rejected_sequences, Failure::kOverloaded);
-    // Start a round for the reads that arrived during the previous round.
+    // Start confirming the reads that arrived during the previous round.
     if (!ready.reads.empty()) StartReads();
   }
 }
@@ -189,8 +189,8 @@ void Driver::CheckWipedOrRemoved(const paxos::ReplicaStatus& status) {
 }
 
 void Driver::Propose(paxos::Command command) {
-  // Check whether the core accepts commands before calling it. The core consumes even a command
-  // that it rejects, so the command could not be queued afterward.
+  // Check this first, because core_->Propose() takes ownership of the command even if it rejects
+  // it. It would then be too late to queue the command.
   if (!accepts_commands_) {
     const size_t size = SizeOf(command);
     if (no_leader_timeout_expired_) {
@@ -261,12 +261,12 @@ void Driver::OnNewLeader(const paxos::ReplicaStatus& status, absl::Duration now)
   last_leader_ballot_ = status.leader_ballot;
   if (!leader_changed || deps_.pending->size() == 0) return;
 
-  // Issue a linearizable read through the new leader and use it as a barrier. The slot that the
-  // read waits for comes after every command that survived the leader change. Once that slot is
-  // applied locally, any command that was sent to the old leader and is still pending has been lost
-  // or is being resent. Fail these commands with an unknown outcome instead of making their clients
-  // wait for the deadline. Fail them even if the read fails: commands proposed by leader tasks have
-  // no deadline and would otherwise wait forever.
+  // Issue a linearizable read through the new leader and use it as a barrier. When the read
+  // completes, every command that survived the leader change has been applied locally. Any pending
+  // command that was sent to the old leader has therefore been lost or is being resent. Fail these
+  // commands with an unknown outcome instead of making their clients wait for the deadline. Do so
+  // even if the read fails, because commands from LeaderTasks have no deadline and would otherwise
+  // wait forever.
   ReadCallback barrier = [pending = deps_.pending,
                           last_sequence = last_sequence_to_old_leader_](Failure) {
     pending->FailThrough(last_sequence, Failure::kTimeoutLeaderFailed);

@@ -1,10 +1,10 @@
-// The driver owns the consensus core. It feeds the contents of the inbox and clock ticks to the
-// core. It then performs the work that the core produces (paxos/ready.h) or hands it to the other
-// pipeline stages.
+// The driver owns the consensus core. It feeds the core with clock ticks and the contents of the
+// inbox. The core produces work (paxos/ready.h), which the driver either performs itself or hands
+// to the other pipeline stages.
 //
 // While there is no leader, commands and reads wait for up to three election timeouts, so that
-// clients see an election as a delay rather than an error. After that, they fail immediately until
-// a leader is known again.
+// clients see an election as a delay rather than an error. Once the node has been leaderless for
+// that long, the waiting requests fail, and new ones are rejected until a leader is known again.
 //
 // The driver also performs admission control. When the backlog of the log or the state machine
 // grows too large, the driver rejects both local and forwarded commands. If the backlog reaches a

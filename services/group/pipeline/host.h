@@ -26,8 +26,8 @@ class Host {
   // Sends messages to other members. Delivery is best effort.
   virtual void Send(std::vector<paxos::Message> messages) = 0;
 
-  // Starts fetching a snapshot to replace the state (applier.h). The host reports the result with
-  // Group::OnFetchDone().
+  // Starts fetching a snapshot to replace the local state (see applier.h). The host reports the
+  // result with Group::OnFetchDone().
   virtual void FetchSnapshot(const paxos::SnapshotFetch& request) = 0;
 
   // Reports the current replica status. `last_contact` is the monotonic time of the last contact
@@ -45,10 +45,10 @@ class Host {
   // Reports the membership as of the last applied slot.
   virtual void OnConfigurationChanged(const paxos::ConfigurationHistory& configurations) = 0;
 
-  // Called when this member must stop participating, for one of two reasons. OnWiped() means that
-  // its log was lost and recreated: its peers have recorded a different log incarnation (the random
-  // ID of a log) for it. OnRemoved() means that it was removed from the cluster. At most one of
-  // these methods is called, and only once.
+  // Called when this member must stop participating. OnWiped() means that the member's log was lost
+  // and recreated, so the log's random ID (its incarnation) differs from the one that peers have on
+  // record. OnRemoved() means that the member was removed from the cluster. At most one of these
+  // methods is called, and only once.
   virtual void OnWiped() = 0;
   virtual void OnRemoved() = 0;
 

@@ -31,8 +31,8 @@ void Inbox::PostMessages(std::vector<paxos::Message> messages) {
   for (const paxos::Message& message : messages) size += SizeOf(message);
   {
     absl::MutexLock lock(&mutex_);
-    // Accept even an oversized batch if the queue is empty. Otherwise, a large Paxos promise
-    // message could never be delivered.
+    // Accept even an oversized batch if the queue is empty. Otherwise, a large Promise message
+    // could never be delivered.
     if (!inputs_.messages.empty() && message_bytes_ + size > limits_.max_message_bytes) {
       CountDropped(messages.size());
       return;

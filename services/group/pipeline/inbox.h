@@ -1,5 +1,5 @@
-// The driver's bounded input queue. It holds client commands, peer messages and notifications from
-// other workers.
+// The bounded input queue of the worker that drives Paxos (see driver.h). It holds client commands,
+// peer messages and notifications from other workers.
 //
 // The queue limits are in bytes. A full queue rejects commands and drops messages; Paxos tolerates
 // lost messages. Only the latest notification of each kind is kept, and notifications do not count
@@ -35,7 +35,7 @@ struct Inputs {
   std::vector<paxos::Message> messages;
   std::vector<paxos::Command> commands;
   paxos::PersistToken persisted_token = 0;  // Identifies the latest synced Ready; 0 if none.
-  Slot durable_applied_slot;                // Latest durable slot, or Slot() if none.
+  Slot durable_applied_slot;                // Latest durably applied slot, or Slot().
   NodeId transfer_target;                   // Requested new leader, or NodeId() if none.
   std::optional<FetchResult> fetch_result;  // Result of Ready::snapshot_fetch.
 
@@ -60,7 +60,7 @@ class Inbox {
   // Returns false if the queue is full.
   bool PostCommand(paxos::Command command);
 
-  // Queues the messages, or drops and counts them if they do not fit.
+  // Queues the messages. If there is not enough room, drops all of them and counts the drops.
   void PostMessages(std::vector<paxos::Message> messages);
 
   // Counts messages that the driver dropped after dequeuing them.

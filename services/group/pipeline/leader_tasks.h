@@ -1,10 +1,10 @@
 // Schedules background tasks that run only on the leader, such as corruption checks and the
 // promotion of members that have caught up. All tasks share one worker.
 //
-// A task receives the ballot with which this replica became the leader. A task must use callbacks
-// instead of blocking. After each asynchronous step, it must pass that ballot to IsLeaderAt() and
-// stop if the result is false, because its work is invalid once this replica loses leadership. The
-// next leader runs the same tasks.
+// A task receives the ballot with which this replica became the leader. The task's work becomes
+// invalid once this replica loses leadership. After each asynchronous step, the task must therefore
+// pass the ballot to IsLeaderAt() and stop if the result is false. Tasks must use callbacks instead
+// of blocking. The next leader runs the same tasks.
 //
 // Thread safety: thread-safe, except that Start() and Stop() must not be called concurrently.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_LEADER_TASKS_H_
@@ -52,7 +52,7 @@ class LeaderTasks {
   // returns false without running `work`.
   bool RunAfter(absl::Duration delay, std::function<void()> work);
 
-  // Updates the replica status. Called by the driver.
+  // Updates the replica status. Called by the Paxos driver (driver.h).
   void OnStatus(const paxos::ReplicaStatus& status);
 
   // Returns whether this replica is still the leader at `ballot` and is ready to serve.

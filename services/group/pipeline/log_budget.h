@@ -1,6 +1,6 @@
 // Computes the truncation point for a log that exceeds its size limit. Members normally retain the
-// slots that a lagging member still needs, so without the limit their disks would fill up while a
-// member is down. A member that needs truncated slots catches up from a snapshot instead.
+// slots that a lagging member still needs. Without the limit, their disks would therefore fill up
+// while one member is down. A member that needs truncated slots catches up from a snapshot instead.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_
 #define SYNOD_SERVICES_GROUP_PIPELINE_LOG_BUDGET_H_
 
@@ -16,9 +16,9 @@ struct LogUsage {
   uint64_t bytes = 0;
 };
 
-// Returns the last slot to truncate in order to shrink the log to about half of `max_bytes`. The
-// estimate assumes that all slots have the same size. Returns `usage.truncated_through` if the log
-// is within the limit.
+// Returns the slot up to which the log must be truncated to shrink it to about half of `max_bytes`.
+// The estimate assumes that all slots have the same size. Returns `usage.truncated_through` if the
+// log is within the limit.
 inline Slot TruncationSlotForLimit(const LogUsage& usage, uint64_t max_bytes) {
   if (usage.bytes <= max_bytes || usage.chosen_through <= usage.truncated_through) {
     return usage.truncated_through;

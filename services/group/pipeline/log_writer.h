@@ -1,10 +1,10 @@
-// The log writer owns the acceptor log. It persists the records of several Ready batches with a
-// single sync (group commit), and then releases the work that depends on them.
+// The log writer owns the acceptor log. It persists several batches of Paxos output (paxos::Ready)
+// with a single sync, and then releases the work that was waiting for their records.
 //
-// One iteration writes and syncs the records, and the next iteration releases the dependent work. A
-// failed write or sync terminates the process (fatal.h), unless the disk is full. In that case, the
-// unwritten records and all dependent work remain pending until space is available. Truncations
-// continue in the meantime because they may free space.
+// One iteration of the writer's loop writes and syncs the records, and the next iteration releases
+// the dependent work. A failed write or sync terminates the process (fatal.h), unless the disk is
+// full. In that case, the unwritten records and all dependent work remain pending until space is
+// available. Truncations continue in the meantime because they may free space.
 //
 // Thread safety: Post(), the truncation methods and the accessors are thread-safe.
 #ifndef SYNOD_SERVICES_GROUP_PIPELINE_LOG_WRITER_H_
@@ -32,10 +32,10 @@ namespace synod::group {
 
 class LogWriter {
  public:
-  // Work from one or more Ready batches that must wait until their records are durable. Learn
-  // replies (responses to catch-up requests) must wait too, because their values are read from the
-  // log. Until the chosen value of a slot has been written, the log may still return an older value
-  // that was accepted but never chosen.
+  // Work from one or more Ready batches that must wait until their records are durable. This
+  // includes `learn_replies`, the responses to catch-up requests, because their values are read
+  // from the log. Until the chosen value of a slot has been written, the log may still return an
+  // older value that was accepted but never chosen.
   struct DeferredWork {
     paxos::PersistToken token = 0;
     std::vector<paxos::Message> messages;
@@ -71,9 +71,9 @@ class LogWriter {
   // Truncates all slots up to and including `slot`. The truncation may not survive a restart.
   void TruncateThrough(Slot slot);
 
-  // Like TruncateThrough(), but runs `done` on the worker once the truncation is durable. The
-  // truncation does not wait for records that are blocked by a full disk, because it also makes any
-  // such records at or below `slot` obsolete.
+  // Like TruncateThrough(), but runs `done` on the worker once the truncation is durable. If a full
+  // disk is blocking some records, the truncation does not wait for them. This is safe because the
+  // blocked records at or below `slot` become obsolete too.
   void TruncateDurably(Slot slot, std::function<void()> done);
 
   // Returns the size of the records that have been posted but are not yet durable.

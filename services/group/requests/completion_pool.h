@@ -1,5 +1,6 @@
-// Runs client completion callbacks in batches on dedicated workers, so that neither consensus nor
-// the state machine waits for response encoding, small range reads or socket writes.
+// Runs the completion callbacks of client requests in batches on dedicated workers. These callbacks
+// encode responses, read small ranges and write to sockets, and that work must not delay consensus
+// or the state machine.
 //
 // The queue needs no size limit of its own, because admission control limits the number of requests
 // and each request has only one completion.

@@ -1,4 +1,4 @@
-// Outcomes of client requests to a group.
+// Outcomes of client requests to a Paxos group.
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_OUTCOME_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_OUTCOME_H_
 
@@ -9,8 +9,8 @@
 
 namespace synod::group {
 
-// Failures that originate in the group rather than in the state machine. api/core/error_table.h
-// maps each value to an etcd error. The numeric values are part of the peer protocol.
+// Failures that originate in the group rather than in the state machine. See api/core/error_table.h
+// for the corresponding etcd errors. The numeric values are part of the peer protocol.
 enum class Failure : uint8_t {
   kNone = 0,
   kNoLeader = 1,             // No quorum is reachable. Nothing was proposed.

@@ -1,4 +1,4 @@
-// Tracks the outstanding proposals of this node's clients.
+// Tracks the outstanding proposals that this node has made for its clients.
 //
 // Each proposal completes exactly once: when this replica applies the command, when the deadline
 // expires, or when the command is lost in a leader change.
@@ -33,8 +33,8 @@ class PendingTable {
   // Memory limit for results that have been produced but not yet delivered, in bytes.
   static constexpr size_t kMaxResultBytes = 128 << 20;
 
-  // Sequence numbers start at `first_sequence`, which must be greater than every sequence number
-  // that this node used before it restarted. `completions` must outlive the table.
+  // Sequence numbers start at `first_sequence`, which should be random so that this node does not
+  // reuse command IDs after a restart. `completions` must outlive the table.
   PendingTable(NodeId self, uint64_t first_sequence, size_t max_pending,
                CompletionPool* completions)
       : self_(self),
@@ -51,9 +51,9 @@ class PendingTable {
   // Returns, for each command, whether a local client is waiting for its result.
   std::vector<bool> ArePending(absl::Span<const paxos::CommandId> commands) const;
 
-  // Reserves memory for a result until the result is delivered. Returns false if the reservation
-  // would exceed kMaxResultBytes. That happens when results are produced faster than they are
-  // delivered.
+  // Reserves memory for a result. The memory is released when the result is delivered. Returns
+  // false if the reservation would exceed kMaxResultBytes. That happens when results are produced
+  // faster than they are delivered.
   bool ReserveMemory(size_t bytes);
 
   // Result of an applied command. Resolve() ignores commands that are no longer pending.

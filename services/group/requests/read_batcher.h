@@ -1,5 +1,5 @@
 // Batches the linearizable reads of this node's clients into rounds. For each round, the consensus
-// core confirms one read index, i.e. a slot that covers all writes acknowledged so far. The reads
+// core confirms one read index, which is a slot at or after the last acknowledged write. The reads
 // of the round complete when this replica has applied that slot.
 //
 //   waiting --StartRound()--> in round --OnConfirmed()--> awaiting apply --OnApplied()--> done
@@ -8,8 +8,9 @@
 // dissertation, 2014, section 6.4). At most one round is in flight. Reads that arrive in the
 // meantime form the next round.
 //
-// Thread safety: all methods are thread-safe. The driver calls StartRound(), OnConfirmed() and
-// RequeueRound(). The applier calls OnApplied().
+// Thread safety: all methods are thread-safe. The driver, which runs the consensus core, calls
+// StartRound(), OnConfirmed() and RequeueRound(). The applier, which applies chosen slots, calls
+// OnApplied().
 #ifndef SYNOD_SERVICES_GROUP_REQUESTS_READ_BATCHER_H_
 #define SYNOD_SERVICES_GROUP_REQUESTS_READ_BATCHER_H_
 
@@ -58,8 +59,9 @@ class ReadBatcher {
 
   void FailAll(Failure failure);
 
-  // Fails expired reads. Reads that are waiting for their slot to be applied fail with
-  // kTimeoutNotApplied, which indicates local apply lag. All other reads fail with kTimeout.
+  // Fails the reads whose deadlines have passed. Reads that are waiting for their slot to be
+  // applied fail with kTimeoutNotApplied, which indicates local apply lag. All other reads fail
+  // with kTimeout.
   void Expire(absl::Duration now);
 
   size_t size() const;

@@ -2,8 +2,8 @@
 // once.
 //
 // Each item has a cost, such as its size in bytes. The backlog is the total cost of the items that
-// the worker has not yet marked as done. The mailbox is unbounded because chosen values and
-// promises cannot be rejected in the middle of the pipeline. Instead, the driver checks backlog()
+// the worker has not yet marked as done. The mailbox is unbounded because chosen values and Paxos
+// promises must not be dropped partway through the pipeline. Instead, the node checks backlog()
 // before it admits new work.
 //
 // Thread safety: Post(), PostAll() and backlog() are thread-safe. Only the worker calls Take() and

@@ -5,10 +5,10 @@
 // election_ticks is two thirds of --election-timeout, so a randomized timeout never exceeds the
 // value of that flag.
 //
-// With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s. The
-// pre-vote, Paxos phase 1 and choosing the first slot together take three round trips and two
-// syncs, or about 10 ms. Writes therefore resume within about one second, well within the goal of
-// two seconds for a failover.
+// With etcd's defaults (100 ms and 1000 ms), a leader failure is detected after 0.65 to 0.98 s.
+// Three steps follow: the pre-vote, Paxos phase 1, and phase 2 for the first slot. In total, they
+// take three round trips and two syncs, or about 10 ms. Writes therefore resume after about one
+// second, well within the two-second goal for a failover.
 #ifndef SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 #define SYNOD_SERVICES_GROUP_RUNTIME_TICKS_H_
 

@@ -1,5 +1,6 @@
-// The threading abstraction of a group. A worker repeatedly calls a component's RunOnce() function,
-// either when it is woken or after the delay that the previous call returned.
+// The threading abstraction for the components of a Paxos group. A worker repeatedly calls a
+// component's RunOnce() function, which returns a delay. The next call happens after that delay, or
+// earlier if the worker is woken.
 //
 // In production, each worker has its own thread (threads.h). The simulator runs the same components
 // as events in virtual time.
@@ -15,7 +16,8 @@
 namespace synod::group {
 
 // Performs one iteration of work and returns the maximum delay until the next iteration. The delay
-// is zero if more work is ready, and infinite if the component is idle until it is woken.
+// is zero if more work is ready, and infinite if the component has nothing to do until the next
+// Wake().
 using RunOnceFn = std::function<absl::Duration()>;
 
 // Thread safety: Wake() may be called from any thread, including the worker itself. The other
@@ -27,8 +29,8 @@ class Worker {
   // Starts the worker and schedules the first iteration immediately. Must be called only once.
   virtual void Start(RunOnceFn run_once) = 0;
 
-  // Guarantees that an iteration starts after this call. Several calls may result in a single
-  // iteration.
+  // Requests a new iteration, even if one is already running. Multiple requests may be merged into
+  // a single iteration.
   virtual void Wake() = 0;
 
   // Waits for the current iteration to finish and prevents further iterations.

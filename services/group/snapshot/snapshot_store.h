@@ -1,7 +1,7 @@
 // Provides snapshots of this node's state to members that are too far behind. A snapshot is created
 // on demand, shared between requests, and deleted after an idle timeout. A snapshot that has never
-// been read is retained longer, because the requesting member may have timed out while the snapshot
-// was being created and will ask again.
+// been read is retained longer. Its creation may have taken so long that the request timed out, in
+// which case the member will ask again.
 //
 // Thread safety: all methods are thread-safe. Open() blocks.
 #ifndef SYNOD_SERVICES_GROUP_SNAPSHOT_SNAPSHOT_STORE_H_
@@ -52,7 +52,8 @@ class SnapshotStore {
   // or NotFound if it no longer exists.
   absl::StatusOr<std::shared_ptr<const SnapshotSource>> Open(Slot min_slot, uint64_t id);
 
-  // Makes current and future Open() calls return Cancelled instead of finishing a new snapshot.
+  // Cancels the creation of snapshots. Any current or future Open() call that needs a new snapshot
+  // returns Cancelled.
   void Stop() { stopping_.store(true); }
 
   // Deletes the snapshot if it has been idle for too long. Should be called every few seconds.

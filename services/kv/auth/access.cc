@@ -37,8 +37,8 @@ class AccessCollector {
     if (request.prev_kv) RequireKeys(PermissionType::kRead, request);
   }
 
-  // Requires access for both branches. If only the branch that runs were checked, a permission
-  // error would reveal the result of the comparisons.
+  // Both branches are checked, whichever one runs. Otherwise, a permission error would reveal the
+  // result of the comparisons.
   void operator()(const TxnRequest& txn) {
     RequireAuthentication();
     for (const Compare& compare : txn.compare) (*this)(compare);

@@ -50,7 +50,8 @@ struct RequiredAccess {
   std::optional<std::string> role{};
 };
 
-// The following types describe the API calls that are not a Request, a range or a transaction.
+// The following types describe the API calls that are not represented by Request, RangeRequest or
+// TxnRequest.
 struct WatchAction {
   std::string key{};  // empty means the smallest key
   std::string range_end{};
@@ -83,7 +84,7 @@ RequiredAccess RequiredAccessFor(const TxnRequest& request);
 RequiredAccess RequiredAccessFor(const ApiAction& action);
 
 // Returns kNone if `principal` has the required access, or the authorization error otherwise.
-// `auth` and `versions` must belong to the state that the request executes against.
+// `auth` and `versions` must come from the same store state that the request will see.
 absl::StatusOr<Error> CheckAccess(const AuthStore& auth, const Principal& principal,
                                   const RequiredAccess& access, const Versions& versions);
 

@@ -27,8 +27,8 @@ struct User {
   std::string password_hash{};
   bool no_password = false;
   std::vector<std::string> roles{};  // sorted
-  // Auth revision at which the user was created or the password last changed. A client that
-  // authenticated at an earlier revision must authenticate again.
+  // Auth revision of the last password change, or of the user's creation if there was none. A
+  // client that authenticated at an earlier revision must authenticate again.
   uint64_t credential_revision = 0;
 
   // Union of the permissions of the user's roles.
@@ -64,9 +64,10 @@ class AuthStore {
   // Returns null if the user does not exist.
   const User* FindUser(absl::string_view name) const;
 
-  // Applies `change`, or returns an error and leaves the store unmodified. Granting a permission
-  // replaces the role's existing permission on the same range, so a permission can always be
-  // narrowed. etcd may fail to replace it if another permission starts at the same key.
+  // Applies `change`, or returns an error and leaves the store unmodified. A newly granted
+  // permission always replaces the role's existing permission on the same range, so access can
+  // always be narrowed. In contrast, etcd may keep the old permission if another one starts at the
+  // same key.
   Error Apply(const AuthChange& change);
 
   // Raises the revision of an imported auth store, so that clients that authenticated with the

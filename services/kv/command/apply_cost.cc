@@ -7,26 +7,26 @@ namespace synod::kv {
 namespace {
 
 constexpr size_t kBytesPerCostUnit = 8 << 10;
-// Comparing a value requires reading the stored value, which may be large.
+// A value comparison must read the stored value, which may be large.
 constexpr int64_t kValueCompareCost = 8;
 // A range delete has a bounded cost because it deletes whole buckets of keys at once
-// (mvcc/buckets.h). Only the keys in the two partially covered buckets are deleted individually.
+// (mvcc/buckets.h). Keys are deleted individually only in the two buckets at the ends of the range.
 constexpr int64_t kRangeDeleteCost = kMaxApplyCost / 4;
-// This estimate is deliberately low, so that closing a session or releasing a lock does not wait
-// behind expensive writes. Most leases have very few keys, and the put of each key has already been
-// charged a cost.
+// The cost of revoking a lease with few keys. It is deliberately low, so that closing a session or
+// releasing a lock does not wait behind expensive writes. Most leases have very few keys, and the
+// write that created each key has already paid a cost.
 constexpr int64_t kSmallRevocationCost = kMaxSmallLeaseKeys / 4;
 // A request that returns more stored values than this is assigned kMaxApplyCost, because its
 // response may be very large.
-constexpr int64_t kMaxPredictableValues = 4;
+constexpr int64_t kMaxCheapReturnedValues = 4;
 
 struct WorkEstimate {
   int64_t cost = 1;
   int64_t returned_value_count = 0;
 };
 
-// Returns the cost that is charged for the total size of `fields`. Every byte of an operation is
-// charged, so that limiting the cost also limits the request size.
+// Returns the cost of the bytes in `fields`. Because bytes add to the cost, a limit on the cost
+// also limits the request size.
 int64_t CostOfBytes(const auto&... fields) {
   return static_cast<int64_t>((fields.size() + ...) / kBytesPerCostUnit);
 }
@@ -80,7 +80,7 @@ struct WorkEstimator {
 
 int64_t EstimateApplyCost(const Request& request) {
   const WorkEstimate work = std::visit(WorkEstimator(), request);
-  if (work.returned_value_count > kMaxPredictableValues) return kMaxApplyCost;
+  if (work.returned_value_count > kMaxCheapReturnedValues) return kMaxApplyCost;
   return std::min(work.cost, kMaxApplyCost);
 }
 

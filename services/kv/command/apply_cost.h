@@ -1,6 +1,6 @@
-// Estimates how long it will take to apply a request, without looking at the store. The estimate is
-// used to schedule writes before they are proposed (api/core/write_scheduler.h) and never affects
-// the result of a request.
+// Estimates how long it will take to apply a request. Only the request is examined, not the store.
+// The estimate is used to schedule writes before they are proposed (api/core/write_scheduler.h) and
+// never affects the result of a request.
 //
 // Thread safety: the function is stateless.
 #ifndef SYNOD_SERVICES_KV_COMMAND_APPLY_COST_H_

@@ -1,10 +1,10 @@
 // The encoding of commands in the log. A command consists of a header, which is usually empty, and
 // a request. The encoding is compact, versioned, and platform-independent.
 //
-// Replicas must interpret a log identically even if they run different releases, and a restart
-// replays commands written by an older release. The encoding can therefore be extended in only two
-// ways:
-//   1. A new header field that affects neither the state nor a result. Older releases skip it.
+// Replicas must interpret a log identically even if they run different releases. After an upgrade,
+// a node also replays commands written by the older release. The encoding can therefore be extended
+// in only two ways:
+//   1. A new header field that affects neither the state nor any result. Older releases skip it.
 //   2. A new format, which is required for any other change, such as a new request type or a field
 //      that affects execution (like the principal). Commands in older formats keep their meaning.
 //      The versions of the peer protocol (peers/codec/peer_codec.h) and the log directory
@@ -61,15 +61,16 @@ struct CommandHeader {
   // permissions.
   Principal principal{};
 
-  // If a member issued the command itself rather than for a client, this is the ID of that member.
-  // The member does not have to be the leader.
+  // The ID of the member that issued the command, unless the command came from a client. The member
+  // does not have to be the leader.
   NodeId member{};
 
   // Set if the write belongs to a session. If set, request_id is ignored.
   std::optional<SessionWrite> session{};
 
-  // Hash of an anonymous client's connection. The deduplication table uses it to divide the space
-  // for large responses fairly among anonymous clients (dedup/large_responses.h).
+  // Hash of an anonymous client's connection. The deduplication table uses it to give each
+  // anonymous client a fair share of the space reserved for large responses
+  // (dedup/large_responses.h).
   uint8_t client_hash = 0;
 
   bool is_deduplicated() const { return session || !request_id.empty(); }

@@ -29,8 +29,9 @@ class WriteFootprint {
     return !deleted_keys_.Contains(key) && put_keys_.insert(key).second;
   }
 
-  // Adds the puts of both branches of a nested transaction. Returns false if one of them overlaps
-  // an earlier write. The two branches may put the same key, because only one of them runs.
+  // Adds the puts of both branches of a nested transaction. Returns false if any of these puts
+  // overlaps an earlier write. The two branches may put the same key, because only one of them
+  // runs.
   bool AddPuts(const WriteFootprint& success, const WriteFootprint& failure) {
     for (const absl::string_view key : success.put_keys_) {
       if (!AddPut(key)) return false;
@@ -48,9 +49,9 @@ class WriteFootprint {
 
 // Returns true if `branch` puts a key twice, or both puts and deletes a key. Like etcd, this
 // function first visits the branch's own deletes, then its nested transactions, and then its own
-// puts. The order determines which transactions are rejected. If one nested transaction puts a key
-// and a later one deletes it, the branch is accepted. If the delete comes first, the branch is
-// rejected.
+// puts. The order determines which transactions are rejected. For example, if one nested
+// transaction puts a key and a later one deletes it, the branch is accepted. If the delete comes
+// first, the branch is rejected.
 bool HasOverlappingWrites(const std::vector<Operation>& branch, WriteFootprint* footprint) {
   for (const Operation& operation : branch) {
     if (const auto* request = std::get_if<DeleteRangeRequest>(&operation)) {
@@ -83,8 +84,8 @@ bool HasOverlappingWrites(const std::vector<Operation>& branch) {
 
 Error CheckFields(const TxnRequest& request, int max_ops, int depth);
 
-// Validates one operation of a transaction at `depth`. `max_ops` is the remaining limit for nested
-// transactions.
+// Validates one operation of a transaction at `depth`. If the operation is a nested transaction,
+// `max_ops` limits its size.
 struct OperationChecker {
   int max_ops;
   int depth;

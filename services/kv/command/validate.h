@@ -12,10 +12,10 @@ Error Validate(const PutRequest& request);
 Error Validate(const DeleteRangeRequest& request);
 
 // Each of the compare, success, and failure lists may have up to `max_ops` elements. The limit for
-// a nested transaction is its parent's limit minus the length of its parent's longest list. Within
-// a branch, including its nested transactions, a key must not be put twice or be both put and
-// deleted. Unlike etcd, this function also returns kTooManyOps if transactions are nested deeper
-// than kMaxTxnDepth.
+// a nested transaction is its parent's limit minus the length of its parent's longest list. A
+// branch, together with its nested transactions, must not put a key twice, and must not both put
+// and delete a key. Unlike etcd, this function also returns kTooManyOps if transactions are nested
+// deeper than kMaxTxnDepth.
 Error Validate(const TxnRequest& request, int max_ops);
 
 // Returns true if neither branch contains a put or a delete at any depth.
@@ -33,8 +33,8 @@ bool IsPointRead(const TxnRequest& request);
 // touches. That bound would be meaningless if keys could be arbitrarily large. etcd has no such
 // limit.
 inline constexpr size_t kMaxKeyBytes = 8 << 10;
-// Returns the length of the longest key that the request may put at any depth, or 0 if the request
-// has no put.
+// Returns the length of the longest key among the request's puts, including those in nested
+// transactions. Returns 0 if there are no puts.
 size_t MaxPutKeyBytes(const Request& request);
 
 }  // namespace synod::kv

@@ -13,8 +13,8 @@ constexpr char kResponseUsageKey[] = "kv.dedup.responses";
 constexpr absl::string_view kSharePrefix = "kv.dedup.share.";
 constexpr absl::string_view kResponsePrefix = "kv.dedup.response.";
 
-// Every eviction has to scan all shares (see large_responses.h). To make evictions rare, each one
-// frees an extra 1/kExtraEvictionDivisor of the size limit.
+// Every eviction has to scan all shares (see large_responses.h). To make evictions rare, each
+// eviction frees an extra 1/kExtraEvictionDivisor of the size limit.
 constexpr int64_t kExtraEvictionDivisor = 256;
 
 // Returns the common key prefix of a share's responses. Like `share_key`, the prefix ends with the
@@ -32,7 +32,7 @@ int64_t ChargedBytes(absl::string_view key, absl::string_view response) {
 
 }  // namespace
 
-// The space used by all responses, or by one share.
+// Space usage, either in total or for one share.
 struct LargeResponses::Usage {
   int64_t bytes = 0;
   int64_t responses_added = 0;   // used only in the total, to number the responses

@@ -1,11 +1,11 @@
 // Stores the responses that are too large to be kept inline in a deduplication table entry
 // (table.h). Internal to this directory.
 //
-// Large responses have their own size limit, so that a few of them cannot push other entries out of
-// the table. A retry whose response was evicted is still recognized and is not executed again. A
-// "share" is the set of responses that belong to one authenticated user or to one group of
-// anonymous connections. When the size limit is exceeded, the oldest responses of the largest
-// shares are evicted.
+// The total size of the large responses is limited separately, so that a few of them cannot push
+// other entries out of the table. A retry whose response was evicted is still recognized and is not
+// executed again. The responses are grouped into "shares". Each authenticated user has one share,
+// and so does each group of anonymous connections. When the size limit is exceeded, the oldest
+// responses of the largest shares are evicted.
 //
 // Not thread-safe. Read failures are reported through the RecordReader.
 #ifndef SYNOD_SERVICES_KV_DEDUP_LARGE_RESPONSES_H_
@@ -36,7 +36,8 @@ class LargeResponses {
  private:
   struct Usage;
 
-  // Erases at least `bytes` of responses and returns the number of bytes freed.
+  // Erases responses until at least `bytes` bytes have been freed. Returns the number of bytes
+  // freed.
   int64_t Evict(int64_t bytes);
   void SaveShare(const std::string& key, const Usage& share);
 

@@ -1,4 +1,4 @@
-// The records that the deduplication table stores in the engine's meta column. Internal to this
+// Defines how the deduplication table is stored in the engine's meta column. Internal to this
 // directory. table.h defines the terms "account" and "horizon", and docs/storage.md describes the
 // layout. Numbers in keys are big-endian, so that keys sort numerically.
 //
@@ -23,11 +23,11 @@ namespace synod::kv {
 inline constexpr char kDedupTotalsKey[] = "kv.dedup.totals";
 
 struct DedupTotals {
-  int64_t counter = 0;  // source of account numbers, session IDs, and session LRU order
+  int64_t counter = 0;  // generates account numbers, session IDs, and LRU stamps for sessions
   int64_t entries = 0;  // sum over all accounts
   int64_t evictable_account_count = 0;
   Revision restore_horizon = 0;     // minimum horizon of every account; set by a restore
-  Revision last_user_revision = 0;  // highest last_revision of an authenticated principal
+  Revision last_user_revision = 0;  // highest last_revision among authenticated users
 
   static void Fields(auto& codec, auto& totals) {
     codec.Number(totals.counter);
@@ -47,7 +47,7 @@ struct DedupAccount {
   Revision horizon = 0;              // highest revision of any evicted request ID
   std::string last_evicted_key{};    // the next eviction of request IDs starts at this key
   Revision last_revision = 0;        // store revision after the last write with a request ID
-  int64_t ids_at_last_revision = 0;  // IDs counted for invariant 2 in table.h
+  int64_t ids_at_last_revision = 0;  // IDs that contain last_revision (table.h, invariant 2)
   bool deleted = false;              // the user no longer exists
   bool evictable = false;            // counted in DedupTotals::evictable_account_count
 
@@ -85,7 +85,7 @@ struct DedupEntry {
   }
 };
 
-// Accounts of deleted users sort before all others.
+// The account keys of deleted users sort before all other account keys.
 inline constexpr char kAccountPrefix[] = "kv.dedup.account.";
 std::string DeletedAccountKey(int64_t account);
 // The anonymous principal's name is empty, so its key is a prefix of every user's account key.

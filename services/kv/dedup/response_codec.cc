@@ -124,7 +124,7 @@ std::optional<Response> DecodeResponseTo(const Request& request, absl::string_vi
   FieldReader<ResponseKinds> reader(bytes, kMaxTxnDepth);
   Response response;
   reader.OneOf(response);
-  // Request and Response list corresponding alternatives in the same order.
+  // A request type and its response type have the same index in their variants.
   static_assert(std::variant_size_v<Request> == std::variant_size_v<Response>);
   if (!reader.done() || response.index() != request.index()) return std::nullopt;
   return response;

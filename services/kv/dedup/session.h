@@ -3,8 +3,8 @@
 // this directory.
 //
 // All entries are kept encoded in a single string. Adding an entry therefore does not require
-// decoding the other entries or creating another engine record. A batch of commands writes the
-// session's record only once.
+// decoding the other entries or creating another record in the storage engine. A batch of commands
+// writes the session's record only once.
 //
 // Not thread-safe.
 #ifndef SYNOD_SERVICES_KV_DEDUP_SESSION_H_
@@ -42,7 +42,8 @@ struct SessionRecord {
 
   int64_t secret = 0;
   int64_t last_use = 0;  // value of DedupTotals::counter at the last use
-  // The highest SessionWrite::first_incomplete_sequence received so far.
+  // The highest SessionWrite::first_incomplete_sequence received so far. The client never retries a
+  // write with a lower sequence number.
   int64_t first_incomplete_sequence = 0;
   std::string entries{};  // concatenated pairs of sequence number and length-prefixed entry
 };

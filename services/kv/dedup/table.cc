@@ -88,8 +88,8 @@ void DedupTable::AddRequestId(DedupAccount& account, const Command& command, Res
   if (id.revision == state_.revision &&
       ++account.ids_at_last_revision >= limits_.guaranteed_entries / 2) {
     // Too many request IDs contain the current revision, so advance the revision (invariant 2 in
-    // table.h). This write cannot have changed a key, or the store revision would already be above
-    // the revision in its ID.
+    // table.h). This write did not change any key. If it had, the store revision would already be
+    // higher than `id.revision`.
     state_.last_empty_revision = ++state_.revision;
     result.revision = state_.revision;
     account.ids_at_last_revision = 0;
@@ -127,8 +127,8 @@ std::string DedupTable::MakeEntry(const DedupAccount& account, const Command& co
   if (response.size() <= limits_.max_inline_response_bytes) {
     entry.response = std::move(response);
   } else if (response.size() <= limits_.max_response_bytes) {
-    // A retry may have a different client hash. That is harmless, because the share (see
-    // large_responses.h) affects only the order of eviction.
+    // A retry may have a different client hash. That is harmless, because the hash affects only the
+    // order in which large responses are evicted (see large_responses.h).
     const uint8_t client = command.header.principal.user.empty() ? command.header.client_hash : 0;
     entry.response_key = large_responses_.Add(account.number << 8 | client, std::move(response));
   }

@@ -1,25 +1,26 @@
-// The deduplication table. A write that is identified by a request ID or by a session executes at
-// most once, no matter how often it appears in the log, and every attempt gets the same result.
-// This file contains the write side. See lookup.h for the read side.
+// The deduplication table. If a write has a request ID or belongs to a session, it executes at most
+// once, no matter how often it appears in the log. Every attempt gets the same result. This file
+// updates the table, and lookup.h reads it.
 //
-// Each principal (user) has its own part of the table, called an account, with two kinds of
-// entries:
+// Each principal (user) has its own part of the table, called an account. An account holds two
+// kinds of entries:
 //   - Request IDs of the form "REVISION/NAME". They are evicted in REVISION order. The highest
-//     evicted REVISION is the account's horizon. An unknown ID above the horizon has never
-//     executed. An unknown ID at or below the horizon may have executed and is rejected.
-//   - Sessions, which are opened by a log command. A session holds the result of each write that
-//     its owner may still retry. Sessions are evicted as a whole, in LRU order. A write
-//     in an unknown session is rejected.
+//     evicted REVISION is the account's horizon. If an ID is not in the table and is above the
+//     horizon, its write has never executed. If such an ID is at or below the horizon, its write
+//     may have executed and is rejected.
+//   - Sessions, which are opened by a replicated command. A session holds the result of each write
+//     that the client may still retry. Sessions are evicted in LRU order, each with all of its
+//     results. A write in an unknown session is rejected.
 //
 // Invariants:
-//   1. When the table is full, entries are evicted from the largest account. Every account keeps
-//      the DedupLimits::guaranteed_entries request IDs with the highest revisions. Accounts of
-//      deleted users are evicted first and have no guarantee.
-//   2. Fewer than half of an account's guaranteed entries have the current revision in their IDs.
-//      If writes that change no key would exceed this limit, the revision is incremented anyway.
+//   1. When the table is full, entries are evicted from the largest account. Every account keeps at
+//      least N request IDs, those with the highest revisions. N is DedupLimits::guaranteed_entries.
+//      Accounts of deleted users are evicted first and have no guarantee.
+//   2. Fewer than N / 2 of an account's IDs contain the current store revision. When a write would
+//      violate this limit, the store revision is incremented, even though the write changes no key.
 //   3. The horizon therefore stays below the revision of the principal's latest write, regardless
-//      of what other principals send. An ID with the current revision is accepted until the
-//      same principal has made another guaranteed_entries / 2 writes.
+//      of what other principals send. An ID built from the current revision remains valid for the
+//      principal's next N / 2 writes.
 //
 // Without authentication, all clients share one principal, because a retry may arrive on another
 // connection, from another address, or at another member.
@@ -57,8 +58,8 @@ class DedupTable {
   // table, so all request IDs with earlier revisions are rejected.
   static void InitAfterRestore(WriteSet& writes, Revision revision);
 
-  // Stores the result of a command that has just been executed for the first time, i.e.
-  // FindRetryResult() returned nullopt for it. May increment the store revision and
+  // Stores the result of a command that has just been executed. Precondition: the command is not a
+  // retry, that is, FindRetryResult() returned nullopt. May increment the store revision and
   // `result.revision` to maintain invariant 2.
   //
   // If a write with a request ID fails, the error is not stored, so that the client can retry after
@@ -66,19 +67,20 @@ class DedupTable {
   // cannot execute after the client has seen the error.
   absl::Status Record(const Command& command, Result& result);
 
-  // Opens a session for `user`, which is empty for an anonymous client. Returns the session ID,
+  // Opens a session for `user`. An empty `user` means an anonymous client. Returns the session ID,
   // which is never reused.
   absl::StatusOr<int64_t> OpenSession(absl::string_view user, int64_t secret);
 
-  // Detaches the entries of a deleted user, so that a new user of that name does not inherit them.
+  // Detaches a deleted user's entries from the user name, so that a new user with the same name
+  // does not inherit them.
   absl::Status RemoveUser(absl::string_view user);
 
  private:
   // Runs `change` on the account of `user`, creating the account if necessary. Then evicts entries
   // if the table is full.
   absl::Status Update(absl::string_view user, absl::FunctionRef<void(DedupAccount&)> change);
-  // Writes the account and updates the totals. `entries_before` is the number of entries that the
-  // totals currently include for this account.
+  // Writes the account and updates `totals_`. `entries_before` is the account's previous entry
+  // count, as included in `totals_`.
   void SaveAccount(const std::string& key, DedupAccount account, int64_t entries_before);
 
   void AddRequestId(DedupAccount& account, const Command& command, Result& result);
@@ -95,7 +97,7 @@ class DedupTable {
   const DedupLimits& limits_;
   RecordReader reader_;
   LargeResponses large_responses_;
-  DedupTotals totals_;  // valid during one operation
+  DedupTotals totals_;  // valid only within a single public method call
 };
 
 }  // namespace synod::kv

@@ -7,8 +7,8 @@
 namespace synod::kv {
 namespace {
 
-// Number of records of the key index (see leases.h) that are read per seek. Limiting this number
-// allows a long read to be canceled between seeks.
+// Maximum number of lease index records (see leases.h) to read per seek. The limit allows a long
+// read to be canceled between seeks.
 constexpr size_t kIndexRecordsPerSeek = 64;
 
 LeaderBallot BallotOf(const CommandHeader& header) {
@@ -139,9 +139,8 @@ absl::StatusOr<bool> ContainsAllLeaseKeys(const KeySet& allowed_keys, const Vers
       ReadLeaseIfGrantMatches(versions, id, grant_id);
   if (!lease.ok()) return lease.status();
   if (!lease->has_value()) return true;
-  // Search each gap between the allowed ranges for a key of the lease. A search stops at the end of
-  // its gap, so it never has to skip deleted records within the allowed ranges, where the user may
-  // have deleted many keys.
+  // Look for the lease's keys only in the gaps between the allowed ranges. The user may have
+  // deleted many keys within those ranges, and skipping over their deleted records would be slow.
   for (auto gap = allowed_keys.NextGap(""); gap.has_value();
        gap = allowed_keys.NextGap(gap->upper)) {
     bool found = false;
@@ -179,7 +178,7 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
 
   std::vector<std::string> keys;
   size_t key_bytes = 0;
-  std::string first_remaining_key;  // the first key that exceeds `limits`
+  std::string first_remaining_key;  // the first key that does not fit in this batch
   absl::Status status = WalkLeaseIndex(writes, lease, {}, [&](absl::string_view key) {
     if (std::ssize(keys) == limits.max_keys || key_bytes >= limits.max_key_bytes) {
       first_remaining_key = std::string(key);
@@ -206,7 +205,7 @@ absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes,
   return response;
 }
 
-absl::StatusOr<bool> OwnsLeases(const Versions& versions, const CommandHeader& header) {
+absl::StatusOr<bool> IsFromLeaseLeader(const Versions& versions, const CommandHeader& header) {
   if (header.ballot_round == 0) return true;
   const absl::StatusOr<LeaseState> state = ReadLeaseState(versions);
   if (!state.ok()) return state.status();

@@ -5,15 +5,15 @@
 // granted. A command can specify the grant ID to make sure that it does not affect a later lease
 // with the same lease ID.
 //
-// Lease clock. Checkpoints store lease deadlines as times on a logical clock, in milliseconds. The
-// leader advances this clock by proposing commands, so it is paused while there is no leader. A
-// deadline does not need to be rewritten as time passes: a single small command advances the clock
-// and thereby updates the remaining TTL of all leases.
+// Lease clock. A checkpoint is a command that stores lease deadlines. Each deadline is a time on a
+// logical clock, in milliseconds. The leader advances this clock by proposing commands, so the
+// clock stops while there is no leader. A deadline does not need to be rewritten as time passes: a
+// single small command advances the clock and thereby updates the remaining TTL of all leases.
 //
-// Key index. The engine has a record for each key whose newest version has a lease. WriteSet
-// maintains these records. The record of a bulk-deleted key (buckets.h) remains until the key is
-// garbage-collected or overwritten. Such stale records may differ between replicas, so results must
-// never depend on them.
+// Lease index. The engine has an index record for each key whose newest version has a lease.
+// WriteSet maintains these records. The record of a bulk-deleted key (buckets.h) remains until the
+// key is garbage-collected or overwritten. Such stale records may differ between replicas, so
+// results must never depend on them.
 //
 // Thread safety: all functions are stateless. See versions.h for status codes.
 #ifndef SYNOD_SERVICES_KV_LEASE_LEASES_H_
@@ -66,19 +66,19 @@ struct RevocationLimits {
 
 // Revokes a lease and deletes its keys. Returns nullopt if the request has no grant ID and the
 // lease does not exist. The lease is kept, and the response has `more` set, in two cases:
-//   - The lease exceeds kMaxSmallLeaseKeys and `request.allow_large` is false. No key is deleted.
-//   - The lease exceeds `limits`. Only the keys within the limits are deleted.
+//   - The key count exceeds kMaxSmallLeaseKeys and `allow_large` is false. No key is deleted.
+//   - The keys do not all fit within `limits`. Only those that fit are deleted.
 absl::StatusOr<std::optional<LeaseRevokeResponse>> RevokeLease(WriteSet& writes, Mutation& mutation,
                                                                const LeaseRevokeRequest& request,
                                                                RevocationLimits limits = {});
 
-// Returns true if the ballot in `header` belongs to the leader that most recently took over the
-// leases. Always returns true for client commands, which have no ballot.
-absl::StatusOr<bool> OwnsLeases(const Versions& versions, const CommandHeader& header);
+// Returns true if `header` has the ballot of the lease leader, which is the leader that most
+// recently took over the leases. Always returns true for client commands, which have no ballot.
+absl::StatusOr<bool> IsFromLeaseLeader(const Versions& versions, const CommandHeader& header);
 
-// Applies a checkpoint and makes the leader that proposed it the owner of the leases. Deadlines of
-// leases that have been revoked are ignored. If a later leader already owns the leases, returns
-// nullopt without changing anything.
+// Applies a checkpoint. Its proposer becomes the lease leader. Deadlines of leases that have been
+// revoked are ignored. If a later leader has already taken over the leases, returns nullopt without
+// changing anything.
 absl::StatusOr<std::optional<LeaseCheckpointResponse>> CheckpointLeases(
     WriteSet& writes, const CommandHeader& header, const LeaseCheckpointRequest& request);
 

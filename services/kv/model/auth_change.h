@@ -31,9 +31,9 @@ struct EnableAuth {
 
 struct DisableAuth {};
 
-// Sets the token signing key if authentication is enabled but no key is stored, which happens after
-// a restore from a backup. An existing key is never replaced, so if several members propose a key
-// concurrently, the first proposal wins.
+// Sets the key for signing tokens if authentication is enabled but no key is stored. This is the
+// case after a restore from a backup. An existing key is never replaced, so if several members
+// propose a key concurrently, the first proposal wins.
 struct InitTokenKey {
   std::string token_key{};
 };
@@ -77,7 +77,7 @@ struct GrantPermission {
   Permission permission{};
 };
 
-// Revokes the permission on the range, regardless of its type.
+// Revokes the role's permission on the range, whatever the PermissionType.
 struct RevokePermission {
   std::string role{};
   std::string key{};

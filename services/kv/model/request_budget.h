@@ -25,8 +25,8 @@ class RequestBudget {
   // request, so all replicas must pass the same amounts to ChargeKeys().
   bool has_key_limit() const { return has_key_limit_; }
 
-  // Deducts `keys` examined keys from the budget. Returns false if the budget is exceeded, in which
-  // case the request must be aborted.
+  // Deducts the given number of examined keys from the budget. Returns false if the budget is
+  // exceeded, in which case the request must be aborted.
   bool ChargeKeys(int64_t keys) {
     if (keys > remaining_keys_) SetError(Error::kTooManyKeys);
     remaining_keys_ -= keys;
@@ -37,8 +37,8 @@ class RequestBudget {
     return CostOf(key, value) <= remaining_response_bytes_;
   }
 
-  // Deducts the size of a key-value pair in the response from the budget. Returns false if the
-  // budget is exceeded, in which case the request must be aborted.
+  // Charges the budget for adding a key-value pair to the response. Returns false if the budget is
+  // exceeded, in which case the request must be aborted.
   bool ChargeResponse(absl::string_view key, absl::string_view value) {
     if (!FitsInResponse(key, value)) SetError(Error::kResponseTooLarge);
     if (error_ == Error::kNone) remaining_response_bytes_ -= CostOf(key, value);

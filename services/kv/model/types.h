@@ -35,8 +35,8 @@ struct KeyValue {
   friend bool operator==(const KeyValue&, const KeyValue&) = default;
 };
 
-// A key-value pair that does not own its strings. The function that provides the view documents how
-// long they remain valid.
+// A key-value pair that does not own its strings. Their lifetime is documented by the function that
+// provides the view.
 struct KeyValueView {
   absl::string_view key{};
   absl::string_view value{};
@@ -185,8 +185,8 @@ struct LeaseGrantResponse {
   int64_t grant_id = 0;  // see Lease::grant_id
 };
 
-// Revokes a lease and deletes its keys in one revision. When a leader revokes an expired lease, the
-// command carries its ballot (see CommandHeader). Such a command is rejected if another leader has
+// Revokes a lease and deletes its keys in one revision. The command that revokes an expired lease
+// carries the leader's ballot (see CommandHeader). Such a command is rejected if another leader has
 // since taken over the leases.
 struct LeaseRevokeRequest {
   int64_t id = 0;
@@ -201,13 +201,13 @@ struct LeaseRevokeRequest {
 struct LeaseRevokeResponse {
   int64_t id = 0;
   int64_t keys = 0;   // number of keys deleted
-  bool more = false;  // the lease still exists; retry with `grant_id` and `allow_large`
+  bool more = false;  // the lease still exists; retry with `grant_id` and `allow_large` set
   int64_t grant_id = 0;
 };
 
 // Records the remaining TTLs of leases so that they survive a leader change. Only the leader
-// proposes checkpoints, and applying one makes that leader the owner of the leases. Times refer to
-// the lease clock (leases.h).
+// proposes checkpoints. Once a checkpoint is applied, the leader that proposed it owns the leases.
+// Times refer to the lease clock (leases.h).
 struct LeaseCheckpointRequest {
   struct Deadline {
     int64_t id = 0;
@@ -227,8 +227,8 @@ struct AuthRequest {
 };
 
 struct AuthResponse {
-  // If the executed request set a password, this is its hash. The API layer uses it to check that a
-  // retry specifies the same password. The state machine cannot do that, because hashes are salted.
+  // Hash of the password that the request set, if any. The API layer uses it to check that a retry
+  // specifies the same password. The state machine cannot do that, because hashes are salted.
   std::string password_hash{};
 };
 
@@ -241,8 +241,8 @@ struct OpenSessionResponse {
   int64_t id = 0;
 };
 
-// Version of the store hash. Hashes with different versions are not comparable. Increment it
-// whenever state_hash.cc changes.
+// Version of the store's hash algorithm. Increment it whenever state_hash.cc changes. Hashes with
+// different versions are not comparable.
 inline constexpr uint32_t kHashVersion = 2;
 
 // The hash of the readable data between `compact_revision` and `revision`.
@@ -279,7 +279,7 @@ enum class Error : uint8_t {
   kLeaseExists,
   kLeaseTtlTooLarge,
   kLeaderChanged,     // the proposing leader no longer owns the leases
-  kUndecodable,       // the command was not proposed because replicas could not decode it
+  kUndecodable,       // not proposed, because replicas would be unable to decode it
   kNoSpace,           // a NOSPACE alarm is active (alarms.h)
   kCorrupt,           // a CORRUPT alarm is active, or an engine read failed (which stops the node)
   kCancelled,         // reads only: the caller canceled the read (IsCancelled, read_view.h)
@@ -311,10 +311,10 @@ enum class Error : uint8_t {
   kAuthStoreTooLarge,  // users and roles would exceed AuthStore::kMaxEncodedBytes
 };
 
-// Limits on the response size of one command and on the number of keys that it examines. The size
-// includes a fixed overhead per key-value pair (request_budget.h). Examining kMaxKeysPerCommand
-// keys blocks other writes for about a second. These limits affect results and must be the same on
-// all replicas.
+// Per-command limits on the response size and on the number of keys examined. The size includes a
+// fixed overhead per key-value pair (request_budget.h). A command that examines kMaxKeysPerCommand
+// keys will block other writes for about a second. These limits affect results and must be the same
+// on all replicas.
 inline constexpr size_t kMaxResultBytes = 16 << 20;
 inline constexpr int64_t kMaxKeysPerCommand = 1 << 20;
 

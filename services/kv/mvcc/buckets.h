@@ -4,16 +4,16 @@
 //
 // A bucket covers the keys from its lower bound up to the lower bound of the next bucket. A bulk
 // delete does not modify the records of these keys in the kCurrent column (format.h). Instead, it
-// adds a Deletion to the bucket, which holds the position (revision and sub-revision) of the
+// adds a Deletion to the bucket. The Deletion holds the position (revision and sub-revision) of the
 // delete. All older versions in the bucket count as deleted from that position on. The bucket keeps
 // the Deletion as long as it applies to the newest version of at least one key. When a bulk-deleted
 // key is written again, the position of the delete is copied into the key's history record.
-// Revoking a lease with many keys also adds a Deletion, but it applies only to the keys of that
-// lease.
+// Revoking a lease with many keys also adds a Deletion. That Deletion applies only to the keys of
+// the lease.
 //
 // Bucket boundaries never affect a result, so they may differ between replicas.
 //
-// Only the lower bound of each bucket is kept in memory, which is about one in 256 keys.
+// The only keys kept in memory are the buckets' lower bounds, or about one key in 256.
 //
 // Thread safety: single writer. The result of Freeze() may be used from any thread.
 #ifndef SYNOD_SERVICES_KV_MVCC_BUCKETS_H_
@@ -64,8 +64,8 @@ class Buckets {
   void Visit(absl::string_view lower, absl::string_view upper, bool skip_dead_buckets,
              absl::FunctionRef<bool(const Segment&)> visit) const;
 
-  // The buckets that are fully contained in a range, and their number of live keys. If there is no
-  // such bucket, `lower` equals `upper`.
+  // The buckets that are fully contained in a range, and the number of live keys in them. If there
+  // is no such bucket, `lower` equals `upper`.
   struct CoveredRange {
     absl::string_view lower;
     absl::string_view upper;  // exclusive; empty means no bound
@@ -90,8 +90,8 @@ class Buckets {
   // Deletes every live key in `covered`.
   void Delete(const CoveredRange& covered, Position position);
 
-  // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` is sorted, and for
-  // each bucket it contains either all or none of the lease's live keys in that bucket.
+  // Deletes the keys of `lease` with one update per bucket. Precondition: `keys` is sorted. If it
+  // includes a key from a bucket, it must include all of the lease's live keys in that bucket.
   void DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys, Position position);
 
   // Undo() reverts all changes made since the last Begin().
@@ -122,7 +122,7 @@ class Buckets {
 
     void Add(const Bucket& bucket, int sign);
   };
-  // A group of buckets that is copied on the first write after Freeze().
+  // A group of buckets. It is copied when it is first modified after Freeze().
   struct Chunk {
     std::vector<Bucket> buckets;  // never empty
     Totals totals;
@@ -142,7 +142,7 @@ class Buckets {
   };
   struct UndoRecord {
     Bucket bucket;
-    bool is_new = false;  // the change created the bucket, so Undo() removes it
+    bool is_new = false;  // the bucket was just created, so Undo() removes it
   };
 
   static std::shared_ptr<Chunk> MakeChunk(std::vector<Bucket> buckets);

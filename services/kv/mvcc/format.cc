@@ -11,7 +11,7 @@ constexpr absl::string_view kReplacedPrefix = "kv.replaced.";
 constexpr absl::string_view kLeasePrefix = "kv.lease.";
 constexpr absl::string_view kLeaseIndexPrefix = "kv.attached.";
 constexpr size_t kPositionBytes = 12;
-constexpr size_t kVersionBytes = 49;  // excluding the value
+constexpr size_t kVersionOverheadBytes = 49;  // excluding the value
 
 template <std::unsigned_integral T>
 void AppendBigEndian(std::string& out, T value) {
@@ -92,7 +92,7 @@ KeyValue ToKeyValue(const KeyValueView& view) {
 
 std::string EncodeNewest(const NewestRecord& newest) {
   std::string out;
-  out.reserve(kVersionBytes + newest.version.value.size() + newest.skip_path.size());
+  out.reserve(kVersionOverheadBytes + newest.version.value.size() + newest.skip_path.size());
   AppendPosition(out, newest.version.position);
   AppendVersionFields(out, newest.version);
   out.append(newest.skip_path.data(), newest.skip_path.size());
@@ -109,7 +109,7 @@ bool DecodeNewest(absl::string_view bytes, NewestRecord* newest) {
 
 std::string EncodeHistory(const HistoryRecord& record) {
   std::string out;
-  out.reserve(1 + 2 * kPositionBytes + kVersionBytes + record.upper.size() +
+  out.reserve(1 + 2 * kPositionBytes + kVersionOverheadBytes + record.upper.size() +
               (record.replaced ? record.replaced->version.value.size() : 0));
   AppendFixed(out, static_cast<uint8_t>(record.kind));
   if (record.kind == HistoryRecord::Kind::kDeleteRange) {

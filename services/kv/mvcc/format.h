@@ -1,6 +1,7 @@
 // The encoding of the state machine's records in the engine. See "MVCC layout" in docs/storage.md.
-// The table lists the column, key, and value of each kind of record. A position is a revision and a
-// sub-revision (position.h), and a skip path speeds up historical reads (skip_path.h).
+// The table lists the column, key, and value of each kind of record. A position consists of a
+// revision and a sub-revision (position.h). A skip path is a list of pointers that speeds up
+// historical reads (skip_path.h).
 //
 //   kCurrent  key                      -> the key's newest version or tombstone, and its skip path
 //   kHistory  position, key            -> the kind of change, and the version that it replaced
@@ -76,19 +77,19 @@ struct NewestRecord {
 std::string EncodeNewest(const NewestRecord& newest);
 bool DecodeNewest(absl::string_view bytes, NewestRecord* newest);
 
-// A version that was replaced by a newer one, and whether it had been bulk-deleted before that.
+// A version that was replaced by a newer one. A bulk delete may have removed it even earlier.
 struct ReplacedVersion {
   Version version;
   Position bulk_deleted_at;  // position of the bulk delete that removed it, or Position()
 
-  // Returns the position from which the version is invisible to reads, or Position() if it was live
-  // until it was replaced.
+  // Returns the position at which the version became invisible to reads, or Position() if it was
+  // live until it was replaced.
   Position dead_since() const { return version.is_live() ? bulk_deleted_at : version.position; }
 };
 
 // A command's change to one key, or to all live keys in a range. The record does not contain the
-// new version. That version is stored in kCurrent while it is the newest, and afterward in the
-// key's next history record.
+// new version. That version stays in kCurrent until it is replaced, and then moves to the key's
+// next history record.
 struct HistoryRecord {
   enum class Kind : uint8_t { kPut, kDelete, kDeleteRange, kDeleteKeys };
 
@@ -111,7 +112,7 @@ std::string ReplacedValueKey(Position replaced_at, absl::string_view value_key =
 // Extracts the kValues key from a result of ReplacedValueKey().
 absl::string_view ValueKeyOf(absl::string_view replaced_value_key);
 
-// A bulk delete of the keys in a bucket at one position.
+// A bulk delete, as recorded in one of the buckets that it affected.
 struct Deletion {
   Position position;
   uint32_t key_count = 0;  // number of keys whose newest version was removed by this deletion

@@ -12,10 +12,10 @@
 namespace synod::kv {
 namespace {
 
-// Deleting a key individually counts as this many keys against the request budget.
+// The cost of deleting one key individually, as charged with RequestBudget::ChargeKeys().
 constexpr int64_t kKeyDeleteCost = 4;
-// Maximum number of keys that a range delete removes individually. Only the keys in the partially
-// covered buckets at the two ends of the range are deleted that way.
+// Maximum number of keys that a range delete removes individually. A key is deleted that way only
+// if its bucket lies partly outside the range.
 constexpr int64_t kMaxIndividualDeletes = 1024;
 
 // Estimated number of bytes copied per deleted key, used when the value has not been read.
@@ -67,7 +67,7 @@ absl::StatusOr<PutResponse> Mutation::Put(const PutRequest& request, RequestBudg
 absl::StatusOr<int64_t> Mutation::AttachToLease(int64_t lease, const std::string& key) {
   absl::StatusOr<std::optional<LeaseRecord>> found = ReadLease(writes_, lease);
   if (!found.ok()) return found.status();
-  if (!found->has_value()) return CorruptRecordError("version (missing lease)", key);
+  if (!found->has_value()) return CorruptRecordError("version: lease not found", key);
   LeaseRecord& record = **found;
   if (key < record.first_key) {
     record.first_key = key;
@@ -160,8 +160,8 @@ absl::Status Mutation::Write(absl::string_view key, const NewestRecord* current,
     const Deletions* deletions = writes_.buckets().DeletionsAt(key);
     const Version& old_version = current->version;
     const ReplacedVersion replaced{old_version, FindDeletionPosition(deletions, old_version)};
-    // A version deleted at or before the compaction revision may be garbage-collected at any time,
-    // so treat it as absent.
+    // A version that was deleted at or before the compaction revision may be garbage-collected at
+    // any time, so treat it as absent.
     const bool is_readable = replaced.dead_since() == Position() ||
                              replaced.dead_since().revision > bounds_.compact_revision;
     if (is_readable) record.replaced = replaced;

@@ -24,14 +24,14 @@ class Mutation {
   // `bounds` holds the revision and the compaction revision of the store before the command.
   Mutation(WriteSet& writes, RevisionBounds bounds) : writes_(writes), bounds_(bounds) {}
 
-  // Put() requires that CheckPut() (txn.h) has passed. If `budget` is exceeded, the response is
-  // invalid and the caller must undo the command's writes.
+  // Put() may be called only after CheckPut() (txn.h) has succeeded. If `budget` is exceeded, the
+  // response is invalid and the caller must undo the command's writes.
   absl::StatusOr<PutResponse> Put(const PutRequest& request, RequestBudget& budget);
   absl::StatusOr<DeleteRangeResponse> DeleteRange(const DeleteRangeRequest& request,
                                                   RequestBudget& budget);
 
-  // Deletes `keys`, which must be all live keys of `lease` below `upper`, in ascending order. An
-  // empty `upper` means no bound.
+  // Deletes `keys`. The list must be sorted in ascending order and must contain exactly the live
+  // keys of `lease` that are less than `upper`. An empty `upper` means no bound.
   absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                absl::string_view upper);
 
@@ -51,8 +51,9 @@ class Mutation {
   // of the lease.
   absl::StatusOr<int64_t> AttachToLease(int64_t lease, const std::string& key);
 
-  // Deletes the live keys in `span`, the part at one end of a deleted range that does not cover a
-  // whole bucket. `span` overlaps at most two buckets. Returns the number of keys deleted.
+  // A range delete may cover only part of a bucket (see buckets.h) at either end. This method
+  // deletes the live keys in such a part and returns their number. `span` overlaps at most two
+  // buckets.
   absl::StatusOr<int64_t> DeleteRangeEdge(const Span& span, Position position);
   absl::Status Delete(absl::string_view key, Position position);
 

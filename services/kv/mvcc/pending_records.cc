@@ -24,11 +24,11 @@ absl::Status PendingRecords::Walk(
   const auto end = upper.empty() ? records_.end() : records_.lower_bound(upper);
   bool stopped = false;
   // Visits the pending records up to and including `key`, or all remaining ones if `key` is null.
-  // Returns false if the walk was stopped. Sets `*is_shadowed` if `key` itself has a pending
+  // Returns false if the walk was stopped. Sets `*key_is_pending` if `key` itself has a pending
   // change.
-  const auto visit_pending = [&](const absl::string_view* key, bool* is_shadowed) {
+  const auto visit_pending = [&](const absl::string_view* key, bool* key_is_pending) {
     while (pending != end && (key == nullptr || pending->first <= *key)) {
-      if (key != nullptr && pending->first == *key) *is_shadowed = true;
+      if (key != nullptr && pending->first == *key) *key_is_pending = true;
       if (pending->second && !visit(pending->first, *pending->second)) stopped = true;
       ++pending;
       if (stopped) return false;

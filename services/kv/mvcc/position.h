@@ -9,8 +9,9 @@
 
 namespace synod::kv {
 
-// A revision and the zero-based index `sub` of a change within it, like etcd's main and sub
-// revision. The default value means "no position" and sorts before every valid position.
+// Identifies one change, like etcd's (main, sub) revision pair. `sub` is the zero-based index of
+// the change within its revision. The default value means "no position" and sorts before every
+// valid position.
 struct Position {
   Revision revision = 0;
   uint32_t sub = 0;

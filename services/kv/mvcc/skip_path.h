@@ -1,13 +1,13 @@
 // Skip pointers that let a historical read traverse many versions of one key in a few steps.
 //
-// The history records of a key form a list, newest first. Each record also has a skip pointer to an
+// Each key has a list of history records, newest first. Each record also has a skip pointer to an
 // older record, as in a skew-binary random-access list. The list is divided into complete binary
 // trees, and a SkipPath holds the roots of these trees. Only the two newest trees may have the same
-// height. If they do, the next record joins them and becomes their common root. Otherwise the next
-// record forms a tree of its own. In both cases, its skip pointer refers to the root of the next
-// older tree.
+// height. If they do, the next record merges them into one tree and becomes its root. Otherwise the
+// next record forms a tree of its own. In both cases, the new record's skip pointer refers to the
+// root of the next older tree.
 //
-// A read finds the first record after a given revision in O(log n) steps. A write does not need to
+// A read finds the oldest record above a given revision in O(log n) steps. A write does not need to
 // read any history records, because the path has O(log n) entries and is stored with the newest
 // version.
 //

@@ -11,8 +11,8 @@
 namespace synod::kv {
 namespace {
 
-// One call to Sweep() examines at most this many keys and at most this many large values. The limit
-// is needed because writes are blocked during the call.
+// One call to Sweep() examines at most this many keys and at most this many overwritten values. The
+// limit is needed because writes are blocked during the call.
 constexpr int kSweepBatchSize = 1024;
 
 constexpr absl::string_view kFirstKey("\0", 1);

@@ -1,5 +1,5 @@
-// Incrementally garbage-collects ("sweeps") data that compaction has made unreachable. It erases
-// deleted keys and overwritten large values once the delete or overwrite is at or before the
+// Incrementally garbage-collects ("sweeps") data that compaction has made unreachable. This data
+// consists of keys that were deleted, and large values that were overwritten, at or before the
 // compaction revision.
 //
 // Sweeping does not affect any result, hash, or read at or after the compaction revision. Replicas
@@ -22,8 +22,8 @@ namespace synod::kv {
 
 class Sweeper {
  public:
-  // Erases the next batch of garbage through `writes`, which must read from the same `engine`.
-  // Returns false if no garbage is left for this `compact_revision`.
+  // Erases the next batch of garbage by adding deletions to `writes`. `writes` must be backed by
+  // `engine`. Returns false if no garbage is left for this `compact_revision`.
   absl::StatusOr<bool> Sweep(const storage::EngineReader& engine, Revision compact_revision,
                              WriteSet& writes);
 

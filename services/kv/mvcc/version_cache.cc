@@ -13,7 +13,8 @@
 namespace synod::kv {
 namespace {
 
-// Shards are kept small because readers are blocked while half of a shard is evicted.
+// An eviction frees half of a shard at once and blocks the shard's readers, so shards are kept
+// small.
 constexpr size_t kShardBytes = 512 << 10;
 constexpr size_t kEntryOverheadBytes = 128;  // hash table slot and allocator overhead
 

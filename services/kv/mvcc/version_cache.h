@@ -2,9 +2,9 @@
 // overwritten without an engine lookup. Entries are encoded NewestRecords. The capacity of the
 // cache is measured in bytes.
 //
-// Invariant: the writer updates the cache with every record of a batch before writing the batch to
-// the engine. An entry is therefore never older than the record in any engine snapshot. A reader of
-// a snapshot can use an entry unless it was written by a later batch.
+// Invariant: before the writer writes a batch to the engine, it adds all of the batch's records to
+// the cache. An entry is therefore never older than the record in any engine snapshot. A reader of
+// a snapshot can use any entry that is not newer than the snapshot.
 //
 // Thread-safe. Keys are distributed over shards, each with its own mutex.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSION_CACHE_H_
@@ -41,7 +41,7 @@ class VersionCache {
   Shard& ShardOf(absl::string_view key) const;
 
   const size_t shard_count_;
-  const size_t generation_bytes_;  // capacity of each of the two generations of a shard
+  const size_t generation_bytes_;  // capacity of one generation (see Shard)
   const std::unique_ptr<Shard[]> shards_;
 };
 

@@ -43,7 +43,8 @@ absl::StatusOr<bool> FindOlderVersion(const Versions& versions, absl::string_vie
   }
 }
 
-// Decodes kCurrent records and visits the keys that were live at `options.read_bound`.
+// Decodes the records of Column::kCurrent and visits the keys that were live at
+// `options.read_bound`.
 class LiveKeyVisitor {
  public:
   LiveKeyVisitor(const Versions& versions, const ReadOptions& options, VersionVisitor visit)
@@ -55,8 +56,8 @@ class LiveKeyVisitor {
     if (!DecodeNewest(bytes, &newest)) return Fail(CorruptRecordError("version", key));
     ReplacedVersion visible{newest.version, FindDeletionPosition(deletions, newest.version)};
     const ReadBound read_bound = options_.read_bound;
-    // Charge the same amount whether the key was deleted individually or in bulk. The method
-    // depends on the bucket boundaries, which may differ between replicas.
+    // Charge the same amount whether the key was deleted individually or in bulk. Replicas may
+    // delete the same key in different ways, because their bucket boundaries may differ.
     const bool changed_after_read_bound =
         std::max(visible.version.position, visible.dead_since()) >= read_bound;
     stopped_ = changed_after_read_bound && options_.budget != nullptr &&
@@ -142,7 +143,7 @@ absl::Status EngineVersions::GetHistory(Position position, absl::string_view key
     return absl::OutOfRangeError(
         absl::StrCat("revision ", position.revision, " has been compacted"));
   }
-  return CorruptRecordError("history (missing record)", history_key);
+  return CorruptRecordError("history: record not found", history_key);
 }
 
 absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
@@ -150,7 +151,7 @@ absl::Status EngineVersions::GetValue(Position position, absl::string_view key,
   const std::string value_key = HistoryKey(position, key);
   const absl::StatusOr<bool> found = reader_.Get(Column::kValues, value_key, value);
   if (!found.ok()) return found.status();
-  return *found ? absl::OkStatus() : CorruptRecordError("version (missing value)", value_key);
+  return *found ? absl::OkStatus() : CorruptRecordError("version: value not found", value_key);
 }
 
 absl::Status EngineVersions::WalkHistory(Position from, Position to, HistoryVisitor visit) const {
@@ -250,7 +251,7 @@ absl::StatusOr<int64_t> CountByWalking(const Versions& versions, const Span& spa
 }
 
 // Returns the number of keys in `span` that were live at `read_bound`, minus the number that are
-// live now. Returns nullopt if this requires examining more than `max_records` records.
+// live now. Returns nullopt if more than `max_records` records would have to be examined.
 absl::StatusOr<std::optional<int64_t>> CountDeltaSince(const Versions& versions, const Span& span,
                                                        ReadBound read_bound, int64_t max_records) {
   int64_t examined_records = 0;

@@ -1,10 +1,10 @@
-// The interface for reading versions of keys, either from the engine or from a pending batch
-// overlaid on the engine (write_set.h). This file also declares the basic read operation, which
-// visits the keys that were live (present and not deleted) at a given revision.
+// The interface for reading versions of keys. It reads either the storage engine alone or the
+// engine plus a batch of pending writes (write_set.h). This file also declares the basic read
+// operation, which visits the keys that were live (present and not deleted) at a given revision.
 //
-// All calls return DataLoss if stored data is missing or corrupt, and OutOfRange if the requested
-// history was dropped by a compaction after this object was created. Other errors come from the
-// engine.
+// All methods return DataLoss if stored data is missing or corrupt. They return OutOfRange if a
+// compaction has dropped the requested history since this object was created. Other errors come
+// from the engine.
 #ifndef SYNOD_SERVICES_KV_MVCC_VERSIONS_H_
 #define SYNOD_SERVICES_KV_MVCC_VERSIONS_H_
 
@@ -48,7 +48,7 @@ class Versions {
   virtual absl::Status GetHistory(Position position, absl::string_view key,
                                   std::string* bytes) const = 0;
 
-  // Reads the large value that a put of `key` wrote at `position`. The value must exist.
+  // Reads the out-of-line value that was written for `key` at `position`. The value must exist.
   virtual absl::Status GetValue(Position position, absl::string_view key,
                                 std::string* value) const = 0;
 
@@ -62,7 +62,7 @@ class Versions {
   virtual absl::Status WalkMeta(absl::string_view lower, absl::string_view upper,
                                 BytesVisitor visit) const = 0;
 
-  // Returns the buckets (buckets.h) for the state of the store that this object reads.
+  // Returns the buckets (buckets.h) that match the state visible to this object.
   virtual const Buckets& buckets() const = 0;
 };
 
@@ -134,7 +134,7 @@ absl::StatusOr<std::optional<LeaseRecord>> ReadLease(const Versions& versions, i
 absl::Status WalkDeletedKeys(const HistoryRecord& record,
                              absl::FunctionRef<bool(absl::string_view key)> visit);
 
-// Fixed cost of a range operation, as a number of keys to charge to the request budget. It accounts
+// Every range operation is charged this many keys against the request budget. The charge accounts
 // for scanning the two buckets at the ends of the range.
 inline constexpr int64_t kRangeBaseCost = 128;
 
@@ -142,11 +142,11 @@ inline constexpr int64_t kRangeBaseCost = 128;
 struct ReadOptions {
   ReadBound read_bound = kNewest;   // must not be below the compaction revision
   bool fetch_values = false;        // also read values that are stored out of line
-  RequestBudget* budget = nullptr;  // charged for history reads; exceeding it ends the walk
+  RequestBudget* budget = nullptr;  // pays for history reads; the walk ends if it runs out
 };
 
-// Calls `visit` in key order for every key in `range` that was live at `options.read_bound`, until
-// `visit` returns false. A read of the newest state does not access the history.
+// Calls `visit` in key order for every key in `range` that was live at `options.read_bound`. Stops
+// if `visit` returns false. A read of the newest state does not access the history.
 using VersionVisitor = absl::FunctionRef<bool(absl::string_view key, const Version& version)>;
 absl::Status WalkLiveKeys(const Versions& versions, KeyRange range, const ReadOptions& options,
                           VersionVisitor visit);
@@ -159,7 +159,8 @@ absl::StatusOr<int64_t> CountLiveKeys(const Versions& versions, KeyRange range,
 
 absl::Status WalkLiveKeysInSpan(const Versions& versions, const Span& span,
                                 const ReadOptions& options, VersionVisitor visit);
-// Returns the two ends of `span` that lie outside `covered`, the buckets that it fully contains.
+// `covered` must be the buckets that lie entirely within `span`. Returns the parts of `span` to
+// their left and right.
 std::array<Span, 2> EdgesOf(const Span& span, const Buckets::CoveredRange& covered);
 
 absl::Status CorruptRecordError(absl::string_view what, absl::string_view key);

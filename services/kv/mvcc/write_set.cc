@@ -12,11 +12,12 @@ using storage::Column;
 
 namespace {
 
-// Deleting a key individually copies its value to the history. This constant limits the amount
-// copied in one batch. The unit is the maximum size of an inline value.
+// When a key is deleted individually, its value is copied to the history. This constant limits the
+// bytes copied in one batch, as a multiple of the large-value threshold.
 constexpr size_t kMaxCopiedValuesPerBatch = 1024;
-// Keys are always deleted individually if their total size is at most this many inline values. A
-// bulk delete splits buckets, so using it for small deletes would create too many buckets.
+// Keys are always deleted individually if their total size is at most this multiple of the
+// large-value threshold. A bulk delete splits buckets, so using it for small deletes would create
+// too many buckets.
 constexpr size_t kAlwaysCopiedValues = 8;
 
 // Approximate size of one kDeleteKeys record in the history.

@@ -55,15 +55,15 @@ class WriteSet final : public Versions {
   // Deletes the live keys of the buckets in `covered` and appends a history record.
   void DeleteCoveredRange(const Buckets::CoveredRange& covered, Position position);
 
-  // Returns true if keys with a total size of `bytes` may be deleted individually, which copies
-  // them to the history. Otherwise the caller must use BulkDelete().
+  // Deleting a key individually copies its version to the history. Returns true if `bytes` more
+  // bytes may be copied that way. Otherwise the caller must use BulkDelete().
   bool CanDeleteIndividually(size_t bytes) const;
   // Splits the buckets at `lower` and `upper`, and then bulk-deletes the buckets in between.
   absl::Status BulkDelete(absl::string_view lower, absl::string_view upper, Position position);
 
   // Deletes `keys` without reading or rewriting their versions, and appends history records.
-  // Precondition: `keys` are all live keys of `lease` below `upper`, in ascending order. An empty
-  // `upper` means no bound.
+  // Precondition: `keys` lists, in ascending order, every live key that is attached to `lease` and
+  // is less than `upper`. An empty `upper` means no bound.
   absl::Status DeleteLeaseKeys(int64_t lease, absl::Span<const std::string> keys,
                                absl::string_view upper, Position position);
 
@@ -83,8 +83,8 @@ class WriteSet final : public Versions {
   // Returns true if no key or large value has been written or erased.
   bool empty() const { return newest_.empty() && erased_replaced_values_.empty(); }
 
-  // Returns a batch with all buffered changes and `state`. Splits buckets that have more than
-  // `max_bucket_keys` keys.
+  // Returns a batch that writes `state` and all buffered changes. Also splits buckets that have
+  // more than `max_bucket_keys` keys.
   absl::StatusOr<std::unique_ptr<storage::EngineBatch>> MakeBatch(const State& state,
                                                                   uint32_t max_bucket_keys);
   // Moves the newest versions into `cache`. Must be called after MakeBatch() and before the batch

@@ -18,7 +18,7 @@ class ChangeWalker {
                ChangeReader& reader)
       : versions_(versions), from_(from), compact_revision_(compact_revision), reader_(reader) {}
 
-  // Returns false if the walk is over, in which case stopped() is true or status() is an error.
+  // Returns false to end the walk. In that case, either stopped() is true or status() is an error.
   bool Visit(Position position, absl::string_view key, const HistoryRecord& record) {
     if (record.kind == HistoryRecord::Kind::kDeleteRange) {
       return VisitDeletedRange(position, key, record.upper);
@@ -73,8 +73,8 @@ class ChangeWalker {
     return !stopped() && status_.ok();
   }
 
-  // Visits one page of the keys of a revoked lease. The record lists these keys explicitly, so
-  // unlike the keys of a deleted range, they can be reported even at the compaction revision.
+  // Visits one page of the keys of a revoked lease. The record lists these keys explicitly, so they
+  // can be reported even at the compaction revision. This is not possible for a deleted range.
   bool VisitDeletedKeys(Position position, absl::string_view lower, const HistoryRecord& record) {
     if (position == from_.position) lower = std::max<absl::string_view>(lower, from_.key);
     if (lower >= record.upper) return true;
@@ -117,8 +117,9 @@ class ChangeWalker {
     return Fail(status.ok() ? CorruptRecordError("history record (missing version)", key) : status);
   }
 
-  // Sets `change.prev_kv`. `replaced` is the version that was live until this change. If the same
-  // command wrote it, the version from before the command is used instead.
+  // Sets `change.prev_kv`. `replaced` is the version that was live until this change. If `replaced`
+  // was written in the same revision as this change, the version from before that revision is used
+  // instead.
   void ReadPrevKv(Position position, absl::string_view key, const Version& replaced,
                   Change& change) {
     if (position.revision <= compact_revision_) return;

@@ -17,14 +17,14 @@ namespace synod::kv {
 
 class Versions;
 
-// A command's change to one key. Corresponds to an etcd event.
+// A change to one key. Corresponds to an etcd event.
 struct Change {
   bool deleted = false;
   KeyValue kv{};                      // only `key` and `mod_revision` are set for a delete
-  std::optional<KeyValue> prev_kv{};  // the key before this revision, if requested
+  std::optional<KeyValue> prev_kv{};  // the key's previous version, if requested
 };
 
-// A point in the history, immediately before the change of `key` at `position`. It identifies where
+// A point in the history, immediately before the change to `key` at `position`. It identifies where
 // WalkChanges() starts or where it stopped.
 struct ChangeCursor {
   Position position{};
@@ -53,9 +53,10 @@ class ChangeReader {
   virtual void OnChange(Change change) = 0;
 };
 
-// Visits the changes from `from` through `last_revision` in the order in which they were made. The
-// keys of one delete are visited in key order. Returns the cursor at which the walk stopped. This
-// is the start of revision `last_revision` + 1, unless `reader` stopped the walk earlier.
+// Visits changes in the order in which they were made, starting at `from` and ending after
+// `last_revision`. Keys removed by the same delete are visited in key order. Returns the cursor at
+// which the walk stopped. This is the start of revision `last_revision` + 1, unless `reader`
+// stopped the walk earlier.
 //
 // Changes at or below `compact_revision` have no `prev_kv`. For `compact_revision` itself, only the
 // versions that remained at the end of the revision can be read. Returns OutOfRange if the required

@@ -13,8 +13,7 @@ namespace {
 // key against the request budget.
 constexpr size_t kValueBytesPerKeyCost = 128;
 
-// Returns the cost of reading a version and its value, as a number of keys to charge to the request
-// budget.
+// Returns the cost of reading a version and its value. The request budget measures cost in keys.
 int64_t CostOf(const Version& version) {
   return 1 + static_cast<int64_t>(version.value.size() / kValueBytesPerKeyCost);
 }
@@ -33,9 +32,9 @@ bool PassesFilters(const RangeRequest& request, const Version& version) {
                    request.max_create_revision);
 }
 
-// Returns true if the requested order is the storage order. If the request has no sort order, this
-// returns true for every sort target, so the limit is applied before sorting. etcd has the same
-// quirk.
+// Returns true if the request asks for the storage order, which is ascending by key. A request
+// without a sort order also qualifies, even if it has a sort target. Its limit is therefore applied
+// before sorting. etcd has the same quirk.
 bool IsStorageOrder(SortTarget target, SortOrder order) {
   return order == SortOrder::kNone || (target == SortTarget::kKey && order == SortOrder::kAscend);
 }
@@ -68,9 +67,9 @@ void Sort(const RangeRequest& request, std::vector<KeyValue>& kvs) {
   });
 }
 
-// Collects the key-value pairs of a range response. In key order, they are streamed to the sink as
-// they are read. For any other order, they are buffered and sorted first. The buffer holds about
-// twice as many pairs as the response will contain.
+// Collects the key-value pairs of a range response. If the response is in ascending key order, the
+// pairs are streamed to the sink as they are read. Otherwise they are buffered and sorted first.
+// The buffer grows to about twice the request's limit.
 class RangeCollector {
  public:
   RangeCollector(const Versions& versions, const RangeRequest& request, RequestBudget& budget,
@@ -79,7 +78,7 @@ class RangeCollector {
         request_(request),
         budget_(budget),
         sink_(sink),
-        // Fetch one extra pair to determine `more`.
+        // Fetch one extra pair to determine the response's `more` flag.
         fetch_limit_(request.limit > 0 && request.limit < std::numeric_limits<int64_t>::max()
                          ? static_cast<size_t>(request.limit) + 1
                          : std::numeric_limits<size_t>::max()),
@@ -93,8 +92,7 @@ class RangeCollector {
   // Returns true if reading more keys cannot change which pairs are returned.
   bool is_full() const { return in_storage_order_ && match_count_ >= fetch_limit_; }
 
-  // Returns false if the read must be aborted, because the budget is exceeded or status() is an
-  // error.
+  // Returns false if the budget is exceeded or status() is an error. The read must then be aborted.
   bool Add(absl::string_view key, Version version) {
     if (!PassesFilters(request_, version)) return budget_.ChargeKeys(1);
     if (drop_values_) {
@@ -119,7 +117,7 @@ class RangeCollector {
 
   const absl::Status& status() const { return status_; }
 
-  // Emits the buffered pairs. Returns true if the range has more pairs than the limit.
+  // Emits the buffered pairs. Returns true if the limit caused any pairs to be omitted.
   bool Finish() {
     Sort(request_, kvs_);
     if (kvs_.size() >= fetch_limit_) kvs_.resize(fetch_limit_ - 1);

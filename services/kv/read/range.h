@@ -1,6 +1,6 @@
 // Executes range requests and evaluates transaction comparisons, with the same semantics as etcd.
 //
-// Thread safety: all functions are stateless. See versions.h for status codes.
+// Thread safety: all functions are stateless. The error statuses are described in versions.h.
 #ifndef SYNOD_SERVICES_KV_READ_RANGE_H_
 #define SYNOD_SERVICES_KV_READ_RANGE_H_
 
@@ -11,8 +11,8 @@
 
 namespace synod::kv {
 
-// Checks that the revision of a standalone Range is within `bounds`. Zero and negative values mean
-// the newest revision. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
+// Checks that the requested revision is within `bounds`, for a Range outside a transaction. Zero
+// and negative values mean the newest revision. (etcd: mvcc/kvstore_txn.go, rangeKeys.)
 Error CheckRevision(const RangeRequest& request, RevisionBounds bounds);
 
 // Like CheckRevision(), but for a range in a transaction, where only zero means the newest

@@ -94,8 +94,8 @@ class HistoryHasher {
     if (!replaced) return hasher_.Add(Version());
     const Position deleted_at = replaced->dead_since();
     if (deleted_at == Position()) return hasher_.Add(replaced->version);
-    // Hash a tombstone. If it is at or before the compaction revision, some replicas may already
-    // have garbage-collected it, so treat it as absent.
+    // The replaced version is a tombstone. Treat it as absent if it is at or before the compaction
+    // revision, because some replicas may already have garbage-collected it.
     hasher_.Add(deleted_at.revision > compact_revision_ ? Version{.position = deleted_at}
                                                         : Version());
   }

@@ -26,8 +26,8 @@ absl::StatusOr<ClusterUuid> ReadClusterUuid(storage::Env* env, const std::string
 // Writes log/cluster-uuid atomically and durably. Precondition: log/ exists.
 absl::Status WriteClusterUuid(storage::Env* env, const std::string& data_dir, ClusterUuid uuid);
 
-// Durably creates the duplicate-cluster file, which prevents the node from starting from this
-// directory again.
+// Durably creates the duplicate-cluster file, which prevents the node from restarting with this
+// data directory.
 absl::Status MarkDuplicateCluster(storage::Env* env, const std::string& data_dir,
                                   absl::string_view message);
 

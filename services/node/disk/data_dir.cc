@@ -93,7 +93,7 @@ DataDir::~DataDir() {
 
 absl::Status DataDir::Load() {
   if (auto status = CheckNotDuplicateCluster(options_.env, path()); !status.ok()) return status;
-  // Load the log first because that verifies that the directory belongs to this member.
+  // Load the log first, because opening it verifies that the directory belongs to this member.
   if (auto status = LoadLog(); !status.ok()) return status;
   if (auto status = LoadState(); !status.ok()) return status;
   const Slot applied = state_->Get()->machine->applied();

@@ -83,12 +83,12 @@ class DataDir {
     return {options_.cluster, options_.env, directories_.get(), &state_store_};
   }
 
-  // Returns the UUID of the directory's cluster, or nil if none is recorded yet.
+  // Returns the cluster UUID that is recorded in the directory, or the nil UUID if there is none
+  // yet.
   ClusterUuid cluster_uuid() const { return cluster_uuid_; }
 
   // Durably records the UUID unless it is nil or already recorded. Returns FailedPrecondition if
-  // another UUID is recorded. Calls must not overlap with each other or with calls to
-  // cluster_uuid().
+  // another UUID is recorded. Must not run concurrently with itself or with cluster_uuid().
   absl::Status RecordClusterUuid(ClusterUuid uuid);
 
   // Returns the replica state recovered from the log and the engine. May be called only once. The

@@ -15,8 +15,8 @@
 namespace synod::node {
 namespace {
 
-// This file marks a state directory as corrupt and holds the error message. It is stored inside
-// that directory so that it stays with the state when the directory is renamed.
+// A file with this name marks a state directory as corrupt and holds the error message. The file is
+// inside the directory, so it moves along when the directory is renamed.
 constexpr absl::string_view kCorruptMarkerFile = "DAMAGED";
 constexpr size_t kMaxReasonBytes = 1 << 10;
 
@@ -28,8 +28,8 @@ absl::Status CheckNotMarkedCorrupt(const std::string& dir) {
   return absl::DataLossError(reason.ok() ? *reason : "the state is marked as corrupt");
 }
 
-// Corrupt states are moved to <data-dir>/state.damaged-<n> for inspection. Higher numbers are
-// newer.
+// Corrupt state directories are moved to <data-dir>/state.damaged-<n> for inspection. Higher
+// numbers are newer.
 constexpr absl::string_view kQuarantinePrefix = "state.damaged-";
 constexpr size_t kMaxQuarantinedStates = 2;
 

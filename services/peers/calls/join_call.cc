@@ -19,7 +19,7 @@ namespace {
 
 constexpr size_t kMaxJoinResponseBytes = 1 << 20;
 
-// Runs one call on a dedicated event loop, trying the host's addresses in order.
+// Sends one join request on a dedicated event loop, trying the host's addresses in order.
 class JoinCall final : private GrpcClientCall, private ClientConnection::Observer {
  public:
   JoinCall(const Url& url, TlsContext* tls, const paxos::v1::JoinRequest& request)

@@ -17,9 +17,9 @@
 
 namespace synod::peers {
 
-// Sends a Join request to the member at `url` to look up the member whose peer URLs are
-// `peer_urls`. `tls` is used for an https URL and may be null. Blocks for at most `timeout`, which
-// includes name resolution. Errors:
+// Sends a Join request to `url`, asking for the IDs of the member whose peer URLs are `peer_urls`.
+// `tls` is used for an https URL and may be null. Blocks for at most `timeout`, which includes name
+// resolution. Errors:
 //   NotFound                       No member has these peer URLs.
 //   FailedPrecondition             The peer uses a different version of the peer protocol.
 //   Unavailable, DeadlineExceeded  The peer is unreachable or does not respond.

@@ -1,6 +1,6 @@
 // Forwards this node's lease keep-alive and time-to-live requests to the leader. Requests that
-// arrive while a call is in progress are sent together in the next call, so thousands of renewals
-// need only a few calls.
+// arrive while an RPC is in progress are sent together in the next one, so thousands of renewals
+// need only a few RPCs.
 //
 // Thread safety: all methods are thread-safe.
 #ifndef SYNOD_SERVICES_PEERS_CALLS_LEASE_LINK_H_
@@ -23,18 +23,18 @@ namespace synod::peers {
 class LeaseLink {
  public:
   // The callback is called once and must not block. It runs on this object's own thread, so that
-  // responding to clients does not delay Paxos messages. If the queue is full, it runs inside
-  // Query() instead.
+  // responding to clients does not delay Paxos messages. If the queue is full, the callback runs
+  // inside Query() instead.
   using ResultCallback = std::function<void(cluster::LeaseResult)>;
 
-  // `transport` must outlive this object. `timeout` applies to each call.
+  // `transport` must outlive this object. `timeout` applies to each RPC.
   LeaseLink(PeerTransport* transport, absl::Duration timeout)
       : transport_(transport), timeout_(timeout) {}
-  // Completes the pending requests with LeaseResult::Kind::kRetry. Query() must not be called once
+  // Completes the pending requests with LeaseResult::Kind::kRetry. Query() must not be called after
   // destruction has begun.
   ~LeaseLink() { stopping_.store(true); }
 
-  // Sends the request to `leader`. If the call fails, the result is kRetry.
+  // Sends the request to `leader`. If the RPC fails, the result is kRetry.
   void Query(NodeId leader, const cluster::LeaseQuery& query, ResultCallback done);
 
  private:

@@ -20,7 +20,7 @@ constexpr absl::Duration kCancellationPollInterval = absl::Milliseconds(20);
 // Number of chunks (at most 1 MiB each) that the snapshot receiver requests in advance.
 constexpr size_t kSnapshotReadAheadChunks = 4;
 
-// A call in progress. Destroying it cancels the call.
+// An RPC in progress. The destructor cancels the RPC.
 class PendingCall {
  public:
   // `on_done`, if not null, runs on the transport's event loop once done() is true.
@@ -40,7 +40,7 @@ class PendingCall {
 
   bool done() const { return state_->done.HasBeenNotified(); }
 
-  // Waits until done() is true, and then calls TakeResponse().
+  // Waits until done() is true, and then returns the result of TakeResponse().
   absl::StatusOr<paxos::v1::Response> Wait(paxos::v1::Response::BodyCase expected,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled) {
     const SystemClock clock;
@@ -91,8 +91,8 @@ class RemoteSnapshotStream final : public cluster::SnapshotStream {
       : sender_(sender), on_ready_(std::move(on_ready)) {
     paxos::v1::Request open_request;
     paxos::v1::OpenSnapshotRequest& body = *open_request.mutable_open_snapshot();
-    body.set_at_least(request.min_slot.value());
-    body.set_snapshot(request.start_position.snapshot_id);
+    body.set_min_slot(request.min_slot.value());
+    body.set_snapshot_id(request.start_position.snapshot_id);
     body.set_file(request.start_position.file);
     body.set_offset(request.start_position.offset);
     calls_.emplace_back(sender_, std::move(open_request), on_ready_);
@@ -100,8 +100,7 @@ class RemoteSnapshotStream final : public cluster::SnapshotStream {
 
   ~RemoteSnapshotStream() override {
     calls_.clear();
-    // The snapshot's sender executes the close request even if the call is canceled, so there is no
-    // need to wait for the response.
+    // Do not wait for the response. The peer closes the snapshot even if this RPC is canceled.
     paxos::v1::Request close_request;
     close_request.mutable_close_snapshot();
     const PendingCall close_call(sender_, std::move(close_request));
@@ -157,19 +156,19 @@ absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
     kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
   for (const cluster::LeaseQuery& query : queries) {
-    paxos::v1::LeaseQuery& out = *request.mutable_leases()->add_queries();
+    paxos::v1::LeaseQuery& out = *request.mutable_query_leases()->add_queries();
     out.set_id(static_cast<uint64_t>(query.id));
     out.set_renew(query.renew);
-    out.set_grant(query.grant_id);
+    out.set_grant_id(query.grant_id);
   }
   const auto response = PendingCall(leader, std::move(request))
-                            .Wait(paxos::v1::Response::kLeases, timeout, is_cancelled);
+                            .Wait(paxos::v1::Response::kQueryLeases, timeout, is_cancelled);
   if (!response.ok()) return response.status();
   std::vector<cluster::LeaseResult> results;
-  for (const paxos::v1::LeaseResult& in : response->leases().results()) {
+  for (const paxos::v1::LeaseResult& in : response->query_leases().results()) {
     if (in.kind() > static_cast<uint32_t>(cluster::LeaseResult::Kind::kOk)) break;
-    results.push_back(
-        {static_cast<cluster::LeaseResult::Kind>(in.kind()), static_cast<int64_t>(in.seconds())});
+    results.push_back({static_cast<cluster::LeaseResult::Kind>(in.kind()),
+                       static_cast<int64_t>(in.ttl_seconds())});
   }
   if (results.size() != queries.size()) {
     return absl::InternalError("the response does not have a valid result for each lease");
@@ -181,7 +180,7 @@ absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled) {
   paxos::v1::Request request = RequestWithTimeout(timeout);
   request.mutable_hash_store()->set_revision(revision);
-  request.mutable_hash_store()->set_form(kv::kHashVersion);
+  request.mutable_hash_store()->set_hash_version(kv::kHashVersion);
   const auto response = PendingCall(callee, std::move(request))
                             .Wait(paxos::v1::Response::kHashStore, timeout, is_cancelled);
   if (!response.ok()) return response.status();

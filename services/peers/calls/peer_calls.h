@@ -49,7 +49,7 @@ absl::StatusOr<std::vector<cluster::LeaseResult>> QueryLeases(
 absl::StatusOr<kv::HashResponse> FetchHash(Callee callee, kv::Revision revision,
                                            absl::Duration timeout, kv::IsCancelled is_cancelled);
 
-// Starts a snapshot transfer from `sender`, without blocking. The sender stays at most a few chunks
+// Starts fetching a snapshot from `sender`, without blocking. The sender stays at most a few chunks
 // ahead of the stream's reader. The transport must outlive the stream. See
 // cluster::PeerClient::OpenSnapshot().
 std::unique_ptr<cluster::SnapshotStream> OpenSnapshotStream(Callee sender,

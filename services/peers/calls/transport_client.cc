@@ -5,8 +5,8 @@
 namespace synod::peers {
 namespace {
 
-// Long enough to hash a 100 GB store. If the connection breaks, the call still fails within
-// seconds.
+// Long enough to hash a 100 GB store. Despite this long timeout, the call fails within seconds if
+// the connection breaks.
 constexpr absl::Duration kHashTimeout = absl::Hours(1);
 
 }  // namespace

@@ -21,13 +21,13 @@ class ChangeEncoder {
     out->mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
     out->set_non_voting(change.non_voting);
   }
-  void operator()(const cluster::RemoveMember& change) { out_.set_remove(change.id.value()); }
+  void operator()(const cluster::RemoveMember& change) { out_.set_remove_id(change.id.value()); }
   void operator()(const cluster::UpdateMember& change) {
     auto* out = out_.mutable_update();
     out->set_id(change.id.value());
     out->mutable_peer_urls()->Assign(change.peer_urls.begin(), change.peer_urls.end());
   }
-  void operator()(const cluster::PromoteMember& change) { out_.set_promote(change.id.value()); }
+  void operator()(const cluster::PromoteMember& change) { out_.set_promote_id(change.id.value()); }
 
  private:
   paxos::v1::ChangeMembersRequest& out_;
@@ -61,15 +61,15 @@ absl::StatusOr<cluster::MemberChange> DecodeMemberChange(
       if (!urls.ok()) return urls.status();
       return cluster::AddMember{*std::move(urls), in.add().non_voting()};
     }
-    case Request::kRemove:
-      return cluster::RemoveMember{NodeId(in.remove())};
+    case Request::kRemoveId:
+      return cluster::RemoveMember{NodeId(in.remove_id())};
     case Request::kUpdate: {
       auto urls = NormalizePeerUrls(ToVector(in.update().peer_urls()));
       if (!urls.ok()) return urls.status();
       return cluster::UpdateMember{NodeId(in.update().id()), *std::move(urls)};
     }
-    case Request::kPromote:
-      return cluster::PromoteMember{NodeId(in.promote())};
+    case Request::kPromoteId:
+      return cluster::PromoteMember{NodeId(in.promote_id())};
     case Request::CHANGE_NOT_SET:
       break;
   }
@@ -80,7 +80,7 @@ void EncodeMemberOutcome(const cluster::MemberOutcome& outcome,
                          paxos::v1::ChangeMembersResponse& out) {
   out.set_failure(static_cast<uint32_t>(outcome.failure));
   out.set_rejection(static_cast<uint32_t>(outcome.rejection));
-  out.set_member(outcome.added_id.value());
+  out.set_added_id(outcome.added_id.value());
   for (const cluster::Member& member : outcome.members) EncodeMember(member, *out.add_members());
 }
 
@@ -92,7 +92,7 @@ cluster::MemberOutcome DecodeMemberOutcome(const paxos::v1::ChangeMembersRespons
   cluster::MemberOutcome outcome;
   outcome.failure = static_cast<group::Failure>(in.failure());
   outcome.rejection = static_cast<cluster::MemberRejection>(in.rejection());
-  outcome.added_id = NodeId(in.member());
+  outcome.added_id = NodeId(in.added_id());
   for (const cluster::v1::Member& member : in.members()) {
     outcome.members.push_back(DecodeMember(member));
   }

@@ -28,8 +28,8 @@ inline constexpr uint64_t kWireGroupNumber = 1;
 // Encodes `message` into `out`, which must be empty. Values and commands are copied.
 void EncodeMessage(const paxos::Message& message, paxos::v1::Message& out);
 
-// Decodes `in` and moves its byte fields into the result. If a correct peer could not have sent the
-// message, returns an InvalidArgument error that names the invalid field. The cases are:
+// Decodes `in` and moves its byte fields into the result. In the following cases, returns an
+// InvalidArgument error that names the invalid field:
 //   - The body is missing or of an unknown kind.
 //   - The group is not kWireGroupNumber.
 //   - A required slot or ballot is zero, or a ballot is only partially set.

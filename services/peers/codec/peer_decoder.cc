@@ -16,7 +16,8 @@ using paxos::Value;
 // Slots and ballot rounds must be below this limit, so that arithmetic on them cannot overflow.
 constexpr uint64_t kSlotAndRoundLimit = uint64_t{1} << 62;
 
-// Decodes fields one at a time. The first invalid field sets `status` and fails the whole message.
+// Decodes fields one at a time. If any field is invalid, the whole message is invalid, and `status`
+// holds the first error.
 class Decoder {
  public:
   absl::Status status;
@@ -109,8 +110,8 @@ paxos::Forward Decoder::DecodeForward(wire::Forward& in) {
     Require(command.origin() != 0, "forward.commands.origin", "is zero");
     out.commands.push_back({{NodeId(command.origin()), command.sequence()},
                             std::move(*command.mutable_payload()),
-                            command.configuration() ? paxos::CommandKind::kConfiguration
-                                                    : paxos::CommandKind::kRequest});
+                            command.is_configuration() ? paxos::CommandKind::kConfiguration
+                                                       : paxos::CommandKind::kRequest});
   }
   return out;
 }
@@ -132,8 +133,8 @@ paxos::Heartbeat Decoder::DecodeHeartbeat(const wire::Heartbeat& in) {
           DecodeOptionalSlot(in.chosen_through(), "heartbeat.chosen_through"),
           in.read_round(),
           DecodeOptionalSlot(in.truncated_through(), "heartbeat.truncated_through"),
-          in.serves(),
-          DecodeOptionalSlot(in.sealed(), "heartbeat.sealed"),
+          in.recovery_complete(),
+          DecodeOptionalSlot(in.sealed_slot(), "heartbeat.sealed_slot"),
           in.transferring()};
 }
 
@@ -145,7 +146,7 @@ paxos::HeartbeatReply Decoder::DecodeHeartbeatReply(const wire::HeartbeatReply& 
           in.incarnation(),
           DecodeOptionalSlot(in.durable_chosen(), "heartbeat_reply.durable_chosen"),
           DecodeOptionalBallot(in.lost_through(), "heartbeat_reply.lost_through"),
-          in.holds_commands()};
+          in.forwarding_paused()};
 }
 
 paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
@@ -167,9 +168,10 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
           DecodeOptionalSlot(in.prepare().chosen_through(), "prepare.chosen_through")};
     case wire::Message::kPromise:
       return DecodePromise(*in.mutable_promise());
-    case wire::Message::kReject:
-      return paxos::Reject{DecodeRequiredBallot(in.reject().ballot(), "reject.ballot"),
-                           DecodeRequiredBallot(in.reject().promised(), "reject.promised")};
+    case wire::Message::kBallotRejected:
+      return paxos::BallotRejected{
+          DecodeRequiredBallot(in.ballot_rejected().ballot(), "ballot_rejected.ballot"),
+          DecodeRequiredBallot(in.ballot_rejected().promised(), "ballot_rejected.promised")};
     case wire::Message::kAccept: {
       auto& body = *in.mutable_accept();
       return paxos::Accept{DecodeRequiredBallot(body.ballot(), "accept.ballot"),
@@ -193,9 +195,9 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
                               DecodeOptionalSlot(in.read_reply().slot(), "read_reply.slot")};
     case wire::Message::kForward:
       return DecodeForward(*in.mutable_forward());
-    case wire::Message::kRejection:
-      return paxos::Rejection{
-          {in.rejection().sequences().begin(), in.rejection().sequences().end()}};
+    case wire::Message::kCommandsRejected:
+      return paxos::CommandsRejected{
+          {in.commands_rejected().sequences().begin(), in.commands_rejected().sequences().end()}};
     case wire::Message::kLearnRequest:
       return paxos::LearnRequest{
           DecodeOptionalSlot(in.learn_request().first_slot(), "learn_request.first_slot")};
@@ -209,7 +211,7 @@ paxos::MessageBody Decoder::DecodeBody(wire::Message& in) {
     case wire::Message::kGreeting: {
       const auto& body = in.greeting();
       Require(body.incarnation() != 0, "greeting.incarnation", "is zero");
-      return paxos::Greeting{body.incarnation(), body.may_vote(), body.your_incarnation(),
+      return paxos::Greeting{body.incarnation(), body.may_vote(), body.receiver_incarnation(),
                              body.response_wanted()};
     }
     case wire::Message::BODY_NOT_SET:

@@ -59,8 +59,8 @@ class Encoder {
     }
     if (body.lost_through) EncodeField(body.lost_through, out->mutable_lost_through());
   }
-  void operator()(const paxos::Reject& body) {
-    auto* out = out_.mutable_reject();
+  void operator()(const paxos::BallotRejected& body) {
+    auto* out = out_.mutable_ballot_rejected();
     EncodeField(body.ballot, out->mutable_ballot());
     EncodeField(body.promised, out->mutable_promised());
   }
@@ -82,8 +82,8 @@ class Encoder {
     out->set_chosen_through(body.chosen_through.value());
     out->set_read_round(body.read_round);
     out->set_truncated_through(body.truncated_through.value());
-    out->set_serves(body.recovery_complete);
-    out->set_sealed(body.sealed.value());
+    out->set_recovery_complete(body.recovery_complete);
+    out->set_sealed_slot(body.sealed_slot.value());
     out->set_transferring(body.transferring);
   }
   void operator()(const paxos::HeartbeatReply& body) {
@@ -95,7 +95,7 @@ class Encoder {
     out->set_incarnation(body.incarnation);
     out->set_durable_chosen(body.durable_chosen.value());
     if (body.lost_through) EncodeField(body.lost_through, out->mutable_lost_through());
-    out->set_holds_commands(body.holds_commands);
+    out->set_forwarding_paused(body.forwarding_paused);
   }
   void operator()(const paxos::ReadRequest& body) {
     auto* out = out_.mutable_read_request();
@@ -118,12 +118,12 @@ class Encoder {
       element->set_origin(command.id.origin.value());
       element->set_sequence(command.id.sequence);
       element->set_payload(command.payload);
-      element->set_configuration(command.kind == paxos::CommandKind::kConfiguration);
+      element->set_is_configuration(command.kind == paxos::CommandKind::kConfiguration);
     }
   }
-  void operator()(const paxos::Rejection& body) {
-    out_.mutable_rejection()->mutable_sequences()->Add(body.sequences.begin(),
-                                                       body.sequences.end());
+  void operator()(const paxos::CommandsRejected& body) {
+    out_.mutable_commands_rejected()->mutable_sequences()->Add(body.sequences.begin(),
+                                                               body.sequences.end());
   }
   void operator()(const paxos::LearnRequest& body) {
     out_.mutable_learn_request()->set_first_slot(body.first_slot.value());
@@ -147,7 +147,7 @@ class Encoder {
     auto* out = out_.mutable_greeting();
     out->set_incarnation(body.incarnation);
     out->set_may_vote(body.may_vote);
-    out->set_your_incarnation(body.your_incarnation);
+    out->set_receiver_incarnation(body.receiver_incarnation);
     out->set_response_wanted(body.response_wanted);
   }
 

@@ -2,8 +2,8 @@
 // an in-memory map in the simulator.
 //
 // Each batch is written atomically and is not durable until a flush. The engine has no write-ahead
-// log because lost batches can be replayed from the Paxos log. A crash preserves a prefix of the
-// batches and never a partial batch.
+// log because lost batches can be replayed from the Paxos log. A crash can lose only the most
+// recent batches, and never leaves a batch partially applied.
 //
 // Thread safety: there must be a single writer. Get(), snapshots and iterators may be used from any
 // thread.
@@ -60,8 +60,8 @@ class Engine : public EngineReader {
  public:
   virtual std::unique_ptr<EngineBatch> NewBatch() = 0;
 
-  // Applies the batch atomically across all columns. The changes are visible to reads once this
-  // call returns.
+  // Applies the batch atomically across all columns. Once this method returns, readers can see the
+  // changes.
   virtual absl::Status Write(EngineBatch& batch) = 0;
 
   // Returns a point-in-time view of all columns. The view must not outlive the engine.
@@ -72,19 +72,20 @@ class Engine : public EngineReader {
   virtual absl::Status Flush() = 0;
 
   // Reads `key` from the flushed contents of the kMeta column. Returns false if the key does not
-  // exist there. The state machine uses this to determine which applied slot would survive a crash.
+  // exist there. The state machine uses this to find the highest applied slot that would survive a
+  // crash.
   virtual absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) = 0;
 
   // Immediately and permanently deletes the files that contain only keys in [lower, upper). No
   // files are rewritten. The caller must never read these keys again, including through an older
-  // snapshot or after a crash. Keys that are not yet flushed or that share a file with other keys
-  // may remain visible until a later call removes them.
+  // snapshot or after a crash. A key may remain visible until a later DropRange() if it is not yet
+  // flushed or if its file also has keys outside the range.
   virtual absl::Status DropRange(Column column, absl::string_view lower,
                                  absl::string_view upper) = 0;
 
-  // Rewrites files to reclaim the space of deleted and overwritten entries that no snapshot
-  // references. This is slow and needs temporary disk space, but does not block reads or writes.
-  // Returns a Cancelled error soon after `*cancel` becomes true. Thread-safe.
+  // Rewrites files to reclaim the space used by deleted and overwritten entries, unless a snapshot
+  // still needs them. This is slow and needs temporary disk space, but does not block reads or
+  // writes. Returns a Cancelled error soon after `*cancel` becomes true. Thread-safe.
   virtual absl::Status Defragment(std::atomic<bool>* cancel) = 0;
 
   // Creates a consistent copy in `dir`, which must not exist. The copy shares files with this

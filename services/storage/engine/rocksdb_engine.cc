@@ -175,7 +175,7 @@ class RocksdbEngine final : public Engine {
     return FromRocksdb(db_->Flush(rocksdb::FlushOptions(), columns), "flush");
   }
 
-  // With the write-ahead log disabled, reads from the persisted tier skip the memtables.
+  // Because the write-ahead log is disabled, kPersistedTier makes the read skip the memtables.
   absl::StatusOr<bool> GetDurableMeta(absl::string_view key, std::string* value) override {
     rocksdb::ReadOptions options;
     options.read_tier = rocksdb::kPersistedTier;
@@ -244,8 +244,8 @@ class RocksdbEngine final : public Engine {
 
 absl::Status OpenError(const rocksdb::Status& status, const std::string& dir) {
   const std::string text = status.ToString();
-  // Detect that the directory is locked. The first message comes from the OS when another process
-  // holds the lock. The second comes from RocksDB when this process holds it.
+  // Check whether the directory is locked. The first message below comes from the OS when another
+  // process holds the lock. The second comes from RocksDB when this process holds it.
   if (status.IsIOError() && (absl::StrContains(text, "Resource temporarily unavailable") ||
                              absl::StrContains(text, "lock hold by current process"))) {
     return absl::FailedPreconditionError(absl::StrCat(

@@ -33,8 +33,8 @@ struct RocksdbEngineOptions {
   std::function<bool()> is_cancelled = [] { return false; };
 };
 
-// Opens the engine. Returns FailedPrecondition if another process has the directory open or if a
-// newer release wrote it. Returns DataLoss if its contents are corrupt.
+// Opens the engine. Returns FailedPrecondition if the directory is in use by another process or was
+// written by a newer release. Returns DataLoss if the stored data is corrupt.
 absl::StatusOr<std::unique_ptr<Engine>> OpenRocksdbEngine(const RocksdbEngineOptions& options);
 
 }  // namespace synod::storage

@@ -24,7 +24,8 @@ constexpr uint64_t kSegmentAlignmentBytes = 4096;
 
 using Segments = std::deque<std::shared_ptr<Segment>>;
 
-// Converts a record to its segment representation. Returns nullopt if it carries no value.
+// Converts a record to the form in which it is stored in a segment. Returns nullopt if the record
+// carries no value.
 std::optional<LogRecord> ToLogRecord(const paxos::Record& record) {
   if (const auto* accepted = std::get_if<paxos::AcceptedRecord>(&record)) {
     const RecordKey key{RecordKind::kAccepted, accepted->slot, accepted->ballot};
@@ -131,17 +132,17 @@ class SegmentedLog final : public AcceptorLog {
   bool awaiting_space_ = false;
   SegmentPool pool_;
 
-  // Only the log writer thread modifies these fields, and it holds the mutex while doing so. That
-  // thread may therefore read them without locking.
+  // Only the log writer thread modifies these fields. It holds the mutex to modify them, but may
+  // read them without locking.
   mutable absl::Mutex mutex_;
   Segments segments_;  // Oldest first. Batches are appended to the last segment.
   SlotIndex index_ ABSL_GUARDED_BY(mutex_);
   absl::Status failure_ ABSL_GUARDED_BY(mutex_);
 };
 
-// If the last segment is corrupt, starts a new segment before the log is used. The manifest then
-// permanently records how many batches the corrupt segment had, so any later loss of a batch is
-// detected.
+// If the last segment is corrupt, starts a new segment before the log is used. As a result, the
+// manifest permanently stores the number of batches in the corrupt segment, so any later loss of a
+// batch is detected.
 absl::Status SegmentedLog::Start() {
   if (segments_.empty() || segments_.back()->damaged()) return Rotate();
   pool_.Reserve();
@@ -210,14 +211,14 @@ absl::Status SegmentedLog::SyncPending() {
   return StoreAcceptorState();
 }
 
-// Writes `acceptor_` to the manifest if it has changed. Changes, such as a promise of a higher
-// ballot, are rare.
+// If `acceptor_` has changed, writes it to the manifest. It changes rarely, for example when a
+// higher ballot is promised.
 absl::Status SegmentedLog::StoreAcceptorState() {
   if (acceptor_ == manifest_->state().acceptor) return absl::OkStatus();
   return manifest_->Store(NextManifest());
 }
 
-// Returns a copy of the current manifest that includes any unsaved changes in `acceptor_`.
+// Returns a copy of the current manifest, updated with any unsaved changes in `acceptor_`.
 ManifestState SegmentedLog::NextManifest() const {
   ManifestState next_manifest = manifest_->state();
   next_manifest.acceptor = acceptor_;

@@ -2,21 +2,20 @@
 // zero-filled segment files that are recycled after truncation. See docs/storage.md for the format.
 //
 // Unlike a Raft log, it is not a single sequence of commands. It tracks promises, accepted and
-// learned values, and the truncation point. Each record also stores a "chosen hint", the highest
-// slot through which all slots were known to be chosen when the record was written. The log has no
-// other knowledge of which slots are chosen.
+// learned values, and the truncation point. Each record also stores a slot number called the
+// "chosen hint". When the record was written, all slots up to the hint were known to be chosen. The
+// log has no other information about which slots are chosen.
 //
 // Invariants:
-//   1. Once Sync() returns OK, every later Open() either reads back each previously appended record
-//      or reports it as lost. The report gives the record's slot and ballot
-//      (LogState::unknown_votes) or, if those are lost too, the highest ballot of any missing
-//      vote (LogState::lost_through).
-//   2. Records are never modified in place. Within a slot, a learned value takes precedence.
-//      Otherwise the newest record with the highest ballot wins.
-//   3. No slot above the one passed to TruncateThrough() is ever dropped.
+//   1. A synced record never disappears silently: Open() either reads it back or reports it as
+//      lost. LogState::unknown_votes gives the slot and ballot of a lost record. If those are
+//      unreadable too, LogState::lost_through gives an upper bound on the ballot.
+//   2. Records are never modified in place. If a slot has several records, a learned value takes
+//      precedence. Otherwise the highest ballot wins, and ties go to the newest record.
+//   3. TruncateThrough(N) never drops a slot above N.
 //
 // Errors: the first write or sync failure is remembered and returned by all later calls. The
-// on-disk state is then unknown, and the process must stop. A full disk is recoverable, however.
+// on-disk state is then unknown, and the process must stop. A full disk is not fatal, however.
 // Space is allocated in advance, so Sync() detects a full disk before it starts writing a batch.
 //
 // Thread safety: State(), Append(), Sync() and TruncateThrough() must be called from a single
@@ -56,12 +55,13 @@ struct AcceptorLogOptions {
   uint64_t new_incarnation = 0;
 };
 
-// The state reconstructed from the log's records. The node combines it with the engine's applied
-// slot to build a paxos::RecoveredState.
+// The state reconstructed from the log's records. The node combines it with the storage engine's
+// last applied slot to build a paxos::RecoveredState.
 struct LogState {
   paxos::Ballot promised;
-  // The highest chosen_through or learned slot in any record. The log's values up to and including
-  // this slot are chosen (see paxos/record.h).
+  // The highest slot that any record marks as chosen, either in its chosen_through field or by
+  // holding a learned value. The log's values up to and including this slot are chosen (see
+  // paxos/record.h).
   Slot chosen_hint;
   Slot truncated_through;
 
@@ -71,16 +71,16 @@ struct LogState {
 
   // Slots above truncated_through whose newest record is lost, in ascending order. Each entry has
   // the highest ballot at which a vote may be missing, or Ballot() if only a learned value was
-  // lost. If an older record survives for such a slot, its value must not be treated as chosen,
-  // regardless of chosen_hint. The log holds the chosen value of every slot in (truncated_through,
-  // chosen_hint] that is listed neither here nor in `reopened_slots`.
+  // lost. An older record may survive for such a slot. That record's value must not be treated as
+  // chosen, regardless of chosen_hint. The log holds the chosen value of every slot in
+  // (truncated_through, chosen_hint] that is listed neither here nor in `reopened_slots`.
   std::vector<paxos::UnknownVote> unknown_votes;
   // Slots at or below chosen_hint whose logged value is not known to be chosen, in ascending order.
   // The chosen value of such a slot was lost to corruption, and this node voted in the slot again
   // before relearning the value.
   std::vector<Slot> reopened_slots;
-  // Set if corruption destroyed records that cannot be identified. Votes up to this ballot may then
-  // be missing in any slot above truncated_through. A RepairedRecord clears this field.
+  // Set if corruption destroyed records that cannot be identified. Any slot above truncated_through
+  // may then have lost a vote with this ballot or a lower one. A RepairedRecord clears this field.
   paxos::Ballot lost_through;
 };
 
@@ -91,16 +91,16 @@ enum class TruncationKind {
 
 class AcceptorLog {
  public:
-  // Opens or creates the log in options.dir. Corrupt, truncated or missing segments do not cause a
-  // failure. State() and damage() report what was lost in them. An incomplete write at the end of
-  // the log was never acknowledged and is dropped. The caller must hold the directory lock
+  // Opens or creates the log in options.dir. Succeeds even if segments are corrupt, truncated or
+  // missing. State() and damage() report what was lost. An incomplete write at the end of the log
+  // was never acknowledged and is dropped. The caller must hold the directory lock
   // (node/disk/data_dir.h).
   //
   // Returns FailedPrecondition if the directory belongs to another cluster or node or has an
   // unsupported format. Returns DataLoss if the identity file is lost, if both copies of the
-  // manifest are lost, or if the manifest is older than the segments. The node must then never vote
-  // again. Returns ResourceExhausted if the disk is full and a new segment is required before the
-  // log is safe to use.
+  // manifest are lost, or if the manifest is older than the segments. After DataLoss, the node must
+  // never vote again. Returns ResourceExhausted if the log needs a new segment before it can be
+  // used safely, but the disk is full.
   static absl::StatusOr<std::unique_ptr<AcceptorLog>> Open(Env* env, AcceptorLogOptions options);
 
   virtual ~AcceptorLog() = default;
@@ -113,7 +113,7 @@ class AcceptorLog {
   // Returns a human-readable description of each corrupt region that Open() found.
   virtual std::vector<std::string> damage() const = 0;
 
-  // Returns the current state. Records that have not been synced yet are not reflected in it.
+  // Returns the current state. It reflects only the records that have been synced.
   virtual LogState State() const = 0;
 
   // Appends the records to an in-memory buffer. They become durable with the next Sync(). If the
@@ -122,8 +122,8 @@ class AcceptorLog {
 
   // Writes and syncs all appended records.
   //
-  // Returns ResourceExhausted if the disk is full. The records that did not fit stay buffered and
-  // the log remains consistent. The caller must not acknowledge the records and should retry when
+  // Returns ResourceExhausted if the disk is full. The log remains consistent, and the unwritten
+  // records stay in the buffer. The caller must not acknowledge the records and should retry when
   // space may be available. After any other error, all calls fail and the process must stop.
   virtual absl::Status Sync() = 0;
 
@@ -133,10 +133,11 @@ class AcceptorLog {
 
   // Returns the values of consecutive slots starting at `first`, each with its ballot (Ballot() for
   // learned values). Stops after slot `last` or after about `max_bytes`, but returns at least one
-  // value. Also stops before the first slot that has no record or whose newest record is lost or
-  // unreadable. Returns OutOfRange if `first` is such a slot or has been truncated. A member that
-  // needs that slot must fetch a snapshot. (A chosen slot has no record only if corruption
-  // destroyed every trace of it. The state machine may have applied that slot before it was lost.)
+  // value. Also stops before the first unavailable slot. A slot is unavailable if it has been
+  // truncated, if it has no record, or if its newest record is lost or unreadable. Returns
+  // OutOfRange if `first` is unavailable. A member that needs that slot must then fetch a snapshot.
+  // Corruption can leave a chosen slot without any record, even if the state machine has already
+  // applied the slot.
   virtual absl::StatusOr<std::vector<paxos::AcceptedValue>> ReadValues(Slot first, Slot last,
                                                                        size_t max_bytes) const = 0;
 

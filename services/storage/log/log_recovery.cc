@@ -14,8 +14,8 @@ namespace {
 
 constexpr size_t kMaxDamageLines = 100;
 
-// Creates a log in a directory that has no identity file. The identity file is written before the
-// first segment, so if the directory contains segments, the identity file has been lost.
+// Creates a log in a directory that has no identity file. Fails if the directory contains segments.
+// The identity file is written before the first segment, so in that case it must have been lost.
 absl::Status CreateLog(Env* env, const std::string& dir, const LogIdentity& identity,
                        uint64_t new_incarnation) {
   if (absl::Status status = env->CreateDirs(dir); !status.ok()) return status;
@@ -53,10 +53,10 @@ absl::Status RemoveOrphanFiles(Env* env, const std::string& dir, const ManifestS
   return absl::OkStatus();
 }
 
-// Reads the segments listed in `log.manifest` and fills in the rest of `log`. It builds the index
-// of readable records, identifies lost votes, and detects lost batches whose contents are unknown.
-// When it first detects such a batch, it records the batch in the manifest and raises lost_through
-// to the promised ballot, because the batch may have held a vote at any ballot up to the promise.
+// Reads the segments listed in `log.manifest` and fills in the rest of `log`. The replayer indexes
+// the readable records, identifies lost votes, and detects lost batches whose contents are unknown.
+// A newly detected lost batch is recorded in the manifest. It may have held a vote at any ballot up
+// to the promised ballot, so `lost_through` is raised to that ballot.
 //
 // Fails with DataLoss if a record's ballot exceeds the promised ballot, which means that the
 // manifest is older than the segments.
@@ -69,7 +69,7 @@ class LogReplayer {
     log_.index.TruncateThrough(manifest_.acceptor.truncated_through);
     // Account for the losses that earlier recoveries found. The scan may not find them again,
     // because the segments that contained the lost batches may have been freed.
-    log_.index.MarkSuspect(manifest_.acceptor.lost_through);
+    log_.index.MarkSuspectVotesLost(manifest_.acceptor.lost_through);
     for (size_t i = 0; i < manifest_.segments.size(); ++i) {
       if (absl::Status status = ReplaySegment(i); !status.ok()) return status;
     }
@@ -122,10 +122,10 @@ class LogReplayer {
     const bool already_recorded = manifest_.lost_batches.Contains(range);
     if (!already_recorded) new_losses_.push_back(range);
     const AcceptorManifest& acceptor = manifest_.acceptor;
-    log_.index.MarkSuspect(already_recorded ? acceptor.lost_through : acceptor.promised);
+    log_.index.MarkSuspectVotesLost(already_recorded ? acceptor.lost_through : acceptor.promised);
   }
 
-  // A promise is always made durable before any record with its ballot.
+  // A record is written only after a promise for its ballot is durable.
   absl::Status CheckPromise(const RecordKey& key) const {
     if (key.ballot <= manifest_.acceptor.promised) return absl::OkStatus();
     return absl::DataLossError(absl::StrCat(
@@ -146,7 +146,8 @@ class LogReplayer {
       if (!status.ok()) return status;
     }
     // Treat slots that have no record as lost. Do so even if the segment with the lost batches has
-    // been freed, because those batches may have held slots above the truncation point.
+    // been freed, because those batches may have held records for slots that have not been
+    // truncated.
     if (manifest_.acceptor.lost_through || !manifest_.lost_batches.ranges().empty()) {
       log_.index.MarkGapsLost(manifest_.acceptor.lost_through);
     }

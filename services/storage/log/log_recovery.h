@@ -1,5 +1,5 @@
-// Recovery of an acceptor log directory. Checks the identity, loads the manifest and verifies every
-// record of every segment.
+// Recovery of an acceptor log directory. Checks that the log belongs to this node, loads the
+// manifest and verifies every record of every segment.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_LOG_RECOVERY_H_
 #define SYNOD_SERVICES_STORAGE_LOG_LOG_RECOVERY_H_
 

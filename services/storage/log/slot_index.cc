@@ -29,8 +29,8 @@ void SlotIndex::MarkLost(const RecordDescriptor& record) {
   const auto existing = slots_.find(record.key.slot);
   if (existing != slots_.end() && existing->second.kind == RecordKind::kLearned) return;
   if (record.key.kind == RecordKind::kLearned) {
-    // A learned record is not a vote, so losing it loses no vote. Any vote in this slot has its own
-    // record, and can be missing only if that record was lost without a trace.
+    // A learned record is not a vote. A vote in this slot has its own record, so the vote can be
+    // missing only if that record was lost without a trace.
     paxos::Ballot& bound = lost_slots_[record.key.slot];
     bound = std::max(bound, max_unidentified_lost_ballot_);
   } else if (existing == slots_.end() || existing->second.ballot < record.key.ballot) {
@@ -38,11 +38,11 @@ void SlotIndex::MarkLost(const RecordDescriptor& record) {
   }
 }
 
-void SlotIndex::MarkSuspect(paxos::Ballot bound) {
+void SlotIndex::MarkSuspectVotesLost(paxos::Ballot bound) {
   max_unidentified_lost_ballot_ = std::max(max_unidentified_lost_ballot_, bound);
   for (auto it = slots_.upper_bound(chosen_hint_); it != slots_.end(); ++it) {
-    // If the slot is already marked as lost, keep its existing ballot. That is safe because
-    // LogState::lost_through applies to every slot until the log has been repaired.
+    // If the slot is already marked as lost, keep its existing ballot. That is safe because the
+    // bound in LogState::lost_through also covers every slot until the log has been repaired.
     if (it->second.kind == RecordKind::kAccepted) lost_slots_.try_emplace(it->first, bound);
   }
   for (const Slot slot : reopened_slots_) lost_slots_.try_emplace(slot, bound);
@@ -60,8 +60,8 @@ void SlotIndex::MarkGapsLost(paxos::Ballot bound) {
 }
 
 // When the node wrote `record`, it knew the chosen values of all slots up to record.chosen_through.
-// For each of those slots, its log held either the chosen value or no value, so the slots no longer
-// count as reopened (see reopened_slots()).
+// For each of those slots, the log held either the chosen value or no value. The slots therefore no
+// longer count as reopened (see reopened_slots()).
 void SlotIndex::ClearReopenedSlots(const RecordDescriptor& record) {
   reopened_slots_.erase(reopened_slots_.begin(),
                         reopened_slots_.upper_bound(record.chosen_through));

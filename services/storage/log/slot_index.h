@@ -1,6 +1,6 @@
-// An in-memory index from slots to the locations of their current records. It also tracks the slots
-// whose newest record is lost. Its size is bounded by the size of the log. See acceptor_log.h for
-// the definition of the chosen hint.
+// An in-memory index from slots to the locations of their current records. The index also tracks
+// the slots whose newest record is lost. Its size is bounded by the size of the log. See
+// acceptor_log.h for the definition of the chosen hint.
 //
 // If a slot has several records, a learned record takes precedence. Otherwise the newest record
 // with the highest ballot wins.
@@ -38,13 +38,14 @@ class SlotIndex {
   // Notes that `record` was acknowledged but its value is unreadable.
   void MarkLost(const RecordDescriptor& record);
 
-  // Called when records were lost without a trace, either at this point in the log or in freed
-  // segments. Their ballots were at most `bound`. A lost record may have superseded any vote that
-  // is not known to be chosen, so this marks the slots of all such votes as lost.
-  void MarkSuspect(paxos::Ballot bound);
+  // Called when records were lost without a trace, so that even their slots are unknown. The
+  // records were either at this point in the log or in freed segments, and their ballots were at
+  // most `bound`. They may have superseded any vote that is not known to be chosen, so this method
+  // marks the slots of all such votes as lost.
+  void MarkSuspectVotesLost(paxos::Ballot bound);
 
-  // Marks a slot as lost if it is at or below chosen_hint() but has no record. Its record must have
-  // been lost without a trace. Must be called after the last record has been added.
+  // Marks a slot as lost if it is at or below chosen_hint() but has no record. Such a gap means
+  // that a record was lost without a trace. Must be called after the last record has been added.
   void MarkGapsLost(paxos::Ballot bound);
 
   // Removes the slots at or below `slot`. Does nothing if they are already truncated.
@@ -55,10 +56,10 @@ class SlotIndex {
 
   bool IsLost(Slot slot) const { return lost_slots_.contains(slot); }
 
-  // Returns the reopened slots in ascending order. A slot is reopened if this node voted in it when
-  // it was already at or below the chosen hint. This happens only if the chosen value was lost to
-  // corruption. Such a vote must not be treated as chosen until a later record's chosen_through
-  // reaches the slot or the slot's value is learned.
+  // Returns the reopened slots in ascending order. A slot becomes reopened when this node votes in
+  // it although the chosen hint already covers it. This happens only if the chosen value was lost
+  // to corruption. Such a vote must not be treated as chosen until the slot's value is learned or a
+  // later record has chosen_through >= slot.
   std::vector<Slot> reopened_slots() const;
 
   // See LogState::unknown_votes.
@@ -72,8 +73,8 @@ class SlotIndex {
   std::vector<RecordLocation> FindAfterSlot(Slot slot) const;
 
  private:
-  // A compact form of RecordLocation. It omits the slot, which is the map key, and chosen_through,
-  // because only the maximum (chosen_hint_) is needed.
+  // A compact form of RecordLocation. It omits the slot, which is the map key. It also omits
+  // chosen_through, because only the maximum (chosen_hint_) is needed.
   struct Entry {
     uint64_t segment;
     uint64_t checksum;
@@ -88,10 +89,10 @@ class SlotIndex {
   static RecordLocation MakeLocation(Slot slot, const Entry& entry);
 
   absl::btree_map<Slot, Entry> slots_;
-  // Slots whose newest record is lost, each with the ballot up to which votes may be missing.
+  // Maps each slot whose newest record is lost to the highest ballot that a lost vote may have.
   absl::btree_map<Slot, paxos::Ballot> lost_slots_;
   absl::btree_set<Slot> reopened_slots_;
-  paxos::Ballot max_unidentified_lost_ballot_;  // Any slot may lack votes up to this ballot.
+  paxos::Ballot max_unidentified_lost_ballot_;  // Bound for lost votes whose slots are unknown.
   Slot truncated_through_;
   Slot chosen_hint_;
 };

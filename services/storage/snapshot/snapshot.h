@@ -1,7 +1,7 @@
-// A snapshot consists of the engine's files as of some slot, plus a descriptor. Another node uses
-// the descriptor to fetch and verify the files. This file implements the sending side.
-// snapshot_download.h implements the receiving side, and state_directories.h installs a downloaded
-// snapshot.
+// A snapshot consists of the storage engine's files as of a given slot, plus a descriptor. Another
+// node uses the descriptor to fetch and verify the files. This header covers the sending side. See
+// snapshot_download.h for the receiving side, and state_directories.h for how a downloaded snapshot
+// is installed.
 //
 // To create a snapshot, call Engine::Checkpoint() with a new directory. Do this between two Apply()
 // calls, so that you know which slot the checkpoint reflects. Then call DescribeSnapshot(), which
@@ -40,20 +40,21 @@ struct SnapshotDescriptor {
   Slot slot;  // The state reflects exactly the slots up to and including this one.
   std::vector<SnapshotFile> files;  // Sorted by name.
 
-  // Returns a nonzero ID that distinguishes this snapshot from all others, even at the same slot.
+  // Returns a nonzero ID that distinguishes this snapshot from all others, including other
+  // snapshots of the same slot.
   uint64_t id() const;
   uint64_t TotalBytes() const;
 
   std::string Encode() const;
-  // Parses the output of Encode(). Returns InvalidArgument if the file list is invalid, and
-  // otherwise fails in the same way as Unseal() in sealed.h.
+  // Parses the output of Encode(). Returns InvalidArgument if the file list is invalid. For the
+  // other errors, see Unseal() in sealed.h.
   static absl::StatusOr<SnapshotDescriptor> Parse(absl::string_view bytes);
 
   friend bool operator==(const SnapshotDescriptor&, const SnapshotDescriptor&) = default;
 };
 
-// Builds the descriptor of the checkpoint in `dir`. Checks `*cancel` between files and returns
-// Cancelled if it is true.
+// Builds the descriptor of the checkpoint in `dir`. Checks `*cancel` between files, and returns
+// Cancelled if that flag is set.
 absl::StatusOr<SnapshotDescriptor> DescribeSnapshot(Env* env, const std::string& dir,
                                                     ClusterId cluster, Slot slot,
                                                     const std::atomic<bool>* cancel = nullptr);

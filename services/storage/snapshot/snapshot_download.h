@@ -1,8 +1,8 @@
 // Receives a snapshot in chunks from any peer. After a lost connection, a download resumes at the
 // byte where it stopped. After a restart, it resumes at the beginning of the first incomplete file.
 //
-// All data is verified against the checksums in the descriptor. The descriptor itself is trusted,
-// just as a node trusts the chosen log entries that it receives from a peer.
+// All data is verified against the checksums in the SnapshotDescriptor. The descriptor itself is
+// trusted, just as a node trusts the chosen log entries that it receives from a peer.
 //
 // Thread safety: not thread-safe.
 #ifndef SYNOD_SERVICES_STORAGE_SNAPSHOT_SNAPSHOT_DOWNLOAD_H_
@@ -45,10 +45,11 @@ class SnapshotDownload {
   // Returns the next position to fetch, or nullopt if all files are complete.
   std::optional<SnapshotPosition> next() const;
 
-  // Writes `bytes` at next(). Returns InvalidArgument and has no effect if the chunk is empty, is
-  // too long, or has the wrong snapshot ID or position. If the chunk completes a file whose
-  // checksum does not match, resets next() to the start of that file and returns DataLoss. If the
-  // disk is full, keeps the data received so far and returns ResourceExhausted.
+  // Writes the chunk `bytes` at the position returned by next(). Returns InvalidArgument and has no
+  // effect if the chunk is empty, is too long, or has the wrong snapshot ID or position. If the
+  // chunk completes a file whose checksum does not match, resets next() to the start of that file
+  // and returns DataLoss. If the disk is full, keeps the data received so far and returns
+  // ResourceExhausted.
   absl::Status Write(uint64_t snapshot_id, const SnapshotPosition& position,
                      absl::string_view bytes);
 

@@ -17,7 +17,7 @@ constexpr absl::string_view kControlFileName = "state-control";
 constexpr absl::string_view kControlFileMagic = "SYNDTAT2";
 
 // Encodes the control file. It contains the index of the active directory (u8) and whether there is
-// an incoming snapshot (u8). An incoming snapshot adds its `complete` flag (u8) and its descriptor.
+// an incoming snapshot (u8). If there is one, its `complete` flag (u8) and its descriptor follow.
 std::string Encode(size_t active_index, const std::optional<IncomingSnapshot>& incoming) {
   std::string body;
   AppendFixed(body, static_cast<uint8_t>(active_index));
@@ -69,8 +69,8 @@ absl::Status StateDirectories::LoadControlFile() {
     if (absl::IsFailedPrecondition(body.status())) return body.status();
     if (!body.ok() || !Decode(*body, active_index_, incoming_)) return ControlFileError("damaged");
   }
-  // Clean up after an interrupted installation. If the removal fails, it only wastes disk space
-  // until BeginDownload() tries again.
+  // Clean up after an interrupted installation. A failure here is harmless: the leftover files only
+  // waste disk space until BeginDownload() tries again.
   if (!incoming_) RemoveDirectory(env_, incoming_dir()).IgnoreError();
   return absl::OkStatus();
 }

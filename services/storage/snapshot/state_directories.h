@@ -2,7 +2,7 @@
 // is installed. The data directory contains:
 //
 //   state, state-2   The active one holds the engine's files, and the other receives snapshots.
-//   state-control    The control file. Records the active directory and the incoming snapshot.
+//   state-control    The control file, which names the active directory and incoming snapshot.
 //
 // The control file is replaced atomically by a rename. Switching to a new state therefore takes a
 // single rename, no matter how many files the engine has, and exactly one directory is active at

@@ -1,6 +1,6 @@
-// A log-linear latency histogram with 128 buckets per power of two. It covers 1 ns to one hour in
-// 40 KiB, and percentiles are accurate to within 0.8%. The layout follows HdrHistogram. That
-// library is not used because Debian has no C++ package for it.
+// A log-linear latency histogram with 128 buckets per power of two. It takes 40 KiB and covers
+// latencies from 1 ns to one hour. Percentiles are accurate to within 0.8%. The layout is borrowed
+// from HdrHistogram, which has no C++ package in Debian.
 //
 // Not thread-safe. Use one histogram per thread and merge them at the end.
 #ifndef SYNOD_TESTS_BENCH_LOAD_HISTOGRAM_H_

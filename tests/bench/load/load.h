@@ -22,7 +22,7 @@ struct LoadOptions {
   std::string trusted_ca_file;         // Path of the CA file. Empty disables TLS.
   std::vector<WeightedOperation> mix = {{Operation::kPut, 1}};
   Dataset dataset;
-  bool preload_keys = true;  // Write all keys first. Read workloads need the keys to exist.
+  bool preload_keys = true;  // Write all keys first, so that reads find them.
   int connections = 8;       // Total across all threads.
   int in_flight_per_connection = 32;
   int threads = 1;  // Must not exceed `connections`.
@@ -32,7 +32,7 @@ struct LoadOptions {
   absl::Duration warmup = absl::Seconds(2);
   absl::Duration duration = absl::Seconds(10);
   absl::Duration call_timeout = absl::Seconds(10);
-  std::vector<int> pids;  // PIDs whose CPU time is measured.
+  std::vector<int> pids;  // Processes whose CPU time is measured.
   uint64_t seed = 1;
 };
 
@@ -46,10 +46,10 @@ struct LoadResult {
   absl::Duration measured_duration;
   Histogram latency;  // Successful calls only.
   std::array<Histogram, kOperationCount> latency_by_operation;
-  std::map<std::string, uint64_t> failures;  // Counts by error text.
+  std::map<std::string, uint64_t> failures;  // Number of failures per error message.
   uint64_t skipped_calls = 0;  // Scheduled calls that never started because of the in-flight limit.
-  // Mean CPU time per call, keyed by PID. Includes this process. It is derived from each process's
-  // total CPU time, which has a resolution of 10 ms.
+  // Mean CPU time per call, keyed by PID. Includes this process. The mean is derived from the
+  // process's total CPU time, which has a resolution of 10 ms.
   std::map<int, absl::Duration> cpu_time_per_call;
 
   double CallsPerSecond() const {

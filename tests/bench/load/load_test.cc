@@ -132,7 +132,7 @@ class LoadTest : public ::testing::Test {
     return result.ok() ? *std::move(result) : LoadResult();
   }
 
-  // Runs `call_count` gets on one connection, with no limit on the total duration.
+  // Sends `call_count` reads over one connection, with no limit on the total duration.
   std::unique_ptr<Worker> RunGets(int call_count) {
     WorkerOptions options{
         .connections = {{"test", Resolve(options_.endpoints[0], /*numeric_only=*/true)->front()}},
@@ -205,7 +205,7 @@ TEST_F(LoadTest, ReconnectsAfterConnectionLoss) {
   EXPECT_GE(CountSuccesses(*worker), 90u);
 }
 
-TEST_F(LoadTest, LosesNoCallsOnGoaway) {
+TEST_F(LoadTest, DoesNotLoseCallsOnGoaway) {
   behavior_.send_goaway_on_read = 20;
   const auto worker = RunGets(100);
   EXPECT_EQ(CountSuccesses(*worker), 100u);

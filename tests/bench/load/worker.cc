@@ -12,8 +12,8 @@
 
 namespace synod::bench {
 
-// Starts open-loop calls on time. Uses a timerfd because the event loop's timers have only
-// millisecond resolution.
+// Starts each call of an open-loop run when it is due. Uses a timerfd because the event loop's
+// timers have only millisecond resolution.
 class Worker::DueTimer final : public EventLoop::Handler {
  public:
   explicit DueTimer(Worker* worker)
@@ -62,7 +62,7 @@ class Worker::CallSlot final : public UnaryCall {
   }
 
   DueCall call;
-  absl::Duration start_time;  // Later than `call.due_time` if no slot was free.
+  absl::Duration start_time;  // Later than `call.due_time` if the call waited for a slot.
   bool is_active = false;
 
  private:
@@ -195,8 +195,8 @@ void Worker::CheckTimeouts() {
                              connections_[0]->last_error())];
     return loop_.Stop();
   }
-  // The server was sent the same timeout. Wait one extra second before canceling, so that the
-  // server can return a more specific error.
+  // Each request tells the server its timeout. Cancel one second after that timeout, so that the
+  // server has time to return a more specific error.
   for (const auto& slot : slots_) {
     if (slot->is_active && now - slot->start_time > options_.call_timeout + absl::Seconds(1)) {
       slot->Cancel("timed out waiting for a response");

@@ -43,7 +43,7 @@ class Worker final : public ClientConnection::Observer {
   ~Worker() override;
 
   // Runs the schedule and returns when the last call has ended. Records a failure and returns early
-  // if not a single call completes within `call_timeout` of the start.
+  // if no call has completed by the time the run has lasted `call_timeout`.
   void Run();
 
   // These methods return the number of completed and failed calls, including calls made during the

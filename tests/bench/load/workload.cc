@@ -18,7 +18,7 @@ constexpr absl::string_view kKeyPrefix = "bench/";
 constexpr size_t kKeyDigits = 10;
 
 // Returns the key with the given number. In a request template, `number` is relative to the call's
-// first key. BuildFrame() replaces it with the absolute key number.
+// first key. BuildFrame() later converts the relative number to an absolute one.
 std::string KeyOf(int64_t number) {
   return absl::StrCat(kKeyPrefix, absl::Dec(number, absl::kZeroPad10));
 }

@@ -1,5 +1,5 @@
-// Generates benchmark requests. Each request is encoded once as a template, and each call writes
-// its keys into a copy of the template.
+// Generates benchmark requests. The request for each operation is encoded only once, as a template.
+// Each call copies the template and fills in its own keys.
 #ifndef SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_
 #define SYNOD_TESTS_BENCH_LOAD_WORKLOAD_H_
 
@@ -53,7 +53,8 @@ class RequestTemplate {
   // Returns the minimum size of a response that contains all requested keys.
   size_t min_response_bytes() const { return min_response_bytes_; }
 
-  // Returns the request for the keys starting at number `first`, including the gRPC length prefix.
+  // Returns the request with its gRPC length prefix. `first` is the number of the request's first
+  // key.
   std::string BuildFrame(int64_t first) const;
 
  private:
@@ -69,7 +70,7 @@ class RequestTemplate {
   std::vector<KeyField> key_fields_;
 };
 
-// The request template and first key number of one call.
+// Describes one call: its request template and the number of its first key.
 struct CallSpec {
   const RequestTemplate* request = nullptr;
   int64_t first_key = 0;

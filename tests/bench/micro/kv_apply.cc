@@ -5,8 +5,9 @@
 //
 // DIR must not exist yet. The program creates it and removes it on exit. KEYS defaults to 200000.
 //
-// Prints the mean CPU time per put for each workload, in microseconds, excluding command encoding.
-// Then prints the cost of reads and of deleting all keys.
+// For each workload, the program prints the mean CPU time per put in microseconds. The time spent
+// encoding commands is not counted. The program then prints the cost of reads and of deleting all
+// keys.
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>

@@ -3,8 +3,9 @@
 //
 //   log-sync-bench [DIRECTORY] [WRITES] [ROUNDS]     default: . 2000 5
 //
-// The two methods alternate, so that background load affects both equally. For each method, the
-// program reports the round with the median p50 latency. All temporary files are removed.
+// Each round measures both kinds of writes, so that background load affects them equally. For each
+// kind, the program sorts the rounds by p50 latency and reports the middle one. All temporary files
+// are removed.
 #include <algorithm>
 #include <chrono>
 #include <cstdio>

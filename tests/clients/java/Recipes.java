@@ -19,7 +19,7 @@ import java.util.concurrent.TimeUnit;
 import java.util.concurrent.locks.LockSupport;
 import java.util.function.LongConsumer;
 
-/** Runs common etcd recipes once on the keys under {@code prefix}, tolerating node failures. */
+/** Runs each common etcd recipe once, using keys under {@code prefix}. Tolerates node failures. */
 record Recipes(Client client, String prefix) {
   void run() throws InterruptedException {
     checkConfigWatch();

@@ -7,7 +7,8 @@ const { Etcd3, EtcdLeaseInvalidError } = require('etcd3');
 
 const [endpoint, caFile, stopFile] = process.argv.slice(2);
 // Replaces the client's circuit breaker, which is designed for multiple hosts. With a single host,
-// the breaker rejects calls for seconds after the node has recovered and hides the original error.
+// the breaker hides the original error and keeps rejecting calls for several seconds after the node
+// recovers.
 const tryOnce = { execute: async call => call() };
 const client = new Etcd3({
   hosts: endpoint,

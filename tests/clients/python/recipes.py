@@ -48,7 +48,7 @@ class Recipes:
         assert self.read("service") == (0, 0)
 
     def check_leadership(self):
-        """Checks that two workers that use a leased key as a lock never lose an increment."""
+        """Checks that no increment is lost when two workers use a leased key as a lock."""
         def lead(_):
             with self.lease() as lease:
                 while self.read("leader")[0] != lease.id:
@@ -59,7 +59,7 @@ class Recipes:
         assert self.read("steps") == (2, 2)
 
     def check_transfers(self):
-        """Checks that each transfer is applied exactly once, using a receipt key per transfer."""
+        """Checks that each money transfer is applied exactly once. A receipt key marks it as done."""
         def transfer(receipt):
             while self.read(receipt) == (0, 0):
                 (payer, version), (payee, _) = self.read("payer"), self.read("payee")
@@ -79,7 +79,7 @@ class Recipes:
         return (int(value), metadata.version) if metadata else (0, 0)
 
     def put_if_version(self, version, lease=None, **numbers):
-        """Writes the keys only if the first key has `version`, so that retries are idempotent."""
+        """Writes the keys only if the first one is at `version`. This makes retries idempotent."""
         tx = self.client.transactions
         puts = [tx.put(self.prefix + name, str(number), lease) for name, number in numbers.items()]
         retry(lambda: self.client.transaction([tx.version(puts[0].key) == version], puts, []))

@@ -17,7 +17,7 @@ def retry(work, *failures):
 
 
 def rounds(stop_file):
-    """Yields a unique name per round until `stop_file` exists. Without a file, runs one round."""
+    """Yields a unique name per round until `stop_file` exists. If it is None, runs one round."""
     for number in itertools.count():
         yield f"{os.getpid()}-{number}"
         print("round done", flush=True)

@@ -1,10 +1,10 @@
-// Helpers for running third-party clients and the test programs in tests/clients that use them.
+// Helpers for running third-party clients and the test programs in tests/clients.
 //
-// The programs that test the etcd API take the arguments ENDPOINT CA_FILE [STOP_FILE]. ENDPOINT is
-// a URL. CA_FILE is the path of the trusted CA certificates, or an empty string for an http://
-// endpoint. If STOP_FILE is given, nodes may fail during the run. The program then repeats its
-// workload (locks, elections, watches and so on) until that file exists, and prints "round done"
-// after each round.
+// Each program that tests the etcd API takes the arguments ENDPOINT CA_FILE [STOP_FILE]. ENDPOINT
+// is a URL. CA_FILE is the path of the trusted CA certificates, or an empty string for an http://
+// endpoint. STOP_FILE is passed only if the test injects faults. In that case, the program repeats
+// its workload (locks, elections, watches and so on) until that file exists, and prints "round
+// done" after each round.
 #ifndef SYNOD_TESTS_CLIENTS_SUPPORT_CLIENTS_H_
 #define SYNOD_TESTS_CLIENTS_SUPPORT_CLIENTS_H_
 

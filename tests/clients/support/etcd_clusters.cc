@@ -47,8 +47,8 @@ class RunningClient {
 
 enum class Fault { kKillLeader, kPauseLeader, kPauseFollower };
 
-// Kills or pauses a node, and waits until the balancer has marked it as not ready and the other
-// nodes are serving. Then restarts or resumes the node.
+// Kills or pauses a node. Waits for the balancer to mark it as not ready, and then for the other
+// nodes to serve requests. Finally, restarts or resumes the node.
 void InjectFault(Fault fault, e2e::Cluster& cluster) {
   int node = 0;
   ASSERT_TRUE(testing::Await(kRunTimeout, [&] { return (node = cluster.Leader()) != 0; }));
@@ -72,7 +72,7 @@ void EtcdClusters::ExpectClientPasses(const Argv& client) const {
   }
 }
 
-void ExpectToSurviveFaults(const Argv& client) {
+void ExpectClientSurvivesFaults(const Argv& client) {
   e2e::Cluster cluster({});
   std::list<RunningClient> runners;
   for (const std::string& address : cluster.endpoints()) runners.emplace_back(client, address);

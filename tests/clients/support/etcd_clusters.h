@@ -20,7 +20,7 @@ class EtcdClusters {
 // Starts a new cluster and runs several instances of the client concurrently: one per node and one
 // for the balancer. While they run, this function kills the leader, pauses the next leader and then
 // pauses a follower. Every instance must make progress after each fault and exit successfully.
-void ExpectToSurviveFaults(const Argv& client);
+void ExpectClientSurvivesFaults(const Argv& client);
 
 }  // namespace synod::clients
 

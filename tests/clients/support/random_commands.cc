@@ -88,7 +88,7 @@ class CommandGenerator {
   std::string AuthCommand() {
     const std::string user = OneOf({" ann", " bob"});
     const std::string role = OneOf({" cook", " guard"});
-    // Always use the same range end for a given start key.
+    // Each start key has only one range end. Otherwise, etcd may list a permission twice.
     const std::string keys = OneOf({"a", "b --prefix", "c d"});
     return OneOf(
         {"user add --no-password" + user, "user delete" + user, "user get" + user, "user list",

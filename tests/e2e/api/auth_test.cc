@@ -1,5 +1,5 @@
-// Tests users, roles and permissions by running the same commands against etcd and Synod. Commands
-// for Synod are sent to each node and to the balancer in turn.
+// Tests for users, roles and permissions. The tests run the same commands against etcd and Synod.
+// Commands for Synod are sent to each node and to the balancer in turn.
 #include <filesystem>
 #include <future>
 #include <nlohmann/json.hpp>
@@ -158,9 +158,9 @@ class AuthTest : public ::testing::TestWithParam<EtcdRelease> {
     ASSERT_TRUE(etcd_->AwaitServing());
   }
 
-  // Runs every step against etcd and, through `run_synod`, against Synod, and expects the same
-  // output. Text that matches `ignored_pattern` is removed from etcd's output before the
-  // comparison.
+  // Runs every step against both etcd and Synod and expects the same output. `run_synod` runs one
+  // step against Synod. Text that matches `ignored_pattern` is removed from etcd's output before
+  // the comparison.
   template <class RunSynod>
   void ExpectSameOutputAsEtcd(RunSynod run_synod, const std::string& ignored_pattern = "$^") {
     for (const auto& steps : {StepsWithAuthDisabled(), StepsWithAuthEnabled()}) {

@@ -1,6 +1,6 @@
 // Tests the `lock` and `elect` commands. etcdctl implements them on the client side with etcd's
-// concurrency package, whereas synodctl calls the Lock and Election services. A lock or leadership
-// held through one tool must block the other tool, even if the cluster's leader fails.
+// concurrency package, whereas synodctl calls the Lock and Election services. When one tool holds a
+// lock or has won an election, the other tool must wait, even if the cluster's leader fails.
 #include <csignal>
 #include <fstream>
 #include <iterator>
@@ -89,8 +89,9 @@ TEST(LockTest, SynodctlMatchesEtcdctl) {
     EXPECT_EQ(MaskLeaseIds(synodctl_result.output), MaskLeaseIds(etcdctl_result.output));
     EXPECT_EQ(synodctl_result.error, etcdctl_result.error);
   }
-  // If the command fails, synodctl propagates its exit code, as recent versions of etcdctl do. This
-  // case is not compared with Debian's older etcdctl, because that version always exits with 1.
+  // If the command run under the lock fails, synodctl exits with the same code, as recent versions
+  // of etcdctl do. This case is not compared with Debian's older etcdctl, because that version
+  // always exits with 1.
   const testing::ProcessResult failed_result =
       testing::RunToCompletion(MakeCommand(Program("synodctl"), cluster.balancer_address(),
                                            {"lock", "l", "--", "sh", "-c", "exit 3"}),

@@ -1,5 +1,5 @@
-// Tests `etcdctl watch` against a node and through the balancer. The output must match that of
-// etcd, and no events may be lost when nodes fail.
+// Tests `etcdctl watch`, both directly against a node and through the balancer. The output must
+// match that of etcd, and no events may be lost when nodes fail.
 #include <csignal>
 #include <fstream>
 #include <iterator>

@@ -99,9 +99,9 @@ void PutBigValues(Client& client) {
   }
 }
 
-void RunConcurrently(int thread_count, const std::function<void(int)>& call) {
+void RunConcurrently(int thread_count, const std::function<void(int)>& body) {
   std::vector<std::thread> threads;
-  for (int i = 0; i < thread_count; ++i) threads.emplace_back(call, i);
+  for (int i = 0; i < thread_count; ++i) threads.emplace_back(body, i);
   for (std::thread& thread : threads) thread.join();
 }
 

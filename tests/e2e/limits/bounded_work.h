@@ -1,5 +1,6 @@
-// Helpers shared by the bounded_work_*test.cc files. Those tests send expensive requests while they
-// measure the latency of other clients' puts and the peak memory usage of each node.
+// Helpers shared by the bounded_work_*test.cc files. Those tests send expensive requests.
+// Meanwhile, they measure the latency of other clients' puts and the peak memory usage of each
+// node.
 //
 // The functions report errors as test failures. BackgroundPutLoad must be used from one thread.
 #ifndef SYNOD_TESTS_E2E_LIMITS_BOUNDED_WORK_H_
@@ -65,8 +66,8 @@ etcdserverpb::RequestOp RangeOp(const std::string& key, const std::string& range
 // Writes 13 values of 1.4 MB each (18 MB in total) under the prefix "big/".
 void PutBigValues(Client& client);
 
-// Runs `call` on `thread_count` threads concurrently, passing the index of each thread.
-void RunConcurrently(int thread_count, const std::function<void(int)>& call);
+// Runs `body` on `thread_count` threads concurrently, passing it the index of the thread.
+void RunConcurrently(int thread_count, const std::function<void(int)>& body);
 
 }  // namespace synod::e2e
 

@@ -1,6 +1,6 @@
-// Tests that deleting many keys, either directly or by ending their leases, delays other clients
-// only briefly and uses a bounded amount of node memory.
-// Set SYNOD_E2E_KEYS to change the number of keys deleted by one request (default 50,000).
+// Tests that deleting many keys, either directly or by ending their leases, does not block other
+// clients for long and uses a bounded amount of node memory. Set SYNOD_E2E_KEYS to change the
+// number of keys deleted by one request (default 50,000).
 #include <algorithm>
 #include <cstdint>
 #include <cstdlib>

@@ -109,8 +109,7 @@ void RunConcurrentPutAndReadTxns(Client& client, int client_count, const pb::Req
   EXPECT_GE(written_keys.count(), success_count + dropped_response_count);
 }
 
-// Each response is below the 16 MiB limit, but all responses together exceed the node's memory
-// limit.
+// Each response is below the 16 MiB limit, but together they exceed the node's memory limit.
 TEST(BoundedWorkTest, LimitsTotalMemoryUsedByLargeWriteResponses) {
   Cluster cluster({});
   Client client(cluster.node_address(1));
@@ -143,8 +142,8 @@ TEST(BoundedWorkTest, LimitsTotalMemoryUsedByManyMediumSizedResponses) {
   ExpectNodesRunningWithPeakRssBelow(cluster, kMaxNodeRssBytes / 2);
 }
 
-// A 20-byte put with ignore_value rewrites a large value. When many such puts arrive together, the
-// node must not keep all copies of the value in memory at once.
+// With ignore_value, a 20-byte put request makes the node rewrite a large value. When many such
+// puts arrive together, the node must not keep all copies of the value in memory at once.
 TEST(BoundedWorkTest, IgnoreValuePutsOnLargeValueUseLittleMemory) {
   Cluster cluster({});
   Client client(cluster.node_address(1));

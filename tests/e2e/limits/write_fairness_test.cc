@@ -1,6 +1,6 @@
-// Tests that a client cannot delay other clients' puts for long by sending expensive writes or by
-// using leases with many keys. Each latency limit is relative to a baseline measured in the same
-// run, so the tests also pass on slow machines.
+// Tests that one client's expensive writes or large leases cannot significantly delay Put requests
+// from other clients. Each latency limit is relative to a baseline measured in the same run, so the
+// tests also pass on slow machines.
 #include <algorithm>
 #include <atomic>
 #include <functional>

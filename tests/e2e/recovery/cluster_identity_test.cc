@@ -1,7 +1,7 @@
-// Tests that two clusters with the same cluster and member IDs are never confused with each other.
-// This situation arises, for example, when the member that bootstrapped a cluster (the founder)
-// loses its data directory and restarts with its original flags. It then bootstraps a second
-// cluster.
+// Tests that two clusters are never confused with each other, even if their cluster IDs and member
+// IDs are identical. This situation arises, for example, when the member that bootstrapped a
+// cluster (the founder) loses its data directory and restarts with its original flags. It then
+// bootstraps a second cluster.
 #include <filesystem>
 #include <nlohmann/json.hpp>
 #include <string>
@@ -67,7 +67,7 @@ class WipedFounderTest : public ::testing::Test {
   Client balancer_{cluster_.balancer_address()};
 };
 
-TEST_F(WipedFounderTest, ExitsOnEveryStartWithoutServing) {
+TEST_F(WipedFounderTest, AlwaysExitsBeforeServingRequests) {
   for (int start = 1; start <= 3; ++start) {
     cluster_.StartNode(1);
     ASSERT_TRUE(testing::Await(kTimeout, [&] {
@@ -134,8 +134,8 @@ TEST_F(WipedFounderTest, BalancerAndDoctorDetectDuplicateCluster) {
   EXPECT_TRUE(testing::Await(kTimeout, [&] { return CountKeys(balancer_, "duplicate") == 1; }));
 }
 
-// Restoring a backup twice with the same flags produces two clusters with the same cluster and
-// member IDs.
+// Restoring a backup twice with the same flags produces two clusters whose cluster IDs and member
+// IDs are identical.
 TEST(ClusterAdoptionTest, RestoredClusterRejectsMemberOfPreviousRestore) {
   namespace fs = std::filesystem;
   Cluster cluster({});

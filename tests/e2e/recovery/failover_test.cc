@@ -1,4 +1,4 @@
-// Tests that killing processes causes only a short pause for clients of the balancer, and that no
+// Tests that a process crash causes only a short pause for clients of the balancer, and that no
 // write is lost or duplicated. The tests wait for 200 * SYNOD_E2E_SECONDS writes before and after
 // each fault. The variable defaults to 2.
 #include <stdlib.h>
@@ -153,7 +153,7 @@ TEST(FailoverTest, WritesRetriedWithRequestIdAreAppliedOnceDespiteLeaderCrashes)
   }
 }
 
-// Matches the errors that a request can fail with when there is no quorum.
+// Matches the errors that are expected when there is no quorum.
 const auto kIsNoQuorumError = AnyOf(HasSubstr("no leader"), HasSubstr("request timed out"),
                                     HasSubstr("no backend available for"));
 
@@ -193,8 +193,8 @@ INSTANTIATE_TEST_SUITE_P(Endpoints, NoQuorumTest, ::testing::Bool(), [](const au
   return parameter.param ? "Balancer" : "Node";
 });
 
-// `synodctl doctor` must report the dead member even though the other members have not connected to
-// it since their restart and know about it only from the cluster configuration.
+// After their restart, the other members never connect to the dead member. They know about it only
+// from the cluster configuration. `synodctl doctor` must still report it.
 TEST(DoctorTest, ReportsDeadMemberAfterOthersRestart) {
   Cluster cluster({});
   const auto run_doctor = [&] {

@@ -1,6 +1,6 @@
-// Tests a node whose disk fills up. Writes must be rejected before the node runs out of space,
-// while other requests still succeed. Writes must resume once space is freed and the alarm is
-// disarmed. The small disk is a tmpfs in a private mount namespace, which requires root.
+// Tests a node whose disk fills up. Writes must be rejected before the node runs out of space, but
+// other requests must still succeed. Writes must resume once space is freed and the alarm is
+// disarmed. The node's disk is a small tmpfs in a private mount namespace, which requires root.
 #include <fcntl.h>
 #include <sched.h>
 #include <sys/mount.h>

@@ -163,8 +163,8 @@ bool AwaitPartialSnapshot(const Cluster& cluster, int node, uint64_t bytes) {
          !absl::StrContains(cluster.LogOf(node), kSnapshotInstalledMessage);
 }
 
-// Returns the node that most recently started sending a snapshot to `node`, according to the log
-// messages of `node`. Returns 0 if there is no such node.
+// Returns the sender of the latest snapshot that `node` started to fetch, or 0 if there is none.
+// The sender is read from the node's log messages.
 int SnapshotSenderOf(const Cluster& cluster, int node) {
   const std::string log = cluster.LogOf(node);
   const size_t begin = log.rfind(kFetchingSnapshotMessage);
@@ -213,7 +213,7 @@ TEST_P(SnapshotTest, LaggingMemberCatchesUpWithoutBlockingWrites) {
   for (const uint64_t bytes : monitor.StopAndGetPeaks())
     EXPECT_LE(bytes, kMaxLogBytes + kSlackBytes);
 
-  // Restart the member and kill it repeatedly during the snapshot transfer.
+  // Repeatedly restart the member and kill it during the snapshot transfer.
   constexpr int kCrashes = 3;
   for (int crash = 1; crash <= kCrashes; ++crash) {
     cluster.StartNode(lagging_node);

@@ -65,8 +65,8 @@ TEST_P(MembershipTest, GrowsFromOneToFiveAndBackToThreeUnderLoad) {
   EXPECT_TRUE(cluster.AwaitEqualRevisions(kTimeout));
 }
 
-// Removes a node from the cluster after it has received SIGTERM, while an open stream keeps it
-// draining. Also checks that the node ignores SIGHUP.
+// Sends SIGTERM to a node and removes the node from the cluster while an open stream delays its
+// shutdown. Also checks that the node ignores SIGHUP.
 TEST(ReconfigurationTest, NodeRemovedDuringShutdownExitsCleanly) {
   Cluster cluster({});
   Client client(cluster.endpoint());

@@ -27,7 +27,7 @@ std::string Describe(const KeyOperation& operation) {
 
 // Converts `operation` for the simulator's linearizability checker, as if it had run on a store
 // that contains only that one key. Such a store starts at revision 1, and every put increments the
-// revision. Its revision is therefore always the key's version plus one.
+// revision. The store's revision is therefore always the key's version plus one.
 sim::Operation ToSingleKeyOperation(const KeyOperation& operation) {
   const KeyState& before = operation.state_before;
   std::optional<kv::KeyValue> key_value;

@@ -12,11 +12,12 @@ namespace synod::e2e {
 
 // Returns a one-line description of each violation, up to a maximum of ten. The guarantees are:
 //   - The operations on each key are linearizable, according to the simulator's checker.
-//     Linearizability is compositional (Herlihy and Wing, 1990), so checking per key is sufficient.
+//     Linearizability is compositional (Herlihy and Wing, 1990), so it is sufficient to check each
+//     key separately.
 //   - Revisions respect real-time order across keys, and every response agrees with the event log.
 //   - A write is applied at most once, and never if the server reported it as not executed.
 //   - The event log has no gaps, and every watcher received the same events in the same order.
-//   - No lease ended before its TTL had passed since the last acknowledged renewal.
+//   - Every lease lasts for at least its TTL after the last acknowledged renewal.
 std::vector<std::string> FindViolations(const History& history);
 
 }  // namespace synod::e2e

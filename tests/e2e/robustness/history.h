@@ -19,8 +19,8 @@ struct KeyState {
   friend bool operator==(const KeyState&, const KeyState&) = default;
 };
 
-// A linearizable get, a put, or a put that is conditional on the key's version. The keys that these
-// operations use are never deleted, and every put writes a unique value.
+// A linearizable get, a put, or a put that is conditional on the key's version. The keys used by
+// these operations are never deleted, and every put writes a unique value.
 struct KeyOperation {
   enum class Outcome {
     kRead,         // A get, or a conditional put whose condition was false.
@@ -60,8 +60,8 @@ struct History {
   // The revision of the store before the first operation.
   int64_t start_revision = 0;
   std::vector<KeyOperation> operations = {};
-  // All events after start_revision, read by a single watch once the clients have stopped.
-  // Responses and watchers are checked against these events.
+  // All events after start_revision, read by a single watch once the clients have stopped. All
+  // responses and all events received by watchers are checked against this list.
   std::vector<WatchEvent> event_log = {};
   // The events that each watcher received, concatenated across all of its connections.
   std::vector<std::vector<WatchEvent>> watcher_events = {};

@@ -1,7 +1,8 @@
-// A randomized test of real processes. It performs operator actions, such as killing or replacing a
-// member, while clients record a history of their operations. A seed determines the cluster
-// configuration, the order of the actions and the members that they affect. After each action,
-// every endpoint must serve writes, reads and lease renewals. The history is checked at the end.
+// A randomized test of real processes. It performs administrative actions, such as killing or
+// replacing a member, while clients record a history of their operations. A seed determines the
+// cluster configuration, the order of the actions, and which members they affect. After each
+// action, every endpoint must serve writes, reads and lease renewals. The history is checked at the
+// end.
 //
 //   robustness_test                            runs one fixed seed
 //   SYNOD_E2E_SEED=7 robustness_test           runs the given seed
@@ -147,8 +148,9 @@ class Scenario {
 
   // Restarts the oldest member with its original flags and an empty data directory. If that member
   // originally bootstrapped the cluster on its own, it now bootstraps a second cluster. The node
-  // must exit, and the balancer must not route to it in the meantime. Nothing protects clients that
-  // connect to the node directly, so the workload stops doing so first.
+  // must exit, and the balancer must not route to it in the meantime. Clients that connect to the
+  // node directly have no such protection, so the node is first removed from the workload's
+  // endpoints.
   void WipeMember() {
     if (!CanTolerateOneFailure()) return;
     const int node = cluster_.members().front();
@@ -158,8 +160,8 @@ class Scenario {
     cluster_.StartNode(node);
     if (node <= last_restored_node_) {
       // A restore assigns IDs that differ from the IDs that the node derives from its flags. The
-      // node therefore does not recognize the cluster and keeps running. It and the other members
-      // reject each other's connections, and the balancer must not route to it.
+      // node therefore does not recognize the cluster and keeps running. Peer connections to and
+      // from the node are rejected, and the balancer must not route to it.
       for (int i = 0; i < 5; ++i) AwaitWorkloadProgress();
       cluster_.KillNode(node);
     } else {
@@ -194,7 +196,8 @@ class Scenario {
     AddMember();
   }
 
-  // Takes a backup under load and restores it at the same addresses, behind the running balancer.
+  // Takes a backup under load and restores it into a new cluster at the same addresses. The
+  // balancer keeps running.
   void RestoreFromBackup() {
     const int64_t acknowledged_revision = workload_->last_written_revision();
     const std::string prefix = workload_->operation_key_prefix();

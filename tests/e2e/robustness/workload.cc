@@ -85,7 +85,7 @@ grpc::Status SendPut(Client& client, int64_t expected_version, const CallOptions
 
 }  // namespace
 
-std::string FindAnonymousAccess(Client& anonymous) {
+std::string FindAnonymousAccessViolation(Client& anonymous) {
   etcdserverpb::RangeResponse range_response;
   if (anonymous.Get(kKeyPrefix, Read::kSerializable, kCallTimeout, &range_response).ok()) {
     return "an anonymous serializable read succeeded";
@@ -281,7 +281,7 @@ void Workload::HoldLeases(Random random) {
 
 void Workload::CallAnonymously(Random random) {
   for (; !is_stopping_; SleepUpTo(50, random)) {
-    std::string violation = FindAnonymousAccess(*PickConnection(random)->anonymous_client);
+    std::string violation = FindAnonymousAccessViolation(*PickConnection(random)->anonymous_client);
     if (!violation.empty()) ReportViolation(std::move(violation));
   }
 }

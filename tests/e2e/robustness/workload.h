@@ -52,7 +52,7 @@ class Workload {
   // Replaces the endpoints and waits for in-flight calls to the previous endpoints to finish.
   void SetEndpoints(const std::vector<Endpoint>& endpoints);
 
-  // The prefix of the keys that the readers and writers use.
+  // The key prefix used by the readers and writers.
   const std::string& operation_key_prefix() const { return operation_key_prefix_; }
   // The number of gets and puts that have succeeded.
   int64_t success_count() const { return success_count_; }
@@ -68,8 +68,8 @@ class Workload {
     std::shared_ptr<Client> root_client;
     std::shared_ptr<Client> anonymous_client;
   };
-  // Returns a random connection. The returned pointer keeps the whole connection list alive, and
-  // SetEndpoints() relies on that to wait for in-flight calls.
+  // Returns a random connection. The returned pointer keeps the whole connection list alive, so
+  // SetEndpoints() can wait for in-flight calls by waiting for the old list to be destroyed.
   std::shared_ptr<const Connection> PickConnection(Random& random) const;
 
   void ReadAndWrite(Random random);

@@ -1,5 +1,5 @@
-// Tests that a program that is given an invalid setting prints a one-line error naming the setting,
-// and exits without side effects.
+// Tests how the programs handle an invalid setting. They must print a one-line error that names the
+// setting and exit without side effects.
 #include <filesystem>
 #include <string>
 #include <vector>
@@ -125,9 +125,9 @@ TEST(BadInputTest, ReportsUnknownConfigFileKey) {
   EXPECT_FALSE(std::filesystem::exists(data_dir));
 }
 
-// The balancer learns each node's name by asking the node, so it can detect an unknown name in
+// The balancer must ask each node for its name, so the balancer can detect an unknown name in
 // --weights only after startup.
-TEST(BadInputTest, BalancerExitsIfWeightsNameUnknownNode) {
+TEST(BadInputTest, BalancerExitsOnUnknownNodeInWeights) {
   Cluster cluster({});
   const testing::ProcessResult result = testing::RunToCompletion(
       {.argv = {Program("synod-balancer"), "--listen=127.0.0.1:0", "--admin-listen=127.0.0.1:0",

@@ -1,5 +1,5 @@
-// Tests that real processes do not expose data to anonymous clients, web pages or other local
-// users.
+// Tests that running nodes and balancers do not expose data to anonymous clients, web pages or
+// other local users.
 #include <csignal>
 #include <filesystem>
 #include <string>

@@ -26,8 +26,8 @@ class MalformedRequestsTest : public ::testing::Test {
 };
 
 TEST_F(MalformedRequestsTest, BalancerOrNodeRejectsOversizedHeadersWith431) {
-  // The balancer adds a header of its own, so some sizes pass the balancer's limit but exceed the
-  // node's limit.
+  // The balancer adds a header of its own, so some requests are within the balancer's size limit
+  // but exceed the node's.
   int successful_puts = 0;
   for (size_t size = 15'600; size <= 16'100; size += 25) {
     const std::string status = Put({"-H", "cookie: " + std::string(size, 'c')});

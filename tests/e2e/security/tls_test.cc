@@ -58,9 +58,9 @@ TEST_F(TlsTest, ServesTlsAndRotatesCertificatesWithoutErrors) {
   for (int node = 0; node < 2; ++node)
     old_serials[node] = CertificateSerialOnPort(cluster_.port(node));
   EXPECT_THAT(old_serials[0], HasSubstr("serial="));
-  // Rotate the certificates under load. Each synodctl put opens a new connection, possibly after
-  // the private key has been replaced but before the certificate has. Meanwhile, synod-bench keeps
-  // its existing connections open.
+  // Rotate the certificates under load. Each `synodctl put` opens a new connection, possibly at a
+  // moment when the server has the new private key file but still the old certificate file.
+  // Meanwhile, synod-bench keeps its existing connections open.
   const auto puts_result = Run(absl::StrCat(
       "{ build/release/bin/synod-bench --trusted-ca-file=build/local/tls/ca.crt",
       " --endpoints=127.0.0.1:", cluster_.port(),

@@ -90,8 +90,8 @@ void Cluster::EnableAuth() {
   }
   root_credentials_.user = "root";
   root_credentials_.password = "secret";
-  // A follower serves serializable reads without a token until it has applied `auth enable`. A
-  // linearizable read on each member waits until that has happened.
+  // Until a follower has applied `auth enable`, it still accepts serializable reads that have no
+  // token. Do a linearizable read on each member to make sure that it has applied the change.
   for (const int node : members()) {
     etcdserverpb::RangeResponse response;
     EXPECT_TRUE(

@@ -28,8 +28,8 @@ struct ClusterOptions {
   std::vector<std::string> balancer_flags = {};
   // Path of a backup to restore every node from. If empty, the nodes start with no data.
   std::string backup = {};
-  // The number of the node whose client traffic can be delayed, or 0 for none. That node advertises
-  // the address of a DelayProxy as its client address.
+  // The node whose client traffic can be delayed, or 0 for none. That node advertises the address
+  // of a DelayProxy as its client address.
   int delayed_node = 0;
   Security security = {};
   // If true, peer URLs use a host name instead of an IP address. Required for SetDnsFailing().
@@ -110,8 +110,8 @@ class Cluster {
   // AwaitServing(), because the balancer waits that long before it redials a node that was not yet
   // listening.
   bool AwaitAllReady(absl::Duration timeout) const;
-  // Waits until all members are at the same revision. That revision must be no older than the
-  // revision of a linearizable read through the balancer.
+  // Waits until all members are at the same revision. That revision must be at least the one
+  // returned by a linearizable read through the balancer.
   bool AwaitEqualRevisions(absl::Duration timeout) const;
 
  private:
@@ -153,7 +153,8 @@ class Cluster {
 };
 
 // Returns the full path of a Synod binary. The environment variable SYNOD_E2E_BIN_DIR selects the
-// binaries of another build, for example to see a regression test fail without its fix.
+// binaries of another build. Use it, for example, to confirm that a regression test fails without
+// the fix.
 std::string Program(const std::string& name);
 
 }  // namespace synod::e2e

@@ -94,8 +94,9 @@ int Cluster::Leader() const {
 
 bool Cluster::AwaitServing(absl::Duration timeout) const {
   Client client(endpoint());
-  // Probe with a transaction. The balancer routes it like a write, so it succeeds only after a node
-  // has reported itself healthy. A plain get could succeed a few milliseconds before writes do.
+  // Probe with a transaction. The balancer routes transactions like writes, so the probe succeeds
+  // only after a node has reported itself healthy. A plain Get could succeed a few milliseconds
+  // before writes do.
   etcdserverpb::TxnRequest read_txn;
   read_txn.add_success()->mutable_request_range()->set_key("a key");
   return testing::Await(timeout, [&] { return client.Txn(read_txn, kProbeTimeout, nullptr).ok(); });

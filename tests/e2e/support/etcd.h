@@ -31,7 +31,7 @@ inline void PrintTo(const EtcdRelease& release, std::ostream* out) {
 struct EtcdOptions {
   std::string program = {};  // Path of the etcd binary. Defaults to Debian's.
   // Optional command that creates the data directory, such as `etcdutl snapshot restore FILE`. The
-  // flags for the data directory and the member identity are appended to it.
+  // flags for the data directory and the member identity are appended to the command.
   std::vector<std::string> restore_command = {};
   std::vector<std::string> flags = {};  // Additional command-line flags.
 };

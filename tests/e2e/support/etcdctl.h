@@ -19,8 +19,7 @@ struct Step {
 testing::ProcessResult RunStep(const std::string& program, const std::string& endpoint,
                                const Step& step);
 
-// Like RunStep(), but returns a single string that consists of the line "exit CODE", followed by
-// stdout and stderr.
+// Like RunStep(), but returns a single string: the line "exit CODE", then stdout, then stderr.
 std::string RunStepAsText(const std::string& program, const std::string& endpoint,
                           const Step& step);
 

@@ -11,7 +11,8 @@
 namespace synod::e2e {
 
 struct Security {
-  // Enables mutual TLS between members, between the balancer and the nodes, and for clients.
+  // Enables mutual TLS on peer connections, client connections and the balancer's connections to
+  // the nodes.
   bool tls = false;
   // Enables authentication. The only user is root.
   bool auth = false;

@@ -67,8 +67,8 @@ std::set<std::string> WriteLoad::Errors() const {
 }
 
 // The transaction succeeds only if the key's version equals `counter.known_value`, so resending an
-// increment has no effect. An increment can therefore be counted twice only if the store applies a
-// single transaction twice.
+// increment has no effect. An increment is counted twice only if the store has a bug and applies
+// one transaction twice.
 void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter& counter) {
   etcdserverpb::TxnRequest request;
   etcdserverpb::Compare* compare = request.add_compare();
@@ -85,8 +85,8 @@ void WriteLoad::IncrementCounter(Client& client, const std::string& key, Counter
     counter.acknowledged_value = ++counter.known_value;
     return;
   }
-  // The comparison failed, so an earlier increment that returned an error must have been applied.
-  // Continue from the stored version.
+  // The comparison failed, so an earlier increment must have been applied even though it returned
+  // an error. Continue from the stored version.
   const auto& range = response.responses(0).response_range();
   counter.known_value = range.kvs_size() == 0 ? 0 : range.kvs(0).version();
 }

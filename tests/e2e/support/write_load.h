@@ -3,7 +3,8 @@
 // Each writer has its own connection and its own keys. It writes each key once and never retries,
 // so a key with a version above 1 means that a write was applied twice. Each writer also increments
 // its own counter with compare-and-swap. If an increment is applied twice, the counter's value
-// differs from its version. If one is lost, the counter is below the last acknowledged value.
+// differs from its version. If an increment is lost, the counter is below the last acknowledged
+// value.
 #ifndef SYNOD_TESTS_E2E_SUPPORT_WRITE_LOAD_H_
 #define SYNOD_TESTS_E2E_SUPPORT_WRITE_LOAD_H_
 
@@ -29,7 +30,7 @@ class WriteLoad {
   void Stop();
 
   size_t AcknowledgedCount() const;
-  // Returns the distinct errors that puts have failed with.
+  // Returns the distinct errors from failed puts.
   std::set<std::string> Errors() const;
   // Waits until `count` more writes have been acknowledged. Returns false on timeout.
   bool AwaitMoreWrites(size_t count, absl::Duration timeout) const;

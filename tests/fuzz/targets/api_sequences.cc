@@ -43,7 +43,7 @@ constexpr int kMaxCallsPerInput = 40;
 constexpr absl::string_view kSecretValue = "the secret value";
 
 // The user alice may read and write the key range ["a", "b"), and bob may read all keys. The caller
-// "" sends no token, and "invalid" sends an invalid token.
+// with the empty name sends no token. The caller named "invalid" sends an invalid token.
 constexpr std::array<absl::string_view, 8> kCallers = {"root",  "root", "root", "alice",
                                                        "alice", "bob",  "",     "invalid"};
 
@@ -170,7 +170,7 @@ class ApiSequence {
     ApiCall call{&method};
     do {
       auto request = GenerateRequest(*method.descriptor->input_type(), input);
-      // Start every watch stream with a create request, because no other watch request is
+      // Start every watch stream with a create request, because only that request type is
       // guaranteed to get a response.
       auto* watch = dynamic_cast<etcdserverpb::WatchRequest*>(request.get());
       if (watch != nullptr && call.requests.empty()) watch->mutable_create_request();
@@ -229,8 +229,8 @@ class ApiSequence {
                    const StateSummary& after) {
     const bool ok = result.outcome == ApiResult::Outcome::kOk;
     // A Lock or Campaign call can write at any time while it waits, and it deletes its key after a
-    // failure. Once such a call is pending or has failed, state changes can no longer be attributed
-    // to the current call.
+    // failure. Once such a call has been left pending or has failed, a state change may come from
+    // it rather than from the current call.
     if ((!ok || !result.ended) && IsMethodOneOf(sent_call.call, {"Lock", "Campaign"})) {
       may_write_in_background_ = true;
     }
@@ -248,8 +248,8 @@ class ApiSequence {
     if (is_first_execution || sent_call.request_id.empty()) {
       SYNOD_CHECK(!IsMethodOneOf(sent_call.call, {"Put"}) || after.revision == before.revision + 1)
           << "an acknowledged put was not executed: " << sent_call.Describe();
-      // Check a retry only if the auth state is unchanged, because the user may have been
-      // recreated.
+      // Check a retry only if the auth state is unchanged. Otherwise, the user may have been
+      // deleted and recreated.
     } else if (entry->second == before.encoded_auth) {
       SYNOD_CHECK(before == after)
           << "a retried write was executed again: " << sent_call.Describe();
@@ -278,7 +278,7 @@ class ApiSequence {
   // time of its first execution.
   std::map<std::tuple<std::string, std::string, const ApiMethod*, std::string>, std::string>
       executed_writes_;
-  bool has_initial_permissions_ = false;  // auth is enabled and is as set up initially
+  bool has_initial_permissions_ = false;  // auth is enabled and unchanged since setup
   bool may_write_in_background_ = false;
 };
 

@@ -91,8 +91,8 @@ std::shared_ptr<const View> MakeSingleBackendView(const std::shared_ptr<BackendS
   return view;
 }
 
-// Returns the bytes for the client's end of the connection. The client sends a read, a write and a
-// watch that stays open, and then remains connected. The first byte selects that RemoteBehavior.
+// Returns the input that drives the client. Its first byte selects a RemoteBehavior that stays
+// connected. The remaining bytes are a read, a write, and a watch that stays open.
 std::string MakeClientInput() {
   const std::string stay_connected_byte(1, '\x18');
   return absl::StrCat(stay_connected_byte, ClientPreface(),

@@ -1,5 +1,5 @@
 // Fuzzes the import of backups. Each input is tried twice, first as a complete bbolt file and then
-// as the pages that follow a valid file header. A backup must either be rejected or produce a fully
+// as the pages that follow a valid file header. The import must either fail or produce a fully
 // readable store.
 #include <memory>
 

@@ -1,6 +1,6 @@
-// Fuzzes the balancer's handling of cluster views, in which nodes report the members, the leader
-// and their load. One malicious node sends the fuzz input, and two other nodes send valid views.
-// The balancer must still be able to serialize the merged view and to route calls with it.
+// Fuzzes the balancer's handling of cluster views. In a view, a node reports the member list, the
+// leader and its own load. One malicious node sends the fuzz input, and two other nodes send valid
+// views. The balancer must still be able to serialize the merged view and to route calls with it.
 #include <grpcpp/support/status.h>
 
 #include <array>

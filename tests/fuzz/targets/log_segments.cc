@@ -1,7 +1,7 @@
 // Fuzzes ScanSegment(), which reads the two files of a log segment: the records file and the
-// identifiers file (a second copy of each record's metadata). The records that it reports must be
-// in order and lie within the segment. A scan also rebuilds the identifiers. If the segment is
-// undamaged, a second scan with the rebuilt identifiers must give the same result.
+// identifiers file (a second copy of each record's metadata). The scanned records must be in order
+// and lie within the segment. A scan also rebuilds the identifiers. If the segment is undamaged, a
+// second scan with the rebuilt identifiers must give the same result.
 #include <algorithm>
 #include <optional>
 
@@ -36,8 +36,9 @@ void CheckScan(const SegmentScan& scan, absl::string_view records) {
   SYNOD_CHECK(expected_sequence == scan.next_sequence);
 }
 
-// Input format: one byte that selects whether the segment is closed, the 16-bit size of the
-// identifiers file, the contents of that file, and the batches of the records file.
+// The first input byte selects whether the segment is closed. The next two bytes give the size of
+// the identifiers file, whose contents follow. The remaining bytes form the body of the records
+// file.
 void Run(absl::string_view input) {
   ByteReader reader(input);
   const bool closed = reader.ReadFixed<uint8_t>() % 2 == 1;

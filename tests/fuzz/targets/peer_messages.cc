@@ -58,7 +58,7 @@ std::vector<std::string> Seeds() {
       paxos::Accept{ballot, Slot(4), value, Slot(3)},
       paxos::Heartbeat{ballot, Slot(4), 7, Slot(1), true, Slot(1), true},
       paxos::Forward{ballot, 1, 1, {{{kSender, 6}, "forwarded"}}},
-      paxos::Rejection{{6, 7}},
+      paxos::CommandsRejected{{6, 7}},
       paxos::Learned{{{Slot(1), paxos::Value()}, {Slot(2), value}}, Slot(9)},
       paxos::Greeting{1, true, 2, true},
   };

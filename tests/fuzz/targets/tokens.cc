@@ -2,8 +2,8 @@
 // a byte-for-byte copy of an issued token may pass verification, and only with the key that signed
 // it.
 //
-// The first byte of the input selects the algorithm. The rest is a token. If the token consists of
-// a header line and a claims line, the target also uses these two lines to build JWTs with forged
+// The first byte of the input selects the algorithm. The rest is a token. If the token has exactly
+// two lines, they are also used as the header and the claims of several JWTs with forged
 // signatures.
 #include "services/api/auth/tokens.h"
 

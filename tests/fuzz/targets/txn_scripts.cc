@@ -1,5 +1,5 @@
-// Fuzzes the synodctl transaction parser. A parsed transaction must not have more entries than the
-// input has lines, and SplitWords() must restore any string that has been quoted and escaped.
+// Fuzzes the synodctl transaction parser. Checks that each input line yields at most one comparison
+// or operation. Also checks that SplitWords() undoes the quoting and escaping of any string.
 #include <algorithm>
 #include <sstream>
 

@@ -38,11 +38,11 @@ class Cluster {
   const Node& at(NodeId node) const { return *nodes_.at(node); }
   std::vector<NodeId> nodes() const;  // in ascending order
 
-  // Advances the clock of `node`, and of no other node, until `node` starts an election. Returns
-  // false if no election starts.
+  // Advances the clock of `node` until the node starts an election. The other nodes' clocks do not
+  // advance. Returns false if no election starts.
   bool Campaign(NodeId node);
 
-  // Delivers the matching in-flight messages. Their responses stay in flight.
+  // Delivers the matching in-flight messages, but not the responses to them.
   void Deliver(const MessageFilter& filter);
   // Drops the matching in-flight messages.
   void Drop(const MessageFilter& filter);

@@ -28,6 +28,9 @@ std::string FormatChosenThroughField(Slot slot) {
 std::string FormatSlotField(Slot slot) {
   return absl::StrCat("slot ", slot.value());
 }
+std::string FormatLostThrough(const paxos::Ballot& bound) {
+  return absl::StrCat("any slot may have lost a vote (ballot <= ", FormatBallot(bound), ")");
+}
 
 // Formats the fields that follow the message type name.
 struct MessageFormatter {
@@ -55,12 +58,11 @@ struct MessageFormatter {
       absl::StrAppend(&text, "; ", FormatWithheldVotes(votes));
     }
     if (promise.lost_through) {
-      absl::StrAppend(&text, "; votes lost in unknown slots up to ballot ",
-                      FormatBallot(promise.lost_through));
+      absl::StrAppend(&text, "; ", FormatLostThrough(promise.lost_through));
     }
     return text;
   }
-  std::string operator()(const paxos::Reject& reject) const {
+  std::string operator()(const paxos::BallotRejected& reject) const {
     return absl::StrCat(FormatBallotField(reject.ballot), ", promised ",
                         FormatBallot(reject.promised));
   }
@@ -75,7 +77,9 @@ struct MessageFormatter {
     std::string text = absl::StrCat(FormatBallotField(heartbeat.ballot),
                                     FormatChosenThroughField(heartbeat.chosen_through));
     if (heartbeat.read_round != 0) absl::StrAppend(&text, ", round ", heartbeat.read_round);
-    if (heartbeat.sealed) absl::StrAppend(&text, ", sealed ", FormatSlotField(heartbeat.sealed));
+    if (heartbeat.sealed_slot) {
+      absl::StrAppend(&text, ", sealed ", FormatSlotField(heartbeat.sealed_slot));
+    }
     if (heartbeat.transferring) absl::StrAppend(&text, ", transferring");
     return text;
   }
@@ -86,10 +90,10 @@ struct MessageFormatter {
       absl::StrAppend(&text, ", durable through ", reply.durable_chosen.value());
     }
     if (reply.lost_through) {
-      absl::StrAppend(&text, ", votes lost through ", FormatBallot(reply.lost_through));
+      absl::StrAppend(&text, ", ", FormatLostThrough(reply.lost_through));
     }
     return absl::StrCat(text, ", round ", reply.read_round,
-                        reply.holds_commands ? ", forwarding paused" : "");
+                        reply.forwarding_paused ? ", forwarding paused" : "");
   }
   std::string operator()(const paxos::ReadRequest& request) const {
     return absl::StrCat(FormatBallotField(request.ballot),
@@ -102,7 +106,7 @@ struct MessageFormatter {
     return absl::StrCat(FormatBallotField(forward.ballot), ": ",
                         FormatValue(paxos::Value::FromCommands(forward.commands)));
   }
-  std::string operator()(const paxos::Rejection& rejection) const {
+  std::string operator()(const paxos::CommandsRejected& rejection) const {
     return absl::StrCat("of commands ", absl::StrJoin(rejection.sequences, ", "));
   }
   std::string operator()(const paxos::LearnRequest& request) const {
@@ -126,8 +130,8 @@ struct MessageFormatter {
   std::string operator()(const paxos::Greeting& greeting) const {
     std::string text = absl::StrCat("incarnation ", greeting.incarnation,
                                     greeting.may_vote ? ", may vote" : ", may not vote");
-    if (greeting.your_incarnation != 0) {
-      absl::StrAppend(&text, ", receiver incarnation ", greeting.your_incarnation);
+    if (greeting.receiver_incarnation != 0) {
+      absl::StrAppend(&text, ", receiver incarnation ", greeting.receiver_incarnation);
     }
     return text + (greeting.response_wanted ? ", response requested" : "");
   }
@@ -154,7 +158,9 @@ struct RecordFormatter {
   std::string operator()(const paxos::MayVoteRecord& /*may_vote*/) const {
     return "permission to vote";
   }
-  std::string operator()(const paxos::RepairedRecord& /*repaired*/) const { return "repaired"; }
+  std::string operator()(const paxos::RepairedRecord& /*repaired*/) const {
+    return "a Repaired record";
+  }
 };
 
 bool IsPrintable(char c) {
@@ -200,12 +206,14 @@ std::string FormatValue(const paxos::Value& value) {
 
 std::string FormatUnknownVote(const paxos::UnknownVote& vote) {
   if (vote.bound == paxos::Ballot::Max()) {
-    return absl::StrCat("unknown value in ", FormatSlotField(vote.slot), ", chosen");
+    return absl::StrCat(FormatSlotField(vote.slot), " lost its chosen value");
   }
-  if (!vote.bound)
-    return absl::StrCat("unknown value in ", FormatSlotField(vote.slot), ", no vote");
-  return absl::StrCat("unknown vote in ", FormatSlotField(vote.slot), ", up to ballot ",
-                      FormatBallot(vote.bound));
+  if (!vote.bound) {
+    return absl::StrCat(FormatSlotField(vote.slot),
+                        " may have lost its chosen value (no vote lost)");
+  }
+  return absl::StrCat(FormatSlotField(vote.slot),
+                      " may have lost a vote (ballot <= ", FormatBallot(vote.bound), ")");
 }
 
 std::string FormatWithheldVotes(const paxos::WithheldVotes& votes) {
@@ -271,8 +279,7 @@ std::string FormatRecoveredState(const paxos::RecoveredState& recovered) {
     absl::StrAppend(&text, "; ", FormatUnknownVote(vote));
   }
   if (recovered.lost_through) {
-    absl::StrAppend(&text, "; votes lost in unknown slots up to ballot ",
-                    FormatBallot(recovered.lost_through));
+    absl::StrAppend(&text, "; ", FormatLostThrough(recovered.lost_through));
   }
   return text + (recovered.may_vote ? "" : "; must not vote");
 }

@@ -1,6 +1,6 @@
-// Functions that format Paxos messages, log records, values and configurations as single lines for
-// scenarios and simulator traces. To keep the output deterministic, they omit randomly generated
-// numbers: boot IDs, read IDs and any log incarnations that the script did not assign.
+// One-line text formats for Paxos messages, log records, values and configurations. Scenarios and
+// simulator traces use them. To keep the output deterministic, random numbers are omitted: boot
+// IDs, read IDs and log IDs ("incarnations"), except for log IDs that the scenario assigned.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 #define SYNOD_TESTS_SCENARIOS_CLUSTER_FORMAT_H_
 
@@ -26,7 +26,7 @@ std::string FormatBallot(const paxos::Ballot& ballot);
 // configuration change. If a payload is not printable, the command's ID is shown instead.
 std::string FormatValue(const paxos::Value& value);
 
-// Example: "unknown vote in slot 3, up to ballot 1.1" or "unknown value in slot 3, chosen".
+// Example: "slot 3 may have lost a vote (ballot <= 1.1)".
 std::string FormatUnknownVote(const paxos::UnknownVote& vote);
 std::string FormatWithheldVotes(const paxos::WithheldVotes& votes);
 

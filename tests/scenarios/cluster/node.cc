@@ -8,8 +8,8 @@
 namespace synod::scenarios {
 namespace {
 
-// Maximum number of values per Learned message. The limit is low, so that a lagging node needs
-// several messages to catch up.
+// Maximum number of values per Learned message. The limit is deliberately low to make a lagging
+// node catch up over several messages.
 constexpr size_t kMaxValuesPerLearnedMessage = 2;
 
 std::string FormatFailure(group::Failure failure) {
@@ -122,8 +122,9 @@ void Node::Propose(const std::string& payload, paxos::CommandKind kind) {
 void Node::Read(uint64_t read_id) {
   group_->AwaitReadable(absl::InfiniteDuration(), [this, read_id](group::Failure failure) {
     Report(Level::kChange,
-           absl::StrCat("serves read ", read_id, ": ",
-                        failure == group::Failure::kNone ? FormatState() : FormatFailure(failure)));
+           failure == group::Failure::kNone
+               ? absl::StrCat("serves read ", read_id, ": ", FormatState())
+               : absl::StrCat("reports failure of read ", read_id, ": ", FormatFailure(failure)));
   });
   workers_.Run();
 }
@@ -145,7 +146,7 @@ std::string Node::FormatState() const {
     if (value.kind() != paxos::Value::Kind::kCommands) continue;
     absl::StrAppend(&text, text.empty() ? "" : ", ", FormatValue(value));
   }
-  return text.empty() ? "nothing" : text;
+  return text.empty() ? "no commands" : text;
 }
 
 void Node::Send(std::vector<paxos::Message> messages) {

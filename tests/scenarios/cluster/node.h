@@ -1,7 +1,8 @@
 // A cluster member for tests, consisting of a real replication group (services/group) and a log on
-// an in-memory disk. The group's background workers run on the test thread: each operation runs
-// them until they are idle. A test can block the worker that writes the log. The clock advances
-// only on request. The state machine merely records the values that are applied to it.
+// an in-memory disk. The group's background workers run on the test thread: each operation on the
+// node runs them until they are idle. A test can block the worker that writes the log. The clock
+// advances only when the test advances it. The state machine merely records the values that are
+// applied to it.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SCENARIOS_CLUSTER_NODE_H_
@@ -32,9 +33,9 @@ namespace synod::scenarios {
 inline constexpr ClusterId kCluster{1};
 inline constexpr char kLogDir[] = "log";
 
-// Returns the incarnation (the unique ID) of the log of `node`. `disk_generation` starts at 1 and
-// increases with each wipe. For example, n2 has incarnation 102 initially and 202 after its disk is
-// wiped.
+// Returns the unique ID, or incarnation, of a node's log. `disk_generation` starts at 1 and
+// increases each time the disk is wiped. For example, n2 has incarnation 102 initially and 202
+// after its disk is wiped.
 constexpr uint64_t IncarnationOf(NodeId node, uint64_t disk_generation = 1) {
   return 100 * disk_generation + node.value();
 }
@@ -48,13 +49,12 @@ class Node final : private group::Host {
     std::vector<NodeId> contacts{};                       // peers to contact when joining
     bool may_vote = false;  // if true, the node skips the bootstrap handshake
     size_t window = 0;      // the pipelining window α, in slots (see docs/protocol.md)
-    // Injects a bug: recovery treats unreadable records as never written.
+    // Injects a bug: recovery acts as if unreadable records had never been written.
     bool ignore_lost_votes = false;
     // Overload thresholds (see group::Driver::Options).
     size_t reject_commands_backlog_bytes = 32 << 20;
     size_t drop_messages_backlog_bytes = 128 << 20;
-    // If set, the node uses this state instead of the state machine that only records values. Must
-    // outlive the node.
+    // If set, replaces the default state machine, which only records values. Must outlive the node.
     group::AppliedState* state = nullptr;
   };
   // All dependencies must outlive the node.
@@ -84,7 +84,7 @@ class Node final : private group::Host {
   void LoseState() { durable_state_ = {Slot(), options_.initial_configuration, {}}; }
   // Sets the disk and durable state of a node that has never been started.
   void Restore(std::unique_ptr<storage::FaultEnv> disk, State state);
-  // Returns true if the node was never started, has crashed or failed to start.
+  // Returns true before Start(), after a failed Start(), and after a crash.
   bool is_down() const { return group_ == nullptr; }
 
   // A paused node receives no ticks, and messages to it stay queued.
@@ -103,7 +103,7 @@ class Node final : private group::Host {
   void TransferLeadership(NodeId to);
   // Makes the state durable. The group notices the new durable state on the next tick.
   void Flush() { durable_state_ = state_; }
-  // Calls Flush() and truncates the log through the applied slot.
+  // Calls Flush() and truncates the log up to and including the applied slot.
   void TruncateLog();
 
   // Sets a callback for Host::OnResults().

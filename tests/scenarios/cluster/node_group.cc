@@ -1,5 +1,5 @@
-// The part of Node that creates the replication group and reports the group's activity to the
-// transcript.
+// The part of Node that creates the replication group and describes the group's activity in the
+// scenario's output.
 #include "absl/strings/str_cat.h"
 #include "common/base/check.h"
 #include "tests/scenarios/cluster/format.h"
@@ -74,7 +74,7 @@ class Node::ReportingReplica final : public testing::ForwardingReplica {
   std::deque<std::pair<paxos::PersistToken, paxos::Record>> unsynced_records_;
 };
 
-// A state machine that only records the applied values. It stores them in the Node.
+// A state machine that does nothing but store the applied values in the Node.
 class Node::RecordingStateMachine final : public kv::StateMachine {
  public:
   explicit RecordingStateMachine(Node& node)
@@ -179,7 +179,9 @@ void Node::ReportChanges() {
   if (!deps_.transcript.IsEnabled(Level::kChange)) return;
   const paxos::ReplicaStatus& current = reported_status_;
   if (FormatRole(previous) != FormatRole(current)) Report(Level::kChange, FormatRole(current));
-  if (current.leader_serving && !previous.leader_serving) Report(Level::kChange, "serves");
+  if (current.leader_serving && !previous.leader_serving) {
+    Report(Level::kChange, "becomes the active leader");
+  }
   if (current.may_vote && !previous.may_vote) Report(Level::kChange, "may vote");
   if (current.wiped && !previous.wiped) {
     Report(Level::kChange, "was wiped: its peers know a different log incarnation");

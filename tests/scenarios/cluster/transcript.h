@@ -30,8 +30,8 @@ class Transcript {
     lines_.push_back((is_effect && is_indenting_ ? "  " : "") + std::move(line));
   }
 
-  // Lines added between BeginIndent() and EndIndent() describe the effects of the most recently
-  // delivered message and are indented under that message.
+  // The lines that are added between BeginIndent() and EndIndent() describe the effects of the last
+  // delivered message. They are indented under that message.
   void BeginIndent() { is_indenting_ = level_ == Level::kMessage; }
   void EndIndent() { is_indenting_ = false; }
 

@@ -25,7 +25,7 @@ class Arguments {
       : words_(std::move(words)), cluster_(cluster) {}
 
   // Each method consumes the next word and records an error if the word is not of the expected
-  // kind. Nodes are written n1, n2, ...
+  // kind. Node names have the form n1, n2, ...
   NodeId TakeRunningNode();   // a node that is up
   NodeId TakeDownNode();      // a node that is down
   NodeId TakeExistingNode();  // a node that is up or down

@@ -61,7 +61,7 @@ void Elect(Cluster& cluster, Arguments& arguments) {
     arguments.Fail(absl::StrCat(NodeName(node), " did not become leader"));
     return;
   }
-  transcript.Add(Level::kResult, absl::StrCat(NodeName(node), " serves at ballot ",
+  transcript.Add(Level::kResult, absl::StrCat(NodeName(node), " is the active leader at ballot ",
                                               FormatBallot(status.leader_ballot)));
 }
 

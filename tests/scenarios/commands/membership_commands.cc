@@ -1,5 +1,5 @@
 // Commands that change membership or leadership. Each membership change is based on the latest
-// configuration that the proposing node knows, just as it would be for a client request.
+// configuration known to the proposing node, as if a client had requested the change.
 #include <functional>
 #include <set>
 #include <utility>
@@ -23,8 +23,8 @@ void ProposeChange(Node& node, const std::function<void(Members&)>& edit) {
   node.Propose(change.Encode(), paxos::CommandKind::kConfiguration);
 }
 
-// Returns the incarnation (the unique ID) of the log of member `id`, as known to `node`. Returns 0
-// if `node` is not the leader or has had no contact with the member.
+// Returns member `id`'s log incarnation (the log's unique ID), as known to `node`. Returns 0 if
+// `node` is not the leader or has had no contact with the member.
 uint64_t KnownIncarnation(const Node& node, NodeId id) {
   for (const paxos::MemberProgress& member : node.progress()) {
     if (member.id == id) return member.incarnation;
@@ -32,9 +32,8 @@ uint64_t KnownIncarnation(const Node& node, NodeId id) {
   return 0;
 }
 
-// Checks that `member` is in the configuration of `node` or, if `expect_member` is false, that it
-// is not. Records an error if the check fails. Then calls arguments.Finish() and returns its
-// result.
+// Checks whether `member` is in the configuration of `node`, and records an error if the answer
+// differs from `expect_member`. Returns the result of arguments.Finish().
 bool CheckMembership(Cluster& cluster, Arguments& arguments, NodeId node, NodeId member,
                      bool expect_member) {
   if (!node || !member) return arguments.Finish();

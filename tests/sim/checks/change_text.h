@@ -1,5 +1,5 @@
-// Formats puts and deletes as text, so that watch events can be compared with the changes in the
-// reference model.
+// Text representations of a put and a delete. They are used to compare watch events with the
+// changes in the reference model.
 #ifndef SYNOD_TESTS_SIM_CHECKS_CHANGE_TEXT_H_
 #define SYNOD_TESTS_SIM_CHECKS_CHANGE_TEXT_H_
 

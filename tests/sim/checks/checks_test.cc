@@ -122,7 +122,7 @@ TEST_F(WitnessTest, AllowsConcurrentReadToSeeEitherState) {
   EXPECT_THAT(Check(), IsEmpty());
 }
 
-TEST_F(WitnessTest, AllowsStaleButNotIncorrectSerializableRead) {
+TEST_F(WitnessTest, AllowsSerializableReadToBeStaleButNotWrong) {
   ReadOperation read = ReadAt(model_.revision() - 1);
   read.request.serializable = true;
   history_[2].body = read;
@@ -155,7 +155,7 @@ class CompactionTest : public WitnessTest {
     operation.body = write;
   }
 
-  // Changes the read to request the first put's revision, then checks the history.
+  // Replaces the read with one at the first put's revision, then checks the history.
   std::string CheckRead(double send_time_seconds, kv::Error error) {
     const kv::Revision old_revision = model_.revision() - 1;
     ReadOperation read = ReadAt(old_revision);
@@ -179,7 +179,7 @@ TEST_F(CompactionTest, ReadOfOldRevisionMustSucceedBeforeCompaction) {
   EXPECT_THAT(CheckRead(23, kv::Error::kCompacted), StartsWith("W3"));
 }
 
-TEST_F(CompactionTest, ReadOfOldRevisionMustSucceedWithoutCompaction) {
+TEST_F(CompactionTest, ReadOfOldRevisionMustSucceedIfNeverCompacted) {
   log_.pop_back();
   history_.pop_back();
   EXPECT_THAT(CheckRead(30, kv::Error::kCompacted), StartsWith("W2"));
@@ -204,11 +204,11 @@ TEST(ShadowAcceptorTest, DetectsPromiseRegression) {
   EXPECT_THAT(acceptor.OnLogged(stale_vote), StartsWith("A1"));
 }
 
-// The node logs a vote and is killed. The first recovery reports the slot as chosen, and the node
-// then promises a higher ballot. Because of corruption, the second recovery reports the old vote
-// instead of the chosen value. The checker must accept that vote but reject a vote that was never
-// logged.
-TEST(ShadowAcceptorTest, AcceptsOnlyRecoveredVotesThatWereLogged) {
+// The node logs a vote and is killed. After the restart, it recovers a chosen value for that slot
+// and then promises a higher ballot. After a second restart, its log is corrupt, and it recovers
+// the old vote instead of the chosen value. The checker must accept that vote but reject a vote
+// that was never logged.
+TEST(ShadowAcceptorTest, AcceptsRecoveredVoteOnlyIfItWasLogged) {
   ShadowAcceptor acceptor = NewVotingAcceptor();
   acceptor.OnLogged(paxos::AcceptedRecord{Slot(1), BallotForRound(1), {}, Slot()});
   paxos::RecoveredState recovered;
@@ -294,7 +294,7 @@ TEST_F(LostVoteTest, RequiresReportingLostVotesUntilRepaired) {
   EXPECT_THAT(acceptor_.OnSend(empty_promise), IsEmpty());
 }
 
-TEST(ShadowAcceptorTest, DetectsVoteWithoutPermissionToVote) {
+TEST(ShadowAcceptorTest, DetectsUnauthorizedVote) {
   ShadowAcceptor acceptor;
   EXPECT_THAT(acceptor.OnSend(paxos::Promise{BallotForRound(1), Slot(), {}}), StartsWith("A5"));
   acceptor = NewVotingAcceptor();
@@ -309,8 +309,8 @@ TEST(ObserverTest, TreatsQueuedConfigurationChangeAsPending) {
   EXPECT_FALSE(observer.IsMembershipSettled());
 }
 
-// A change that is chosen in slot 2 stays pending until slot 1 is chosen as well, because the
-// resulting configuration depends on all earlier slots.
+// A configuration change that is chosen in slot 2 stays pending until slot 1 is chosen as well,
+// because the resulting configuration depends on all earlier slots.
 TEST(ObserverTest, TreatsConfigurationChangeAsPendingUntilEarlierSlotsAreChosen) {
   World world(nullptr);
   Observer observer(world, 2, 2, /*window=*/4);
@@ -330,9 +330,9 @@ TEST(ObserverTest, TreatsConfigurationChangeAsPendingUntilEarlierSlotsAreChosen)
 }
 
 // A node whose disk was wiped still logs accepted values so that it can learn them, but these
-// records are not votes. If the observer counted such a record toward a majority, it would consider
-// the first value chosen and report a false conflict when the other nodes later choose a different
-// value.
+// records are not votes. If the observer counted such a record toward a majority, it would conclude
+// that the first value was chosen. It would then report a false conflict when the other nodes
+// choose a different value.
 TEST(ObserverTest, IgnoresVotesFromWipedNode) {
   World world(nullptr);
   Observer observer(world, 3, 3, /*window=*/4);

@@ -57,9 +57,9 @@ void CoverageTracker::OnPaused(NodeId node) {
   if (nodes_[node].role == paxos::Role::kLeader) Hit(CoveragePoint::kLeaderPaused);
 }
 
-// Detects a Prepare that requests the remainder of a truncated promise. The coverage point is hit
-// only when chosen_through has increased, so retransmissions and requests from other senders are
-// not counted again.
+// Detects a Prepare that requests the remainder of a truncated promise. It counts only if its
+// chosen_through is higher than that of the last counted Prepare. This excludes retransmissions,
+// for example.
 void CoverageTracker::OnPrepare(NodeId to, const paxos::Prepare& prepare) {
   if (!truncated_promises_.contains({prepare.ballot, to})) return;
   if (prepare.chosen_through <= last_counted_chosen_through_) return;
@@ -83,7 +83,7 @@ void CoverageTracker::OnPromise(NodeId from, const paxos::Promise& promise) {
 }
 
 void CoverageTracker::OnSend(const paxos::Message& message) {
-  if (std::holds_alternative<paxos::Reject>(message.body)) {
+  if (std::holds_alternative<paxos::BallotRejected>(message.body)) {
     Hit(CoveragePoint::kPrepareRejected);
   } else if (const auto* promise = std::get_if<paxos::Promise>(&message.body)) {
     OnPromise(message.from, *promise);

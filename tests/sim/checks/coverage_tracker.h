@@ -21,7 +21,7 @@ class CoverageTracker {
   CoverageTracker(World& world, size_t max_promise_bytes)
       : world_(world), max_promise_bytes_(max_promise_bytes) {}
 
-  // Called whenever a node's Paxos core produces a batch of output (paxos::Ready).
+  // OnStatus() is called whenever a node's Paxos core produces a batch of output (paxos::Ready).
   void OnStatus(NodeId node, const paxos::ReplicaStatus& status, int election_ticks);
   void OnStarted(NodeId node);
   void OnJoined(NodeId node);

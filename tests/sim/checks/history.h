@@ -29,7 +29,7 @@ struct WriteReply {
 
 struct ReadReply {
   Outcome outcome = Outcome::kAmbiguous;
-  kv::RangeResponse response;          // Set only for kOk without an error.
+  kv::RangeResponse response;          // Set only if `outcome` is kOk and `error` is kNone.
   kv::Revision revision = 0;           // Revision of the store that served the read.
   kv::Error error = kv::Error::kNone;  // Set for a compacted or future revision.
 };

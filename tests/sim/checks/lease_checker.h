@@ -1,17 +1,17 @@
 // Checks the lease and lock guarantees against the simulator's global clock:
 //
-//   T1. A lease does not end until its TTL has elapsed since the last renewal acknowledged by a
+//   T1. A lease lasts for at least its TTL after the last renewal that was acknowledged by a
 //       leader, unless its client revokes it.
-//   T2. No leader reports a granted lease as not found until the lease has ended.
+//   T2. No leader reports a lease as not found while the lease is still active.
 //   T3. Every lease eventually ends.
-//   K1. A lock is not granted to a session that ended before the request was sent.
+//   K1. A lock is not granted to a session that had ended before the lock was requested.
 //   K2. A lock is granted only after all sessions queued earlier have ended. This implies mutual
 //       exclusion and FIFO order.
 //
 // Clients reuse lease IDs, so the checker identifies a lease by its grant ID, a number that the
 // store assigns and never reuses. A lock session is identified by the grant ID of its lease.
 //
-// Not thread-safe. Owned by a single run.
+// Not thread-safe. Each simulation run has its own checker.
 #ifndef SYNOD_TESTS_SIM_CHECKS_LEASE_CHECKER_H_
 #define SYNOD_TESTS_SIM_CHECKS_LEASE_CHECKER_H_
 

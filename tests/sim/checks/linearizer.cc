@@ -81,7 +81,7 @@ class Search {
       events_.push_back({operation.completion_time, i, false});
       pending_revisions_.insert(RevisionOf(operation));
     }
-    // A call and a response with the same timestamp are concurrent, so calls sort first.
+    // A call and a response with the same timestamp are concurrent, so the call is placed first.
     events_.sort([](const Event& a, const Event& b) {
       return a.time != b.time ? a.time < b.time : a.is_call > b.is_call;
     });
@@ -138,9 +138,9 @@ class Search {
     State state;                      // State before the step.
   };
 
-  // Returns true if an operation other than `candidate` is not linearized yet and returned a
-  // revision below `revision`. Revisions never decrease, so such an operation could not be
-  // linearized after `candidate`.
+  // Returns true if a response that is not linearized yet has a revision below `revision`. The
+  // response of `candidate` itself is ignored. Revisions never decrease, so such a response could
+  // not come after `candidate`.
   bool SkipsPendingRevision(kv::Revision revision, const Operation& candidate) const {
     auto lowest = pending_revisions_.begin();
     if (lowest != pending_revisions_.end() && HasKnownOutcome(candidate) &&
@@ -195,7 +195,7 @@ class Search {
   State state_ = std::make_shared<kv::ReferenceModel>();
   OperationSet linearized_operations_{};
   std::set<std::pair<OperationSet, uint64_t>>
-      visited_;  // Explored (set of linearized operations, state digest) pairs.
+      visited_;  // Explored pairs of operation set and state digest.
   std::vector<Step> path_;
 };
 

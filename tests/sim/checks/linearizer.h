@@ -27,7 +27,7 @@ enum class SearchOutcome {
 
 struct SearchLimits {
   size_t max_operations = 300;
-  uint64_t max_steps = 10'000;  // A step tries one operation and takes a few microseconds.
+  uint64_t max_steps = 10'000;  // One step per operation tried, at a few microseconds each.
 };
 
 SearchOutcome SearchLinearization(const History& history, const SearchLimits& limits);

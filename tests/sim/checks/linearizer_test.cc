@@ -1,4 +1,4 @@
-// Tests the linearizer with known linearizable and non-linearizable histories.
+// Tests the linearizability search on histories that are known to be linearizable or not.
 #include "tests/sim/checks/linearizer.h"
 
 #include <gtest/gtest.h>
@@ -98,7 +98,7 @@ TEST(LinearizerTest, RejectsStaleRead) {
             SearchOutcome::kLinearizable);
 }
 
-TEST(LinearizerTest, TreatsSimultaneousResponseAndCallAsConcurrent) {
+TEST(LinearizerTest, TreatsOperationsThatShareTimestampAsConcurrent) {
   EXPECT_EQ(HistoryBuilder().Put(1, 2, "a").Put(3, 5, "b").ReadAt(5, 6, 2).Search(),
             SearchOutcome::kLinearizable);
 }

@@ -186,8 +186,8 @@ void Observer::MarkChosen(NodeId node, Slot slot, const paxos::Value& value) {
   }
 }
 
-// Returns true if `value` is the change that records every member's incarnation (the identity of
-// its log; see incarnations.h) in the initial configuration. This is the only command that replicas
+// Returns true if `value` is the change that adds the members' log IDs ("incarnations"; see
+// incarnations.h) to the initial configuration. This change is the only command that replicas
 // generate themselves. It does not add, remove, or promote members.
 bool Observer::IsInitialIncarnationChange(const paxos::Value& value) const {
   if (value.kind() != paxos::Value::Kind::kConfiguration) return false;

@@ -1,5 +1,4 @@
-// Checks protocol invariants with a global view of the cluster, and stops the run at the first
-// violation.
+// Observes all nodes and checks the protocol's invariants. Stops the run at the first violation.
 //
 // The observer considers a value chosen once a majority of acceptors has durably accepted it at the
 // same ballot (Paxos Made Simple, section 2.2), even if no replica knows this yet. It checks the
@@ -38,7 +37,7 @@ namespace synod::sim {
 
 class Observer {
  public:
-  struct Epoch {  // A configuration and the slots at which it was chosen and takes effect.
+  struct Epoch {  // A configuration and its position in the log.
     Slot chosen_at;
     Slot effective_from;
     std::vector<NodeId> voters;
@@ -74,7 +73,7 @@ class Observer {
   void OnInstalled(NodeId node, Slot slot);
   void OnSkipToSnapshot(NodeId node, Slot slot) { snapshot_slots_[node] = slot; }
   void OnWiped(NodeId node);
-  // Called when the node's applied state is durable through `slot`.
+  // Called when the node's applied state is durable up to and including `slot`.
   void OnDurableState(NodeId node, Slot slot) { durable_slots_[node] = slot; }
   void OnDelivered(NodeId node, const paxos::ChosenValue& chosen);
   void OnApplied(NodeId node, Slot slot, uint64_t results_hash);
@@ -87,16 +86,16 @@ class Observer {
   bool IsChosen(const paxos::CommandId& command) const {
     return chosen_slot_by_command_.contains(command);
   }
-  // Returns the slot in which the first configuration that includes the node was chosen, or nullopt
+  // Returns the `chosen_at` slot of the earliest configuration that includes the node, or nullopt
   // if the node has never been a member.
   std::optional<Slot> MemberSince(NodeId node) const;
   const Epoch& latest_epoch() const { return epochs_.back(); }
   // Returns true if any configuration includes the node as a voting or non-voting member.
   bool WasMember(NodeId node) const;
   // Returns true if no membership change is in progress. This requires that no requested change or
-  // automatic promotion is pending and that the latest configuration is in effect. A majority of
-  // its voters must also have durably stored all slots chosen by earlier sets of voters. Removed
-  // members must keep running until this method returns true.
+  // automatic promotion is pending and that the latest configuration is in effect. In addition, a
+  // majority of the current voters must have durably stored all slots chosen by earlier sets of
+  // voters. Removed members must keep running until this method returns true.
   bool IsMembershipSettled() const;
 
   uint64_t elections() const { return num_elections_; }
@@ -141,7 +140,7 @@ class Observer {
   Slot chosen_through_;  // All slots up to and including this one are chosen.
   std::map<NodeId, Slot> delivered_slots_;
   std::map<NodeId, Slot> applied_slots_;
-  // For each node, the slot of the latest OnSkipToSnapshot() call since the node restarted.
+  // The slot last passed to OnSkipToSnapshot() for each node. Reset when the node restarts.
   std::map<NodeId, Slot> snapshot_slots_;
   std::map<Slot, uint64_t> result_hashes_;
   std::map<paxos::Ballot, BallotOwner> ballot_owners_;

@@ -1,6 +1,6 @@
-// Serializes the client-visible fields of results, so that equal results yield equal bytes. The
-// simulator's checkers use these bytes to compare replicas with each other and with the reference
-// model.
+// Serializes the client-visible fields of results, so that results can be compared byte by byte.
+// The simulator's checkers use these bytes to compare replicas with each other and with the
+// reference model.
 //
 // All functions are stateless.
 #ifndef SYNOD_TESTS_SIM_CHECKS_SERIALIZE_RESULT_H_

@@ -8,7 +8,7 @@
 namespace synod::sim {
 namespace {
 
-// Returns the highest slot through which all slots are chosen, according to the recovered state.
+// Returns the highest slot N such that `state` shows every slot up to N as chosen.
 Slot ChosenThrough(const paxos::RecoveredState& state) {
   Slot prefix = std::max(state.applied, state.votes_discarded_through);
   for (const paxos::ChosenValue& chosen : state.chosen) {

@@ -3,9 +3,9 @@
 // inconsistent with the durable records.
 //
 // Rules (failure messages cite these labels):
-//   A1. The promised ballot never decreases, and no value is accepted below it.
+//   A1. The promised ballot never decreases, and no value is accepted at a lower ballot.
 //   A2. Prepare, Promise, and Accepted are sent only after their record is durable.
-//   A3. A Promise reports every vote with a lower ballot in the slots above `reported_above`.
+//   A3. In the slots above `reported_above`, a Promise reports every vote with a lower ballot.
 //       It either includes the vote or declares that it was omitted (see paxos::Promise).
 //   A4. Recovery restores all durable state or reports it as lost, and never yields a vote that
 //       was not cast. A crash may preserve any subset of the unsynced records, and corruption may
@@ -37,11 +37,11 @@ class ShadowAcceptor {
   std::string OnDurable(const paxos::Record& record);
   std::string OnSend(const paxos::MessageBody& body) const;
 
-  // Checks the recovered state and from then on treats any unsynced records that survived the crash
-  // as durable. `log_damaged` is true if the log reports corruption.
+  // Checks the recovered state. Unsynced records that survived the crash are treated as durable
+  // from now on. `log_damaged` is true if the log reports corruption.
   std::string OnRecovered(const paxos::RecoveredState& state, bool log_damaged);
 
-  // Called when a snapshot covering all slots through `slot` is installed.
+  // Called when the node installs a snapshot that covers all slots up to and including `slot`.
   void OnInstalled(Slot slot);
   // Called when the disk is wiped. Subsequent records belong to a new log, and the node must never
   // vote again.

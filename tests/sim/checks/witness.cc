@@ -15,8 +15,8 @@
 namespace synod::sim {
 namespace {
 
-// A position in the linearization order. The nth command in the log has position 2n, and reads
-// between it and the next command have position 2n + 1. Reads before the first command have
+// A position in the linearization order. The nth command in the log has position 2n. A read that
+// falls between commands n and n + 1 has position 2n + 1. A read before the first command has
 // position 1.
 using Position = uint64_t;
 
@@ -76,7 +76,7 @@ class WitnessChecker {
   }
 
   // Applies the log to the model. Every command must be either a client write from the history or a
-  // lease command proposed by a leader. The Observer separately checks that commands were not
+  // lease command proposed by a leader. A separate checker (Observer) verifies that no command was
   // modified.
   void Replay(const std::vector<paxos::Value>& log) {
     first_position_by_revision_[model_.revision()] = 1;
@@ -217,10 +217,9 @@ class WitnessChecker {
     }
   }
 
-  // Assigns positions greedily, in the order in which the operations were sent. An operation must
-  // not be placed before any operation that had already completed when it was sent. Subject to that
-  // rule, each operation gets its earliest valid position. If the greedy assignment fails, no valid
-  // assignment exists.
+  // Assigns positions greedily, in the order in which the operations were sent. If A completed
+  // before B was sent, B must not be placed before A. Subject to that rule, each operation gets its
+  // earliest valid position. If the greedy assignment fails, no valid assignment exists.
   void CheckRealTimeOrder() {
     std::stable_sort(placements_.begin(), placements_.end(),
                      [](const PlacedOperation& a, const PlacedOperation& b) {
@@ -239,10 +238,9 @@ class WitnessChecker {
       // A write needs its own position, strictly after `min_position`.
       const bool is_write = placement.earliest % 2 == 0;
       if (position > placement.latest || (is_write && min_position >= placement.earliest)) {
-        ReportViolation(
-            *placement.operation,
-            Concat("W3: a ", is_write ? "write" : "read",
-                   " is ordered before an operation that completed before it was sent"));
+        ReportViolation(*placement.operation,
+                        Concat("W3: a ", is_write ? "write" : "read",
+                               " is ordered before an earlier, already completed operation"));
         return;
       }
       positions_by_completion_time.emplace(placement.operation->completion_time, position);
@@ -254,7 +252,7 @@ class WitnessChecker {
   std::string violation_;
   std::map<paxos::CommandId, const Operation*> writes_;
   std::map<paxos::CommandId, Position> applied_writes_;
-  std::set<const Operation*> too_old_writes_;  // An attempt failed with kRequestIdTooOld.
+  std::set<const Operation*> too_old_writes_;  // Writes that got kRequestIdTooOld at least once.
   // First position at which each revision is visible.
   std::map<kv::Revision, Position> first_position_by_revision_;
   std::vector<Compaction> compactions_;  // Sorted by both position and revision.

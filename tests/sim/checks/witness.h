@@ -2,12 +2,12 @@
 // candidate linearization (the "witness"). The log is replayed through the reference model. Every
 // response must match the model's result at the corresponding point in the log, and the resulting
 // order must be consistent with real time. Unlike a search over all orders, the check takes
-// near-linear time.
+// near-linear time. The rules below are numbered as in docs/testing.md. For W5, see linearizer.h.
 //
 //   W1. An acknowledged write appears in the log exactly once, and a rejected write does not
 //       appear. A write with a request ID may appear more than once but takes effect only once. It
-//       is rejected as too old exactly when the model also considers its request ID too old. An
-//       earlier attempt of such a write may have taken effect.
+//       is rejected as too old exactly when the model also considers its request ID too old. In
+//       that case, an earlier attempt of the write may have taken effect.
 //   W2. Every response matches the model's result, including the revision.
 //   W3. If operation A completed before operation B was sent, A is ordered before B.
 //   W4. A serializable read returns the state at the revision it reports. W3 does not apply.

@@ -260,8 +260,8 @@ void Balancer::OpenViewStream(const std::string& address, BackendMonitor& monito
       });
 }
 
-// Simulates the node's side of the stream, which sends a view periodically while the stream is
-// open.
+// Simulates the node's side of the view stream. The node sends a view periodically until the stream
+// is closed.
 void Balancer::PublishView(const std::string& address, uint64_t stream_id) {
   if (!running()) return;
   const auto monitor = boot_->monitors.find(address);

@@ -2,10 +2,10 @@
 // policy. Streams and sockets are replaced by messages in virtual time. Each node periodically
 // sends the balancer its "view" of the cluster, which includes the members and the leader.
 //
-// Messages between the balancer and a node stay in order, as over TCP. Messages delayed by a stall
-// arrive when the stall ends. The balancer has no persistent state and restarts with only its seed
-// addresses. The simulator checks these rules:
-//   B1. The balancer takes the leader from the view with the highest ballot it has received.
+// Messages between the balancer and a node stay in order, as over TCP. If a connection stalls, its
+// messages arrive when the stall ends. The balancer has no persistent state and restarts with only
+// its seed addresses. The simulator checks these rules:
+//   B1. The balancer trusts the leader that is named in the highest-ballot view received so far.
 //   B2. The balancer sends no calls to a node that has been down for longer than the idle timeout.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_BALANCER_H_
@@ -31,7 +31,7 @@ namespace synod::sim {
 
 struct BalancerOptions {
   balancer::Settings settings;
-  int num_seed_nodes = 3;                            // --backends lists nodes 1 to this ID.
+  int num_seed_nodes = 3;                            // Nodes 1 to N are in --backends.
   absl::Duration latency = absl::Microseconds(200);  // One-way latency to a node.
   Bug bug = Bug::kNone;
 };
@@ -116,7 +116,7 @@ class Balancer {
     balancer::Router router;
     balancer::RetryBudget retry_budget;
     std::map<size_t, PendingCall> calls;  // Keyed by index into the history.
-    // For each node, the last time at which it was running or the balancer received a view from it.
+    // For each node, the last time that it was running or that one of its views arrived.
     std::vector<absl::Duration> last_alive_times;
     balancer::LeaderBallot highest_ballot;
     uint64_t leader = 0;

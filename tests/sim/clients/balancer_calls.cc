@@ -93,9 +93,10 @@ void Balancer::StartAttempt(size_t operation_index) {
                     });
 }
 
-// Checks rule B2. A delayed view can arrive after its sender has died, and the balancer cannot tell
-// it from a fresh view. Downtime is therefore measured from the arrival of the last view if that is
-// later than the node's death (docs/protocol.md, "Failure detection in the balancer").
+// Checks rule B2: a balancer must not send calls to a node that has been down for long
+// (docs/protocol.md, "Failure detection in the balancer"). A delayed cluster view from the node can
+// arrive after the node has died and make it look alive. Downtime is therefore measured from the
+// node's death or from the arrival of its last view, whichever is later.
 void Balancer::CheckBackendRecentlyAlive(const PendingCall& call) {
   const absl::Duration downtime = world_.loop.now() - boot_->last_alive_times[call.node_index];
   if (downtime > balancer::BackendMonitorOptions().idle_timeout + kTickInterval) {

@@ -33,7 +33,7 @@ class Barriers {
 
   World& world_;
   History& history_;
-  std::set<NodeId> passed_nodes_;  // Nodes that have acknowledged a barrier.
+  std::set<NodeId> passed_nodes_;  // Nodes that have passed their barrier.
   std::set<const Balancer*> passed_balancers_;
 };
 

@@ -1,5 +1,5 @@
-// A simulated client. It sends one operation at a time, with a deadline, to a random node or
-// balancer, and records every operation in the history.
+// A simulated client. It sends one operation at a time to a random node or balancer. Every
+// operation has a deadline and is recorded in the history.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_CLIENT_H_
 #define SYNOD_TESTS_SIM_CLIENTS_CLIENT_H_
 
@@ -28,7 +28,7 @@ struct ClientOptions {
   double compaction_fraction = 0;      // Fraction of writes that are compactions.
   size_t max_value_bytes = 64;
   uint64_t max_operations = 0;   // Zero means unlimited.
-  bool monotonic_reads = false;  // Reads must not return a revision older than any seen.
+  bool monotonic_reads = false;  // Reads must not go back to an earlier revision.
   bool retry_writes = false;     // Attaches request IDs to writes and retries them.
 };
 

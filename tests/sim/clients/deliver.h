@@ -1,5 +1,5 @@
-// Delivers an operation from the history to a node. In the simulator, this code replaces the node's
-// gRPC server.
+// Delivers a client operation to a node. In the simulator, this code replaces the node's gRPC
+// server.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_DELIVER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_DELIVER_H_
 

@@ -56,7 +56,7 @@ void LeaseHolder::RequestNewLease() {
 }
 
 // Revokes the lease and requests a new lease with the same ID. The two requests are sent back to
-// back, so that they can enter the log before the leader's own command to expire the old lease.
+// back. Both may then enter the log ahead of the leader's command that expires the old lease.
 void LeaseHolder::RevokeAndReuseLeaseId() {
   Node& node = RandomNode();
   deps_.lease_checker.BeginRevocation(lease_id_);
@@ -107,9 +107,10 @@ void LeaseHolder::ScheduleRenewal() {
   if (renewals_left_-- == 0) {
     if (random_.Chance(0.4)) return ScheduleStep(kLeaseRetryDelay, [this] { RequestNewLease(); });
     const absl::Duration ttl = absl::Seconds(ttl_seconds_);
-    const absl::Duration expiry = last_renewal_time_ + DrawBetween(random_, ttl - kLeaseRetryDelay,
-                                                                   ttl + 3 * kLeaseRetryDelay);
-    return ScheduleStep(std::max(expiry - world_.loop.now(), kLeaseRetryDelay),
+    const absl::Duration revoke_time =
+        last_renewal_time_ +
+        DrawBetween(random_, ttl - kLeaseRetryDelay, ttl + 3 * kLeaseRetryDelay);
+    return ScheduleStep(std::max(revoke_time - world_.loop.now(), kLeaseRetryDelay),
                         [this] { RevokeAndReuseLeaseId(); });
   }
   // Real clients renew after a third of the TTL. This client often renews much later, sometimes

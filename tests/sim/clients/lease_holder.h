@@ -1,7 +1,8 @@
-// A simulated client that uses leases. The client obtains a lease and uses it either for a key or
-// to wait for a lock. It renews the lease several times, often just before expiry. It then either
-// abandons the lease, or revokes it around the time of expiry and requests a new lease with the
-// same ID. Writes are recorded in the history, and lease events are reported to the LeaseChecker.
+// A simulated client that uses leases. The client obtains a lease and either attaches a key to it
+// or uses it to wait for a lock. It renews the lease several times, often just before expiry.
+// Finally, the client either abandons the lease or revokes it around the time of expiry. After a
+// revocation, the client requests a new lease with the same ID. Writes are recorded in the history,
+// and lease events are reported to the LeaseChecker.
 #ifndef SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
 #define SYNOD_TESTS_SIM_CLIENTS_LEASE_HOLDER_H_
 
@@ -62,7 +63,7 @@ class LeaseHolder {
   int64_t grant_id_ = 0;
   int64_t ttl_seconds_ = 0;
   const api::CandidateRange lock_{"lock"};
-  kv::Revision lock_revision_ = 0;  // Revision of the client's lock key, or zero if it has none.
+  kv::Revision lock_revision_ = 0;  // Revision of the client's lock key, or 0 if there is none.
   absl::Duration last_renewal_time_;
   int renewals_left_ = 0;
 };

@@ -1,5 +1,5 @@
 // A simulated client that watches all keys. It switches between nodes, sometimes stops reading, and
-// checks the events it receives against the chosen log.
+// compares the received events with the log of chosen values. It checks this rule:
 //
 //   W7. Every change since the start of the watch is delivered exactly once and in revision order,
 //       except for revisions reported as compacted. The changes of one revision are delivered

@@ -42,7 +42,7 @@ Leadership LeadershipOf(const MatrixCase& test_case, uint64_t round,
 }
 
 // Returns true if the node promised the ballot of `leadership` and has lost records together with
-// their identifiers. Such a node may have voted at that ballot in any slot.
+// the identifiers that name their slots. Such a node may have voted at that ballot in any slot.
 bool MayHaveVoted(const MatrixCase& test_case, int node, const Leadership& leadership) {
   const auto& contents = test_case.slot_contents[static_cast<size_t>(node - 1)];
   return test_case.loss == LossKind::kRecordAndIdentifier &&
@@ -52,8 +52,8 @@ bool MayHaveVoted(const MatrixCase& test_case, int node, const Leadership& leade
 
 // Returns true if the running nodes can determine which value, if any, may have been chosen in
 // `slot`. The answer must hold in every execution that is consistent with the readable records. A
-// node that is down may have voted for any value. A node that voted at the new ballot may have
-// voted at the old ballot earlier.
+// node that is down may have voted for any value. A node that voted for the newer of the two
+// leaders may also have voted for the older one.
 bool IsDecidable(const MatrixCase& test_case, int slot) {
   int possible_old_votes = 0;
   int possible_new_votes = 0;

@@ -1,7 +1,7 @@
-// Defines a test case of the corruption matrix (corruption_matrix.h) and the oracle that computes
-// the expected outcome. A case specifies the log entries, promises, and applied state of each of
-// three nodes, and which nodes are up. The oracle shares no code with the log implementation or the
-// Paxos core. It only counts which nodes may have voted for which values.
+// Defines one case of the log corruption tests (corruption_matrix.h) and the oracle that computes
+// its expected outcome. A case describes three nodes: their log entries, promises, and applied
+// state, and whether they are up. The oracle shares no code with the log implementation or the
+// Paxos core. It only tracks which nodes may have voted for which values.
 #ifndef SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_CASE_H_
 #define SYNOD_TESTS_SIM_CORRUPTION_CORRUPTION_CASE_H_
 
@@ -18,8 +18,9 @@ namespace synod::sim {
 
 inline constexpr int kNumMatrixNodes = 3;
 
-// The contents of one slot in a node's log. A case has up to two ballots. "Old" votes were cast at
-// the lower ballot, and all other votes at the higher, "new" ballot.
+// The contents of one slot in a node's log. A case has up to two ballots. The lower ballot is
+// called "old" and the higher one "new". Votes are cast at the new ballot unless their name
+// contains "Old".
 enum class SlotContent : uint8_t {
   kNone,  // The node never received the slot.
   kVote,
@@ -32,8 +33,8 @@ enum class SlotContent : uint8_t {
 
 enum class PromiseState : uint8_t { kIntact, kOneCopyLost, kLost };
 
-// How records are lost. An identifier is a small entry in a separate file that shows that a record
-// existed (docs/storage.md).
+// How records are lost. Each record has an identifier, a small entry in a separate file. The
+// identifier proves that the record existed (docs/storage.md).
 enum class LossKind : uint8_t {
   kValue,   // A bit in the value is flipped. The batch header still identifies the record.
   kSector,  // The record's sector is zeroed. Only the identifier remains.
@@ -42,11 +43,11 @@ enum class LossKind : uint8_t {
 
 struct MatrixCase {
   std::array<std::vector<SlotContent>, kNumMatrixNodes>
-      slot_contents;  // For each node, the slots that follow the applied slots.
+      slot_contents;  // Each node's log, starting after the applied slots.
   std::array<PromiseState, kNumMatrixNodes> promises{};
   std::array<bool, kNumMatrixNodes> state_lost{};
   int num_applied_slots = 0;    // Slots applied by all nodes and no longer in their logs.
-  bool has_watermarks = false;  // Whether vote records store the node's chosen_through.
+  bool has_watermarks = false;  // Whether vote records include the chosen_through slot.
   LossKind loss = LossKind::kValue;
   unsigned up_mask = 7;  // Bit n - 1 is set if node n is up.
 
@@ -79,9 +80,9 @@ constexpr bool IsLost(SlotContent content) {
 // Returns a one-line description of the case.
 std::string Describe(const MatrixCase& test_case);
 
-// A ballot (old or new) and the nodes that promised it. `promised_nodes` holds the nodes that voted
-// at the ballot, plus enough other nodes to form a quorum. Both fields are empty if no node voted
-// at the ballot.
+// A ballot (old or new) and the nodes that promised it. These are the nodes that voted at the
+// ballot, plus enough other nodes to form a quorum. Both fields are empty if no node voted at the
+// ballot.
 struct Leadership {
   paxos::Ballot ballot;
   std::vector<int> promised_nodes;  // The first element is the leader.
@@ -89,9 +90,9 @@ struct Leadership {
 Leadership OldLeadership(const MatrixCase& test_case);
 Leadership NewLeadership(const MatrixCase& test_case);
 
-// OldValue() and NewValue() return the value proposed in the slot at the old and the new ballot,
-// respectively. The two values are equal if the new leader's quorum (the first two of its
-// `promised_nodes`) includes a node with an old vote in the slot.
+// OldValue() returns the value proposed for `slot` at the old ballot, and NewValue() does the same
+// for the new ballot. The values are equal if a node in the new leader's quorum has an old vote in
+// `slot`. That quorum consists of the first two `promised_nodes`.
 paxos::Value OldValue(int slot);
 paxos::Value NewValue(const MatrixCase& test_case, int slot);
 
@@ -102,8 +103,8 @@ std::optional<paxos::Value> ChosenValueAt(const MatrixCase& test_case, int slot)
 // Returns false if no execution of the protocol can produce the case.
 bool IsPossible(const MatrixCase& test_case);
 
-// Returns true if the running nodes can determine, for every slot, either the chosen value or that
-// no value was chosen.
+// Returns true if the running nodes can resolve every slot, either by finding its chosen value or
+// by proving that no value was chosen.
 bool IsRecoverable(const MatrixCase& test_case);
 
 }  // namespace synod::sim

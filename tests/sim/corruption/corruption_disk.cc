@@ -17,7 +17,7 @@ constexpr size_t kMaxCachedImages = 512;
 
 // Returns the chosen watermark (chosen_through) to store in the node's vote for `slot`. The
 // watermark covers the contiguous chosen slots that were already in the node's log when the vote
-// was written. Votes at the old ballot are written before all other records.
+// was written. Votes at the old leader's ballot are written before all other records.
 Slot WatermarkFor(const MatrixCase& test_case, int node, int slot) {
   int chosen_through = 0;
   while (test_case.has_watermarks && chosen_through + 1 < slot) {
@@ -105,7 +105,7 @@ std::unique_ptr<FaultEnv> MakeImage(const MatrixCase& test_case, int node_number
                               test_case.loss));
   }
   // The promise is stored in both copies of the manifest, and recovery must succeed with either
-  // copy. To test both cases, odd and even nodes lose different copies.
+  // copy. To test both, nodes with odd IDs lose one copy and nodes with even IDs lose the other.
   const PromiseState promises = test_case.promises[static_cast<size_t>(node_number - 1)];
   for (const char copy : {'a', 'b'}) {
     const bool is_lost =

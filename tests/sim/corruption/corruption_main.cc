@@ -99,7 +99,7 @@ bool IncrementDigits(std::vector<size_t>& digits, size_t base) {
   return false;
 }
 
-// Calls `run` for each possible case of the family until `run` returns false.
+// Calls `run` for each possible case in the family. Stops early if `run` returns false.
 void ForEachCase(const Family& family, bool long_mode,
                  const std::function<bool(const MatrixCase&)>& run) {
   const int slots_per_node = long_mode ? family.num_slots_long : family.num_slots;

@@ -63,9 +63,8 @@ bool IsValidValue(const MatrixCase& test_case, Slot slot, const paxos::Value& va
   return value.kind() != paxos::Value::Kind::kCommands || IsNewlyProposed(value);
 }
 
-// Starts the nodes that the case marks as up, or those that it marks as down if `up` is false.
-// Returns false if a node that should start fails, or if a node that lost its promises does not
-// fail with DataLoss.
+// Starts each node for which test_case.IsUp() equals `up`. Returns true if they all behave as
+// expected: a node that lost its promises must fail with DataLoss, and every other node must start.
 bool StartNodes(const MatrixCase& test_case, bool up, scenarios::Cluster& cluster) {
   bool as_expected = true;
   for (int node = 1; node <= kNumMatrixNodes; ++node) {

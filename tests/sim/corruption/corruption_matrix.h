@@ -28,14 +28,14 @@ inline constexpr int kNumOutcomes = 5;
 
 class CorruptionMatrix {
  public:
-  // `ignore_lost_votes` injects a bug that makes recovery treat unreadable records as never
-  // written.
+  // `ignore_lost_votes` injects a bug that makes recovery treat unreadable records as if they had
+  // never been written.
   explicit CorruptionMatrix(bool ignore_lost_votes = false)
       : ignore_lost_votes_(ignore_lost_votes) {}
 
-  // Runs the case in two phases, first with only the nodes that the case marks as up, and then with
-  // all nodes. Returns the outcome of the first phase, unless the second phase fails and its
-  // outcome is worse.
+  // Runs the case in two stages. The first stage starts only the nodes that the case marks as up,
+  // and the second starts the rest. Returns the first stage's outcome, unless the second stage
+  // fails with a worse one.
   Outcome Run(const MatrixCase& test_case);
 
  private:

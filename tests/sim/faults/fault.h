@@ -1,5 +1,5 @@
 // Fault types and fault schedules. A schedule is plain data that can be generated from a seed,
-// written to a file, parsed, and minimized to the faults needed to reproduce a failure (shrink.h).
+// written to a file, parsed, and reduced to only those faults that reproduce a failure (shrink.h).
 //
 // Each planned fault is self-contained, so removing one fault does not change the others.
 #ifndef SYNOD_TESTS_SIM_FAULTS_FAULT_H_
@@ -49,7 +49,7 @@ enum class Fault {
   // Balancers. The fault's `seed` selects the balancer.
   kBalancerCrash,  // The balancer restarts with no state.
   kBalancerStall,  // All traffic between the balancer and one node is delayed.
-  kStaleViews,     // The cluster views that one node sends to the balancer are delayed.
+  kStaleViews,     // One node's status updates to the balancer are delayed.
   // State and snapshot files.
   kDamageState,         // A state or snapshot file is corrupted.
   kCrashDuringInstall,  // The node crashes partway through its next snapshot installation.

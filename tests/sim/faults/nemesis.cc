@@ -146,7 +146,7 @@ void Nemesis::ArmSnapshotFault(Node& node, const PlannedFault& fault) {
   node.SetSnapshotHook(stage, [this, &node, &fault, stage, damage, random]() mutable {
     if (!active_) return true;
     if (node.CorruptSnapshot(stage, damage, random.Fork()).empty()) return false;
-    // Crash the node so that it rereads the installed files on restart.
+    // Crash the node so that it rereads the corrupted snapshot files when it restarts.
     if (stage == Stage::kSwapped) Crash(node, fault.duration, random.Chance(0.3));
     return true;
   });
@@ -191,7 +191,7 @@ void Nemesis::InjectDiskFault(Node& node, const PlannedFault& fault) {
     }
     case Fault::kWipe:
       // Skip a node that cannot vote yet, because wiping it is equivalent to starting it for the
-      // first time. A node is also wiped at most once.
+      // first time. Also skip a node that has already been wiped.
       if (!node.may_vote() || node.wiped()) break;
       node.Wipe();
       schedule_restart();

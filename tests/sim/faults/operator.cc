@@ -64,8 +64,8 @@ void Operator::RequestChange(cluster::MemberChange change, Random& random,
 void Operator::AddMember(Random random) {
   Node* const leader = FindLeader();
   if (leader == nullptr) return;
-  // Pick a spare node to add. Skip current and former members, because IDs are never reused. Also
-  // skip one spare node for each pending request, because that request may still add the node.
+  // Pick a spare node to add. Skip current and former members, because IDs are never reused. Each
+  // pending addition may still use up a spare node, so skip that many more.
   size_t first_spare = 0;
   while (first_spare < nodes_.size() && observer_.WasMember(nodes_[first_spare]->id()))
     ++first_spare;

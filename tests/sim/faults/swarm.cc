@@ -9,9 +9,9 @@
 namespace synod::sim {
 namespace {
 
-// Tests rely on the exact runs that the seeds up to this value produce. To keep those runs
-// unchanged, these seeds never enable applier stalls, leases, or request IDs. Note that tests also
-// rely on a few higher seeds.
+// Seeds up to this value must always produce the same runs, because tests rely on them. These seeds
+// therefore never enable applier stalls, leases, or request IDs. Note that tests also rely on a few
+// higher seeds.
 constexpr uint64_t kMaxPinnedSeed = 10'000;
 
 template <class T, size_t N>

@@ -28,29 +28,29 @@ struct RunOptions {
   double clock_drift = 0;  // Maximum relative deviation of each node's tick interval.
   NetworkOptions network;
   ClientOptions client;
-  absl::Duration fault_phase_duration = absl::Seconds(20);  // Length of phase 1 (see run.h).
+  absl::Duration fault_phase_duration = absl::Seconds(20);  // See run.h for the phases.
   Schedule schedule;  // Faults injected during the fault phase.
 };
 
 RunOptions DrawRunOptions(Random random);
 
-// For some seeds, adds balancers and balancer faults to the run. This function and the ones below
-// that take a seed use their own random streams, so they do not affect the run's other random
-// choices.
+// For some seeds, adds balancers and balancer faults to the run. Every function here that takes a
+// seed has its own random stream, so it does not affect the run's other random choices.
 void MaybeAddBalancers(uint64_t seed, RunOptions& options);
 
-// For some seeds, adds faults that stall the thread that applies commands. All stalls end by the
-// end of the fault phase. Does nothing for the low seeds, because tests rely on their exact runs.
+// For some seeds, adds faults that stall the thread that applies commands. No stall outlasts the
+// fault phase. Does nothing for seeds up to 10,000, because tests rely on the exact runs that these
+// seeds produce.
 void MaybeAddApplierStalls(uint64_t seed, RunOptions& options);
 
 // Returns true if the operator should propose configurations directly on the leader (operator.h).
 bool ShouldProposeDirectly(uint64_t seed);
 
-// Returns true if clients should use leases. Always returns false for the low seeds.
+// Returns true if clients should use leases. Always returns false for seeds up to 10,000.
 bool ShouldUseLeases(uint64_t seed);
 
 // Returns true if clients should attach request IDs to their writes and retry failed writes. Always
-// returns false for the low seeds.
+// returns false for seeds up to 10,000.
 bool ShouldUseRequestIds(uint64_t seed);
 
 // For two out of three seeds, returns limits so small that the deduplication table constantly

@@ -1,7 +1,7 @@
-// Bugs that can be injected to verify that the checkers detect them. Some bugs violate a rule that
-// the code around the Paxos core must follow (see paxos/ready.h and acceptor_log.h). Others emulate
-// a broken core by modifying the core's inputs and outputs. The production code is never modified.
-// bug.cc describes each bug.
+// Bugs that can be injected to verify that the checkers detect them. Some bugs violate the rules
+// for using the Paxos core (see paxos/ready.h and acceptor_log.h). Others emulate a broken core by
+// modifying the core's inputs and outputs. The production code is never modified. bug.cc describes
+// each bug.
 #ifndef SYNOD_TESTS_SIM_NODE_BUG_H_
 #define SYNOD_TESTS_SIM_NODE_BUG_H_
 

@@ -67,8 +67,8 @@ void Node::Start() {
 }
 
 void Node::Recover() {
-  // Corruption that is injected from now on will be detected only at the next start. Keep the flag
-  // for earlier corruption set until Join(), because this process may die before it gets there.
+  // Corruption that is injected from now on will be detected only at the next start. Earlier
+  // corruption must be remembered until Join() has run, even if this process dies first.
   state_corrupted_before_open_ =
       std::exchange(state_corrupted_since_open_, false) || state_corrupted_before_open_;
   auto opened_storage = storage_.Recover();
@@ -83,8 +83,8 @@ void Node::Recover() {
 }
 
 void Node::Join() {
-  // Complete the writes and syncs issued while opening the log. A crash before this point could
-  // have undone them.
+  // Complete the writes and syncs issued while opening the log. Until now, a crash could have
+  // undone them.
   storage_.disk().Settle();
   // Wait until this node has been added to the cluster. A real node keeps sending join requests in
   // the meantime (services/node/bootstrap.h).
@@ -216,7 +216,7 @@ void Node::WipeStateEngine() {
   if (process_.alive()) Kill();
   if (boot_) CleanUpProcess();
   world_.Record(id(), "lose-engine", {});
-  world_.coverage.Hit(CoveragePoint::kEngineLost);
+  world_.coverage.Hit(CoveragePoint::kStateEngineLost);
   observer_.OnDurableState(id(), Slot());
   storage_.WipeState();
 }
@@ -228,8 +228,8 @@ std::string Node::CorruptLog(Damage damage, Random random) {
   return location;
 }
 
-// Disables the disk before destroying the process's objects, because their destructors must not be
-// able to write on behalf of a killed process.
+// Disables the disk before destroying the process's objects. The process is dead, so their
+// destructors must not be able to write.
 void Node::CleanUpProcess() {
   storage_.disk().KillProcess();
   boot_.reset();
@@ -244,8 +244,8 @@ void Node::OnFatalError(absl::string_view operation, const absl::Status& error) 
   world_.verdict.Fail(Concat("node ", id(), " failed while ", operation, ": ", error.ToString()));
 }
 
-// Stops the process, because a replica must not retry a failed write (acceptor_log.h). Also fails
-// the run if the error was not injected by the simulator.
+// Stops the process, because a replica must not retry a failed write (acceptor_log.h). If the
+// simulator did not inject the error, the run fails too.
 void Node::OnStorageError(const absl::Status& status) {
   if (!storage_.disk().injects_errors()) {
     world_.verdict.Fail(Concat("node ", id(), " stopped: ", status.ToString()));
@@ -284,7 +284,8 @@ void Node::Resume() {
 }
 
 absl::Duration Node::WakeUpDelay(group::WorkerKind worker_kind) {
-  // Never drop a wake-up of the driver, because its next tick would hide the bug.
+  // The driver (the Paxos worker) is exempt, because its next tick would wake it anyway and hide
+  // the bug.
   if (IsInjected(Bug::kLoseWakeUps) && worker_kind != group::WorkerKind::kDriver &&
       random_.Chance(0.1)) {
     return absl::InfiniteDuration();

@@ -47,7 +47,7 @@ class NodeClock final : public Clock {
   const absl::Duration& offset_;
 };
 
-// Returns the outcome of a request, as its client sees it, if the request ended with `failure`.
+// Converts a request's `failure` to the outcome that the client sees.
 Outcome OutcomeOf(group::Failure failure);
 
 class Node final : private cluster::PeerClient {
@@ -78,7 +78,7 @@ class Node final : private cluster::PeerClient {
   void Kill();       // Like kill -9. The page cache survives.
   void LosePower();  // Unsynced data may be lost.
   // Stops the node permanently. Called when the node has been removed from the cluster, or when it
-  // must not take part anymore because its disk was wiped.
+  // can no longer participate because its disk was wiped.
   void Retire();
   // These two methods kill the node. Wipe() erases its disk, and WipeStateEngine() erases only its
   // key-value state. The node may be restarted afterward.
@@ -89,14 +89,15 @@ class Node final : private cluster::PeerClient {
   std::string CorruptLog(Damage damage, Random random);
   std::string CorruptState(Damage damage, Random random);
   // Points in a snapshot transfer at which faults can be injected. kSent is reached when a chunk is
-  // sent. The other stages are reached on the receiver, during the disk sync that follows the
-  // download, the log truncation, or the swap of the state directories.
+  // sent. The receiver then downloads the snapshot, truncates its log, and swaps the state
+  // directories. Each of these steps ends with a disk sync, and the corresponding stage is reached
+  // during that sync.
   enum class SnapshotStage { kSent, kDownloaded, kTruncated, kSwapped };
   static constexpr int kNumSnapshotStages = static_cast<int>(SnapshotStage::kSwapped) + 1;
   // Corrupts the files used in `stage`. Returns the location of the corruption, or an empty string
   // if nothing was corrupted.
   std::string CorruptSnapshot(SnapshotStage stage, Damage damage, Random random);
-  // Runs `hook` the next time `stage` is reached, and again later if the hook returns false.
+  // Runs `hook` each time `stage` is reached, until the hook returns true.
   void SetSnapshotHook(SnapshotStage stage, std::function<bool()> hook) {
     snapshot_hooks_[static_cast<size_t>(stage)] = std::move(hook);
   }
@@ -104,8 +105,8 @@ class Node final : private cluster::PeerClient {
   void Resume();
   // Advances the node's clock by `offset`.
   void JumpClock(absl::Duration offset) { clock_offset_ += offset; }
-  // Blocks the thread that applies commands until `duration` from now. The stall takes effect after
-  // the thread's next iteration.
+  // Stalls the thread that applies commands. The stall begins after the thread's next iteration and
+  // ends `duration` from now.
   void StallApply(absl::Duration duration) {
     apply_stalled_until_ = std::max(apply_stalled_until_, world_.loop.now() + duration);
   }
@@ -114,7 +115,7 @@ class Node final : private cluster::PeerClient {
   // Returns the time at which all outstanding syncs complete.
   absl::Duration disk_busy_until() const { return disk_busy_until_; }
 
-  // Makes disk operations fail until the mode is reset. The process stops at the first error.
+  // Makes disk operations fail until the mode is reset. The process exits on the first error.
   void SetDiskErrorMode(Disk::ErrorMode mode) { storage_.disk().SetErrorMode(mode); }
 
   // Overrides NodeOptions::request_timeout.
@@ -155,13 +156,14 @@ class Node final : private cluster::PeerClient {
   // runs exactly once, unless the process dies first.
   void QueryLease(const cluster::LeaseQuery& query, absl::Duration timeout,
                   cluster::LeaseResultCallback done);
-  // Runs `on_granted` if a linearizable read finds that `own_key` holds the lock.
+  // Performs a linearizable read and runs `on_granted` if the lock belongs to `own_key`.
   void RequestLock(const api::CandidateRange& candidates, const kv::KeyValue& own_key,
                    std::function<void()> on_granted);
 
   // Watch() delivers all changes since `start_revision` to `stream`, until Unwatch() is called or
   // the process dies. A `start_revision` of zero means the next revision. Watch() returns the
-  // current revision. All of these methods except Unwatch() require HasJoined().
+  // current revision. Of these four methods, only Unwatch() may be called when HasJoined() is
+  // false.
   kv::Revision Watch(watch::Stream* stream, kv::Revision start_revision);
   void Unwatch(watch::Stream* stream);
   void ResumeWatch(watch::Stream* stream);
@@ -321,7 +323,8 @@ class Node final : private cluster::PeerClient {
   std::array<std::function<bool()>, kNumSnapshotStages> snapshot_hooks_;
   bool state_corrupted_since_open_ = false;
   bool state_corrupted_before_open_ = false;  // Reset when the node joins the group.
-  // Slot of the last installed snapshot. The log must be durably truncated through this slot.
+  // Slot of the last installed snapshot. The log must be durably truncated up to and including this
+  // slot.
   Slot installed_snapshot_slot_;
   std::unique_ptr<BootState> boot_;
 };

@@ -30,8 +30,8 @@ struct NodeOptions {
   absl::Duration apply_latency = absl::Microseconds(100);  // Mean time to apply one batch.
   absl::Duration tick_interval = absl::Milliseconds(50);   // Includes this node's clock drift.
   absl::Duration sync_latency = absl::Milliseconds(1);
-  // Mean delay between waking the driver and running it. Inputs accumulate during this delay, so
-  // they are processed as a batch. May be zero.
+  // Mean delay between waking the group::Driver and running it. Inputs accumulate during this
+  // delay, so they are processed as a batch. May be zero.
   absl::Duration driver_wake_up_delay;
   absl::Duration request_timeout = absl::Seconds(5);
   absl::Duration corruption_check_interval = absl::Seconds(5);

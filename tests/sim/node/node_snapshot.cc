@@ -1,6 +1,6 @@
-// Snapshot handling for the simulated node. This code tracks the steps of the production snapshot
-// receiver. It simulates the disk latency of each step, injects faults between the steps, and
-// reports each installed snapshot to the observer.
+// Snapshot handling for the simulated node. This code observes the production snapshot receiver as
+// it performs each step. It simulates the disk latency of each step, injects faults between the
+// steps, and reports each installed snapshot to the observer.
 #include <utility>
 
 #include "absl/strings/match.h"
@@ -103,7 +103,7 @@ std::string Node::CorruptSnapshot(SnapshotStage stage, Damage damage, Random ran
   return storage_.disk().CorruptUnder(damage, dir, random);
 }
 
-// Checks that the log is truncated through the slot of the installed snapshot.
+// Checks that the log has been truncated up to and including the slot of the installed snapshot.
 void Node::CheckLogTruncation() {
   const Slot truncated_through = boot_->storage.log->State().truncated_through;
   if (boot_->storage.state->Get()->machine->applied() >= installed_snapshot_slot_ &&

@@ -33,8 +33,8 @@ inline constexpr char kLogDir[] = "log";
 
 inline constexpr char kDataDir[] = "data";  // Holds the state directories and snapshots.
 
-// The storage objects that exist from a start of the process until its death. The order of the
-// fields matters, because they are destroyed in reverse order.
+// The storage objects that exist only while the simulated process is alive. The order of the fields
+// matters, because they are destroyed in reverse order.
 struct OpenedStorage {
   std::unique_ptr<group::AppliedState> state;
   std::unique_ptr<ObservedLog> log;
@@ -52,8 +52,8 @@ class NodeStorage final : private cluster::StateStore {
     Bug bug = Bug::kNone;
   };
 
-  // `coverage` must outlive this object. `hooks` and `map_truncation_slot` are passed to every
-  // state machine and log that is opened.
+  // `coverage` must outlive this object. `hooks` is passed to every ObservedMachine, and
+  // `map_truncation_slot` to every ObservedLog.
   NodeStorage(Options options, Random random, Coverage& coverage, ObservedMachine::Hooks hooks,
               std::function<Slot(Slot)> map_truncation_slot);
 
@@ -70,12 +70,12 @@ class NodeStorage final : private cluster::StateStore {
   // Returns the first configuration of the cluster, or nullopt if this node joins later.
   std::optional<paxos::Configuration> InitialConfiguration() const;
 
-  // Wipe() erases the whole disk, and WipeState() erases the state but keeps the log. The storage
-  // must not be in use.
+  // Wipe() erases the whole disk. WipeState() erases the key-value state but keeps the log. The
+  // storage must not be in use.
   void Wipe();
   void WipeState();  // Also erases all snapshots.
 
-  // Returns true if Recover() has replaced a corrupt state since the last call.
+  // Returns whether Recover() has replaced a corrupt state, and clears that flag.
   bool ConsumeStateLostFlag() { return std::exchange(state_lost_, false); }
 
   Disk& disk() { return disk_; }

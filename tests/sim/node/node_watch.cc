@@ -1,5 +1,5 @@
-// Watch handling for the simulated node. watch::Hub, which delivers changes to the watch streams,
-// runs on its own simulated thread.
+// Watch handling for the simulated node. The watch::Hub runs on its own simulated thread and
+// delivers changes to the watch streams.
 #include <string>
 #include <utility>
 

@@ -1,5 +1,5 @@
 // Wraps the production Paxos core of a simulated node. Reports the core's inputs and outputs to the
-// observer and the coverage tracker, and modifies them to inject bugs (bug.h).
+// observer and the coverage tracker. Injects bugs (bug.h) by modifying those inputs and outputs.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_CORE_H_

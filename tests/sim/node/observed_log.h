@@ -2,7 +2,7 @@
 // returns immediately, but the records become durable only when the simulator completes the
 // outstanding disk operations and calls Settle().
 //
-// Not thread-safe. Owned by a single run.
+// Not thread-safe. Belongs to a single simulation run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_LOG_H_
 #define SYNOD_TESTS_SIM_NODE_OBSERVED_LOG_H_
 
@@ -20,9 +20,8 @@ namespace synod::sim {
 
 class ObservedLog final : public storage::AcceptorLog {
  public:
-  // `coverage` must outlive this object. `map_truncation_slot` receives the slot passed to
-  // TruncateThrough() and returns the slot through which the log is actually truncated. An injected
-  // bug uses this hook to truncate too far.
+  // `coverage` must outlive this object. TruncateThrough(slot) actually truncates through
+  // `map_truncation_slot(slot)`. An injected bug uses this hook to truncate too far.
   ObservedLog(std::unique_ptr<storage::AcceptorLog> log, Coverage& coverage, Bug bug,
               std::function<Slot(Slot)> map_truncation_slot)
       : log_(std::move(log)),

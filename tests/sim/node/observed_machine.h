@@ -1,4 +1,4 @@
-// Wraps the production state machine of a simulated node and reports its results to the observer.
+// Wraps the production state machine of a simulated node and reports its results through hooks.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_OBSERVED_MACHINE_H_
@@ -35,8 +35,8 @@ class ObservedMachine final : public kv::StateMachine {
   absl::StatusOr<uint32_t> Hash() const override { return machine_->Hash(); }
   absl::StatusOr<bool> Sweep() override { return machine_->Sweep(); }
 
-  // Ignores the response filter and builds all responses, because the observer compares them across
-  // replicas.
+  // Ignores the response filter and builds all responses, because the simulator compares them
+  // across replicas.
   absl::StatusOr<std::vector<kv::Result>> Apply(absl::Span<const kv::SlotCommands> slots,
                                                 ResponseFilter) override {
     const Slot previously_applied = machine_->applied();

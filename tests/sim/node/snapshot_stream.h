@@ -1,6 +1,6 @@
 // A snapshot transfer over the simulated network. Each transfer has its own connection, which
-// breaks if the network loses a message. The receiver detects a broken connection when it times out
-// waiting for the next message.
+// breaks if the network loses a message. The receiver notices this when the next message does not
+// arrive in time.
 //
 // Not thread-safe. Owned by a single run.
 #ifndef SYNOD_TESTS_SIM_NODE_SNAPSHOT_STREAM_H_
@@ -32,7 +32,7 @@ struct SnapshotTransfer {
   Process& receiver_process;
   // Returns the sender's snapshot store, or null if the sender is still starting.
   std::function<group::SnapshotStore*()> sender_store;
-  std::function<void()> before_chunk;  // Called on the sender. May kill the sender.
+  std::function<void()> before_chunk;  // Runs on the sender, and may kill it.
 };
 
 // Implements cluster::PeerClient::OpenSnapshot().

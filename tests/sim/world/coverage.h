@@ -1,7 +1,7 @@
 // Coverage points are situations that the simulation must reach at least once in a sweep (a series
-// of runs over a range of seeds). For example, a sweep that never partitions a leader proves
-// nothing about that case. Each run counts how often it reaches each point. With --coverage, the
-// sweep fails if no run has reached some point.
+// of runs over a range of seeds). For example, a sweep that never isolates a leader proves nothing
+// about that case. Each run counts how often it reaches each point. With --coverage, the sweep
+// fails if any point is never reached.
 #ifndef SYNOD_TESTS_SIM_WORLD_COVERAGE_H_
 #define SYNOD_TESTS_SIM_WORLD_COVERAGE_H_
 
@@ -47,7 +47,7 @@ enum class CoveragePoint {
   kMemberPromoted,
   kMemberRemoved,
   kLeaderRemovalRequested,  // A proposed configuration excludes the leader.
-  kChangeSuperseded,        // A change is chosen, but another change came first.
+  kChangeSuperseded,        // A change is chosen but ignored, because another one came first.
   kChangeForwarded,         // A follower forwards a membership change to the leader.
   kChangeRejected,          // The leader's safety checks reject a membership change.
   kMemberPromotedAutomatically,
@@ -55,7 +55,7 @@ enum class CoveragePoint {
   kSnapshotInstalled,
   kSnapshotWithNewConfiguration,  // The snapshot's configuration is new to the receiver.
   kSnapshotStreamBroken,
-  kDownloadResumed,          // A new stream keeps the files completed by the previous stream.
+  kDownloadResumed,          // A download continues on a new stream, skipping finished files.
   kDownloadResumedLater,     // A later fetch resumes a download, possibly after a restart.
   kSnapshotExpired,          // The sender no longer has the snapshot.
   kCorruptFileRejected,      // A downloaded file does not match its checksum.
@@ -64,14 +64,14 @@ enum class CoveragePoint {
   kCrashBeforeTruncation,    // Crash after a download, but before the log is truncated.
   kCrashBeforeSwap,          // Crash after the truncation, but before the state is replaced.
   kFetchFailed,
-  kStateCorrupted,             // The state is corrupt and is replaced with an empty state.
+  kStateCorrupted,             // A corrupt state directory is replaced with an empty one.
   kStateControlFileCorrupted,  // The file that names the active state directory is corrupt.
-  kLostVotesInKnownSlots,      // Recovery reports that votes in known slots were lost.
-  kLostVotesInUnknownSlots,    // Recovery reports that votes in unknown slots were lost.
+  kLostVotesInKnownSlots,      // Recovery finds that votes were lost and knows their slots.
+  kLostVotesInUnknownSlots,    // Votes were lost, and recovery cannot tell in which slots.
   kLogRepaired,                // A node repairs its log and stops reporting lost votes.
   kLostVotesInPromise,         // A promise reports lost votes.
   kWipedNodeStopped,
-  kEngineLost,
+  kStateEngineLost,
   kApplyStalled,
   // Clients.
   kClientTimedOut,
@@ -101,7 +101,7 @@ enum class CoveragePoint {
   // Watchers.
   kWatcherResumed,    // A watcher reconnects and resumes.
   kWatcherBlocked,    // A watcher temporarily stops reading.
-  kWatcherCompacted,  // A watcher misses compacted revisions.
+  kWatcherCompacted,  // A watcher needs a revision that has been compacted.
 };
 inline constexpr size_t kNumCoveragePoints =
     static_cast<size_t>(CoveragePoint::kWatcherCompacted) + 1;

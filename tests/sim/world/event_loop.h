@@ -28,14 +28,14 @@ class EventLoop {
     ~Owner() = default;
   };
 
-  // Returns the time since the start of the run.
+  // Returns the time since the start of the simulation.
   absl::Duration now() const { return absl::Nanoseconds(now_nanos_); }
 
   // Runs `action` once after `delay`, which must not be negative. Actions scheduled earlier for the
   // same time run first.
   void After(absl::Duration delay, Action action) { Schedule(delay, nullptr, 0, action); }
   // Like the overload above, but calls owner.Run(boot_id, action) instead of running `action`
-  // directly. `owner` must outlive the simulation run.
+  // directly. The loop does not interpret `boot_id`. `owner` must outlive the simulation run.
   void After(absl::Duration delay, Owner& owner, uint64_t boot_id, Action action) {
     Schedule(delay, &owner, boot_id, action);
   }

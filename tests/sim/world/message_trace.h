@@ -8,9 +8,8 @@
 
 namespace synod::sim {
 
-// Adds a trace entry for an `event`, such as "send", that involves `message` on `node`. The entry
-// includes the message's kind, sender, and recipient, as well as its ballot and slot if it has
-// them.
+// Records in the trace what happened to `message` on `node`. `event` is a word such as "send". The
+// entry shows the message's kind, sender and recipient, plus its ballot and slot, if any.
 void TraceMessage(World& world, NodeId node, absl::string_view event,
                   const paxos::Message& message);
 

@@ -19,8 +19,8 @@ constexpr double kStormLossProbability = 0.5;
 constexpr double kStormDuplicationProbability = 0.3;
 constexpr int kStormDelayFactor = 10;
 
-// A protobuf message whose arena starts on the stack. This avoids heap allocations for the millions
-// of messages that the simulator sends.
+// A protobuf message in an arena whose first block is on the stack. This avoids heap allocations
+// for the millions of messages that the simulator sends.
 class WireMessage {
  public:
   paxos::v1::Message& operator*() { return *message_; }

@@ -1,7 +1,7 @@
-// The simulated network between nodes. Each message is encoded and decoded as in production. It is
-// delayed, and it may be lost, duplicated, or reordered. Each direction of a link has its own
-// latency and can be cut, clogged (all messages are delayed until the clog ends), or hit by a storm
-// (heavy loss, duplication, and delay).
+// The simulated network between nodes. Each message is encoded and decoded as in production.
+// Messages are delayed and may be lost, duplicated, or reordered. Each direction of a link has its
+// own latency and can be cut, clogged, or hit by a storm. A clog holds back all messages until it
+// ends. A storm causes heavy loss, duplication, and delay.
 //
 // While a link is cut, it drops all newly sent messages. Messages already in flight still arrive.
 #ifndef SYNOD_TESTS_SIM_WORLD_NETWORK_H_
@@ -41,8 +41,8 @@ class Network {
 
   void Send(const paxos::Message& message);
 
-  // Sends traffic other than Paxos messages, such as a snapshot chunk or a forwarded request, and
-  // runs `on_arrival` when it arrives. This traffic uses a separate connection and arrives in
+  // Sends data that is not a Paxos message, for example a snapshot chunk or a forwarded request.
+  // Runs `on_arrival` when the data arrives. Such data uses a separate connection and arrives in
   // order. Returns false if the data is lost because the connection breaks.
   bool SendBulk(NodeId from, NodeId to, EventLoop::Action on_arrival);
 

@@ -1,5 +1,5 @@
-// A simulated operating system process. Its scheduled actions are dropped when it is killed and
-// deferred while it is paused (as by SIGSTOP or a frozen virtual machine).
+// A simulated operating system process. Killing it drops its scheduled actions, and pausing it
+// defers them. A pause models SIGSTOP or a frozen virtual machine.
 #ifndef SYNOD_TESTS_SIM_WORLD_PROCESS_H_
 #define SYNOD_TESTS_SIM_WORLD_PROCESS_H_
 
@@ -15,7 +15,7 @@ class Process final : private EventLoop::Owner {
  public:
   explicit Process(EventLoop& loop) : loop_(loop) {}
 
-  // Starts the process and increments its boot ID, which counts how often the process has started.
+  // Starts the process and increments its boot ID, which counts the starts.
   void Start();
   // Stops the process and cancels all of its scheduled actions.
   void Kill();

@@ -1,7 +1,8 @@
 // Records the events of a run as a hash and, optionally, as text.
 //
-// Two runs with the same seed must produce the same hash. A mismatch is a determinism bug, caused
-// for example by a dependency on a pointer value, hash table iteration order, or the real clock.
+// Two runs with the same seed must produce the same hash. A mismatch means that some code is
+// nondeterministic. For example, it may depend on a pointer value, the iteration order of a hash
+// table, or the real clock.
 #ifndef SYNOD_TESTS_SIM_WORLD_TRACE_H_
 #define SYNOD_TESTS_SIM_WORLD_TRACE_H_
 

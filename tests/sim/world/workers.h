@@ -1,7 +1,7 @@
 // The worker threads of a simulated process. Each iteration of a worker runs as a single event,
 // after which the worker stays busy for the iteration's simulated duration.
 //
-// Not thread-safe. Owned by a single run.
+// Not thread-safe. Owned by a single simulation run.
 #ifndef SYNOD_TESTS_SIM_WORLD_WORKERS_H_
 #define SYNOD_TESTS_SIM_WORLD_WORKERS_H_
 

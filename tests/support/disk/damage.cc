@@ -40,7 +40,7 @@ std::string PickLogFile(const DiskImage& image, Damage damage, const std::string
   return segments.empty() ? "" : segments[random.Below(segments.size())];
 }
 
-// Returns true if the other copy of the manifest is intact and would stay intact in a crash.
+// Returns true if the other copy of the manifest is intact and would survive a crash.
 bool MayCorruptManifestCopy(const DiskState& disk, const std::string& path) {
   const auto other_copy = disk.visible().names.find(OtherManifestCopy(path));
   return other_copy != disk.visible().names.end() &&
@@ -72,10 +72,10 @@ bool CorruptSector(DiskState& disk, Damage damage, const FileSector& sector, Ran
       bytes.replace(0, bytes.size(), contents.substr(other_sector * kDiskSectorSize, bytes.size()));
       break;
     case Damage::kMisread:
-      // Skip a sector that already has a fault. The misread could happen to return the sector's
-      // original bytes, which would hide the earlier corruption from the recovery scan. The next
-      // read would return different data, and the node would stop. Stopping would be correct
-      // behavior, but the test would count it as a failure.
+      // Skip a sector that already has a fault. A misread returns another sector's data, which
+      // might match this sector's original bytes and hide the earlier corruption during recovery. A
+      // later read would then return different data, and the node would stop. Stopping is correct,
+      // but the test would count it as a failure.
       if (disk.visible().faults.contains(sector)) return false;
       fault = {SectorFault::Kind::kMisread, other_sector};
       break;

@@ -1,8 +1,8 @@
 // A disk image holds the files of a FaultEnv (fault_env.h) at one point in time. This header also
 // defines the operations that change an image.
 //
-// All types are thread-compatible values. Copies of an image share the contents of a file until one
-// of the copies modifies that file.
+// All types are thread-compatible value types. Copies of an image share the contents of a file
+// until one of the copies modifies that file.
 #ifndef SYNOD_TESTS_SUPPORT_DISK_DISK_IMAGE_H_
 #define SYNOD_TESTS_SUPPORT_DISK_DISK_IMAGE_H_
 

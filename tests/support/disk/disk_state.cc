@@ -8,8 +8,7 @@
 namespace synod::storage {
 namespace {
 
-// If a write to a sector survives a power loss, this is the probability that the write is complete.
-// Otherwise, the write is torn.
+// The probability that a sector write that survives a power loss is complete rather than torn.
 constexpr double kWholeSectorProbability = 0.8;
 
 bool IsWrite(const DiskOperation& operation) {
@@ -120,7 +119,7 @@ void DiskState::KillProcess(Random& random) {
 void DiskState::LosePower(Random& random, const SurvivalProbabilities& probabilities) {
   SettleRandomPrefix(random);
   // A journaling file system persists directory changes in order, so it loses only the most recent
-  // ones. In contrast, it can lose any part of the unsynced file data.
+  // ones. In contrast, any part of the unsynced file data can be lost.
   bool keep_directory_changes = true;
   for (const DiskOperation& operation : settled_) {
     if (IsWrite(operation)) {
@@ -145,7 +144,7 @@ void DiskState::LosePower(Random& random, const SurvivalProbabilities& probabili
   visible_ = durable_;
 }
 
-// Settles a random number of the oldest operations in flight and discards the rest. If the last
+// Settles the first N in-flight operations, for a random N, and discards the rest. If the last
 // settled operation is a write, that write is torn.
 void DiskState::SettleRandomPrefix(Random& random) {
   in_flight_.resize(random.Between(0, in_flight_.size()));

@@ -44,7 +44,7 @@ struct DiskOptions {
   bool asynchronous = false;
   // If true, a crash never tears a write to the only intact copy of an acceptor log's manifest.
   bool protect_last_manifest_copy = false;
-  // Called for every event, if set. Must not call the disk.
+  // Called for every event, if set. The callback must not access the disk.
   std::function<void(DiskEvent)> on_event{};
 };
 

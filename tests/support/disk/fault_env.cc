@@ -20,12 +20,12 @@ class FaultEnv::OpenFile final : public File {
 
   absl::Status WriteAt(uint64_t offset, absl::string_view data) override {
     // A write that fails because of FailFrom() still reaches the page cache.
-    const absl::Status fail_from_status = env_.CountOperation();
+    const absl::Status injected_status = env_.CountOperation();
     const absl::Status status = env_.Issue({.kind = DiskOperation::Kind::kWrite,
                                             .file = file_,
                                             .offset = offset,
                                             .data = std::string(data)});
-    return status.ok() ? fail_from_status : status;
+    return status.ok() ? injected_status : status;
   }
 
   absl::StatusOr<std::string> ReadAt(uint64_t offset, size_t size) const override {
@@ -82,8 +82,8 @@ void FaultEnv::RestartProcess() {
 void FaultEnv::PowerCycle(Random& random) {
   DiskState::SurvivalProbabilities probabilities;
   probabilities.directory_change = random.NextDouble();
-  // Often keep all sectors or none. These two cases would be rare if the fate of each sector were
-  // always chosen independently.
+  // Make two cases common: all unsynced sectors survive, or none do. Both would be rare if each
+  // sector always survived or was lost independently.
   probabilities.sector = random.Chance(0.3) ? 1 : random.Chance(0.3) ? 0 : random.NextDouble();
   disk_.LosePower(random, probabilities);
   // The power loss may have restored a removed file. Recreate the directory of any such file.

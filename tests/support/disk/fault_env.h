@@ -68,12 +68,12 @@ class FaultEnv : public Env {
   void RestartProcess();
 
   // Like LosePower() followed by StartProcess(), except that the `random` argument determines which
-  // data survives. Anywhere from none to almost all of the unsynced data may survive.
+  // data survives. The surviving fraction of the unsynced data ranges from none to almost all.
   void PowerCycle(Random& random);
 
   // Errors.
 
-  // Makes operation number `operation` and all later operations fail with an Internal error, as if
+  // Makes all operations fail with an Internal error, starting at the given operation number, as if
   // the process had stopped at that point. The data of a failed write still reaches the page cache.
   // The first operation after this call has number 1. Every modification and every sync counts as
   // an operation, except for CreateDirs().
@@ -113,7 +113,7 @@ class FaultEnv : public Env {
 
   // Returns the current contents of a file, which must exist. The caller may modify the contents,
   // but a power loss undoes the modifications and invalidates the reference. On an asynchronous
-  // disk, KillProcess() has the same effect. Use Clone() to make the modifications durable.
+  // disk, so does KillProcess(). Use Clone() to make the modifications durable.
   std::string& Contents(const std::string& path);
 
   // Returns the number of operations since the last call to FailFrom().
@@ -136,10 +136,10 @@ class FaultEnv : public Env {
  private:
   class OpenFile;
 
-  // Counts one operation. Returns an error if the operation set by FailFrom() has been reached.
+  // Counts one operation. Returns an error once the count reaches the number passed to FailFrom().
   absl::Status CountOperation();
-  // Passes the operation to the disk. Returns an error instead if the process is dead or the
-  // current ErrorMode makes the operation fail.
+  // Passes the operation to the disk. Returns an error instead if the process is dead or if the
+  // current ErrorMode applies to the operation.
   absl::Status Issue(DiskOperation operation);
   absl::Status InjectError(const DiskOperation& operation);
   absl::StatusOr<std::string> Read(FileNumber file, uint64_t offset, size_t size);

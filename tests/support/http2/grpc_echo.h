@@ -10,7 +10,8 @@
 //   Hang    Reads one message and does not respond until the client cancels.
 //
 // Every method except Fail also echoes the client's metadata entries whose names start with "x-".
-// It returns them as both initial and trailing metadata, with "echo-" prepended to the name.
+// These entries appear in both the initial and the trailing metadata, with "echo-" prepended to
+// each name.
 #ifndef SYNOD_TESTS_SUPPORT_HTTP2_GRPC_ECHO_H_
 #define SYNOD_TESTS_SUPPORT_HTTP2_GRPC_ECHO_H_
 
@@ -40,7 +41,7 @@ class EchoServer {
   const testing::EventCount& calls() const { return calls_; }
   const testing::EventCount& canceled_calls() const { return canceled_calls_; }
 
-  // Sends GOAWAY and waits for in-flight calls to finish. The destructor cancels them instead.
+  // Sends GOAWAY and waits for in-flight calls to finish. In contrast, the destructor cancels them.
   void ShutdownGracefully();
 
  private:

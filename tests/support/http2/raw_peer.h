@@ -134,9 +134,9 @@ class RawPeer {
 bool RunUntil(const std::vector<RawPeer*>& peers, const std::function<bool()>& done,
               absl::Duration timeout = absl::Seconds(10));
 
-// Waits until the server has processed all events that were pending before this call. Two PING
-// round trips are enough, because each iteration of the server's event loop handles all ready
-// events before it writes any output. The server must be single-threaded.
+// Waits until the server has processed all events that are already pending. Two PING round trips
+// are enough, because each iteration of the server's event loop handles all ready events before it
+// writes any output. The server must be single-threaded.
 bool SyncWithServer(RawPeer& client);
 
 // A listening socket on a free loopback port.

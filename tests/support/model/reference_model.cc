@@ -236,8 +236,8 @@ Error ReferenceModel::RevokeLease(const LeaseRevokeRequest& request, const Comma
   return Error::kNone;
 }
 
-// A leader becomes the owner of the leases by proposing a checkpoint. From then on, checkpoints and
-// revocations from earlier leaders are rejected.
+// A new leader takes over the leases by proposing a checkpoint. Once that checkpoint is applied,
+// earlier leaders can no longer checkpoint or revoke leases.
 Error ReferenceModel::CheckpointLeases(const CommandHeader& header) {
   const std::pair ballot(header.ballot_round, header.ballot_node);
   if (ballot < lease_ballot_) return Error::kLeaderChanged;

@@ -1,6 +1,7 @@
 // A simple model of etcd's key-value semantics. The unit tests, the simulator and the
-// linearizability checker compare the real state machine with this model. The model shares no code
-// with the state machine except for value types, and it uses no storage engine or encoding.
+// linearizability checker compare the real state machine with this model. Apart from value types,
+// the model shares no code with the state machine. The model also uses no storage engine or
+// encoding.
 //
 // The model covers ranges, puts, deletes, transactions, compactions, alarms, leases and request
 // IDs. It does not cover authentication, sessions, size limits or the remaining TTLs of leases.
@@ -36,7 +37,7 @@ class ReferenceModel {
   // Applies a command. `request` must not be an AuthRequest or an OpenSessionRequest.
   Result Apply(const Request& request, const CommandHeader& header = {});
 
-  // These methods model the corresponding methods of ReadView.
+  // The following methods mirror those of ReadView.
   ReadResult<RangeResponse> Range(const RangeRequest& request) const;
   ReadResult<TxnResponse> ReadOnlyTxn(const TxnRequest& request) const;
   AlarmResponse AllAlarms() const;
@@ -60,7 +61,7 @@ class ReferenceModel {
   uint64_t digest() const { return keys_.digest() + static_cast<uint64_t>(compact_revision_); }
 
  private:
-  // The revision at which the current command writes. Apply() advances `revision_` afterward.
+  // The revision assigned to the current command's writes. Apply() advances `revision_` afterward.
   Revision write_revision() const { return revision_ + 1; }
 
   Error CheckAlarms(const Request& request) const;
@@ -84,8 +85,8 @@ class ReferenceModel {
   Revision compact_revision_ = -1;
   std::set<Alarm> alarms_;
   std::map<int64_t, Lease> leases_;           // Keyed by lease ID.
-  int64_t last_grant_id_ = 0;                 // Grant IDs distinguish leases that reuse a lease ID.
-  std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that owns the leases.
+  int64_t last_grant_id_ = 0;                 // Grant IDs tell apart leases with the same ID.
+  std::pair<uint64_t, NodeId> lease_ballot_;  // Ballot of the leader that manages the leases.
   RequestIdModel request_ids_;
 };
 

@@ -25,8 +25,9 @@ class RequestIdModel {
   std::optional<Result> Find(const std::string& request_id, Revision revision) const;
 
   // Records a successful write and evicts old entries. Returns the revision of the write, normally
-  // `result.revision`. If too many request IDs start with that revision, the store must advance
-  // without changing a key, and this method returns `result.revision` + 1.
+  // `result.revision`. Every request ID has a revision as its prefix. If too many IDs have the
+  // prefix `result.revision`, the store must advance to the next revision even if no key changes.
+  // This method then returns `result.revision` + 1.
   Revision Record(const std::string& request_id, Result result);
 
  private:

@@ -1,5 +1,5 @@
-// Starts and stops child processes for tests. A child is killed when the test that started it
-// exits, even if the test itself is killed, so no servers are left running.
+// Starts and stops child processes for tests. When a test exits or is killed, its child processes
+// are killed too, so no servers are left running.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_SUPPORT_PROCESS_PROCESS_H_

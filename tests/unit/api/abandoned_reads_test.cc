@@ -1,6 +1,6 @@
-// Tests for canceled, expired and queued reads. HoldRanges(true) makes range reads block, which
-// simulates long scans. The server must not waste CPU time on scans that the client has abandoned,
-// and long scans must not delay point reads.
+// Tests for canceled, expired and queued reads. The tests simulate long scans by blocking range
+// reads with HoldRanges(true). The server must not waste CPU time on scans that the client has
+// abandoned, and long scans must not delay point reads.
 #include <gtest/gtest.h>
 
 #include <atomic>
@@ -160,7 +160,7 @@ TEST_F(AbandonedReadsTest, HashRunsUntilClientDeadline) {
   for (Call& call : calls) EXPECT_EQ(Text(call.done.get_future().get()), "OK");
 }
 
-TEST_F(AbandonedReadsTest, SkipsQueuedReadsPastDeadline) {
+TEST_F(AbandonedReadsTest, SkipsReadsThatExpiredInQueue) {
   constexpr int kExpiringReads = 50;
   constexpr absl::Duration kShortTimeout = absl::Seconds(1);
   harness.node.HoldRanges(true);
@@ -182,7 +182,7 @@ TEST_F(AbandonedReadsTest, SkipsQueuedReadsPastDeadline) {
   EXPECT_EQ(harness.node.ranges_started(), 2u);
 }
 
-TEST_F(AbandonedReadsTest, SlowRangeRestartsAndUnblocksQueuedReads) {
+TEST_F(AbandonedReadsTest, SlowRangeIsRestartedSoThatQueuedReadsCanRun) {
   harness.node.HoldRanges(true);
   StartRange(/*serializable=*/true, absl::Hours(1));
   ASSERT_TRUE(harness.node.AwaitHeldRanges(1));

@@ -67,7 +67,7 @@ TEST(CallDeadlineTest, RespondsBeforeClientDeadline) {
   }
 }
 
-TEST_F(CallTest, HasLeaderMetadataFailsFastWithoutLeader) {
+TEST_F(CallTest, CallRequiringLeaderFailsFastWithoutLeader) {
   const auto put = [&](bool require_leader) {
     Context context;
     if (require_leader) context.AddMetadata("hasleader", "true");
@@ -152,7 +152,7 @@ TEST_F(CallTest, KeepsServingAfterCanceledCalls) {
       }
     }
     // Each put reaches the node as a separate request. Reads that arrive in the same event loop
-    // iteration are batched, so all reads together may produce only one request.
+    // iteration are batched, so the node may receive just one request for all of the reads.
     ASSERT_TRUE(harness.node.AwaitStalledRequests(kCalls / 2 + 1));
     for (grpc::ClientContext& context : contexts) context.TryCancel();
     for (auto& call_done : done_promises) {

@@ -1,5 +1,5 @@
-// Tests for the client port: member list, health checks, cluster views, reflection and listener
-// setup.
+// Tests for the client port: the member list, health checks, the WatchView stream, reflection and
+// listener setup.
 #include "services/api/client_server.h"
 
 #include <gtest/gtest.h>
@@ -69,7 +69,7 @@ class HealthTest : public testing::Test {
   std::unique_ptr<Health::Stub> health = Health::NewStub(harness.channel);
 };
 
-TEST_F(HealthTest, ReportsNotServingWithoutLeaderQuorumOrWorkingDisk) {
+TEST_F(HealthTest, ReportsNotServingIfLeaderOrQuorumIsLostOrDiskStalls) {
   Context context;
   auto watch = health->Watch(&context, HealthCheckRequest());
   ASSERT_TRUE(ReadUntil(*watch, HealthCheckResponse::SERVING));
@@ -174,7 +174,7 @@ class ViewTest : public testing::Test {
   std::vector<std::unique_ptr<grpc::ClientReader<cluster::v1::View>>> streams;
 };
 
-TEST_F(ViewTest, SendsViewInitiallyOnChangeAndPeriodically) {
+TEST_F(ViewTest, SendsInitialViewThenChangesAndPeriodicUpdates) {
   harness.node.Apply(kv::PutRequest{.key = "a"});
   Context context(absl::Hours(2));
   auto view_stream = Watch(context, 3'600'000);
@@ -317,8 +317,8 @@ TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
                                           "grpc.reflection.v1alpha.ServerReflection"};
   EXPECT_EQ(services, expected);
 
-  // The server returns descriptors for every listed service, and it sends every imported file at
-  // least once.
+  // The server returns descriptors for every listed service. It also sends each imported .proto
+  // file at least once.
   std::set<std::string> files;
   std::set<std::string> imports;
   for (const std::string& service : services) {
@@ -334,7 +334,7 @@ TYPED_TEST(ReflectionTest, ListsAndDescribesServices) {
   EXPECT_TRUE(files.count("etcd/kv.proto"));
   for (const std::string& import : imports) EXPECT_TRUE(files.count(import)) << import;
 
-  // A repeated request returns the file again. Method names are valid symbols.
+  // A file that was already sent is sent again on request. A method name is also a valid symbol.
   const auto repeated_response =
       round_trip([](Request& r) { r.set_file_containing_symbol("etcdserverpb.KV.Put"); });
   EXPECT_EQ(repeated_response.file_descriptor_response().file_descriptor_proto_size(), 1);

@@ -33,7 +33,7 @@ TEST(ErrorTableTest, MatchesEtcdCodesAndMessages) {
       {ToStatus(kLeaderChanged), 14, "etcdserver: leader changed"},
       {ToStatus(MemberRejection::kNotFound), 5, "etcdserver: member not found"},
       {ToStatus(MemberRejection::kPeerUrlExists), 9, "etcdserver: Peer URLs already exists"},
-      // etcd does not pass on the status code of this error, so its clients see UNKNOWN.
+      // etcd drops the status code of this error, so its clients see UNKNOWN.
       {ToStatus(MemberRejection::kNotEnoughStarted), 2,
        "etcdserver: re-configuration failed due to not enough started members"},
       {ToStatus(MemberRejection::kIsVoter), 9, "etcdserver: can only promote a learner member"},

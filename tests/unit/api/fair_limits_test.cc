@@ -1,5 +1,5 @@
 // Each user or anonymous client may use only a share of each server-wide resource limit. These
-// tests check that others are still served when one of them has used up its share.
+// tests check that other clients are still served after one client has used up its share.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -43,7 +43,7 @@ class FairLimitsTest : public AuthFixture {
   }
 
   // Starts a backup. Returns "started" once the response headers arrive, or the status if the call
-  // has already ended. The backup then stalls, unless the client has auto_window_update enabled.
+  // has already ended. A started backup stalls unless the client has auto_window_update enabled.
   static std::string StartBackup(RawClient& client) {
     const int32_t id = client.Start(Method::kSnapshot, WithGrpcPrefix(""));
     client.peer().IncreaseConnectionWindow(1 << 20);
@@ -130,7 +130,7 @@ TEST_F(FairLimitsTest, OneUserCannotExhaustLongLivedCallLimit) {
   EXPECT_EQ(CreateWatcher(NewClient("root"), "k"), "");
 }
 
-TEST_F(FairLimitsTest, AnonymousStreamsDoNotReduceCallLimitOfUser) {
+TEST_F(FairLimitsTest, AnonymousStreamsDoNotReduceAuthenticatedUsersShare) {
   options_.max_long_lived_calls = 32;
   ServeWithAuth();
   for (int i = 0; i < 32; ++i) ASSERT_NE(CreateWatcher(NewClient(""), "k"), "");
@@ -150,8 +150,8 @@ TEST_F(FairLimitsTest, ForgedClientNamesDoNotRaiseCallLimit) {
 
 TEST_F(FairLimitsTest, OneUserCannotExhaustRequestMemory) {
   ServeWithAuth();
-  // The server reserves 7 MiB to decode each request with 40,000 comparisons. The smaller requests
-  // then use up the rest of the user's share of the request memory.
+  // For each request that has 40,000 comparisons, the server reserves 7 MiB of decoding memory. The
+  // smaller requests then use up the rest of the user's share.
   for (const int num_compares : {40'000, 5'000, 600}) {
     etcdserverpb::TxnRequest txn;
     for (int i = 0; i < num_compares; ++i) txn.add_compare();

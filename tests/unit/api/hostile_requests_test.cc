@@ -71,7 +71,7 @@ TEST_F(HostileRequestsTest, LimitsUnknownFieldsInAllCallTypes) {
 TEST_F(HostileRequestsTest, CountsDecodedSizeOfOpenRequestsAgainstMemoryLimit) {
   Serve();
   RawClient client = Connect();
-  const std::string request = CompressedFrame(Repeat(empty_compare_, 40'000));  // 80 KB inflated
+  const std::string request = CompressedFrame(Repeat(empty_compare_, 40'000));  // 80 KB of data
   int32_t last_stream_id = 0;
   for (int i = 0; i < 20; ++i) last_stream_id = StartCompressed(client, Method::kTxn, request);
   EXPECT_EQ(client.AwaitStatus(last_stream_id), "8 etcdserver: too many requests");
@@ -114,8 +114,7 @@ TEST_F(HostileRequestsTest, DoesNotProposeUnauthorizedWrite) {
 TEST_F(HostileRequestsTest, EndsStreamOfHighlyCompressedMessages) {
   Serve();
   RawClient client = Connect();
-  // A RangeRequest can serve as padding, because LeaseKeepAlive ignores its range_end field as
-  // unknown.
+  // Use a RangeRequest as padding. To LeaseKeepAlive, range_end is an unknown field and is ignored.
   etcdserverpb::RangeRequest padded_request;
   padded_request.set_range_end(std::string(1'000'000, 'x'));
   const std::string frames = Repeat(CompressedFrame(padded_request.SerializeAsString()), 100);

@@ -1,6 +1,6 @@
-// Tests for very large responses. The server builds such responses one at a time, and it rejects a
-// request whose response would exceed a size limit. As a result, reads cannot exhaust memory, no
-// matter how many clients there are.
+// Tests for very large responses. The server builds such responses one at a time, and it rejects
+// any request whose response would exceed a size limit. As a result, reads cannot exhaust memory,
+// no matter how many clients there are.
 #include <gtest/gtest.h>
 
 #include <deque>

@@ -29,7 +29,7 @@ using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
 enum class Effect {
-  kNone,    // Returns no stored data (health checks, reflection, restricted cluster views).
+  kNone,    // Returns no stored data (health checks, reflection, WatchView without members).
   kLogin,   // Available to anonymous clients.
   kRead,    // May be authorized using the member's local, possibly stale state.
   kChange,  // Must be authorized using up-to-date (linearizable) state.
@@ -118,8 +118,8 @@ class MethodAccessTest : public AuthFixture {
  protected:
   MethodAccessTest() { node_.Apply(kv::LeaseGrantRequest{7, 60}); }
 
-  // Makes the call. Returns "served" on success and the error text on failure. If a watcher is
-  // denied, returns its cancel reason.
+  // Sends the test case's request. Returns "served" on success and the error text on failure. For a
+  // rejected watch, the error text is the cancel_reason field.
   static std::string CallAndGetResult(RawClient& client, const AccessCase& test_case,
                                       bool use_json) {
     const int32_t id = use_json ? client.StartJson(test_case.method, test_case.request)
@@ -137,7 +137,7 @@ class MethodAccessTest : public AuthFixture {
   }
 
   // Calls `check(test_case, use_json)` for each method, once for gRPC and once for the JSON
-  // gateway. Skips the second call if the gateway does not serve the method.
+  // gateway. Skips the JSON case if the gateway does not serve the method.
   template <class Check>
   static void ForEachCase(Check check) {
     for (const AccessCase& test_case : kCases) {
@@ -228,7 +228,7 @@ TEST_F(MethodAccessTest, AuthorizesLocalReadsWithoutQuorum) {
             kPermissionDeniedError);
 }
 
-TEST_F(MethodAccessTest, OnlyAuthenticatedCallersSeeMembersInView) {
+TEST_F(MethodAccessTest, WatchViewHidesMembersFromAnonymousCallers) {
   using cluster::v1::View;
   node_.SetLeader(NodeId(0xa2));
   ServeWithAuth();

@@ -1,6 +1,6 @@
-// Checks that a misbehaving client affects only its own connection, and that the server reports why
-// it closed that connection, either to the client or in the log. The server has a single event
-// loop, and it must still serve a well-behaved client within two iterations of that loop.
+// Checks that a misbehaving client affects only its own connection. When the server closes that
+// connection, it must tell the client why or log the reason. The server has a single event loop and
+// must still serve a well-behaved client within two iterations of that loop.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <malloc.h>
@@ -59,7 +59,7 @@ class MisbehavingClientsTest : public ::testing::Test {
   std::unique_ptr<RawPeer> Connect(test::RawOptions options = {}) {
     return RawPeer::Connect(harness_->server->ports().at(0), std::move(options));
   }
-  // Opens a connection on which the test writes raw bytes.
+  // Opens a connection for sending and receiving raw bytes.
   std::unique_ptr<RawPeer> ConnectRaw() {
     auto client = Connect();
     client->parse_frames = false;
@@ -270,7 +270,7 @@ class ConnectionGroup {
     char byte;
     for (const int fd : sockets_) EXPECT_EQ(recv(fd, &byte, 1, 0), 1);
   }
-  // Waits until the server has closed every socket without sending any data.
+  // Waits until the server has closed every connection. Expects that the server sent no data.
   void AwaitClosed() const {
     char byte;
     for (const int fd : sockets_) EXPECT_EQ(recv(fd, &byte, 1, 0), 0);
@@ -280,8 +280,8 @@ class ConnectionGroup {
   std::vector<int> sockets_;
 };
 
-// Returns 5,000, or fewer if the file descriptor limit is too low for both ends of that many
-// connections.
+// Returns the number of connections to open: 5,000, or fewer if the file descriptor limit is too
+// low. Each connection needs two descriptors, one for each end.
 size_t MaxTestConnections() {
   rlimit fd_limit{};
   getrlimit(RLIMIT_NOFILE, &fd_limit);

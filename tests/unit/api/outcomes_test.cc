@@ -1,5 +1,6 @@
-// Checks that every failed call reports in its synod-outcome metadata whether it may have been
-// executed, both over gRPC and through the JSON gateway.
+// Checks the synod-outcome metadata, which tells the client whether a failed call may have been
+// executed. Every failed call must carry this metadata, both over gRPC and through the JSON
+// gateway.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -87,8 +88,8 @@ TEST_F(OutcomesTest, EveryMethodAttributesMalformedRequestToClient) {
 }
 
 TEST_F(OutcomesTest, FailureAfterWriteReportsUnknownOutcome) {
-  // Lock writes its key and then performs a read. The read fails because the requested minimum
-  // revision does not exist.
+  // The Lock RPC writes its key and then performs a read. The read fails because the requested
+  // minimum revision does not exist.
   v3lockpb::LockRequest lock;
   lock.set_name("a");
   EXPECT_EQ(

@@ -1,4 +1,4 @@
-// Tests for requests that no gRPC library would send. The tests use a raw HTTP/2 client instead.
+// Tests for requests that no gRPC library would send. The tests send them with a raw HTTP/2 client.
 #include <gtest/gtest.h>
 
 #include <string>

@@ -1,4 +1,4 @@
-// Tests for request IDs at the API level: which requests count as retries, and which requests are
+// Tests how the API handles request IDs: which requests count as retries, and which requests are
 // written to the Paxos log.
 #include <gtest/gtest.h>
 
@@ -100,7 +100,7 @@ TEST_F(ApiRequestIdTest, RejectsDifferentPasswordWithSameRequestId) {
   EXPECT_EQ(change_password("1/hashed", "", "another hash"), kIdInUseError);
 }
 
-TEST_F(ApiRequestIdTest, RetriedLeaseGrantMustMatchLeaseIdAndReturnsSameGeneratedId) {
+TEST_F(ApiRequestIdTest, RetriedLeaseGrantCannotChangeLeaseId) {
   pb::LeaseGrantResponse response;
   const auto grant_lease = [&](const std::string& id, int64_t lease) {
     pb::LeaseGrantRequest request;

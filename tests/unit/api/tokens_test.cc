@@ -113,7 +113,7 @@ TEST_F(TokensTest, RejectsTamperedAndMalformedTokens) {
 }
 
 TEST_F(TokensTest, DoesNotParseHeaderBeforeVerifyingSignature) {
-  constexpr size_t kNestingDepth = 1'000'000;  // Copying this JSON recursively overflows the stack.
+  constexpr size_t kNestingDepth = 1'000'000;  // A recursive copy would overflow the stack.
   const std::string header = absl::StrCat("{\"alg\":", std::string(kNestingDepth, '['),
                                           std::string(kNestingDepth, ']'), "}");
   EXPECT_FALSE(

@@ -71,7 +71,7 @@ TEST_F(WriteQueueTest, ServesClientsRoundRobinWhenTotalCostLimitIsReached) {
   EXPECT_THAT(StartReadyWrites(), AllOf(SizeIs(3), Contains(5), Contains(6)));
 }
 
-TEST_F(WriteQueueTest, UserCannotStartMoreWritesByForgingClientNames) {
+TEST_F(WriteQueueTest, UserCannotStartMoreWritesByForgingClientIds) {
   const auto forged_client = [](uint64_t name) { return ClientId{1, 1, name, name}; };
   for (uint64_t name = 1; name <= 4; ++name) Add(forged_client(name));
   EXPECT_THAT(StartReadyWrites(), SizeIs(4));

@@ -9,7 +9,7 @@
 namespace synod::api {
 namespace {
 
-TEST(WriteSchedulerTest, TimedOutWriteCountsAsInFlightUntilLogIsApplied) {
+TEST(WriteSchedulerTest, TimedOutWriteStaysInFlightUntilApplierCatchesUp) {
   absl::Notification first_started;
   absl::Notification second_started;
   TestNode node;

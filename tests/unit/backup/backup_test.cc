@@ -1,4 +1,4 @@
-// Tests that restoring a backup reproduces the original store without its revision history.
+// Tests that restoring a backup reproduces the original store, except for its revision history.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -129,7 +129,7 @@ TEST_F(BackupTest, PreservesUsersAndRoles) {
   EXPECT_EQ(auth.token_key(), "") << "the token signing key must not be derivable from the backup";
 }
 
-TEST_F(BackupTest, ExcludesWritesAfterBackup) {
+TEST_F(BackupTest, OmitsWritesMadeAfterBackup) {
   kv::Store store;
   store.Put("a", std::string(10'000, 'x'));  // Large enough to be stored out of line.
   const std::string file = CreateBackup(store);

@@ -25,8 +25,8 @@ Records RandomRecords(int count) {
   return records;
 }
 
-// Adds all `records` to `sorter` and then calls Seal() to end the input. The records are added in
-// order of value length, so that their keys arrive unsorted.
+// Adds all `records` to `sorter` and then ends the input. The records are added in order of value
+// length, so that their keys arrive unsorted.
 void AddAllAndFinish(const Records& records, SortedRecords& sorter) {
   for (size_t length = 0; length < 300; ++length) {
     for (const auto& [key, value] : records) {

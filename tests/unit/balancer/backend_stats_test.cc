@@ -68,7 +68,7 @@ TEST_F(ActiveCallTest, CanceledSlowCallRaisesLatencyEstimate) {
 }
 
 TEST_F(ActiveCallTest, CountsCallsStartedOnDifferentThreads) {
-  std::vector<ActiveCall> calls(40);  // One thread per call, more than there are counter shards.
+  std::vector<ActiveCall> calls(40);  // Use more threads than there are counter shards.
   for (ActiveCall& call : calls) {
     std::thread([&] { call = ActiveCall(stats_, kRead, absl::Seconds(1)); }).join();
   }

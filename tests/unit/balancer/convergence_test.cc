@@ -36,8 +36,8 @@ class Simulation {
     }
   }
 
-  // Runs the simulation until `stop_time`. Returns the fraction of the calls in that period that
-  // each backend received.
+  // Runs the simulation until `stop_time`. Returns each backend's share of the calls made during
+  // this period.
   std::vector<double> RunUntil(absl::Duration stop_time) {
     std::vector<double> counts(options_.servers.size());
     double total = 0;

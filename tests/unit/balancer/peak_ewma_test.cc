@@ -43,7 +43,7 @@ TEST(PeakEwmaTest, DecaysExponentiallyWhileIdle) {
   EXPECT_NEAR(ToMs(latency.Estimate(kFirstSampleTime + absl::Seconds(35))), 30.2, 0.1);
 }
 
-TEST(PeakEwmaTest, EstimateDoesNotModifyState) {
+TEST(PeakEwmaTest, ReadingEstimateDoesNotChangeIt) {
   PeakEwma latency;
   latency.Observe(absl::Milliseconds(80), kFirstSampleTime);
   const auto first_estimate = latency.Estimate(kFirstSampleTime + absl::Seconds(2));

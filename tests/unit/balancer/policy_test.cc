@@ -247,9 +247,9 @@ TEST(PerformanceTest, ScalesLatencyByNumberOfCallsInFlight) {
       .stats->ForClass(MethodClass::kRead)
       .latency.Observe(absl::Milliseconds(5), kNow);
   EXPECT_EQ(worker.Pick(), "a");
-  worker.SetInFlight(0, 3);  // The cost of a is (3 + 1) * 1 ms, below b's 5 ms.
+  worker.SetInFlight(0, 3);  // Cost of "a": (3 + 1) * 1 ms. Cost of "b": 5 ms.
   EXPECT_EQ(worker.Pick(), "a");
-  worker.SetInFlight(0, 5);  // The cost of a is (5 + 1) * 1 ms, above b's 5 ms.
+  worker.SetInFlight(0, 5);  // Cost of "a": (5 + 1) * 1 ms. Cost of "b": 5 ms.
   EXPECT_EQ(worker.Pick(), "b");
 }
 
@@ -298,7 +298,7 @@ TEST(PerformanceTest, DetectsHangBeforeAnyCallCompletes) {
   for (const Backend& backend : worker.backends) {
     backend.stats->ForClass(MethodClass::kRead).latency.Observe(absl::Milliseconds(1), kNow);
   }
-  // The two calls on backend a have been waiting for 400 ms. The calls on backend b just started.
+  // The two calls on "a" have been waiting for 400 ms. The calls on "b" have just started.
   std::vector<ActiveCall> calls;
   for (int i = 0; i < 2; ++i) {
     calls.emplace_back(worker.backends[0].stats, MethodClass::kRead,

@@ -1,5 +1,5 @@
-// Runs the synod-balancer binary in front of in-process gRPC servers. Covers call distribution
-// under each policy, configuration reloads, shutdown, and invalid flags.
+// Runs the synod-balancer binary in front of in-process gRPC servers. Covers configuration reloads,
+// shutdown, invalid flags, and how each policy distributes calls.
 #include <grpcpp/create_channel.h>
 #include <grpcpp/security/credentials.h>
 #include <signal.h>

@@ -55,7 +55,7 @@ TEST_F(RetryStateTest, RetriesPossiblyExecutedCallOnlyIfIdempotent) {
   }
 }
 
-TEST_F(RetryStateTest, MaybeExecutedStaysTrueAcrossLaterAttempts) {
+TEST_F(RetryStateTest, RemembersThatEarlierAttemptMayHaveExecuted) {
   for (const Kind kind : {Kind::kUnknown, Kind::kConnectionLost}) {
     RetryState call(/*idempotent=*/true);
     FailAttempt(call, {Kind::kUnprocessed});
@@ -66,7 +66,7 @@ TEST_F(RetryStateTest, MaybeExecutedStaysTrueAcrossLaterAttempts) {
   }
 }
 
-TEST_F(RetryStateTest, DoesNotRetryCallSuspectedOfCrashingBackend) {
+TEST_F(RetryStateTest, DoesNotRetryCallThatMayHaveCrashedBackend) {
   FailedAttempt failure{.kind = Kind::kConnectionLost,
                         .time_until_close = kSuspectedCrashThreshold};
   EXPECT_EQ(FailFirstAttempt(/*idempotent=*/true, failure), Verdict::kSuspectedCrash);
@@ -80,7 +80,7 @@ TEST_F(RetryStateTest, DoesNotRetryUnlessRequestIsBuffered) {
             Verdict::kFail);
 }
 
-TEST_F(RetryStateTest, AllowsOneAttemptPerBackendPlusOne) {
+TEST_F(RetryStateTest, AllowsOneMoreAttemptThanThereAreBackends) {
   RetryState call;
   for (int i = 0; i < 3; ++i) EXPECT_EQ(FailAttempt(call, {Kind::kUnprocessed}), Verdict::kRetry);
   EXPECT_FALSE(call.has_tried_all_backends());

@@ -124,7 +124,7 @@ TEST_F(RouterTest, RoutesWritesAnywhereWithoutReadyLeader) {
   EXPECT_THAT(PickedBackends({kPut}), UnorderedElementsAre("a", "c"));
 }
 
-TEST_F(RouterTest, RoutesPerMemberCallsToLeaderOrFirstBackend) {
+TEST_F(RouterTest, RoutesMemberSpecificCallsToLeaderOrFirstBackend) {
   EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("b"));
   view_.write_routing = WriteRouting::kPolicy;
   EXPECT_THAT(PickedBackends({kStatus}), UnorderedElementsAre("b"));

@@ -15,8 +15,8 @@ class ClusterIdentityTest : public ::testing::Test {
   using Verdict = ClusterIdentity::Verdict;
 
   // The node under test is member 1. An incarnation is an ID that a member's log receives when it
-  // is created. Member N has incarnation N in this cluster and incarnation 100 + N in the foreign
-  // cluster, which is a different cluster with the same member IDs.
+  // is created. In this cluster, member N has incarnation N. A second, foreign cluster uses the
+  // same member IDs, but its member N has incarnation 100 + N.
   ClusterIdentity::Options BootstrapOptions(uint64_t member_count) const {
     ClusterIdentity::Options options{.incarnation = 1};
     for (uint64_t id = 1; id <= member_count; ++id) options.bootstrap_members.insert(NodeId(id));

@@ -91,8 +91,8 @@ class LessorTest : public ::testing::Test {
     while (results.empty()) group_.AdvanceTime(absl::Milliseconds(10));
     return results.front();
   }
-  // Renews the lease. If the lease has a checkpoint (a remaining TTL stored in the log), the first
-  // attempt only clears the checkpoint, so a second attempt is needed.
+  // Renews the lease. A lease may have a checkpoint, which is a deadline recorded in the log. In
+  // that case, the first attempt only clears the checkpoint, and a second attempt is needed.
   LeaseResult Renew(int64_t id) {
     const LeaseResult first_result = Query(id, /*renew=*/true);
     return first_result.kind == Kind::kRetry ? Query(id, /*renew=*/true) : first_result;
@@ -243,8 +243,9 @@ TEST_F(LessorTest, RenewalOfRevokedLeaseDoesNotAffectNewLeaseWithSameId) {
   EXPECT_EQ(Query(1, /*renew=*/true, StoredLease(1).grant_id).kind, Kind::kOk);
 }
 
-// A renewal must clear the lease's checkpoint before it succeeds. Otherwise, the next leader would
-// resume from the checkpoint and expire the lease earlier than the client was promised.
+// A renewal must not succeed until the lease's checkpoint has been cleared. Otherwise, the next
+// leader would resume from the checkpoint and expire the lease earlier than the client was
+// promised.
 TEST_F(LessorTest, RenewClearsCheckpointFirst) {
   Grant(1, 3600);
   group_.AdvanceTime(absl::Minutes(50));

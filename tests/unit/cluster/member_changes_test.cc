@@ -1,5 +1,5 @@
-// Tests for the forwarding and ordering of membership changes. See membership_rules_test.cc for
-// tests of the configurations that the changes produce.
+// Tests for the forwarding and ordering of membership changes. The resulting configurations are
+// tested in membership_rules_test.cc.
 #include "services/cluster/membership/member_changes.h"
 
 #include <gmock/gmock.h>
@@ -168,8 +168,8 @@ TEST_F(MemberChangesTest, RecentlyReconnectedVoterCountsAsUnhealthy) {
 }
 
 // Right after an election, a dead member still appears responsive, because the new leader has only
-// just started to track responses. As in etcd, the member can be removed nevertheless, because it
-// is not connected.
+// just started to track responses. However, the member is not connected, so it can be removed, as
+// in etcd.
 TEST_F(MemberChangesTest, AllowsRemovingDeadVoterRightAfterElection) {
   status_cache_.PublishProgress({{NodeId(2), 0, Slot(), 3}, {NodeId(3), 73, Slot(95), 0}});
   status_cache_.SetLinkState(NodeId(2), false, clock_.Monotonic());

@@ -1,4 +1,4 @@
-# The subdirectories mirror common/. Small tests share an executable to save link time.
+# The subdirectories mirror common/. Small tests share one executable to save link time.
 synod_test(common_test
   SOURCES
     base/cluster_uuid_test.cc base/descriptor_budget_test.cc base/fair_share_test.cc

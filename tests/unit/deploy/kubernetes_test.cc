@@ -140,8 +140,8 @@ TEST_F(KubernetesTest, ContainersHaveStartupLivenessAndReadinessProbes) {
   }
 }
 
-// Removing a terminating pod from its service takes time, so the pod must keep accepting
-// connections in the meantime.
+// Kubernetes takes some time to remove a terminating pod from its service, so the pod must keep
+// accepting connections in the meantime.
 TEST_F(KubernetesTest, BalancersKeepServingUntilRemovedFromService) {
   const json& pod = PodSpecOf("Deployment/synod-balancer");
   const json& command = pod["containers"][0]["lifecycle"]["preStop"]["exec"]["command"];

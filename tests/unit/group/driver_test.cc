@@ -1,6 +1,6 @@
 // Tests the driver, which feeds messages and commands to the Paxos replica. The tests use a real
-// replica and check that the driver sheds load, fails pending calls after a leader change, and
-// delays replies until the log is synced.
+// replica. They check that the driver sheds load, fails pending calls after a leader change, and
+// sends no replies until the log is synced.
 #include "services/group/pipeline/driver.h"
 
 #include <gtest/gtest.h>
@@ -46,9 +46,9 @@ class DriverTest : public ::testing::Test {
     group_.Run();
   }
 
-  // Delivers one message of each of several types in a single batch. Accept and Learned are the two
+  // Delivers five messages of different types in a single batch. Accept and Learned are the two
   // types that carry values, so the driver may drop them under load.
-  void ReceiveOneMessageOfEachType() {
+  void ReceiveMixedMessages() {
     group_.Receive(
         kLeader,
         {paxos::PreVote{ballot_, Slot()}, paxos::Accept{ballot_, Slot(2), paxos::Value(), Slot()},
@@ -85,14 +85,14 @@ TEST_F(DriverTest, RepliesOnlyAfterLogSync) {
 
 TEST_F(DriverTest, DropsNoMessagesWithoutLogBacklog) {
   BecomeFollower(ballot_);
-  ReceiveOneMessageOfEachType();
+  ReceiveMixedMessages();
   EXPECT_EQ(group_.TakeSent<paxos::Accepted>().size(), 1u);
   EXPECT_EQ(group_.dropped_message_count(), 0u);
 }
 
 TEST_F(DriverTest, RejectsCommandsWhenLogBacklogReachesThreshold) {
   BuildLogBacklog(kRejectThresholdBytes);
-  ReceiveOneMessageOfEachType();
+  ReceiveMixedMessages();
   EXPECT_EQ(group_.TakeSent<paxos::HeartbeatReply>().size(), 1u);
   EXPECT_EQ(group_.dropped_message_count(), 0u);
   const auto rejected_result = Propose();
@@ -112,7 +112,7 @@ TEST_F(DriverTest, RejectsCommandsWhenLogBacklogReachesThreshold) {
 // an outage.
 TEST_F(DriverTest, DropsMessagesWithValuesWhenLogBacklogIsLarge) {
   BuildLogBacklog(kDropThresholdBytes);
-  ReceiveOneMessageOfEachType();
+  ReceiveMixedMessages();
   EXPECT_EQ(group_.TakeSent<paxos::PreVoteReply>().size(), 1u);
   EXPECT_EQ(group_.TakeSent<paxos::HeartbeatReply>().size(), 1u);
   EXPECT_EQ(group_.dropped_message_count(), 2u);
@@ -131,15 +131,15 @@ TEST_F(DriverTest, FailsCommandImmediatelyIfLeaderRejectsIt) {
   group_.Run();
   const auto forwards = group_.TakeSent<paxos::Forward>();
   ASSERT_EQ(forwards.size(), 1u);
-  group_.Receive(kLeader, {paxos::Rejection{{forwards[0].commands[0].id.sequence}}});
+  group_.Receive(kLeader, {paxos::CommandsRejected{{forwards[0].commands[0].id.sequence}}});
   group_.Run();
   EXPECT_EQ(*rejected_result, Failure::kOverloaded);
   EXPECT_EQ(*admitted_result, std::nullopt);
 }
 
 // After a leader change, the driver issues a linearizable read through the new leader. When that
-// read completes or times out, the driver fails the commands that it sent to the old leader and
-// that are still pending. Commands that were forwarded to the new leader must not be affected.
+// read completes or times out, the driver fails any pending commands that it sent to the old
+// leader. Commands that were forwarded to the new leader must not be affected.
 TEST_F(DriverTest, LeaderChangeFailsOnlyCommandsSentToOldLeader) {
   const NodeId new_leader(3);
   const paxos::Ballot new_ballot = BallotOf(6, new_leader);

@@ -1,4 +1,4 @@
-// Creates an empty in-memory store for tests of the background tasks that run on the leader.
+// Creates an empty in-memory store for testing the leader's background tasks.
 #ifndef SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
 #define SYNOD_TESTS_UNIT_GROUP_EMPTY_STATE_H_
 

@@ -1,7 +1,7 @@
 // Test harness that runs a single replica of a Paxos group. The replica is member 1 and is allowed
 // to vote. By default, the voters are members 1, 2, and 3. Nothing happens in the background. The
-// test itself must run the replica's workers, advance the clock, and send the messages of the other
-// members.
+// test itself must run the replica's workers, advance the clock, and send messages on behalf of the
+// other members.
 //
 // Not thread-safe.
 #ifndef SYNOD_TESTS_UNIT_GROUP_GROUP_HARNESS_H_
@@ -24,9 +24,10 @@ class GroupHarness final {
  public:
   static constexpr NodeId kSelf{1};
 
-  // `state` may be null; otherwise it must outlive the harness. The driver rejects commands once
-  // the log writer's backlog reaches `reject_threshold_bytes`, and drops messages that carry values
-  // once the backlog reaches `drop_threshold_bytes` (see Driver::Options).
+  // `state` may be null; otherwise it must outlive the harness. The two thresholds apply to the log
+  // writer's backlog. At `reject_threshold_bytes`, the replica starts rejecting commands. At
+  // `drop_threshold_bytes`, it starts dropping messages that carry Paxos values (see
+  // Driver::Options).
   explicit GroupHarness(
       AppliedState* state = nullptr, size_t reject_threshold_bytes = 32 << 20,
       size_t drop_threshold_bytes = 128 << 20,
@@ -50,7 +51,8 @@ class GroupHarness final {
     Run();
   }
 
-  // Queues messages from `from`. The driver processes them as one batch on its next iteration.
+  // Queues messages from `from`. The replica processes them as one batch the next time its workers
+  // run.
   void Receive(NodeId from, std::vector<paxos::MessageBody> bodies) {
     std::vector<paxos::Message> messages;
     for (paxos::MessageBody& body : bodies) {

@@ -26,7 +26,7 @@ class LeaderTasksTest : public ::testing::Test {
   LeaderTasksTest() {
     tasks_.RunEvery(kInterval,
                     [this](const paxos::ReplicaStatus& status, std::function<void()> done) {
-                      ballots_of_runs_.push_back(status.leader_ballot);
+                      ballots_seen_by_task_.push_back(status.leader_ballot);
                       done_callback_ = std::move(done);
                     });
     tasks_.Start();
@@ -48,18 +48,18 @@ class LeaderTasksTest : public ::testing::Test {
   testing::ManualClock clock_;
   testing::ManualWorkers workers_;
   LeaderTasks tasks_{&clock_, workers_.New(WorkerKind::kLeaderTasks)};
-  std::vector<Ballot> ballots_of_runs_;
+  std::vector<Ballot> ballots_seen_by_task_;
   std::function<void()> done_callback_;
 };
 
 TEST_F(LeaderTasksTest, RunsTaskOnlyWhileLeaderIsReadyToServe) {
   BecomeLeader(kFirstBallot, /*is_serving=*/false);
   AdvanceTime(kInterval);
-  EXPECT_THAT(ballots_of_runs_, IsEmpty());
+  EXPECT_THAT(ballots_seen_by_task_, IsEmpty());
   EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot));
   BecomeLeader(kFirstBallot);
   AdvanceTime(kInterval);
-  EXPECT_THAT(ballots_of_runs_, ElementsAre(kFirstBallot));
+  EXPECT_THAT(ballots_seen_by_task_, ElementsAre(kFirstBallot));
   EXPECT_TRUE(tasks_.IsLeaderAt(kFirstBallot));
   BecomeLeader(kLaterBallot);
   EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot))
@@ -70,12 +70,12 @@ TEST_F(LeaderTasksTest, ReschedulesOneIntervalAfterCompletion) {
   BecomeLeader(kFirstBallot);
   AdvanceTime(kInterval);
   AdvanceTime(5 * kInterval);
-  EXPECT_EQ(ballots_of_runs_.size(), 1u);
+  EXPECT_EQ(ballots_seen_by_task_.size(), 1u);
   done_callback_();
   AdvanceTime(kInterval - absl::Nanoseconds(1));
-  EXPECT_EQ(ballots_of_runs_.size(), 1u);
+  EXPECT_EQ(ballots_seen_by_task_.size(), 1u);
   AdvanceTime(absl::Nanoseconds(1));
-  EXPECT_EQ(ballots_of_runs_.size(), 2u);
+  EXPECT_EQ(ballots_seen_by_task_.size(), 2u);
 }
 
 TEST_F(LeaderTasksTest, ShutdownRunsScheduledWorkAndRejectsNewWork) {
@@ -88,7 +88,7 @@ TEST_F(LeaderTasksTest, ShutdownRunsScheduledWorkAndRejectsNewWork) {
   EXPECT_FALSE(tasks_.IsLeaderAt(kFirstBallot));
   AdvanceTime(2 * kInterval);
   EXPECT_EQ(run_count, 1);
-  EXPECT_THAT(ballots_of_runs_, IsEmpty());
+  EXPECT_THAT(ballots_seen_by_task_, IsEmpty());
 }
 
 }  // namespace

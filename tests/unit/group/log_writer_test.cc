@@ -33,9 +33,9 @@ class LogWriterTest : public ::testing::Test {
     return storage::AcceptorLog::Open(&env_, options).value();
   }
 
-  // Posts an AcceptedRecord (a vote) for each slot in [first, last]. Each record comes with a reply
-  // to send once it is durable, and uses its slot number as its persist token. Three records fit in
-  // a log segment.
+  // Posts an AcceptedRecord (a vote) for each slot in [first, last]. Once a record is durable, the
+  // writer sends a reply and reports the record's token, which here is the slot number. Three
+  // records fit in a log segment.
   void PostVotes(uint64_t first, uint64_t last) {
     for (uint64_t slot = first; slot <= last; ++slot) {
       const paxos::Value value =
@@ -134,8 +134,8 @@ TEST_F(LogWriterTest, TruncatesDurablyWhileDiskIsFull) {
   EXPECT_EQ(Reopen()->State().truncated_through, Slot(30));
 }
 
-// The driver decides from the log size whether to truncate. It must not start a second truncation
-// based on a size that the first truncation has yet to reduce.
+// The writer's caller uses the log size to decide whether to truncate. While a truncation is
+// pending, the size is stale and must not trigger another truncation.
 TEST_F(LogWriterTest, StableSizeIsUnavailableWhileTruncationIsPending) {
   PostVotes(1, 30);
   workers_.Run();

@@ -107,7 +107,7 @@ TEST_F(PendingTableTest, ExpiresProposalAddedAfterEarlierOneExpired) {
   EXPECT_EQ(FailureOf(later_proposal), Failure::kTimeout);
 }
 
-TEST_F(PendingTableTest, FailThroughKeepsLaterProposals) {
+TEST_F(PendingTableTest, FailsOnlyProposalsUpToGivenSequenceNumber) {
   const uint64_t first = Add(absl::Seconds(1));
   const uint64_t second = Add(absl::Seconds(1));
   const uint64_t third = Add(absl::Seconds(1));

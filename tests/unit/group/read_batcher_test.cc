@@ -89,7 +89,7 @@ TEST_F(ReadBatcherTest, IgnoresStaleRounds) {
   EXPECT_EQ(TakeCompleted(), (CompletedReads{{2, kOk}}));
 }
 
-TEST_F(ReadBatcherTest, RestartedRoundIncludesReadsAddedSinceRequeue) {
+TEST_F(ReadBatcherTest, RequeuedReadsShareNextRoundWithNewReads) {
   Add(1);
   batcher_.RequeueRound(*batcher_.StartRound());
   EXPECT_EQ(Add(2), AddResult::kJoined);

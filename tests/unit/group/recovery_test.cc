@@ -68,7 +68,7 @@ TEST(RecoveryTest, TreatsValuesUpToChosenHintAsChosen) {
   EXPECT_EQ(state.accepted[0].ballot, kNewBallot);
 }
 
-TEST(RecoveryTest, TreatsNewVoteAsAcceptedIfChosenValueWasLost) {
+TEST(RecoveryTest, DoesNotTreatNewVoteAsChosenIfChosenValueWasLost) {
   storage::LogState log = MakeLogState(kNewBallot, /*chosen_hint=*/Slot(4));
   log.reopened_slots = {Slot(2)};
   const auto state = RecoverState(
@@ -97,8 +97,9 @@ TEST(RecoveryTest, RaisesPromisedBallotToHighestAcceptedBallot) {
   EXPECT_EQ(state.promised, kNewBallot);
 }
 
-// The engine has lost recent writes, so it is behind the log's truncation point. The chosen values
-// that are still in the log are recovered, but the truncated slots must come from a snapshot.
+// The database has lost recent writes, so its applied slot is below the log's truncation point. The
+// chosen values that are still in the log are recovered, but the truncated slots must come from a
+// snapshot.
 TEST(RecoveryTest, WaitsForSnapshotIfLogIsTruncatedPastAppliedSlot) {
   const auto state = RecoverState(MakeLogState(kNewBallot, Slot(6), /*truncated_through=*/Slot(5)),
                                   Slot(4), {ValueAt(6, kNewBallot), ValueAt(7, kNewBallot)});

@@ -47,7 +47,7 @@ TEST_F(SnapshotStoreTest, SharesSnapshotBetweenCallers) {
   EXPECT_EQ(store_.Open(kSnapshotSlot, 1234).status().code(), absl::StatusCode::kNotFound);
 }
 
-TEST_F(SnapshotStoreTest, LeavesNoFilesIfSlotIsNotApplied) {
+TEST_F(SnapshotStoreTest, LeavesNoFilesIfRequestedSlotIsNotYetApplied) {
   EXPECT_EQ(store_.Open(Slot(6), 0).status().code(), absl::StatusCode::kFailedPrecondition);
   EXPECT_TRUE(IsEmptyOnDisk());
 }
@@ -59,8 +59,7 @@ TEST_F(SnapshotStoreTest, OpenIsCanceledAfterStop) {
 }
 
 // The requesting member may have timed out while the snapshot was being created. That member tries
-// all other members before it asks this one again, so the snapshot must be kept long enough for it
-// to come back.
+// all other members before it asks this one again, so the snapshot must be kept until then.
 TEST_F(SnapshotStoreTest, KeepsUnreadSnapshotBeyondIdleTimeout) {
   ASSERT_TRUE(store_.Open(kSnapshotSlot, 0).ok());
   AdvanceTime(absl::Minutes(9));

@@ -96,7 +96,7 @@ TEST(AlarmsTest, NoSpaceAlarmRejectsOnlyPuts) {
   EXPECT_EQ(store.Compact(4), Error::kNone);
   EXPECT_EQ(store.machine().Precheck(DeleteRangeRequest{.key = "a"}, {}), Error::kNone);
 
-  // Puts are rejected until the alarms of all members are cleared.
+  // Puts are rejected as long as any member has an active alarm.
   store.Apply(Deactivate(kNoSpaceOnNode1));
   EXPECT_EQ(store.Apply(kPut).error, Error::kNoSpace);
   store.Apply(Deactivate(kNoSpaceOnNode2));
@@ -173,7 +173,7 @@ TEST(AlarmsTest, LimitsNumberOfAlarms) {
   EXPECT_EQ(ListAlarms(store).size(), Alarms::kMaxAlarms);
 }
 
-TEST(AlarmsTest, CorruptRecordReturnsDataLoss) {
+TEST(AlarmsTest, LoadReturnsDataLossForCorruptRecord) {
   const Alarms no_alarms;
   Alarms one_alarm;
   one_alarm.Activate(kNoSpaceOnNode1);

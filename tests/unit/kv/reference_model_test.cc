@@ -53,7 +53,7 @@ class Replica {
     }
   }
 
-  void RandomlyFlushCleanUpOrRestart() {
+  void RunRandomMaintenance() {
     if (random_.Chance(0.2)) {
       ASSERT_TRUE(store_.engine().Flush().ok());
     }
@@ -162,7 +162,7 @@ TEST_P(ReferenceModelTest, ResultsAndReadsMatchModel) {
   for (int step = 0; step < 120; ++step) {
     for (uint64_t i = random_.Below(4); i > 0; --i) ASSERT_NO_FATAL_FAILURE(AppendRandomSlot());
     for (Replica& replica : replicas) {
-      ASSERT_NO_FATAL_FAILURE(replica.RandomlyFlushCleanUpOrRestart());
+      ASSERT_NO_FATAL_FAILURE(replica.RunRandomMaintenance());
       ASSERT_NO_FATAL_FAILURE(replica.CatchUp(log_)) << "step " << step;
       ASSERT_NO_FATAL_FAILURE(CompareReads(*replica.machine().View())) << "step " << step;
     }

@@ -76,8 +76,7 @@ TEST(ResponseSizeTest, OnlyReturnedKeysOfSortedRangeCountTowardLimit) {
   EXPECT_EQ(result.response.kvs[1].key, "big/28");
 }
 
-// A transaction that writes is checked against the response size limit when it is applied from the
-// log.
+// For a write transaction, the response size is checked when the transaction is applied.
 TEST(ResponseSizeTest, WriteWithOversizedResponseHasNoEffect) {
   Store store;
   Fill(store);
@@ -124,7 +123,7 @@ TEST(ResponseSizeTest, DeleteWithOversizedPrevKvsHasNoEffect) {
   EXPECT_EQ(std::get<DeleteRangeResponse>(delete_all(false).response).deleted, 200 + kKeyCount);
 }
 
-TEST(ResponseSizeTest, DropsResponsesThatCallerDeclines) {
+TEST(ResponseSizeTest, DropsResponsesThatCallbackRejects) {
   Store store;
   store.Put("a", "1");
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "2", .prev_kv = true});

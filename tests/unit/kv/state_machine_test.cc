@@ -1,4 +1,4 @@
-// Tests how individual commands affect revisions and versions, and how they fail.
+// Tests the errors of individual commands and their effects on revisions and versions.
 #include "services/kv/state_machine.h"
 
 #include <gmock/gmock.h>
@@ -106,8 +106,7 @@ TEST(StateMachineTest, FailsOnUndecodableCommandWithoutApplyingSlot) {
   Store store;
   const std::string put = EncodeCommand(PutRequest{.key = "a", .value = "1"});
   const SlotCommands slot{Slot(1), {put, "nonsense"}};
-  // The error must not be DataLoss, because the node would then discard its state although the
-  // state is intact.
+  // The error must not be DataLoss, which would make the node discard its intact state.
   EXPECT_EQ(
       store.machine().Apply({&slot, 1}).status(),
       absl::FailedPreconditionError("cannot decode a command of 8 bytes in slot 1; if a newer "

@@ -1,4 +1,4 @@
-// Tests transaction compares, branch execution and rollback on errors.
+// Tests transactions: comparisons, branch execution and rollback on errors.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -82,7 +82,7 @@ TEST_F(TxnTest, SupportsAllCompareTargetsAndOperators) {
       {CompareValue("a", kNotEqual, "y"), false},
       {CompareValue("a", kGreater, "x"), true},
       {CompareValue("a", kLess, "yy"), true},
-      // For a missing key, numeric targets are zero and value compares always fail.
+      // For a missing key, all numeric fields count as zero, and comparing the value always fails.
       {CompareNumber(T::kVersion, "q", kEqual, 0), true},
       {CompareNumber(T::kVersion, "q", kGreater, 0), false},
       {CompareNumber(T::kCreate, "q", kEqual, 0), true},
@@ -91,7 +91,8 @@ TEST_F(TxnTest, SupportsAllCompareTargetsAndOperators) {
       {CompareValue("q", kEqual, ""), false},
       {CompareValue("q", kNotEqual, "z"), false},
       {CompareValue("q", kLess, "z"), false},
-      // A range compare must hold for every key. An empty range is treated as a missing key.
+      // A comparison on a range must hold for every key. An empty range is treated as a missing
+      // key.
       {WithRangeEnd(CompareNumber(T::kVersion, "a", kGreater, 0), "c"), true},
       {WithRangeEnd(CompareNumber(T::kVersion, "a", kGreater, 1), "c"), false},
       {WithRangeEnd(CompareNumber(T::kMod, "a", kGreater, 2), NulKey()), true},
@@ -108,7 +109,7 @@ TEST_F(TxnTest, SupportsAllCompareTargetsAndOperators) {
   }
 }
 
-TEST_F(TxnTest, AllComparesMustHold) {
+TEST_F(TxnTest, AllComparisonsMustHold) {
   TxnRequest txn = If(CompareValue("a", kEqual, "y"), {}, {});
   txn.compare.push_back(CompareValue("b", kEqual, "n"));
   EXPECT_EQ(Run(txn), "else {} at 4");
@@ -155,7 +156,7 @@ TEST_F(TxnTest, PutAfterOpenEndedDeleteRecreatesKey) {
   EXPECT_EQ(Text(store_.Get("a", 4)[0]), "a=y@4/c2/v2/l0");
 }
 
-TEST_F(TxnTest, NestedComparesUseStateBeforeTxn) {
+TEST_F(TxnTest, NestedComparisonsUseStateBeforeTxn) {
   const TxnRequest txn = Then({Put("k", "1"),
                                If(CompareNumber(CompareTarget::kVersion, "k", kEqual, 0),
                                   {Put("nested", "then")}, {Put("nested", "else")}),
@@ -193,7 +194,7 @@ TEST_F(TxnTest, RejectedOperationAbortsWholeTxn) {
   RangeRequest negative_revision_read = Get("a");
   negative_revision_read.revision = -1;
   RangeRequest future_read = Get("a");
-  future_read.revision = 5;  // The transaction's own revision is also in the future.
+  future_read.revision = 5;  // Even the transaction's own revision counts as a future revision.
   struct Case {
     Operation operation;
     Error error;

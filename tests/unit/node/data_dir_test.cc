@@ -97,8 +97,8 @@ TEST_F(DataDirTest, QuarantinesCorruptStateOnce) {
 }
 
 // A corrupt state directory is quarantined, that is, renamed to state.damaged-N. Old quarantined
-// directories are deleted so that repeated corruption does not fill the disk, but they are kept as
-// long as they may hold the only copy of the data.
+// directories are deleted so that repeated corruption does not fill the disk. However, none is
+// deleted while it may hold the only copy of the data.
 TEST_F(DataDirTest, KeepsTwoNewestQuarantinedStatesAfterRecovery) {
   const auto list_quarantined_dirs = [&] {
     std::vector<std::string> names;

@@ -1,8 +1,8 @@
 // Simulates a crash at every step of a snapshot installation, from the end of the download until
 // the old state has been deleted. Also simulates crashes during the restart that completes the
-// installation. Each crash leaves a crash image (the contents of the data directory at that
-// moment), which the test opens as a restarting node would. Further tests stop the receiver in the
-// middle of an installation, as a shutdown does.
+// installation. Each crash leaves a crash image, which is the contents of the data directory at
+// that moment. The test opens each image as a restarting node would. Other tests simulate a
+// shutdown by stopping the snapshot receiver in the middle of an installation.
 //
 // The tests use the real storage engine, so a crash image is made by copying the directory. The
 // copy is equivalent to what SIGKILL leaves behind. Power loss is covered by
@@ -37,8 +37,8 @@ using Step = ReceiverHarness::Step;
 const paxos::Ballot kOldBallot{1, kSenderId};
 const paxos::Ballot kNewBallot{2, NodeId(3)};
 
-// Before the installation, the state is flushed through kDurableSlot and applied through
-// kAppliedSlot. The log has a vote in every slot through kLastVoteSlot and in the slots listed in
+// Before the installation, the slots up to kAppliedSlot are applied, and those up to kDurableSlot
+// are also flushed. The log has a vote in every slot up to kLastVoteSlot and in the slots listed in
 // kVotedSlotsAfterSnapshot. The vote in kStaleVoteSlot is for a value that was not chosen.
 constexpr Slot kDurableSlot(3);
 constexpr Slot kAppliedSlot(5);
@@ -280,7 +280,7 @@ TEST_F(InstallCrashTest, RecoversOldOrNewStateWithAllVotes) {
   ASSERT_FALSE(HasFatalFailure());
 
   Slot latest_slot = kDurableSlot;
-  // Unopened copies of the crash images in which recovery had to finish the installation.
+  // Untouched copies of the crash images that contain an unfinished installation.
   std::vector<std::string> mid_install_images;
   int old_state_count = 0;
   for (const std::string& image : crash_images) {
@@ -332,9 +332,9 @@ TEST_F(InstallCrashTest, RestartCompletesInstallationInterruptedAtAnyStep) {
   }
 }
 
-// The member resumes applying slots before the incoming directory replaces the state directory, and
-// it may then truncate its log beyond the snapshot's slot. The incoming directory then holds the
-// only copy of the newly applied slots.
+// A snapshot is downloaded into the "incoming" directory, which later replaces the state directory.
+// The member resumes applying slots before this swap, and it may even truncate its log beyond the
+// snapshot's slot. The incoming directory then holds the only copy of the newly applied slots.
 TEST_F(InstallCrashTest, RestartKeepsSlotsAppliedBeforeDirectorySwap) {
   constexpr Slot kLaterSlot(12);
   {

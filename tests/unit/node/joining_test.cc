@@ -214,7 +214,7 @@ TEST_F(JoiningTest, QueriesPeersIfDataDirIsEmpty) {
   EXPECT_EQ(identity->running_cluster->configuration_version, 3u);
 }
 
-TEST_F(JoiningTest, FailsImmediatelyOnStateWithoutLog) {
+TEST_F(JoiningTest, FailsImmediatelyIfDataDirHasStateButNoLog) {
   ASSERT_TRUE(storage::Env::Posix()->CreateDirs(options_.data_dir + "/state").ok());
   EXPECT_TRUE(absl::IsDataLoss(RunBootstrap().status()));
   EXPECT_THAT(contacted_addresses_, IsEmpty());
@@ -237,8 +237,8 @@ TEST_F(JoiningTest, BootstrapMemberIgnoresClusterStateFlagOnRestart) {
   EXPECT_TRUE(identity->initial_configuration);
 }
 
-// The flags define a different cluster than the one in the data directory. The mismatch is reported
-// later, when the directory is opened.
+// The data directory belongs to a different cluster from the one that the flags define. The
+// mismatch is reported later, when the directory is opened.
 TEST_F(JoiningTest, NewClusterIgnoresIdentityInDataDirOfAnotherCluster) {
   WriteDataDirIdentity(ClusterId(0xc1), NodeId(7));
   options_.join_existing = false;

@@ -46,7 +46,7 @@ inline DataDir::Options ReceiverDataDirOptions(const std::string& path, storage:
   DataDir::Options options{path, kCluster, kReceiverId, kMembers, 7};
   options.env = env;
   options.log.segment_bytes = 16 << 10;
-  options.log.spare_segments = 0;  // Prevents file changes by a background thread.
+  options.log.spare_segments = 0;  // No background thread will modify files.
   return options;
 }
 
@@ -141,7 +141,7 @@ class ReceiverHarness {
     }
   }
 
-  // Blocks the log writer permanently, so that no truncation completes.
+  // Blocks the log writer permanently, so that log truncation never completes.
   void BlockLogWriter() { log_workers_.Hold(group::WorkerKind::kLog); }
 
   void Cancel() { receiver_->Cancel(); }
@@ -153,8 +153,8 @@ class ReceiverHarness {
   group::GroupHarness& replica_group() { return group_; }
 
  private:
-  // Unlike the workers of ManualWorkers, this worker runs one iteration at a time, and it is safe
-  // to wake it from the transport's thread.
+  // A worker that runs one iteration at a time and may be woken from the transport's thread.
+  // ManualWorkers supports neither.
   class SteppedWorker final : public group::Worker {
    public:
     explicit SteppedWorker(const Clock* clock) : clock_(clock) {}
@@ -197,9 +197,8 @@ class ReceiverHarness {
         &clock_);
   }
 
-  // Runs one iteration of the receiver. If the receiver is idle, runs the log writer instead. The
-  // receiver therefore advances by at most one step. Returns false if the receiver is still idle
-  // afterward.
+  // Advances the receiver by at most one step. If the receiver is idle, runs the log writer
+  // instead. Returns false if the receiver was idle and the log writer did not wake it.
   bool RunOnce() {
     if (worker_->is_due()) {
       worker_->RunOnce();

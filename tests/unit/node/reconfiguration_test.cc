@@ -59,7 +59,7 @@ TEST_F(ReconfigurationTest, GrowsAndShrinksWithoutDataLoss) {
   EXPECT_EQ(Get(0, "fourth"), "4");
 }
 
-TEST_F(ReconfigurationTest, RemovedLeaderTransfersLeadershipFirst) {
+TEST_F(ReconfigurationTest, RemovedLeaderTransfersLeadershipBeforeExiting) {
   DefineCluster(3);
   ASSERT_NO_FATAL_FAILURE(StartAll());
   MustPut(0, "k", "v");
@@ -156,8 +156,8 @@ TEST_F(ReconfigurationTest, LaggingMemberReceivesSnapshotAfterLogTruncation) {
   }
   ASSERT_NO_FATAL_FAILURE(StartAll());
   const size_t offline_node = (AwaitLeader() + 1) % 3;
-  // This file is written when a snapshot is received. Several rounds may be needed, because members
-  // check only about once per second whether they can truncate their logs.
+  // The node writes `control_file` when it receives a snapshot. That may take several rounds,
+  // because members check only about once per second whether they can truncate their logs.
   const std::string control_file = options_[offline_node].data_dir + "/state-control";
   int round = 0;
   do {

@@ -52,15 +52,15 @@ class RestoreTest : public ClusterTest {
   std::string backup_;
 };
 
-TEST_F(RestoreTest, RestoredClusterServesAndRecoversMembers) {
+TEST_F(RestoreTest, RestoredClusterServesReadsAndRecoversMembers) {
   DefineCluster(3);
   for (size_t i = 0; i < 3; ++i) ASSERT_TRUE(Restore(i).ok());
   ASSERT_NO_FATAL_FAILURE(StartAll());
   for (size_t i = 0; i < 3; ++i) EXPECT_EQ(Get(i, "k"), "saved");
   EXPECT_EQ(MustPut(0, "new", "1"), 1003);
 
-  // The restored data is not in any log, so a member that has lost its state needs a snapshot, and
-  // so does a new member.
+  // The restored data is not in any log. A new member or one that has lost its state therefore
+  // needs a snapshot.
   nodes_[1].reset();
   std::filesystem::remove_all(options_[1].data_dir + "/state");
   ASSERT_NO_FATAL_FAILURE(Start(1));

@@ -139,9 +139,9 @@ TEST_F(SnapshotFetchTest, RejectsSnapshotFromAnotherCluster) {
   EXPECT_FALSE(has_incoming_snapshot());
 }
 
-// In the slots that the snapshot covers, the log may hold values that were not chosen. If the state
-// were replaced before the log is truncated, the node could send those stale values to members that
-// are catching up.
+// In the slots that the snapshot covers, the log may hold values that were not chosen. The log must
+// therefore be truncated before the state is replaced. Otherwise, the node could send those stale
+// values to members that are catching up.
 TEST_F(SnapshotFetchTest, KeepsStateWhenTruncationDoesNotComplete) {
   receiver_->BlockLogWriter();
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kTruncateLog));
@@ -167,9 +167,8 @@ TEST_F(SnapshotFetchTest, DiscardsOutdatedDownload) {
   EXPECT_FALSE(has_incoming_snapshot());
 }
 
-// The state reaches the snapshot's slot before the snapshot is installed. The log must not be
-// truncated, because recently applied slots may not have been flushed, in which case the log holds
-// their only durable copy.
+// The receiver catches up to the snapshot's slot before it installs the snapshot. The log must not
+// be truncated, because it may hold the only durable copy of the recently applied slots.
 TEST_F(SnapshotFetchTest, SkipsInstallationWhenStateHasCaughtUp) {
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kVerify));
   ASSERT_TRUE(has_complete_download());
@@ -308,8 +307,8 @@ TEST_F(SnapshotFetchTest, CancelInterruptsStalledDownload) {
   EXPECT_TRUE(has_incoming_snapshot()) << "the partial download must be kept";
 }
 
-// An installation starts by verifying the entire database. It must not start after a cancellation,
-// because the verification would delay shutdown.
+// An installation must not start after a cancellation. Its first step is to verify the entire
+// database, which would delay shutdown.
 TEST_F(SnapshotFetchTest, CancelPreventsInstallation) {
   ASSERT_NO_FATAL_FAILURE(StartFetchAndRunUntil(Step::kVerify));
   receiver_->Cancel();

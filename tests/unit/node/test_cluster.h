@@ -30,8 +30,8 @@ inline int FreePort() {
   return testing::FreePorts(1)[0];
 }
 
-// Nodes are numbered from 0. If a node exits, the test fails unless it calls TakeExitStatus() for
-// that node.
+// Nodes are numbered from 0. A test that expects a node to exit must call TakeExitStatus(). Any
+// other exit fails the test.
 class ClusterTest : public ::testing::Test {
  protected:
   ClusterTest() : log_(QuietLogOptions(), &clock_) {
@@ -57,7 +57,7 @@ class ClusterTest : public ::testing::Test {
     nodes_.resize(size);
   }
 
-  // Defines a node that will join the cluster of the previously defined nodes. Returns its index.
+  // Defines a node that will join the existing cluster. Returns the node's index.
   size_t DefineJoiningNode() {
     std::vector<ClusterMember> members = options_.back().initial_cluster;
     members.push_back(
@@ -242,7 +242,7 @@ class ClusterTest : public ::testing::Test {
     return LocalGet(i, key);
   }
 
-  // Waits until a node reports itself as the serving leader, and returns its index. On timeout,
+  // Waits until a node reports that it is the leader, and returns that node's index. On timeout,
   // fails the test and returns the first running node.
   size_t AwaitLeader() {
     const absl::Duration deadline = clock_.Monotonic() + kLongTimeout;

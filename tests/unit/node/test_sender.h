@@ -1,5 +1,5 @@
-// A member that serves a snapshot to a ReceiverHarness over a real connection. A test can corrupt
-// the snapshot, and can delay or fail the reads.
+// A member that serves a snapshot to a ReceiverHarness over a real connection. Tests can install
+// hooks to corrupt the snapshot or to make file reads slow or fail.
 //
 // The hooks run on the sender's snapshot thread.
 #ifndef SYNOD_TESTS_UNIT_NODE_TEST_SENDER_H_

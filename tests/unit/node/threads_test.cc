@@ -81,9 +81,9 @@ struct BacklogProbe {
   size_t* backlog;
 };
 
-// If the worker could see an item before the item's cost was added to the backlog, the worker could
-// subtract the cost first, and the backlog would underflow.
-TEST_P(ThreadsTest, BacklogCountsItemBeforeItIsVisible) {
+// An item's cost must be added to the backlog before the worker can see the item. Otherwise, the
+// worker could subtract the cost first, and the backlog would underflow.
+TEST_P(ThreadsTest, AddsCostToBacklogBeforeItemIsVisible) {
   const auto worker = NewWorker();
   group::Mailbox<BacklogProbe> mailbox(worker.get());
   size_t backlog = 0;
@@ -91,7 +91,7 @@ TEST_P(ThreadsTest, BacklogCountsItemBeforeItIsVisible) {
   EXPECT_EQ(backlog, 7u);
 }
 
-TEST_P(ThreadsTest, RunsAgainAfterReturnedDelay) {
+TEST_P(ThreadsTest, RunsAgainAfterRequestedDelay) {
   const auto worker = NewWorker();
   int run_count = 0;
   absl::Notification third_run;

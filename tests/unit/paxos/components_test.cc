@@ -35,10 +35,9 @@ TEST(TallyTest, RequiresMajorityOfDistinctVoters) {
   }
 }
 
-// Each log record stores chosen_through, the slot through which all chosen values are known. After
-// a restart, the logged values at or below that slot are treated as chosen. The acceptor must
-// therefore store its own chosen_through. The leader's chosen_through may cover a slot in which
-// this node accepted a value that was not chosen.
+// Each log record has a chosen_through slot. After a restart, the logged values at or below that
+// slot are treated as chosen. The acceptor must therefore store its own chosen_through. The
+// leader's chosen_through may cover a slot in which this node accepted a value that was not chosen.
 TEST(AcceptorTest, RecordsItsOwnChosenThroughSlot) {
   Acceptor acceptor(Ballot(), {}, 100);
   const auto result =
@@ -93,7 +92,7 @@ TEST(CatchUpTest, RotatesThroughPeersOnTimeout) {
   EXPECT_EQ(catch_up.PeerToQuery(Slot(3), 7), NodeId(2));
 }
 
-TEST(CommandQueueTest, TakesWholeCommandsUpToBatchSize) {
+TEST(CommandQueueTest, TakeReturnsWholeCommandsUpToBatchSize) {
   CommandQueue queue(10'000);
   for (uint64_t i = 0; i < 3; ++i) ASSERT_TRUE(queue.Push({{NodeId(1), i}, std::string(100, 'x')}));
   EXPECT_THAT(queue.Take(400), SizeIs(2));

@@ -11,9 +11,9 @@
 namespace synod::paxos {
 namespace {
 
-// While a snapshot of slot 3 is being transferred, the node learns the values of slots 1 to 4. The
-// log has not yet synced these values, so they are still undelivered when the snapshot is
-// installed. Only slot 4 must be delivered afterward.
+// While a snapshot of slot 3 is being transferred, the node learns the values of slots 1 to 4. When
+// the snapshot is installed, these values are not yet durable, so the state machine has not
+// received them. Afterward, it must receive only slot 4.
 TEST(SnapshotTest, SkipsChosenValuesCoveredBySnapshot) {
   ReplicaHarness replica(1);
   for (uint64_t slot = 1; slot <= 4; ++slot) {
@@ -32,17 +32,17 @@ TEST(IncarnationsTest, DetectsWipedLogByIncarnationMismatch) {
   const ConfigurationHistory initial_configuration(
       testing::ConfigurationOf({NodeId(1), NodeId(2)}));
   Incarnations incarnations(NodeId(1), /*incarnation=*/7, /*may_vote=*/false, {});
-  incarnations.OnGreeting(NodeId(2), {20, /*may_vote=*/true, /*your_incarnation=*/6, false});
+  incarnations.OnGreeting(NodeId(2), {20, /*may_vote=*/true, /*receiver_incarnation=*/6, false});
   EXPECT_TRUE(incarnations.wiped());
   EXPECT_FALSE(incarnations.TryEnableVoting(initial_configuration));
   Incarnations matching_incarnations(NodeId(1), /*incarnation=*/7, /*may_vote=*/false, {});
   matching_incarnations.OnGreeting(NodeId(2),
-                                   {20, /*may_vote=*/true, /*your_incarnation=*/7, false});
+                                   {20, /*may_vote=*/true, /*receiver_incarnation=*/7, false});
   EXPECT_FALSE(matching_incarnations.wiped());
   EXPECT_TRUE(matching_incarnations.TryEnableVoting(initial_configuration));
 }
 
-TEST(IncarnationsTest, ReplicaWithoutVotingRightDoesNotConfirmReads) {
+TEST(IncarnationsTest, ReplicaIneligibleToVoteDoesNotConfirmReads) {
   RecoveredState recovered = VoterState();
   recovered.may_vote = false;
   recovered.incarnation = 7;

@@ -56,8 +56,8 @@ TEST(ConfigurationHistoryTest, ChangeTakesEffectAfterAlphaSlots) {
   EXPECT_TRUE(history.Choose(Slot(5), MakeConfigurationChange(Slot(), {NodeId(1), NodeId(2)}), 8));
   EXPECT_EQ(history.At(Slot(12)).voters().size(), 1u);
   EXPECT_EQ(history.At(Slot(13)).voters().size(), 2u);
-  // A quorum is required in both configurations until all slots before the new configuration's
-  // first slot are chosen.
+  // The new configuration starts at slot 13. Until all earlier slots are chosen, a quorum is
+  // required in both configurations.
   Tally single_vote;
   single_vote.Add(NodeId(1));
   EXPECT_FALSE(history.IsQuorumInAllConfigurations(single_vote, Slot(5)));
@@ -113,8 +113,8 @@ TEST(ConfigurationTest, QuorumCountsOnlyVoters) {
   EXPECT_TRUE(tally.IsQuorum(configuration));
 }
 
-// A leader that has promises only from a quorum of the old configuration cannot know which values
-// the new configuration has chosen.
+// Promises from a quorum of the old configuration are not enough. They do not tell the leader which
+// values the new configuration has chosen.
 TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   ConfigurationHistory history(testing::ConfigurationOf({NodeId(1), NodeId(2), NodeId(3)}));
   const Ballot ballot{9, NodeId(1)};
@@ -136,16 +136,16 @@ TEST(ProposerTest, RecoveryRequiresQuorumInEveryConfiguration) {
   EXPECT_TRUE(proposer.IsRecoveryComplete(Slot(6)));
 }
 
-// A new member may restart with a state from before it was added to the cluster. It may then learn
-// that a later configuration is "sealed", which means that the members removed by that
-// configuration are no longer needed. The new member must not conclude that it is one of them.
+// A new member may restart with an old configuration that does not list it yet. It may then learn
+// that a later configuration is "sealed", which means that removed members are no longer needed.
+// The new member must not conclude that it has been removed.
 TEST(MembershipTest, LaggingMemberDoesNotConsiderItselfRemoved) {
   ReplicaHarness replica(4);
   EXPECT_FALSE(replica->status().removed) << "no heartbeat received yet";
   Heartbeat heartbeat;
   heartbeat.ballot = {5, NodeId(1)};
   heartbeat.chosen_through = Slot(9);
-  heartbeat.sealed = Slot(7);
+  heartbeat.sealed_slot = Slot(7);
   replica.Receive(1, heartbeat);
   EXPECT_EQ(replica->status().sealed_slot, Slot(7));
   EXPECT_FALSE(replica->status().removed);

@@ -1,5 +1,6 @@
-// Has one test for each claim that Paxos Made Simple (PMS, Lamport 2001) makes about a single
-// acceptor, proposer or learner. Claims about multiple nodes are covered in tests/scenarios.
+// Tests the claims in "Paxos Made Simple" (PMS, Lamport 2001) that concern a single acceptor,
+// proposer or learner. Each claim has one test. Claims about multiple nodes are covered in
+// tests/scenarios.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -47,7 +48,7 @@ TEST(PaxosPaperTest, P1aRejectsAcceptBelowPromise) {
   acceptor.OnPrepare({BallotOf(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
   const auto lower_ballot_result = acceptor.OnAccept(AcceptOf(BallotOf(4), 1, "a"), Slot());
   ASSERT_TRUE(lower_ballot_result);
-  EXPECT_EQ(std::get<Reject>(lower_ballot_result->reply).promised, BallotOf(5));
+  EXPECT_EQ(std::get<BallotRejected>(lower_ballot_result->reply).promised, BallotOf(5));
   EXPECT_FALSE(lower_ballot_result->record);
   const auto equal_ballot_result = acceptor.OnAccept(AcceptOf(BallotOf(5), 1, "a"), Slot());
   ASSERT_TRUE(equal_ballot_result);
@@ -75,7 +76,7 @@ TEST(PaxosPaperTest, Phase1bRejectsPrepareBelowPromise) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnPrepare({BallotOf(5), Slot()}, Slot(), {}, kMaxPromiseBytes);
   const auto result = acceptor.OnPrepare({BallotOf(5, 0), Slot()}, Slot(), {}, kMaxPromiseBytes);
-  EXPECT_EQ(std::get<Reject>(result.reply).promised, BallotOf(5));
+  EXPECT_EQ(std::get<BallotRejected>(result.reply).promised, BallotOf(5));
   EXPECT_EQ(acceptor.promised(), BallotOf(5));
 }
 
@@ -115,9 +116,9 @@ TEST(PaxosPaperTest, ValueIsChosenOnlyByMajority) {
   EXPECT_TRUE(proposer.OnAccepted(NodeId(3), Slot(1)));
 }
 
-// PMS 2.3 and P2b: a leader announces the slot through which all values are chosen (its
-// "watermark"). A follower may conclude that its own accepted value in such a slot is chosen only
-// if it accepted the value at that leader's ballot.
+// PMS 2.3 and P2b: a leader announces a "watermark", which means that all slots up to it are
+// chosen. A follower may have accepted a value in one of these slots. It may treat that value as
+// chosen only if it accepted the value at this leader's ballot.
 TEST(PaxosPaperTest, DoesNotLearnValueAcceptedAtAnotherBallot) {
   Acceptor acceptor = NewAcceptor();
   acceptor.OnAccept(AcceptOf(BallotOf(1), 1, "stale"), Slot());
@@ -156,8 +157,8 @@ TEST(PaxosPaperTest, FillsGapsWithNoOps) {
   EXPECT_EQ(accepts[3].slot, proposer.barrier());
 }
 
-// A slot that one acceptor reports as chosen is not re-proposed, even if another acceptor reports a
-// vote for that slot.
+// If one acceptor reports a slot as chosen, the leader proposes nothing in that slot, even if
+// another acceptor reports a vote there.
 TEST(PaxosPaperTest, DoesNotReproposeChosenSlots) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(9), 10, kWindowBytes);
@@ -167,8 +168,8 @@ TEST(PaxosPaperTest, DoesNotReproposeChosenSlots) {
   EXPECT_EQ(proposer.Repropose(Slot(1), 0).slot, Slot(2));
 }
 
-// PMS 3: "a leader can get α commands ahead". It proposes in slot s only when all slots through s-α
-// are chosen.
+// PMS 3: "a leader can get α commands ahead". It proposes a value for slot s only when all slots up
+// to s-α are chosen.
 TEST(PaxosPaperTest, LeaderProposesAtMostAlphaSlotsAhead) {
   const ConfigurationHistory configurations(testing::ConfigurationOf({NodeId(1)}));
   Proposer proposer(&configurations, BallotOf(1), 3, kWindowBytes);

@@ -1,7 +1,7 @@
-// Tests the collection of phase 1 promises. A promise "withholds" a vote if it declares that the
-// vote may exist but omits its value, for example because the value was lost or does not fit in the
-// message. The "barrier" is the no-op that a new leader proposes after the last slot with a
-// reported vote.
+// Tests the collection of phase 1 promises. A promise "withholds" a vote if it says that the vote
+// may exist but does not include the value. For example, the value may have been lost or may not
+// fit in the message. The "barrier" is the no-op that a new leader proposes after the last slot
+// with a reported vote.
 #include "services/paxos/promises.h"
 
 #include <gtest/gtest.h>
@@ -85,7 +85,7 @@ TEST(PromisesTest, RepeatedPrepareFetchesRemainingVotes) {
   EXPECT_NE(promises.ValueToPropose(Slot(6)), nullptr);
 }
 
-TEST(PromisesTest, ReportsChosenSlotWithoutOwnVoteAsWithheld) {
+TEST(PromisesTest, ReportsChosenSlotAsWithheldIfAcceptorDidNotVote) {
   Acceptor acceptor(BallotOf(3), {}, 100);
   ASSERT_TRUE(acceptor.OnAccept({BallotOf(4), Slot(2), ValueOf("a"), Slot()}, Slot()));
   const std::map<Slot, Value> chosen_values = {{Slot(2), ValueOf("a")}, {Slot(3), ValueOf("b")}};
@@ -115,8 +115,8 @@ TEST(PromisesTest, LimitsNumberOfWithheldRanges) {
   EXPECT_EQ(promise.withheld.back().bound, Ballot::Max());
 }
 
-// A late promise reports a vote that none of the earlier promises reported. The value must be
-// re-proposed, not overwritten.
+// A promise that arrives late reports a vote that was not in any earlier promise. The vote's value
+// must be re-proposed, not overwritten.
 TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(9), 128, 1 << 20);
@@ -131,9 +131,8 @@ TEST(PromisesTest, VoteInLatePromiseAdvancesBarrier) {
   EXPECT_EQ(proposed_values, (std::vector<Value>{Value(), ValueOf("a"), Value()}));
 }
 
-// The promise reports votes only for the slots after slot 5. As long as the proposer's
-// chosen_through is 4, the proposer must ignore the promise, because it would know neither the
-// chosen value nor the votes in slot 5.
+// The promise reports votes only for the slots after slot 5. While the proposer's chosen_through is
+// 4, it knows neither the chosen value nor the votes in slot 5, so it must ignore the promise.
 TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
   const ConfigurationHistory configurations(kThreeVoters);
   Proposer proposer(&configurations, BallotOf(9), 128, 1 << 20);
@@ -147,7 +146,7 @@ TEST(PromisesTest, IgnoresPromiseThatSkipsUnknownSlots) {
   EXPECT_EQ(proposer.next_slot(), Slot(6));
 }
 
-// The proposer learns more slots after it sends the Prepare and before the quorum is complete. The
+// While the proposer is waiting for a quorum of promises, it learns that more slots are chosen. The
 // last promise comes from an acceptor with lost votes.
 TEST(PromisesTest, PlacesBarrierAboveSlotsLearnedSincePrepare) {
   const ConfigurationHistory history(kThreeVoters);

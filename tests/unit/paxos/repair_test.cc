@@ -26,9 +26,9 @@ TEST(RepairTest, IgnoresConflictingAcceptForChosenSlotAboveGap) {
   }
 }
 
-// The leader's chosen_through proves that the accepted value is chosen, but the log still marks the
-// slot as lost. The replica must learn the value again and write a new record. Otherwise it would
-// not know the value after the next restart and could not send it to lagging peers.
+// The leader's chosen_through proves that the accepted value is chosen, but the slot is still
+// suspect. The replica must learn the value again and write a new record. Otherwise it would not
+// know the value after the next restart and could not send it to lagging peers.
 TEST(RepairTest, RelearnsSuspectSlotEvenIfLeaderReportsItChosen) {
   for (const bool is_suspect : {false, true}) {
     RecoveredState recovered = VoterState(BallotOf(3));
@@ -67,27 +67,27 @@ TEST(RepairTest, ClearsLostVotesOnlyAfterCatchingUp) {
     replica.Receive(3, Prepare{{++round, NodeId(3)}, Slot()});
     return std::get<Promise>(replica.ProcessReady().back().body).lost_through;
   };
-  replica.Receive(2, Heartbeat{{5, NodeId(2)}, Slot(2), 1, Slot(), /*serves=*/true});
+  replica.Receive(2, Heartbeat{{5, NodeId(2)}, Slot(2), 1, Slot(), /*recovery_complete=*/true});
   EXPECT_EQ(lost_through(), BallotOf(3));
   // The replica only has to learn the slots that were chosen when the first heartbeat arrived. If
   // it also had to learn later slots, it might never catch up under load.
-  replica.Receive(3, Heartbeat{{round, NodeId(3)}, Slot(9), 1, Slot(), /*serves=*/true});
+  replica.Receive(3, Heartbeat{{round, NodeId(3)}, Slot(9), 1, Slot(), /*recovery_complete=*/true});
   replica.Receive(2, Learned{{{Slot(1), ValueOf("a")}, {Slot(2), ValueOf("b")}}, Slot(2)});
   EXPECT_EQ(lost_through(), Ballot());
 }
 
-// If the leader's ballot is the same as that of the lost votes, the leader has not run phase 1
-// since the loss. The replica must therefore keep reporting the loss.
+// A leader that has the same ballot as the lost votes has not run phase 1 since the loss. The
+// replica must therefore keep reporting the loss.
 TEST(RepairTest, LeaderAtSameBallotDoesNotClearLostVotes) {
   RecoveredState recovered = VoterState(BallotOf(3));
   recovered.lost_through = BallotOf(3);
   ReplicaHarness replica(2, std::move(recovered));
-  replica.Receive(1, Heartbeat{BallotOf(3), Slot(), 1, Slot(), /*serves=*/true});
+  replica.Receive(1, Heartbeat{BallotOf(3), Slot(), 1, Slot(), /*recovery_complete=*/true});
   EXPECT_EQ(std::get<HeartbeatReply>(replica.ProcessReady().back().body).lost_through, BallotOf(3));
 }
 
-// The learned value must be logged. Otherwise the log would still hold the older vote and serve it
-// to peers after the next restart.
+// The learned value must be logged. Otherwise the log would still hold the older vote, and the
+// replica would send that vote to peers after the next restart.
 TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
   RecoveredState recovered = VoterState(BallotOf(3));
   recovered.accepted = {{Slot(1), BallotOf(1), ValueOf("a")}};
@@ -99,8 +99,8 @@ TEST(RepairTest, LogsValueLearnedInSuspectSlot) {
   EXPECT_TRUE(std::holds_alternative<LearnedRecord>(ready.records[0]));
 }
 
-// The state machine's data is lost, and the log is intact but truncated. The node still votes,
-// reports the truncated slots as chosen and waits for a snapshot.
+// The state machine's data is lost. The log is undamaged, but its first slots have been truncated.
+// The node can still vote. It reports the truncated slots as chosen and waits for a snapshot.
 TEST(RepairTest, PromiseReportsTruncatedSlotsAsChosenAfterStateLoss) {
   RecoveredState recovered = VoterState();
   recovered.votes_discarded_through = Slot(10);

@@ -1,4 +1,4 @@
-// A test harness for a single replica. The test plays the roles of the other voters and of the log.
+// A test harness for a single replica. The test stands in for the other voters and the log.
 #ifndef SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_
 #define SYNOD_TESTS_UNIT_PAXOS_REPLICA_HARNESS_H_
 

@@ -52,8 +52,8 @@ TEST(ReplicaTest, IgnoresBallotThatDoesNotBelongToSender) {
   EXPECT_EQ(replica->status().leader_ballot, Ballot());
 }
 
-// A node may lose its state after all members listed in its command-line flags have left the
-// cluster. It must then catch up from any node that sends it a message.
+// When a node loses its state, all members listed in its command-line flags may already have left
+// the cluster. It must therefore be able to catch up from any node that sends it a message.
 TEST(ReplicaTest, AddsSenderToContactsWhenStateIsMissing) {
   RecoveredState empty_state;
   empty_state.contacts = {NodeId(2)};
@@ -83,8 +83,8 @@ TEST(ReplicaTest, RejectedForwardedCommandsAreReportedAndNeverProposed) {
   const Forward forward{ballot, 1, 1, {{{NodeId(2), 7}, "a"}, {{NodeId(2), 8}, "b"}}};
   replica->SetRejectCommands(true);
   replica.Receive(2, forward);
-  const std::vector<Rejection> rejections =
-      MessagesSentTo<Rejection>(replica.ProcessReady(), NodeId(2));
+  const std::vector<CommandsRejected> rejections =
+      MessagesSentTo<CommandsRejected>(replica.ProcessReady(), NodeId(2));
   ASSERT_EQ(rejections.size(), 1u);
   EXPECT_EQ(rejections[0].sequences, (std::vector<uint64_t>{7, 8}));
 
@@ -96,7 +96,7 @@ TEST(ReplicaTest, RejectedForwardedCommandsAreReportedAndNeverProposed) {
   EXPECT_EQ(accepts[0].value, Value::FromCommands({{{NodeId(2), 9}, "c"}}));
 }
 
-TEST(ReplicaTest, FollowerReadRequestConfirmsLeadership) {
+TEST(ReplicaTest, ReadRequestFromFollowerConfirmsLeadership) {
   ReplicaHarness replica(1);
   const Ballot ballot = replica.BecomeLeader(2, Promise());
   replica.ProcessReady();
@@ -112,8 +112,9 @@ TEST(ReplicaTest, FollowerReadRequestConfirmsLeadership) {
   EXPECT_EQ(count_replies(4, {ballot, 4, true}), 0u) << "the sender is not a voter";
 }
 
-// A promise reports slots as chosen, and then the only node that has their values fails. A quorum
-// keeps acknowledging heartbeats, but the leader can never serve and must step down.
+// A node reports in its promise that some slots are chosen. It then fails, and no other node has
+// those values. A quorum keeps acknowledging heartbeats, but the leader can never serve requests
+// and must step down.
 TEST(ReplicaTest, LeaderStepsDownWhenCatchUpStalls) {
   ReplicaHarness replica(1);
   const Ballot ballot =

@@ -1,5 +1,5 @@
-// Tests the calls that members make to each other to join the cluster, fetch a snapshot, fetch a
-// hash and change the membership.
+// Tests the RPCs between members: joining the cluster, fetching a snapshot, fetching a store hash
+// and changing the membership.
 #include "services/peers/calls/peer_calls.h"
 
 #include <gtest/gtest.h>
@@ -68,7 +68,7 @@ TEST(JoinCallTest, ResolvesNamesAndReportsConnectErrors) {
 }
 
 // Every call must work regardless of which side opened the connection. The test parameter is true
-// if the caller dialed the connection, and false if the caller accepted it.
+// if the caller opened the connection, and false if the callee did.
 class PeerCallsTest : public ::testing::TestWithParam<bool> {
  protected:
   void SetUp() override { Connect(callee_); }
@@ -146,10 +146,10 @@ TEST_P(PeerCallsTest, FetchesStoreHash) {
       absl::IsOutOfRange(FetchHash(callee(), 9, kPeerTestTimeout, kNeverCanceled).status()));
 }
 
-TEST_P(PeerCallsTest, RejectsHashFormatMismatch) {
+TEST_P(PeerCallsTest, RejectsHashVersionMismatch) {
   paxos::v1::Request request;
   request.mutable_hash_store()->set_revision(kStoreHash.revision);
-  request.mutable_hash_store()->set_form(kv::kHashVersion + 1);
+  request.mutable_hash_store()->set_hash_version(kv::kHashVersion + 1);
   const auto result = std::make_shared<std::promise<absl::Status>>();
   caller_.transport().Call(callee_.id(), request, [result](const auto& response) {
     result->set_value(response.status());

@@ -43,7 +43,7 @@ std::vector<MessageBody> AllMessageTypes() {
                      Slot(6),
                      {{Slot(7), Ballot{2, NodeId(9)}, MakeBatch()}, {Slot(9), kBallot, Value()}},
                      Slot(6)},
-      paxos::Reject{kBallot, Ballot{9, NodeId(22)}},
+      paxos::BallotRejected{kBallot, Ballot{9, NodeId(22)}},
       paxos::Accept{kBallot, Slot(8), MakeBatch(), Slot(7)},
       paxos::Accept{kBallot, Slot(8),
                     Value::FromCommands({{{NodeId(5), 9}, "change", CommandKind::kConfiguration}}),
@@ -56,7 +56,7 @@ std::vector<MessageBody> AllMessageTypes() {
       paxos::Forward{kBallot, ~uint64_t{0}, 3, {Command{{NodeId(5), 8}, "payload"}}},
       paxos::Forward{
           kBallot, 1, 4, {Command{{NodeId(5), 9}, "change", CommandKind::kConfiguration}}},
-      paxos::Rejection{{8, ~uint64_t{0}}},
+      paxos::CommandsRejected{{8, ~uint64_t{0}}},
       paxos::LearnRequest{Slot(1)},
       paxos::LearnRequest{Slot()},
       paxos::SnapshotOffer{Slot(9)},
@@ -92,7 +92,7 @@ TEST(PeerCodecTest, EveryMessageTypeRoundTrips) {
     EXPECT_EQ(decoded->from, kFrom);
     EXPECT_EQ(decoded->to, kTo);
     EXPECT_EQ(decoded->body.index(), body.index());
-    // If encoding the message again gives the same bytes, no field was lost or changed.
+    // Re-encoding must give the same bytes, which shows that no field was lost or changed.
     EXPECT_EQ(Serialize(*decoded), bytes) << body.index();
   }
   EXPECT_EQ(is_type_covered, std::vector<bool>(is_type_covered.size(), true))
@@ -143,8 +143,8 @@ TEST(PeerCodecTest, RejectsInvalidMessages) {
       {"truncated value", accept, [](auto& m) { m.mutable_accept()->mutable_value()->pop_back(); }},
       {"promised ballot without node", paxos::PreVoteReply{kBallot, true, kBallot, Slot(4)},
        [](auto& m) { m.mutable_pre_vote_reply()->mutable_promised()->set_node(0); }},
-      {"reject without promise", paxos::Reject{kBallot, kBallot},
-       [](auto& m) { m.mutable_reject()->clear_promised(); }},
+      {"ballot rejection without promise", paxos::BallotRejected{kBallot, kBallot},
+       [](auto& m) { m.mutable_ballot_rejected()->clear_promised(); }},
       {"promise with a vote below the reported range", promise,
        [](auto& m) { m.mutable_promise()->set_reported_above(8); }},
       {"promise with a reported range below chosen_through", promise,

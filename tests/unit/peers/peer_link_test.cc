@@ -56,7 +56,7 @@ TEST(PeerLinkTest, RejectsClusterIdMismatch) {
 
 TEST(PeerLinkTest, RejectsUnknownPeersAndMisdirectedStreams) {
   PeerNode a(1), b(2), c(3);
-  // Node b does not list c as a member, and node a has b's address configured for node 9.
+  // `b` does not list `c` as a member, and `a` believes that node 9 is at the address of `b`.
   a.transport().SetPeers({{NodeId(9), {b.url()}}}, 1);
   b.transport().SetPeers({{a.id(), {kUnreachableUrl}}}, 1);
   c.transport().SetPeers({{b.id(), {b.url()}}}, 1);

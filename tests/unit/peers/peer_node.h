@@ -53,7 +53,8 @@ class HugeSnapshot final : public group::SnapshotSource {
 inline constexpr kv::HashResponse kStoreHash{.hash = 123, .compact_revision = 4, .revision = 10};
 
 // A peer with fake call handlers. It accepts join requests for the peer URL http://known:1, serves
-// the default snapshot, hashes its store, and adds members while it is the leader.
+// the default snapshot and answers hash requests. After BecomeLeader(), it also accepts requests to
+// add members.
 class PeerNode {
  public:
   // `configure` may change the options of the transport before it starts.
@@ -125,7 +126,7 @@ class PeerNode {
     return introductions_[peer];
   }
   // Waits until a membership change request is being held (see HoldChanges()) and returns its
-  // callback. The test must call the callback.
+  // callback. The test must run the callback.
   cluster::MemberChangeCallback TakeHeldChange() {
     absl::MutexLock lock(&mutex_);
     const auto has_held_change = [this] { return !held_changes_.empty(); };

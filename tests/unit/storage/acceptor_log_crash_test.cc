@@ -107,8 +107,8 @@ class CrashingLog {
     EXPECT_TRUE(HasValidIncarnations(state))
         << "incarnations match neither the last synced record nor a later one";
     EXPECT_THAT(log_->damage(), ::testing::IsEmpty());
-    // Remove the lost records, which were never acknowledged, from the model. The promised ballot
-    // is stored separately from the records and may have survived, so add it back.
+    // Remove the lost records from the model. They were never acknowledged. The promised ballot is
+    // stored separately from the records and may have survived, so add it back.
     model_.records.resize(num_surviving);
     model_.records.push_back(paxos::PromiseRecord{state.promised});
     if (state.may_vote) model_.records.push_back(MayVote(state.incarnations));
@@ -162,9 +162,9 @@ TEST(AcceptorLogCrashTest, AcknowledgedRecordsSurviveRepeatedCrashes) {
   EXPECT_GT(failure_count, 200) << "too few crash points were reached";
 }
 
-// Opens the log, promises a ballot and closes the log. Also stores so many peer incarnations that
-// each of the two copies of the manifest spans several sectors. All of these sectors change in
-// every round.
+// Opens the log, promises a ballot and closes the log. The log keeps two copies of its manifest. To
+// make each copy span several sectors, this function also stores many peer incarnations. All of
+// these sectors change in every round.
 absl::Status WritePromiseForRound(Env& env, uint64_t round) {
   AcceptorLogOptions options = Options();
   options.segment_bytes = 16 << 10;

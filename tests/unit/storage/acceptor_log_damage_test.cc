@@ -1,7 +1,7 @@
 // Corrupts each byte of a fully synced log, including values and headers. The log must still open.
-// Each record must either be read back intact or be reported as lost. A report gives the record's
-// slot and an upper bound on its ballot (LogState::unknown_votes), or only the bound
-// (LogState::lost_through). No stale vote may be treated as chosen.
+// Each record must either be read back intact or be reported as lost. LogState::unknown_votes
+// reports a lost record's slot and an upper bound on its ballot. If the slot is unknown,
+// LogState::lost_through reports only the bound. A stale vote must never be treated as chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -86,7 +86,8 @@ TEST_F(AcceptorLogDamageTest, IdentifiesSlotOfCorruptBatchHeader) {
   EXPECT_EQ(log->State().lost_through, paxos::Ballot());
 }
 
-// A learned record is not a vote. Any vote in the slot is stored in a separate record.
+// A learned record holds a chosen value received from a peer. It is not a vote. If the node also
+// voted in that slot, the vote is in a separate record.
 TEST_F(AcceptorLogDamageTest, LosingLearnedRecordDoesNotLoseVote) {
   std::string& records = env_.Contents(RecordsFile(2));
   const size_t offset = records.find("212....");
@@ -96,13 +97,13 @@ TEST_F(AcceptorLogDamageTest, LosingLearnedRecordDoesNotLoseVote) {
   ASSERT_EQ(log->State().unknown_votes.size(), 1);
   EXPECT_EQ(log->State().unknown_votes[0].slot, Slot(12));
   EXPECT_EQ(log->State().unknown_votes[0].bound, paxos::Ballot());
-  // The vote that the learned value replaced must not be treated as chosen, even though its slot is
-  // at or below chosen_hint.
+  // The learned value had replaced a vote. That vote must not be treated as chosen, even though its
+  // slot is at or below chosen_hint.
   EXPECT_GE(log->State().chosen_hint, Slot(12));
   EXPECT_TRUE(absl::IsOutOfRange(log->ReadValues(Slot(12), Slot(12), 1).status()));
 }
 
-// A lost batch may have held a vote for a slot that was learned later.
+// If a whole batch is lost, it may have held a vote in a slot whose value the node learned later.
 TEST_F(AcceptorLogDamageTest, LosingLearnedRecordReportsVoteInEarlierLostBatch) {
   ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
@@ -145,10 +146,10 @@ TEST_F(AcceptorLogDamageTest, SupersededRecordIsNotReportedLost) {
   }
 }
 
-// Each record has an identifier in a separate file, which proves that the record was synced. A
-// power loss may drop the identifiers. Even then, the existence of a later batch proves that the
-// earlier batches were synced. Only corruption in the last batch is indistinguishable from a torn
-// write.
+// Each record has an identifier, which is stored in a separate file and proves that the record was
+// synced. A power loss may drop the identifiers. Even then, the existence of a later batch proves
+// that the earlier batches were synced. Only corruption in the last batch is indistinguishable from
+// a torn write.
 TEST_F(AcceptorLogDamageTest, WithoutIdentifiersOnlyLossOfLastBatchIsUndetected) {
   std::string& identifiers = env_.Contents(IdentifiersFile(3));
   identifiers.assign(identifiers.size(), '\0');
@@ -191,8 +192,8 @@ TEST_F(AcceptorLogDamageTest, DropsAndOverwritesTornTail) {
   EXPECT_TRUE(model_.Matches(*log, model_.records.size()));
 }
 
-// Tests a torn tail in a segment that is also damaged. The segment must not be written again, and
-// the torn batch must not reappear when its sequence number is reused.
+// Tests a torn tail in a segment that is also damaged. The log must not write to that segment
+// again, and the torn batch must not reappear when its sequence number is reused.
 TEST_F(AcceptorLogDamageTest, TornTailInDamagedSegmentStaysDropped) {
   {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();

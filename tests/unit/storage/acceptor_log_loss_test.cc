@@ -96,8 +96,8 @@ TEST_F(AcceptorLogLossTest, RepairPersistsUntilNextLoss) {
   EXPECT_EQ(log->State().lost_through, (paxos::Ballot{7, NodeId(1)}));
 }
 
-// The contents of a lost segment are unknown, so the first truncation may free it. Missing slots
-// above the truncation point must still be reported as unknown.
+// The log does not know which slots a lost segment held, so the next truncation may free that
+// segment. Missing slots above the truncation point must still be reported in `unknown_votes`.
 TEST_F(AcceptorLogLossTest, SlotsAfterTruncationPointStayUnknownWhenLostSegmentIsFreed) {
   ASSERT_TRUE(env_.Remove(RecordsFile(1)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(1)).ok());
@@ -158,9 +158,9 @@ TEST_F(AcceptorLogLossTest, ReadsAllZeroValueFromUnreadableSector) {
   EXPECT_TRUE(outcome->intact);
 }
 
-// Recovery can read the last batch of a damaged segment, but that batch may not have reached the
-// disk. Recovery cannot rewrite the batch, because a damaged segment is never written again. If the
-// batch is lost later, the log must detect the loss.
+// The last batch of a damaged segment may be readable during recovery even though it has not
+// reached the disk. Recovery cannot rewrite the batch to make it durable, because a damaged segment
+// is never written again. If the batch is lost later, the log must detect the loss.
 TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
   std::string& records = env_.Contents(RecordsFile(3));
   records[records.find("18....") + 10] ^= 1;
@@ -174,7 +174,7 @@ TEST_F(AcceptorLogLossTest, DetectsLossOfLastBatchInDamagedSegment) {
   EXPECT_EQ(CheckRecovery(env_, "last batch lost")->lost_through, (paxos::Ballot{6, NodeId(1)}));
 }
 
-// Recovery itself writes to disk. It records losses in the manifest and starts a new segment.
+// Recovery itself writes to disk. It notes losses in the manifest and starts a new segment.
 TEST_F(AcceptorLogLossTest, CrashDuringRecoveryPreservesLossReport) {
   const auto inject_damage = [](FaultEnv& env, int kind) {
     switch (kind) {
@@ -235,9 +235,9 @@ TEST_F(AcceptorLogLossTest, DoesNotReturnValuesCorruptedAfterOpen) {
   EXPECT_EQ(read(6)->size(), 3);
 }
 
-// A vote that precedes the lost batches is suspect, because those batches may have contained a
-// newer vote for its slot. The vote must stay suspect across restarts and later promises, until the
-// log is repaired.
+// When batches are lost, a vote logged before them is suspect, because they may have contained a
+// newer vote for the same slot. The vote must stay suspect across restarts and later promises,
+// until the log is repaired.
 TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   ASSERT_TRUE(env_.Remove(RecordsFile(3)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(3)).ok());
@@ -256,9 +256,9 @@ TEST_F(AcceptorLogLossTest, SuspectVoteStaysSuspectAfterRestart) {
   EXPECT_EQ(bounds(), initial_bounds);
 }
 
-// A repair record declares that the learned records before it have replaced the lost votes. If the
-// repair record became durable before those records, a crash could leave a log that has lost votes
-// but no longer reports the loss.
+// A RepairedRecord declares that the preceding LearnedRecords have replaced the lost votes. If it
+// became durable before they did, a crash could leave a log that has lost votes but no longer
+// reports the loss.
 TEST_F(AcceptorLogLossTest, RepairIsDurableOnlyAfterPrecedingRecords) {
   ASSERT_TRUE(env_.Remove(RecordsFile(3)).ok());
   ASSERT_TRUE(env_.Remove(IdentifiersFile(3)).ok());

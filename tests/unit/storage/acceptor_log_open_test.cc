@@ -1,5 +1,5 @@
-// Tests that Open() checks the owner of the directory, the format versions and the presence of all
-// files. Also tests how the log behaves on a full disk.
+// Tests that Open() checks which node the directory belongs to, whether the format versions are
+// supported, and whether all files are present. Also tests how the log behaves on a full disk.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -111,7 +111,7 @@ TEST_F(AcceptorLogOpenTest, PersistsMayVoteAndIncarnations) {
   EXPECT_EQ(log_->State().incarnations, incarnations);
 }
 
-TEST_F(AcceptorLogOpenTest, RejectsOtherFormatVersionsWithFileNameInError) {
+TEST_F(AcceptorLogOpenTest, UnsupportedFormatVersionErrorIncludesFileName) {
   Open();
   WriteSlots(1, 3);
   log_.reset();

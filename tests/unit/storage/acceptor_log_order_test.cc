@@ -1,5 +1,5 @@
-// Tests the order of the log's writes. The order matters only if the power or the disk fails
-// between two writes.
+// Tests the order in which the log writes to disk. The order matters only if a power loss or disk
+// failure occurs between two writes.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -32,8 +32,8 @@ paxos::Ballot ReadPromisedBallot(FaultEnv& env) {
 }
 
 // The manifest holds the promised ballot and is stored in two copies. After a failed sync, the
-// newer copy may exist only in the page cache. A promise that Open() has read may be sent to a
-// peer, so Open() must make both copies durable.
+// newer copy may exist only in the page cache. Open() must make both copies durable, because the
+// node may go on to send the recovered promise to a peer.
 TEST(AcceptorLogOrderTest, OpenSyncsBothManifestCopies) {
   for (uint64_t seed = 0; seed < kNumSeeds; ++seed) {
     FaultEnv env;
@@ -87,8 +87,8 @@ TEST(AcceptorLogOrderTest, RepairsCorruptManifestCopyBeforeRewritingIntactCopy) 
   }
 }
 
-// The slot and ballot of each record are also stored in a separate identifiers file, which is
-// synced when the segment is full. From then on, the log can determine the slot and ballot of an
+// The slot and ballot of each record are also stored in a separate file, the identifiers file. It
+// is synced when the segment is full. From then on, the log can determine the slot and ballot of an
 // unreadable record.
 TEST(AcceptorLogOrderTest, IdentifiersOfFullSegmentSurvivePowerLoss) {
   for (uint64_t seed = 0; seed < kNumSeeds; ++seed) {

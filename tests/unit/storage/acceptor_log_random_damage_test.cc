@@ -21,8 +21,8 @@ namespace {
 
 constexpr uint64_t kSectorSize = 512;
 
-// Generates records as a real acceptor would. Ballots never decrease, slots are learned in order
-// and receive no further votes, and every slot has one chosen value.
+// Generates records as a real acceptor would. Ballots never decrease, and every slot has one chosen
+// value. Slots are learned in order, and a learned slot receives no further votes.
 class RandomDamageScenario {
  public:
   explicit RandomDamageScenario(uint64_t seed) : random_(seed) {}
@@ -44,7 +44,7 @@ class RandomDamageScenario {
  private:
   struct Vote {
     uint64_t round = 0;
-    uint64_t value = 0;  // The number passed to ValueOf().
+    uint64_t value = 0;  // The argument of ValueOf().
     uint64_t bytes = 0;
   };
 
@@ -76,7 +76,7 @@ class RandomDamageScenario {
     round_ += random_.Chance(0.08);
     if (random_.Chance(0.3)) {
       ++chosen_through_;
-      // Sometimes the node's own vote is chosen, and no learned record is written.
+      // Sometimes the node's own vote is chosen, and no LearnedRecord is written.
       const auto vote = votes_.find(chosen_through_);
       const bool is_own_vote_chosen = vote != votes_.end() && random_.Chance(0.5);
       chosen_values_[chosen_through_] = is_own_vote_chosen ? vote->second.value : ++last_value_;
@@ -151,7 +151,8 @@ class RandomDamageScenario {
       ++num_lost_values_;
       const bool is_reported =
           unknown_bounds.contains(slot) && unknown_bounds[slot] >= newest.ballot;
-      // The only documented exception is the loss of the last batch together with its identifiers.
+      // A loss may go unreported only if it affects both the last batch and that batch's entries in
+      // the .ids file (see docs/storage.md).
       EXPECT_TRUE(is_reported || state.lost_through == state.promised || IsInLastBatch(slot))
           << "slot " << slot << " was silently lost";
     }

@@ -1,8 +1,8 @@
 // Tests reopened slots. A slot is reopened if its chosen value was lost to corruption and the node
 // then voted in the slot again. Such a vote is legal, for example in response to a delayed message
-// from a deposed leader. The log's chosen hint (the slot through which all slots were known to be
-// chosen) was written before that vote, so the hint does not imply that the vote's value was
-// chosen.
+// from a deposed leader. The log's "chosen hint" records that all slots up to a certain slot are
+// chosen. Because the hint was written before the new vote, it does not imply that this vote's
+// value was chosen.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -23,8 +23,9 @@ class ReopenedSlotTest : public AcceptorLogTest {
     return paxos::Value::FromCommands({{{NodeId(3), 1}, name}});
   }
 
-  // Learns slots 1 to 4 and corrupts the value of slot 2. If `corrupt_header` is set, also corrupts
-  // the batch header and identifier of that record.
+  // Logs the chosen values of slots 1 to 4, and then corrupts the value of slot 2. If
+  // `corrupt_header` is set, also corrupts that record's batch header and its entry in the
+  // identifiers file.
   void LearnAndCorrupt(bool corrupt_header) {
     Open();
     Write({Promise(3)});

@@ -160,7 +160,7 @@ TEST_F(AcceptorLogTest, SyncErrorIsSticky) {
   EXPECT_EQ(log_->ReadAbove(Slot()).status(), first_error);
 }
 
-TEST_F(AcceptorLogTest, PersistsDurableTruncationThatFreesNoSegment) {
+TEST_F(AcceptorLogTest, DurableTruncationSurvivesReopenEvenIfNoSegmentIsFreed) {
   Open();
   WriteSlots(1, 5);
   ASSERT_TRUE(log_->TruncateThrough(Slot(3)).ok());

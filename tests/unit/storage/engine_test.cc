@@ -228,7 +228,7 @@ TEST_P(EngineTest, SizesGrowWithData) {
 }
 
 // Compares the engine against a std::map under random batches, flushes and crashes. An engine may
-// flush on its own, so after a crash it may be in the state that followed any batch since the last
+// flush on its own, so a crash may preserve any prefix of the batches written since the last
 // Flush().
 TEST_P(EngineTest, MatchesReferenceModel) {
   Random random(20);

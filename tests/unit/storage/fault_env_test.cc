@@ -243,7 +243,7 @@ TEST(FaultEnvTest, ReportsInjectedErrors) {
   EXPECT_THAT(events, ElementsAre(DiskEvent::kDiskFull, DiskEvent::kSyncFailed));
 }
 
-TEST(FaultEnvTest, FailFromFailsAllOperationsUntilRestart) {
+TEST(FaultEnvTest, InjectedFailurePersistsUntilRestart) {
   FaultEnv disk;
   disk.FailFrom(2);
   const auto file = disk.CreateZeroed("d/f", 3).value();

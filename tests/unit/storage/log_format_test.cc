@@ -1,6 +1,6 @@
-// Compares the encodings of a batch, a record identifier and the manifest against fixed bytes,
-// including their checksums. Existing data directories contain these encodings, so a change to the
-// expected bytes requires a new format version (see docs/storage.md).
+// Checks the exact bytes, including checksums, of an encoded batch, record identifier and manifest.
+// Existing data directories contain these encodings, so a change to the expected bytes requires a
+// new format version (see docs/storage.md).
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <xxhash.h>
@@ -24,10 +24,10 @@
 namespace synod::storage {
 namespace {
 
-constexpr LogIdentity kPinnedLog{ClusterId(0xc1), NodeId(7)};
-constexpr SegmentIdentity kPinnedSegment{kPinnedLog.cluster, kPinnedLog.node, 3};
-constexpr uint64_t kPinnedSequence = 4;
-constexpr uint64_t kPinnedOrdinal = 6;
+constexpr LogIdentity kSampleLog{ClusterId(0xc1), NodeId(7)};
+constexpr SegmentIdentity kSampleSegment{kSampleLog.cluster, kSampleLog.node, 3};
+constexpr uint64_t kSampleSequence = 4;
+constexpr uint64_t kSampleOrdinal = 6;
 
 constexpr absl::string_view kDescriptorHex =
     "0100000000000000"                  // Kind.
@@ -43,7 +43,7 @@ constexpr absl::string_view kOtherGroupDescriptorHex =
     "0100000000000000020000000000000011000000000000000500000000000000"
     "020000000000000010000000000000006010000018000000aeb56775d341f25d";
 
-// Returns a batch with one record, without its padding.
+// Returns an unpadded batch that contains one record.
 std::string BatchHex(absl::string_view checksum, absl::string_view descriptor) {
   return absl::StrCat(checksum,
                       "53594e4201000000"   // Magic and number of records.
@@ -59,22 +59,22 @@ std::string IdentifierHex(absl::string_view descriptor, absl::string_view checks
       descriptor, checksum);
 }
 
-EncodedBatch EncodePinnedBatch() {
+EncodedBatch EncodeSampleBatch() {
   const LogRecord record{{RecordKind::kAccepted, Slot(0x11), {5, NodeId(2)}},
                          Slot(0x10),
                          paxos::Value::FromCommands({{{NodeId(2), 9}, "abc"}})};
-  return EncodeBatch(kPinnedSegment, kSegmentHeaderBytes, kPinnedSequence, {record});
+  return EncodeBatch(kSampleSegment, kSegmentHeaderBytes, kSampleSequence, {record});
 }
 
 std::optional<BatchHeader> DecodeFirstBatch(absl::string_view hex) {
   const std::string segment = std::string(kSegmentHeaderBytes, '\0') + absl::HexStringToBytes(hex);
-  return DecodeBatchHeader(kPinnedSegment, kSegmentHeaderBytes, segment);
+  return DecodeBatchHeader(kSampleSegment, kSegmentHeaderBytes, segment);
 }
 
 TEST(RecordFormatTest, BatchEncodingIsStable) {
   const std::string hex = BatchHex("5e4bd5adb31cd5de", kDescriptorHex);
   const std::string padding(2 * kSectorBytes - hex.size(), '0');
-  const EncodedBatch batch = EncodePinnedBatch();
+  const EncodedBatch batch = EncodeSampleBatch();
   EXPECT_EQ(absl::BytesToHexString(batch.bytes), hex + padding);
   const std::optional<BatchHeader> decoded = DecodeFirstBatch(hex);
   ASSERT_TRUE(decoded.has_value());
@@ -83,11 +83,11 @@ TEST(RecordFormatTest, BatchEncodingIsStable) {
 
 TEST(RecordFormatTest, IdentifierEncodingIsStable) {
   const std::string hex = IdentifierHex(kDescriptorHex, "53c44a00639f915e");
-  const RecordIdentifier identifier{kPinnedSequence, kSegmentHeaderBytes,
-                                    EncodePinnedBatch().header.records.front()};
-  EXPECT_EQ(absl::BytesToHexString(EncodeIdentifier(kPinnedSegment, kPinnedOrdinal, identifier)),
+  const RecordIdentifier identifier{kSampleSequence, kSegmentHeaderBytes,
+                                    EncodeSampleBatch().header.records.front()};
+  EXPECT_EQ(absl::BytesToHexString(EncodeIdentifier(kSampleSegment, kSampleOrdinal, identifier)),
             hex);
-  EXPECT_EQ(DecodeIdentifier(kPinnedSegment, kPinnedOrdinal, absl::HexStringToBytes(hex)),
+  EXPECT_EQ(DecodeIdentifier(kSampleSegment, kSampleOrdinal, absl::HexStringToBytes(hex)),
             identifier);
 }
 
@@ -96,7 +96,7 @@ TEST(RecordFormatTest, TreatsOtherGroupNumberAsCorrupt) {
   EXPECT_FALSE(DecodeFirstBatch(BatchHex("bff97ea588372704", kOtherGroupDescriptorHex)));
   const std::string identifier =
       absl::HexStringToBytes(IdentifierHex(kOtherGroupDescriptorHex, "b6c965640e163055"));
-  EXPECT_FALSE(DecodeIdentifier(kPinnedSegment, kPinnedOrdinal, identifier));
+  EXPECT_FALSE(DecodeIdentifier(kSampleSegment, kSampleOrdinal, identifier));
 }
 
 // The part of a manifest that precedes the acceptor entries.
@@ -116,7 +116,7 @@ constexpr absl::string_view kAcceptorHex =
 
 class ManifestFormatTest : public ::testing::Test {
  protected:
-  static ManifestState PinnedState() {
+  static ManifestState SampleState() {
     ManifestState state;
     state.incarnation = 0x1257;
     state.segments.push_back({3, 4});
@@ -133,7 +133,7 @@ class ManifestFormatTest : public ::testing::Test {
   // Writes the first of the two manifest copies, with a valid checksum. `entries_hex` holds the
   // number of acceptor entries, followed by the entries.
   void WriteFirstCopy(absl::string_view entries_hex) {
-    const std::array<uint64_t, 3> location = {kPinnedLog.cluster.value(), kPinnedLog.node.value(),
+    const std::array<uint64_t, 3> location = {kSampleLog.cluster.value(), kSampleLog.node.value(),
                                               0};
     const std::string body = absl::HexStringToBytes(absl::StrCat(kManifestPrefixHex, entries_hex));
     testing::WriteFile(path_,
@@ -141,7 +141,7 @@ class ManifestFormatTest : public ::testing::Test {
   }
 
   absl::StatusOr<std::unique_ptr<Manifest>> Open() {
-    return Manifest::Open(Env::Posix(), dir_.path(), kPinnedLog);
+    return Manifest::Open(Env::Posix(), dir_.path(), kSampleLog);
   }
 
   testing::TempDir dir_;
@@ -151,19 +151,19 @@ class ManifestFormatTest : public ::testing::Test {
 TEST_F(ManifestFormatTest, EncodingIsStable) {
   // Each write of a manifest copy increments the generation number. Create() and Open() each write
   // both copies, so the first copy that Store() writes has generation 5.
-  ASSERT_TRUE(Manifest::Create(Env::Posix(), dir_.path(), kPinnedLog, 0x1257).ok());
-  ASSERT_TRUE(Open().value()->Store(PinnedState()).ok());
+  ASSERT_TRUE(Manifest::Create(Env::Posix(), dir_.path(), kSampleLog, 0x1257).ok());
+  ASSERT_TRUE(Open().value()->Store(SampleState()).ok());
   const std::string hex = absl::StrCat("53594e4f444d4e3382000000",  // Magic and length.
                                        kManifestPrefixHex,
                                        "010000000100000000000000",  // One entry, for group 1.
                                        kAcceptorHex, "68c455c0faff5b26");
   EXPECT_EQ(absl::BytesToHexString(testing::ReadFile(path_).substr(0, hex.size() / 2)), hex);
-  EXPECT_EQ(Open().value()->state(), PinnedState());
+  EXPECT_EQ(Open().value()->state(), SampleState());
 }
 
 TEST_F(ManifestFormatTest, ReadsManifestWithoutAcceptorEntry) {
   WriteFirstCopy("00000000");
-  ManifestState expected = PinnedState();
+  ManifestState expected = SampleState();
   expected.acceptor = {};
   EXPECT_EQ(Open().value()->state(), expected);
 }

@@ -1,5 +1,5 @@
-// Tests behavior specific to the RocksDB engine, such as how it reports corruption and failures to
-// open.
+// Tests behavior specific to the RocksDB engine, such as the errors that it returns when the
+// database is corrupt or cannot be opened.
 #include "services/storage/engine/rocksdb_engine.h"
 
 #include <gmock/gmock.h>

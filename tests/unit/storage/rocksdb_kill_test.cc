@@ -83,8 +83,8 @@ void RequireConsistent(const Engine& engine) {
   }
 }
 
-// Writes batches until the process is killed. Never flushes, so only background flushes make the
-// writes durable. Periodically writes the durable applied index to `report_fd`.
+// Writes batches until the process is killed. Never calls Flush(), so the writes become durable
+// only through background flushes. Periodically writes the durable applied index to `report_fd`.
 void WriteForever(const std::string& dir, int report_fd) {
   const auto engine = OpenOrDie(dir);
   for (uint64_t applied_index = AppliedIndex(*engine) + 1;; ++applied_index) {

@@ -100,7 +100,7 @@ TEST(SnapshotEngineTest, MemoryEngineOpensDownloadedSnapshot) {
   EXPECT_EQ(Get(*engine, Column::kMeta, "newest"), "key30");
   EXPECT_EQ(Get(*engine, Column::kCurrent, "key905"), "");
 
-  // Writes after the installation take precedence over the snapshot files.
+  // Data written after the snapshot is installed takes precedence over the snapshot's files.
   Fill(*engine, 31, 40);
   ASSERT_TRUE(engine->Flush().ok());
   engine = OpenMemoryEngine(disk, dirs->active_dir()).value();

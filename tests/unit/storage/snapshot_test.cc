@@ -1,4 +1,5 @@
-// Tests creating, downloading, verifying and installing snapshots on a fault-injecting filesystem.
+// Tests how snapshots are created, downloaded, verified and installed. The file system injects
+// faults.
 #include "services/storage/snapshot/snapshot.h"
 
 #include <gmock/gmock.h>

@@ -1,6 +1,6 @@
-// Runs random operations on watchers, streams and the store. Unless a compaction cancels a watcher,
-// the watcher must receive the events that the reference model predicts, in order and exactly once.
-// The events of one revision must arrive together.
+// Runs random operations on watchers, streams and the store. Each watcher must receive the events
+// predicted by the reference model, in order and exactly once, unless a compaction cancels the
+// watcher. The events of one revision must arrive together.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -54,7 +54,7 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
     // The event as text. It omits prev_kv, because a compaction may remove the previous version
     // before the change is read.
     std::string text;
-    bool may_be_missing;  // The change was overwritten by the same command and then compacted.
+    bool may_be_missing;  // Overwritten later in the same revision, and since compacted.
   };
   std::vector<ExpectedEvent> ExpectedEventsFor(const WatchRequest& request) const {
     const kv::KeyRange range{request.key, request.range_end};
@@ -102,8 +102,8 @@ class HubModelTest : public ::testing::TestWithParam<uint64_t> {
   kv::RandomRequests requests_{random_.Fork()};
   kv::ReferenceModel model_;
   kv::Store store_{{.cache_bytes = 700, .max_bucket_keys = 2, .large_value_threshold = 1}};
-  // Use small limits, so that the hub's pages of changes end at arbitrary points and some revisions
-  // exceed the size limit for synced (up-to-date) watchers.
+  // The hub reads changes in pages. These small limits make the pages end at arbitrary points. They
+  // also make some revisions exceed the size limit for up-to-date watchers.
   Hub hub_{EncodeText,
            {.target_page_changes = 1 + random_.Below(4),
             .max_page_changes = 4,

@@ -225,8 +225,8 @@ TEST_F(HubTest, CancelsWatchersBelowCompactRevision) {
 }
 
 // A single revision deletes so many keys that the hub needs several iterations to read the events.
-// Once the store is compacted at that revision, the deleted keys may be garbage-collected, so a new
-// watcher that needs them is canceled.
+// Once the store is compacted at that revision, the deleted keys may be garbage-collected. A new
+// watcher that needs those keys is therefore canceled.
 TEST_F(HubTest, BulkDeleteIsAtomicAndDoesNotBlockOtherStreams) {
   constexpr int kKeyCount = 10'000;
   kv::TxnRequest puts;
@@ -275,8 +275,8 @@ TEST_F(HubTest, OversizedRevisionCancelsOnlyAffectedWatcher) {
   hub.Close(&stream_);
 }
 
-// A response that carries past events must not exceed the default 4 MiB receive limit of gRPC
-// clients, unless a single revision is that large.
+// By default, gRPC clients reject messages larger than 4 MiB. A response with historical events
+// must stay within that limit, unless a single revision exceeds it.
 TEST_F(HubTest, SendsLargeRevisionsSeparately) {
   store_.Put("a", "0");
   for (int i = 0; i < 4; ++i) store_.Put("a", std::string(1'200'000, 'x'));

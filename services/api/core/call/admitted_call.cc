@@ -79,8 +79,8 @@ void AdmittedCall::TryAdmit(std::optional<group::Failure> read_result) {
       *read_result == group::Failure::kNone || IsQuorumUnavailable(*read_result);
   if (is_auth_failure_final) return Reject(principal.status());
   if (*read_result != group::Failure::kTimeoutNotApplied) return Reject(ToStatus(*read_result));
-  // Report the client's deadline as the cause of the timeout. Otherwise, a caller without valid
-  // credentials could make this member appear unhealthy.
+  // Attribute the timeout to the client's deadline rather than to this member. Otherwise, a caller
+  // without valid credentials could make this member appear unhealthy.
   Reject(etcd::WithOutcome(ToStatus(*read_result), etcd::Reason::kDeadline,
                            etcd::Execution::kNotExecuted));
 }

@@ -2,10 +2,10 @@
 // The decision is made before any message is decompressed or parsed, and before the method reserves
 // any resources.
 //
-// Admission authenticates the caller and determines which client's resource limits the call counts
-// against. Authorization depends on the request, so it is left to each method (see authorizer.h).
-// The local auth store may be stale, so if authentication fails, the member performs a linearizable
-// read and tries again before it rejects the call.
+// Admission authenticates the caller and determines which client is charged for the call's
+// resources. Authorization depends on the request, so it is left to each method (see authorizer.h).
+// The local auth store may be stale. If authentication fails, the member therefore performs a
+// linearizable read and tries again before it rejects the call.
 //
 // Thread safety: same as GrpcCall. The const methods may be called from any thread after admission.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_ADMITTED_CALL_H_

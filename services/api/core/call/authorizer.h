@@ -1,10 +1,10 @@
 // Identifies the client that made a call and checks its permissions.
 //
-// Each method uses the state that is passed to it, so that state must be recent enough:
+// The methods rely on the state that is passed to them. This state must be recent enough:
 //   - A read is authorized against the view that serves it (Call::BeginRead()).
 //   - A write is authorized by the state machine when it is applied. The member checks the write in
 //     advance only to keep denied writes out of the log (write_submitter.h).
-//   - Any other change, such as a membership change or a lease renewal, is authorized after a
+//   - Any other operation, such as a membership change or a lease renewal, is authorized after a
 //     linearizable read (see Call::BeginAuthorization()).
 //
 // Thread safety: the const methods may be called from any thread once the call has been admitted.

@@ -1,17 +1,17 @@
-// Base class of the etcd calls that have a single request message. It receives the request, sends
-// the response, and coordinates the following components:
+// Base class for the etcd RPCs ("calls") that have a single request message. It receives the
+// request, sends the response, and coordinates the following components:
 //
 //   AdmittedCall     Admits the call before its request is read.
-//   Authorizer       Identifies the caller and checks permissions.
+//   Authorizer       Identifies the client and checks permissions.
 //   CallDeadline     Combines the client's deadline with the server's request timeout.
 //   ScheduledRead    Decides on which thread a read runs and which limits apply to it.
 //   WriteSubmitter   Checks, queues and proposes writes.
 //
 // A subclass validates the request in Begin() and then starts one of these steps:
 //
-//   BeginRead()            Authorizes the caller and continues in Read().
-//   Propose()              Continues in OnApplied(). The state machine authorizes the caller.
-//   BeginAuthorization()   Authorizes the caller and continues in OnAuthorized().
+//   BeginRead()            Authorizes the client and continues in Read().
+//   Propose()              Continues in OnApplied(). The state machine authorizes the client.
+//   BeginAuthorization()   Authorizes the client and continues in OnAuthorized().
 //
 // If the client disconnects or the deadline expires, a read stops as soon as possible. A write runs
 // to completion, and its response is discarded.
@@ -56,8 +56,8 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   cluster::Backend& backend() { return *environment().backend; }
   const ClientServerOptions& options() const { return environment().options; }
 
-  // Parses the request metadata. On error, the caller must fail the call with the returned status.
-  //   client-api-version    Must be valid UTF-8. Otherwise ignored.
+  // Parses the request metadata. On error, pass the returned status to Fail().
+  //   client-api-version    Is checked for valid UTF-8 but has no other effect.
   //   hasleader: true       Fails the call immediately if no leader is known.
   //   synod-min-revision    See BeginRead().
   //   synod-request-id      Client-chosen ID for deduplicating a write. Stored in the log entry.
@@ -65,30 +65,30 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
 
   // --- Authorization ---
 
-  // Returns the permissions that the caller needs for Read() or OnAuthorized(). The default is
+  // Returns the permissions that the client needs for Read() or OnAuthorized(). The default is
   // administrator access.
   virtual kv::RequiredAccess RequiredAccess() const {
     return kv::RequiredAccessFor(kv::AdminAction());
   }
 
-  // Calls OnAuthorized() if the caller has RequiredAccess(), and fails the call otherwise. The
-  // check uses the same view of the store that BeginRead() would use. The local state may be stale,
-  // so `linearizable` must be true if the call goes on to make a change for which the state machine
-  // does not check permissions itself.
+  // Runs OnAuthorized() if the client has RequiredAccess(), and fails the call otherwise. The check
+  // uses the same view of the store that BeginRead() would use. The local state may be stale.
+  // `linearizable` must therefore be true if this is the only permission check before a change,
+  // that is, if the state machine does not repeat it.
   void BeginAuthorization(bool linearizable);
   virtual void OnAuthorized();
 
-  // Returns whether `view` grants RequiredAccess() to the caller. If not, fails the call or
-  // restarts the current step with a newer view. Intended for subclasses that send data outside of
-  // Read().
+  // Returns whether `view` grants RequiredAccess() to the client. If not, this method either fails
+  // the call or restarts the current step with a newer view. Intended for subclasses that send data
+  // outside of Read().
   bool CheckAccess(const kv::ReadView& view);
 
   // --- Reads ---
 
-  // Calls Read() with the latest view of the store, provided that the caller has RequiredAccess().
-  // If `linearizable` is true, or if the view is older than the client's synod-min-revision, the
-  // call first waits until the view reflects all acknowledged writes. The call fails if no suitable
-  // view is available. Read() is called again if the read is restarted as a large read (see
+  // Runs Read() on the latest view of the store, provided that the client has RequiredAccess(). If
+  // `linearizable` is true, or if the view is older than the client's synod-min-revision, the call
+  // first waits until the view reflects all acknowledged writes. The call fails if no suitable view
+  // is available. Read() runs again if the read is restarted as a large read (see
   // scheduled_read.h).
   void BeginRead(bool linearizable, ReadKind kind = ReadKind::kPoint);
   virtual void Read(const kv::ReadView& view);
@@ -104,7 +104,7 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
 
   // --- Writes ---
 
-  // Both methods propose `request` and call OnApplied() once it has been applied locally. On error,
+  // Both methods propose `request`. Once it has been applied locally, OnApplied() runs. On error,
   // they fail the call. See WriteSubmitter::Submit() and SubmitFollowUp().
   void Propose(kv::Request request) { write_submitter_.Submit(std::move(request)); }
   void ProposeFollowUp(kv::Request request) { write_submitter_.SubmitFollowUp(std::move(request)); }
@@ -117,9 +117,9 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   // Restarts the server's request timeout, so that time spent waiting for clients does not count
   // against it. Also marks the current read as finished.
   void ResetDeadline();
-  // Prepares the call to clean up on behalf of the client. Calls ResetDeadline(), and from then on
-  // ignores the client's deadline and skips permission checks for writes, because the client's
-  // permissions may have been revoked.
+  // Lets the call clean up after its client, for example by withdrawing a lock request. Implies
+  // ResetDeadline(). From then on, the client's deadline is ignored. Writes also skip permission
+  // checks, because the client's permissions may have been revoked.
   void DetachFromClient();
 
   // Converts `failure` to the status that is returned to the client.
@@ -134,13 +134,14 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   }
 
   // Reserves memory for a response until it has been sent. Large reads block until memory is
-  // available. If this returns false, discard the response and call OnResponseDropped().
+  // available. If this method returns false, discard the response and invoke OnResponseDropped().
   bool ReserveResponseMemory(size_t bytes);
   void OnResponseDropped();
 
-  // Sends framed messages as one chunk of the response. ReserveResponseMemory() must have been
-  // called first. Once the chunk has been sent, the memory is released and OnChunkSent() runs on
-  // the event loop. If the client has disconnected, Fail() runs instead.
+  // Sends `messages`, which already have gRPC framing, as one chunk of the response.
+  // ReserveResponseMemory() must have been called first. Once the chunk has been sent, the memory
+  // is released and OnChunkSent() runs on the event loop. If the client has disconnected, Fail()
+  // runs instead.
   void SendChunk(std::string messages);
   virtual void OnChunkSent();
 
@@ -150,7 +151,7 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
 
  private:
   virtual google::protobuf::Message& request_message() = 0;
-  // Returns the framed response and clears the response message.
+  // Returns the response with gRPC framing, and clears the response message.
   virtual std::string TakeResponse() = 0;
 
   void OnAdmitted() final { response_memory_.Reassign(client()); }
@@ -163,13 +164,13 @@ class Call : public AdmittedCall, private WriteSubmitter::Owner {
   bool AllowsSlowReader() const final { return response_memory_.charged_bytes() == 0; }
 
   // BeginRead() and BeginAuthorization() share these steps: wait until the view is recent enough,
-  // switch to the thread that handles this kind of read, and authorize the caller against the
+  // switch to the thread that handles this kind of read, and authorize the client against the
   // latest view.
   void AwaitView(bool linearizable, ReadKind kind);
   void DispatchRead();
   void RunWithLatestView();
-  // Performs a linearizable read and then repeats the permission check. Fails the call with
-  // `denial` if no quorum is available.
+  // Performs a linearizable read and then repeats the permission check. If no quorum is available,
+  // the call fails with `denial`.
   void ReauthorizeAfterLinearizableRead(const absl::Status& denial);
   void SendResponse(const absl::Status& status, std::string message, HeaderList trailers = {});
   void ReleaseResponseMemory();

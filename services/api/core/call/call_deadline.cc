@@ -13,9 +13,9 @@ namespace {
 constexpr int kDeadlineMarginDivisor = 10;
 constexpr absl::Duration kMaxDeadlineMargin = absl::Milliseconds(250);
 
-// If a call times out and the client's timeout was shorter than this, the error reports the
-// client's deadline as the cause. Otherwise, a client could make a healthy node appear slow by
-// using very short timeouts.
+// If a call with a client timeout shorter than this times out, the error blames the client's
+// deadline. This prevents a client from making a healthy node appear slow by using very short
+// timeouts.
 constexpr absl::Duration kMinReasonableClientTimeout = absl::Milliseconds(800);
 
 // Returns the client's timeout minus the margin for delivering the response.

@@ -22,7 +22,8 @@ class CallDeadline {
   // Removes the client's deadline. value() reflects the change after the next Reset().
   void IgnoreClientDeadline() { client_deadline_ = absl::InfiniteDuration(); }
 
-  // Returns the end of the server's request timeout or client_deadline(), whichever comes first.
+  // Returns the earlier of client_deadline() and the time when the server's request timeout
+  // expires.
   // Precondition: Reset() has been called.
   absl::Duration value() const { return deadline_; }
   // Returns the client's deadline minus a margin for delivering the response.

@@ -1,6 +1,6 @@
-// Chooses the thread on which a call's read runs, and limits the read's duration and response size.
-// A read starts as a "small" read with tight limits, so that it cannot delay other clients. If it
-// exceeds those limits, it is restarted as a "large" read (see core/large_reads.h).
+// Schedules a read on behalf of a call. Chooses a thread for the read, and limits its duration and
+// response size. A read starts as a "small" read with tight limits, so that it cannot delay other
+// clients. If it exceeds those limits, it is restarted as a "large" read (see core/large_reads.h).
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_SCHEDULED_READ_H_
@@ -36,8 +36,8 @@ class ScheduledRead {
   void set_kind(ReadKind kind) { kind_ = kind; }
   bool is_small() const { return kind_ == ReadKind::kPoint || kind_ == ReadKind::kRange; }
 
-  // Queues `read` on the thread pool for kind(). Returns false and drops `read` if the client has
-  // used up its share of the queue.
+  // Queues `read` on the thread pool that serves this kind of read. Returns false and drops `read`
+  // if the client has used up its share of the queue.
   bool Post(std::function<void()> read);
 
   // Starts the timer that limits the duration of a small read. Must be called each time the read
@@ -55,7 +55,7 @@ class ScheduledRead {
 
   // Returns whether a read that failed with `error` must be restarted as kLarge.
   bool ShouldRestartAsLarge(kv::Error error) const;
-  // Converts `error` to the status that is returned to the client if the read is not restarted.
+  // Converts `error` to a status for the client. Used when the read is not restarted.
   absl::Status ErrorToStatus(kv::Error error) const;
 
  private:

@@ -25,7 +25,7 @@ class UnaryCall : public Base {
   using Base::Base;
 
  protected:
-  // Fills in the header and sends the response.
+  // Fills in the response header and sends the response.
   void Reply(kv::Revision revision) {
     this->FillHeader(revision, response_.mutable_header());
     if (this->ReserveResponseMemory(encoded_fields_.size() + response_.ByteSizeLong())) {
@@ -54,8 +54,9 @@ class UnaryCall : public Base {
   }
 };
 
-// Registers `CallType` as the handler for `method`. `dependencies` are appended to the constructor
-// arguments of each call. `environment` and `dependencies` must outlive the calls.
+// Registers `CallType` as the handler for `method`. `dependencies` are passed to CallType's
+// constructor as additional arguments. `environment` and `dependencies` must outlive every CallType
+// object.
 template <class CallType, class... Dependencies>
 void RegisterCall(const LoopEnvironment& environment, Method method, GrpcMethods& methods,
                   Dependencies*... dependencies) {

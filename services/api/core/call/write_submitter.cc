@@ -130,7 +130,7 @@ void WriteSubmitter::Schedule(kv::Request request) {
 
 void WriteSubmitter::Propose(kv::Request request, group::ProposeCallback done) {
   // The request ID applies only to this write. The principal is copied rather than moved, because
-  // the call may propose more writes for the same client.
+  // the RPC may propose more writes for the same client.
   kv::Command command{std::move(request),
                       {.request_id = std::exchange(header_.request_id, {}),
                        .principal = header_.principal,

@@ -1,9 +1,9 @@
-// Submits the writes of one call. For each write, it checks alarms and permissions against the
-// local state, waits for the write scheduler (core/write_scheduler.h), and proposes the command.
+// Submits the writes of one RPC. For each write, it checks alarms and permissions against the local
+// state, waits for the write scheduler (core/write_scheduler.h), and proposes the command.
 //
 // The command carries the caller's principal, and the state machine authorizes the write when it is
-// applied (see kv/auth/access.h). The local checks serve only to keep writes that would be rejected
-// out of the log.
+// applied (see kv/auth/access.h). The local checks are only an optimization: they avoid logging
+// writes that would be rejected anyway.
 //
 // Thread safety: used by one thread at a time.
 #ifndef SYNOD_SERVICES_API_CORE_CALL_WRITE_SUBMITTER_H_
@@ -46,16 +46,16 @@ class WriteSubmitter {
   // writes are exempt from permission checks.
   void ActAsMember() { header_.member = call_.environment().self; }
 
-  // Proposes `request`, unless an alarm blocks it or the caller lacks permission. Before rejecting
-  // the write for either reason, it performs a linearizable read and checks again. Must be called
-  // on the event loop.
+  // Proposes `request`, unless an alarm blocks it or the caller lacks permission. If either check
+  // fails, it is repeated after a linearizable read before the write is rejected. Must be called on
+  // the event loop.
   void Submit(kv::Request request);
 
-  // Like Submit(), but skips the alarm and permission checks. Intended for additional writes by a
-  // call that has already passed these checks. May be called from any thread.
+  // Like Submit(), but skips the alarm and permission checks. Intended for additional writes by an
+  // RPC that has already passed these checks. May be called from any thread.
   void SubmitFollowUp(kv::Request request) { Schedule(std::move(request)); }
 
-  // Returns whether a write of this call has been applied.
+  // Returns whether any write of this RPC has been applied.
   bool has_written() const { return has_written_; }
 
  private:

@@ -21,8 +21,8 @@ namespace {
 
 constexpr size_t kMaxIdentityBytes = 4096;
 
-// The format version is on its own line, before anything that a later format may change. The last
-// line of the file holds the checksum of all preceding lines.
+// The format version has its own line, which precedes everything that a future version may change.
+// The last line of the file holds the checksum of all preceding lines.
 constexpr absl::string_view kHeaderPrefix = "synod acceptor log\nformat ";
 
 std::string ChecksumLine(absl::string_view text) {

@@ -14,7 +14,7 @@
 namespace synod::storage {
 
 // Format version of the directory. It covers the set of files, their layout and the encoding of the
-// commands stored in them. It is checked before anything is modified. Increment it whenever an
+// stored commands. The version is checked before any file is modified. Increment it whenever an
 // older release would misread the data.
 inline constexpr uint32_t kLogFormatVersion = 6;
 

@@ -15,7 +15,7 @@
 namespace synod::storage {
 namespace {
 
-// The file is preallocated so that a full disk never prevents storing a promise. This size is
+// The file is preallocated so that a promise can be stored even if the disk is full. This size is
 // enough for about 3,000 segments.
 constexpr uint64_t kInitialFileBytes = 64 << 10;
 constexpr std::array<char, 2> kCopySuffixes = {'a', 'b'};
@@ -191,10 +191,10 @@ absl::StatusOr<std::unique_ptr<Manifest>> Manifest::Open(Env* env, const std::st
       !copies[0] || (copies[1] && copies[1]->generation >= copies[0]->generation);
   manifest->generation_ = copies[newer_copy]->generation;
   manifest->state_ = std::move(copies[newer_copy]->state);
-  // Rewrite both copies, because the newer copy may exist only in the page cache if the process was
-  // killed before the sync or the sync failed. Choose the order so that an intact copy exists at
-  // all times. If one copy is corrupt, rewrite it first. Otherwise start with the newer copy,
-  // because the older copy is known to be durable.
+  // Rewrite both copies. The newer copy may exist only in the page cache, because its sync may have
+  // failed or never run. Choose the order so that an intact copy exists at all times. If one copy
+  // is corrupt, rewrite it first. Otherwise start with the newer copy, because the older copy is
+  // known to be durable.
   const size_t first = copies[1 - newer_copy] ? newer_copy : 1 - newer_copy;
   for (const size_t copy : {first, 1 - first}) {
     if (absl::Status status = manifest->WriteCopy(copy); !status.ok()) return status;

@@ -1,8 +1,8 @@
 // The manifest holds all durable acceptor state except the accepted and learned values. Its main
-// contents are the promised ballot and the list of segments. It is stored in two copies that are
-// written and synced one after the other. At most one copy is being modified at any time, so a
-// crash cannot corrupt both, and bit rot in one copy is tolerated. If both copies are unreadable,
-// Open() returns DataLoss and the replica must never vote again.
+// contents are the promised ballot and the list of log segments. The manifest is stored in two
+// copies, which are written and synced one after the other. At most one copy is being modified at
+// any time, so a crash cannot corrupt both. The manifest also survives bit rot in one copy. If both
+// copies are unreadable, Open() returns DataLoss and the replica must never vote again.
 //
 // Each update costs two syncs, but updates are rare (elections, segment rotation and segment
 // recycling). See docs/storage.md for the format.
@@ -34,8 +34,8 @@ struct AcceptorManifest {
   bool may_vote = false;
   std::map<NodeId, uint64_t> incarnations;  // The unique IDs of the other voters' logs.
 
-  // When recovery finds that batches are lost and cannot tell what they contained, it sets this to
-  // the promised ballot. Votes up to this ballot may be missing until `repaired` is set.
+  // Set to the promised ballot when recovery detects lost batches whose contents are unknown. Until
+  // `repaired` is set, any vote with this ballot or a lower one may be missing.
   paxos::Ballot lost_through;
   bool repaired = false;
 
@@ -61,8 +61,8 @@ struct ManifestState {
 
 class Manifest {
  public:
-  // Writes an empty state with `incarnation` to both copies. Replaces any files left by an
-  // interrupted creation.
+  // Creates both copies with an empty state and the given incarnation. Replaces any files left by
+  // an interrupted creation.
   static absl::Status Create(Env* env, const std::string& dir, const LogIdentity& identity,
                              uint64_t incarnation);
 

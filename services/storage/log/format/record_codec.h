@@ -6,7 +6,8 @@
 // fails verification if it is in the wrong file, is at the wrong offset, or is left over in a
 // recycled segment.
 //
-// A batch header or identifier with a group number other than kStoredGroupNumber is corrupt.
+// Batch headers and identifiers contain a Paxos group number. Any value other than
+// kStoredGroupNumber is treated as corruption.
 #ifndef SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
 #define SYNOD_SERVICES_STORAGE_LOG_FORMAT_RECORD_CODEC_H_
 
@@ -74,7 +75,7 @@ struct BatchHeader {
 };
 
 // A second copy of a record's descriptor, stored in a separate file so that the record can be
-// identified if its batch is corrupt. It is written only after the record has been synced.
+// identified if its batch is corrupt. The copy is written only after the record has been synced.
 struct RecordIdentifier {
   uint64_t sequence = 0;
   uint32_t batch_offset = 0;
@@ -90,8 +91,8 @@ constexpr uint64_t RoundUpToSector(uint64_t bytes) {
 // Returns the segment header, padded to kSectorBytes.
 std::string EncodeSegmentHeader(const SegmentIdentity& segment, uint64_t segment_bytes);
 
-// Returns the segment size from the header at the start of `bytes`. See Unseal() in sealed.h for
-// errors.
+// Decodes the header at the start of `bytes` and returns the segment size. See Unseal() in sealed.h
+// for errors.
 absl::StatusOr<uint64_t> DecodeSegmentHeader(const std::string& path,
                                              const SegmentIdentity& segment,
                                              absl::string_view bytes);

@@ -107,8 +107,8 @@ absl::Status Segment::RewriteTail(const SegmentScan& scan) {
 
 absl::StatusOr<paxos::Value> Segment::ReadValue(const RecordDescriptor& record) const {
   const std::string path = RecordsPath(dir_, id());
-  // Substitute zeros for unreadable sectors, as the startup scan does. The checksum still matches
-  // if those sectors held zeros.
+  // Substitute zeros for unreadable sectors, as the startup scan does. If those sectors contained
+  // only zeros anyway, the checksum still matches.
   TolerantReadResult read = ReadTolerantly(*records_file_, record.offset, record.length);
   if (!IsValueIntact(identity_, record, read.bytes)) {
     return UnreadableRecordError(path, record,

@@ -27,8 +27,8 @@ namespace synod::storage {
 
 class Segment {
  public:
-  // Both files must be empty and initialized for `identity`, unless Restore() is called next. Pass
-  // null for a missing file.
+  // Unless Restore() is called next, both files must be initialized for `identity` and contain no
+  // records. Pass null for a missing file.
   Segment(std::string dir, SegmentIdentity identity, uint64_t bytes, std::unique_ptr<File> records,
           std::unique_ptr<File> identifiers);
   Segment(const Segment&) = delete;
@@ -52,8 +52,8 @@ class Segment {
   // Makes the identifiers durable. Called after the last write to the segment.
   absl::Status SyncIdentifiers();
 
-  // Rewrites and syncs the last recovered batch and the identifiers. They may have been read from
-  // the page cache without ever reaching the disk.
+  // Rewrites and syncs the last recovered batch and the identifiers. Recovery may have read them
+  // from the page cache, so they may not be on disk yet.
   absl::Status RewriteTail(const SegmentScan& scan);
 
   // Reads a record's value. Returns DataLoss if verification fails.
@@ -82,7 +82,7 @@ constexpr uint64_t IdentifierFileBytes(uint64_t segment_bytes) {
   return segment_bytes / 8;
 }
 
-// Returns a description of a record for use in messages.
+// Returns a human-readable description of a record.
 std::string Describe(const RecordKey& key);
 
 // Returns the size of the largest value that fits into a segment of this size.

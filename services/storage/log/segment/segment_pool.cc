@@ -30,7 +30,7 @@ SegmentPool::~SegmentPool() {
 void SegmentPool::Reserve() {
   absl::MutexLock lock(&mutex_);
   if (worker_.joinable() || !ready_segments_.empty()) return;
-  // On failure, the log continues in its current segment and Take() retries.
+  // If this fails, the log keeps using its current segment, and Take() tries again later.
   auto segment = PrepareNextSegment();
   if (segment.ok()) ready_segments_.push_back(*std::move(segment));
 }

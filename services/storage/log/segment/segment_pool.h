@@ -3,13 +3,13 @@
 // already allocated and written.
 //
 // One segment is always preallocated as a reserve in case the disk fills up. When an allocation
-// fails, the log still has a whole empty segment. That is enough room to log the requests that free
-// up space, such as a compaction.
+// fails, the log still has a whole empty segment. That is enough room for the requests that are
+// needed to free up space, such as a compaction.
 //
 // `num_spares` is the number of segments to preallocate. If it is positive, a background thread
 // zero-fills and renames the files to keep that work off the write path. If it is 0, there is no
-// thread, and Reserve(), Take() and Recycle() do all the work and keep one segment preallocated.
-// The simulator uses this mode because it is single-threaded.
+// background thread. Reserve(), Take() and Recycle() then do all the work themselves and keep one
+// segment preallocated. The single-threaded simulator uses this mode.
 //
 // Thread safety: Reserve(), Take() and Recycle() must be called from the log writer thread.
 // low_on_space() is thread-safe.
@@ -51,14 +51,14 @@ class SegmentPool {
   // Tries to preallocate a segment. Does nothing if there is a background thread.
   void Reserve();
 
-  // Returns an empty segment whose files are durable. If the background thread is preparing a
-  // segment, waits for it to finish. Creates a segment if none is ready. Returns ResourceExhausted
-  // if the disk is full.
+  // Returns an empty segment whose files are durable. First waits for the background thread if that
+  // thread is preparing a segment. Creates a segment if none is ready. Returns ResourceExhausted if
+  // the disk is full.
   absl::StatusOr<std::shared_ptr<Segment>> Take();
 
-  // Recycles a segment that has been durably removed from the manifest. Its files are deleted
-  // instead if they are corrupt or the pool already has enough segments to reuse. A failed deletion
-  // only wastes space and is retried by the next AcceptorLog::Open().
+  // Recycles a segment that has been durably removed from the manifest. If the segment is corrupt
+  // or the pool already has enough segments to reuse, deletes the segment's files instead. A failed
+  // deletion only wastes space and is retried by the next AcceptorLog::Open().
   void Recycle(const Segment& segment);
 
   // Returns whether the last attempt to create a segment failed because the disk was full.
@@ -84,7 +84,7 @@ class SegmentPool {
   std::deque<std::shared_ptr<Segment>> ready_segments_ ABSL_GUARDED_BY(mutex_);
   std::deque<uint64_t> recyclable_ids_ ABSL_GUARDED_BY(mutex_);  // IDs of segments to reuse.
   bool preparing_ ABSL_GUARDED_BY(mutex_) = false;
-  // Whether the background thread's last attempt failed, in which case it waits before retrying.
+  // Whether the background thread's last attempt failed. If so, the thread waits before retrying.
   bool last_attempt_failed_ ABSL_GUARDED_BY(mutex_) = false;
   bool low_on_space_ ABSL_GUARDED_BY(mutex_) = false;
   bool stop_requested_ ABSL_GUARDED_BY(mutex_) = false;

@@ -90,9 +90,9 @@ absl::StatusOr<RecoveredSegment> RecoverSegment(Env* env, const std::string& dir
     result.damage.push_back(FormatDamage(records->path, damage));
   }
 
-  // The scan treats anything after the last known batch as an unacknowledged, torn write. That is
-  // unsafe if corruption may have destroyed the evidence that a later batch was acknowledged. In
-  // that case, report the next batch as lost.
+  // The scan assumes that anything after the last known batch is a torn write that was never
+  // acknowledged. However, corruption can destroy all traces of an acknowledged batch. If that may
+  // have happened, report the next batch as lost.
   const uint64_t first_unknown_sequence = result.scan.next_sequence;
   const bool tail_may_be_lost =
       !stored_segment_bytes.ok() || records->bytes.size() != *stored_segment_bytes ||

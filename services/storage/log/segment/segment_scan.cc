@@ -10,7 +10,7 @@
 namespace synod::storage {
 namespace {
 
-// The identifiers of one batch, keyed by ordinal (the record's index in the segment).
+// The record identifiers of one batch, keyed by ordinal (the record's index in the segment).
 using Identifiers = std::map<uint64_t, RecordIdentifier>;
 
 struct ScannedHeader {
@@ -92,8 +92,8 @@ class Scanner {
     return headers_.empty() ? next : std::max(next, headers_.rbegin()->first + 1);
   }
 
-  // Adds the batch numbered `sequence` to the result, or the run of missing batches that starts
-  // there. Returns the next sequence number to scan.
+  // Adds batch number `sequence` to the result. If that batch is missing, adds the whole gap that
+  // starts with it. Returns the next sequence number to scan.
   uint64_t ScanNext(uint64_t sequence) {
     const auto header = headers_.find(sequence);
     if (header != headers_.end()) {
@@ -140,9 +140,10 @@ class Scanner {
       const uint64_t end = uint64_t{identifier.record.offset} + identifier.record.length;
       scan_.known_data_end = std::max(scan_.known_data_end, RoundUpToSector(end));
     }
-    // The first value immediately follows the descriptors, so its offset gives the number of
-    // records. If the first identifier is lost, a later value's offset implies more records than
-    // there are identifiers, so the batch is still detected as incomplete.
+    // Each record has one descriptor, and the first value immediately follows the descriptors. The
+    // value's offset therefore gives the number of records. If the first identifier is lost,
+    // `first` describes a later value. Its offset is too large, so the batch is correctly marked
+    // incomplete.
     const RecordIdentifier& first = identifiers.begin()->second;
     batch.complete = first.record.offset == first.batch_offset + kBatchHeaderBytes +
                                                 lost_records.size() * kDescriptorBytes;

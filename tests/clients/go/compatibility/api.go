@@ -50,9 +50,9 @@ func newMessage(descriptor protoreflect.MessageDescriptor) proto.Message {
 	return Must(protoregistry.GlobalTypes.FindMessageByName(descriptor.FullName())).New().Interface()
 }
 
-// hasNestedOptions reports whether the subfields of field count as options (see optionsOf). The
-// operations of a transaction are excluded because they are already counted under Range, Put,
-// DeleteRange and Txn.
+// hasNestedOptions reports whether the subfields of field count as options (see optionsOf). It
+// returns false for the operations of a transaction, whose options are already counted under Range,
+// Put, DeleteRange and Txn.
 func hasNestedOptions(field protoreflect.FieldDescriptor) bool {
 	return field.Message() != nil && field.Parent().Name() != "RequestOp"
 }

@@ -14,8 +14,8 @@ import (
 // This file handles the intentional differences between Synod and etcd. The deviation numbers refer
 // to the list under "Deviations" in docs/compatibility.md.
 
-// avoidDeviations adjusts a request, or prepares the stores for it, so that it does not trigger a
-// known deviation.
+// avoidDeviations keeps a request from triggering a known deviation. It adjusts either the request
+// or the contents of the stores.
 func (c *comparison) avoidDeviations(m method, request proto.Message) {
 	switch r := request.(type) {
 	case *pb.RangeRequest: // deviation 2
@@ -51,7 +51,7 @@ func (c *comparison) avoidDeviations(m method, request proto.Message) {
 }
 
 // isDegenerate reports whether the request contains an empty transaction, an empty key range, or a
-// value that is invalid for every user. etcd and Synod authorize such requests differently
+// field that is invalid no matter who sends it. etcd and Synod authorize such requests differently
 // (deviation 9).
 func isDegenerate(request proto.Message) (degenerate bool) {
 	forEachMessage(request, func(message proto.Message) {

@@ -14,7 +14,7 @@ import (
 )
 
 // weights holds the relative frequency of each method. The default is 2. AuthEnable and AuthDisable
-// are never generated because compare calls them explicitly.
+// are never generated because compare() calls them explicitly.
 var weights = map[string]int{
 	"Range": 60, "RangeStream": 15, "Put": 60, "DeleteRange": 10, "Txn": 60, "Watch": 4,
 	"LeaseGrant": 8, "RoleAdd": 4, "RoleGrantPermission": 8, "UserGrantRole": 6, "Campaign": 4,

@@ -85,8 +85,8 @@ func watch(stream grpc.ClientStream, request *pb.WatchRequest) (proto.Message, e
 // identityFields lists the response fields that are specific to a server.
 var identityFields = []protoreflect.Name{"cluster_id", "member_id", "raft_term", "members", "token"}
 
-// normalize removes the known deviations from a response, as well as the fields that would also
-// differ between two etcd clusters.
+// normalize prepares a response for comparison. It clears the fields in which Synod is known to
+// deviate from etcd, and the fields that would differ even between two etcd clusters.
 func normalize(request, response proto.Message) proto.Message {
 	switch r := response.(type) {
 	case nil:

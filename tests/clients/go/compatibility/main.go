@@ -6,8 +6,9 @@
 //	compatibility table COMPARED RECORDED...         prints the table from saved tallies
 //
 // Servers are given as HOST:PORT. A tally counts requests by method and by option (a request field
-// or enum value). Each RECORDED file must be named after the client that produced it. The methods
-// and options come from etcd's protobuf descriptors, so the table covers the whole API.
+// or enum value). COMPARED is a file with the output of "compare", and each RECORDED is a file with
+// the output of "record". A RECORDED file must be named after the client that produced it. The
+// methods and options come from etcd's protobuf descriptors, so the table covers the whole API.
 package main
 
 import (

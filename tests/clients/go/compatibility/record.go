@@ -14,7 +14,7 @@ import (
 	"google.golang.org/grpc/metadata"
 )
 
-// recorder is a proxy that forwards calls and counts their requests.
+// recorder is a proxy that forwards calls and counts their request messages.
 type recorder struct {
 	target *grpc.ClientConn
 	mutex  sync.Mutex

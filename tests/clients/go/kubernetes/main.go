@@ -1,5 +1,5 @@
-// This program runs a Kubernetes API server that uses the cluster as its store, and exercises it
-// with a typical workload. See ../../support/clients.h for the arguments.
+// This program runs a Kubernetes API server that stores its data in Synod, and sends a typical
+// workload to that server. See ../../support/clients.h for the arguments.
 //
 //	kubernetes ENDPOINT CA_FILE [STOP_FILE]
 //
@@ -120,8 +120,8 @@ func (r resource) incrementConcurrently(ctx context.Context, round int64) {
 	})
 }
 
-// verifyWatch checks that a watch delivers each counter value written in this round exactly once
-// and in order, followed by a bookmark.
+// verifyWatch checks that a watch delivers this round's counter values exactly once and in order,
+// followed by a bookmark.
 func (r resource) verifyWatch(ctx context.Context, version string, round int64) {
 	timeoutSeconds := int64(4) // The server sends a bookmark about two seconds before the timeout.
 	Retry(ctx, func() error {
@@ -133,7 +133,7 @@ func (r resource) verifyWatch(ctx context.Context, version string, round int64) 
 		}
 		defer watcher.Stop()
 		// The server sends a bookmark only after it has seen a newer resource version. A List call
-		// provides one, because it makes the server request a progress notification from etcd.
+		// reveals a newer version, because the server then asks etcd for a progress notification.
 		if _, err = r.List(ctx, meta.ListOptions{Limit: 1}); err != nil {
 			return err
 		}

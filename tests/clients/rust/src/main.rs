@@ -33,7 +33,7 @@ impl Store {
         self.get(name).await.kvs().first().map_or(0, KeyValue::version)
     }
 
-    /// Writes the pairs only if the first key has `version`, so that retries are idempotent.
+    /// Writes the pairs only if the first key is at `version`, so that retries are idempotent.
     async fn put_if_version(&self, version: i64, pairs: &[(&str, i64)]) {
         let puts =
             pairs.iter().map(|(name, value)| TxnOp::put(self.key(name), value.to_string(), None));

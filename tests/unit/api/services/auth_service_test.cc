@@ -173,8 +173,7 @@ TEST(AuthServiceTest, LaggingMemberCatchesUpBeforeDenyingPermission) {
   const kv::GrantPermission grant{"r", {kv::PermissionType::kRead, "l"}};
   apply_on_next_sync(grant);
   EXPECT_EQ(member.Get(token, "l", /*serializable=*/true), "OK");
-  // Another member issues a token for a new user. This member has not applied the creation of that
-  // user yet.
+  // Another member issues a token for a new user that this member does not know about yet.
   AuthEnabledNode up_to_date_member;
   up_to_date_member.ApplyAuthChange(grant);
   up_to_date_member.ApplyAuthChange(kv::AddUser{"v", *HashPassword("pass", kMinPasswordCost)});

@@ -56,8 +56,8 @@ TEST_F(LockServiceTest, IsReentrantWithinSession) {
   const auto second_call = Lock(1);
   EXPECT_EQ(second_call->Wait(), "OK");
   EXPECT_EQ(second_call->response().key(), "l/1");
-  // The second call rewrites the key so that an earlier call that later fails does not delete the
-  // key when it cleans up.
+  // The second call rewrites the key. This keeps an earlier call from deleting the key if that call
+  // fails afterward.
   EXPECT_EQ(second_call->response().header().revision(), 3);
 }
 
@@ -128,9 +128,9 @@ TEST_F(LockServiceTest, CanceledWaiterDoesNotBlockOtherWaiters) {
   EXPECT_EQ(remaining_waiter->Wait(), "OK");
 }
 
-// Simulates a Lock request that is delayed on a paused node. By the time it is applied, the client
-// has retried and acquired the lock. The delayed request then times out, and must leave the key in
-// place.
+// Simulates a Lock request that is delayed on a paused node. By the time the request is applied,
+// the client has retried and acquired the lock. The delayed request then times out, but it must not
+// delete the lock key.
 TEST_F(LockServiceTest, FailureOfDelayedRequestDoesNotReleaseLock) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   harness.node.HoldRanges(true);
@@ -142,7 +142,7 @@ TEST_F(LockServiceTest, FailureOfDelayedRequestDoesNotReleaseLock) {
   EXPECT_TRUE(HasKey("l/1"));
 }
 
-TEST_F(LockServiceTest, RetriesDeletingKeyOfCanceledWaiterUntilClusterRecovers) {
+TEST_F(LockServiceTest, KeyOfCanceledWaiterIsDeletedOnceClusterRecovers) {
   ASSERT_EQ(Lock(1)->Wait(), "OK");
   const auto canceled_waiter = Lock(2);
   ASSERT_TRUE(AwaitKey("l/2"));

@@ -113,7 +113,7 @@ TEST_F(MaintenanceServiceTest, AlarmListIsLinearizable) {
   EXPECT_EQ(ListAlarms(), "14 etcdserver: no leader");
 }
 
-TEST_F(MaintenanceServiceTest, NoSpaceAlarmCausesWritesToBeRejectedWithoutBeingProposed) {
+TEST_F(MaintenanceServiceTest, NoSpaceAlarmRejectsWritesBeforeTheyAreProposed) {
   ASSERT_TRUE(Put("a", "1").ok());
   RaiseAlarm(0xa2, pb::NOSPACE);
   const Slot applied_slot = harness.node.Status().applied;

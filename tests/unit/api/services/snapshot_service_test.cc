@@ -37,7 +37,8 @@ class SnapshotServiceTest : public ::testing::Test {
     return download;
   }
 
-  // Writes more data than the buffers between the node and a stalled client can hold.
+  // Writes so much data that a snapshot does not fit in the buffers between the node and a stalled
+  // client.
   void FillStore() {
     for (int i = 0; i < 200; ++i) {
       harness_.node.Apply(

@@ -1,6 +1,6 @@
 // Fixture for lock and election tests. It runs a TestNode behind a real server and grants leases 1,
-// 2 and 3. A candidate is a client that holds or is waiting for a lock or the leadership of an
-// election.
+// 2 and 3. A candidate is a client that competes for a lock or campaigns in an election. The
+// current holder or leader also counts as a candidate.
 #ifndef SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 #define SYNOD_TESTS_UNIT_API_SUPPORT_CANDIDATES_FIXTURE_H_
 

@@ -149,7 +149,7 @@ void TestNode::AwaitReadable(absl::Duration deadline, group::ReadCallback done) 
   });
 }
 
-// For a renewal, the remaining TTL is the granted TTL. For any other query, it is one second less.
+// A renewal returns the granted TTL. Any other query returns one second less than that.
 void TestNode::QueryLease(const cluster::LeaseQuery& query, absl::Duration deadline,
                           cluster::LeaseOutcomeCallback done) {
   Enqueue(deadline, [this, query, done = std::move(done)](group::Failure failure) {

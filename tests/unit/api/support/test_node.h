@@ -35,7 +35,7 @@ class TestNode final : public cluster::Backend {
   void SetStallDuration(absl::Duration duration);
   void SetMembers(std::vector<cluster::Member> members);
 
-  // Simulates a lagging member by applying `request` only on the next call to AwaitReadable() or
+  // Simulates a lagging member: `request` is not applied until the next call to AwaitReadable() or
   // Propose().
   void ApplyOnNextSync(const kv::Request& request);
 
@@ -67,8 +67,9 @@ class TestNode final : public cluster::Backend {
 
   // Sets the result of Defragment().
   void SetDefragmentStatus(absl::Status status);
-  // Makes the next Defragment() call stall the node, as Stall(true) does. Unlike an earlier call to
-  // Stall(true), this does not block the linearizable read that the Defragment RPC performs first.
+  // Makes the next Defragment() call stall the node, as Stall(true) does. Calling Stall(true) in
+  // advance would not work, because the Defragment RPC starts with a linearizable read, which would
+  // block.
   void StallOnNextDefragment() { stall_on_next_defragment_ = true; }
   // Returns whether the last Defragment() call was canceled.
   bool is_defragment_canceled() const;

@@ -231,8 +231,7 @@ TEST_F(AdminTest, StateJsonHasExpectedFields) {
   }
 }
 
-// The status page uses the "unreachable" field to choose the color in which it shows a backend's
-// state.
+// On the status page, the "unreachable" field determines the color of a backend's state.
 TEST_F(AdminTest, StateJsonMarksUnreachableBackend) {
   nodes_[2].reset();
   EXPECT_TRUE(Await(absl::Seconds(10), [this] {

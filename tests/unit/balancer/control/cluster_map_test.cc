@@ -140,9 +140,10 @@ TEST(ClusterMapTest, LaggingNodeDoesNotEraseKnownAddresses) {
   }
 }
 
-// Tests how the balancer chooses between two clusters that were bootstrapped with the same flags
-// and differ only in their UUIDs. The seeds are the addresses given by --backends. Once a majority
-// of the seeds report the same UUID, the balancer is pinned to that cluster (see cluster_map.h).
+// Tests how the balancer chooses between two clusters. Both were bootstrapped with the same flags,
+// so they differ only in their UUIDs. The seeds are the addresses given by --backends. Once a
+// majority of the seeds report the same UUID, the balancer is pinned to that cluster (see
+// cluster_map.h).
 class ClusterSelectionTest : public ::testing::Test {
  protected:
   void SetReportedUuid(uint64_t node, ClusterUuid uuid) {
@@ -169,7 +170,7 @@ TEST_F(ClusterSelectionTest, WaitsForMajorityOfSeedsBeforeSelectingCluster) {
   EXPECT_EQ(ServedUuid(), kUuid);
 }
 
-TEST_F(ClusterSelectionTest, ServesClusterOfSingleSeedUntilAnotherSeedDisagrees) {
+TEST_F(ClusterSelectionTest, TrustsSoleReachableSeedUntilAnotherSeedDisagrees) {
   SetReportedUuid(1, kOtherUuid);
   MarkUnreachable(2);
   MarkUnreachable(3);
@@ -208,7 +209,7 @@ TEST_F(ClusterSelectionTest, KeepsPinnedClusterWhenMinorityReportsAnotherUuid) {
   EXPECT_THAT(map_.members(), SizeIs(3));
 }
 
-TEST_F(ClusterSelectionTest, ReplacingPinnedClusterNeedsMajorityOfMembersNotSeeds) {
+TEST_F(ClusterSelectionTest, MajorityOfSeedsIsNotEnoughToReplacePinnedCluster) {
   seeds_ = {AddressOfNode(1)};
   observed_ = ThreeNodes();
   EXPECT_EQ(ServedUuid(), kUuid);
@@ -300,7 +301,7 @@ TEST_F(AddressOfTest, PrefersConnectedAddressOverDisconnectedSeed) {
   EXPECT_EQ(SelectAddress(MakeMember(1)), AddressOfNode(1));
 }
 
-TEST(AddressesToMonitorTest, IncludesAllSeedsAndMembersNotReachedThroughSeed) {
+TEST(AddressesToMonitorTest, IncludesMemberAddressUnlessReachableViaSeed) {
   ClusterMap map;
   ObservedBackends observed;
   observed["seed:1"] = ReachableBackend(MakeNodeView(1));

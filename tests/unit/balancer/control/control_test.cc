@@ -1,4 +1,4 @@
-// Tests cluster discovery, settings, ejection and name resolution in the control plane.
+// Tests for cluster discovery, settings, ejection and name resolution in the control plane.
 #include "balancer/control/control.h"
 
 #include <memory>

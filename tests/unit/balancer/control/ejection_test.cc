@@ -63,7 +63,7 @@ TEST_F(EjectionTest, EjectionTimeGrowsWithEachEjectionAndShrinksWhileHealthy) {
   EXPECT_EQ(UpdateEjections(absl::Seconds(6)), "0");
   EXPECT_EQ(UpdateEjections(absl::Seconds(15.9)), "0");  // The second ejection lasts 10 s.
   EXPECT_EQ(UpdateEjections(absl::Seconds(16)), "");
-  EXPECT_EQ(UpdateEjections(absl::Seconds(26)), "");  // Each 10 s undoes one increase.
+  EXPECT_EQ(UpdateEjections(absl::Seconds(26)), "");  // The ejection time shrinks every 10 s.
   EXPECT_EQ(UpdateEjections(absl::Seconds(36)), "");  // The next ejection lasts 5 s again.
   AddFailures(0, 5);
   EXPECT_EQ(UpdateEjections(absl::Seconds(40)), "0");

@@ -103,7 +103,7 @@ TEST_F(LoadWeightsTest, WaitsAnotherTenSecondsAfterReconnect) {
   EXPECT_THAT(WeightsAfterSeconds(3), ElementsAre(Pair("a", 1000), Pair("b", 1000)));
 }
 
-TEST_F(LoadWeightsTest, ClampsWeightsBetweenOnePercentAndTenTimesTheMean) {
+TEST_F(LoadWeightsTest, ClampsWeightsToBetweenOneHundredthAndTenTimesTheMean) {
   for (int i = 0; i < 19; ++i) ReportLoad(std::string(1, static_cast<char>('a' + i)), 1, 1);
   ReportLoad("z", 1e6, 1);
   const auto weights = WeightsAfterSeconds(11);

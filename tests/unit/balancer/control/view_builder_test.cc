@@ -57,9 +57,8 @@ TEST_F(ViewBuilderTest, HealthyClusterIsReadyWithLeader) {
   EXPECT_EQ(view.cluster_id, kClusterId);
 }
 
-// The leader is confirmed as long as a node that is in contact with a quorum reports it. The
-// balancer still routes writes to an unconfirmed leader, but does not report that node as the
-// leader.
+// The leader is confirmed if some node has quorum contact and names it as the leader. An
+// unconfirmed leader still receives writes, but the balancer does not report it as the leader.
 TEST_F(ViewBuilderTest, LeaderIsUnconfirmedWithoutQuorum) {
   EXPECT_EQ(Build().ConfirmedLeader()->name, "n2");
   observed(2).connected = observed(3).connected = false;
@@ -231,7 +230,7 @@ TEST_F(ViewBuilderTest, DeduplicatesAddressesOfOneMember) {
   EXPECT_THAT(Build().backends, SizeIs(3));
 }
 
-TEST_F(ViewBuilderTest, AssumesUnreachableSeedIsVoterWhoseAddressIsUnknown) {
+TEST_F(ViewBuilderTest, TreatsUnreachableSeedAsVoterIfVoterAddressIsMissing) {
   observed(3) = UnreachableBackend();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();
   const View view = Build();
@@ -307,8 +306,7 @@ TEST_F(ViewBuilderTest, BackendNamesReturnsMemberNamesAndAddresses) {
               ElementsAre(AddressOfNode(1), AddressOfNode(2), AddressOfNode(3), "n1", "n2", "n3"));
 }
 
-// A node that is down must not prevent the balancer from starting just because the node has been
-// given a weight.
+// The balancer must start even if a weight is configured for a node that is down.
 TEST_F(ViewBuilderTest, AllowsWeightForMemberWithoutAddress) {
   observed(3) = UnreachableBackend();
   for (const uint64_t id : {1, 2}) observed(id).view->members[2].client_addresses.clear();

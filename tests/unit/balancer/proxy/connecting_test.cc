@@ -163,8 +163,8 @@ TEST(ConnectFailureTest, ForwardsRemainingDeadline) {
   auto backend = slow_listener.Accept();
   ASSERT_TRUE(
       RunUntil({client.get(), backend.get()}, [&] { return backend->stream(1).has_headers; }));
-  // A grpc-timeout value has at most eight digits. An hour in microseconds needs more, so the proxy
-  // uses milliseconds.
+  // A grpc-timeout value has at most eight digits. One hour is too long to express in microseconds,
+  // so the proxy uses milliseconds.
   EXPECT_THAT(backend->stream(1).Header("grpc-timeout"), ::testing::MatchesRegex("3[56].....m"));
 }
 
@@ -224,7 +224,7 @@ class StreamSharesTest : public ::testing::Test {
     return RunUntil({greedy_client_.get(), light_client_.get(), backend_.get()}, done);
   }
 
-  // Starts a call from `client`. Returns true if the call reaches the backend and false if the
+  // Makes `client` start a call. Returns true if the call reaches the backend and false if the
   // proxy rejects it.
   bool TryStartCall(RawPeer& client) {
     const size_t previous_stream_count = backend_->streams().size();
@@ -259,7 +259,7 @@ TEST_F(StreamSharesTest, PreemptsNewestCallOfClientWithMostStreams) {
   EXPECT_EQ(light_client_->stream(1).data, "ok");
 }
 
-TEST_F(StreamSharesTest, StopsPreemptingOnceClientHasHalfAsManyStreamsAsGreedyClient) {
+TEST_F(StreamSharesTest, PreemptsOnlyUntilLightClientHasHalfAsManyStreams) {
   EXPECT_TRUE(TryStartCall(*light_client_));  // Greedy client: 5 streams. Light client: 1.
   EXPECT_TRUE(TryStartCall(*light_client_));  // Greedy client: 4 streams. Light client: 2.
   EXPECT_FALSE(TryStartCall(*light_client_));

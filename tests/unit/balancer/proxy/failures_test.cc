@@ -57,8 +57,8 @@ class FailuresTest : public ::testing::Test {
                          [&] { return backend_->stream(1).data == "the request"; }));
   }
 
-  // Waits for the proxy to connect to the other backend in order to retry the call. Returns that
-  // connection, or null if the proxy does not connect.
+  // Waits for the proxy to retry the call on the other backend. Returns the new connection, or null
+  // if the proxy does not connect.
   std::unique_ptr<RawPeer> AcceptRetryConnection() {
     std::unique_ptr<RawPeer> other_backend;
     for (int i = 0; i < 100 && other_backend == nullptr; ++i) {
@@ -225,9 +225,9 @@ TEST_F(FailuresTest, RetriesAllInFlightReadsAfterBackendCrash) {
   for (const auto& [id, stream] : client_->streams()) EXPECT_EQ(stream.data, "response") << id;
 }
 
-// A read that was running for a long time when its backend crashed may have caused the crash.
-// Retrying such a read could crash the next backend too.
-TEST_F(FailuresTest, DoesNotRetryReadSuspectedOfCrashingBackend) {
+// If a backend crashes during a long-running read, that read may have caused the crash. Retrying it
+// could crash the next backend too.
+TEST_F(FailuresTest, DoesNotRetryReadThatMayHaveCrashedBackend) {
   StartCall(kReadPath, kClusterMode);
   proxy_->Advance(absl::Seconds(1));
   backend_->Close(/*abort=*/true);
@@ -296,9 +296,9 @@ TEST_F(FailuresTest, RetriesReadAfterNodeFault) {
   EXPECT_EQ(picked_backend_stats().in_flight(), 0u);
 }
 
-// A retry would not help the read, because every node would report that there is no leader. The
-// write must not be retried because it may have been executed.
-TEST_F(FailuresTest, ForwardsNonRetryableErrors) {
+// The proxy retries neither call. The read would fail again, because every node would report that
+// there is no leader. The write may already have been executed.
+TEST_F(FailuresTest, PassesNonRetryableErrorsToClient) {
   const test::Headers no_leader_response = UnavailableResponse(kNoLeaderOutcome);
   const test::Headers stopping_response = UnavailableResponse(kStoppingOutcome);
   for (const auto& [path, response] :

@@ -267,8 +267,8 @@ TEST_F(FramesTest, RejectsOversizedRequestHeaders) {
   EXPECT_EQ((*proxy_)->counters().calls.rejections_total, 1u);
 }
 
-// A client that stops reading a stream exhausts the flow control windows of that stream only, so
-// other streams keep working.
+// If a client stops reading a stream, only that stream's flow control windows are exhausted. Other
+// streams keep working.
 TEST_F(FramesTest, SlowReaderBlocksOnlyItsOwnStream) {
   Connect({}, {.auto_window_update = false});
   constexpr size_t kBodyBytes = 10 << 20;

@@ -100,7 +100,7 @@ TEST(LimitsTest, MalformedRequestResetsOnlyItsStream) {
   EXPECT_TRUE(SyncWithServer(*client));
 }
 
-TEST(LimitsTest, IdleConnectionOutlivesHeaderTimeout) {
+TEST(LimitsTest, HeaderTimeoutDoesNotCloseIdleConnection) {
   TestProxy proxy(kUnusedBackends);
   auto client = RawPeer::Connect(proxy.port());
   ASSERT_TRUE(SyncWithServer(*client));
@@ -136,8 +136,8 @@ class UnreadResponsesTest : public ::testing::Test {
       backend_->Respond(id, GrpcResponse(), /*end=*/false);
       backend_->Send(id, std::string(size_t{128} << 10, 'a'), /*end=*/true);
     }
-    // Wait until the proxy's buffers are full. The client accepts only one flow control window of
-    // data for the whole connection, and the proxy buffers one window of data per call.
+    // Wait until the proxy's buffers are full. The client accepts only one window's worth of data
+    // on the whole connection. The proxy buffers one window's worth per call.
     ASSERT_TRUE(Run([&] { return backend_->bytes_unsent(last_stream_id_) <= size_t{64} << 10; }));
     SyncWithProxy(proxy_);
   }

@@ -1,4 +1,4 @@
-// Tests the limits on the stream resets that the proxy accepts from clients and sends to backends.
+// Tests how the proxy limits HTTP/2 stream resets, both from clients and to backends.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -57,8 +57,8 @@ TEST(StreamResetsTest, ResetsFromManyClientsDoNotExceedBackendLimit) {
   unrelated_client->Step(0);
   auto backend = listener.Accept({.settings = {{NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, 1000}}});
   ASSERT_TRUE(RunUntil({backend.get()}, [&] { return backend->stream(1).ended; }));
-  // Start and reset calls until no more of them reach the backend. The number of allowed resets is
-  // replenished over time, so more calls get through on a slow machine.
+  // Start and reset calls until no more of them reach the backend. The proxy's reset budget refills
+  // over time, so more calls get through on a slow machine.
   for (size_t previous_stream_count = 0; previous_stream_count < backend->streams().size();) {
     previous_stream_count = backend->streams().size();
     ASSERT_LT(previous_stream_count, 30'000u)
@@ -125,8 +125,8 @@ TEST(StreamResetsTest, AllowsResetsAfterShortDeadlines) {
       << "the timeouts must reach the ejection threshold";
 }
 
-// If the proxy's process is paused and then resumes, it reads many calls together with their
-// cancellations. It must not mistake this burst for a rapid reset attack.
+// When the proxy resumes after a pause, it reads many calls and their cancellations all at once.
+// The proxy must not mistake this burst for a rapid reset attack.
 TEST(StreamResetsTest, AllowsBurstOfCancellationsAfterPause) {
   RawListener silent_listener;
   TestProxy proxy({silent_listener.address()});

@@ -94,7 +94,7 @@ class FairPoolTest : public ::testing::Test {
   std::optional<FairPool> pool_{std::in_place, 1, 160};
 };
 
-TEST_F(FairPoolTest, RunsWorkOfOneClientInOrder) {
+TEST_F(FairPoolTest, RunsTasksFromOneClientInOrder) {
   for (const char name : {'a', 'b', 'c'}) ASSERT_TRUE(Post({1, 1}, name));
   EXPECT_EQ(RunAll(), "abc");
 }

@@ -146,7 +146,7 @@ TEST_F(FlagsTest, CheckConfigFlagReturnsCheckConfigOutcome) {
   EXPECT_EQ(*Parse({"--check-config"}), FlagsOutcome::kCheckConfig);
 }
 
-TEST_F(FlagsTest, HelpAndVersionFlagsPrintAndExit) {
+TEST_F(FlagsTest, HelpAndVersionFlagsPrintTextAndExit) {
   ::testing::internal::CaptureStdout();
   EXPECT_EQ(*Parse({"--help"}), FlagsOutcome::kExit);
   EXPECT_EQ(*Parse({"--version"}), FlagsOutcome::kExit);

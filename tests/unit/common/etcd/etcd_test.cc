@@ -1,4 +1,4 @@
-// Tests the table of etcd methods and the outcome metadata. The outcome tells a client whether a
+// Tests the outcome metadata and the table of etcd methods. The outcome tells a client whether a
 // failed call was executed, why it failed, and who is at fault.
 #include <gtest/gtest.h>
 

@@ -84,8 +84,7 @@ class FailWithDetailsCall final : public GrpcCall {
   void OnCancel() override { Finish(absl::CancelledError()); }
 };
 
-// Never responds. When the call is canceled, increments a counter and finishes the call from
-// another thread.
+// Never responds. On cancellation, it increments a counter and calls Finish() from another thread.
 class HangingCall final : public GrpcCall {
  public:
   HangingCall(const GrpcCallArgs& args, testing::EventCount* cancel_count)

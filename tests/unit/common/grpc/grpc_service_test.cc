@@ -21,7 +21,7 @@ using test::RawPeer;
 using test::RunUntil;
 using ::testing::HasSubstr;
 
-TEST_F(GrpcServiceTest, ServesGrpcLibraryClient) {
+TEST_F(GrpcServiceTest, WorksWithOfficialGrpcClient) {
   EchoClient client(port());
   for (const std::string& message : {std::string(), std::string("x"), std::string(900'000, 'y')}) {
     std::string response;

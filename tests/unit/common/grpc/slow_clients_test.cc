@@ -19,8 +19,8 @@ using ::testing::HasSubstr;
 
 using SlowClientsTest = GrpcServiceTest;
 
-// Without this timeout, a call whose request never arrives would occupy a stream forever. Behind a
-// balancer, that would affect other clients, because they share the same connection.
+// Without this timeout, a call whose request never arrives would occupy a stream forever. Other
+// clients would suffer too, because a balancer sends their calls over the same connection.
 TEST_F(SlowClientsTest, TimesOutUnaryCallWithoutRequest) {
   const auto client = RawPeer::Connect(port());
   const test::RawStream& unary_call =

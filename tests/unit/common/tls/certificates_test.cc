@@ -5,7 +5,7 @@
 namespace synod {
 namespace {
 
-TEST(CertificateExpiryTest, ExpiresSoonThresholdIsShorterOf30DaysAndQuarterOfLifetime) {
+TEST(CertificateExpiryTest, WarningPeriodIsQuarterOfLifetimeButAtMost30Days) {
   using State = CertificateExpiry::State;
   constexpr absl::Duration kDay = absl::Hours(24);
   const absl::Time not_after = absl::FromUnixSeconds(2'000'000'000);

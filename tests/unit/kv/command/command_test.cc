@@ -36,7 +36,7 @@ std::vector<std::string> RandomCommands(uint64_t seed, int count) {
 }
 
 TEST(CommandTest, PutEncodingIsStable) {
-  // Changing these bytes changes the log format and requires a new format version (the first byte).
+  // These bytes are stored in the log. Any change requires a new format version (the first byte).
   const PutRequest put{.key = "k", .value = "vw", .lease = 300, .ignore_lease = true};
   EXPECT_EQ(EncodeCommand(put), std::string("\x04\x01"      // format, kind
                                             "\x01\0\0\0k"   // key

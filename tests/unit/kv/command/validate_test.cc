@@ -64,9 +64,9 @@ TEST(ValidateTest, DeleteRangeRequiresKey) {
 
 TEST(ValidateTest, TxnChecksComparesAndBothBranches) {
   EXPECT_EQ(Validate(TxnRequest(), kMaxOps), Error::kNone);
-  TxnRequest txn_with_empty_compare;
-  txn_with_empty_compare.compare.emplace_back();
-  EXPECT_EQ(Validate(txn_with_empty_compare, kMaxOps), Error::kEmptyKey);
+  TxnRequest txn_with_empty_compare_key;
+  txn_with_empty_compare_key.compare.emplace_back();
+  EXPECT_EQ(Validate(txn_with_empty_compare_key, kMaxOps), Error::kEmptyKey);
   EXPECT_EQ(Validate(TxnOf({PutOp("")}), kMaxOps), Error::kEmptyKey);
   EXPECT_EQ(Validate(TxnWithBranches({}, {GetOp("")}), kMaxOps), Error::kEmptyKey);
   EXPECT_EQ(Validate(TxnOf({TxnOf({DeleteOp("")})}), kMaxOps), Error::kEmptyKey);
@@ -74,12 +74,12 @@ TEST(ValidateTest, TxnChecksComparesAndBothBranches) {
             Error::kValueProvided);
 }
 
-TEST(ValidateTest, ChecksTxnFieldsBeforeOverlappingWrites) {
+TEST(ValidateTest, ReportsInvalidFieldBeforeDuplicateKey) {
   EXPECT_EQ(Validate(TxnWithBranches({PutOp("a"), PutOp("a")}, {PutOp("")}), kMaxOps),
             Error::kEmptyKey);
 }
 
-TEST(ValidateTest, MaxOpsAppliesSeparatelyToComparesAndEachBranch) {
+TEST(ValidateTest, OpLimitAppliesSeparatelyToComparesAndEachBranch) {
   const auto make_get_ops = [](int count) {
     return std::vector<Operation>(static_cast<size_t>(count), GetOp("a"));
   };
@@ -92,7 +92,7 @@ TEST(ValidateTest, MaxOpsAppliesSeparatelyToComparesAndEachBranch) {
   EXPECT_EQ(Validate(full_txn, kMaxOps), Error::kTooManyOps);
 }
 
-TEST(ValidateTest, NestedTxnIsLimitedToOpsNotUsedByParent) {
+TEST(ValidateTest, NestedTxnSharesOpLimitWithParent) {
   const auto nested_txn = [](size_t inner_op_count, size_t compare_count) {
     TxnRequest txn = TxnOf({TxnOf(std::vector<Operation>(inner_op_count, GetOp("a")))});
     txn.compare.resize(compare_count, Compare{.key = "a"});
@@ -136,8 +136,8 @@ TEST(ValidateTest, DetectsOverlappingWrites) {
       {"put between deleted ranges", TxnOf({DeleteOp("a", "c"), DeleteOp("x", "z"), PutOp("d")}),
        false},
       {"inverted range deletes nothing", TxnOf({PutOp("b"), DeleteOp("b", "a")}), false},
-      // In this check, etcd does not treat a range end of "\0" as unbounded. The end sorts before
-      // the start, so the range counts as empty.
+      // etcd's overlap check does not treat "\0" as an unbounded range end. Because "\0" sorts
+      // before "a", this range counts as empty.
       {"open-ended delete", TxnOf({PutOp("b"), DeleteOp("a", kOpenRangeEnd)}), false},
       {"outer put, then nested put", TxnOf({PutOp("a"), TxnOf({PutOp("a")})}), true},
       {"nested put, then outer put", TxnOf({TxnWithBranches({}, {PutOp("a")}), PutOp("a")}), true},
@@ -184,7 +184,7 @@ TEST(ValidateTest, TxnIsSerializableOnlyIfAllItsRangesAre) {
   EXPECT_FALSE(IsSerializable(TxnOf({PutOp("a")})));
 }
 
-TEST(ValidateTest, IsPointReadAcceptsOnlyFewSingleKeyLookups) {
+TEST(ValidateTest, IsPointReadRejectsKeyRangesAndTooManyLookups) {
   RangeRequest range = GetOp("a");
   EXPECT_TRUE(IsPointRead(range));
   range.range_end = "b";

@@ -1,8 +1,8 @@
 // Tests that the deduplication table is bounded and shared fairly between users, and that eviction
 // never causes a fresh request ID to be rejected. A request ID has the form "REVISION/NAME", where
-// REVISION is the last revision that the client saw. Entries are evicted in REVISION order, so
-// after several writes that change no key, the store advances the revision anyway. See
-// services/kv/dedup/table.h for details.
+// REVISION is the last revision that the client saw. IDs are evicted in REVISION order, which works
+// only if the revision keeps advancing. The store therefore increments the revision after several
+// writes that change no key. See services/kv/dedup/table.h for details.
 #include <gtest/gtest.h>
 
 #include <map>
@@ -34,13 +34,13 @@ TEST_F(DedupEvictionTest, RejectsEvictedIdInsteadOfReexecuting) {
 TEST_F(DedupEvictionTest, LargeResponsesDoNotEvictIds) {
   DedupStore store((DedupLimits()));
   store.Put("large", std::string(65'000, 'x'));
-  store.Write(anonymous_user_, "2/first", ReadInWriteTxn("large"));
+  store.Write(anonymous_user_, "2/first", WriteTxnThatReads("large"));
   store.Write(anonymous_user_, "2/small", DeleteMissingKey());
-  store.Flood(anonymous_user_, 1100, ReadInWriteTxn("large"));
+  store.Flood(anonymous_user_, 1100, WriteTxnThatReads("large"));
   EXPECT_EQ(store.revision(), 2);
   EXPECT_LE(store.CountDedupRecords("response"), 1032u);
 
-  EXPECT_EQ(store.Write(anonymous_user_, "2/first", ReadInWriteTxn("large")).error,
+  EXPECT_EQ(store.Write(anonymous_user_, "2/first", WriteTxnThatReads("large")).error,
             Error::kResponseNotStored);
   EXPECT_EQ(store.Write(anonymous_user_, "2/small", DeleteMissingKey()).error, Error::kNone);
   EXPECT_EQ(store.Write(anonymous_user_, "2/next", put_).error, Error::kNone);
@@ -65,7 +65,7 @@ TEST_F(DedupEvictionTest, AcceptsFreshIdsAfterManyWritesThatChangeNoKey) {
   EXPECT_LE(store_.CountDedupRecords("id"), 40u);
 }
 
-TEST_F(DedupEvictionTest, RevisionWithoutKeyChangesSupportsRestartAndCompaction) {
+TEST_F(DedupEvictionTest, RevisionWithoutKeyChangesSurvivesRestartAndCanBeCompacted) {
   store_.Put("a", "old");
   store_.Flood(anonymous_user_, 3, DeleteMissingKey());
   ASSERT_EQ(store_.revision(), 3);
@@ -104,7 +104,7 @@ TEST_F(DedupEvictionTest, OtherUsersCannotCauseFreshIdToBeRejected) {
 TEST_F(DedupEvictionTest, RecordsOfDeletedUsersAreEvictedFirstAndCompletely) {
   store_.Put("large", std::string(200, 'x'));
   store_.EnableAuthentication();
-  store_.Flood("alice", 5, ReadInWriteTxn("large"));
+  store_.Flood("alice", 5, WriteTxnThatReads("large"));
   store_.Apply(OpenSessionRequest(), {.principal = DedupStore::PrincipalFor("alice")});
   store_.ChangeAuth(DeleteUser{"alice"});
   store_.Flood("bob", 40, DeleteMissingKey());
@@ -117,16 +117,16 @@ TEST_F(DedupEvictionTest, RecordsOfDeletedUsersAreEvictedFirstAndCompletely) {
 TEST_F(DedupEvictionTest, KeepsLargeResponseWhenAnotherUserFloodsTable) {
   store_.Put("large", std::string(900, 'x'));
   store_.EnableAuthentication();
-  const std::string first_result = Text(store_.Write("alice", "2/x", ReadInWriteTxn("large")));
-  store_.Flood("bob", 20, ReadInWriteTxn("large"));
+  const std::string first_result = Text(store_.Write("alice", "2/x", WriteTxnThatReads("large")));
+  store_.Flood("bob", 20, WriteTxnThatReads("large"));
   EXPECT_EQ(store_.CountDedupRecords("response"), 4u);
-  EXPECT_EQ(Text(store_.Write("alice", "2/x", ReadInWriteTxn("large"))), first_result);
+  EXPECT_EQ(Text(store_.Write("alice", "2/x", WriteTxnThatReads("large"))), first_result);
 }
 
 TEST_F(DedupEvictionTest, KeepsLargeResponseWhenAnotherAnonymousClientFloodsTable) {
   store_.Put("large", std::string(900, 'x'));
   const auto write = [&](uint8_t client, const std::string& id) {
-    return store_.Apply(ReadInWriteTxn("large"), {.request_id = id, .client_hash = client});
+    return store_.Apply(WriteTxnThatReads("large"), {.request_id = id, .client_hash = client});
   };
   const std::string first_result = Text(write(1, "2/x"));
   for (int i = 0; i < 20; ++i) write(255, store_.NewRequestId(2));
@@ -134,8 +134,8 @@ TEST_F(DedupEvictionTest, KeepsLargeResponseWhenAnotherAnonymousClientFloodsTabl
       << "a retry on another connection should get the stored response";
 }
 
-// Each user puts the revision of the last response that it received into its request IDs, even if
-// that revision is far behind the current one.
+// Each user builds its request IDs from the revision of its last response, even if that revision is
+// far behind the current one.
 TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceRegardlessOfBatching) {
   store_.Put("large", std::string(300, 'x'));
   DedupStore batched_store;
@@ -151,8 +151,8 @@ TEST_F(DedupEvictionTest, RandomRetriesExecuteOnceRegardlessOfBatching) {
   for (int i = 0; i < 1500; ++i) {
     const std::string& user = users[random.Below(users.size())];
     const bool is_retry = i > 0 && random.Chance(0.3);
-    const Request request =
-        random.Chance(0.2) ? Request(PutRequest{.key = absl::StrCat(i)}) : ReadInWriteTxn("large");
+    const Request request = random.Chance(0.2) ? Request(PutRequest{.key = absl::StrCat(i)})
+                                               : WriteTxnThatReads("large");
     commands.push_back(
         is_retry ? commands[random.Below(commands.size())]
                  : EncodeCommand(request, {.request_id = store_.NewRequestId(seen_revisions[user]),

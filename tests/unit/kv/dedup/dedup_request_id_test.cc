@@ -84,7 +84,7 @@ TEST_F(RequestIdTest, RejectsFutureRevision) {
 
 // Regression test: in version 3 of the command format, these two requests had the same 64-bit XXH3
 // hash, so the second request would have been mistaken for a retry of the first.
-TEST_F(RequestIdTest, RejectsIdReusedByRequestWithSameXxh3Hash) {
+TEST_F(RequestIdTest, DetectsIdReuseDespiteXxh3HashCollision) {
   std::string key;
   ASSERT_TRUE(absl::Base64Unescape("YS98AYEs9yGtHN7UbemDkJfb", &key));
   EXPECT_EQ(Write("1/x", PutRequest{.key = key}).error, Error::kNone);
@@ -126,7 +126,7 @@ TEST_F(RequestIdTest, RecreatedUserDoesNotInheritIds) {
   EXPECT_FALSE(result.is_duplicate);
 }
 
-TEST_F(RequestIdTest, ReturningStoredResultRequiresPermission) {
+TEST_F(RequestIdTest, RetryWithoutPermissionIsDenied) {
   Write("1/anonymous", put_);
   store_.EnableAuthentication();
   store_.Write("alice", "1/x", put_);
@@ -149,9 +149,9 @@ TEST_F(RequestIdTest, RetryIsRecognizedAfterAuthenticationIsEnabledOrDisabled) {
   EXPECT_EQ(store_.Get("a")[0].version, 3);
 }
 
-TEST_F(RequestIdTest, RetryDropsStoredResponseThatExceedsMemoryLimit) {
+TEST_F(RequestIdTest, RetryOmitsResponseIfMemoryLimitIsExceeded) {
   store_.Put("a", std::string(500, 'x'));
-  const std::string command = EncodeCommand(ReadInWriteTxn("a"), {.request_id = "1/x"});
+  const std::string command = EncodeCommand(WriteTxnThatReads("a"), {.request_id = "1/x"});
   store_.ApplyEncoded({command});
   const SlotCommands slot{store_.machine().applied().next(), {command}};
   const auto results =

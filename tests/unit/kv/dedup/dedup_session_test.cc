@@ -62,7 +62,7 @@ TEST_F(SessionTest, DiscardsResultsOfCompletedWrites) {
   store_.Put("large", std::string(500, 'x'));
   const Session session = OpenSession();
   for (int i = 0; i < 200; ++i) {
-    ASSERT_EQ(Write(session, i, i, ReadInWriteTxn("large")).error, Error::kNone) << i;
+    ASSERT_EQ(Write(session, i, i, WriteTxnThatReads("large")).error, Error::kNone) << i;
   }
   EXPECT_EQ(store_.CountDedupRecords("session"), 1u);
   EXPECT_EQ(store_.CountDedupRecords("response"), 1u);

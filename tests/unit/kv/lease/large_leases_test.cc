@@ -1,6 +1,6 @@
 // Tests leases with many keys. Such a lease is revoked in bulk, without writing a tombstone for
-// each key. The tests check the cost of permission checks and revocations, and what readers see
-// after a bulk revocation.
+// each key. The tests measure the cost of permission checks and revocations. They also verify what
+// readers see after a bulk revocation.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -62,8 +62,8 @@ class LargeLeasesTest : public ::testing::Test {
           AuthRequest{GrantPermission{"r", {PermissionType::kWrite, range.lower, range.upper}}});
     }
   }
-  // Returns whether the user "u" may renew the lease. Stores the number of lease index seeks that
-  // the permission check performed in `seek_count_`.
+  // Returns whether the user "u" may renew the lease. Sets `seek_count_` to the number of times
+  // that the permission check seeks in the lease index.
   bool CanRenew(int64_t lease) {
     seek_count_ = 0;
     const auto count_seek = [this] { return ++seek_count_ < 0; };
@@ -111,7 +111,7 @@ TEST_F(LargeLeasesTest, PermissionCheckSkipsDeletedKeys) {
   EXPECT_LE(seek_count_, 3) << "keys in a deleted range should be skipped";
 }
 
-TEST_F(LargeLeasesTest, RevocationWithoutAllowLargeDeletesNothingAndReturnsGrantId) {
+TEST_F(LargeLeasesTest, RevocationOnlyReturnsGrantIdUnlessAllowLargeIsSet) {
   const Revision revision_before = store_.revision();
   const LeaseRevokeResponse response = Revoke({.id = 2});
   EXPECT_TRUE(response.more);
@@ -183,8 +183,8 @@ TEST_F(LargeLeasesTest, LeaseThatExceedsRevocationLimitsIsRevokedInBatches) {
   EXPECT_TRUE(revoke({.max_keys = 1111}).more);
   EXPECT_EQ(count_live_keys(), 2 * kKeysPerLease - 1111);
   EXPECT_EQ(revoke({.max_key_bytes = 10 * NumberedKey(0).size()}).keys, 10);
-  // A key attached to the lease after one batch and before the next may sort before the remaining
-  // keys.
+  // Between two batches, attach a key that sorts before the lease's remaining keys. The next batch
+  // must delete it too.
   Mutation put(writes, {.revision = revision++});
   ASSERT_TRUE(put.Put({.key = NumberedKey(0), .lease = 1}, budget).ok());
   EXPECT_FALSE(revoke({}).more);

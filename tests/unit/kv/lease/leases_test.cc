@@ -1,6 +1,6 @@
-// Tests lease grants, revocations and checkpoints in the state machine, including crash recovery.
-// Besides its ID, each lease has a grant ID: a sequence number that distinguishes it from earlier
-// leases with the same ID.
+// Tests how the state machine grants, revokes and checkpoints leases, and how it recovers them
+// after a crash. Besides its ID, each lease has a grant ID: a sequence number that distinguishes it
+// from earlier leases with the same ID.
 #include "services/kv/lease/leases.h"
 
 #include <gmock/gmock.h>
@@ -139,8 +139,8 @@ TEST_F(LeasesTest, RolledBackTxnAttachesNoKeys) {
   EXPECT_EQ(CountIndexRecords(7), 0u);
 }
 
-// A bulk delete does not visit individual keys and leaves stale entries in the lease index. A new
-// lease with the same ID must not inherit these entries.
+// A bulk delete does not visit individual keys, so it leaves stale entries in the lease index. A
+// new lease with the same ID must not inherit these entries.
 TEST_F(LeasesTest, BulkDeletedKeysAreDetached) {
   Grant(7);
   for (int i = 0; i < 3000; ++i) Put(absl::StrCat("k", i), 7);

@@ -1,6 +1,6 @@
-// Tests which revisions stay readable after a compaction, and when space is reclaimed. Space is
-// reclaimed in two ways: DurableAppliedSlot() drops old history once the compaction is durable, and
-// Sweep() garbage-collects the records of deleted keys.
+// Checks which revisions stay readable after a compaction, and when space is reclaimed. Space is
+// reclaimed in two ways. As a side effect, DurableAppliedSlot() drops old history once the
+// compaction is durable. Sweep() garbage-collects the records of deleted keys.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -42,7 +42,7 @@ TEST(CompactionTest, DoesNotAdvanceRevision) {
   EXPECT_EQ(store.Put("a", "2").revision, 3);
 }
 
-TEST(CompactionTest, CompactRevisionAndLaterStayReadable) {
+TEST(CompactionTest, RevisionsAtOrAboveCompactRevisionStayReadable) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
   store.Put("gone", "x");
@@ -141,7 +141,7 @@ TEST(CompactionTest, GarbageCollectsKeyCreatedDeletedAndCompactedInOneSlot) {
   EXPECT_EQ(store.CountRecords(storage::Column::kCurrent), 0u);
 }
 
-TEST(CompactionTest, OldViewReturnsCompactedAfterHistoryIsDropped) {
+TEST(CompactionTest, OldViewReturnsCompactedErrorAfterHistoryIsDropped) {
   Store store;
   for (int i = 2; i <= 9; ++i) store.Put("a", absl::StrCat(i));
   // In RocksDB, dropping history files also removes their records from existing snapshots. The

@@ -50,8 +50,8 @@ class LargeRangesTest : public ::testing::Test {
   Store store_{{.max_bucket_keys = kMaxKeysPerBucket}};
 };
 
-// A read checks for cancellation every 256 records, so the number of checks indicates how many
-// records were scanned.
+// The store checks for cancellation after every 256 records that it reads, so the number of checks
+// indicates how many records were scanned.
 TEST_F(LargeRangesTest, PagedAndCountOnlyReadsScanFewKeys) {
   const auto view = store_.machine().View();
   int cancellation_checks = 0;
@@ -144,7 +144,7 @@ TEST_F(LargeRangesTest, RejectedTxnRollsBackBulkDelete) {
   EXPECT_EQ(store_.Delete("k/", "k0").deleted, kKeyCount);
 }
 
-TEST_F(LargeRangesTest, ValuesReadByFailedComparesCountTowardKeyLimit) {
+TEST_F(LargeRangesTest, KeyLimitIncludesValuesReadByFailedCompares) {
   store_.Put("large", std::string(1'400'000, 'x'));
   const TxnRequest failing_txn{.compare = {{.target = CompareTarget::kValue, .key = "large"}}};
   TxnRequest txn{.success = {PutRequest{.key = "a"}}};

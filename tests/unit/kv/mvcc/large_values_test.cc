@@ -39,7 +39,7 @@ size_t BytesInOtherColumns(Store& store) {
 
 // If values were copied, a 20-byte command could make every replica copy a megabyte, and copy it
 // again whenever the log is replayed.
-TEST(LargeValuesTest, OverwriteDeleteAndIgnoreValueDoNotCopyValue) {
+TEST(LargeValuesTest, ValueIsNotCopiedByOverwriteDeleteOrIgnoreValuePut) {
   Store store;
   for (int i = 0; i < 10; ++i) store.Put(absl::StrCat("big/", i), LargeValue('x'));  // revision 11
   for (int i = 0; i < 20; ++i) {

@@ -1,5 +1,5 @@
-// Tests reading the change history for watches. reference_model_test.cc additionally checks the
-// change history against the reference model.
+// Tests ReadView::Changes(), which provides the change history for watches. reference_model_test.cc
+// additionally checks the change history against the reference model.
 #include "services/kv/read/changes.h"
 
 #include <gmock/gmock.h>
@@ -55,7 +55,7 @@ TEST_F(ChangesTest, ReportsPutsAndDeletes) {
   EXPECT_THAT(ChangesFrom(5), IsEmpty());
 }
 
-TEST_F(ChangesTest, BulkDeleteIsReportedPerKeyOnlyIfRequested) {
+TEST_F(ChangesTest, BulkDeletedKeysAreReportedOnlyIfRequested) {
   TxnRequest puts;
   for (char key = 'a'; key <= 'z'; ++key) {
     puts.success.emplace_back(PutRequest{.key = std::string(1, key), .value = "v"});
@@ -71,7 +71,7 @@ TEST_F(ChangesTest, BulkDeleteIsReportedPerKeyOnlyIfRequested) {
   ChangeList without_bulk_deletes;
   without_bulk_deletes.wants_bulk_deletes = false;
   EXPECT_LT(ChangesFrom(3, without_bulk_deletes).size(), 10u)
-      << "only keys in partially covered buckets are reported";
+      << "only keys in partially deleted buckets are reported";
 }
 
 // Regression test for etcd#18089. A delete at the compaction revision must be delivered before the

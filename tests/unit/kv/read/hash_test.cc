@@ -65,8 +65,8 @@ TEST(HashTest, IsUnaffectedByLaterRevisions) {
   EXPECT_NE(HashOf(long_history), HashOf(short_history));
 }
 
-// A replica that applies the log in batches of random size. It flushes and drops compacted history
-// at random times.
+// A replica that applies the log in batches of random size. At random times, it flushes its engine
+// or drops compacted history.
 class RandomlyPacedReplica {
  public:
   RandomlyPacedReplica(const std::vector<std::string>& log, uint64_t seed)
@@ -95,7 +95,7 @@ class RandomlyPacedReplica {
   size_t next_index_ = 0;
 };
 
-// A mismatch between healthy replicas would make the corruption check report false positives.
+// If the hashes of healthy replicas differed, the corruption check would raise false alarms.
 TEST(HashTest, MatchesAcrossReplicasThatApplySameLog) {
   constexpr int kLogCount = 20;
   constexpr int kCommandsPerLog = 500;

@@ -76,7 +76,7 @@ TEST_F(RangeTest, LimitDoesNotAffectCount) {
   }
 }
 
-TEST_F(RangeTest, CountOnlyReturnsOnlyCount) {
+TEST_F(RangeTest, CountOnlyOmitsKeyValues) {
   RangeRequest range = AllKeysRequest();
   range.count_only = true;
   range.limit = 1;
@@ -272,8 +272,8 @@ TEST(RangeCostTest, ReadingOldVersionTakesLogarithmicNumberOfLookups) {
   EXPECT_EQ(counting_versions.TakeHistoryReads(), 0);
 }
 
-// Tests that a read checks for cancellation periodically. Every key that the read scans counts
-// toward the next check.
+// Tests that a read checks for cancellation periodically. The interval between checks is measured
+// in scanned keys.
 class CancelledReadTest : public ::testing::Test {
  protected:
   static constexpr int kKeyCount = 5000;
@@ -315,7 +315,7 @@ TEST_F(CancelledReadTest, ChecksPeriodicallyAndStopsImmediately) {
   EXPECT_GE(check_count_, kKeyCount / 500);
 }
 
-TEST_F(CancelledReadTest, KeysOfAllTxnRangesCountTowardNextCheck) {
+TEST_F(CancelledReadTest, CountsScannedKeysAcrossAllRangesOfTxn) {
   const auto view = store_.machine().View();
   TxnRequest txn;
   const Operation range = RangeRequest{.key = "k1", .range_end = "k11"};

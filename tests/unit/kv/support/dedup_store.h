@@ -1,5 +1,5 @@
-// Defines a Store that has a very small deduplication table and helpers for writing as a given
-// user.
+// A Store with a very small deduplication table. Its helper methods send writes on behalf of a
+// given user.
 #ifndef SYNOD_TESTS_UNIT_KV_SUPPORT_DEDUP_STORE_H_
 #define SYNOD_TESTS_UNIT_KV_SUPPORT_DEDUP_STORE_H_
 
@@ -26,7 +26,7 @@ class DedupStore : public Store {
 
   explicit DedupStore(const DedupLimits& limits = kSmallDedupLimits) : Store({.dedup = limits}) {}
 
-  // Returns a principal for `user` whose auth revision is never stale.
+  // Returns a principal for `user`, with an auth revision so high that it is never stale.
   static Principal PrincipalFor(const std::string& user) { return {user, 1'000'000}; }
 
   Result Write(const std::string& user, const std::string& request_id, const Request& request) {
@@ -77,7 +77,7 @@ inline DeleteRangeRequest DeleteMissingKey() {
 }
 
 // Returns a write transaction that reads `key` and does not advance the revision.
-inline TxnRequest ReadInWriteTxn(const std::string& key) {
+inline TxnRequest WriteTxnThatReads(const std::string& key) {
   return {.success = {RangeRequest{.key = key}, DeleteMissingKey()}};
 }
 

@@ -60,7 +60,7 @@ PutRequest RandomRequests::Put() {
 }
 
 DeleteRangeRequest RandomRequests::DeleteRange() {
-  // Sometimes delete an open-ended range, so that the delete covers entire buckets (see
+  // Sometimes delete an open-ended range, so that entire buckets are deleted (see
   // services/kv/mvcc/buckets.h). A put may follow in the same transaction.
   if (random_.Chance(0.3)) {
     return {.key = random_.Chance(0.5) ? std::string(1, '\0') : Key(),

@@ -51,8 +51,7 @@ class Store {
     SYNOD_CHECK(result.error == Error::kNone);
     return std::get<DeleteRangeResponse>(result.response);
   }
-  // Runs garbage collection until no compacted data remains. Returns the number of batches that it
-  // took.
+  // Runs garbage collection until no compacted data remains. Returns the number of batches.
   int SweepAll() {
     int batches = 0;
     for (absl::StatusOr<bool> has_more = true; *has_more; ++batches) {

@@ -1,5 +1,5 @@
-// A test fixture that writes a multi-segment log for a test to corrupt. It also provides checks of
-// the invariants that must hold after recovery.
+// A fixture that writes a log with several segments, which the test then corrupts. The fixture also
+// checks the invariants that must hold after recovery.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_DAMAGED_LOG_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_DAMAGED_LOG_H_
 
@@ -47,9 +47,9 @@ struct RecoveryOutcome {
 
 class DamagedLogTest : public testing::Test {
  protected:
-  // Writes three segments. They contain votes, newer votes with higher ballots in some of the same
-  // slots, and learned values. Some batches have one record and others have several. The last batch
-  // is large.
+  // Writes three segments. They contain votes and learned values. Some slots have a second vote
+  // with a higher ballot. Some batches have one record and others have several. The last batch is
+  // large.
   DamagedLogTest() {
     auto log = AcceptorLog::Open(&env_, DamagedLogOptions()).value();
     Write(*log, {Promise(3)});
@@ -148,8 +148,8 @@ class DamagedLogTest : public testing::Test {
     return false;
   }
 
-  // Simulates a repair by writing a new vote or a learned value in every slot that was reported as
-  // lost, followed by a repair record. Then verifies that the log accepts writes and reports no
+  // Simulates a repair: writes a new vote or a learned value to every slot that was reported as
+  // lost, and appends a Repaired record. Then verifies that the log accepts writes and reports no
   // loss after restarts.
   void RepairAndVerify(FaultEnv& env, const std::string& label) {
     SCOPED_TRACE(label);

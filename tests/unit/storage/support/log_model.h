@@ -1,5 +1,5 @@
-// A reference model of the acceptor log that keeps all appended records and replays them for each
-// query. This file also provides functions that build records for tests.
+// A reference model of the acceptor log. The model keeps all appended records and replays them for
+// each query. This file also provides functions that build records for tests.
 #ifndef SYNOD_TESTS_UNIT_STORAGE_SUPPORT_LOG_MODEL_H_
 #define SYNOD_TESTS_UNIT_STORAGE_SUPPORT_LOG_MODEL_H_
 

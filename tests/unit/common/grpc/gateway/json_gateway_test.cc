@@ -28,9 +28,10 @@ using ::testing::EndsWith;
 using ::testing::HasSubstr;
 using ::testing::StartsWith;
 
-// A fake Range handler that responds with the requested key. The value is the caller's auth token,
-// or a string of `limit` bytes if the request sets a limit. The call fails if it has synod-client
-// metadata. If it has "truncate" metadata, the handler omits the last byte of the response.
+// A fake Range handler that responds with the requested key. The returned value is the caller's
+// auth token, or a string of `limit` bytes if the request sets a limit. The call fails if it has
+// synod-client metadata. If it has "truncate" metadata, the handler omits the last byte of the
+// response.
 class RangeCall final : public GrpcCall {
  public:
   using GrpcCall::GrpcCall;
@@ -185,7 +186,8 @@ TEST_F(JsonGatewayTest, ServesHttp2) {
   EXPECT_EQ(client->stream(id).Trailer("grpc-status"), "0");
 }
 
-// A status in the response headers allows a proxy to retry the call on another server.
+// Reporting the gRPC status in the response headers allows a proxy to retry the call on another
+// server.
 TEST_F(JsonGatewayTest, ReportsFailureInResponseHeaders) {
   const auto client = RawPeer::Connect(server_->ports().front());
   const test::Headers headers = {
@@ -216,7 +218,7 @@ TEST_F(JsonGatewayTest, ReadsTokenFromHeader) {
 }
 
 // The Synod-Client header identifies a client behind the balancer. The balancer overwrites that
-// header, but it passes Grpc-Metadata-Synod-Client through. The gateway must ignore the prefixed
+// header but forwards Grpc-Metadata-Synod-Client unchanged. The gateway must ignore the prefixed
 // header, because a client could use it to forge its identity.
 TEST_F(JsonGatewayTest, IgnoresClientIdInPrefixedMetadata) {
   const std::string key = R"({"key":"Zm9v"})";
